@@ -20,6 +20,10 @@ ADVICE = "If the message speaks of the network, see that the Go module proxy can
 USUAL_PINS = "go.mod"  # what Go reads by itself
 OWN_SOURCES = "*.go"  # of a module with a main program of its own
 PACKAGE_LINE = re.compile(r"[\w.-]+(/[\w.~!-]+)*")
+SHARED_FLAGS = ("-mod=readonly", "-trimpath", "-buildvcs=false", "-gcflags=all=-dwarf=false")
+"""The same for all, or Go's cache would share nothing. What debuggers read, the linker would leave out anyway."""
+LAZY_COLLECTOR = {"GOGC": "600", "GOMEMLIMIT": "3GiB"}
+"""The compiler ends before most of its garbage would matter."""
 MAJOR = re.compile(r"v\d+")
 
 
@@ -28,7 +32,7 @@ def module_key(module: GoModule, folder: Path, toolchain: Toolchain) -> str:
     pins = folder / module.pins
     paths = [pins, pins.with_suffix(".sum"), folder / "module.toml", *sorted(folder.glob(OWN_SOURCES))]
     files = [path.read_bytes() for path in paths]
-    return key_of(*files, toolchain.version, toolchain.architecture)
+    return key_of(*files, *SHARED_FLAGS, toolchain.version, toolchain.architecture)
 
 
 def build(
@@ -58,12 +62,12 @@ def build(
 def environment(module: GoModule) -> dict[str, str]:
     """What `go` finds in its environment beside ours."""
     pins = {} if module.pins == USUAL_PINS else {"GOFLAGS": f"-modfile={module.pins}"}
-    return {**ENVIRONMENT, **pins, "CGO_ENABLED": "1" if module.cgo else "0"}
+    return {**ENVIRONMENT, **LAZY_COLLECTOR, **pins, "CGO_ENABLED": "1" if module.cgo else "0"}
 
 
 def command(module: GoModule, packages: Iterable[str], toolchain: Toolchain, out: Path) -> list[str]:
     """The `go build` line; without paths and version control stamps, so that any checkout builds the same bytes."""
-    words = [toolchain.program, "build", "-v", "-mod=readonly", "-trimpath", "-buildvcs=false"]
+    words = [toolchain.program, "build", "-v", *SHARED_FLAGS]
     return [*words, *module.flags, "-ldflags", " ".join(module.ldflags), "-o", f"{out}/", *packages]
 
 

@@ -88,7 +88,7 @@ def fields_and_gates(recipes: Recipes, release: str, toolchain: Toolchain, step:
     """What Kubernetes knows in configuration files, told by a program that is compiled with its own types."""
     step.tell("asking Kubernetes for its fields")
     module = recipes.of_release(GO_MODULE, release)
-    words = [toolchain.program, "run", "-mod=readonly", "-trimpath", "-buildvcs=false", f"./{PRINTER}"]
+    words = [toolchain.program, "run", *go_build.SHARED_FLAGS, f"./{PRINTER}"]
     said = run(
         words,
         timeout=COMPILE_SECONDS,
