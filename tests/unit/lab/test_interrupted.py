@@ -14,7 +14,7 @@ import pytest
 
 from fairlead_cli import contexts
 from fairlead_cli.images import archive
-from fairlead_cli.images.builder import Built
+from fairlead_cli.images.builder import Builder, Built
 from fairlead_cli.lab import bringup, controller_process, first_pod, front, images, kubectl, network, walk
 from fairlead_cli.lab.names import Lab
 from fairlead_cli.lab.network import Addresses
@@ -29,6 +29,9 @@ ADDRESSES = Addresses(IPv4Network("127.0.0.0/24"))
 def _alone(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("XDG_STATE_HOME", str(tmp_path / "state"))
     monkeypatch.setenv("FAIRLEAD_CONFIG", str(tmp_path / "config"))
+    monkeypatch.setenv("FAIRLEAD_CACHE", str(tmp_path / "cache"))
+    for making in ("build", "load", "binary", "vocabulary"):
+        monkeypatch.setattr(Builder, making, lambda *given: pytest.fail("a real build would begin here"))
 
 
 def nothing_was_made() -> None:
@@ -105,6 +108,12 @@ class Stock(images.Stock):
         return self.get(*map(str, names))  # type: ignore[call-overload]
 
     load = build
+
+    def program(self, name: str, say: object) -> Path:
+        return self._archive.parent / "bin" / name
+
+    def vocabulary(self, say: object) -> None:
+        return None
 
 
 @pytest.fixture
