@@ -17,7 +17,7 @@ class _JumpingSelector(selectors.SelectSelector):
     loop: VirtualLoop
 
     def select(self, timeout: float | None = None) -> list[tuple[selectors.SelectorKey, int]]:
-        ready = super().select(0)
+        ready = super().select(0) if timeout != 0 else []  # the kernel is asked only before the clock jumps
         if ready:
             return ready
         if timeout is None:

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping
 from dataclasses import replace
 
+from fairlead_agent.machine.copies import changed
 from fairlead_agent.machine.health import SETTLE_SECONDS, answered, new_health, restarted
 from fairlead_agent.machine.instructions import Discard, Launch, ReadLogs, Restore, Retire, RunProbe, Signal, Start
 from fairlead_agent.machine.last_words import decisive_line, is_same_reason
@@ -84,7 +85,7 @@ def probed(view: View, instruction: RunProbe, value: ProbeResult, now: Moment) -
     health = view.health.get(instruction.container_id)
     if health is None:
         return view
-    view = replace(view, health={**view.health, instruction.container_id: answered(health, value, now)})
+    view = changed(view, health={**view.health, instruction.container_id: answered(health, value, now)})
     return _start_succeeded(view, instruction.component) if value.healthy else view
 
 

@@ -11,6 +11,7 @@ from dataclasses import replace
 from itertools import chain
 
 from fairlead_agent.machine import health, inputs, next_step, questions, removals, renewal, start_order
+from fairlead_agent.machine.copies import changed
 from fairlead_agent.machine.instructions import ApplyObject, Ask, Inspect, Instruction, ListContainers
 from fairlead_agent.machine.view import Moment, View
 
@@ -38,6 +39,8 @@ def decide(view: View, now: Moment) -> tuple[Instruction, ...]:
 
 def issued(view: View, instructions: tuple[Instruction, ...], now: Moment) -> View:
     """The view once these instructions are under way."""
+    if not instructions:
+        return view
     for instruction in instructions:
         if isinstance(instruction, ListContainers):
             view = replace(view, listing_due=now.tick(LISTING_SECONDS))
@@ -47,7 +50,7 @@ def issued(view: View, instructions: tuple[Instruction, ...], now: Moment) -> Vi
             view = replace(view, questions_due=now.tick(questions.ASK_SECONDS))
         elif isinstance(instruction, ApplyObject):
             view = removals.applying(view, instruction.spec)
-    return replace(view, in_flight={**view.in_flight, **{item.lane: item for item in instructions}})
+    return changed(view, in_flight={**view.in_flight, **{item.lane: item for item in instructions}})
 
 
 def seconds_to_wait(view: View, now: Moment) -> float:

@@ -107,11 +107,14 @@ def probe_of(view: View, task: TaskSpec, container: Container) -> Probe:
 def probes(view: View, now: Moment) -> Iterator[Instruction]:
     for task in view.assignment.tasks:
         container = view.current(task.component)
-        if container is None or task.kind is TaskKind.JOB or standing(view, task) is Standing.FOREIGN:
+        health = view.health.get(container.id) if container is not None else None
+        if container is None or health is None or health.due > now.steady:
             continue
-        health, probe = view.health.get(container.id), probe_of(view, task, container)
+        if task.kind is TaskKind.JOB or standing(view, task) is Standing.FOREIGN:
+            continue
+        probe = probe_of(view, task, container)
         running = container.status is ContainerStatus.RUNNING and probe.kind is not ProbeKind.UNSPECIFIED
-        if running and health is not None and health.due <= now.steady and view.free(f"probe/{task.component}", now):
+        if running and view.free(f"probe/{task.component}", now):
             yield RunProbe(task.component, container.id, probe)
 
 

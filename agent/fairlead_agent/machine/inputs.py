@@ -16,7 +16,7 @@ from fairlead_agent.machine.instructions import (
     certificate_lane,
 )
 from fairlead_agent.machine.standing import Standing, needs_image, standing, stands
-from fairlead_agent.machine.view import Fallback, Moment, View
+from fairlead_agent.machine.view import CertificateState, Fallback, Moment, View
 from fairlead_wire.assignment import CertificateSpec, FileSpec
 from fairlead_wire.task import OnChange, TaskSpec, canonical_json, digest
 
@@ -64,7 +64,12 @@ def certificate_serves(view: View, spec: CertificateSpec) -> bool:
     state = view.certificates.get(spec.path)
     if state is None:
         return False
-    return (state.good and state.spec == spec) or (state.present and not view.online)
+    return (state.good and _is_of(state, spec)) or (state.present and not view.online)
+
+
+def _is_of(state: CertificateState, spec: CertificateSpec) -> bool:
+    """Asked of each certificate several times a turn, and mostly it is the very same object."""
+    return state.spec is spec or state.spec == spec
 
 
 def waits_for(view: View, task: TaskSpec) -> str:
@@ -112,7 +117,7 @@ def keep(view: View, now: Moment) -> Iterator[Instruction]:
 def _inspection(view: View, now: Moment) -> Iterator[Instruction]:
     files, certificates = wanted_files(view), wanted_certificates(view)
     unknown = any(path not in view.files for path in files) or any(
-        (state := view.certificates.get(spec.path)) is None or state.spec != spec for spec in certificates
+        (state := view.certificates.get(spec.path)) is None or not _is_of(state, spec) for spec in certificates
     )
     due = view.inspection_due <= now.steady
     if (files or certificates) and (due or unknown) and view.free("inspection", now):
@@ -165,7 +170,7 @@ def _certificates(view: View, now: Moment) -> Iterator[Instruction]:
 
 def _is_to_be_issued(view: View, spec: CertificateSpec, now: Moment) -> bool:
     state = view.certificates.get(spec.path)
-    if state is None or state.spec != spec or spec.key in view.refusals:
+    if state is None or not _is_of(state, spec) or spec.key in view.refusals:
         return False  # not known yet: the inspection comes first
     return not state.good or renewal.component_due(state.not_before, state.not_after, now.wall)
 
@@ -173,8 +178,8 @@ def _is_to_be_issued(view: View, spec: CertificateSpec, now: Moment) -> bool:
 def _images(view: View, now: Moment) -> Iterator[Instruction]:
     if not view.engine or not view.listed:
         return
-    wanted = {task.image for task in view.assignment.tasks if needs_image(view, task)}
-    for reference in sorted(wanted - view.images):
+    lacking = (task for task in view.assignment.tasks if task.image not in view.images)
+    for reference in sorted({task.image for task in lacking if needs_image(view, task)}):
         if view.free(f"image/{reference}", now):
             yield EnsureImage(reference)
 

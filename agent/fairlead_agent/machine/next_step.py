@@ -50,8 +50,8 @@ def steps(view: View, now: Moment) -> Iterator[Instruction]:
 
 
 def _absent(view: View, task: TaskSpec, now: Moment) -> Instruction | None:
-    ready = not has_ended(view, task) and task.image in view.images and not waits_for(view, task)
-    if not ready or not _may_start(view, task, now) or waits_to_start(view, task, now):
+    ready = not has_ended(view, task) and task.image in view.images and _may_start(view, task, now)
+    if not ready or waits_to_start(view, task, now) or waits_for(view, task):
         return None
     return _launch(view, task)
 

@@ -9,6 +9,7 @@ from typing import Any
 from fairlead_agent.machine import container_results as containers
 from fairlead_agent.machine import host_results as host
 from fairlead_agent.machine import questions
+from fairlead_agent.machine.copies import changed
 from fairlead_agent.machine.instructions import (
     ApplyObject,
     Ask,
@@ -49,7 +50,7 @@ def settle(view: View, outcome: Outcome, now: Moment, random: float) -> View:
     """The view after an instruction ended, well or not; `random` in [0, 1) spreads the back-off."""
     instruction = outcome.instruction
     left = {lane: item for lane, item in view.in_flight.items() if lane != instruction.lane}
-    view = replace(view, in_flight=left, settled=view.settled + 1)
+    view = changed(view, in_flight=left, settled=view.settled + 1)
     if isinstance(instruction, TaskInstruction):
         view = _touched(view, instruction.component, now)
     if isinstance(outcome, Done):

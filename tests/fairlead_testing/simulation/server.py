@@ -87,8 +87,10 @@ class SimulatedServer:
     loop: Loop = field(init=False)
     _warm: dict[str, float] = field(default_factory=dict)
     _held: Assignment = field(default_factory=Assignment)
+    _valid: View | None = None
 
     def __post_init__(self) -> None:
+        self._time = asyncio.get_running_loop().time  # to ask for the loop is a system call each time
         self.link = Link(self._message_delay)
         self.engine = WatchedEngine(f"docker@{self.name}", lambda: int(self.wall() * 1000), self.story, self.breach)
         self.engine.started = self._started
@@ -96,7 +98,7 @@ class SimulatedServer:
         self.daemon, self.process = Process(f"dockerd@{self.name}"), Process(f"agent@{self.name}")
 
     def steady(self) -> float:
-        return asyncio.get_running_loop().time()
+        return self._time()
 
     def wall(self) -> float:
         return EPOCH + self.skew + self.steady()
@@ -179,8 +181,11 @@ class SimulatedServer:
 
     def _check(self, view: View, instructions: tuple[Instruction, ...]) -> None:
         try:
-            validate_view(view)
-            validate_instructions(view, instructions)
+            if view is not self._valid:
+                validate_view(view)
+                self._valid = view
+            if instructions:
+                validate_instructions(view, instructions)
         except AssertionError as error:
             self.breach(f"{self.name}: {error}")
         if view.assignment is not self._held:
