@@ -1,0 +1,3 @@
+FROM fairlead/network-base:1
+COPY bin/network-policies /usr/local/bin/
+ENTRYPOINT ["/usr/local/bin/network-policies"]
