@@ -19,9 +19,20 @@ COMPONENTS = (
     "coredns",
     "pause",
 )
+ADDONS = (
+    "local-path-provisioner",
+    "busybox",
+    "metallb-controller",
+    "metallb-speaker",
+    "metrics-server",
+    "network-policies",
+    "traefik",
+    "gateway-api",
+)
+"""What a cluster runs if its spec says so. Older bundles have none of them."""
 OWN = ("agent", "controller")
 REGISTRY = "registry"  # runs beside the controller and, as a pull-through cache, on each zone's seed
-EVERYWHERE = (*COMPONENTS, *OWN, REGISTRY)
+EVERYWHERE = (*COMPONENTS, *ADDONS, *OWN, REGISTRY)
 FOR_THE_LAB = ("python-base", "lab-node", "nginx")
 """What `fairlead lab up --bundle` needs beside: servers, their first layers, and the pod that it walks through."""
 LAB_PROGRAMS = ("kubectl",)

@@ -216,8 +216,11 @@ class Builder:
             placed[program.path] = job.scratch / program.name
             folder = self.recipes.module_folder(program.module)
             c_build.build(program, folder, self._toolchain, placed[program.path], job.step)
+        files: dict[str, Path] = {}
+        for some in job.recipe.module_files:
+            files |= go_build.module_files(some, self.recipes.module_folder(some.module), self._toolchain, job.step)
         job.step.tell("writing the archive")
-        static_image.build(job, placed, self._authorities if job.recipe.authorities else None)
+        static_image.build(job, placed, self._authorities if job.recipe.authorities else None, files)
 
     def _dockerfile(self, job: Job) -> None:
         binaries = {one.name: self._program(one) for one in job.recipe.binaries}

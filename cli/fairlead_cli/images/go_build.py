@@ -4,15 +4,17 @@ from __future__ import annotations
 
 import re
 import shutil
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Iterator, Mapping
+from contextlib import contextmanager
 from pathlib import Path
 
-from fairlead_cli.images import host_tools
-from fairlead_cli.images.cache import Cache, key_of
+from fairlead_cli.images import go_trim, host_tools
+from fairlead_cli.images.cache import Cache, key_of, tree_digest
+from fairlead_cli.images.errors import ImageError
 from fairlead_cli.images.go_toolchain import ENVIRONMENT, Toolchain
 from fairlead_cli.images.process import run
 from fairlead_cli.images.progress import Step
-from fairlead_cli.images.recipe import GoModule
+from fairlead_cli.images.recipe import GoModule, ModuleFiles
 
 LIST_SECONDS = 900.0  # downloads the modules too
 BUILD_SECONDS = 5400.0
@@ -32,7 +34,8 @@ def module_key(module: GoModule, folder: Path, toolchain: Toolchain) -> str:
     pins = folder / module.pins
     paths = [pins, pins.with_suffix(".sum"), folder / "module.toml", *sorted(folder.glob(OWN_SOURCES))]
     files = [path.read_bytes() for path in paths]
-    return key_of(*files, *SHARED_FLAGS, toolchain.version, toolchain.architecture)
+    stand_ins = [tree_digest(folder / go_trim.STAND_INS)] if module.trimmed else []
+    return key_of(*files, *stand_ins, *SHARED_FLAGS, toolchain.version, toolchain.architecture)
 
 
 def build(
@@ -53,10 +56,21 @@ def build(
             host_tools.need("gcc", f"a part of {name} is C", step)
         for library in module.libraries:
             host_tools.need_library(library, f"{name} is linked with it", step)
-        with cache.scratch() as scratch:
-            _compile(module, folder, missing, toolchain, scratch, step)
+        with cache.scratch() as scratch, sources(module, folder, toolchain, cache, step) as ready:
+            _compile(module, ready, missing, toolchain, scratch, step)
             _keep(missing, scratch, paths, cache)
     return paths
+
+
+@contextmanager
+def sources(module: GoModule, folder: Path, toolchain: Toolchain, cache: Cache, step: Step) -> Iterator[Path]:
+    """Where `go` is to run, for the length of a block: the module's folder, or a copy if something is trimmed."""
+    if not module.trimmed:
+        yield folder
+        return
+    with cache.scratch() as scratch:
+        go_trim.stage(module, folder, lambda one: module_source(one, folder, toolchain, step), scratch / folder.name)
+        yield scratch / folder.name
 
 
 def environment(module: GoModule) -> dict[str, str]:
@@ -89,6 +103,14 @@ def module_source(package: str, folder: Path, toolchain: Toolchain, step: Step) 
     for words in ([go, "mod", "download", package], [go, "list", "-m", "-f", "{{.Dir}}", package]):
         said = run(words, timeout=LIST_SECONDS, advice=ADVICE, cwd=folder, env=ENVIRONMENT, on_tick=step.tick)
     return Path(said.splitlines()[-1])
+
+
+def module_files(wanted: ModuleFiles, folder: Path, toolchain: Toolchain, step: Step) -> dict[str, Path]:
+    """Files of a pinned module by their paths in the image. Raises ImageError if there are none."""
+    found = sorted(module_source(wanted.package, folder, toolchain, step).glob(wanted.source))
+    if not found:
+        raise ImageError(f"{wanted.package} has no {wanted.source}.", "Correct `module_files` in the recipe.")
+    return {f"{wanted.path}/{path.name}": path for path in found}
 
 
 def _compile(

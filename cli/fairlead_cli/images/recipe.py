@@ -62,6 +62,16 @@ class CProgram(Strict):
     flags: tuple[str, ...] = ()
 
 
+class ModuleFiles(Strict):
+    """Files out of a Go module: `module` is the folder with the go.mod that pins it, `package` the module's path,
+    `source` a pattern of paths in it, `path` their folder in the image."""
+
+    module: str
+    package: str
+    source: str
+    path: AbsolutePath
+
+
 class Recipe(Strict):
     """One image. `kind` says how it comes to be:
 
@@ -79,6 +89,7 @@ class Recipe(Strict):
     python: Literal["", "dependencies", "project"] = ""  # dockerfile: what it finds in python/
     binaries: tuple[Binary, ...] = ()
     c_programs: tuple[CProgram, ...] = ()
+    module_files: tuple[ModuleFiles, ...] = ()
     files: dict[AbsolutePath, str] = {}  # path in the image → file beside the recipe
     links: dict[AbsolutePath, AbsolutePath] = {}
     vocabulary: bool = False  # dockerfile: finds in vocabularies/ what the components of the release know
@@ -92,15 +103,20 @@ class Recipe(Strict):
 
     @property
     def modules(self) -> list[str]:
-        """The Go modules that its programs come from."""
-        return sorted({part.module for part in self.binaries} | {part.module for part in self.c_programs})
+        """The Go modules that its programs and files come from."""
+        return sorted({part.module for part in self.binaries} | self.sources)
+
+    @property
+    def sources(self) -> set[str]:
+        """The Go modules of which it takes what Go does not compile."""
+        return {part.module for part in self.c_programs} | {part.module for part in self.module_files}
 
     @model_validator(mode="after")
     def _fits_its_kind(self) -> Recipe:
         if self.kind == "static" and any(binary.path is None for binary in self.binaries):
             raise ValueError("each binary of a static image needs a `path`")
-        if self.kind == "static" and not self.entrypoint:
-            raise ValueError("a static image needs an `entrypoint`: nothing else says what it runs")
+        if self.kind == "static" and not (self.entrypoint or self.command):
+            raise ValueError("a static image needs an `entrypoint` or a `command`: nothing else says what it runs")
         if self.kind == "dockerfile" and not self.base:
             raise ValueError("a dockerfile image needs a `base`: the recipe that its FROM names")
         if self.kind == "debian" and not self.suite:
@@ -108,11 +124,19 @@ class Recipe(Strict):
         return self
 
 
+class Trimmed(Strict):
+    """A Go module that is compiled without some of its files and folders."""
+
+    package: str
+    without: tuple[str, ...] = Field(min_length=1)
+
+
 class GoModule(Strict):
     """A folder with a go.mod: how its programs are built. `binaries`: our name → Go package.
 
     `libraries`: those of C that they need, by their names for pkg-config. `flags`: more words for `go build`. `pins`:
-    the file beside it that has the versions; their digests are in the .sum of that name.
+    the file beside it that has the versions; their digests are in the .sum of that name. `newer`: libraries that it
+    keeps in a later version than Kubernetes has. `trimmed`: by the name of the folder with what stands in.
     """
 
     cgo: bool
@@ -120,6 +144,8 @@ class GoModule(Strict):
     libraries: tuple[str, ...] = ()
     flags: tuple[str, ...] = ()
     ldflags: tuple[str, ...] = ()
+    newer: tuple[str, ...] = ()
+    trimmed: dict[str, Trimmed] = {}
     binaries: dict[str, str] = Field(min_length=1)
 
 
@@ -224,9 +250,8 @@ def _dangling(loaded: Recipes) -> Iterator[Problem]:
             module = loaded.modules.get(binary.module)
             if module is None or binary.name not in module.binaries:
                 yield Problem(f"{name}/recipe.toml", f"Go module `{binary.module}` has no `{binary.name}`")
-        for program in recipe.c_programs:
-            if program.module not in loaded.modules:
-                yield Problem(f"{name}/recipe.toml", f"there is no Go module `{program.module}`")
+        for absent in sorted(recipe.sources - loaded.modules.keys()):
+            yield Problem(f"{name}/recipe.toml", f"there is no Go module `{absent}`")
         for file in recipe.files.values():
             if not (loaded.recipe_folder(name) / file).is_file():
                 yield Problem(f"{name}/recipe.toml: files", f"there is no file `{file}` beside it")

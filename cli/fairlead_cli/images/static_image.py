@@ -14,10 +14,13 @@ AUTHORITIES = "/etc/ssl/certs/ca-certificates.crt"  # where Go looks first
 SEARCH_PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 
 
-def build(job: Job, programs: dict[str, Path], authorities: bytes | None = None) -> None:
-    """Writes the image's archive; `programs` is path in the image → built program."""
+def build(
+    job: Job, programs: dict[str, Path], authorities: bytes | None = None, files: dict[str, Path] | None = None
+) -> None:
+    """Writes the image's archive; `programs` and further `files` are by their paths in the image."""
     layer = job.scratch / "layer.tar"
-    layers.write(contents(job.recipe, job.folder, programs, authorities), layer)
+    further: dict[str, Entry] = {path: File(source) for path, source in (files or {}).items()}
+    layers.write(contents(job.recipe, job.folder, programs, authorities) | further, layer)
     blob = archive.adopt_blob(job.scratch, layer)
     document = archive.configuration(settings(job.recipe, job.key), [blob], job.architecture, "fairlead images build")
     config = archive.add_blob(job.scratch, archive.canonical(document))

@@ -17,6 +17,7 @@ from fairlead_cli.bundle import docker_archive
 from fairlead_cli.bundle import load as loading
 from fairlead_cli.bundle.document import ImageEntry
 from fairlead_cli.bundle.opened import Bundle, chosen
+from fairlead_cli.bundle.release import ADDONS
 from fairlead_cli.images import archive, vocabulary
 from fairlead_cli.images.builder import Built, name_in_full
 from fairlead_cli.images.cache import Cache, default_root, key_of
@@ -32,13 +33,16 @@ CONTROLLER = "controller"
 
 
 class BundleStock(images.Stock):
-    """The images of one run, out of a bundle that was verified. Raises Invalid if the lab needs more than it has."""
+    """The images of one run, out of a bundle that was verified. Raises Invalid if the lab needs more than it has.
+
+    Images of add-ons that it lacks are left out of every answer.
+    """
 
     def __init__(self, bundle: Bundle, cache: Cache | None = None) -> None:
         super().__init__()
         self._bundle = bundle
         self._cache = cache or Cache(default_root(os.environ, Path.home()))
-        wanted = {*images.ON_SERVERS, *images.FOR_THE_LAB, images.AGENT}
+        wanted = {*images.ON_SERVERS, *images.FOR_THE_LAB, images.AGENT} - {*ADDONS}
         lacking = sorted(wanted - {entry.name for entry in bundle.document.images})
         if lacking:
             told = f"The bundle {bundle.path} was not made for a lab: it lacks {', '.join(lacking)}."
@@ -46,6 +50,7 @@ class BundleStock(images.Stock):
 
     def find(self, names: Sequence[str]) -> list[Built] | None:
         """The images whose archives are there, or need not be; None when one has to be written first."""
+        names = self._offered(names)
         found = {name: self._as_built(name) for name in names}
         there = {name for name, one in found.items() if one.archive.exists()}
         for name in there:
@@ -55,7 +60,7 @@ class BundleStock(images.Stock):
 
     def build(self, names: Sequence[str], say: Say) -> list[Built]:
         """The images, each with its archive."""
-        for name in names:
+        for name in self._offered(names):
             built = self._as_built(name)
             if not built.archive.exists():
                 say(f"{name}: writing its archive")
@@ -71,6 +76,10 @@ class BundleStock(images.Stock):
         loading.to_engine(self._bundle, chosen(self._bundle, names), Engine(), step)
         self._built |= {name: self._as_built(name) for name in names}
         return self.get(*names)
+
+    def get(self, *names: str) -> list[Built]:
+        """Images that an earlier step found or built."""
+        return super().get(*self._offered(names))
 
     def program(self, name: str, say: Say) -> Path:
         """A program that the bundle has, as a file. Raises Invalid if it has none of that name."""
@@ -129,6 +138,9 @@ class BundleStock(images.Stock):
             source.seek(config.offset)
             labels = json.loads(source.read(config.size)).get("config", {}).get("Labels") or {}
         return str(labels.get(archive.KEY_LABEL, ""))
+
+    def _offered(self, names: Sequence[str]) -> list[str]:
+        return [name for name in names if name not in ADDONS or self.has(name)]
 
     def _entry(self, name: str) -> ImageEntry:
         [entry] = chosen(self._bundle, [name])

@@ -7,6 +7,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
+from fairlead_cli.bundle.release import ADDONS
 from fairlead_cli.images import archive
 from fairlead_cli.images.builder import Builder, Built
 from fairlead_cli.images.progress import Progress
@@ -35,6 +36,7 @@ COMPONENTS = (
     "api-proxy",
     "keepalived",
     IDLE,
+    *ADDONS,
 )
 # What every server has before its agent comes: what the agent's image stands on, too, since that seldom changes.
 ON_SERVERS = (*COMPONENTS, AGENT_BASE)

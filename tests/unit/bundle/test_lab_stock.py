@@ -10,6 +10,7 @@ import pytest
 
 from fairlead_cli.bundle import create
 from fairlead_cli.bundle.opened import Bundle, open_bundle
+from fairlead_cli.bundle.release import ADDONS
 from fairlead_cli.images import archive, vocabulary
 from fairlead_cli.images.builder import Builder
 from fairlead_cli.images.cache import Cache
@@ -184,3 +185,13 @@ def test_a_lab_is_of_the_release_that_its_bundle_has(bundle: Bundle, cache: Cach
     with pytest.raises(Invalid, match=r"no release v1\.30\.0") as refused:
         release_of("v1.30.0", None)
     assert "v1.37.2, v1.37.3" in refused.value.next_step
+
+
+def test_a_bundle_from_before_the_addons_gives_what_it_has(tmp_path: Path, cache: Cache) -> None:
+    given = [small_bundle.image(tmp_path / "blobs", name, {f"/{name}": b""}) for name in ALL if name not in ADDONS]
+    create.write(small_bundle.filled(given, {}), tmp_path / "old.tar", small_bundle.step())
+    stock = BundleStock(open_bundle(tmp_path / "old.tar"), cache)
+    assert stock.find(images.ON_SERVERS) is None
+    built = stock.build(images.ON_SERVERS, lambda _: None)
+    assert {one.name for one in built} == {*images.ON_SERVERS} - {*ADDONS}
+    assert stock.find(images.ON_SERVERS) == stock.get(*images.ON_SERVERS) == built

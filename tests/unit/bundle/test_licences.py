@@ -196,3 +196,9 @@ def test_a_bundle_without_known_licences_says_so(tmp_path: Path) -> None:
     document = small_bundle.filled([small_bundle.image(tmp_path, "tool", go)]).document
     assert [part.licence for part in document.images[0].parts if part.name == "example.com/new"] == [UNKNOWN]
     assert json.loads(document.content())["images"][0]["project"]["licence"] == UNKNOWN
+
+
+def test_a_trimmed_module_is_listed_and_a_folder_of_ours_is_not() -> None:
+    trimmed = "mod\texample.com/tool\tv1.2.0\n=>\t./_instead/tool\t(devel)\t\n\n"
+    ours = f"dep\texample.com/ext\t{go_info.UNPUBLISHED}\n=>\t./_instead/ext\t(devel)\t\n"
+    assert list(go_info.modules(trimmed + ours)) == [go_info.Module("example.com/tool", "v1.2.0")]

@@ -22,8 +22,8 @@ from fairlead_wire.errors import Invalid
 
 GO = """#!/bin/sh
 case $1 in
-env) echo ${FAKE_GO_VERSION:-go1.26.0}; echo amd64 ;;
-list) echo errors; echo example.com/tool/part; echo example.com/tool/v3 ;;
+env) echo ${FAKE_GO_VERSION:-go1.26.4}; echo amd64 ;;
+list) [ "$2" = -m ] && exec pwd; echo errors; echo example.com/tool/part; echo example.com/tool/v3 ;;
 build)
     echo "go: downloading example.com/tool v3.0.0"
     echo errors; echo example.com/tool/part; echo example.com/tool/v3
@@ -151,7 +151,7 @@ def test_an_old_go_is_passed_over_for_one_that_will_do(tmp_path: Path, checkout:
     (old / "go").chmod(0o755)
     good = str(tmp_path / "bin" / "go")
     found = go_toolchain.find(Cache(tmp_path / "cache"), step(), str(old), [good])
-    assert found == go_toolchain.Toolchain(good, "go1.26.0", "amd64")
+    assert found == go_toolchain.Toolchain(good, "go1.26.4", "amd64")
 
 
 def test_looking_for_images_fetches_no_compiler(checkout: Path, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -169,15 +169,15 @@ def test_no_go_and_no_pip_says_what_to_install(tmp_path: Path) -> None:
     python = tmp_path / "python"
     python.write_text("#!/bin/sh\necho No module named pip; exit 1\n", encoding="utf-8")
     python.chmod(0o755)
-    with pytest.raises(ImageError, match=r"There is no Go 1\.26 or newer") as caught:
+    with pytest.raises(ImageError, match=r"There is no Go 1\.26\.4 or newer") as caught:
         go_toolchain.find(Cache(tmp_path / "cache"), step(), str(tmp_path), [], str(python))
-    assert "Install Go 1.26 or newer" in caught.value.next_step
+    assert "Install Go 1.26.4 or newer" in caught.value.next_step
     assert [path for path in (tmp_path / "cache").rglob("*") if path.is_file()] == []
 
 
 @pytest.mark.parametrize(
     ("version", "enough"),
-    [("go1.26.8", True), ("go1.27rc1", True), ("go2.0", True), ("go1.19.8", False), ("devel", False)],
+    [("go1.26.8", True), ("go1.27rc1", True), ("go2.0", True), ("go1.26.3", False), ("devel", False)],
 )
 def test_which_go_is_new_enough(version: str, enough: bool) -> None:
     assert go_toolchain.new_enough(version) is enough
@@ -249,3 +249,14 @@ def test_whether_a_registry_answers_is_asked_once(
 
 def test_a_registry_that_nobody_serves_does_not_answer() -> None:
     assert Registries("http://127.0.0.1:1/v2/").answer() is False
+
+
+def test_files_are_taken_out_of_a_module_and_missed_where_it_has_none(checkout: Path, tmp_path: Path) -> None:
+    wish = '[[module_files]]\nmodule = "tool"\npackage = "example.com/tool"\nsource = "*.yaml"\npath = "/kinds"\n'
+    (checkout / "deploy/images/thing/recipe.toml").write_text(RECIPE + wish, encoding="utf-8")
+    with pytest.raises(ImageError, match=r"example\.com/tool has no \*\.yaml"):
+        builder(checkout).build()
+    (checkout / "deploy/images/go/tool/a.yaml").write_bytes(b"kind: A")
+    [image] = archive.in_place(builder(checkout).build()["thing"].archive)
+    assert archive.copy_file(image, "kinds/a.yaml", tmp_path / "taken")
+    assert (tmp_path / "taken").read_bytes() == b"kind: A"

@@ -17,6 +17,8 @@ INLINE = 2  # the flag of Go 1.18 and newer: strings follow the header
 GUARD = 16
 CHUNK = 4 << 20
 MOST_BYTES = 4 << 20  # of one string
+FOLDER = "(devel)"  # the version of what was built from a folder
+UNPUBLISHED = "v0.0.0-00010101000000-000000000000"  # what is required of a module that exists only as a folder
 
 
 @dataclass(frozen=True)
@@ -70,12 +72,14 @@ def modules(text: str) -> Iterator[Module]:
     last: Module | None = None
     for line in text.splitlines():
         kind, *words = line.split("\t")
+        if kind == "=>" and words[1:2] == [FOLDER] and last and last.version != UNPUBLISHED:
+            continue  # a trimmed copy is still that module
         if kind == "=>":
             last = None  # what it replaces was not built
         if last:
             yield last
         last = Module(words[0], words[1]) if kind in ("mod", "dep", "=>") and len(words) > 1 else None
-        if last and last.version == "(devel)":
+        if last and last.version == FOLDER:
             last = None
     if last:
         yield last

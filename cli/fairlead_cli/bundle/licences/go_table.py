@@ -2,8 +2,8 @@
 
     python -m fairlead_cli.bundle.licences.go_table
 
-makes it anew from the programs in the cache and from the sources that Go keeps of their modules. Run it after a
-version under deploy/images/go was raised.
+brings it up to date from the programs in the cache and from the sources that Go keeps of their modules. Run it after a
+version under deploy/images/go was raised. Other modules stay: pulled images have more of them than our builds.
 """
 
 from __future__ import annotations
@@ -63,7 +63,7 @@ def licences_in(folder: Path) -> set[str]:
 def main() -> int:
     told = subprocess.run(["go", "env", "GOMODCACHE"], check=True, capture_output=True, text=True, timeout=GO_SECONDS)
     programs = sorted((default_root(os.environ, Path.home()) / "go").glob("*/*"))
-    table = survey(programs, Path(told.stdout.strip()))
+    table = {**known(), **survey(programs, Path(told.stdout.strip()))}
     content = json.dumps(table, indent=0, sort_keys=True) + "\n"
     Path(__file__).with_name(TABLE).write_text(content, encoding="ascii")
     unknown = [path for path, licence in table.items() if licence == UNKNOWN]

@@ -1,0 +1,7 @@
+package consulcatalog
+
+import "github.com/traefik/traefik/v3/pkg/provider/absent"
+
+const ProviderName = "consulcatalog"
+
+type ProviderBuilder = absent.Provider

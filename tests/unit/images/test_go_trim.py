@@ -1,0 +1,49 @@
+"""A pinned module is compiled from a copy that lacks some of it, and has our files in their place."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+import pytest
+
+from fairlead_cli.images import go_build, go_trim
+from fairlead_cli.images.cache import files_of
+from fairlead_cli.images.errors import ImageError
+from fairlead_cli.images.go_toolchain import Toolchain
+from fairlead_cli.images.recipe import GoModule, Trimmed
+
+STAND_IN = "ours/_instead/tool/cloud/absent.go"
+
+
+@pytest.fixture
+def place(tmp_path: Path) -> Path:
+    theirs = (f"theirs/{name}" for name in ("main.go", "main_test.go", "big.go", "cloud/a/b.go", "kept/cloud/c.go"))
+    for name in ("ours/go.mod", "ours/go.sum", "ours/module.toml", STAND_IN, *theirs):
+        (tmp_path / name).parent.mkdir(parents=True, exist_ok=True)
+        (tmp_path / name).touch()
+    return tmp_path
+
+
+def without(*paths: str) -> GoModule:
+    trimmed = {"tool": Trimmed(package="example.com/tool", without=paths)}
+    return GoModule(cgo=False, binaries={"tool": "example.com/tool"}, trimmed=trimmed)
+
+
+def test_the_copy_has_the_rest_and_the_stand_ins(place: Path) -> None:
+    go_trim.stage(without("cloud", "big.go"), place / "ours", lambda _: place / "theirs", place / "out")
+    copy = place / "out/_instead/tool"
+    assert {str(path.relative_to(copy)) for path in files_of(copy)} == {"main.go", "kept/cloud/c.go", "cloud/absent.go"}
+    assert b"replace example.com/tool => ./_instead/tool" in (place / "out/go.mod").read_bytes()
+    assert not (place / "ours/go.mod").read_bytes()
+
+
+def test_what_a_new_version_no_longer_has_is_told(place: Path) -> None:
+    with pytest.raises(ImageError, match="has no moved to leave out"):
+        go_trim.stage(without("cloud", "moved"), place / "ours", lambda _: place / "theirs", place / "out")
+
+
+def test_another_stand_in_is_another_program(place: Path) -> None:
+    given = without("cloud"), place / "ours", Toolchain("go", "go1.26.8", "amd64")
+    before = go_build.module_key(*given)
+    (place / STAND_IN).write_bytes(b"package cloud")
+    assert go_build.module_key(*given) != before
