@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from pathlib import Path
 
 import pytest
@@ -139,3 +140,10 @@ def test_a_recipe_that_lacks_what_its_kind_needs_is_refused(tmp_path: Path, text
 def test_without_recipes_the_message_says_where_they_come_from(tmp_path: Path) -> None:
     with pytest.raises(Invalid, match="Install Fairlead again"):
         recipe.load(tmp_path)
+
+
+def test_our_coredns_has_every_plugin_that_nodes_are_given(shipped: recipe.Recipes) -> None:
+    given = "".join(path.read_text(encoding="utf-8") for path in (ROOT / "tests/unit/plan/golden").rglob("Corefile"))
+    named = set(re.findall(r"^    (\w+)", given.replace("prometheus", "metrics"), re.MULTILINE))
+    main = (shipped.module_folder("coredns") / "main.go").read_text(encoding="utf-8")
+    assert {"kubernetes"} <= named <= set(re.findall(r'plugin/(\w+)"', main))

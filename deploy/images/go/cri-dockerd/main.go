@@ -1,0 +1,26 @@
+// All of cri-dockerd. Its own main program imports Kubernetes' whole apiserver library, to wait for a signal.
+package main
+
+import (
+	"context"
+	"fmt"
+	"os"
+	"os/signal"
+	"syscall"
+
+	"github.com/Mirantis/cri-dockerd/cmd"
+	"k8s.io/component-base/logs"
+)
+
+func main() {
+	running, stopListening := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
+	context.AfterFunc(running, stopListening) // a second signal ends it at once
+	daemon := cmd.NewDockerCRICommand(running.Done())
+	logs.InitLogs()
+	err := daemon.Execute()
+	logs.FlushLogs()
+	if err != nil {
+		fmt.Fprintln(os.Stderr, err)
+		os.Exit(1)
+	}
+}

@@ -1,0 +1,2 @@
+// Package tencentvpc registers no backend. Upstream's brings the library of that cloud.
+package tencentvpc
