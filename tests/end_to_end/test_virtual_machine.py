@@ -1,7 +1,7 @@
 """A server with systemd, cgroup v2 and its own kernel: it joins at its first boot, runs a pod, reboots, and leaves.
 
 It is given what `fairlead provision cloud-init` prints, and nothing else of Fairlead's. Where no processor helps, it is
-emulated, which takes half an hour.
+emulated, which takes half an hour. Another one is given what `fairlead provision ignition` prints, and only joins.
 """
 
 from __future__ import annotations
@@ -16,8 +16,9 @@ import pytest
 from fairlead_cli.images.builder import Builder
 from fairlead_cli.lab import images, network, servers
 from fairlead_cli.lab.wait import until
+from fairlead_cli.render.first_boot import SCRIPT, UNIT
 from fairlead_testing.bare_servers import PAGE, BareServers, bare_servers
-from fairlead_testing.virtual_machine import VirtualMachine, virtual_machine
+from fairlead_testing.virtual_machine import VirtualMachine, by_cloud_init, by_ignition, virtual_machine
 
 pytestmark = [pytest.mark.long, pytest.mark.timeout(5400)]
 
@@ -38,31 +39,47 @@ find /etc /opt /root /srv /usr /var/lib -xdev -path /var/lib/docker -prune -o -p
 """
 
 
-@pytest.fixture(scope="module")
+@pytest.fixture
 def fleet() -> Iterator[BareServers]:
     """A controller that gives images, and a server of a lab, which will be the control plane."""
     with bare_servers("machine", count=1) as found:
-        for built in Builder().load(GIVEN).values():
-            for image in built.images:
-                given = found.fairlead("images", "push", image, timeout=300)
-                assert given.ok, given.errors
+        give(found, *GIVEN)
         found.join()
         found.patience = 6
         yield found
 
 
-@pytest.fixture(scope="module")
+@pytest.fixture
 def machine(fleet: BareServers, tmp_path_factory: pytest.TempPathFactory) -> Iterator[VirtualMachine]:
     """One that has joined by itself."""
     printed = fleet.fairlead("provision", "cloud-init", "--cluster", fleet.lab.name)
     assert printed.ok, printed.errors
-    with virtual_machine(tmp_path_factory.mktemp("machine"), fleet.lab.bridge, seed(fleet, printed.output)) as found:
-        found.wait_for_boot()
-        heard = partial(fleet.is_heard, NAME)
-        log = partial(found.shell, "journalctl --no-pager --lines 10 --unit fairlead-join")
-        until(heard, what=f"{NAME} joins by itself", timeout=JOIN_SECONDS, advice=log, period=2)
+    folder = tmp_path_factory.mktemp("machine")
+    with virtual_machine(folder, fleet.lab.bridge, by_cloud_init(folder, seed(fleet, printed.output))) as found:
+        wait_until_joined(fleet, found)
         fleet.nodes.append(NAME)
         yield found
+
+
+def give(fleet: BareServers, *recipes: str) -> None:
+    """Puts their images into the fleet's registry."""
+    for built in Builder().load(recipes).values():
+        for image in built.images:
+            given = fleet.fairlead("images", "push", image, timeout=300)
+            assert given.ok, given.errors
+
+
+def wait_until_joined(fleet: BareServers, machine: VirtualMachine) -> None:
+    machine.wait_for_boot()
+    assert machine.shell(f"systemctl is-enabled {UNIT} docker.service").split() == ["enabled", "enabled"]
+    log = partial(machine.shell, f"journalctl --no-pager --lines 10 --unit {UNIT}")
+    until(partial(fleet.is_heard, NAME), what=f"{NAME} joins by itself", timeout=JOIN_SECONDS, advice=log, period=2)
+
+
+def own_address(fleet: BareServers) -> str:
+    """The machine's, with its prefix."""
+    found = network.addresses(fleet.lab).range
+    return f"{found[PLACE]}/{found.prefixlen}"
 
 
 def seed(fleet: BareServers, user_data: str) -> dict[str, str]:
@@ -71,7 +88,7 @@ def seed(fleet: BareServers, user_data: str) -> dict[str, str]:
     settings = json.dumps(servers.daemon_settings(addresses.registry))
     write = f"mkdir -p /etc/docker && echo '{settings}' > /etc/docker/daemon.json"
     card = {
-        "addresses": [f"{addresses.range[PLACE]}/{addresses.range.prefixlen}"],
+        "addresses": [own_address(fleet)],
         "routes": [{"to": "default", "via": str(addresses.host)}],
         "nameservers": {"addresses": servers.resolvers_of(Path("/etc/resolv.conf").read_text(encoding="utf-8"))},
     }
@@ -97,6 +114,18 @@ def test_it_runs_pods_comes_back_after_a_reboot_and_leaves_clean(fleet: BareServ
         assert fleet.kubectl(*pod) == before_boot, "it is another pod"
     fleet.delete_cluster()
     assert traces(machine) == before
+
+
+def test_ignition_makes_it_join_at_its_first_boot(tmp_path_factory: pytest.TempPathFactory) -> None:
+    folder = tmp_path_factory.mktemp("machine")  # a socket's path has to be short
+    with bare_servers("ignition", count=1) as fleet:
+        give(fleet, images.AGENT)
+        printed = fleet.fairlead("provision", "ignition", "--cluster", fleet.lab.name)
+        assert printed.ok, printed.errors
+        given = by_ignition(folder, printed.output, NAME, own_address(fleet))
+        with virtual_machine(folder, fleet.lab.bridge, given) as machine:
+            wait_until_joined(fleet, machine)
+            assert machine.shell(f"find /etc -path {SCRIPT}") == "", "the script with the token is still there"
 
 
 def is_well(fleet: BareServers) -> bool:

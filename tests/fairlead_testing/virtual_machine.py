@@ -13,14 +13,15 @@ import socket
 import subprocess
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager, suppress
+from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
 from fairlead_cli.lab.processes import LabError, require, tail
 from fairlead_cli.lab.wait import until
-from fairlead_testing.debian_disk import Disk, debian_disk
+from fairlead_testing.debian_disk import CLOUD_INIT, IGNITION, Disk, System, debian_disk
 
-MEMORY, PROCESSORS = "3072", "2"
+MEMORY = "3072"
 BOOT_SECONDS = 900.0  # twenty where the processor helps
 ANSWER_SECONDS = 10.0
 CARD = "virtual-card"
@@ -66,6 +67,7 @@ class VirtualMachine:
         """Its boot's identifier, once systemd has started all there is to start. `after`: that of the boot before."""
 
         def booted() -> str | None:
+            assert "Kernel panic" not in self.console, self.console
             with suppress(OSError, ValueError, LabError):
                 code, state, _ = self.attempt(
                     "systemctl is-system-running --wait || true; cat /proc/sys/kernel/random/boot_id"
@@ -93,14 +95,47 @@ class VirtualMachine:
         return answer["return"]
 
 
-@contextmanager
-def virtual_machine(folder: Path, bridge: str, seed: Mapping[str, str]) -> Iterator[VirtualMachine]:
-    """Boots one whose card is at a bridge of this machine. `seed`: files for cloud-init, by name (NoCloud)."""
-    disk = debian_disk()
+@dataclass(frozen=True)
+class FirstBoot:
+    """A system and how it gets its user data: `words` for qemu, and those for its `kernel`."""
+
+    system: System
+    words: tuple[str, ...]
+    kernel: str = ""
+    processors: int = 2
+
+
+def by_cloud_init(folder: Path, seed: Mapping[str, str]) -> FirstBoot:
+    """`seed`: files for cloud-init, by name (NoCloud)."""
     given = folder / "seed"
     given.mkdir(parents=True)
     for name, text in seed.items():
         (given / name).write_text(text, encoding="utf-8")
+    drive = f"file.driver=vvfat,file.dir={given},file.label=CIDATA,format=raw,if=virtio,readonly=on"
+    return FirstBoot(CLOUD_INIT, ("-drive", drive))
+
+
+def by_ignition(folder: Path, config: str, name: str, address: str) -> FirstBoot:
+    """Ignition reads `config` from qemu's firmware; systemd is told the name and the address (with its prefix).
+
+    For one boot only: no boot loader takes `ignition.firstboot` away afterwards. One processor is enough to join;
+    with two emulated ones on a busy machine the kernel was seen to panic.
+    """
+    card = f"[Match]\nName=eth0\n[Network]\nAddress={address}\nLinkLocalAddressing=no\n"
+    words: list[str] = []
+    for key, text in (("com.coreos/config", config), ("io.systemd.credentials/network.network.10-card", card)):
+        file = folder / Path(key).name
+        file.write_text(text, encoding="utf-8")
+        words += ["-fw_cfg", f"name=opt/{key},file={file}"]
+    # Ignition enables units by presets, which systemd follows at a first boot alone; nobody answers its questions then.
+    systemd = f"systemd.condition_first_boot=yes systemd.firstboot=no systemd.hostname={name}"
+    return FirstBoot(IGNITION, tuple(words), f"ignition.firstboot ignition.platform.id=qemu {systemd}", processors=1)
+
+
+@contextmanager
+def virtual_machine(folder: Path, bridge: str, given: FirstBoot) -> Iterator[VirtualMachine]:
+    """Boots one whose card is at a bridge of this machine."""
+    disk = debian_disk(given.system)
     with _card(bridge), (folder / "qemu.log").open("wb") as log:
         process = subprocess.Popen(_words(folder, disk, given), stdin=subprocess.DEVNULL, stdout=log, stderr=log)
         try:
@@ -110,15 +145,15 @@ def virtual_machine(folder: Path, bridge: str, seed: Mapping[str, str]) -> Itera
             process.wait(timeout=30)
 
 
-def _words(folder: Path, disk: Disk, seed: Path) -> list[str]:
+def _words(folder: Path, disk: Disk, given: FirstBoot) -> list[str]:
     """What it writes to its disk lasts as long as the process, over all its boots."""
     return [
         *("qemu-system-x86_64", "-nodefaults", "-display", "none", "-cpu", "max", "-accel", _accelerator()),
-        *("-m", MEMORY, "-smp", PROCESSORS, "-kernel", str(disk.kernel), "-initrd", str(disk.initrd)),
-        *("-append", "root=/dev/vda rw console=ttyS0 net.ifnames=0"),
+        *("-m", MEMORY, "-smp", str(given.processors), "-kernel", str(disk.kernel), "-initrd", str(disk.initrd)),
+        *("-append", f"root=/dev/vda rw console=ttyS0 net.ifnames=0 {given.kernel}"),
         *("-serial", f"file:{folder / 'console.log'}"),
         *("-drive", f"file={disk.root},format=raw,if=virtio,snapshot=on,discard=unmap"),
-        *("-drive", f"file.driver=vvfat,file.dir={seed},file.label=CIDATA,format=raw,if=virtio,readonly=on"),
+        *given.words,
         *("-netdev", f"tap,id=card,ifname={CARD},script=no,downscript=no", "-device", "virtio-net-pci,netdev=card"),
         *("-device", "virtio-rng-pci", "-device", "virtio-serial"),
         *("-chardev", f"socket,id=agent,path={folder / 'agent.sock'},server=on,wait=off"),
