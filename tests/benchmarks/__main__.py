@@ -1,4 +1,4 @@
-"""`make bench`: measures every budget and writes the table into docs/benchmarks.md. Takes ten to twenty minutes.
+"""`make bench`: measures every budget and writes the table into docs/benchmarks.md. Takes about half an hour.
 
 `python -m benchmarks planning commands` measures only these and writes nothing.
 `kind` is measured only when it is named.
@@ -32,6 +32,7 @@ ALONE: Mapping[str, Callable[[], list[Figure]]] = {
     "commands": lambda: [commands.help_figure()],
     "again": lambda: [lab_again.figure()],
     "distribution": distribution.figures,
+    "five": bring_up.figures_of_five,
 }
 WHEN_NAMED: Mapping[str, Callable[[], list[Figure]]] = {"kind": beside_kind.figures}
 """Needs what few machines have, so that `make bench` leaves it out."""

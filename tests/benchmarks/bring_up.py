@@ -1,4 +1,7 @@
-"""Bring-up against the floor, on the same servers, in turn: one server alone, then two more that join it at once."""
+"""Bring-up against the floor, on the same servers, in turn.
+
+One server alone, then two more that join it at once; and three control planes and two workers, all at once.
+"""
 
 from __future__ import annotations
 
@@ -17,12 +20,13 @@ from fairlead.api.v1 import clusters_pb2, operations_pb2
 from fairlead_agent.components.http_pools import Endpoint, HttpPools, MissingFile
 from fairlead_agent.host.paths import HostPaths
 from fairlead_cli.client import PLAN_SECONDS, run
-from fairlead_cli.lab import network
+from fairlead_cli.lab import front, network
 from fairlead_cli.lab.names import Lab
 from fairlead_cli.lookup import get_cluster
 
 REPEATS, LOOK_SECONDS, LONGEST_SECONDS = 5, 0.05, 300.0
-BUDGET, JOINING_BUDGET = 1.15, 1.5
+BUDGET, JOINING_BUDGET, FIVE_BUDGET = 1.15, 1.5, 1.3
+FIVE = Lab("bench-five", 5, control_planes=3)
 AGENT, AUTHORITY = "/etc/kubernetes/pki/agent/client.crt", "/etc/kubernetes/pki/authorities/ca.crt"
 # `schedulable: true`: else the first worker has the control plane's kubelet replaced, which no script does.
 SPEC = """\
@@ -31,7 +35,7 @@ kind: Cluster
 metadata: {{name: {name}}}
 spec:
   kubernetes: v1.37.2
-  controlPlane: {{nodes: [{first}], schedulable: true}}
+  controlPlane: {{nodes: [{control_planes}], schedulable: true}}
 {workers}"""
 WORKERS = "  workers: {match: {}}\n"
 
@@ -62,7 +66,7 @@ def figures(lab: Lab, repeats: int = REPEATS) -> list[Figure]:
     scripts = [floor.recorded(node) for node in lab.nodes]
     for number in range(repeats):
         bench.delete()
-        first, joins = bench.by_script(scripts)
+        first, joins = bench.by_script(scripts[:1], scripts[1:])
         seconds.floor_first.append(first)
         seconds.floor_joins.append(joins)
         first, joins = bench.ours()
@@ -72,12 +76,29 @@ def figures(lab: Lab, repeats: int = REPEATS) -> list[Figure]:
     return seconds.figures()
 
 
+def figures_of_five(repeats: int = REPEATS) -> list[Figure]:
+    """On a lab of their own. Here too the first bring-up counts for nothing."""
+    ours: list[float] = []
+    by_script: list[float] = []
+    with servers.lab(made=FIVE) as lab:
+        bench = Bench(lab)
+        bench.ours_at_once()
+        scripts = [floor.recorded(node) for node in lab.nodes]
+        for number in range(repeats):
+            bench.delete()
+            by_script += bench.by_script(scripts)
+            ours.append(bench.ours_at_once())
+            print(f"   {number + 1} of {repeats}: {ours[-1]:.1f} s, by script {by_script[-1]:.1f} s", flush=True)
+    return [ratio("Three control planes and two workers, by the floor", FIVE_BUDGET, ours, by_script)]
+
+
 class Bench:
-    """Three servers of a lab, on which clusters are made and taken away."""
+    """The servers of a lab, on which clusters are made and taken away."""
 
     def __init__(self, lab: Lab) -> None:
         self._lab = lab
         address = network.addresses(lab).server(0)
+        self._apiserver = f"{address}:6443"
         self._pools = HttpPools(HostPaths(str(servers.root(lab.nodes[0]))))
         self._endpoint = Endpoint(str(address), 6443, authority=AUTHORITY, certificate=AGENT)
 
@@ -92,22 +113,29 @@ class Bench:
         self._settled()
         return alone, joined
 
-    def by_script(self, scripts: Sequence[floor.Script]) -> tuple[float, float]:
-        first, *others = scripts
+    def ours_at_once(self) -> float:
+        """Seconds until all nodes of one `apply` are Ready."""
+        begin = self._apply(WORKERS)
+        seconds = self._all_ready(self._lab.nodes) - begin
+        self._settled()
+        return seconds
+
+    def by_script(self, *groups: Sequence[floor.Script]) -> list[float]:
+        """Seconds for each group of servers; one group comes after the other."""
+        scripts = [script for group in groups for script in group]
         with ThreadPoolExecutor(len(scripts)) as pool:
             list(pool.map(lambda each: each.clear(), scripts))
             list(pool.map(lambda each: each.prepare(), scripts))
             try:
-                alone = self._started([first], pool)
-                joined = self._started(others, pool)
+                return [self._started(group, pool) for group in groups]
             finally:
                 list(pool.map(lambda each: each.clear(), scripts))
-        return alone, joined
 
     def _started(self, scripts: Sequence[floor.Script], pool: ThreadPoolExecutor) -> float:
         """Seconds from the first container of these scripts, run at once, until all their nodes are Ready. Then come
         the containers that nobody was waiting for."""
-        begun = [pool.submit(each.start) for each in scripts]
+        awaited = self._apiserver if scripts[0].has_apiserver else ""
+        begun = [pool.submit(each.start, awaited) for each in scripts]
         ready = self._all_ready([each.node for each in scripts])
         seconds = ready - min(each.result() for each in begun)
         list(pool.map(lambda each: each.finish(), scripts))
@@ -123,7 +151,8 @@ class Bench:
 
     def _apply(self, workers: str) -> float:
         """Seconds since 1970 at which the controller had accepted it."""
-        text = SPEC.format(name=self._lab.name, first=self._lab.nodes[0], workers=workers)
+        control_planes = ", ".join(self._lab.nodes[: self._lab.control_planes])
+        text = SPEC.format(name=self._lab.name, control_planes=control_planes, workers=workers)
         source = clusters_pb2.ClusterSource(spec_yaml=text, file_name="cluster.yaml")
         request = clusters_pb2.ApplyClusterRequest(source=source, request_id=str(uuid.uuid4()))
         answer = run(self._lab.name, lambda client: client.call(client.clusters.ApplyCluster, request, PLAN_SECONDS))
@@ -131,9 +160,11 @@ class Bench:
         return float(accepted.seconds + accepted.nanos / 1e9)
 
     def _all_ready(self, nodes: Sequence[str]) -> float:
-        """Seconds since 1970 at which the last of them was seen Ready, by the apiserver alone."""
-        with ThreadPoolExecutor(len(nodes)) as pool:
-            return max(pool.map(self._ready, nodes))
+        """Seconds since 1970 at which the last of them was seen Ready, by the apiserver alone.
+
+        One after the other: who looks takes the processor from what is looked at.
+        """
+        return max(map(self._ready, nodes))
 
     def _ready(self, node: str) -> float:
         end = time.time() + LONGEST_SECONDS
@@ -141,7 +172,8 @@ class Bench:
             if self._is_ready(node):
                 return time.time()
             time.sleep(LOOK_SECONDS)
-        raise RuntimeError(f"{node} is not Ready after {LONGEST_SECONDS:.0f} s")
+        status = front.try_fairlead(self._lab, "status", timeout=60).output
+        raise RuntimeError(f"{node} is not Ready after {LONGEST_SECONDS:.0f} s\n{status}")
 
     def _is_ready(self, node: str) -> bool:
         try:

@@ -22,9 +22,6 @@ PREFIX = "floor-"
 FIRST, THEN = ("etcd", "kube-apiserver", "cri-dockerd", "api-proxy"), "kubelet"
 KUBELET_ACCESS = "/etc/kubernetes/kubelet/kubeconfig"
 PROXY, APISERVER = "127.0.0.1:7443", "127.0.0.1:6443"
-# The port is open seconds before anybody answers there; one handshake lasts until just then.
-ANSWERS = f"openssl s_client -connect {APISERVER} </dev/null >/dev/null 2>&1"
-TAKES = f"(exec 3<>/dev/tcp/{PROXY.replace(':', '/')}) 2>/dev/null"
 TAKES_PODS = "[ -S /run/cri-dockerd.sock ]"
 KEPT = "/var/lib/fairlead/floor.tar"
 LEFTOVERS = (
@@ -56,10 +53,15 @@ class Script:
         made = [f"{shlex.join(create_words(task))} >/dev/null" for task in self.held.tasks]
         servers.script(self.node, "\n".join([f"tar -C / -xf {KEPT}", *straight, *_folders(folders), *made]))
 
-    def start(self) -> float:
-        """All that a Node needs to be Ready. Seconds since 1970 at which the first container was asked for."""
+    def start(self, awaited: str) -> float:
+        """All that a Node needs to be Ready. Seconds since 1970 at which the first container was asked for.
+
+        `awaited`: the apiserver that a worker waits for, "HOST:PORT"; empty where one runs already.
+        """
         first = [task.component for task in self.held.tasks if task.component in FIRST]
-        answers = ANSWERS if self.has_apiserver else TAKES
+        answers = answering(APISERVER) if self.has_apiserver else taking(PROXY)
+        if awaited and not self.has_apiserver:
+            answers += f" && {answering(awaited)}"
         waiting = f"until {answers} && {TAKES_PODS}; do sleep 0.02; done"
         return float(
             servers.script(self.node, "\n".join(["date +%s.%N", *_starts(first), waiting, *_starts([THEN]), "wait"]))
@@ -73,6 +75,16 @@ class Script:
     def clear(self) -> None:
         """Takes all of it away again."""
         servers.script(self.node, CLEAR)
+
+
+def answering(address: str) -> str:
+    """Ends well if an apiserver answers there. Its port is open seconds before; one handshake lasts until just then."""
+    return f"{taking(address)} && openssl s_client -connect {address} </dev/null >/dev/null 2>&1"
+
+
+def taking(address: str) -> str:
+    """Ends well if the port is open. It starts no program, which would take the processor from those that start."""
+    return f"(exec 3<>/dev/tcp/{address.replace(':', '/')}) 2>/dev/null"
 
 
 def recorded(node: str) -> Script:
