@@ -116,8 +116,11 @@ def keep(view: View, now: Moment) -> Iterator[Instruction]:
 
 def _inspection(view: View, now: Moment) -> Iterator[Instruction]:
     files, certificates = wanted_files(view), wanted_certificates(view)
-    unknown = any(path not in view.files for path in files) or any(
-        (state := view.certificates.get(spec.path)) is None or not _is_of(state, spec) for spec in certificates
+    # What is found of something that is being written does not count: it would be looked at without a pause.
+    unknown = any(path not in view.files and file.key not in view.in_flight for path, file in files.items()) or any(
+        certificate_lane(spec) not in view.in_flight
+        for spec in certificates
+        if (state := view.certificates.get(spec.path)) is None or not _is_of(state, spec)
     )
     due = view.inspection_due <= now.steady
     if (files or certificates) and (due or unknown) and view.free("inspection", now):
