@@ -25,6 +25,8 @@ START_SECONDS = 300
 # `listens` finds at once who is away. On a busy server both checks may be late, which is no reason to move: so the one
 # has far more time than it needs, and the other has to fail three times.
 # `down_timer_adverts 2`: another one takes over 2 s after the last sign of life.
+# After a cut two hold it for a moment, and neighbours may have learnt the one that lets go. So that one says a last
+# word, at which the other announces the address, as it does every 2 s anyway.
 # The password is no protection from who can read the network; it keeps out who means another address.
 _TEMPLATE = """\
 global_defs {{
@@ -59,7 +61,8 @@ vrrp_instance apiserver {{
     priority {priority}
     advert_int 1
     down_timer_adverts 2
-    garp_master_refresh 30
+    garp_master_refresh 2
+    higher_prio_send_advert true
     unicast_src_ip {own}
     unicast_peer {{
 {peers}
