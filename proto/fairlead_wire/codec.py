@@ -20,6 +20,8 @@ T = TypeVar("T")
 # The stubs of protobuf's two descriptor implementations do not agree with each other.
 FieldDescriptor: TypeAlias = Any
 EnumDescriptor: TypeAlias = Any
+# Most fields are of these, which are the same on both sides.
+_AS_THEY_ARE = frozenset({str, bytes, int, float, bool})
 
 
 def to_message(value: Any, message_type: type[M]) -> M:
@@ -54,7 +56,9 @@ def _prefix(enum: EnumDescriptor) -> str:
 
 def _put(message: Message, descriptor: FieldDescriptor, value: Any) -> None:
     name = descriptor.name
-    if isinstance(value, tuple):
+    if type(value) in _AS_THEY_ARE:
+        setattr(message, name, value)
+    elif isinstance(value, tuple):
         getattr(message, name).extend(_wire(descriptor, item) for item in value)
     elif is_dataclass(value):
         getattr(message, name).CopyFrom(_wire(descriptor, value))
@@ -74,8 +78,12 @@ def _wire(descriptor: FieldDescriptor, value: Any) -> Any:
 
 
 def _get(value: Any, descriptor: FieldDescriptor, hint: Any) -> Any:
+    if hint in _AS_THEY_ARE:
+        return value
     if get_origin(hint) is tuple:
         item_hint = get_args(hint)[0]
+        if item_hint in _AS_THEY_ARE:
+            return tuple(value)
         return tuple(_plain(item, descriptor, item_hint) for item in value)
     return _plain(value, descriptor, hint)
 
