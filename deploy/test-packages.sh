@@ -2,7 +2,7 @@
 # What the tests use of Debian beside Docker: packet filters and network namespaces, a compiler for tiny images and for a shifted clock.
 set -eu
 missing=
-for pair in nft:nftables iptables:iptables ip:iproute2 nsenter:util-linux gcc:gcc; do
+for pair in nft:nftables iptables:iptables ip:iproute2 nsenter:util-linux gcc:gcc curl:curl mkfs.ext4:e2fsprogs; do
     command -v "${pair%%:*}" >/dev/null || missing="$missing ${pair##*:}"
 done
 [ -z "$missing" ] && exit 0

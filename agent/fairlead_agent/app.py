@@ -46,6 +46,7 @@ from fairlead_agent.identity.renewer import Renewer
 from fairlead_agent.identity.store import IdentityStore
 from fairlead_agent.images.copies import ImageCopies
 from fairlead_agent.images.fetching import Fetching
+from fairlead_agent.images.for_addons import keep_addon_images
 from fairlead_agent.images.keeper import ImageKeeper
 from fairlead_agent.images.pod_logins import PodLogins
 from fairlead_agent.images.registry_trust import RegistryTrust
@@ -128,6 +129,9 @@ async def _serve(chosen: Settings) -> None:
             both.create_task(lasting("the connection", lambda: parts.connection.run(parts.loop)))
             both.create_task(lasting("the keeper of images", parts.keeper.run))
             both.create_task(lasting("the images of sandboxes", lambda: parts.fetching.keep_beside(parts.loop.memory)))
+            both.create_task(
+                lasting("the images of add-ons", lambda: keep_addon_images(parts.loop.memory, parts.fetching.ask))
+            )
             both.create_task(lasting("the logins of pods", parts.pod_logins.run))
             both.create_task(lasting("the upkeep of etcd", parts.etcd.run))
             both.create_task(lasting("the agent's own memory", own_memory.give_back))

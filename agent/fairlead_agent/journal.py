@@ -74,7 +74,10 @@ def _document(memory: Memory) -> dict[str, Any]:
     return {
         "format": FORMAT,
         "generation": memory.generation,
-        # Apart, because the agent of a release without questions refuses an assignment that has some.
+        # Apart, because the agent of a release without these refuses an assignment that has some.
+        "capabilities": {
+            task["component"]: task.pop("capabilities") for task in told.get("tasks", ()) if "capabilities" in task
+        },
         "questions": told.pop("questions", []),
         "assignment": told,
         "fallbacks": {name: _fallback_document(item) for name, item in memory.fallbacks.items()},
@@ -91,6 +94,8 @@ def _document(memory: Memory) -> dict[str, Any]:
 def _memory(document: dict[str, Any]) -> Memory:
     told = {"questions": document.get("questions", [])} | document["assignment"]
     message = json_format.ParseDict(told, session_pb2.Assignment())
+    for task in message.tasks:
+        task.capabilities.extend(document.get("capabilities", {}).get(task.component, ()))
     return Memory(
         assignment=assignment_of(message),
         generation=int(document["generation"]),

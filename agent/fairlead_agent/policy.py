@@ -7,7 +7,7 @@ Every key is optional; a missing one has its default. An example that says all:
       "images": ["registry.k8s.io/", "ghcr.io/flannel-io/", "fairlead/"],
       "paths": {"/etc/kubernetes": "remove", "/lib/modules": "read", "/run": "privileged"},
       "privileged": ["cri-dockerd", "kubelet", "kube-proxy", "flannel"],
-      "capabilities": {"keepalived": ["NET_ADMIN", "NET_RAW"]},
+      "capabilities": {"keepalived": ["NET_ADMIN", "NET_RAW"], "network-policies": ["NET_ADMIN"]},
       "docker": "read",
       "fleet_images": true
     }
@@ -51,7 +51,15 @@ NONE, READ, WRITE, REMOVE, PRIVILEGED = "none", "read", "write", "remove", "priv
 LEVELS = (NONE, READ, WRITE, REMOVE, PRIVILEGED)
 DOCKER_LEVELS = ("off", "read", "full")
 
-IMAGES = ("registry.k8s.io/", "ghcr.io/flannel-io/", "docker.io/fairlead/")
+IMAGES = (
+    "registry.k8s.io/",
+    "ghcr.io/flannel-io/",
+    "docker.io/fairlead/",
+    "quay.io/metallb/",
+    "docker.io/rancher/local-path-provisioner:",
+    "docker.io/library/busybox:",
+    "docker.io/library/traefik:",
+)
 PATHS: Mapping[str, str] = {
     "/etc/kubernetes": REMOVE,
     "/etc/cni": REMOVE,
@@ -78,8 +86,11 @@ PATHS: Mapping[str, str] = {
 }
 JOINS_PODS = "cri-dockerd"
 COMPONENTS = (JOINS_PODS, "kubelet", "kube-proxy", "flannel")
-CAPABILITIES: Mapping[str, tuple[str, ...]] = {"keepalived": ("NET_ADMIN", "NET_RAW")}
-"""What it takes to put an address on a network card and to tell the others of it."""
+CAPABILITIES: Mapping[str, tuple[str, ...]] = {
+    "keepalived": ("NET_ADMIN", "NET_RAW"),
+    "network-policies": ("NET_ADMIN",),
+}
+"""What it takes to put an address on a network card and to tell the others of it, and to filter packets."""
 
 
 @dataclass(frozen=True)

@@ -25,6 +25,7 @@ def document(
     certificate: bytes,
     key: bytes,
     control_planes: Mapping[str, str] = MappingProxyType({}),
+    namespace: str = "",
 ) -> Document:
     """A kubeconfig with a context that is current, and one more for each control plane (its name → its URL).
 
@@ -33,6 +34,7 @@ def document(
     name = f"fairlead-{cluster}"
     servers = {name: server} | {through(name, node): url for node, url in control_planes.items()}
     user = {"client-certificate-data": _text(certificate), "client-key-data": _text(key)}
+    where = {"namespace": namespace} if namespace else {}
     return {
         "apiVersion": "v1",
         "kind": "Config",
@@ -41,7 +43,7 @@ def document(
             for each, url in servers.items()
         ],
         "users": [{"name": name, "user": user}],
-        "contexts": [{"name": each, "context": {"cluster": each, "user": name}} for each in servers],
+        "contexts": [{"name": each, "context": {"cluster": each, "user": name, **where}} for each in servers],
         "current-context": name,
     }
 

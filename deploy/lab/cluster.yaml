@@ -1,4 +1,4 @@
-# The lab's cluster. `fairlead plan -f deploy/lab/cluster.yaml` shows what a change of it would do.
+# The lab's cluster. `fairlead lab up` applies a copy, in the lab's own folder, with addresses for LoadBalancers.
 apiVersion: fairlead/v1
 kind: Cluster
 metadata: {name: lab}

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
-OF_DOCKER = ("docker_version", "docker_api", "docker_root", "cgroup_driver", "live_restore")
+OF_DOCKER = ("docker_version", "docker_api", "docker_root", "cgroup_driver", "live_restore", "runtimes")
 """The facts that only a Docker that answers can tell; with it away they have their defaults, and no version."""
 
 
@@ -39,6 +39,8 @@ class Facts:
     drains_nodes: bool = False
     keeps_members: bool = False
     gives_capabilities: bool = False
+    keeps_addons: bool = False
+    runtimes: tuple[str, ...] = ()
 
 
 def version_tuple(version: str) -> tuple[int, ...]:

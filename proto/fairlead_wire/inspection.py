@@ -12,6 +12,8 @@ from fairlead_wire.facts import Facts
 ETCD_DIRECTORY = "/var/lib/etcd"
 KUBELET_DIRECTORY = "/var/lib/kubelet"
 CONTAINERD_DIRECTORY = "/var/lib/containerd"
+NFQUEUE = "xt_NFQUEUE"
+"""The feature of the kernel by which network policies hold."""
 CGROUP_CONTROLLERS = ("cpu", "cpuset", "memory", "pids")
 """What kubelet asks for in both versions of control groups (kubeadm's list; devices and freezer are built into v2)."""
 

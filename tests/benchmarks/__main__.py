@@ -19,6 +19,7 @@ from benchmarks import (
     lab_again,
     machine,
     planning,
+    private_cloud,
     recovery,
     report,
     servers,
@@ -31,6 +32,7 @@ ALONE: Mapping[str, Callable[[], list[Figure]]] = {
     "planning": planning.figures,
     "commands": lambda: [commands.help_figure()],
     "again": lambda: [lab_again.figure()],
+    "cloud": private_cloud.figures,
     "distribution": distribution.figures,
     "five": bring_up.figures_of_five,
 }

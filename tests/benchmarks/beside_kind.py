@@ -98,6 +98,7 @@ def make_lab() -> tuple[float, float]:
     begin = time.perf_counter()
     try:
         words = [str(front.command("fairlead")), "lab", "up", "--name", LAB.name, "--servers", str(LAB.servers)]
+        words += ["--addons", "basic"]  # volumes and policies, as kind has
         made = attempt(words, timeout=DEADLINE_SECONDS, on_line=note)
         end = time.perf_counter()
     finally:

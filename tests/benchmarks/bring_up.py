@@ -35,6 +35,7 @@ kind: Cluster
 metadata: {{name: {name}}}
 spec:
   kubernetes: v1.37.2
+  addons: {{localStorage: false, metricsServer: false, networkPolicies: false}}
   controlPlane: {{nodes: [{control_planes}], schedulable: true}}
 {workers}"""
 WORKERS = "  workers: {match: {}}\n"

@@ -11,6 +11,7 @@ from pathlib import Path
 
 from benchmarks import bring_up, servers
 from benchmarks.figures import Figure, ratio
+from fairlead_cli.bundle.release import ADDONS
 from fairlead_cli.images.builder import Built
 from fairlead_cli.lab import front, images
 from fairlead_cli.lab.names import Lab
@@ -25,7 +26,8 @@ docker start fairlead-seed
 timeout 60 sh -c "until ss -ltn | grep -q :7073; do sleep 0.1; done"
 """
 CONTROL_PLANE = ("etcd", "kube-apiserver", "kube-controller-manager", "kube-scheduler", "keepalived")
-WORKER = tuple(name for name in images.COMPONENTS if name not in CONTROL_PLANE)
+COMPONENTS = tuple(name for name in images.COMPONENTS if name not in ADDONS)
+WORKER = tuple(name for name in COMPONENTS if name not in CONTROL_PLANE)
 
 
 class Fleet:
@@ -36,9 +38,9 @@ class Fleet:
         workers = bring_up.WORKERS
         self.spec.write_text(bring_up.SPEC.format(name=lab.name, first=lab.nodes[0], workers=workers), encoding="utf-8")
         stock = images.Stock()
-        if stock.find(images.COMPONENTS) is None:
+        if stock.find(COMPONENTS) is None:
             raise RuntimeError("the cache lacks images: run `fairlead images build`")
-        self.all, self.workers = stock.get(*images.COMPONENTS), stock.get(*WORKER)
+        self.all, self.workers = stock.get(*COMPONENTS), stock.get(*WORKER)
 
     def import_release(self) -> Figure:
         bundle = self.folder / "release.tar"

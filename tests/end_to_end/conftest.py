@@ -17,7 +17,7 @@ from fairlead_testing.engine_image import docker_socket
 
 UP_SECONDS = 2400.0  # from nothing: most of it compiles Kubernetes
 CONTROL_PLANE = ("etcd", "kube-apiserver", "kube-controller-manager", "kube-scheduler")
-EVERYWHERE = ("api-proxy", "coredns", "cri-dockerd", "flannel", "kube-proxy", "kubelet")
+EVERYWHERE = ("api-proxy", "coredns", "cri-dockerd", "flannel", "kube-proxy", "kubelet", "network-policies")
 
 
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
@@ -98,7 +98,7 @@ def lab() -> RunningLab:
 def docker_lab() -> Iterator[RunningLab]:
     """A lab of two servers for the commands of `fairlead docker`, taken away at the end."""
     made = RunningLab(Lab("docker", 2))
-    done = lab_command("up", "--name", "docker", "--servers", "2")
+    done = lab_command("up", "--name", "docker", "--servers", "2", "--addons", "none")
     assert done.returncode == 0, done.stdout + done.stderr
     yield made
     lab_command("down", "--name", "docker")

@@ -159,7 +159,7 @@ def pod(volume: Volume, image: str = "nginx", ends: bool = True) -> dict[str, An
 @pytest.fixture(scope="module")
 def lab() -> Iterator[FolderLab]:
     """The lab, up; taken away at the end."""
-    done = lab_command("up", "--name", NAME, "--servers", "1", timeout=UP_SECONDS)
+    done = lab_command("up", "--name", NAME, "--servers", "1", "--addons", "basic", timeout=UP_SECONDS)
     try:
         assert done.returncode == 0, done.stdout + done.stderr
         yield FolderLab(Lab(NAME, 1))

@@ -26,7 +26,7 @@ BRING_SECONDS, WAIT_SECONDS = 180.0, 180.0
 def cut_off() -> Iterator[RunningLab]:
     """A lab of one server, whose fleet has two images, and whose server finds no registry upstream."""
     made = RunningLab(Lab("images", 1))
-    done = lab_command("up", "--name", "images", "--servers", "1")
+    done = lab_command("up", "--name", "images", "--servers", "1", "--addons", "basic")
     assert done.returncode == 0, done.stdout + done.stderr
     give_images(made, {"coredns": COREDNS, "pause": PAUSE})
     made.on_server("".join(f"echo 127.0.0.1 {name} >> /etc/hosts; " for name in UPSTREAM))

@@ -125,7 +125,7 @@ def is_ours(command_line: Path) -> bool:
 def test_down_leaves_nothing_behind_and_another_lab_alone(lab: RunningLab) -> None:
     lab_command("down", "--name", "spare", timeout=200)
     before, running = leftovers(), identities(lab)
-    up, spare = lab_command("up", "--name", "spare", "--servers", "1"), RunningLab(Lab("spare", 1))
+    up, spare = lab_command("up", "--name", "spare", "--servers", "1", "--addons", "basic"), RunningLab(Lab("spare", 1))
     try:
         assert up.returncode == 0, up.stdout + up.stderr
         assert network.addresses(spare.lab).range != network.addresses(lab.lab).range

@@ -10,9 +10,11 @@ from pathlib import Path
 
 import pytest
 
+from fairlead_cli.images.builder import Builder
 from fairlead_cli.lab import front, outer
 from fairlead_cli.lab.names import Lab
 from fairlead_cli.shipped_files import ROOT
+from fairlead_testing.cloud import Person, addons_of, apply_spec, pod
 from fairlead_testing.fault_lab import COMPONENTS, FaultLab, ids, lab_command
 
 pytestmark = pytest.mark.long
@@ -24,6 +26,8 @@ UP_SECONDS, DOWN_SECONDS, BUILD_SECONDS = 2400.0, 300.0, 900.0
 
 class MixedLab(FaultLab):
     """A lab that the release made, with today's agent beside the older one in its server's Docker."""
+
+    components = COMPONENTS - {"network-policies"}
 
     def __init__(self, lab: Lab) -> None:
         super().__init__(lab)
@@ -53,7 +57,7 @@ class MixedLab(FaultLab):
         since = self.server_time()
         self.fairlead("apply", "-f", str(self.lab.folder / "spec/cluster.yaml"), timeout=600)
         made = ids(self.until_well())
-        assert sorted(self.created_since(since)) == sorted(COMPONENTS)
+        assert sorted(self.created_since(since)) == sorted(self.components)
         return made
 
 
@@ -92,11 +96,27 @@ def test_no_container_is_replaced_while_one_side_is_newer(lab: MixedLab) -> None
     lab.run_agent(lab.newer_agent)
     assert (ids(lab.until_well()), lab.created_since(since)) == (held, [])
     held, since = lab.make_cluster_anew(), lab.server_time()
+    lab.fairlead("kubeconfig", NAME, "--out", str(lab.lab.kubeconfig))
+    me = Person(lab.lab, "default")
+    me.make(pod("stays"))
+    run = me.read("pod/stays", ".status.containerStatuses[0].containerID")
     lab.stop_controller()
     lab.start_controller()  # today's, on the same database
     assert ids(lab.until_well()) == held
     lab.run_agent(lab.older_agent)
     assert (ids(lab.until_well()), lab.created_since(since)) == (held, [])
-    held, since = lab.make_cluster_anew(), lab.server_time()
+
     lab.run_agent(lab.newer_agent)
-    assert (ids(lab.until_well()), lab.created_since(since)) == (held, [])
+    apply_spec(lab.lab)  # today's edition replaces components, and no pod
+    assert lab.holds(f"docker ps -q --no-trunc | grep {run.removeprefix('docker://')}")
+    assert (addons_of(lab.lab), me("get", "pods,storageclasses", "-A", "-o=name")) == ({}, "pod/stays")
+
+    # A cluster that today's controller makes gets the usual add-ons once its agents can keep them.
+    lab.run_agent(lab.older_agent)
+    held, since = lab.make_cluster_anew(), lab.server_time()
+    for image in Builder().build(["network-policies"]).values():
+        outer.load(lab.node, image.archive, BUILD_SECONDS)
+    lab.components = COMPONENTS
+    lab.run_agent(lab.newer_agent)
+    assert ids(lab.until_well()).items() > held.items()
+    assert lab.created_since(since) == ["network-policies"]

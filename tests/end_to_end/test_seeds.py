@@ -25,7 +25,7 @@ WAIT_SECONDS, BRING_SECONDS = 120.0, 180.0
 @pytest.fixture(scope="module")
 def zone() -> Iterator[RunningLab]:
     made = RunningLab(Lab("zone", 3, zones=1))
-    done = lab_command("up", "--name", "zone", "--servers", "3", "--zones", "1")
+    done = lab_command("up", "--name", "zone", "--servers", "3", "--zones", "1", "--addons", "none")
     assert done.returncode == 0, done.stdout + done.stderr
     give_images(made, {"registry": REGISTRY, "pause": PAUSE})
     yield made

@@ -10,6 +10,7 @@ from pathlib import Path
 
 import pytest
 
+from fairlead_cli.lab.spec import spec_for
 from fairlead_cli.lab.wait import until
 from fairlead_cli.shipped_files import SPEC
 from fairlead_testing.traces import traces
@@ -23,13 +24,13 @@ Write = Callable[[str, str], Path]
 
 
 @pytest.fixture
-def write(tmp_path: Path) -> Write:
+def write(lab: RunningLab, tmp_path: Path) -> Write:
     """Writes the lab's spec with a line put in another's place."""
 
     def change(old: str, new: str) -> Path:
         folder = tmp_path / "spec"
         shutil.copytree(SPEC.parent / "zones", folder / "zones", dirs_exist_ok=True)
-        text = SPEC.read_text(encoding="utf-8")
+        text = spec_for(lab.lab).read_text(encoding="utf-8")
         assert old in text
         (folder / "cluster.yaml").write_text(text.replace(old, new), encoding="utf-8")
         return folder / "cluster.yaml"
@@ -42,7 +43,7 @@ def without_one(lab: RunningLab, write: Write) -> Iterator[RunningLab]:
     """The lab's cluster without its last worker, which comes back at the end."""
     apply(lab, write(WORKERS, "workers: {match: {zone: b}}"))
     yield lab
-    apply(lab, SPEC)
+    apply(lab, spec_for(lab.lab))
 
 
 def apply(lab: RunningLab, spec: Path) -> None:
@@ -90,7 +91,7 @@ def test_a_worker_that_leaves_is_as_it_was_and_can_come_back(lab: RunningLab, wr
         )
         assert agent == lab.on_server("docker inspect -f '{{.Id}} {{.State.StartedAt}}' fairlead-agent", node=LEAVER)
     finally:
-        apply(lab, SPEC)
+        apply(lab, spec_for(lab.lab))
     assert lab.components(LEAVER) == sorted(EVERYWHERE)
     assert cluster_of(lab, LEAVER) == "lab"
     assert LEAVER in node_names(lab)
@@ -106,7 +107,7 @@ def is_component(container: dict[str, object]) -> bool:
 
 
 def test_pods_come_up_on_a_node_that_came_back(without_one: RunningLab, lab: RunningLab) -> None:
-    apply(lab, SPEC)
+    apply(lab, spec_for(lab.lab))
     name = "came-back"
     overrides = {"spec": {"nodeSelector": {"kubernetes.io/hostname": LEAVER}}}
     lab.kubectl("run", name, "--image=nginx", f"--overrides={json.dumps(overrides)}")
@@ -124,7 +125,7 @@ def test_the_control_plane_takes_pods_only_while_there_are_no_workers(lab: Runni
         until(lambda: taints(lab) == [], what="the taint goes", timeout=30, advice=lambda: "")
         lab.kubectl("taint", "node", lab.node, "example.com/mine=yes:PreferNoSchedule")
     finally:
-        apply(lab, SPEC)
+        apply(lab, spec_for(lab.lab))
     ours = {"example.com/mine", "node-role.kubernetes.io/control-plane"}
     until(lambda: set(taints(lab)) == ours, what="the taint comes back", timeout=30, advice=lambda: "")
     lab.kubectl("taint", "node", lab.node, "example.com/mine-")

@@ -92,6 +92,7 @@ def ready_node(server: FleetServer, name: str, **node: Any) -> tuple[Node, Crede
         live_restore=True,
         asks_questions=True,
         drains_nodes=True,
+        keeps_addons=True,
     )
     made = Node(identity, name, facts, enrolled_at=server.clock.now(), **node)
     server.store.now(lambda repositories: repositories.nodes.put(made))

@@ -15,8 +15,8 @@ from typing import Any
 
 from rich.console import Console
 
-from fairlead_cli.lab import bringup, down, front, install, network, outer, servers
-from fairlead_cli.lab.names import Docker, Lab
+from fairlead_cli.lab import bringup, down, front, install, network, outer, servers, size
+from fairlead_cli.lab.names import Addons, Docker, Lab
 from fairlead_cli.lab.processes import Result
 from fairlead_cli.lab.progress import display_for
 from fairlead_cli.lab.spec import spec_for
@@ -229,6 +229,7 @@ def bare_servers(name: str, count: int = 2, docker: Docker = Docker.DEBIAN) -> I
     """Servers that run, beside a controller; taken away at the end."""
     lab = Lab(name, count, docker=docker)
     down.down(lab)
+    size.remember_addons(lab, Addons.BASIC)
     try:
         _bring_up(lab)
         yield BareServers(lab)

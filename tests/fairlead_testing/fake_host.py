@@ -145,13 +145,14 @@ class FakeProber:
 class FakeObjects:
     """Objects by path. `away`: the apiserver does not answer; `refused` maps a path to why it never will be.
 
-    `seconds`: how long it takes until something is applied or removed.
+    `seconds`: how long it takes until something is applied or removed. `lacking`: by path, why it does not work.
     """
 
     held: dict[str, str] = field(default_factory=dict)
     away: bool = False
     seconds: float = 0.0
     refused: Mapping[str, str] = field(default_factory=dict)
+    lacking: Mapping[str, str] = field(default_factory=dict)
     applied: list[str] = field(default_factory=list)
 
     async def apply(self, spec: ObjectSpec) -> ApplyResult:
@@ -162,6 +163,8 @@ class FakeObjects:
             return ApplyResult(False, False, self.refused[spec.path])
         self.held[spec.path] = spec.manifest
         self.applied.append(spec.name)
+        if lack := self.lacking.get(spec.path):
+            return ApplyResult(False, True, lack, lacks=True)
         return ApplyResult(True)
 
     async def remove(self, path: str) -> ApplyResult:

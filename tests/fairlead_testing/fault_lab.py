@@ -28,6 +28,7 @@ COMPONENTS = frozenset(
         "kube-proxy",
         "kube-scheduler",
         "kubelet",
+        "network-policies",
     }
 )
 # Beside other work on two cores; each wait ends as soon as its condition holds.
@@ -56,6 +57,8 @@ def ids(runs: Runs) -> dict[str, str]:
 
 class FaultLab:
     """A lab with one server. `lab up` makes it; everything here waits for a condition, never for a time."""
+
+    components = COMPONENTS
 
     def __init__(self, lab: Lab) -> None:
         self.lab, self.node = lab, lab.nodes[0]
@@ -157,7 +160,7 @@ class FaultLab:
         ours = (node for node in status["nodes"] if node["name"] == f"nodes/{self.node}")
         away = [] if any(node["state"] == "reachable" for node in ours) else [self.node]
         told_of = {item["component"]: item["state"] for each in status["clusters"] for item in each["components"]}
-        return away + sorted(name for name in COMPONENTS if told_of.get(name) != "healthy")
+        return away + sorted(name for name in self.components if told_of.get(name) != "healthy")
 
     def concerns(self) -> list[dict[str, Any]]:
         """What `fairlead status` says is not as it should be; one word while the controller does not answer."""
@@ -195,7 +198,7 @@ class FaultLab:
 
         def found() -> Runs | None:
             runs = self.runs()
-            up = runs.keys() == COMPONENTS and all(run.running for run in runs.values())
+            up = runs.keys() == self.components and all(run.running for run in runs.values())
             return runs if up and look(runs) else None
 
         return self.until(found, what)

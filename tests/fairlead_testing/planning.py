@@ -62,6 +62,7 @@ def node(
         drains_nodes=True,
         gives_capabilities=True,
         keeps_members=True,
+        keeps_addons=True,
     )
     pairs = tuple(sorted((labels or {}).items()))
     return Node(f"id-{name}", name, replace(known, **facts), pairs, cluster)

@@ -65,6 +65,8 @@ def case(role: NodeRole = NodeRole.CONTROL_PLANE, **different: Any) -> Case:
         "neighbours",
         "controller",
         "shared_address",
+        "addons",
+        "balancer",
     )
     own = {name: different.pop(name) for name in names if name in different}
     own["connected"] = frozenset(each.id for each in own.get("others", ()) if each.id != "id-away")

@@ -13,7 +13,7 @@ FOLDERS = (
     "/var/lib/kubelet",
 )
 INTERFACES = ("flannel", "veth", "cni")
-RULES = ("KUBE-", "FLANNEL-", "CNI-", "kube-proxy", "flannel")
+RULES = ("KUBE-", "FLANNEL-", "CNI-", "FAIRLEAD-FENCE", "kube-proxy", "flannel", "fairlead-fence")
 
 
 def traces(ask: Callable[[str], str], users: Collection[str] = ()) -> list[str]:

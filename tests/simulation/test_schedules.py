@@ -30,6 +30,7 @@ KNOWN_SEEDS = {
     31: "after delete and apply, what was healthy before was never told again",
     499: "an agent whose Docker was away told so, and components that name Docker's API were replaced",
     7374: "good news was forgotten together with the failure that it came after",
+    1087: "an agent looked at certificates without a pause while those of a deleted cluster were being signed",
 }
 
 

@@ -3,15 +3,19 @@
 from __future__ import annotations
 
 import json
+import re
 from collections.abc import Mapping
+from dataclasses import replace
 from typing import Any
 
 from fairlead_agent.components.answers import words_of
 from fairlead_agent.components.http_calls import HttpCalls
 from fairlead_agent.components.http_pools import Endpoint
+from fairlead_agent.components.readiness import find_lack, path_of_pods
 from fairlead_agent.effects import ApplyResult
 from fairlead_agent.host.paths import HostPaths
 from fairlead_wire.assignment import ObjectSpec
+from fairlead_wire.object_marks import marks_of
 from fairlead_wire.task import canonical_json
 
 MANAGER = "fairlead"
@@ -25,6 +29,12 @@ ALLOCATED = "is already allocated"
 """In the 422 for a Service's address or port that another has (Kubernetes, ipallocator's and portallocator's
 ErrAllocated). One that was cut off while it was made leaves its address taken until the apiserver's repair, which
 comes after a minute or more."""
+NOT_YET = re.compile(
+    "is being terminated|definition is terminating|status unknown for quota|forbidden: .* (not|was) found"
+)
+"""Refusals that pass: what it lies in is still going, or what it names is made in the same moment."""
+UNFIT = "failed to create typed patch object"
+"""In the 500 for a field that its kind has not."""
 
 
 class ClusterObjects:
@@ -46,7 +56,18 @@ class ClusterObjects:
         if spec.name.startswith(PATCH):
             return await self._patch(spec.path, json.loads(spec.manifest))
         target = f"{spec.path}?fieldManager={MANAGER}&force=true"
-        return judged(*await self._calls.ask("PATCH", target, spec.manifest.encode(), APPLY_TYPE), spec.path)
+        status, body = await self._calls.ask("PATCH", target, spec.manifest.encode(), APPLY_TYPE)
+        result, marks = judged(status, body, spec.path), marks_of(spec)
+        if result.applied:
+            return await self._ask_whether_it_works(json.loads(body)) if marks.is_awaited else result
+        return replace(result, lacks=bool(marks.owner and status and result.retry))
+
+    async def _ask_whether_it_works(self, there: Mapping[str, Any]) -> ApplyResult:
+        lack = find_lack(there)
+        if lack and (path := path_of_pods(there)):
+            status, body = await self._calls.ask("GET", path, None, "application/json")
+            lack = find_lack(there, json.loads(body)["items"] if status == 200 else ())
+        return ApplyResult(False, True, lack, lacks=True) if lack else ApplyResult(True)
 
     async def _patch(self, path: str, wanted: dict[str, Any]) -> ApplyResult:
         if "taints" in wanted.get("spec", {}):
@@ -85,7 +106,16 @@ def judged(status: int, body: str, path: str) -> ApplyResult:
         return ApplyResult(True)
     if status == 0:
         return ApplyResult(False, True, f"The apiserver does not answer: {body}; {path} is tried again.")
-    told = f"{status} from the apiserver for {path}: {words_of(body) or 'no reason given'}"
-    if status in MAY_PASS or status >= 500 or (status == 422 and ALLOCATED in told):
+    told = f"{status} from the apiserver for {path}: {_reason(status, body, path)}"
+    if UNFIT not in body and (status in MAY_PASS or status >= 500 or ALLOCATED in body or NOT_YET.search(body)):
         return ApplyResult(False, True, f"{told}; this is tried again.")
     return ApplyResult(False, False, f"{told}; the object has to be changed.")
+
+
+def _reason(status: int, body: str, path: str) -> str:
+    """The apiserver quotes values that it finds fault with, and what is said here goes into the event log."""
+    if path.split("/")[-2:-1] == ["secrets"] and status not in MAY_PASS:
+        return "its reason may quote the secret; `kubectl apply --server-side --dry-run=server` of the file shows it"
+    if status == 404 and body.startswith("404"):
+        return "the cluster has no such kind in this version, or it needs a metadata.namespace"
+    return words_of(body) or "no reason given"

@@ -121,6 +121,8 @@ class FactsReader:
             drains_nodes=True,
             keeps_members=True,
             gives_capabilities=True,
+            keeps_addons=True,
+            runtimes=engine.further_runtimes,
         )
 
     def resolvers(self) -> tuple[str, ...]:

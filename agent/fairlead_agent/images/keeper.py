@@ -16,7 +16,7 @@ from fairlead_agent.images.ages import Looked, removable, used
 from fairlead_agent.machine.view import Memory
 from fairlead_agent.runtime.port import RuntimeFailure
 from fairlead_wire.references import full_reference
-from fairlead_wire.task_images import images_of
+from fairlead_wire.task_images import addon_images, images_of
 from fairlead_wire.whole_files import read_or_empty, write_private
 
 LOOK_SECONDS = 3600.0
@@ -103,4 +103,5 @@ class ImageKeeper:
 def needed_by(memory: Memory) -> Collection[str]:
     """Full references of what this node holds, and of what it would go back to."""
     tasks = [*memory.assignment.tasks, *(fallback.task for fallback in memory.fallbacks.values())]
-    return frozenset(full_reference(reference) for task in tasks for reference in images_of(task))
+    of_tasks = (reference for task in tasks for reference in images_of(task))
+    return frozenset(map(full_reference, (*of_tasks, *addon_images(memory.assignment))))

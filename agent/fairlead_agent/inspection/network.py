@@ -13,12 +13,13 @@ from typing import Any
 
 from fairlead_agent.effects import HostFailure
 from fairlead_agent.host.commands import must, run
-from fairlead_wire.inspection import Route
+from fairlead_wire.inspection import NFQUEUE, Route
 
 COMMAND_SECONDS = 3.0
 TRIALS = {
     "vxlan": ("ip", "link", "add", "fairlead0", "type", "vxlan", "id", "1", "dstport", "8472"),
     "nf_tables": ("nft", "add", "table", "ip", "fairlead"),
+    NFQUEUE: ("iptables-nft", "--table", "mangle", "--append", "FORWARD", "--jump", "NFQUEUE"),
 }
 """Feature of the kernel → a command that succeeds only with it, run in a network namespace that ends with it."""
 _UNSUPPORTED = ("not supported", "unknown device type", "cache initialization failed")

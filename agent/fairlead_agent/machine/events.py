@@ -36,7 +36,8 @@ def assigned(view: View, assignment: Assignment, refusals: Mapping[str, str], no
         finished={name: hash_ for name, hash_ in view.memory.finished.items() if name in components},
     )
     attempts = {key: item for key, item in view.attempts.items() if not key.startswith(_OF_ASSIGNMENT)}
-    objects = {spec.name: view.objects[spec.name] for spec in assignment.objects if spec.name in view.objects}
+    known = ((spec.name, view.objects[spec.name]) for spec in assignment.objects if spec.name in view.objects)
+    objects = {name: state for name, state in known if not state.has_failed(now)}  # those get another chance
     removals = {item.key: view.removals[item.key] for item in assignment.removals if item.key in view.removals}
     return replace(
         _without_others(view, assignment),

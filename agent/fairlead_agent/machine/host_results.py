@@ -31,9 +31,14 @@ from fairlead_agent.machine.view import (
     View,
 )
 from fairlead_wire.assignment import Removal
+from fairlead_wire.object_marks import marks_of
 
 # Objects are applied again this often, which undoes what others changed in the fields that are ours.
 KEEP_SECONDS = 60.0
+# Those whose answer says whether an add-on works: while it does, and while that is waited for.
+AWAITED_SECONDS, _LACKING_SECONDS = 10.0, 1.0
+# As long as components have to start: images may still be coming.
+PATIENCE_SECONDS = 300.0
 _RETRY_SECONDS: tuple[float, ...] = (0.3, 0.5, 1.0, 2.0, 5.0, 10.0)
 
 
@@ -73,9 +78,15 @@ def applied(view: View, instruction: ApplyObject, value: ApplyResult, now: Momen
         return view
     failures = 0 if value.applied else 1 if value.under_way else (before.failures if before else 0) + 1
     retry = _RETRY_SECONDS[min(failures, len(_RETRY_SECONDS)) - 1]
-    due = now.steady + retry if value.retry and not value.applied else now.tick(KEEP_SECONDS)
-    found = value.found or (before.found if before and before.digest == spec.digest else "")
-    state = ObjectState(spec.digest, value.applied, value.retry, value.message, due, failures, found)
+    period = AWAITED_SECONDS if marks_of(spec).is_awaited else KEEP_SECONDS
+    due = now.steady + retry if value.retry and not value.applied else now.tick(period)
+    state = ObjectState(spec.digest, value.applied, value.retry, value.message, due, failures)
+    same = before if before and before.digest == spec.digest else state
+    state = replace(state, found=value.found or same.found, was_well=value.applied or same.was_well)
+    if value.lacks:
+        given_up_at = min(same.given_up_at, now.steady + PATIENCE_SECONDS)
+        due = now.tick(_LACKING_SECONDS if now.steady < given_up_at else AWAITED_SECONDS)
+        state = replace(state, given_up_at=given_up_at, due=due)
     return replace(view, objects={**view.objects, spec.name: state})
 
 

@@ -22,13 +22,15 @@ class ProbeResult:
 class ApplyResult:
     """`retry`: the same call may succeed later (the apiserver was away); else only a change of the object helps.
     `found`: what is there, for the controller, of an object that asks for it; `under_way`: nothing has failed,
-    and it is worth to look again soon."""
+    and it is worth to look again soon. `lacks`: the apiserver has answered, and what is waited for is up to the object:
+    if that lasts, it has failed."""
 
     applied: bool
     retry: bool = False
     message: str = ""
     found: str = ""
     under_way: bool = False
+    lacks: bool = False
 
 
 class FailureKind(StrEnum):

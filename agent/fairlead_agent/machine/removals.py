@@ -11,6 +11,7 @@ from fairlead_agent.machine.view import Moment, View
 from fairlead_agent.runtime.port import Container
 from fairlead_wire.assignment import ObjectSpec, Removal, RemovalKind
 from fairlead_wire.members import KEPT
+from fairlead_wire.object_marks import marks_of
 
 APISERVER = "kube-apiserver"
 
@@ -26,7 +27,7 @@ def objects(view: View, now: Moment) -> Iterator[Instruction]:
     for spec in view.assignment.objects:
         state = view.objects.get(spec.name)
         due = state is None or state.digest != spec.digest or state.due <= now.steady
-        if spec.name == KEPT and not view.online:
+        if not view.online and (spec.name == KEPT or marks_of(spec).owner):
             continue  # who has lost the controller may have missed that another change is wanted
         if due and spec.path not in removed and view.free(spec.key, now):
             yield ApplyObject(spec)

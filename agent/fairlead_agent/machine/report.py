@@ -7,6 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from functools import lru_cache
+from math import inf
 
 from fairlead_agent.machine.health import can_not_start, in_trouble, is_healthy, is_overdue, probe_of
 from fairlead_agent.machine.inputs import (
@@ -21,9 +22,18 @@ from fairlead_agent.machine.questions import observations
 from fairlead_agent.machine.removals import is_done, removal_waits_for, targets
 from fairlead_agent.machine.standing import Standing, has_ended, standing
 from fairlead_agent.machine.start_order import waits_to_start
-from fairlead_agent.machine.view import Health, Moment, View, up
+from fairlead_agent.machine.view import Health, Moment, ObjectState, View, up
 from fairlead_agent.runtime.port import Container, ContainerStatus
-from fairlead_wire.assignment import DOCKER_AWAY, CertificateSpec, FileSpec, ObjectSpec, Observation, Removal, Subject
+from fairlead_wire.assignment import (
+    DOCKER_AWAY,
+    CertificateSpec,
+    FileSpec,
+    ObjectSpec,
+    Observation,
+    Removal,
+    RemovalKind,
+    Subject,
+)
 from fairlead_wire.members import KEPT
 from fairlead_wire.task import ProbeKind, TaskKind, TaskSpec, TaskState
 
@@ -44,6 +54,7 @@ def observe(view: View, now: Moment) -> tuple[Observation, ...]:
         *(_file(view, file) for file in wanted_files(view).values() if file.path in view.files),
         *(_certificate(view, spec) for spec in wanted_certificates(view) if spec.path in view.certificates),
         *(_object(view, spec, now) for spec in view.assignment.objects),
+        *_pruned(view),
         *_members(view),
         *(_removal(view, removal, now) for removal in view.assignment.removals),
         *_orphans(view),
@@ -225,12 +236,28 @@ def _right(path: str, content: str) -> Observation:
 def _object(view: View, spec: ObjectSpec, now: Moment) -> Observation:
     state = view.objects.get(spec.name)
     if state is None or state.digest != spec.digest:
-        waits = _why(view, spec.key) or "waits for the kube-apiserver of this node to be healthy"
+        waits = _why(view, spec.key) or "waits for the kube-apiserver of this node"
         return Observation(Subject.OBJECT, spec.name, spec.digest, TaskState.PENDING, waits)
     if state.applied:
         return Observation(Subject.OBJECT, spec.name, spec.digest, TaskState.HEALTHY)
-    told = TaskState.PENDING if state.retry else TaskState.FAILED
+    told = _state_of_unwell(state, now)
     return Observation(Subject.OBJECT, spec.name, spec.digest, told, state.message[:_MESSAGE_CHARACTERS])
+
+
+def _state_of_unwell(state: ObjectState, now: Moment) -> TaskState:
+    if state.has_failed(now):
+        return TaskState.FAILED
+    if state.given_up_at == inf:
+        return TaskState.PENDING
+    return TaskState.UNHEALTHY if state.was_well else TaskState.STARTING
+
+
+def _pruned(view: View) -> Iterator[Observation]:
+    """What was told of an object that goes is taken back: wanted again, it is not well before it was asked."""
+    going = {removal.name for removal in view.assignment.removals if removal.kind is RemovalKind.OBJECT}
+    if going:
+        for name in sorted(going - {spec.name for spec in view.assignment.objects}):
+            yield Observation(Subject.OBJECT, name)
 
 
 def _members(view: View) -> Iterator[Observation]:

@@ -35,7 +35,12 @@ def _well(health: Health) -> bool:
     return health.confirmed
 
 
-_KUBELET: Mapping[str, How] = {"kube-apiserver": _answers, "cri-dockerd": _well, "api-proxy": _well}
+_KUBELET: Mapping[str, How] = {
+    "kube-apiserver": _answers,
+    "cri-dockerd": _well,
+    "api-proxy": _well,
+    "network-policies": _answers,  # its rules are there by then: no pod is quicker than its fence
+}
 _NODE: Mapping[str, How] = {"kube-apiserver": _well, "kubelet": _well}
 _CONTROL: Mapping[str, How] = {"etcd": _runs, "kube-apiserver": _runs}
 _WAY_TO_ETCD: Mapping[str, How] = {"etcd": _runs, "api-proxy": _runs}
@@ -43,6 +48,7 @@ _AFTER: Mapping[str, Mapping[str, How]] = {
     "kube-apiserver": _WAY_TO_ETCD,
     "api-proxy": {"etcd": _runs},
     "cri-dockerd": _CONTROL,
+    "network-policies": _CONTROL,
     "kubelet": _KUBELET,
     "kube-controller-manager": _NODE,
     "kube-scheduler": _NODE,

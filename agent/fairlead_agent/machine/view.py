@@ -105,7 +105,7 @@ class Inspection:
 @dataclass(frozen=True)
 class ObjectState:
     """The last try to apply an object of this digest. `due`: steady second of the next one;
-    `found`: see `outcomes.ApplyResult`."""
+    `found`: see `outcomes.ApplyResult`; `given_up_at`: when what it lacks counts as a failure."""
 
     digest: str
     applied: bool
@@ -114,6 +114,11 @@ class ObjectState:
     due: float
     failures: int = 0
     found: str = ""
+    given_up_at: float = inf
+    was_well: bool = False
+
+    def has_failed(self, now: Moment) -> bool:
+        return not self.applied and (not self.retry or now.steady >= self.given_up_at)
 
 
 @dataclass(frozen=True)

@@ -42,6 +42,7 @@ from fairlead_wire.task import TaskSpec
 
 SOCKET = "unix:///var/run/docker.sock"
 PULL_SECONDS = 1800
+BUILT_IN = ("runc", "io.containerd.runc.v2", "io.containerd.runtime.v1.linux")
 CONTAINERD_STORE = ["driver-type", "io.containerd.snapshotter.v1"]
 """What `docker info` says where images are in containerd's store (moby, daemon/containerd)."""
 THREADS = 12
@@ -79,6 +80,7 @@ class DockerEngine:
             containerd_store=CONTAINERD_STORE in (info.get("DriverStatus") or []),
             logging_driver=info["LoggingDriver"],
             security=tuple(info.get("SecurityOptions") or []),
+            further_runtimes=tuple(sorted({*(info.get("Runtimes") or ())} - {*BUILT_IN, info.get("DefaultRuntime")})),
         )
 
     async def containers(self) -> tuple[Container, ...]:

@@ -80,6 +80,7 @@ class EngineInfo:
     containerd_store: bool = False
     logging_driver: str = "json-file"
     security: tuple[str, ...] = ()
+    further_runtimes: tuple[str, ...] = ()
 
 
 @dataclass(frozen=True)

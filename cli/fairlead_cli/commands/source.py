@@ -1,20 +1,24 @@
-"""Reading a cluster spec and the zone files that it names, to be sent to the controller."""
+"""Reading a cluster spec and the zone files and manifests that it names, to be sent to the controller."""
 
 from __future__ import annotations
 
 import sys
 from collections.abc import Iterator
 from pathlib import Path
+from stat import S_ISDIR
 
 import yaml
 
 from fairlead.api.v1 import clusters_pb2
 from fairlead_wire.errors import Invalid, Problem
+from fairlead_wire.manifest_paths import LARGEST_SOURCE, path_under
 from fairlead_wire.text_files import decode_text, read_text, visible
+
+MANIFESTS = (".yaml", ".yml", ".json")
 
 
 def read_source(file: str) -> clusters_pb2.ClusterSource:
-    """The spec in `file` ("-": standard input). Zone files are looked for beside it.
+    """The spec in `file` ("-": standard input). What it names is looked for beside it.
 
     Raises Invalid for what can't be read. What is wrong inside the spec, or missing beside it, is for the controller
     to say, with line numbers and all at once.
@@ -22,15 +26,18 @@ def read_source(file: str) -> clusters_pb2.ClusterSource:
     text = decode_text(sys.stdin.buffer.read(), "standard input", "#") if file == "-" else _text(Path(file), "#")
     folder = Path() if file == "-" else Path(file).parent
     files, problems = {}, []
-    for written in _zone_paths(text):
+    room = 4 * LARGEST_SOURCE  # bytes, however they are encoded
+    for written, comment in _named_files(text, folder):
         path = folder / written
         try:
-            if path.is_file():
-                files[written] = _text(path, ";")
+            if path.is_file() and (room := room - path.stat().st_size) >= 0:
+                files[written] = _text(path, comment)
         except Invalid as error:
             problems.append(Problem("", str(error)))
     if problems:
-        raise Invalid("Zone files can't be read.", "Correct them or take them out of spec.dns.zones.", problems)
+        raise Invalid("Files of the spec can't be read.", "Correct them or take them out of it.", problems)
+    if room < 0 or sum(map(len, files.values())) > LARGEST_SOURCE:
+        raise Invalid("The files of the spec are too large.", f"Keep them under {LARGEST_SOURCE >> 20} MiB in all.")
     return clusters_pb2.ClusterSource(spec_yaml=text, files=files, file_name="stdin" if file == "-" else file)
 
 
@@ -40,16 +47,42 @@ def _text(path: Path, comment: str) -> str:
     except FileNotFoundError:
         raise Invalid(f"There is no file {path}.", "Give the path of a cluster spec with -f FILE.") from None
     except OSError as error:
-        raise Invalid(f"{path} can't be read: {error.strerror}.", "Check the path and its permissions.") from None
+        raise _unreadable(path, error) from None
 
 
-def _zone_paths(text: str) -> Iterator[str]:
-    """The paths under spec.dns.zones, of whatever else the text may be."""
+def _named_files(text: str, folder: Path) -> Iterator[tuple[str, str]]:
+    """Paths of the zone files and manifests, of whatever else the text may be; each with how its comments begin."""
     try:
-        node = yaml.safe_load(visible(text))
+        content = yaml.safe_load(visible(text))
     except (yaml.YAMLError, ValueError, RecursionError):  # the controller says it, with its line
         return
-    for key in ("spec", "dns", "zones"):
-        node = node.get(key) if isinstance(node, dict) else None
-    if isinstance(node, dict):
-        yield from sorted({path for path in node.values() if isinstance(path, str)})
+    zones, manifests = _at(content, "spec", "dns", "zones"), _at(content, "spec", "manifests")
+    if isinstance(zones, dict):
+        yield from ((path, ";") for path in sorted({path for path in zones.values() if isinstance(path, str)}))
+    for entry in manifests if isinstance(manifests, list) else ():
+        if entry and isinstance(entry, str):
+            yield from ((path, "#") for path in _manifests(entry, folder))
+
+
+def _at(content: object, *keys: str) -> object:
+    for key in keys:
+        content = content.get(key) if isinstance(content, dict) else None
+    return content
+
+
+def _manifests(entry: str, folder: Path) -> Iterator[str]:
+    """Nothing that can't be read is passed over: its objects would be pruned."""
+    if not (folder / entry).is_dir():
+        yield entry
+        return
+    try:
+        inside = sorted(path for path in (folder / entry).iterdir() if not path.name.startswith("."))
+        for path in inside:
+            if S_ISDIR(path.stat().st_mode) or path.suffix.lower() in MANIFESTS:
+                yield from _manifests(path_under(entry, path.name), folder)
+    except OSError as error:
+        raise _unreadable(error.filename, error) from None
+
+
+def _unreadable(path: Path, error: OSError) -> Invalid:
+    return Invalid(f"{path} can't be read: {error.strerror}.", "Check the path and its permissions.")

@@ -15,7 +15,7 @@ from fairlead_cli.client import Client
 from fairlead_cli.commands.options import examples, run, single
 from fairlead_cli.commands.printing import As, Form, one_of_many, show
 from fairlead_cli.lookup import list_clusters, list_nodes
-from fairlead_cli.render.clusters import clusters_table
+from fairlead_cli.render.clusters import addons_table, clusters_table
 from fairlead_cli.render.concerns import headed, troubles
 from fairlead_cli.render.console import is_terminal, note, say
 from fairlead_cli.render.nodes import nodes_table
@@ -59,7 +59,8 @@ def as_json(clusters: Clusters, nodes: Nodes) -> dict[str, Any]:
 
 def status_text(clusters: Clusters, nodes: Nodes) -> str:
     wrong = headed(line for cluster in clusters for line in troubles(cluster))
-    return "\n\n".join(filter(None, (clusters_table(clusters), nodes_table(nodes, time.time()), "\n".join(wrong))))
+    tables = clusters_table(clusters), nodes_table(nodes, time.time()), addons_table(clusters)
+    return "\n\n".join(filter(None, (*tables, "\n".join(wrong))))
 
 
 def _screen(output: Form) -> Callable[[Clusters, Nodes], None]:

@@ -22,6 +22,7 @@ from fairlead_cli.lab import (
     vocabularies,
 )
 from fairlead_cli.lab.names import Lab
+from fairlead_cli.lab.spec import spec_for
 from fairlead_cli.lab.steps import Act, Done, Say, Step
 
 
@@ -259,7 +260,7 @@ def find_cluster(lab: Lab) -> str | None:
 def make_cluster(lab: Lab, say: Say) -> str:
     """Applies the spec and waits until every server is a Ready node and pods can run."""
     lab.pod_ran.unlink(missing_ok=True)  # in the cluster as it was
-    say("fairlead apply -f deploy/lab/cluster.yaml")
+    say(f"fairlead apply -f {front.shorter(spec_for(lab))}")
     return cluster.ensure(lab, say)
 
 

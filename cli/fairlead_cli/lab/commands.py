@@ -12,6 +12,7 @@ import typer
 from rich.console import Console
 
 from fairlead_cli import contexts, shipped_files
+from fairlead_cli.bundle.release import ADDONS
 from fairlead_cli.commands.options import examples, group
 from fairlead_cli.commands.printing import As, Form, document
 from fairlead_cli.images.progress import Step as Progressing
@@ -22,7 +23,7 @@ from fairlead_cli.lab import status as state
 from fairlead_cli.lab import walk as walking
 from fairlead_cli.lab.images import Stock
 from fairlead_cli.lab.lock import held
-from fairlead_cli.lab.names import Docker, Lab
+from fairlead_cli.lab.names import Addons, Docker, Lab
 from fairlead_cli.lab.processes import LabError
 from fairlead_cli.lab.progress import display_for, summary
 from fairlead_cli.lab.steps import Outcome, Step, run
@@ -76,6 +77,15 @@ Kubernetes = Annotated[
         show_default=False,
     ),
 ]
+WhichAddons = Annotated[
+    Addons | None,
+    typer.Option(
+        "--addons",
+        envvar="FAIRLEAD_LAB_ADDONS",
+        help="Its add-ons: all, or as before. usual: no addresses, no ingress; basic: no metrics either.",
+        show_default=False,
+    ),
+]
 FromBundle = Annotated[
     Path | None,
     typer.Option(
@@ -95,6 +105,7 @@ FromBundle = Annotated[
         "fairlead lab up --servers 1 --name spare",
         "fairlead lab up --servers 2 --name newest --docker 29",
         "fairlead lab up --kubernetes v1.37.3",
+        "fairlead lab up --addons none",
         "fairlead lab up --bundle lab.tar",
     )
 )
@@ -105,12 +116,16 @@ def up(
     zones: Zones = 0,
     docker: WhichDocker = None,
     kubernetes: Kubernetes = "",
+    addons: WhichAddons = None,
     bundle: FromBundle = None,
 ) -> None:
     """Makes the lab, or whatever of it is missing. Run it again at any time."""
     given = stock_from(bundle) if bundle else None
     lab = size.chosen(name, servers, control_planes, zones, docker, release_of(kubernetes, given))
     stock = given or stock_at_hand(lab.kubernetes)
+    if addons or size.remembered(name) is None:
+        has_images = given is None or all(map(given.has, ADDONS))  # an older bundle has not
+        size.remember_addons(lab, addons or (Addons.ALL if has_images else Addons.NONE))
     size.remember(lab)
     outcomes, seconds = carry_out(lab, bringup.steps(lab, stock))
     console = Console()

@@ -34,6 +34,15 @@ class Docker(StrEnum):
     NEWEST = "29"
 
 
+class Addons(StrEnum):
+    """What a lab's cluster has: addresses and an ingress too; what every new one has; that without metrics; none."""
+
+    ALL = "all"
+    USUAL = "usual"
+    BASIC = "basic"
+    NONE = "none"
+
+
 @dataclass(frozen=True)
 class Lab:
     """A lab: its name and how many servers it has. Everything else follows from the name.
@@ -138,6 +147,11 @@ class Lab:
     def release_note(self) -> Path:
         """The note of which release of Kubernetes was asked for."""
         return self.folder / "kubernetes"
+
+    @property
+    def addons_note(self) -> Path:
+        """The note of which add-ons its cluster is to have."""
+        return self.folder / "addons"
 
     @property
     def kubeconfig(self) -> Path:

@@ -31,6 +31,11 @@ class Addresses:
         """The registry."""
         return self.range[2]
 
+    @property
+    def for_balancers(self) -> str:
+        """What Services of type LoadBalancer may have."""
+        return f"{self.range[200]}-{self.range[219]}"
+
     def server(self, position: int) -> IPv4Address:
         """The server at a position, counted from 0."""
         return self.range[FIRST_SERVER + position]
@@ -96,8 +101,16 @@ def create(lab: Lab) -> Addresses:
 
 
 def create_one(lab: Lab, name: str, *options: str) -> Addresses:
-    """Makes a Docker network in a free range."""
-    chosen = Addresses(free_range(taken_ranges()))
-    words = ["--subnet", str(chosen.range), "--gateway", str(chosen.host), "--label", lab.label]
-    outer.docker("network", "create", *words, *options, name)
-    return chosen
+    """Makes a Docker network in a free range: in the next one, if another lab takes that in the same moment."""
+    taken = taken_ranges()
+    while True:
+        chosen = Addresses(free_range(taken))
+        words = ["--subnet", str(chosen.range), "--gateway", str(chosen.host), "--label", lab.label]
+        try:
+            outer.docker("network", "create", *words, *options, name)
+        except LabError as error:
+            if "overlap" not in str(error):
+                raise
+            taken.append(chosen.range)
+        else:
+            return chosen

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from fairlead_cli.lab.names import DEFAULT_SERVERS, Docker, Lab
+from fairlead_cli.lab.names import DEFAULT_SERVERS, Addons, Docker, Lab
 from fairlead_cli.lab.processes import LabError
 
 
@@ -67,7 +67,6 @@ def remembered_release(name: str) -> str:
 
 def remember(lab: Lab) -> None:
     """Notes all of it at the beginning of `up`: when that is interrupted, the next one goes on with the same."""
-    lab.folder.mkdir(parents=True, exist_ok=True, mode=0o700)
     notes = {
         lab.size_note: lab.servers,
         lab.control_planes_note: lab.control_planes,
@@ -75,6 +74,25 @@ def remember(lab: Lab) -> None:
         lab.release_note: lab.kubernetes,
     }
     for note, value in notes.items():
-        fresh = note.with_name(f".{note.name}")
-        fresh.write_text(f"{value}\n", encoding="ascii")
-        fresh.replace(note)  # an empty one would mean another number
+        _write_note(note, value)
+
+
+def remembered_addons(name: str) -> Addons:
+    """The usual ones for a lab that is older than the choice."""
+    try:
+        return Addons(Lab(name).addons_note.read_text(encoding="ascii").strip())
+    except (OSError, ValueError):
+        return Addons.USUAL
+
+
+def remember_addons(lab: Lab, addons: Addons) -> None:
+    if addons is not remembered_addons(lab.name):
+        lab.kubeconfig.unlink(missing_ok=True)  # without it `up` applies the spec again
+    _write_note(lab.addons_note, addons)
+
+
+def _write_note(note: Path, value: object) -> None:
+    note.parent.mkdir(parents=True, exist_ok=True, mode=0o700)
+    fresh = note.with_name(f".{note.name}")
+    fresh.write_text(f"{value}\n", encoding="ascii")
+    fresh.replace(note)  # an empty one would mean something else

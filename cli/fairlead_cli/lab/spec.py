@@ -5,10 +5,13 @@ from __future__ import annotations
 import re
 from pathlib import Path
 
-from fairlead_cli.lab.names import Lab
+from fairlead_cli.lab import network, size
+from fairlead_cli.lab.names import Addons, Lab
 from fairlead_cli.shipped_files import SPEC
 
 RELEASE = re.compile(r"^(\s*kubernetes: )\S+", re.MULTILINE)
+NO_ADDONS = "  addons: {localStorage: false, metricsServer: false, networkPolicies: false}\n"
+_LEFT_OUT = {Addons.BASIC: "  addons: {metricsServer: false}\n", Addons.NONE: NO_ADDONS}
 
 
 def spec_for(lab: Lab) -> Path:
@@ -17,6 +20,7 @@ def spec_for(lab: Lab) -> Path:
     wanted = text.replace("name: lab", f"name: {lab.name}", 1).replace("count: 1", f"count: {lab.control_planes}", 1)
     if lab.kubernetes:
         wanted = RELEASE.sub(rf"\g<1>{lab.kubernetes}", wanted)
+    wanted += _write_addons(lab)
     if wanted == text:
         return SPEC
     folder = lab.folder / "spec"
@@ -27,6 +31,14 @@ def spec_for(lab: Lab) -> Path:
     copy = folder / "cluster.yaml"
     copy.write_text(wanted, "utf-8")
     return copy
+
+
+def _write_addons(lab: Lab) -> str:
+    chosen = size.remembered_addons(lab.name)
+    if chosen is Addons.ALL:
+        addresses = network.addresses(lab).for_balancers
+        return f"  addons:\n    loadBalancer: {{addresses: [{addresses}]}}\n    ingress: true\n"
+    return _LEFT_OUT.get(chosen, "")
 
 
 def kubernetes_minor(text: str) -> int:

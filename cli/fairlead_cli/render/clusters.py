@@ -44,6 +44,7 @@ def cluster_text(cluster: clusters_pb2.Cluster, now: float) -> str:
         about,
         "\n".join(headed(concerns_lines(cluster.concerns))),
         components_table(cluster) if cluster.components else "",
+        addons_table([cluster]),
     ]
     return "\n\n".join(filter(None, parts))
 
@@ -55,6 +56,12 @@ def components_table(cluster: clusters_pb2.Cluster) -> str:
         for item in cluster.components
     ]
     return table(headers, rows)
+
+
+def addons_table(clusters: Sequence[clusters_pb2.Cluster]) -> str:
+    """Empty where there are none."""
+    rows = [(last_part(one.name), addon.name, addon.state, addon.message) for one in clusters for addon in one.addons]
+    return table(("CLUSTER", "ADD-ON", "STATE", "MESSAGE"), rows) if rows else ""
 
 
 def _row(cluster: clusters_pb2.Cluster) -> tuple[str, ...]:

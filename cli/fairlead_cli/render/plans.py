@@ -94,9 +94,11 @@ def _move(move: clusters_pb2.Move) -> Iterator[str]:
         yield f"    {head}  {paint(details[0].removeprefix('+ '), 'dim')}"
     else:
         yield f"    {head}"
-        yield from (f"        {_detail(line)}" for line in details[:_LONGEST_LIST])
-        if len(details) > _LONGEST_LIST:
-            yield f"        … and {len(details) - _LONGEST_LIST} more (-o json shows all)"
+        # Nothing is pruned that was not shown.
+        shown = [line for place, line in enumerate(details) if place < _LONGEST_LIST or line.startswith("- remove ")]
+        yield from (f"        {_detail(line)}" for line in shown)
+        if len(details) > len(shown):
+            yield f"        … and {len(details) - len(shown)} more (-o json shows all)"
     if move.waits_for:
         yield f"        {paint(move.waits_for, 'dim')}"
 

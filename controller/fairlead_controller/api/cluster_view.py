@@ -12,6 +12,7 @@ from fairlead_controller.api.resource_names import CLUSTERS, resource_name
 from fairlead_controller.model.node import Claim, Node, NodeRole
 from fairlead_controller.model.operation import OperationState
 from fairlead_controller.model.snapshot import ClusterPhase, Snapshot
+from fairlead_controller.plan.addons.health import addons_seen
 from fairlead_controller.plan.ways_in import ways_in
 from fairlead_controller.store.port import Revision
 from fairlead_wire.assignment import Subject
@@ -45,6 +46,10 @@ class View:
             update_time=timestamp(self.revision.accepted_at),
             concerns=map(concern_message, self.look.concerns),
             paused=cluster.paused,
+            addons=[
+                clusters_pb2.AddonStatus(name=name, state=seen.state.word, message=seen.message)
+                for name, seen in addons_seen(self.snapshot).items()
+            ],
         )
 
     def _tasks(self, node: Node) -> Iterable[TaskSpec]:

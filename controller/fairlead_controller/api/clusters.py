@@ -12,6 +12,7 @@ from fairlead_controller.api.acceptance import Acceptance, Accepted
 from fairlead_controller.api.access import principal
 from fairlead_controller.api.cluster_view import View
 from fairlead_controller.api.concerns import look
+from fairlead_controller.api.kubeconfigs import DAY_SECONDS, choose_profile
 from fairlead_controller.api.messages import move_message, timestamp
 from fairlead_controller.api.operations import operation_now
 from fairlead_controller.api.pages import page
@@ -21,17 +22,14 @@ from fairlead_controller.api.resource_names import CLUSTERS, missing, name_in, r
 from fairlead_controller.model.preflight import Finding
 from fairlead_controller.model.snapshot import Cluster
 from fairlead_controller.pki.cluster import issue_kubeconfig
-from fairlead_controller.pki.signing import Profile, Stamp, ends_at
+from fairlead_controller.pki.signing import Stamp, ends_at
 from fairlead_controller.plan import desired, members
-from fairlead_controller.plan.certificates import people_subject
 from fairlead_controller.plan.waves import count_waves
 from fairlead_controller.plan.ways_in import ways_in
 from fairlead_controller.spec.source import validate
 from fairlead_controller.store.port import Repositories
 from fairlead_wire.errors import Refused
 from fairlead_wire.reasons import Reason
-
-KUBECONFIG_DAYS = 365
 
 
 class ClusterService(clusters_pb2_grpc.ClusterServiceServicer):
@@ -122,8 +120,7 @@ class ClusterService(clusters_pb2_grpc.ClusterServiceServicer):
                 reason=Reason.CONTROL_PLANE_LACKING,
             )
         stamp = Stamp.of(self._parts.clock)
-        common_name, group = people_subject(principal().name)
-        profile = Profile(common_name, group, client=True, days=KUBECONFIG_DAYS)
+        profile = choose_profile(request, cluster, principal().name)
 
         def work(repositories: Repositories) -> tuple[bytes, bytes]:
             said = f"A kubeconfig for cluster {cluster.name} was issued to {profile.common_name}."
@@ -137,6 +134,7 @@ class ClusterService(clusters_pb2_grpc.ClusterServiceServicer):
             authority=authority.decode(),
             certificate=certificate.decode(),
             expire_time=timestamp(ends_at(certificate)),
+            ttl_seconds=round(profile.days * DAY_SECONDS),
         )
 
     async def PauseRollout(

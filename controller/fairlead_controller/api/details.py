@@ -11,7 +11,8 @@ from collections.abc import Iterable, Iterator, Mapping
 from fairlead_controller.model.edition import NEWEST, Edition, changes
 from fairlead_controller.model.move import Move, MoveAction
 from fairlead_controller.model.snapshot import Snapshot
-from fairlead_wire.assignment import Assignment
+from fairlead_wire.assignment import Assignment, ObjectSpec
+from fairlead_wire.object_marks import marks_of
 from fairlead_wire.task import TaskSpec, Variable
 
 EMPTY = Assignment()
@@ -58,7 +59,12 @@ def _configuration(held: Assignment, wanted: Assignment) -> Iterator[str]:
     """Of what is wanted no longer, files and certificates stay on the server until it leaves the cluster."""
     before, after = _named(held), _named(wanted)
     stays = ("file ", "certificate ")
-    yield from (f"- {name}" for name in before if name not in after and not name.startswith(stays))
+    for name in (name for name in before if name not in after and not name.startswith(stays)):
+        entry = before[name]
+        if not isinstance(entry, ObjectSpec) or not marks_of(entry).owner:
+            yield f"- {name}"
+        elif marks_of(entry).stays:  # of the others the planner says that they are removed
+            yield f"{name} stays as it is, and is no longer looked after"
     yield from (f"+ {name}" for name in after if name not in before)
     yield from (f"~ {name}" for name in after if name in before and before[name] != after[name])
 

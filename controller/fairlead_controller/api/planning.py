@@ -2,20 +2,22 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from itertools import takewhile
 
 from fairlead.api.v1 import clusters_pb2
 from fairlead_controller.api.parts import Parts
+from fairlead_controller.model.addons import addons_of, always_pulls
 from fairlead_controller.model.cluster_spec import ClusterSpec, ComponentOptions
 from fairlead_controller.model.edition import NEWEST, Edition
 from fairlead_controller.model.move import Move
 from fairlead_controller.model.operation import OperationKind, OperationState
 from fairlead_controller.model.snapshot import Cluster, ClusterPhase, Snapshot
 from fairlead_controller.plan import diff, lifelong, pin, placement, rollout, taken, zone_text
-from fairlead_controller.spec.parse import located
+from fairlead_controller.plan.addons.clashes import find_clashes
+from fairlead_controller.spec.parse import NEXT_STEP, located
 from fairlead_controller.spec.source import Source, read_source
 from fairlead_controller.store.port import Repositories
 from fairlead_wire.errors import Invalid, Problem, Refused
@@ -27,7 +29,7 @@ _ZONES = "spec.dns.zones."
 @dataclass(frozen=True)
 class Plan:
     """`base_revision`: the newest accepted one, 0 for a new cluster; `unchanged`: the source says the same as it;
-    `since`: the edition that it was accepted with."""
+    `since`: the edition that it was accepted with; `new_addons`: those that it has not."""
 
     source: Source
     snapshot: Snapshot
@@ -36,6 +38,7 @@ class Plan:
     moves: tuple[Move, ...]
     pin: str
     since: Edition = NEWEST
+    new_addons: frozenset[str] = frozenset()
 
     @property
     def cluster(self) -> str:
@@ -91,10 +94,12 @@ async def plan_source(parts: Parts, source: Source) -> Plan:
     _check_placement(candidate, snapshot)
     others = await parts.store.read(lambda repositories: repositories.clusters.all())
     _check_free(source, snapshot, [cluster.spec for cluster in others])
+    _check_clashes(source, snapshot)
     moves = tuple(rollout.next_moves(snapshot, diff.moves(snapshot)))
     base = newest.revision if newest else 0
     since = newest.edition if newest else NEWEST
-    return Plan(source, snapshot, base, unchanged, moves, pin.pin(base, source.spec, source.files, moves), since)
+    new = addons_of(candidate) - (addons_of(newest) if newest else frozenset())
+    return Plan(source, snapshot, base, unchanged, moves, pin.pin(base, source.spec, source.files, moves), since, new)
 
 
 def check_stays(cluster: Cluster) -> None:
@@ -132,7 +137,7 @@ def _check_lifelong(source: Source, now: ClusterSpec, snapshot: Snapshot) -> Non
         )
 
 
-def _check_free(source: Source, snapshot: Snapshot, others: Iterable[ClusterSpec]) -> None:
+def _check_free(source: Source, snapshot: Snapshot, others: Sequence[ClusterSpec]) -> None:
     claims = placement.place(snapshot.cluster, snapshot.fleet).claims
     if found := taken.problems(source.spec, snapshot.fleet, claims, others):
         raise Refused(
@@ -143,9 +148,19 @@ def _check_free(source: Source, snapshot: Snapshot, others: Iterable[ClusterSpec
         )
 
 
+def _check_clashes(source: Source, snapshot: Snapshot) -> None:
+    if found := [*find_clashes(snapshot)]:
+        problems = located(found, source.spec_yaml, source.file_name)
+        raise Invalid(f"{source.file_name} does not fit its cluster.", NEXT_STEP, problems, Reason.SPEC_INVALID)
+
+
 def _candidate(source: Source, newest: Cluster | None) -> tuple[Cluster, bool]:
     candidate = Cluster(source.spec.name, (newest.revision if newest else 0) + 1, source.spec, source.files)
-    candidate = replace(candidate, paused=newest.paused if newest else False)
+    candidate = replace(
+        candidate,
+        paused=newest.paused if newest else False,
+        born_with_addons=newest.born_with_addons if newest else not always_pulls(source.spec.spec),
+    )
     if newest is not None and _content(newest) == _content(candidate):
         return newest, True
     return candidate, False

@@ -11,17 +11,20 @@ from fairlead_controller.api.parts import Parts
 from fairlead_controller.api.planning import Plan
 from fairlead_controller.api.resource_names import NODES, resource_name
 from fairlead_controller.config import host_of
+from fairlead_controller.model.addons import LOAD_BALANCER, METRICS_SERVER, NETWORK_POLICIES, USUAL, addons_of
 from fairlead_controller.model.cluster_spec import Network
 from fairlead_controller.model.node import Fleet, Node, NodeRole
 from fairlead_controller.model.preflight import Finding, Inspected
 from fairlead_controller.model.snapshot import Cluster
 from fairlead_controller.plan import placement
+from fairlead_controller.plan.addresses import balancer_spans
 from fairlead_controller.plan.catalogue import KUBELET
 from fairlead_controller.plan.components.kubelet_of_first_edition import sees_its_image
 from fairlead_controller.plan.preflight.case import Case, Neighbour
 from fairlead_controller.plan.preflight.firewall import needed_packets
 from fairlead_controller.plan.preflight.table import (
     BEFORE_A_NEW_KUBELET,
+    BEFORE_AN_ADDON,
     NAMES,
     examine,
     ordered,
@@ -86,25 +89,30 @@ async def examined(parts: Parts, examinees: Sequence[Examinee], fleet: Fleet) ->
 
 async def findings(parts: Parts, plan: Plan) -> tuple[Finding, ...]:
     """Of the nodes that would join the cluster, errors first. Of those that are in it only what would be lost with the
-    kubelet's container."""
+    kubelet's container, and what a new add-on needs."""
     fleet, cluster = plan.snapshot.fleet, plan.snapshot.cluster
     known = {claim.node_id for claim in fleet.claims}
     claims = placement.place(cluster, fleet).claims
     held = plan.snapshot.held
     together = tuple((fleet.node(claim.node_id), claim.role) for claim in claims)
     joining = [Examinee(node, role, cluster, together=together) for node, role in together if node.id not in known]
-    changing = [
-        Examinee(node, role, cluster, claimed=True, kubelet_sees_image=True, together=together)
+    members = (
+        Examinee(node, role, cluster, True, sees_its_image(held[node.id].task(KUBELET)), together)
         for node, role in together
-        if node.id in known and node.id in held and sees_its_image(held[node.id].task(KUBELET))
-    ]
-    found = (finding for each in await examined(parts, [*joining, *changing], fleet) for finding in _counting(each))
+        if node.id in known and node.id in held
+    )
+    of_all = BEFORE_AN_ADDON if plan.new_addons & {NETWORK_POLICIES, LOAD_BALANCER, METRICS_SERVER} else ()
+    changing = [each for each in members if each.kubelet_sees_image or of_all]
+    found = (
+        finding for each in await examined(parts, [*joining, *changing], fleet) for finding in _counting(each, of_all)
+    )
     return ordered(found)
 
 
-def _counting(each: Examined) -> Iterator[Finding]:
+def _counting(each: Examined, of_all: tuple[str, ...]) -> Iterator[Finding]:
+    checks = of_all + (BEFORE_A_NEW_KUBELET if each.examinee.kubelet_sees_image else ())
     for finding in each.findings:
-        if not each.examinee.claimed or finding.check in BEFORE_A_NEW_KUBELET:
+        if not each.examinee.claimed or finding.check in checks:
             yield finding
 
 
@@ -159,7 +167,8 @@ def check_message(each: Examined) -> nodes_pb2.NodeCheck:
 
 async def _examined(parts: Parts, examinee: Examinee, fleet: Fleet, controller: str) -> Examined:
     node, neighbours = examinee.node, examinee.neighbours
-    packets = needed_packets(examinee.network.pods, examinee.role, neighbours)
+    addons = addons_of(examinee.cluster) if examinee.cluster else frozenset(USUAL)
+    packets = needed_packets(examinee.network.pods, examinee.role, neighbours, addons)
     try:
         inspected = await parts.inspections.inspect(node.id, INSPECT_SECONDS, packets)
     except (Unreachable, Refused) as error:
@@ -176,10 +185,17 @@ async def _examined(parts: Parts, examinee: Examinee, fleet: Fleet, controller: 
         neighbours=neighbours,
         connected=parts.sessions.connected(),
         controller=controller,
+        addons=addons,
     )
     if (cluster := examinee.cluster) is not None:
         spec = cluster.spec.spec
-        case = replace(case, dns=spec.dns, files=cluster.files, shared_address=spec.control_plane.address)
+        case = replace(
+            case,
+            dns=spec.dns,
+            files=cluster.files,
+            shared_address=spec.control_plane.address,
+            balancer=balancer_spans(spec),
+        )
     return Examined(examinee, examine(case), inspected)
 
 

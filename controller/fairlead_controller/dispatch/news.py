@@ -4,11 +4,14 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from dataclasses import dataclass
+from functools import cache
 
 from fairlead_controller.events import observed
 from fairlead_controller.model.event import Event
 from fairlead_controller.store.port import Repositories
-from fairlead_wire.assignment import Observation, Subject
+from fairlead_wire.assignment import Assignment, Observation, Subject
+from fairlead_wire.object_marks import marks_of
+from fairlead_wire.task import TaskState
 
 
 @dataclass(frozen=True)
@@ -43,13 +46,26 @@ def write_news(repositories: Repositories, batch: Sequence[Change | Happened], a
     touched = {item.node_id for item in batch}
     names = {id: node.name for id in touched if (node := repositories.nodes.get(id)) is not None}
     clusters = {claim.node_id: claim.cluster for claim in repositories.claims.all() if claim.node_id in touched}
+    plain = cache(lambda node_id: _find_plain_objects(repositories.assignments.get(node_id)))
     for item in batch:
+        if isinstance(item, Change) and _is_applied_at_once(item) and item.now.name in plain(item.node_id):
+            continue
         event = item.event(names.get(item.node_id, ""), clusters.get(item.node_id, ""))
         if event is not None and item.node_id in names:
             repositories.events.append(event, at)
     for node_id in names:
         repositories.observations.put(node_id, _newest(batch, node_id).values())
     return frozenset(clusters.values())
+
+
+def _find_plain_objects(held: Assignment) -> set[str]:
+    """Those of add-ons and manifests that run nothing: there are hundreds, which would push all else out of sight."""
+    return {spec.name for spec in held.objects if marks_of(spec).owner and not marks_of(spec).is_awaited}
+
+
+def _is_applied_at_once(change: Change) -> bool:
+    was_ill = change.before is not None and change.before.state in (TaskState.UNHEALTHY, TaskState.FAILED)
+    return change.now.subject is Subject.OBJECT and change.now.state is TaskState.HEALTHY and not was_ill
 
 
 def _newest(batch: Sequence[Change | Happened], node_id: str) -> dict[tuple[Subject, str], Observation]:

@@ -31,8 +31,8 @@ Identity = tuple[Subject, str]
 BATCH_SECONDS = 0.05
 RETRY_SECONDS = 1.0
 CLOSE_SECONDS = 2.0
-# A node has some 15 tasks, 40 files and 60 objects; what goes far beyond is an agent that went wrong.
-MOST_SUBJECTS = 4096
+# A control plane has objects for each node, tenant and manifest; what goes far beyond is an agent that went wrong.
+MOST_SUBJECTS = 32768
 LONGEST_MESSAGE = 2000
 _NOTHING: Mapping[Identity, Observation] = MappingProxyType({})
 _KIND = re.compile(r"[a-z][a-z0-9-]{0,63}")

@@ -5,7 +5,7 @@ from __future__ import annotations
 from ipaddress import IPv4Address, IPv4Network
 from typing import Annotated, Literal
 
-from pydantic import BaseModel, BeforeValidator, ConfigDict, Field
+from pydantic import BaseModel, BeforeValidator, ConfigDict, Field, model_validator
 from pydantic.alias_generators import to_camel
 
 NAME = r"^[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?$"
@@ -19,7 +19,12 @@ def _number(value: object) -> object:
 
 def _text(value: object) -> object:
     """Also of 3 without quotes."""
-    return str(value) if isinstance(value, int) and not isinstance(value, bool) else value
+    return str(value) if isinstance(value, int | float) and not isinstance(value, bool) else value
+
+
+Folder = Annotated[str, Field(pattern=r"^(/[\w-][\w.-]*)+/?$")]
+Bytes = Annotated[str, BeforeValidator(_text), Field(pattern=r"^(0|[0-9]{1,9}(\.[0-9]{1,3})?[MGT]i?)$")]
+Count = Annotated[int, Field(ge=0, le=1_000_000)]
 
 
 class _Part(BaseModel):
@@ -79,6 +84,61 @@ class ComponentOptions(_Part):
     config: dict[str, object] = Field(default_factory=dict)
 
 
+class Addon(_Part):
+    """`true` and `false` may stand for all of it."""
+
+    enabled: bool = True
+
+    @model_validator(mode="before")
+    @classmethod
+    def _take_switch(cls, value: object) -> object:
+        return {"enabled": value} if isinstance(value, bool) else value
+
+
+class LocalStorage(Addon):
+    path: Folder = "/opt/local-path-provisioner"
+
+
+class SharedStorage(Addon):
+    """`path`: where every server has the same file system mounted."""
+
+    path: Folder = "/mnt/shared"
+
+
+class LoadBalancer(Addon):
+    """`addresses`: single ones, "FIRST-LAST" or CIDR."""
+
+    addresses: tuple[str, ...] = ()
+
+
+class Addons(_Part):
+    """None: as the cluster was born."""
+
+    local_storage: LocalStorage | None = None
+    shared_storage: SharedStorage | None = None
+    metrics_server: Addon | None = None
+    network_policies: Addon | None = None
+    load_balancer: LoadBalancer | None = None
+    ingress: Addon | None = None
+    runtime_classes: Addon | None = None
+    reserves: Addon | None = None
+
+
+class Tenant(_Part):
+    """A team's share. `domains`: the names that its Ingresses may have, with all below them; `reach`: private
+    networks that its pods may reach; `runtime`: the one of Docker's that runs them."""
+
+    admins: tuple[Annotated[str, Field(pattern=r"^[A-Za-z0-9][A-Za-z0-9._@+-]*$")], ...] = ()
+    cpu: Annotated[str, BeforeValidator(_text), Field(pattern=r"^([0-9]{1,6}(\.[0-9]{1,3})?|[0-9]{1,9}m)$")] = "2"
+    memory: Bytes = "4Gi"
+    storage: Bytes = "10Gi"
+    pods: Count = 20
+    load_balancers: Count = 0
+    domains: tuple[Annotated[str, Field(pattern=DOMAIN)], ...] = ()
+    reach: tuple[IPv4Network, ...] = ()
+    runtime: Annotated[str, Field(pattern=f"^$|{NAME}")] = ""
+
+
 class Declared(_Part):
     kubernetes: Annotated[str, Field(pattern=r"^v\d+\.\d+\.\d+$")]
     control_plane: ControlPlane = Field(default_factory=ControlPlane)
@@ -87,6 +147,9 @@ class Declared(_Part):
     network: Network = Field(default_factory=Network)
     dns: Dns = Field(default_factory=Dns)
     components: dict[str, ComponentOptions] = Field(default_factory=dict)
+    addons: Addons = Field(default_factory=Addons)
+    tenants: dict[Annotated[str, Field(pattern=NAME)], Tenant] = Field(default_factory=dict)
+    manifests: tuple[Annotated[str, Field(min_length=1)], ...] = ()
 
 
 class ClusterSpec(_Part):

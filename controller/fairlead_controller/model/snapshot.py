@@ -34,17 +34,18 @@ class Material:
 
 @dataclass(frozen=True)
 class Cluster:
-    """A cluster at its newest accepted revision. `files` maps paths of the spec to their content (zone files);
-    `paused`: nothing is replaced in it."""
+    """A cluster at its newest accepted revision. `files` maps paths of the spec to their content (zone files,
+    manifests); `paused`: nothing is replaced in it; `born_with_addons`: it has the usual ones by default."""
 
     name: str
     revision: int
     spec: ClusterSpec
-    files: Mapping[str, str] = field(default_factory=dict)
+    files: Mapping[str, str] = field(default_factory=dict, repr=False)
     phase: ClusterPhase = ClusterPhase.ACTIVE
     destroy_data: bool = False
     edition: Edition = NEWEST
     paused: bool = False
+    born_with_addons: bool = False
 
 
 Observed = Mapping[tuple[Subject, str], Observation]

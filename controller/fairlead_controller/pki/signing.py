@@ -53,7 +53,7 @@ class Profile:
     ip_addresses: tuple[str, ...] = ()
     server: bool = False
     client: bool = False
-    days: int = 365
+    days: float = 365
 
 
 def new_authority(scope: str, name: str, common_name: str, stamp: Stamp) -> AuthorityRecord:
@@ -111,8 +111,8 @@ def _moment(stamp: Stamp) -> datetime:
     return datetime.fromtimestamp(int(stamp.now), UTC)
 
 
-def _end(stamp: Stamp, days: int) -> datetime:
-    if days < 1:
+def _end(stamp: Stamp, days: float) -> datetime:
+    if days <= 0:
         raise Invalid(f"A certificate can't last {days} days.", "Ask for one day or more.")
     return _moment(stamp) + timedelta(days=days)
 

@@ -3,14 +3,43 @@
 from __future__ import annotations
 
 from collections.abc import Iterable
+from dataclasses import dataclass
 from ipaddress import IPv4Address, IPv4Network
 
-from fairlead_controller.model.cluster_spec import Network
+from fairlead_controller.model.cluster_spec import Declared, Network
 from fairlead_controller.plan import ports
 
 APISERVER_OFFSET = 1
 """kube-apiserver takes the first service address for itself."""
 DNS_OFFSET = 10
+PRIVATE = tuple(map(IPv4Network, ("10.0.0.0/8", "172.16.0.0/12", "192.168.0.0/16")))
+"""Of RFC 1918: who else is in such a network is no stranger."""
+
+
+@dataclass(frozen=True)
+class Span:
+    """Addresses in a row."""
+
+    first: IPv4Address
+    last: IPv4Address
+
+    @staticmethod
+    def of(written: object) -> Span:
+        """Of one address, "FIRST-LAST" or CIDR. Raises ValueError."""
+        first, dash, last = (part.strip() for part in str(written).partition("-"))
+        ends = (IPv4Address(first), IPv4Address(last)) if dash else (IPv4Network(first)[0], IPv4Network(first)[-1])
+        if ends[0] > ends[1]:
+            raise ValueError(written)
+        return Span(*ends)
+
+    def overlaps(self, other: Span) -> bool:
+        return self.first <= other.last and other.first <= self.last
+
+
+def balancer_spans(spec: Declared) -> tuple[Span, ...]:
+    """What Services of type LoadBalancer may have."""
+    wish = spec.addons.load_balancer
+    return tuple(map(Span.of, wish.addresses)) if wish is not None and wish.enabled else ()
 
 
 def range_count(network: Network) -> int:

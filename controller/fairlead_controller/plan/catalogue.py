@@ -16,6 +16,7 @@ KUBELET = "kubelet"
 KUBE_PROXY = "kube-proxy"
 FLANNEL = "flannel"
 COREDNS = "coredns"
+NETWORK_POLICIES = "network-policies"
 
 CONTROL_PLANE = (ETCD, APISERVER, CONTROLLER_MANAGER, SCHEDULER)
 EVERYWHERE = (API_PROXY, CRI_DOCKERD, KUBELET, KUBE_PROXY, FLANNEL, COREDNS)
@@ -23,12 +24,13 @@ EVERYWHERE = (API_PROXY, CRI_DOCKERD, KUBELET, KUBE_PROXY, FLANNEL, COREDNS)
 FOR_ADDRESS = (KEEPALIVED,)
 """On control planes of clusters that have a `controlPlane.address`."""
 
-REPLACEMENT_ORDER = CONTROL_PLANE + EVERYWHERE + FOR_ADDRESS
+REPLACEMENT_ORDER = CONTROL_PLANE + EVERYWHERE + FOR_ADDRESS + (NETWORK_POLICIES,)
 """What others depend on comes first; upstream's rule for versions (apiserver before the rest, kubelet later) too."""
 
 REMOVAL_ORDER = (
     KEEPALIVED,
     KUBELET,
+    NETWORK_POLICIES,
     KUBE_PROXY,
     FLANNEL,
     COREDNS,
@@ -53,7 +55,7 @@ CRI_DOCKER_API = "1.46"
 
 @dataclass(frozen=True)
 class Release:
-    """A Kubernetes version with everything that goes with it. `images`: component (or "pause") → image reference."""
+    """A Kubernetes version with everything that goes with it. `images`: component, or what pods run → reference."""
 
     version: str
     images: Mapping[str, str] = field(hash=False)
@@ -83,6 +85,14 @@ def _release(version: str, etcd: str, coredns: str, pause: str) -> Release:
             CRI_DOCKERD: "fairlead/cri-dockerd:0.4.0",
             API_PROXY: "fairlead/api-proxy:3.0",
             KEEPALIVED: "fairlead/keepalived:2.3",
+            NETWORK_POLICIES: "fairlead/network-policies:1.1.1",
+            "local-path-provisioner": "docker.io/rancher/local-path-provisioner:v0.0.37",
+            "busybox": "docker.io/library/busybox:1.37",
+            "metrics-server": "registry.k8s.io/metrics-server/metrics-server:v0.9.0",
+            "metallb-controller": "quay.io/metallb/controller:v0.16.2",
+            "metallb-speaker": "quay.io/metallb/speaker:v0.16.2",
+            "traefik": "docker.io/library/traefik:v3.7.13",
+            "gateway-api": "fairlead/gateway-api:v1.6.1",
         },
     )
 

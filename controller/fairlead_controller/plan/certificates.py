@@ -22,11 +22,17 @@ KUBELET_CLIENT = "kube-apiserver-kubelet-client"
 FRONT_PROXY_CLIENT = "front-proxy-client"
 FLANNEL_USER = "fairlead:flannel"
 COREDNS_USER = "fairlead:coredns"
+POLICIES_USER = "fairlead:network-policies"
 
 
 def people_subject(principal: str) -> tuple[str, str]:
     """Common name and organisation of the certificate in a person's kubeconfig."""
     return f"fairlead:{principal}", CLUSTER_ADMINS
+
+
+def tenant_user(tenant: str, admin: str) -> str:
+    """Common name for a tenant's admin. It has no group: who is struck from the spec has no rights from then on."""
+    return f"tenant:{tenant}:{admin}"
 
 
 def _path(component: str, name: str) -> str:

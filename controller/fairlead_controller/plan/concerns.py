@@ -9,9 +9,12 @@ from fairlead_controller.model.node import Node
 from fairlead_controller.model.operation import Operation, OperationState
 from fairlead_controller.model.snapshot import Observed, Snapshot
 from fairlead_controller.plan import diff
+from fairlead_controller.plan.addons.health import objects_seen
+from fairlead_controller.plan.addons.table import ADDONS
 from fairlead_controller.plan.catalogue import ETCD
 from fairlead_controller.plan.cut_off import cut_off
 from fairlead_controller.plan.majority import FOLLOWING, lost_majority, what_is_left
+from fairlead_controller.plan.objects import unowned
 from fairlead_controller.plan.placement import place
 from fairlead_controller.plan.progress import progress
 from fairlead_controller.plan.remembered import Remembered
@@ -48,6 +51,7 @@ def concerns(
     lost = lost_majority(snapshot)
     if lost is not None:
         held = [each for each in held if not _follows(each, lost)]
+    addons = () if lost else tuple(_addons(snapshot, changing))
     return (
         *([lost] if lost is not None else ()),
         *_placement(snapshot),
@@ -55,7 +59,8 @@ def concerns(
         *_without_address(nodes),
         *held,
         *cut_off(snapshot),
-        *(() if held or lost else _change(snapshot, newest)),
+        *addons,
+        *(() if held or lost or addons else _change(snapshot, newest)),
     )
 
 
@@ -63,6 +68,16 @@ def _follows(concern: Concern, lost: Concern) -> bool:
     """Whether it is so because etcd has no majority. Why a member itself is ill is told."""
     own = concern.subject == ETCD and concern.nodes[0] in lost.nodes
     return concern.subject in FOLLOWING and concern.cure != AGAIN and not own
+
+
+def _addons(snapshot: Snapshot, changing: bool) -> Iterator[Concern]:
+    """Pending is what nobody could ask about, and why is told by itself."""
+    for name, seen in objects_seen(snapshot).items():
+        if seen.failed or not (changing or seen.well or seen.state is TaskState.PENDING):
+            namespace = ADDONS[name].namespace
+            cure = f"`kubectl -n {namespace} describe pods` shows more." if namespace else AGAIN
+            reason = f"{name}, {seen.sentence.rstrip('.')}."
+            yield Concern((), name, reason, cure=cure, since=seen.at / 1000)
 
 
 def _placement(snapshot: Snapshot) -> Iterator[Concern]:
@@ -111,7 +126,7 @@ def _tasks(node: str, held: Assignment, observed: Observed, changing: bool) -> I
 def _files_and_objects(node: str, held: Assignment, observed: Observed) -> Iterator[Concern]:
     for path, why in failed_files(observed, held):
         yield Concern((node,), FILES, f"{path} on {node} can't be kept: {why}.")
-    for spec in held.objects:
+    for spec in unowned(held):
         if (seen := object_seen(observed, spec)).failed:
             yield _make_concern(node, OBJECTS, f"{spec.name} is not applied: {seen.message}", seen)
 

@@ -4,8 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from dataclasses import dataclass, field
+from functools import cached_property
 from ipaddress import IPv4Network
 
+from fairlead_controller.model.addons import addons_of
 from fairlead_controller.model.cluster_spec import ClusterSpec, ComponentOptions
 from fairlead_controller.model.edition import Edition
 from fairlead_controller.model.node import NO_MEMBER, Birth, Claim, Node, NodeRole
@@ -38,6 +40,10 @@ class ClusterContext:
     @property
     def spec(self) -> ClusterSpec:
         return self.cluster.spec
+
+    @cached_property
+    def addons(self) -> frozenset[str]:
+        return addons_of(self.cluster)
 
     def options(self, component: str) -> ComponentOptions:
         return self.spec.spec.components.get(component, ComponentOptions())
@@ -115,5 +121,6 @@ def _key(cluster: Cluster, material: Material, members: tuple[Member, ...], has_
         [[member.name, member.address, member.has_etcd] for member in members],
         has_workers,
         cluster.edition,
+        cluster.born_with_addons,
     ]
     return digest(canonical_json(everything).encode())

@@ -8,6 +8,7 @@ from functools import lru_cache
 
 from fairlead_controller.model.node import NO_MEMBER, Claim, Node
 from fairlead_controller.model.snapshot import Cluster, Material, Snapshot
+from fairlead_controller.plan.addons.table import addon_objects, list_images
 from fairlead_controller.plan.certificates import agent_certificate
 from fairlead_controller.plan.components.part import authorities
 from fairlead_controller.plan.components.registry import parts
@@ -42,25 +43,26 @@ def _desired(
     left = [claim for claim in before if claim.node_id not in contexts and claim.node_id in known]
     leaving = [node_context(context, known[claim.node_id], claim) for claim in left]
     objects = cluster_objects(context, (*contexts.values(), *leaving))
+    brought = addon_objects(context, tuple(contexts.values()))
     drains = drain_objects(cluster, (known[claim.node_id] for claim in left))
     asked = questions(contexts.values())
     members = spec_of(change)
 
+    def kept_by(node: NodeContext) -> tuple[ObjectSpec, ...]:
+        """Older agents are given only what they know how to keep."""
+        if not node.control_plane or node.birth == NO_MEMBER:
+            return ()
+        facts = node.facts
+        further = ((facts.drains_nodes, drains), (facts.keeps_members, (members,)), (facts.keeps_addons, brought))
+        return (*objects, *(spec for can, specs in further if can for spec in specs))
+
     def of(node: NodeContext) -> Assignment:
-        kept = (*objects, *drains) if node.facts.drains_nodes else objects
-        return _assignment(node, _kept_by(node, kept, members), asked.get(node.name, ()))
+        return _assignment(node, kept_by(node), asked.get(node.name, ()))
 
     return {node_id: of(node) for node_id, node in contexts.items()}
 
 
 _DESIRED = Remembered(_desired)
-
-
-def _kept_by(node: NodeContext, objects: tuple[ObjectSpec, ...], members: ObjectSpec) -> tuple[ObjectSpec, ...]:
-    """Agents of the first release don't know how to keep the members of etcd."""
-    if not node.control_plane or node.birth == NO_MEMBER:
-        return ()
-    return (*objects, members) if node.facts.keeps_members else objects
 
 
 def _assignment(node: NodeContext, objects: tuple[ObjectSpec, ...], asked: tuple[Question, ...]) -> Assignment:
@@ -87,6 +89,8 @@ def _without_others(node: NodeContext) -> Assignment:
     built = parts(node)
     files: dict[str, FileSpec] = {file.path: file for part in built for file in part.files}
     certificates: dict[str, CertificateSpec] = {each.path: each for part in built for each in part.certificates}
+    if node.facts.keeps_addons:
+        files |= {file.path: file for file in list_images(node.cluster)}
     if node.control_plane:
         agent = agent_certificate(node)
         certificates[agent.path] = agent

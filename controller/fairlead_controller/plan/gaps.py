@@ -19,7 +19,9 @@ from fairlead_controller.plan.members import membership
 from fairlead_controller.plan.remembered import Remembered
 from fairlead_controller.plan.seen import is_removed
 from fairlead_wire.assignment import Assignment, CertificateSpec, FileSpec, Removal, RemovalKind, normalised
+from fairlead_wire.object_marks import marks_of
 from fairlead_wire.task import OnChange, TaskSpec
+from fairlead_wire.task_images import addon_images
 
 Entry = TypeVar("Entry", FileSpec, CertificateSpec)
 
@@ -67,6 +69,12 @@ class Staying:
         return in_removal_order(task for task in self.held.tasks if task.component not in wanted)
 
     @cached_property
+    def new_addon_images(self) -> tuple[str, ...]:
+        """What a change brings for add-ons. A node that joins fetches them beside all others, and holds nobody up."""
+        before = addon_images(self.held)
+        return tuple(each for each in addon_images(self.wanted) if each not in before) if self.held.tasks else ()
+
+    @cached_property
     def configured(self) -> Assignment:
         """The held assignment with everything but tasks as it should be.
 
@@ -109,6 +117,8 @@ class Staying:
         names = {spec.name for spec in self.wanted.objects}
         unwanted = [spec for spec in self.held.objects if spec.name not in names and spec.path] if names else []
         gone = [spec for spec in unwanted if not objects.is_moot(spec, wanted)]
+        if not self.node.facts.keeps_addons:  # an older agent was put back: they are wanted still
+            gone = [spec for spec in gone if not marks_of(spec).owner]
         return (*kept, *(objects.removal(spec, self.held.revision + 1) for spec in gone))
 
 

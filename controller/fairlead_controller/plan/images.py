@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from fairlead_controller.model.fleet_image import FleetImage
 from fairlead_wire.assignment import Assignment
 from fairlead_wire.references import full_reference
-from fairlead_wire.task_images import images_of
+from fairlead_wire.task_images import addon_images, images_of
 
 
 @dataclass(frozen=True)
@@ -22,8 +22,10 @@ class Lack:
 
 
 def needed(wanted: Assignment) -> tuple[str, ...]:
-    """Full references of all images of its tasks, also of those that a task's program starts by itself."""
-    return tuple(sorted({full_reference(image) for task in wanted.tasks for image in images_of(task)}))
+    """Full references of all images of its tasks, also of those that a task's program starts by itself, and of
+    add-ons."""
+    of_tasks = (image for task in wanted.tasks for image in images_of(task))
+    return tuple(sorted({full_reference(image) for image in (*of_tasks, *addon_images(wanted))}))
 
 
 def lacking(references: Iterable[str], there: Collection[str], fleet: Mapping[str, FleetImage]) -> tuple[Lack, ...]:

@@ -51,10 +51,11 @@ def _lack(gap: Staying, known: NodeImages) -> str:
 
 
 def _new(gap: Staying) -> tuple[str, ...]:
+    of_addons = tuple(map(full_reference, gap.new_addon_images))
     if not gap.replaced:
-        return ()
+        return of_addons
     before = set(_images(gap.held.tasks))
-    return tuple(image for image in dict.fromkeys(_images(gap.replaced)) if image not in before)
+    return (*(image for image in dict.fromkeys(_images(gap.replaced)) if image not in before), *of_addons)
 
 
 def _images(tasks: tuple[TaskSpec, ...]) -> Iterator[str]:

@@ -8,31 +8,42 @@ Kubernetes': while it is there, a Node is kept closed and empty.
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable, Mapping
+import re
+from collections.abc import Collection, Iterable, Iterator
 from functools import lru_cache
 from typing import Any
 
+from fairlead_controller.model.addons import RUNTIME_CLASSES
+from fairlead_controller.model.cluster_spec import NAME
 from fairlead_controller.model.node import Node
 from fairlead_controller.model.snapshot import Cluster
 from fairlead_controller.plan import addresses, certificates
 from fairlead_controller.plan.context import ClusterContext, NodeContext
+from fairlead_controller.plan.kinds import READ, Document, allow, grant, make, make_binding, name_subject, to_object
 from fairlead_wire import draining
-from fairlead_wire.assignment import ObjectSpec, Removal, RemovalKind
+from fairlead_wire.assignment import Assignment, ObjectSpec, Removal, RemovalKind
+from fairlead_wire.object_marks import marks_of
 from fairlead_wire.task import canonical_json
 
-RBAC = "rbac.authorization.k8s.io"
 CONTROL_PLANE_LABEL = "node-role.kubernetes.io/control-plane"
 PATCH = "patch/"
 TAINT = {"key": CONTROL_PLANE_LABEL, "effect": "NoSchedule"}
-LABELS = {"app.kubernetes.io/managed-by": "fairlead"}
+RUNTIME_LABEL = "runtime.fairlead.dev/"
 DNS_SERVICE = "kube-dns"
 DNS_PORTS = ({"name": "dns", "port": 53, "protocol": "UDP"}, {"name": "dns-tcp", "port": 53, "protocol": "TCP"})
 
 
-def cluster_objects(cluster: ClusterContext, nodes: Iterable[NodeContext]) -> tuple[ObjectSpec, ...]:
-    """All objects of a cluster with these nodes."""
-    each = (spec for node in nodes for spec in (_node(node), _dns_slice(node)))
-    return (*_access(), _dns_service(cluster), *each)
+def cluster_objects(cluster: ClusterContext, nodes: Collection[NodeContext]) -> tuple[ObjectSpec, ...]:
+    """What every cluster with these nodes has."""
+    runtimes = find_runtimes(cluster, nodes)
+    each = (spec for node in nodes for spec in (_node(node, runtimes), _dns_slice(node)))
+    return (*map(to_object, _access()), _dns_service(cluster), *each)
+
+
+def find_runtimes(cluster: ClusterContext, nodes: Iterable[NodeContext]) -> tuple[str, ...]:
+    """Those of the nodes' Dockers that pods may choose; a RuntimeClass can name no other ones."""
+    found = {name for node in nodes for name in node.facts.runtimes} if RUNTIME_CLASSES in cluster.addons else ()
+    return tuple(sorted(name for name in found if re.match(NAME, name)))
 
 
 def drain_objects(cluster: Cluster, leaving: Iterable[Node]) -> tuple[ObjectSpec, ...]:
@@ -41,14 +52,19 @@ def drain_objects(cluster: Cluster, leaving: Iterable[Node]) -> tuple[ObjectSpec
     return tuple(draining.spec_of(node.name, f"{node.id}/{cluster.revision}") for node in drained)
 
 
+def unowned(held: Assignment) -> Iterator[ObjectSpec]:
+    """Without those of add-ons, which are told of by their owners' names."""
+    return (spec for spec in held.objects if not marks_of(spec).owner)
+
+
 def is_drain(spec: ObjectSpec) -> bool:
     return spec.name.startswith(f"{draining.KIND}/")
 
 
 def is_moot(spec: ObjectSpec, wanted: Collection[str]) -> bool:
-    """Whether nothing is to be undone for an object that is no longer wanted: a Node that has left is not opened
-    again. `wanted`: names without PATCH."""
-    return is_drain(spec) and spec.name.removeprefix(f"{draining.KIND}/") not in wanted
+    """Whether nothing is to be undone for an object that is no longer wanted: what holds people's data stays, and a
+    Node that has left is not opened again. `wanted`: names without PATCH."""
+    return marks_of(spec).stays or (is_drain(spec) and spec.name.removeprefix(f"{draining.KIND}/") not in wanted)
 
 
 def removal(spec: ObjectSpec, revision: int) -> Removal:
@@ -60,43 +76,22 @@ def removal(spec: ObjectSpec, revision: int) -> Removal:
     return Removal(RemovalKind.OBJECT, name, f"r{revision}", f"{name} is no longer wanted", path=spec.path)
 
 
-def _access() -> tuple[ObjectSpec, ...]:
+def _access() -> tuple[Document, ...]:
+    admins, flannel, coredns = certificates.CLUSTER_ADMINS, certificates.FLANNEL_USER, certificates.COREDNS_USER
     return (
         # The apiserver's way to kubelets: logs, exec. Upstream has the role and binds nobody to it.
-        _binding("fairlead:kubelet-client", "system:kubelet-api-admin", "User", certificates.KUBELET_CLIENT),
-        _binding(certificates.CLUSTER_ADMINS, "cluster-admin", "Group", certificates.CLUSTER_ADMINS),
-        _role(
-            certificates.FLANNEL_USER,
-            _rule("", ["pods"], ["get"]),
-            _rule("", ["nodes"], ["get", "list", "watch"]),
-            _rule("", ["nodes/status"], ["patch"]),
+        make_binding("fairlead:kubelet-client", "system:kubelet-api-admin", name_subject(certificates.KUBELET_CLIENT)),
+        make_binding(admins, "cluster-admin", name_subject(admins, "Group")),
+        *grant(
+            flannel, name_subject(flannel), allow("get", "pods"), allow(READ, "nodes"), allow("patch", "nodes/status")
         ),
-        _binding(certificates.FLANNEL_USER, certificates.FLANNEL_USER, "User", certificates.FLANNEL_USER),
-        _role(
-            certificates.COREDNS_USER,
-            _rule("", ["namespaces", "pods", "services"], ["list", "watch"]),
-            _rule("discovery.k8s.io", ["endpointslices"], ["list", "watch"]),
+        *grant(
+            coredns,
+            name_subject(coredns),
+            allow("list watch", "namespaces pods services"),
+            allow("list watch", "endpointslices", "discovery.k8s.io"),
         ),
-        _binding(certificates.COREDNS_USER, certificates.COREDNS_USER, "User", certificates.COREDNS_USER),
     )
-
-
-def _rule(group: str, resources: list[str], verbs: list[str]) -> dict[str, Any]:
-    return {"apiGroups": [group], "resources": resources, "verbs": verbs}
-
-
-def _role(name: str, *rules: dict[str, Any]) -> ObjectSpec:
-    manifest = {"rules": list(rules)}
-    return _object(f"clusterrole/{name}", f"/apis/{RBAC}/v1/clusterroles/{name}", f"{RBAC}/v1", "ClusterRole", manifest)
-
-
-def _binding(name: str, role: str, subject_kind: str, subject: str) -> ObjectSpec:
-    manifest = {
-        "roleRef": {"apiGroup": RBAC, "kind": "ClusterRole", "name": role},
-        "subjects": [{"apiGroup": RBAC, "kind": subject_kind, "name": subject}],
-    }
-    path = f"/apis/{RBAC}/v1/clusterrolebindings/{name}"
-    return _object(f"clusterrolebinding/{name}", path, f"{RBAC}/v1", "ClusterRoleBinding", manifest)
 
 
 def _dns_service(cluster: ClusterContext) -> ObjectSpec:
@@ -108,8 +103,7 @@ def _dns_service(cluster: ClusterContext) -> ObjectSpec:
         "internalTrafficPolicy": "Local",
         "ports": list(DNS_PORTS),
     }
-    path = f"/api/v1/namespaces/kube-system/services/{DNS_SERVICE}"
-    return _object(f"service/kube-system/{DNS_SERVICE}", path, "v1", "Service", {"spec": spec}, labels)
+    return to_object(make("v1", "Service", f"kube-system/{DNS_SERVICE}", labels, spec=spec))
 
 
 @lru_cache(maxsize=8192)
@@ -118,37 +112,21 @@ def _dns_slice(node: NodeContext) -> ObjectSpec:
     labels = {"kubernetes.io/service-name": DNS_SERVICE, "endpointslice.kubernetes.io/managed-by": "fairlead"}
     endpoint = {"addresses": [node.address], "conditions": {"ready": True}, "nodeName": node.name}
     content = {"addressType": "IPv4", "ports": list(DNS_PORTS), "endpoints": [endpoint]}
-    path = f"/apis/discovery.k8s.io/v1/namespaces/kube-system/endpointslices/{name}"
-    return _object(f"endpointslice/kube-system/{name}", path, "discovery.k8s.io/v1", "EndpointSlice", content, labels)
+    return to_object(make("discovery.k8s.io/v1", "EndpointSlice", f"kube-system/{name}", labels, **content))
 
 
 @lru_cache(maxsize=8192)
-def _node(node: NodeContext) -> ObjectSpec:
-    """Pod range and role of a Node. Server-side apply would make a Node that is not there; this does not.
+def _node(node: NodeContext, runtimes: tuple[str, ...]) -> ObjectSpec:
+    """Pod range, role and runtimes of a Node. Server-side apply would make a Node that is not there; this does not.
 
     A kubelet taints its Node when it registers and never again, but workers come and go. The agent leaves all other
     taints as they are.
     """
     pods = str(node.pod_range)
     labels = {CONTROL_PLANE_LABEL: "" if node.control_plane else None}
+    labels |= {f"{RUNTIME_LABEL}{name}": "true" if name in node.facts.runtimes else None for name in runtimes}
     spec: dict[str, Any] = {"podCIDR": pods, "podCIDRs": [pods]}
     if node.control_plane:
         spec["taints"] = [TAINT if node.tainted else {**TAINT, "$patch": "delete"}]
     manifest = {"metadata": {"labels": labels}, "spec": spec}
     return ObjectSpec.of(f"{PATCH}node/{node.name}", f"/api/v1/nodes/{node.name}", canonical_json(manifest))
-
-
-def _object(
-    name: str,
-    path: str,
-    version: str,
-    kind: str,
-    content: Mapping[str, Any],
-    labels: Mapping[str, str] | None = None,
-) -> ObjectSpec:
-    parts = name.split("/")
-    metadata: dict[str, Any] = {"name": parts[-1], "labels": {**LABELS, **(labels or {})}}
-    if len(parts) == 3:
-        metadata["namespace"] = parts[1]
-    manifest = {"apiVersion": version, "kind": kind, "metadata": metadata, **content}
-    return ObjectSpec.of(name, path, canonical_json(manifest))

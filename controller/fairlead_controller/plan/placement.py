@@ -10,12 +10,14 @@ from collections import Counter
 from collections.abc import Iterable
 from dataclasses import dataclass, replace
 
+from fairlead_controller.model.addons import read_switches
 from fairlead_controller.model.cluster_spec import ControlPlane
 from fairlead_controller.model.node import NO_MEMBER, Birth, Claim, Fleet, Node, NodeRole
 from fairlead_controller.model.snapshot import Cluster, ClusterPhase
 from fairlead_controller.plan import addresses, catalogue
 from fairlead_controller.plan.births import born, peer_url
 from fairlead_controller.plan.remembered import Remembered
+from fairlead_controller.plan.words import listed
 from fairlead_wire.facts import version_tuple
 
 
@@ -54,6 +56,7 @@ class _Placing:
         workers = self._workers({node.id for node in masters})
         self._check_fitness([*masters, *workers])
         self._check_address(masters)
+        self._check_addons([*masters, *workers])
         claims = self._numbered(masters, workers)
         if self._problems:
             return Placement(self._present(), tuple(self._problems))
@@ -167,6 +170,16 @@ class _Placing:
                     f"the agent of {node.name} is too old to hold spec.controlPlane.address; "
                     "put the controller's version in its place (docs/upgrades.md)"
                 )
+
+    def _check_addons(self, nodes: list[Node]) -> None:
+        """The usual ones wait for newer agents; what people ask for, such as a fence, has to hold everywhere."""
+        asked = [name for name, is_on in read_switches(self._spec).items() if is_on]
+        older = [node.name for node in nodes if not node.facts.keeps_addons]
+        if asked and older:
+            self._problems.append(
+                f"the agent of {listed(older)} is too old for {listed(asked)}; "
+                "put the controller's version in its place (docs/upgrades.md)"
+            )
 
     def _numbered(self, masters: list[Node], workers: list[Node]) -> tuple[Claim, ...]:
         roles = [(node, NodeRole.CONTROL_PLANE) for node in masters] + [(node, NodeRole.WORKER) for node in workers]

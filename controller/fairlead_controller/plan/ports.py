@@ -11,11 +11,15 @@ ETCD_METRICS = 2381
 APISERVER = 6443
 API_PROXY = 7443
 """(L) 6443 is taken on control planes, and one port everywhere is simpler."""
+SPEAKERS = 7946
+"""By which those who announce addresses of LoadBalancers know which of them live."""
 KUBELET_HEALTH = 10248
 """(L)"""
 KUBE_PROXY_METRICS = 10249
 """(L)"""
 KUBELET = 10250
+NETWORK_POLICIES_HEALTH = 10251
+"""(L) kube-scheduler's port before 1.23."""
 FLANNEL_HEALTH = 10252
 """(L) kube-controller-manager's port before 1.24."""
 COREDNS_HEALTH = 10253
@@ -26,6 +30,8 @@ KUBE_PROXY_HEALTH = 10256
 CONTROLLER_MANAGER = 10257
 """(L)"""
 SCHEDULER = 10259
+"""(L)"""
+METALLB_HEALTH = 17472
 """(L)"""
 
 LOCAL = "127.0.0.1"

@@ -5,17 +5,18 @@ All of it may be done, some of it may have failed, or all is done and questions 
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, replace
 
 from fairlead_controller.model.move import Move, MoveAction
 from fairlead_controller.model.operation import Step
 from fairlead_controller.model.snapshot import Observed, Snapshot
+from fairlead_controller.plan.addons.health import objects_seen
 from fairlead_controller.plan.answers import Silence, silences
 from fairlead_controller.plan.catalogue import REMOVAL_ORDER
 from fairlead_controller.plan.diff import HOST, host_removal
 from fairlead_controller.plan.gaps import Leaving, Staying, gaps, in_replacement_order, rank
-from fairlead_controller.plan.objects import is_drain
+from fairlead_controller.plan.objects import is_drain, unowned
 from fairlead_controller.plan.questions import PODS
 from fairlead_controller.plan.remembered import Remembered
 from fairlead_controller.plan.seen import Seen, failed_files, object_seen, removal_seen, task_seen
@@ -54,7 +55,17 @@ def progress(snapshot: Snapshot, moves: tuple[Move, ...]) -> Progress:
     steps = tuple(step for gap, known, lacks in each for step in (*known.steps, *_pods(gap, known.done, lacks)))
     # Who can't be seen may be well by now, and is waited for; what failed there is tried again when it is back.
     failures = (each.failure for id, each in of_each.items() if each.failure and id in snapshot.fleet.reachable)
-    return Progress(steps, all(each.done for each in of_each.values()), next(failures, ""), not silent)
+    done = all(each.done for each in of_each.values())
+    return _with_addons(Progress(steps, done, next(failures, ""), not silent), objects_seen(snapshot))
+
+
+def _with_addons(rest: Progress, addons: Mapping[str, Seen]) -> Progress:
+    """They count last: while anything else is lacking, that is why they do."""
+    steps = (*rest.steps, *(Step("", name, seen.state.word, seen.message) for name, seen in addons.items()))
+    if not rest.done or not rest.answered:
+        return replace(rest, steps=steps)
+    failures = (failure for name, seen in addons.items() for failure in _failed(name, seen))
+    return Progress(steps, all(seen.well for seen in addons.values()), rest.failure or next(failures, ""))
 
 
 def _pods(gap: Staying | Leaving, done: bool, silent: tuple[Silence, ...]) -> Iterator[Step]:
@@ -119,7 +130,8 @@ class _Steps:
         if move is not None:
             return Step(gap.node.name, OBJECTS, WAITING, move.waits_for)
         # How far a node is emptied is told where its removal waits for it.
-        found = [object_seen(self._observed, spec) for spec in gap.held.objects if not is_drain(spec)]
+        found = [object_seen(self._observed, spec) for spec in unowned(gap.held) if not is_drain(spec)]
+        found += (removal_seen(self._observed, each) for each in gap.unfinished if each.kind is RemovalKind.OBJECT)
         worst = max(found, key=lambda seen: (not seen.well, seen.failed), default=Seen(TaskState.HEALTHY))
         if worst.well:
             return self._step(OBJECTS, Seen(TaskState.HEALTHY))
@@ -166,7 +178,7 @@ def _failures_of_kept(gap: Staying, observed: Observed) -> Iterator[str]:
             yield from _failed(f"{task.component} on {gap.node.name}", task_seen(observed, task))
     for path, why in failed_files(observed, gap.held):
         yield f"{path} on {gap.node.name} can't be kept: {why}"
-    for spec in gap.held.objects:
+    for spec in unowned(gap.held):
         yield from _failed(f"the object {spec.name}", object_seen(observed, spec))
 
 

@@ -2,20 +2,27 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Sequence
 
 from fairlead_controller.model.cluster_spec import ClusterSpec
 from fairlead_controller.model.node import Claim, Fleet, NodeRole
 from fairlead_controller.plan import addresses, ports
+from fairlead_controller.plan.addresses import Span
 from fairlead_controller.plan.resolvers import Resolver, resolver
+from fairlead_controller.plan.words import listed
 from fairlead_wire.errors import Problem
 
 
 def problems(
-    spec: ClusterSpec, fleet: Fleet, claims: Iterable[Claim], others: Iterable[ClusterSpec] = ()
+    spec: ClusterSpec, fleet: Fleet, claims: Iterable[Claim], others: Sequence[ClusterSpec] = ()
 ) -> tuple[Problem, ...]:
     """`claims`: what the cluster has, or is to get; `others`: the specs of all clusters, with or without this one's."""
-    return (*_endpoint(spec, fleet), *_address(spec, fleet, others), *_forward(spec, fleet, claims))
+    return (
+        *_endpoint(spec, fleet),
+        *_address(spec, fleet, others),
+        *_balancer(spec, fleet, others),
+        *_forward(spec, fleet, claims),
+    )
 
 
 def _endpoint(spec: ClusterSpec, fleet: Fleet) -> Iterator[Problem]:
@@ -37,15 +44,25 @@ def _address(spec: ClusterSpec, fleet: Fleet, others: Iterable[ClusterSpec]) -> 
     address = spec.spec.control_plane.address
     if address is None:
         return
-    holders = [f"server {node.name}" for node in fleet.nodes if node.address == str(address)]
-    holders += [
-        f"cluster {other.name}"
-        for other in others
-        if other.name != spec.name and other.spec.control_plane.address == address
-    ]
-    for holder in holders:
+    for holder in _holders(Span.of(address), spec, fleet, others):
         what = f"{address} is the address of {holder}; write one on the servers' network that nobody has"
         yield Problem("spec.controlPlane.address", what)
+
+
+def _balancer(spec: ClusterSpec, fleet: Fleet, others: Sequence[ClusterSpec]) -> Iterator[Problem]:
+    for index, span in enumerate(addresses.balancer_spans(spec.spec)):
+        if holders := [*_holders(span, spec, fleet, others)]:
+            what = f"has an address of {listed(holders)}; write some on the servers' network that nobody has"
+            yield Problem(f"spec.addons.loadBalancer.addresses.{index}", what)
+
+
+def _holders(span: Span, spec: ClusterSpec, fleet: Fleet, others: Iterable[ClusterSpec]) -> Iterator[str]:
+    yield from (f"server {node.name}" for node in fleet.nodes if node.address and span.overlaps(Span.of(node.address)))
+    for other in others:
+        shared = other.spec.control_plane.address
+        theirs = (*addresses.balancer_spans(other.spec), *([Span.of(shared)] if shared else ()))
+        if other.name != spec.name and any(map(span.overlaps, theirs)):
+            yield f"cluster {other.name}"
 
 
 def _forward(spec: ClusterSpec, fleet: Fleet, claims: Iterable[Claim]) -> Iterator[Problem]:

@@ -72,7 +72,7 @@ def troubles(
 def _is_about(concern: Concern, snapshot: Snapshot, about: About) -> bool:
     """What runs on a node that can't be seen can't be seen either."""
     if not concern.nodes:
-        return not (about.node or about.component)
+        return not about.node and about.component in ("", concern.subject)
     if concern.subject == NODE and about.component:
         names = {node.name: node.id for node in snapshot.fleet.nodes}
         holders = (snapshot.held.get(names[name]) for name in concern.nodes if about.node in ("", name))
@@ -114,10 +114,10 @@ def _last(move: Move, outstanding: Mapping[Place, Move], known: Mapping[Place, C
 def _under_way(steps: Sequence[Step]) -> Iterator[Concern]:
     """What is under way and needs its time: first what runs already, then what waits for it, each in the order in which
     they depend on each other. Moves tell themselves what they wait for."""
-    for step in sorted(steps, key=lambda step: (step.component in _COMING, step.state in _WAITING)):
+    for step in sorted(steps, key=lambda step: (not step.node, step.component in _COMING, step.state in _WAITING)):
         if _is_under_way(step):
             starts = step.state == TaskState.STARTING.word and step.message
-            cure = LOGS.format(node=step.node, component=step.component) if starts else FOLLOW
+            cure = LOGS.format(node=step.node, component=step.component) if starts and step.node else FOLLOW
             yield Concern((step.node,), step.component, _told(step), cure=cure, since=step.since)
 
 
@@ -130,7 +130,7 @@ def _is_under_way(step: Step) -> bool:
 def _told(step: Step) -> str:
     if step.component in _COMING:
         return _COMING[step.component].format(node=step.node, message=step.message.rstrip("."))
-    what, now = f"{step.component} on {step.node}", step.message.rstrip(".")
+    what, now = " on ".join(filter(None, (step.component, step.node))), step.message.rstrip(".")
     if not now:
         return f"{what} has not begun yet." if step.state == TaskState.PENDING.word else f"{what} is {step.state}."
     # "fetching: fetching the image"

@@ -2,7 +2,8 @@
 
 - Nothing is begun while a restored database is not confirmed.
 - Nothing is begun on a node without a session, or on one that knows more than a restored database.
-- Images come first: nothing is replaced on a node before it has all that its new containers need.
+- Images come first: nothing is replaced on a node before it has all that its new containers need, and no add-on comes
+  before all nodes have its images.
 - Replacements go in waves, unless they are paused.
 - Removals: one at a time on a node, control planes after all workers are gone; the first one once its pods have moved.
 """
@@ -40,7 +41,7 @@ class Waits:
         self._rules: Mapping[MoveAction, Callable[[Move], Wait]] = {
             MoveAction.CLAIM: self._place,
             MoveAction.PLACE: self._place,
-            MoveAction.CONFIGURE: self._place,
+            MoveAction.CONFIGURE: self._configure,
             MoveAction.REPLACE: self._replace,
             MoveAction.REMOVE: self._remove,
             MoveAction.RELEASE: self._release,
@@ -77,6 +78,15 @@ class Waits:
         return self._founders or self._unfinished(
             self._staying[move.node_id], lambda removal: removal.kind is RemovalKind.HOST
         )
+
+    def _configure(self, move: Move) -> Wait:
+        """Objects that need new images wait until every node has them: their pods may be sent anywhere."""
+        gap = self._staying[move.node_id]
+        if not gap.new_addon_images:
+            return self._place(move)
+        nodes = (each.node for each in (self._gaps.staying if gap.is_control_plane else (gap,)))
+        lacking = (node for node in nodes if node.id in self._lacks and node.id in self._snapshot.fleet.reachable)
+        return self._place(move) or next((Wait(self._lacks[node.id], (node.name, "")) for node in lacking), NOW)
 
     def _wait_for_founders(self) -> Wait:
         """A new cluster begins with all its control planes: a member that came later would have to be let in."""

@@ -10,7 +10,7 @@ import yaml
 from pydantic import ValidationError
 
 from fairlead_controller.model.cluster_spec import ClusterSpec
-from fairlead_controller.plan import vocabulary
+from fairlead_controller.plan import vocabulary, zone_text
 from fairlead_controller.plan.catalogue import RELEASES
 from fairlead_controller.plan.rendering import merged
 from fairlead_controller.spec.lines import Lines, UnfitError, read
@@ -46,6 +46,11 @@ def parse(
     return _validated(content, files, lines, file_name, None if accepted else known)
 
 
+def zone_files(spec: ClusterSpec, files: Mapping[str, str]) -> dict[str, str]:
+    """Those of the files that are zones, as CoreDNS is to read them."""
+    return {path: zone_text.plain(files[path]) for path in spec.spec.dns.zones.values() if path in files}
+
+
 def located(problems: Iterable[Problem], spec_yaml: str, file_name: str) -> list[Problem]:
     """Problems whose `where` is a field's path, with the file and line of that field in a readable spec."""
     _, lines = read(spec_yaml, file_name)
@@ -64,6 +69,7 @@ def _validated(
         if sound is None:
             raise _invalid(file_name, lines.sorted(found)) from None
         spec = sound
+    files = {**files, **zone_files(spec, files)}
     broken = [*cross_field_problems(spec, files)]
     if known is not None:
         said = {problem.where for problem in broken}  # who knows what breaks a cluster says it better

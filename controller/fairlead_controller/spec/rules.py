@@ -13,6 +13,7 @@ from fairlead_controller.model.labels import can_be_label
 from fairlead_controller.plan import addresses, catalogue, zone_file
 from fairlead_controller.plan.components.registry import KINDS, Kind
 from fairlead_controller.plan.resolvers import Resolver, resolver
+from fairlead_controller.spec import addon_rules
 from fairlead_wire.errors import Problem
 from fairlead_wire.hosts import is_host
 
@@ -255,4 +256,5 @@ _RULES: tuple[Callable[[ClusterSpec, Mapping[str, str]], Iterator[Problem]], ...
     _forward,
     _components,
     _pods_on_a_node,
+    addon_rules.problems,
 )

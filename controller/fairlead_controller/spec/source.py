@@ -12,12 +12,13 @@ import yaml
 
 from fairlead.api.v1 import clusters_pb2
 from fairlead_controller.model.cluster_spec import ClusterSpec
-from fairlead_controller.plan import zone_text
+from fairlead_controller.plan.addons.manifests import find_files
 from fairlead_controller.plan.vocabulary import Known, unjudged
-from fairlead_controller.spec.parse import parse
+from fairlead_controller.spec import addon_rules
+from fairlead_controller.spec.manifests import read_manifests
+from fairlead_controller.spec.parse import parse, zone_files
 from fairlead_wire.errors import Invalid
-
-LARGEST_SOURCE = 4 * 1024 * 1024
+from fairlead_wire.manifest_paths import LARGEST_SOURCE
 
 
 @dataclass(frozen=True)
@@ -40,12 +41,12 @@ def read_source(message: clusters_pb2.ClusterSource, known: Known, accepted: boo
     size = len(message.spec_yaml) + sum(map(len, message.files.values()))
     if size > LARGEST_SOURCE:
         raise Invalid(f"The spec and its files have {size} characters.", f"Keep them under {LARGEST_SOURCE}.")
-    files = {path: zone_text.plain(text) for path, text in message.files.items()}
     file_name = message.file_name or "cluster.yaml"
-    spec = parse(message.spec_yaml, files, file_name, known, accepted)
-    used = set(spec.spec.dns.zones.values())
-    files = {path: text for path, text in files.items() if path in used}
-    return Source(message.spec_yaml, spec, files, file_name, tuple(unjudged(spec, known(spec.spec.kubernetes))))
+    spec = parse(message.spec_yaml, message.files, file_name, known, accepted)
+    files = zone_files(spec, message.files)
+    files |= read_manifests({path: message.files[path] for path in find_files(spec.spec, message.files)})
+    notes = (*unjudged(spec, known(spec.spec.kubernetes)), *addon_rules.notes(spec))
+    return Source(message.spec_yaml, spec, files, file_name, notes)
 
 
 def validate(request: clusters_pb2.ValidateClusterRequest, known: Known) -> clusters_pb2.ValidateClusterResponse:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import contextlib
 import types
 from collections.abc import Callable, Iterator, Mapping
+from fnmatch import fnmatchcase
 from ipaddress import IPv4Network
 from typing import Any, Union, get_args, get_origin
 
@@ -54,13 +55,12 @@ def _is_model(annotation: Any) -> bool:
 def explain(detail: ErrorDetails, content: Any, written: Callable[[str], str]) -> tuple[str, str]:
     """Path and sentence of one of pydantic's errors. `written`: what was typed at a path."""
     path = ".".join(_real_path(detail["loc"], content))
-    said = _SAYINGS.get(path)
+    said = next((saying for pattern, saying in _SAYINGS.items() if fnmatchcase(path, pattern)), None)
     kind, value = detail["type"], detail.get("input")
     if kind == "missing":
         return path, f"is missing; {said or 'write it'}"
     if detail["loc"][-1] == KEY:
-        what = f"{_shown(value)} is no name for it; write a domain in small letters, for example example.internal"
-        return path, what
+        return path, f"{_shown(value)} is no name for it; {_NAME if path.startswith('spec.tenants.') else _DOMAIN}"
     typed = _shown(value) if isinstance(value, str) else written(path)
     if kind in _TYPES:
         what, instead = _TYPES[kind](typed, value)
@@ -101,6 +101,7 @@ _TYPES: Mapping[str, Callable[[str, Any], tuple[str, str]]] = {
 """What is wrong and what to write instead, by what was typed and what YAML made of it."""
 
 _NAME = "write small letters, digits and hyphens, at most 63 characters"
+_DOMAIN = "write a domain in small letters, for example example.internal"
 _SAYINGS: Mapping[str, str] = {
     "apiVersion": "write apiVersion: fairlead/v1",
     "kind": "write kind: Cluster",
@@ -114,6 +115,15 @@ _SAYINGS: Mapping[str, str] = {
     "spec.network.nodePrefix": "write a number from 16 to 28, for example 24",
     "spec.network.domain": "write a domain in small letters, for example cluster.local",
     "spec.network.plugin": "write flannel, the only one so far",
+    "spec.addons.*.path": "write a folder from the root, without spaces, for example /srv/volumes",
+    "spec.addons.*.addresses*": "write for example [192.0.2.100-192.0.2.120]",
+    "spec.addons.*": "write true, false, or its settings",
+    "spec.tenants.*.admins.*": "write a name without spaces, for example alice or alice@example.com",
+    "spec.tenants.*.cpu": "write a number of processors, for example 8, 0.5 or 500m",
+    "spec.tenants.*.memory": "write an amount with its unit, for example 16Gi or 512Mi",
+    "spec.tenants.*.storage": "write an amount with its unit, for example 100Gi",
+    "spec.tenants.*.domains.*": f"{_DOMAIN}; all names below it are meant too",
+    "spec.tenants.*.runtime": "write the name that `docker info` has for it, for example runsc",
 }
 
 

@@ -28,7 +28,7 @@ class SqlRepositories:
         self.nodes: port.Nodes = SqlNodes(session)
         self.tokens: port.Tokens = SqlTokens(session)
         self.waiting: port.Waiting = SqlWaiting(session)
-        self.clusters: port.Clusters = SqlClusters(session)
+        self.clusters: port.Clusters = SqlClusters(session, sealer)
         self.claims: port.Claims = SqlClaims(session)
         self.assignments: port.Assignments = SqlAssignments(session, sealer, opened)
         self.observations: port.Observations = SqlObservations(session)

@@ -124,6 +124,7 @@ class ClusterRow(Row, table=True):
     destroy_data: bool
     first_accepted_at: float
     paused: bool = False
+    born_with_addons: bool = False
 
 
 class RevisionRow(Row, table=True):
@@ -133,6 +134,7 @@ class RevisionRow(Row, table=True):
     spec_json: str
     spec_yaml: str
     files_json: str
+    sealed_files: bytes | None = None
     accepted_at: float
     edition: int
 

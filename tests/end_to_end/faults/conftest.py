@@ -46,7 +46,7 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
 @pytest.fixture(scope="session")
 def lab() -> Iterator[FaultLab]:
     """The lab, up; taken away at the end."""
-    done = lab_command("up", "--name", NAME, "--servers", "1", timeout=UP_SECONDS)
+    done = lab_command("up", "--name", NAME, "--servers", "1", "--addons", "basic", timeout=UP_SECONDS)
     try:
         assert done.returncode == 0, done.stdout + done.stderr
         yield FaultLab(Lab(NAME, 1))

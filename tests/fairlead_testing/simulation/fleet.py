@@ -309,5 +309,6 @@ def _facts(number: int) -> Facts:
         address=f"172.30.0.{11 + number}",
         asks_questions=True,
         keeps_members=True,
+        keeps_addons=True,
         drains_nodes=True,
     )

@@ -24,6 +24,7 @@ spec:
   kubernetes: v1.37.{patch}
   controlPlane: {{nodes: [{masters}]}}
   {workers}
+  {addons}
   dns: {{zones: {{example.internal: example.zone}}, forward: [{forward}]}}
   components:
     kube-scheduler: {{args: {{v: "{scheduler}"}}}}
@@ -35,6 +36,12 @@ $ORIGIN example.internal.
 @ 3600 IN NS ns
 ns 3600 IN A 192.0.2.11
 """
+_ADDONS = (
+    "addons: {localStorage: false, metricsServer: false, networkPolicies: false}",
+    "addons: {localStorage: false, metricsServer: false}",
+    "addons: {localStorage: false, networkPolicies: false}",
+    "tenants: {shop: {admins: [alice]}}",
+)
 _WORKERS = {"none": "# no workers", "all": "workers: {match: {}}", "half": "workers: {match: {half: 'yes'}}"}
 
 
@@ -51,6 +58,7 @@ class Wish:
     zone: int = 1
     forward: str = _FORWARD[0]
     patch: int = 2
+    addons: str = _ADDONS[0]
 
     def at(self, moment: float) -> Intent:
         masters = ", ".join(f"lab-{number}" for number in self.masters)
@@ -76,6 +84,7 @@ _CHANGES: tuple[Callable[[Wish, Random], Wish], ...] = (
     lambda wish, random: replace(wish, forward=random.choice(_FORWARD)),
     lambda wish, random: replace(wish, patch=5 - wish.patch),  # a newer release of Kubernetes, or back
     lambda wish, random: replace(wish, masters=_some_masters(wish.servers, random)),
+    lambda wish, random: replace(wish, addons=random.choice(_ADDONS)),
 )
 
 

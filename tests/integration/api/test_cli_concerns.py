@@ -42,7 +42,7 @@ def test_a_cluster_that_is_cut_off_is_never_called_ready(fairlead: Run, spec: Pa
 
     status = fairlead("status")
     assert status.code == 0
-    assert re.search(r"^lab +degraded +v1\.37\.2 +1 +1 +10/10 healthy", status.out, re.MULTILINE)
+    assert re.search(r"^lab +degraded +v1\.37\.2 +1 +1 +11/11 healthy", status.out, re.MULTILINE)
     told = rf"  Pods on lab-1 {REASON} \(since {TIME}\)\. The packet filter there drops what it forwards\.\n"
     for command in (("status",), ("node", "show", "lab-1"), ("cluster", "show", "lab")):
         said = fairlead(*command).out

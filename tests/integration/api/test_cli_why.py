@@ -51,7 +51,7 @@ def test_a_kubelet_that_does_not_start_after_a_change(beside: ThreadedServer, fa
     beside.agent("lab-1", report=lambda assignment: refusing_changes(assignment, known))
     assert fairlead("apply", "-f", "cluster.yaml").code == 0
     assert untimed(fairlead("why").out) == [
-        "All 10 components of cluster lab are healthy, and pods work.",
+        "All 11 components of cluster lab are healthy, and pods work.",
         "Nothing is wrong that Fairlead asks for.",
     ]
     spec.write_text(CHANGED)
@@ -86,7 +86,7 @@ def test_a_change_that_waits_for_a_server_that_is_away(beside: ThreadedServer, f
     beside.do(until(server.feed, "events", lambda: not is_here()))
     spec.write_text(CHANGED + workers)
     assert fairlead("apply", "-f", "cluster.yaml", "--no-wait").code == 0
-    beside.do(until(server.feed, "events", lambda: len(server.events("task-healthy")) == 17))
+    beside.do(until(server.feed, "events", lambda: len(server.events("task-healthy")) == 19))
     assert untimed(fairlead("why").out) == [
         "kubelet on lab-2 is not yet as revision 2 of cluster lab asks, which anna applied.",
         "because lab-2 can't be seen; what runs there is left as it is.",
@@ -123,9 +123,9 @@ def test_names_of_two_clusters(beside: ThreadedServer, fairlead: Run, cluster: s
     def first_lines(*names: str) -> list[str]:
         return [untimed(part)[0] for part in fairlead("why", *names).out.split("\n\n")]
 
-    lab, shop = (f"All 10 components of cluster {name} are healthy, and pods work." for name in ("lab", "shop"))
+    lab, shop = (f"All 11 components of cluster {name} are healthy, and pods work." for name in ("lab", "shop"))
     assert first_lines() == [lab, shop]
     assert first_lines("clusters/shop") == [shop]
-    assert first_lines("shop") == ["All 10 components on shop are healthy, and pods work."], "the node of that name"
+    assert first_lines("shop") == ["All 11 components on shop are healthy, and pods work."], "the node of that name"
     assert first_lines("clusters/shop", "etcd") == ["etcd on shop is healthy."]
     assert fairlead("why", "lab", "shop").err == "Error: shop is not in cluster lab.\n  → It is in cluster shop.\n"

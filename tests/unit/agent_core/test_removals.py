@@ -133,6 +133,7 @@ def test_objects_are_removed_through_the_apiserver_of_this_node() -> None:
             await bench.hold(_with(assignment(API, revision=2), gone))
             await _removed(bench, "role/a")
             assert not bench.objects.held
+            assert bench.seen("role/a", Subject.OBJECT).state is TaskState.PENDING, "it is called healthy no longer"
 
     virtually(main())
 

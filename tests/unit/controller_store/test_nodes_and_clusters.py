@@ -92,7 +92,11 @@ async def test_revisions_of_a_cluster_count_up_and_are_all_kept(store: Store) ->
     first = await store.write(lambda r: r.clusters.accept(spec(), "yaml 1", {"zones/a.zone": "$ORIGIN"}, 10.0))
     second = await store.write(lambda r: r.clusters.accept(spec(kubernetes="v1.38.0"), "yaml 2", {}, 20.0))
     assert (first.revision, second.revision) == (1, 2)
-    assert await store.read(lambda r: r.clusters.get("lab")) == second == Cluster("lab", 2, spec(kubernetes="v1.38.0"))
+    assert (
+        await store.read(lambda r: r.clusters.get("lab"))
+        == second
+        == Cluster("lab", 2, spec(kubernetes="v1.38.0"), born_with_addons=True)
+    )
     assert await store.read(lambda r: r.clusters.revision("lab")) == Revision("lab", 2, "yaml 2", 20.0, 10.0)
     kept = await store.read(lambda r: r.clusters.revision("lab", 1))
     assert kept == Revision("lab", 1, "yaml 1", 10.0, 10.0, {"zones/a.zone": "$ORIGIN"})
@@ -111,7 +115,7 @@ async def test_deleting_a_cluster_is_a_phase_and_then_the_end(store: Store) -> N
     await store.write(lambda r: r.clusters.accept(spec(), "yaml", {}, 10.0))
     await store.write(lambda r: r.clusters.set_phase("lab", ClusterPhase.DELETING, True))
     held = await store.read(lambda r: r.clusters.get("lab"))
-    assert held == Cluster("lab", 1, spec(), phase=ClusterPhase.DELETING, destroy_data=True)
+    assert held == Cluster("lab", 1, spec(), phase=ClusterPhase.DELETING, destroy_data=True, born_with_addons=True)
     await store.write(lambda r: r.clusters.remove("lab"))
     assert await store.read(lambda r: (r.clusters.get("lab"), r.clusters.all())) == (None, ())
     again = await store.write(lambda r: r.clusters.accept(spec(), "yaml", {}, 30.0))

@@ -49,11 +49,13 @@ def test_the_migrations_make_the_tables_of_this_release() -> None:
     engine.dispose()
 
 
-def test_what_was_accepted_before_there_were_editions_has_the_first() -> None:
+def test_what_was_accepted_before_there_were_editions_has_the_first_and_no_addons() -> None:
     engine = in_memory()
     with engine.begin() as connection:
         migrate.upgrade(connection)
-        connection.exec_driver_sql("INSERT INTO cluster VALUES ('lab', 1, 'active', 0, 5.0, 0)")
+        columns = "(name, revision, phase, destroy_data, first_accepted_at)"
+        connection.exec_driver_sql(f"INSERT INTO cluster {columns} VALUES ('lab', 1, 'active', 0, 5.0)")
+        assert not connection.exec_driver_sql("SELECT born_with_addons FROM cluster").scalar_one()
         columns = "(cluster, number, spec_json, spec_yaml, files_json, accepted_at)"
         connection.exec_driver_sql(f"INSERT INTO revision {columns} VALUES ('lab', 1, '{{}}', '', '{{}}', 5.0)")
         assert connection.exec_driver_sql("SELECT edition FROM revision").scalar_one() == Edition.FIRST

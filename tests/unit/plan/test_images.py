@@ -21,7 +21,8 @@ CONFIGURATION = 100
 
 
 def test_a_control_plane_needs_every_component_and_pause_and_a_worker_only_its_own() -> None:
-    world = World((node(1), node(2)), cluster(workers={}, controlPlane={"address": "172.30.0.100"}))
+    addons = dict.fromkeys(("localStorage", "metricsServer", "networkPolicies", "loadBalancer", "ingress"), True)
+    world = World((node(1), node(2)), cluster(workers={}, controlPlane={"address": "172.30.0.100"}, addons=addons))
     snapshot = world.snapshot()
     wanted = desired(snapshot, membership(snapshot))
     release = catalogue.release("v1.37.2")

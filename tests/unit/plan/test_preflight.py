@@ -12,6 +12,7 @@ import pytest
 from fairlead_controller.model.cluster_spec import Dns, Network
 from fairlead_controller.model.node import NodeRole
 from fairlead_controller.model.preflight import Severity
+from fairlead_controller.plan.addresses import Span
 from fairlead_controller.plan.components.registry import KINDS
 from fairlead_controller.plan.preflight import network, table
 from fairlead_controller.plan.preflight.case import Neighbour
@@ -130,6 +131,14 @@ FAULTS: list[Wrong] = [
     ),
     ("address-ranges", ERROR, {"network": Network(pods=IPv4Network("192.0.2.0/25"))}, "own address", "network.pods"),
     ("address-ranges", ERROR, {"controller": "10.244.1.5"}, "the controller's address in it", "into spec.network.pods"),
+    ("balancer-addresses", WARNING, {"balancer": (Span.of("10.0.0.8/30"),)}, "10.0.0.8-10.0.0.11", "own network"),
+    (
+        "network-policies",
+        ERROR,
+        {"missing_features": ("xt_NFQUEUE",), "addons": {"networkPolicies"}},
+        "no NetworkPolicy would hold",
+        "modprobe xt_NFQUEUE",
+    ),
     ("shared-address", ERROR, {"shared_address": IPv4Address("10.0.0.100")}, "network, 192.0.2.0/24", "nobody has"),
     ("address-ranges", WARNING, {"others": (other("web-2", address="10.244.7.1"),)}, "web-2 (10.244.7.1)", "unless"),
     ("forwarding", ERROR, {"ip_forward": False}, "net.ipv4.ip_forward is 0", "/etc/sysctl.d"),
@@ -290,7 +299,9 @@ def test_a_port_is_told_once_and_every_port_is_told() -> None:
 
 
 def test_every_component_that_listens_has_its_ports_here() -> None:
-    wishes = {wish.component for wish in network.EVERYWHERE + network.CONTROL_PLANE}
+    wishes = {
+        wish.component for wish in network.EVERYWHERE + network.CONTROL_PLANE + network.OF_ADDONS["networkPolicies"]
+    }
     assert wishes == set(KINDS) - {"cri-dockerd", "keepalived"}
 
 

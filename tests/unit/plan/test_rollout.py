@@ -16,7 +16,9 @@ from fairlead_wire.assignment import Observation, RemovalKind, Subject
 from fairlead_wire.task import TaskState
 
 EVERYTHING = {
-    name: {"args": {"v": "2"}} for name in REPLACEMENT_ORDER if name not in ("api-proxy", "keepalived", "kube-proxy")
+    name: {"args": {"v": "2"}}
+    for name in REPLACEMENT_ORDER
+    if name not in ("api-proxy", "keepalived", "kube-proxy", "network-policies")
 } | {
     "kube-proxy": {"config": {"oomScoreAdj": -998}},
 }
@@ -261,7 +263,7 @@ def test_quorum_comes_first() -> None:
 
 
 def test_deletion_removes_everything_in_order_and_then_lets_the_node_go() -> None:
-    world = one_server(controlPlane={"address": "172.30.0.100"})
+    world = one_server(controlPlane={"address": "172.30.0.100"}, addons={"networkPolicies": True})
     before = len(world.done)
     world.delete()
     while ready := world.ready():

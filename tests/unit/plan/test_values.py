@@ -11,6 +11,7 @@ from hypothesis import strategies as st
 
 from fairlead_controller.model.cluster_spec import Network
 from fairlead_controller.plan import addresses, catalogue, quorum
+from fairlead_controller.plan.addons.table import ADDONS
 from fairlead_controller.plan.certificates import people_subject
 from fairlead_controller.plan.components.registry import KINDS
 from fairlead_controller.plan.rendering import flags, merged
@@ -95,10 +96,15 @@ def test_maps_are_merged_and_everything_else_is_replaced() -> None:
 
 
 def test_every_component_has_an_image_a_place_in_each_order_and_a_builder() -> None:
-    components = set(catalogue.CONTROL_PLANE + catalogue.EVERYWHERE + catalogue.FOR_ADDRESS)
+    components = set(catalogue.CONTROL_PLANE + catalogue.EVERYWHERE + catalogue.FOR_ADDRESS) | {
+        catalogue.NETWORK_POLICIES
+    }
     assert set(catalogue.REPLACEMENT_ORDER) == set(catalogue.REMOVAL_ORDER) == set(KINDS) == components
     for release in catalogue.RELEASES.values():
-        assert set(release.images) == components | {catalogue.PAUSE}
+        assert set(release.images) == components | {
+            catalogue.PAUSE,
+            *(name for addon in ADDONS.values() for name in addon.images),
+        }
 
 
 def test_an_unknown_release_is_refused_with_the_known_ones() -> None:

@@ -13,6 +13,7 @@ from fairlead_controller.model.edition import Edition
 from fairlead_controller.plan import addresses, certificates, kubeconfig, paths, ports
 from fairlead_controller.plan.catalogue import KUBELET
 from fairlead_controller.plan.components.kubelet_of_first_edition import as_it_was
+from fairlead_controller.plan.components.kubelet_reserves import reserves
 from fairlead_controller.plan.components.part import Part, authorities, names, replacing, reread
 from fairlead_controller.plan.context import NodeContext
 from fairlead_controller.plan.objects import TAINT
@@ -142,6 +143,7 @@ def _configuration(node: NodeContext) -> dict[str, Any]:
         "featureGates": {"ExtendWebSocketsToKubelet": False},
         **_plugins(node),
         **_limits(node),
+        **reserves(node),
         **_cgroups(node),
         **({"registerWithTaints": [TAINT]} if node.tainted else {}),
     }

@@ -22,6 +22,7 @@ from fairlead_controller.plan.components import (
     kube_scheduler,
     kubelet,
     kubelet_options,
+    network_policies,
 )
 from fairlead_controller.plan.components.part import Part
 from fairlead_controller.plan.context import NodeContext
@@ -54,6 +55,7 @@ KINDS: Mapping[str, Kind] = {
     catalogue.KUBE_PROXY: Kind(kube_proxy.build, None, kube_proxy.OWNED_CONFIG, kube_proxy.faults),
     catalogue.FLANNEL: Kind(flannel.build, flannel.OWNED),
     catalogue.COREDNS: Kind(coredns.build),
+    catalogue.NETWORK_POLICIES: Kind(network_policies.build),
 }
 
 
@@ -62,5 +64,7 @@ def parts(node: NodeContext) -> tuple[Part, ...]:
     names = catalogue.EVERYWHERE + (catalogue.CONTROL_PLANE if node.control_plane else ())
     if keepalived.is_needed(node):
         names += catalogue.FOR_ADDRESS
+    if network_policies.is_needed(node):
+        names += (catalogue.NETWORK_POLICIES,)
     wanted = (name for name in names if name != catalogue.ETCD or node.birth != NO_MEMBER)
     return tuple(KINDS[name].build(node) for name in wanted)

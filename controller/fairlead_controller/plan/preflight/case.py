@@ -9,6 +9,7 @@ from ipaddress import IPv4Address
 from fairlead_controller.model.cluster_spec import Dns, Network
 from fairlead_controller.model.node import Node, NodeRole
 from fairlead_controller.model.preflight import Inspected, Severity
+from fairlead_controller.plan.addresses import Span
 from fairlead_wire.facts import Facts
 from fairlead_wire.inspection import Inspection
 
@@ -29,7 +30,7 @@ class Case:
     nodes of the fleet, without revoked ones; `connected`: identifiers of those whose agents are there; `neighbours`:
     those of its cluster. `controller`: its host as agents know it. `files`: of the spec, by path. `kubelet_sees_image`:
     its kubelet is of the first edition, and the next apply replaces it by one that sees the server. `shared_address`:
-    the one that outlives each control plane."""
+    the one that outlives each control plane. `balancer`: the addresses for LoadBalancers."""
 
     node: Node
     role: NodeRole
@@ -44,6 +45,8 @@ class Case:
     files: Mapping[str, str] = field(default_factory=dict)
     controller: str = ""
     shared_address: IPv4Address | None = None
+    addons: frozenset[str] = frozenset()
+    balancer: tuple[Span, ...] = ()
 
     @property
     def seen(self) -> Inspection:

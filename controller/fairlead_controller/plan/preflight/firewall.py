@@ -2,33 +2,38 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Iterator, Mapping
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from ipaddress import IPv4Network, collapse_addresses, ip_address
 
+from fairlead_controller.model.addons import LOAD_BALANCER, METRICS_SERVER
 from fairlead_controller.model.node import NodeRole
 from fairlead_controller.plan import ports
+from fairlead_controller.plan.addresses import PRIVATE
 from fairlead_controller.plan.preflight.case import Case, Fault, Neighbour, error
 from fairlead_controller.plan.preflight.network import DNS_PORT, VXLAN_PORT
 from fairlead_wire.inspection import Packet, Stopped
 
 MOST_NEIGHBOURS = 16
 """A rule for each of them is rare, and a trial takes a moment."""
-PRIVATE = tuple(map(IPv4Network, ("10.0.0.0/8", "172.16.0.0/12", "192.168.0.0/16")))
-"""Of RFC 1918: who else is in such a network is no stranger."""
 Ports = tuple[tuple[str, int], ...]
 FROM_PODS: Ports = (("udp", DNS_PORT), ("tcp", DNS_PORT))
 FROM_NODES: Ports = (("udp", VXLAN_PORT), ("tcp", ports.KUBELET))
 TO_APISERVER: Ports = (("tcp", ports.APISERVER),)
 BETWEEN_CONTROL_PLANES: Ports = (("tcp", ports.ETCD_CLIENT), ("tcp", ports.ETCD_PEER))
+BETWEEN_SPEAKERS: Ports = (("tcp", ports.SPEAKERS), ("udp", ports.SPEAKERS))
 
 
-def needed_packets(pods: IPv4Network, role: NodeRole, neighbours: Iterable[Neighbour]) -> tuple[Packet, ...]:
+def needed_packets(
+    pods: IPv4Network, role: NodeRole, neighbours: Iterable[Neighbour], addons: Collection[str] = ()
+) -> tuple[Packet, ...]:
     """All that has to get through to a server in this role."""
     apiserver = TO_APISERVER if role is NodeRole.CONTROL_PLANE else ()
-    found = [Packet(str(pods)), *(Packet(str(pods), *each) for each in (*FROM_PODS, *apiserver))]
+    metrics = (("tcp", ports.KUBELET),) if METRICS_SERVER in addons else ()
+    speakers = BETWEEN_SPEAKERS if LOAD_BALANCER in addons else ()
+    found = [Packet(str(pods)), *(Packet(str(pods), *each) for each in (*FROM_PODS, *apiserver, *metrics))]
     for neighbour in tuple(neighbours)[:MOST_NEIGHBOURS]:
         both = neighbour.role is role is NodeRole.CONTROL_PLANE
-        wanted = (*FROM_NODES, *apiserver, *(BETWEEN_CONTROL_PLANES if both else ()))
+        wanted = (*FROM_NODES, *apiserver, *speakers, *(BETWEEN_CONTROL_PLANES if both else ()))
         found += (Packet(neighbour.address, *each) for each in wanted)
     return tuple(found)
 

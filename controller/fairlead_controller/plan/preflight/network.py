@@ -6,6 +6,7 @@ from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 from ipaddress import IPv4Network, ip_address
 
+from fairlead_controller.model.addons import LOAD_BALANCER, NETWORK_POLICIES
 from fairlead_controller.model.node import Node
 from fairlead_controller.plan import catalogue, ports
 from fairlead_controller.plan.preflight.case import Case, Fault, error, warning
@@ -50,14 +51,26 @@ CONTROL_PLANE = (
     Wish(ports.CONTROLLER_MANAGER, catalogue.CONTROLLER_MANAGER),
     Wish(ports.SCHEDULER, catalogue.SCHEDULER),
 )
+OF_ADDONS = {
+    NETWORK_POLICIES: (Wish(ports.NETWORK_POLICIES_HEALTH, catalogue.NETWORK_POLICIES),),
+    LOAD_BALANCER: (
+        Wish(ports.SPEAKERS, LOAD_BALANCER, NODE),
+        Wish(ports.SPEAKERS, LOAD_BALANCER, NODE, "udp"),
+        Wish(ports.METALLB_HEALTH, LOAD_BALANCER),
+    ),
+}
+SPEAKER = "speaker"
+"""The load balancer's process: a pod, so the agent does not know it for one of ours."""
 
 
 def taken_ports(case: Case) -> Iterator[Fault]:
     """Each port that somebody else holds, once."""
     wishes = EVERYWHERE + (CONTROL_PLANE if case.is_control_plane else ())
+    wishes += tuple(wish for addon, own in OF_ADDONS.items() if addon in case.addons for wish in own)
+    others = [each for each in case.seen.listeners if not (case.claimed and each.process.startswith(SPEAKER))]
     said: set[tuple[str, int]] = set()
     for wish in wishes:
-        holder = next((each for each in case.seen.listeners if _collides(wish, each, case)), None)
+        holder = next((each for each in others if _collides(wish, each, case)), None)
         if holder is not None and (wish.protocol, wish.port) not in said:
             said.add((wish.protocol, wish.port))
             yield _taken(wish, holder)
@@ -113,6 +126,20 @@ def shared_address(case: Case) -> Iterator[Fault]:
             f"spec.controlPlane.address {shared} is not on this server's network, {attached[0]}.",
             "Write an address of that network that nobody has; all control planes have to be on it.",
         )
+
+
+def balancer_addresses(case: Case) -> Iterator[Fault]:
+    """Nodes announce them to their neighbours alone."""
+    own = (case.node.address, *case.facts.addresses)
+    attached = [
+        IPv4Network(route.destination) for route in case.seen.routes if any(_is_attached(route, each) for each in own)
+    ]
+    for span in case.balancer:
+        if attached and not any(span.first in network and span.last in network for network in attached):
+            yield warning(
+                f"The load balancer's addresses {span.first}-{span.last} are on no network of this server.",
+                "Write some of the servers' own network that nobody has, unless a router leads these there.",
+            )
 
 
 def _is_attached(route: Route, own: str) -> bool:

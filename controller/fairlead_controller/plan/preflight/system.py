@@ -4,9 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
+from fairlead_controller.model.addons import NETWORK_POLICIES
 from fairlead_controller.plan.preflight.case import GIB, MIB, Case, Fault, error, size, warning
 from fairlead_wire.facts import version_tuple
-from fairlead_wire.inspection import CGROUP_CONTROLLERS
+from fairlead_wire.inspection import CGROUP_CONTROLLERS, NFQUEUE
 
 CONTROL_PLANE_MEMORY, CONTROL_PLANE_CPUS = 1700 * MIB, 2
 """kubeadm's figures (ControlPlaneMem, ControlPlaneNumCPU)."""
@@ -84,11 +85,20 @@ def kernel(case: Case) -> Iterator[Fault]:
             f"The kernel is {case.facts.kernel}, and Kubernetes is tested with {oldest} and newer.",
             "Upgrade the operating system.",
         )
-    for feature in case.seen.missing_features:
+    for feature in (each for each in case.seen.missing_features if each != NFQUEUE):
         purpose = _FEATURES.get(feature, "Kubernetes")
         yield error(
             f"The kernel can't do {feature}, which {purpose} needs.",
             f"Run `modprobe {feature}`; if there is no such module, install the distribution's ordinary kernel.",
+        )
+
+
+def network_policies(case: Case) -> Iterator[Fault]:
+    if NETWORK_POLICIES in case.addons and NFQUEUE in case.seen.missing_features:
+        yield error(
+            f"The kernel can't do {NFQUEUE}, so no NetworkPolicy would hold on this server.",
+            f"Run `modprobe {NFQUEUE}`; if there is no such module, install the distribution's ordinary kernel, or "
+            "write `addons: {networkPolicies: false}`.",
         )
 
 

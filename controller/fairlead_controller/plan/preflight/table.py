@@ -31,6 +31,7 @@ CHECKS: Mapping[str, Check] = {
     "processors": system.processors,
     "cgroups": system.cgroups,
     "kernel": system.kernel,
+    "network-policies": system.network_policies,
     "swap": system.swap,
     "inotify": system.inotify,
     "clock": system.clock,
@@ -48,6 +49,7 @@ CHECKS: Mapping[str, Check] = {
     "ports": network.taken_ports,
     "address-ranges": network.address_ranges,
     "shared-address": network.shared_address,
+    "balancer-addresses": network.balancer_addresses,
     "forwarding": network.forwarding,
     "firewall": firewall.firewall,
     "inspection": inspection,
@@ -55,6 +57,8 @@ CHECKS: Mapping[str, Check] = {
 NAMES = (REACHABLE, *CHECKS)
 BEFORE_A_NEW_KUBELET = (REACHABLE, "mount", "kubelet-folders")
 """What counts for a node that is in the cluster already, when its kubelet is to see the server and not its image."""
+BEFORE_AN_ADDON = ("network-policies", "ports", "balancer-addresses", "firewall")
+"""The same, when its cluster gets an add-on that needs something of servers."""
 
 
 def examine(case: Case) -> tuple[Finding, ...]:

@@ -26,7 +26,7 @@ import (
 // cluster is what is known of pods and policies. `changed` tells that this node's rules may have to be others.
 type cluster struct {
 	node
-	record      sandboxes
+	record      *sandboxes
 	own, others api.PodInfoProvider
 	evaluator   api.PolicyEvaluator
 	policies    networkinglisters.NetworkPolicyLister
@@ -35,7 +35,7 @@ type cluster struct {
 }
 
 // watchCluster returns once everything is read; until then `tell` hears what is lacking.
-func watchCluster(ctx context.Context, kubeconfig string, here node, record sandboxes, tell func(error)) (*cluster, error) {
+func watchCluster(ctx context.Context, kubeconfig string, here node, record *sandboxes, tell func(error)) (*cluster, error) {
 	client, err := connect(ctx, kubeconfig, tell)
 	if err != nil {
 		return nil, err

@@ -16,8 +16,8 @@ const (
 	guard   = noGuard + `table inet fairlead-fence {
 	chain senders {
 		type filter hook prerouting priority raw
-		iifname "veth*" fib saddr . iif oif missing drop
-		iifname "veth*" ip6 saddr fe80::/10 meta l4proto != ipv6-icmp drop
+		iifname "veth*" fib saddr . iif oif missing counter drop
+		iifname "veth*" ip6 saddr fe80::/10 meta l4proto != ipv6-icmp counter drop
 	}
 }
 `

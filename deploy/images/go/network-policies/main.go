@@ -30,14 +30,13 @@ type node struct {
 
 func main() {
 	var here node
-	var record sandboxes
+	record := &sandboxes{}
 	flag.StringVar(&here.name, "node", "", "this node's name")
 	flag.TextVar(&here.address, "address", netip.Addr{}, "this node's address, at which CoreDNS answers")
 	flag.TextVar(&here.asker, "asker", netip.Addr{}, "the agent's address among the pods")
 	flag.TextVar(&here.ownPods, "own-pods", netip.Prefix{}, "this node's range for pods")
 	flag.TextVar(&here.allPods, "all-pods", netip.Prefix{}, "the cluster's range for pods")
-	flag.StringVar(&record.leases, "leases", "", "where the CNI plugin host-local keeps its leases")
-	flag.StringVar(&record.results, "results", "", "where cri-dockerd keeps what CNI plugins answered")
+	flag.StringVar(&record.folder, "results", "", "where cri-dockerd keeps what CNI plugins answered")
 	kubeconfig := flag.String("kubeconfig", "", "the way to the apiserver")
 	listen := flag.String("health", "", "where /readyz is served")
 	flag.Parse()

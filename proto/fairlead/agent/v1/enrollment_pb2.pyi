@@ -51,6 +51,8 @@ class Facts(_message.Message):
     KEEPS_MEMBERS_FIELD_NUMBER: _builtins.int
     GIVES_CAPABILITIES_FIELD_NUMBER: _builtins.int
     DRAINS_NODES_FIELD_NUMBER: _builtins.int
+    KEEPS_ADDONS_FIELD_NUMBER: _builtins.int
+    RUNTIMES_FIELD_NUMBER: _builtins.int
     hostname: _builtins.str
     """Host name, which becomes the node's name."""
     machine_id: _builtins.str
@@ -99,6 +101,8 @@ class Facts(_message.Message):
     """Whether the agent gives components single capabilities; older ones would leave them out."""
     drains_nodes: _builtins.bool
     """Whether the agent drains Nodes when its assignment asks for it; older ones don't know that."""
+    keeps_addons: _builtins.bool
+    """Whether the agent brings the images of add-ons and tells whether they work; older ones would call all well."""
     @_builtins.property
     def resolvers(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """The host's resolvers, as CoreDNS on the host's network reaches them."""
@@ -110,6 +114,10 @@ class Facts(_message.Message):
     @_builtins.property
     def addresses(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """All IPv4 addresses of the host but those of its loopback; empty from agents that don't tell them."""
+
+    @_builtins.property
+    def runtimes(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """The runtimes that Docker has beside its usual one, for example "runsc"."""
 
     def __init__(
         self,
@@ -141,10 +149,12 @@ class Facts(_message.Message):
         keeps_members: _builtins.bool = ...,
         gives_capabilities: _builtins.bool = ...,
         drains_nodes: _builtins.bool = ...,
+        keeps_addons: _builtins.bool = ...,
+        runtimes: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["address", b"address", "address_given", b"address_given", "addresses", b"addresses", "agent_version", b"agent_version", "architecture", b"architecture", "asks_questions", b"asks_questions", "cgroup_driver", b"cgroup_driver", "cgroup_version", b"cgroup_version", "conntrack_writable", b"conntrack_writable", "cpus", b"cpus", "docker_api", b"docker_api", "docker_root", b"docker_root", "docker_version", b"docker_version", "drains_nodes", b"drains_nodes", "gives_capabilities", b"gives_capabilities", "hostname", b"hostname", "keeps_members", b"keeps_members", "kernel", b"kernel", "live_restore", b"live_restore", "machine_id", b"machine_id", "memory_bytes", b"memory_bytes", "mtu", b"mtu", "nftables", b"nftables", "os", b"os", "resolv_conf", b"resolv_conf", "resolvers", b"resolvers", "search_domains", b"search_domains"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["address", b"address", "address_given", b"address_given", "addresses", b"addresses", "agent_version", b"agent_version", "architecture", b"architecture", "asks_questions", b"asks_questions", "cgroup_driver", b"cgroup_driver", "cgroup_version", b"cgroup_version", "conntrack_writable", b"conntrack_writable", "cpus", b"cpus", "docker_api", b"docker_api", "docker_root", b"docker_root", "docker_version", b"docker_version", "drains_nodes", b"drains_nodes", "gives_capabilities", b"gives_capabilities", "hostname", b"hostname", "keeps_addons", b"keeps_addons", "keeps_members", b"keeps_members", "kernel", b"kernel", "live_restore", b"live_restore", "machine_id", b"machine_id", "memory_bytes", b"memory_bytes", "mtu", b"mtu", "nftables", b"nftables", "os", b"os", "resolv_conf", b"resolv_conf", "resolvers", b"resolvers", "runtimes", b"runtimes", "search_domains", b"search_domains"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -194,6 +194,36 @@ class ComponentStatus(_message.Message):
 Global___ComponentStatus: _TypeAlias = ComponentStatus  # noqa: Y015
 
 @_typing.final
+class AddonStatus(_message.Message):
+    """An add-on, the tenants or the manifests of a cluster, as last seen."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    NAME_FIELD_NUMBER: _builtins.int
+    STATE_FIELD_NUMBER: _builtins.int
+    MESSAGE_FIELD_NUMBER: _builtins.int
+    name: _builtins.str
+    """Its key in the spec, for example "metricsServer", "tenants" or "manifests"."""
+    state: _builtins.str
+    """State in words, as of components; "unspecified" where nobody can tell."""
+    message: _builtins.str
+    """One sentence, or empty."""
+    def __init__(
+        self,
+        *,
+        name: _builtins.str = ...,
+        state: _builtins.str = ...,
+        message: _builtins.str = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["message", b"message", "name", b"name", "state", b"state"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___AddonStatus: _TypeAlias = AddonStatus  # noqa: Y015
+
+@_typing.final
 class Cluster(_message.Message):
     """A Kubernetes cluster."""
 
@@ -211,6 +241,7 @@ class Cluster(_message.Message):
     UPDATE_TIME_FIELD_NUMBER: _builtins.int
     CONCERNS_FIELD_NUMBER: _builtins.int
     PAUSED_FIELD_NUMBER: _builtins.int
+    ADDONS_FIELD_NUMBER: _builtins.int
     name: _builtins.str
     """Resource name, "clusters/NAME"."""
     spec_yaml: _builtins.str
@@ -245,6 +276,10 @@ class Cluster(_message.Message):
     def concerns(self) -> _containers.RepeatedCompositeFieldContainer[_concerns_pb2.Concern]:
         """What is not as it should be; none if pods work in it."""
 
+    @_builtins.property
+    def addons(self) -> _containers.RepeatedCompositeFieldContainer[Global___AddonStatus]:
+        """What it has beside its components."""
+
     def __init__(
         self,
         *,
@@ -260,10 +295,11 @@ class Cluster(_message.Message):
         update_time: _timestamp_pb2.Timestamp | None = ...,
         concerns: _abc.Iterable[_concerns_pb2.Concern] | None = ...,
         paused: _builtins.bool = ...,
+        addons: _abc.Iterable[Global___AddonStatus] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["create_time", b"create_time", "update_time", b"update_time"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["components", b"components", "concerns", b"concerns", "create_time", b"create_time", "endpoint", b"endpoint", "kubernetes_version", b"kubernetes_version", "name", b"name", "nodes", b"nodes", "paused", b"paused", "revision", b"revision", "spec_yaml", b"spec_yaml", "state", b"state", "update_time", b"update_time"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["addons", b"addons", "components", b"components", "concerns", b"concerns", "create_time", b"create_time", "endpoint", b"endpoint", "kubernetes_version", b"kubernetes_version", "name", b"name", "nodes", b"nodes", "paused", b"paused", "revision", b"revision", "spec_yaml", b"spec_yaml", "state", b"state", "update_time", b"update_time"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -304,7 +340,7 @@ class ClusterSource(_message.Message):
     """The file's name, for messages."""
     @_builtins.property
     def files(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]:
-        """Path as written in the spec → content, for zone files."""
+        """Path as written in the spec → content, for zone files and manifests; "FOLDER/FILE" for those in a folder."""
 
     def __init__(
         self,
@@ -697,19 +733,31 @@ class IssueKubeconfigRequest(_message.Message):
 
     NAME_FIELD_NUMBER: _builtins.int
     CSR_FIELD_NUMBER: _builtins.int
+    TENANT_FIELD_NUMBER: _builtins.int
+    USER_FIELD_NUMBER: _builtins.int
+    TTL_SECONDS_FIELD_NUMBER: _builtins.int
     name: _builtins.str
     """Resource name, "clusters/NAME"."""
     csr: _builtins.bytes
     """PKCS #10 request, DER; the caller keeps the key."""
+    tenant: _builtins.str
+    """The tenant to whose namespace it is bound; empty for all rights in the cluster, under the caller's name."""
+    user: _builtins.str
+    """Which of that tenant's admins it is for."""
+    ttl_seconds: _builtins.int
+    """For how long it is good, at most a year; 0 for a year, or for a day if it is a tenant's."""
     def __init__(
         self,
         *,
         name: _builtins.str = ...,
         csr: _builtins.bytes = ...,
+        tenant: _builtins.str = ...,
+        user: _builtins.str = ...,
+        ttl_seconds: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["csr", b"csr", "name", b"name"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["csr", b"csr", "name", b"name", "tenant", b"tenant", "ttl_seconds", b"ttl_seconds", "user", b"user"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -752,12 +800,15 @@ class IssueKubeconfigResponse(_message.Message):
     CERTIFICATE_FIELD_NUMBER: _builtins.int
     EXPIRE_TIME_FIELD_NUMBER: _builtins.int
     CONTROL_PLANES_FIELD_NUMBER: _builtins.int
+    TTL_SECONDS_FIELD_NUMBER: _builtins.int
     server: _builtins.str
     """https URL of the apiserver: of one that was well, if each control plane has only its own address."""
     authority: _builtins.str
     """The cluster authority's certificate, PEM."""
     certificate: _builtins.str
     """The client certificate, PEM."""
+    ttl_seconds: _builtins.int
+    """For how long it was made; 0 from an older controller, which passes over `tenant` and gives all rights."""
     @_builtins.property
     def expire_time(self) -> _timestamp_pb2.Timestamp:
         """When it ends."""
@@ -774,10 +825,11 @@ class IssueKubeconfigResponse(_message.Message):
         certificate: _builtins.str = ...,
         expire_time: _timestamp_pb2.Timestamp | None = ...,
         control_planes: _abc.Iterable[Global___WayIn] | None = ...,
+        ttl_seconds: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["expire_time", b"expire_time"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["authority", b"authority", "certificate", b"certificate", "control_planes", b"control_planes", "expire_time", b"expire_time", "server", b"server"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["authority", b"authority", "certificate", b"certificate", "control_planes", b"control_planes", "expire_time", b"expire_time", "server", b"server", "ttl_seconds", b"ttl_seconds"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -1,0 +1,93 @@
+"""Traefik at an address of the LoadBalancer's, for Ingresses and for routes of the Gateway API."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+
+from fairlead_controller.plan.addons import admission
+from fairlead_controller.plan.addons.workload import NAME_LABEL, Workload, awaited, make_namespace, probe_at
+from fairlead_controller.plan.context import ClusterContext, NodeContext
+from fairlead_controller.plan.kinds import (
+    READ,
+    Document,
+    allow,
+    annotate,
+    make,
+)
+
+NAMESPACE, GATEWAYS = "fairlead-ingress", "gateway.networking.k8s.io"
+IMAGES = TRAEFIK, DEFINITIONS = "traefik", "gateway-api"
+PORTS = {"web": 80, "websecure": 443}
+_PING = 8080
+_CONTAINER = {
+    "command": [
+        TRAEFIK,
+        *(f"--entrypoints.{name}.address=:{port}" for name, port in {**PORTS, "traefik": _PING}.items()),
+        *(f"--entrypoints.{name}.asdefault" for name in PORTS),
+        # Nodes hear a moment later that a pod ends.
+        *(f"--entrypoints.{name}.transport.lifecycle.requestacceptgracetimeout=2s" for name in PORTS),
+        "--entrypoints.websecure.http.tls",
+        "--ping",
+        "--global.checknewversion=false",
+        "--global.sendanonymoususage=false",
+        f"--providers.kubernetesingress.ingressendpoint.publishedservice={NAMESPACE}/{TRAEFIK}",
+        f"--providers.kubernetesgateway.statusaddress.service.namespace={NAMESPACE}",
+        f"--providers.kubernetesgateway.statusaddress.service.name={TRAEFIK}",
+    ],
+    "resources": {"requests": {"cpu": "100m", "memory": "64Mi"}},
+    **probe_at(_PING, "/ping", "/ping"),
+}
+_POD = {
+    "terminationGracePeriodSeconds": 15,
+    "securityContext": {"sysctls": [{"name": "net.ipv4.ip_unprivileged_port_start", "value": "0"}]},
+    "topologySpreadConstraints": [
+        {
+            "topologyKey": "kubernetes.io/hostname",
+            "maxSkew": 1,
+            "whenUnsatisfiable": "ScheduleAnyway",
+            "labelSelector": {"matchLabels": {NAME_LABEL: TRAEFIK}},
+        }
+    ],
+}
+_ROUTING = ("gatewayclasses", "gateways", "httproutes", "grpcroutes", "tlsroutes", "tcproutes", "backendtlspolicies")
+
+
+def build(cluster: ClusterContext, nodes: Sequence[NodeContext]) -> Iterator[Document]:
+    traefik = Workload(NAMESPACE, TRAEFIK, cluster.release.image(TRAEFIK), _CONTAINER, _POD)
+    yield make_namespace(NAMESPACE)
+    yield from traefik.entitle(
+        (
+            allow(READ, "services secrets configmaps namespaces nodes"),
+            allow(READ, "endpointslices", "discovery.k8s.io"),
+            allow(READ, "ingresses ingressclasses", "networking.k8s.io"),
+            allow("update", "ingresses/status", "networking.k8s.io"),
+            allow(READ, "*", GATEWAYS),
+            allow("update", " ".join(f"{each}/status" for each in _ROUTING), GATEWAYS),
+        )
+    )
+    yield traefik.run(replicas=min(2, len(nodes)))
+    service = {
+        "type": "LoadBalancer",
+        "externalTrafficPolicy": "Local",  # so it sees the addresses of its clients
+        "selector": traefik.labels,
+        "ports": [{"name": name, "port": port} for name, port in PORTS.items()],
+    }
+    yield awaited(make("v1", "Service", traefik.full_name, spec=service))
+    usual = make("networking.k8s.io/v1", "IngressClass", TRAEFIK, spec={"controller": "traefik.io/ingress-controller"})
+    yield annotate(usual, {"ingressclass.kubernetes.io/is-default-class": "true"})
+    yield from _gateway(cluster)
+
+
+def _gateway(cluster: ClusterContext) -> Iterator[Document]:
+    """The Gateway API's definitions come out of an image. They stay for good: people's routes would go with them."""
+    container = {"args": ["apply", "--server-side", "--field-manager=fairlead", "--filename=/definitions"]}
+    definer = Workload(NAMESPACE, DEFINITIONS, cluster.release.image(DEFINITIONS), container)
+    definitions = allow("get create patch", "customresourcedefinitions", "apiextensions.k8s.io")
+    guard = allow("get create patch", "validatingadmissionpolicies validatingadmissionpolicybindings", admission.GROUP)
+    yield from definer.entitle((definitions, {**guard, "resourceNames": [f"safe-upgrades.{GATEWAYS}"]}))
+    yield definer.run_once()
+    yield make(f"{GATEWAYS}/v1", "GatewayClass", TRAEFIK, spec={"controllerName": "traefik.io/gateway-controller"})
+    web = {"name": "web", "protocol": "HTTP", "port": PORTS["web"], "allowedRoutes": {"namespaces": {"from": "All"}}}
+    yield make(
+        f"{GATEWAYS}/v1", "Gateway", f"{NAMESPACE}/{TRAEFIK}", spec={"gatewayClassName": TRAEFIK, "listeners": [web]}
+    )

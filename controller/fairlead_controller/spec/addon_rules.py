@@ -1,0 +1,120 @@
+"""Rules between the add-ons, tenants and manifests of a spec and the rest of it. Each problem says what to write."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+from pathlib import PurePosixPath
+
+from fairlead_controller.model import addons
+from fairlead_controller.model.cluster_spec import ClusterSpec, Declared
+from fairlead_controller.plan import paths
+from fairlead_controller.plan.addresses import Span
+from fairlead_controller.plan.certificates import tenant_user
+from fairlead_wire.errors import Problem
+from fairlead_wire.manifest_paths import is_under
+
+LONGEST_USER = 64
+"""What a certificate has room for."""
+MOST_TENANTS = 500
+_NOT_FOR_DATA = (
+    paths.KUBELET,
+    paths.ETCD,
+    "/var/lib/fairlead",
+    "/var/lib/docker",
+    "/var/lib/cni",
+    "/var/lib/cri-dockerd",
+    "/var/log",
+    "/opt/cni",
+    "/etc",
+    "/run",
+    "/var/run",
+    "/tmp",  # noqa: S108
+    "/dev",
+    "/proc",
+    "/sys",
+)
+_NO_SERVERS = ("0.0.0.0/8", "127.0.0.0/8", "224.0.0.0/3")
+_EXAMPLE = "some of the servers' network that nobody has, for example [192.0.2.100-192.0.2.120]"
+
+
+def problems(spec: ClusterSpec, files: Mapping[str, str]) -> Iterator[Problem]:
+    for rule in (_folders, _addresses, _needs, _tenants, _domains):
+        yield from rule(spec.spec)
+    for index, entry in enumerate(spec.spec.manifests):
+        if not any(is_under(path, entry) for path in files):
+            what = f"{entry} is no file, nor a folder with .yaml or .json files; write a path from the spec's folder"
+            yield Problem(f"spec.manifests.{index}", what)
+
+
+def notes(spec: ClusterSpec) -> Iterator[str]:
+    if addons.always_pulls(spec.spec):
+        yield (
+            "With AlwaysPullImages the pods of add-ons start only where their own registries answer, so a new cluster "
+            "gets no add-on that spec.addons does not name, networkPolicies neither."
+        )
+
+
+def _folders(spec: Declared) -> Iterator[Problem]:
+    both = {addons.LOCAL_STORAGE: spec.addons.local_storage, addons.SHARED_STORAGE: spec.addons.shared_storage}
+    for name, storage in both.items():
+        if storage and any(map(PurePosixPath(storage.path).is_relative_to, _NOT_FOR_DATA)):
+            what = f"{storage.path} is in a folder that others empty or own; write for example /srv/volumes"
+            yield Problem(f"spec.addons.{name}.path", what)
+
+
+def _addresses(spec: Declared) -> Iterator[Problem]:
+    wish, where = spec.addons.load_balancer, "spec.addons.loadBalancer.addresses"
+    if wish is None or not wish.enabled:
+        return
+    if not wish.addresses:
+        yield Problem(where, f"is missing; write {_EXAMPLE}")
+    named = {
+        "spec.network.pods": spec.network.pods,
+        "spec.network.services": spec.network.services,
+        "spec.controlPlane.address": spec.control_plane.address,
+        **{each: each for each in _NO_SERVERS},
+    }
+    taken = {name: Span.of(each) for name, each in named.items() if each}
+    for index, written in enumerate(wish.addresses):
+        try:
+            span = Span.of(written)
+        except ValueError:
+            yield Problem(f"{where}.{index}", f"{written!r} is no address, FIRST-LAST or CIDR; write {_EXAMPLE}")
+            continue
+        if other := next((name for name, each in taken.items() if span.overlaps(each)), ""):
+            yield Problem(f"{where}.{index}", f"{written} overlaps {other}; write {_EXAMPLE}")
+        taken[written] = span
+
+
+def _needs(spec: Declared) -> Iterator[Problem]:
+    is_on = addons.read_switches(spec).get
+    if is_on(addons.INGRESS) and not is_on(addons.LOAD_BALANCER):
+        yield Problem("spec.addons.ingress", f"needs an address; write loadBalancer.addresses beside it: {_EXAMPLE}")
+    if is_on(addons.INGRESS) and addons.always_pulls(spec):
+        yield Problem("spec.addons.ingress", "has an image that no registry has; leave it or AlwaysPullImages out")
+    if spec.tenants and not is_on(addons.NETWORK_POLICIES):
+        yield Problem("spec.addons.networkPolicies", "is what keeps tenants apart; leave this line out")
+    if any(tenant.runtime for tenant in spec.tenants.values()) and not is_on(addons.RUNTIME_CLASSES):
+        yield Problem("spec.addons.runtimeClasses", "is what gives a tenant its runtime; leave this line out")
+
+
+def _tenants(spec: Declared) -> Iterator[Problem]:
+    if len(spec.tenants) > MOST_TENANTS:
+        yield Problem("spec.tenants", f"has {len(spec.tenants)}; write at most {MOST_TENANTS} for a cluster")
+    for name, tenant in spec.tenants.items():
+        if name == "default" or name.startswith(("kube-", "fairlead-")):
+            yield Problem(f"spec.tenants.{name}", "would have a namespace of the cluster itself; write another name")
+        for index, admin in enumerate(tenant.admins):
+            if (over := len(tenant_user(name, admin)) - LONGEST_USER) > 0:
+                what = f"is too long for a certificate, with the tenant's name; write {over} characters less"
+                yield Problem(f"spec.tenants.{name}.admins.{index}", what)
+
+
+def _domains(spec: Declared) -> Iterator[Problem]:
+    owners = {domain: name for name, tenant in reversed(spec.tenants.items()) for domain in tenant.domains}
+    for name, tenant in spec.tenants.items():
+        for index, domain in enumerate(tenant.domains):
+            around = (domain.split(".", cuts)[-1] for cuts in range(domain.count(".") + 1))
+            if taken := next((each for each in around if owners.get(each, name) != name), ""):
+                what = f"tenant {owners[taken]} has {taken} with all names below it; write domains that lie apart"
+                yield Problem(f"spec.tenants.{name}.domains.{index}", what)

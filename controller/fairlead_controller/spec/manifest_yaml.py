@@ -1,0 +1,81 @@
+"""The documents of a manifest's file, read as kubectl reads them."""
+
+from __future__ import annotations
+
+import json
+import re
+from collections.abc import Iterator
+from contextlib import suppress
+from typing import Any
+
+import yaml
+
+from fairlead_controller.spec.lines import UnfitError
+
+MOST_LEVELS = 100
+MOST_GROWTH = 20
+"""By aliases, of which a few nested ones stand for thousands of millions of values."""
+_TAG = "tag:yaml.org,2002:"
+
+
+class _Loader(yaml.CSafeLoader):
+    """Keys, dates, `=` and `12:30` are text for Kubernetes, and `0o644` is a number."""
+
+    def flatten_mapping(self, node: yaml.MappingNode) -> None:
+        super().flatten_mapping(node)
+        for key, _ in node.value:
+            key.tag = f"{_TAG}str"
+
+    def construct_object(self, node: yaml.Node, deep: bool = False) -> Any:
+        if isinstance(node, yaml.ScalarNode):
+            kind = node.tag.removeprefix(_TAG)
+            if kind in ("timestamp", "value") or (kind in ("int", "float") and ":" in node.value):
+                return node.value
+            if not node.style and re.fullmatch("0o[0-7]{1,11}", node.value):
+                return int(node.value, 8)
+        return super().construct_object(node, deep)
+
+
+def read_documents(text: str) -> Iterator[tuple[int, Any]]:
+    """Each with the line in which it begins. Raises UnfitError, whose words quote nothing: it may be a secret."""
+    if text.lstrip().startswith(("{", "[")):
+        with suppress(ValueError, RecursionError):  # YAML lacks JSON's way to write an emoji
+            text = json.dumps(json.loads(text), ensure_ascii=False).encode().decode()
+    loader, line = _Loader(text), 1
+    try:
+        _check_size(text)
+        while loader.check_node() and (node := loader.get_node()):
+            line = node.start_mark.line + 1
+            yield line, loader.construct_document(node)
+    except UnfitError:
+        raise
+    except (yaml.YAMLError, ValueError) as error:
+        mark = getattr(error, "problem_mark", None)
+        cure = "render the template first" if "{{" in text else "look at its indentation (spaces only) and quotes"
+        raise UnfitError(mark.line + 1 if mark else line, f"is not YAML that Kubernetes reads; {cure}") from None
+    finally:
+        loader.dispose()
+
+
+def _check_size(text: str) -> None:
+    """Before anything is built."""
+    size, most = 0, MOST_GROWTH * len(text) + 1
+    anchored: dict[str | None, int] = {}
+    begun: list[tuple[str | None, int]] = []
+    for event in yaml.parse(text, yaml.CSafeLoader):
+        if isinstance(event, yaml.ScalarEvent):
+            anchored[event.anchor] = len(event.value) + 1
+            size += anchored[event.anchor]
+        elif isinstance(event, yaml.CollectionStartEvent):
+            begun.append((event.anchor, size))
+            size += 1
+        elif isinstance(event, yaml.CollectionEndEvent):
+            anchor, before = begun.pop()
+            anchored[anchor] = size - before
+        elif isinstance(event, yaml.AliasEvent):
+            size += anchored.get(event.anchor, most)
+        elif isinstance(event, yaml.DocumentStartEvent):
+            anchored.clear()
+        if size > most or len(begun) > MOST_LEVELS:
+            what = "is nested too deeply, or has an alias for nothing or for too much; write the values out"
+            raise UnfitError(event.start_mark.line + 1 if event.start_mark else 1, what)

@@ -1,0 +1,63 @@
+"""What add-ons take of a node's memory, and what a noisy tenant takes from a quiet one."""
+
+from __future__ import annotations
+
+import re
+import subprocess
+
+from benchmarks import servers
+from benchmarks.figures import Figure, ratio
+from fairlead_cli.lab import down, front
+from fairlead_cli.lab.names import Lab
+from fairlead_testing.cloud import Person, apply_spec, pod
+
+LAB, TURNS = Lab("bench-cloud", 2), 5
+ON_EACH_NODE = "network-policies|metallb-speaker"
+USUAL = "network-policies|local-path|metrics-server"
+ONCE = "local-path|metrics-server|metallb-controller|traefik"
+WORK = "TIMEFORMAT=%R; { time for ((i = 0; i < 600000; i++)); do :; done; } 2>&1"
+NOISE = "for each in {1..32}; do timeout 120 bash -c 'while :; do :; done' & done; sleep infinity"
+
+
+def figures() -> list[Figure]:
+    down.down(LAB)
+    try:
+        line = [str(front.command("fairlead")), "lab", "up", "--name", LAB.name, "--servers", str(LAB.servers)]
+        subprocess.run(line, check=True, stdout=subprocess.DEVNULL, timeout=900)
+        return measure(LAB)
+    finally:
+        down.down(LAB)
+
+
+def measure(lab: Lab) -> list[Figure]:
+    noise = _noisy_neighbour(lab)
+    each, once = (tuple(_mebibytes(node, names) for node in lab.nodes) for names in (ON_EACH_NODE, ONCE))
+    usual = tuple(_mebibytes(node, USUAL) for node in lab.nodes)
+    return [
+        Figure("Memory of all add-ons, on each node", "MiB", 80, each, "policies and the load balancer's speaker"),
+        Figure(
+            "… and once in a cluster", "MiB", 0, (sum(once),), "volumes, metrics, addresses, two pods of the ingress"
+        ),
+        Figure("Memory of the usual add-ons, on the fullest node", "MiB", 80, (max(usual),)),
+        noise,
+    ]
+
+
+def _mebibytes(node: str, names: str) -> float:
+    """What the processes of these containers and their shims hold that the kernel can't take back."""
+    script = f"""for own in $(docker ps -q -f 'name={names}' | xargs -r docker inspect -f '{{{{.State.Pid}}}}'); do
+        cat /proc/$own/status /proc/$(ps -o ppid= -p $own | xargs)/status; done"""
+    return sum(map(int, re.findall(r"RssAnon:\s+(\d+)", servers.script(node, script)))) / 1024
+
+
+def _noisy_neighbour(lab: Lab) -> Figure:
+    apply_spec(lab, tenants={"quiet": {"cpu": 1}, "noisy": {"cpu": "500m"}})
+    quiet, noisy, node = Person(lab, "quiet"), Person(lab, "noisy"), lab.nodes[-1]
+    quiet.make(pod("work", node, container={"resources": {"requests": {"cpu": 1}}}))
+    alone, beside = [], []
+    for _ in range(TURNS):
+        alone.append(float(quiet.run_in("work", WORK)))
+        noisy.make(pod("noise", node, NOISE, {"resources": {"requests": {"cpu": "500m"}}}))
+        beside.append(float(quiet.run_in("work", WORK)))
+        noisy("delete", "pod", "noise")
+    return ratio("A tenant's work beside another's 32 busy processes, by alone", 0, beside, alone)

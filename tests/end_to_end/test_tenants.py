@@ -1,0 +1,232 @@
+"""The table of docs/tenants.md: each attempt of a tenant fails for its reason, and each of its rights works."""
+
+import json
+import re
+
+import pytest
+
+from fairlead_cli.lab import network, outer
+from fairlead_testing.cloud import (
+    CONNECT,
+    DROPPED,
+    OPEN,
+    Person,
+    apply_spec,
+    claim,
+    eventually,
+    fetch,
+    ingress,
+    pod,
+    policy,
+    route,
+    service,
+)
+
+SHARE = {"cpu": 1, "memory": "2Gi", "storage": "1Gi", "pods": 5, "loadBalancers": 1}
+TENANTS = {
+    "shop": {"admins": ["alice"], "domains": ["shop.example.internal"], **SHARE},
+    "blog": {"admins": ["bob"], "domains": ["blog.example.internal"], **SHARE},
+}
+
+
+@pytest.fixture(scope="module")
+def people(lab, tmp_path_factory):
+    """Each tenant has a pod on each worker, and a LoadBalancer."""
+    apply_spec(lab.lab, tenants=TENANTS)
+    try:
+        found = []
+        for tenant, user in (("shop", "alice"), ("blog", "bob")):
+            file = tmp_path_factory.mktemp(user) / "kubeconfig"
+            assert lab.fairlead(
+                "kubeconfig", "lab", "--tenant", tenant, "--user", user, "--ttl", "8h", "--out", str(file)
+            ).ok
+            found.append(Person(lab.lab, kubeconfig=file))
+            found[-1].make(pod("near", "lab-2"), pod("far", "lab-3"), service("far", type="LoadBalancer"))
+        yield found
+    finally:
+        apply_spec(lab.lab)
+        Person(lab.lab)("delete", "namespace", *TENANTS)
+
+
+@pytest.fixture
+def alice(people):
+    return people[0]
+
+
+@pytest.fixture
+def bob(people):
+    return people[1]
+
+
+def test_others_pods_services_and_node_ports_and_the_servers_are_out_of_reach(lab, alice, bob):
+    port, first = bob.read("service/far", ".spec.ports[0].nodePort"), network.addresses(lab.lab)
+    places = {
+        "a pod on its node": (bob.address_of("pod/near"), 80),
+        "a pod on another": (bob.address_of("pod/far"), 80),
+        "a Service": (bob.read("service/far", ".spec.clusterIP"), 80),
+        "a LoadBalancer": (bob.address_of("service/far"), 80),
+        "a port of its node": (first.server(1), port),
+        "a port of another": (first.server(2), port),
+        "the same on a second card": (network.find_second(lab.lab).server(2), port),
+        "its kubelet": (first.server(1), 10250),
+        "another kubelet": (first.server(2), 10250),
+        "etcd": (first.server(0), 2379),
+        "the controller": (first.host, 7071),
+    }
+    script = "".join(f'echo "{name}=$({CONNECT.format(*place)})" & ' for name, place in places.items()) + "wait"
+    assert set(alice.run_in("near", script).splitlines()) == {f"{name}={DROPPED}" for name in places}
+    # Somebody listens at each: the fence is the reason.
+    heard = {*bob.run_in("near", script).splitlines(), *lab.on_server(script, node="lab-2").splitlines()}
+    assert heard >= {f"{name}={OPEN}" for name in places}
+
+
+def test_a_pod_of_no_tenant_does_not_come_in(lab, alice):
+    admin = Person(lab.lab, "default")
+    admin.make(pod("stranger", "lab-2"))
+    try:
+        assert {admin.connect("stranger", alice.address_of(each)) for each in ("pod/near", "pod/far")} == {DROPPED}
+    finally:
+        admin("delete", "pod", "stranger")
+
+
+REFUSED = {
+    "a privileged pod": (pod("x", container={"securityContext": {"privileged": True}}), "PodSecurity.*privileged"),
+    "the server's network": (pod("x", hostNetwork=True), "PodSecurity.*host namespaces"),
+    "a folder of the server": (pod("x", volumes=[{"name": "v", "hostPath": {"path": "/"}}]), "PodSecurity.*hostPath"),
+    "an export": (pod("x", volumes=[{"name": "v", "nfs": {"server": "lab-1", "path": "/"}}]), "mount nothing"),
+    "a node by name": (pod("x", nodeName="lab-1"), "placed by the scheduler"),
+    "a control plane": (pod("x", tolerations=[{"operator": "Exists"}]), "stay off the control planes"),
+    "precedence": (pod("x", priorityClassName="system-node-critical"), "push no others aside"),
+    "more processors": (pod("x", container={"resources": {"requests": {"cpu": 2}}}), "exceeded quota.*requests.cpu"),
+    "more memory": (pod("x", container={"resources": {"limits": {"memory": "3Gi"}}}), "exceeded quota.*limits.memory"),
+    "more storage": (claim("x", "2Gi"), "exceeded quota.*requests.storage"),
+    "more addresses": (service("x", type="LoadBalancer"), "exceeded quota.*services.loadbalancers"),
+    "a node port": (service("x", type="NodePort"), "takes no ports of the nodes"),
+    "an address of others": (service("x", externalIPs=["192.0.2.1"]), "takes no addresses"),
+    "a name of others": (ingress("x", {"blog.example.internal": "far"}), "only names in its `domains`"),
+    "a name that ends alike": (ingress("x", {"myshop.example.internal": "far"}), "only names in its `domains`"),
+    "all names": (ingress("x", {"": "far"}), "only names in its `domains`"),
+    "a route of others": (route("x", "blog.example.internal"), "only names in its `domains`"),
+    "a gate in the fence": (policy("x", egress=[{}]), 'cannot create resource "networkpolicies"'),
+}
+
+
+@pytest.mark.parametrize("attempt", REFUSED)
+def test_what_the_apiserver_refuses(alice, attempt):
+    wanted, reason = REFUSED[attempt]
+    assert re.search(reason, alice.attempt("create", "--dry-run=server", "-f", "-", stdin=json.dumps(wanted)).errors)
+
+
+@pytest.mark.parametrize(
+    ("words", "reason"),
+    [
+        ("get secrets -n blog", 'cannot list resource "secrets"'),
+        ("get nodes", 'cannot list resource "nodes"'),
+        ("get --raw /api/v1/nodes/lab-2/proxy/pods", 'cannot get resource "nodes/proxy"'),
+        ("delete networkpolicy tenant", 'cannot delete resource "networkpolicies"'),
+        ("delete resourcequota tenant", 'cannot delete resource "resourcequotas"'),
+        ("label namespace shop pod-security.kubernetes.io/enforce-", 'cannot patch resource "namespaces"'),
+        ("create rolebinding x --clusterrole=admin --user=tenant:shop:alice", "not currently held"),
+    ],
+)
+def test_what_its_role_lacks(alice, words, reason):
+    assert reason in alice.attempt(*words.split()).errors
+
+
+def test_no_more_pods_than_its_share(alice):
+    more = "".join(json.dumps(pod(f"more-{number}", "nowhere")) for number in range(4))
+    done = alice.attempt("create", "-f", "-", stdin=more)
+    alice("delete", "--ignore-not-found", "-f", "-", stdin=more)
+    assert done.output.count("created") == 3
+    assert "limited: pods=5" in done.errors
+
+
+def test_its_pods_reach_each_other_by_name_and_the_apiserver(alice):
+    assert [
+        alice.connect("near", "far"),
+        alice.connect("far", "far"),
+        alice.connect("near", "kubernetes.default", 443),
+    ] == [OPEN] * 3
+
+
+def test_it_is_reached_by_its_address_over_any_node_and_by_its_names(lab, alice):
+    alice.make(ingress("www", {"www.shop.example.internal": "far"}), route("far", "shop.example.internal"))
+    port, front = alice.read("service/far", ".spec.ports[0].nodePort"), alice.address_of("ingress/www")
+    ways = [
+        (alice.address_of("service/far"), ""),
+        (front, "www.shop.example.internal"),
+        (front, "shop.example.internal"),
+    ]
+    ways += [(f"{network.addresses(lab.lab).server(place)}:{port}", "") for place in range(3)]
+    eventually(lambda: {fetch(*way) for way in ways} == {"far"}, "all ways lead there")
+
+
+def test_it_has_volumes_secrets_workloads_roles_and_figures(alice):
+    alice.make(claim("rows"), pod("rows", claim="rows"))
+    assert alice.run_in("rows", "echo row > /data/rows; cat /data/rows") == "row"
+    alice("create", "secret", "generic", "pin", "--from-literal=pin=1")
+    alice("create", "role", "reader", "--verb=get", "--resource=pods")
+    alice("create", "deployment", "web", "--image=nginx")
+    alice("rollout", "status", "deployment/web")
+    alice("logs", "deployment/web")
+    alice("get", "all")
+    alice("delete", "deployment/web", "pod/rows", "pvc/rows")
+    eventually(lambda: "near" in alice.attempt("top", "pods").output, "its pods have figures")
+
+
+def test_memory_and_processes_of_a_pod_have_an_end(lab, alice):
+    alice(
+        "create",
+        "-f",
+        "-",
+        stdin=json.dumps(pod("greedy", script="head -c 600M /dev/zero | tail", restartPolicy="Never")),
+    )
+    assert alice.read("pod/greedy", ".status.containerStatuses[0].state.terminated.exitCode") == "137"
+    uid = alice.read("pod/near", ".metadata.uid")
+    assert lab.on_server(f"find /sys/fs/cgroup -path '*pod{uid}/pids.max' | xargs cat", node="lab-2").split() == [
+        "4096"
+    ]
+
+
+@pytest.fixture
+def gvisor(lab):
+    """On one server, as docs/addons.md has it. Where the lab eases what runc is asked for, it does so for runsc."""
+    before = json.loads(lab.on_server("cat /etc/docker/daemon.json", node="lab-3"))
+    install = """set -e; apt-get update; apt-get install -y --no-install-recommends runsc; cd /usr/local/bin
+    if [ -x fairlead-lab-runtime ]; then sed 's,^exec runc,exec /usr/bin/runsc,' fairlead-lab-runtime > runsc
+    chmod +x runsc; fi"""
+    lab.on_server(install, 300, "lab-3")
+
+    def give(runtimes):
+        settings = json.dumps({**before, "runtimes": runtimes} if runtimes else before)
+        lab.on_server(f"echo '{settings}' > /etc/docker/daemon.json; pkill dockerd", node="lab-3")
+        ask = f"docker info | grep Runtimes: | grep {'' if runtimes else '-v'} runsc"
+        eventually(lambda: outer.in_node("lab-3", ask).ok, "Docker is back")
+        lab.on_server("docker restart fairlead-agent", node="lab-3")
+        eventually(lambda: len(lab.get("runtimeclasses")["items"]) == len(runtimes), "the cluster knows")
+
+    give({"runsc": {"path": "runsc", "runtimeArgs": ["--network=host"]}})
+    yield
+    give({})
+
+
+@pytest.mark.long
+def test_a_line_puts_its_pods_on_a_kernel_of_their_own(lab, alice, bob, gvisor):
+    apply_spec(lab.lab, tenants={**TENANTS, "shop": {**TENANTS["shop"], "runtime": "runsc"}})
+    alice.make(pod("walled"))
+    assert "gVisor" in alice.run_in("walled", "dmesg")
+    assert alice.read("pod/walled", ".spec.nodeSelector") == '{"runtime.fairlead.dev/runsc":"true"}'
+    assert (alice.connect("walled", "far"), alice.connect("walled", bob.address_of("pod/far"))) == (OPEN, DROPPED)
+    assert alice.connect("near", alice.address_of("pod/walled")) == OPEN
+    alice("delete", "pod", "walled")
+
+
+def test_a_line_opens_a_network_and_who_is_struck_out_has_no_rights(lab, alice, bob):
+    addresses = network.addresses(lab.lab)
+    apply_spec(lab.lab, tenants={"shop": {**TENANTS["shop"], "reach": [str(addresses.range)]}})
+    assert (alice.connect("near", addresses.registry, 5000), alice.connect("near", addresses.server(2), 10250)) == (
+        OPEN,
+        DROPPED,
+    )
+    assert "Forbidden" in bob.attempt("get", "pods").errors
+    assert Person(lab.lab, "blog").connect("near", addresses.registry, 5000) == DROPPED, "its pods run on, fenced"

@@ -1,0 +1,98 @@
+"""Add-ons, tenants and manifests by CLI, over real gRPC."""
+
+import json
+import re
+import shutil
+from base64 import b64decode
+from datetime import timedelta
+
+import pytest
+import yaml
+from cryptography import x509
+
+from fairlead_controller.pki.signing import BACKDATED
+from fairlead_testing.api_cli import SPEC
+
+OBJECT = "apiVersion: v1\nkind: {}\nmetadata: {{name: {}}}\n---\n"
+
+
+@pytest.fixture
+def manifests(spec):
+    folder = spec.parent / "manifests"
+    (folder / "more").mkdir(parents=True)
+    (folder / "README.md").write_text("# Ours: {")
+    (folder / "._a.yaml").write_bytes(b"\0\5")
+    (folder / "a.YML").write_text(OBJECT.format("ConfigMap", "a"), "utf-16", newline="\r\n")
+    spec.write_text(f"{SPEC}  manifests: [manifests/]\n")
+    return folder
+
+
+def test_a_new_cluster_shows_the_usual_addons(fairlead, cluster):
+    assert re.search(r"lab +metricsServer +healthy", fairlead("status").out)
+    [found] = json.loads(fairlead("status", "-o", "json").out)["clusters"]
+    assert [each["name"] for each in found["addons"]] == ["localStorage", "metricsServer", "networkPolicies"]
+
+
+def test_a_cluster_whose_pods_must_ask_registries_is_born_without_them_and_is_told(beside, fairlead, spec):
+    beside.agent("lab-1")
+    spec.write_text(SPEC + "  components: {kube-apiserver: {args: {enable-admission-plugins: AlwaysPullImages}}}\n")
+    planned = fairlead("plan", "-f", "cluster.yaml").out
+    assert ("gets no add-on" in planned, "network-policies" in planned) == (True, False)
+    assert fairlead("apply", "-f", "cluster.yaml").code == 0
+    assert "ADD-ON" not in fairlead("status").out
+
+
+def test_the_plan_names_all_that_is_pruned_and_what_stays(fairlead, cluster, manifests):
+    many = "".join(OBJECT.format("Secret", f"s{n}") for n in range(20))
+    (manifests / "more" / "b.yaml").write_text(many + OBJECT.format("PersistentVolumeClaim", "rows"))
+    assert "+ object configmap/default/a" in fairlead("plan", "-f", "cluster.yaml").out
+    assert fairlead("apply", "-f", "cluster.yaml").code == 0
+    assert fairlead("plan", "-f", "cluster.yaml").code == 0
+    shutil.rmtree(manifests / "more")
+    planned = fairlead("plan", "-f", "cluster.yaml").out
+    assert set(re.findall(r"- remove (\S+)", planned)) == {f"secret/default/s{n}" for n in range(20)}
+    assert "persistentvolumeclaim/default/rows stays" in fairlead("plan", "-f", "cluster.yaml", "-o", "json").out
+
+
+def test_a_link_that_leads_nowhere_prunes_nothing(fairlead, cluster, manifests):
+    (manifests / "b.yaml").symlink_to("gone.yaml")
+    assert "manifests/b.yaml can't be read" in fairlead("apply", "-f", "cluster.yaml").err
+
+
+def test_nothing_has_two_owners(fairlead, cluster, manifests):
+    (manifests / "b.yaml").write_text(OBJECT.format("Namespace", "fairlead-metrics"))
+    assert "comes from metricsServer and from manifests" in fairlead("apply", "-f", "cluster.yaml").err
+
+
+@pytest.mark.parametrize(
+    ("line", "told"),
+    [
+        ("addons: {loadBalancer: {addresses: [192.0.2.0/27]}}", "has an address of server lab-1"),
+        ("tenants: {shop: {runtime: runsc}}", "no node has told of a runtime runsc"),
+    ],
+)
+def test_what_does_not_fit_the_servers_is_refused(fairlead, cluster, spec, line, told):
+    spec.write_text(f"{SPEC}  {line}\n")
+    assert told in fairlead("apply", "-f", "cluster.yaml").err
+
+
+def test_the_kubeconfig_of_a_tenant(fairlead, cluster, spec):
+    spec.write_text(f"{SPEC}  tenants: {{shop: {{admins: [alice]}}}}\n")
+    assert fairlead("apply", "-f", "cluster.yaml").code == 0
+    found = yaml.safe_load(fairlead("kubeconfig", "lab", "--tenant", "shop", "--user", "alice", "--ttl", "8h").out)
+    certificate = x509.load_pem_x509_certificate(b64decode(found["users"][0]["user"]["client-certificate-data"]))
+    assert certificate.subject.rfc4514_string() == "CN=tenant:shop:alice"
+    assert certificate.not_valid_after_utc - certificate.not_valid_before_utc == timedelta(hours=8) + BACKDATED
+    assert (found["current-context"], found["contexts"][0]["context"]["namespace"]) == (
+        "fairlead-lab/shop/alice",
+        "shop",
+    )
+    for words, told in {
+        "--user alice": "Give both --tenant and --user",
+        "--tenant shop --user bob": "bob is no admin of tenant shop",
+        "--tenant blog --user alice": "has no tenant blog (it has: shop)",
+        "--ttl 400d": "at most 365d",
+    }.items():
+        refused = fairlead("kubeconfig", "lab", *words.split())
+        assert (refused.code, refused.out) == (1, "")
+        assert told in refused.err

@@ -1,0 +1,84 @@
+"""People's manifests, as they write and save them."""
+
+import json
+
+import pytest
+
+from fairlead_controller.plan.kinds import find_definitions, to_object
+from fairlead_controller.spec.manifests import read_manifests
+from fairlead_wire.errors import Invalid
+
+MAP = "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: a}\n"
+MICE = {
+    "kind": "CustomResourceDefinition",
+    "spec": {"group": "zoo.io", "scope": "Namespaced", "names": {"kind": "Mouse", "plural": "mice"}},
+}
+LAUGHS = "a0: &a0 [x, x]\n" + "".join(f"a{n}: &a{n} [*a{n - 1}, *a{n - 1}]\n" for n in range(1, 60))
+
+
+def read(text):
+    return json.loads(read_manifests({"a.yaml": text})["a.yaml"])
+
+
+@pytest.mark.parametrize(
+    ("written", "meant"),
+    [
+        ("{day: 2026-01-02, at: 12:30, sign: =}", {"day": "2026-01-02", "at": "12:30", "sign": "="}),
+        ("{9000: a, mode: 0644, new: 0o644}", {"9000": "a", "mode": 420, "new": 420}),
+        ("{a: &x {b: c}, d: {<<: *x}}", {"a": {"b": "c"}, "d": {"b": "c"}}),
+        ("{a: 10\u00a0€ (net; 😀}", {"a": "10\u00a0€ (net; 😀"}),
+    ],
+)
+def test_values_are_what_they_are_to_kubectl(written, meant):
+    assert read(f"{MAP}data: {written}")[0]["data"] == meant
+
+
+def test_empty_documents_and_what_an_export_adds_are_left_out():
+    saved = {**read(MAP)[0], "metadata": {"name": "a", "resourceVersion": "7", "uid": "x"}, "status": {"a": "😀"}}
+    assert read(json.dumps({"kind": "List", "items": [saved]}, indent="\t")) == read(f"---\n# no\n---\n{MAP}---\n")
+    assert read("# nothing yet") == []
+
+
+@pytest.mark.parametrize(
+    ("text", "told"),
+    [
+        (f"{MAP}---\nreplicas: 3", "a.yaml:5 has no apiVersion"),
+        (f"{MAP}---\n{MAP}", "a.yaml:5 configmap/default/a is there twice, first in a.yaml:1"),
+        (MAP.replace("name: a", "name: ../b"), "has no metadata.name"),
+        (MAP.replace("name: a", "name: a, namespace: b/c"), "has no metadata.namespace"),
+        (f"{MAP}data: {{{{ .Values.hunter2 }}}}", "render the template first"),
+        (f"{MAP}data: !hunter2 x", "a.yaml:4 is not YAML"),
+        (f"{MAP}data: .inf", "neither text nor a number"),
+        (MAP.replace(" {name: a}", "\n\u00a0\u00a0name: a"), "a.yaml:4 has no-break spaces"),
+        ("apiVersion: kustomize.config.k8s.io/v1beta1", "`kubectl kustomize`"),
+        ("\n", "a.yaml is empty"),
+        (f"```yaml\n{MAP}```", "marks of Markdown"),
+        (LAUGHS, "has an alias"),
+        ("&a [*a]", "has an alias"),
+        ("[" * 200 + "]" * 200, "nested too deeply"),
+        (f"{MAP}---\n" * 2001, "more than 2000 objects"),
+    ],
+    ids=lambda value: value[-20:],
+)
+def test_what_is_refused_quotes_no_value(text, told):
+    with pytest.raises(Invalid) as refused:
+        read(text)
+    [problem] = refused.value.problems
+    assert told in f"{problem.where} {problem.what}"
+    assert "hunter2" not in problem.what
+
+
+@pytest.mark.parametrize(
+    ("version", "kind", "namespace", "name", "path"),
+    [
+        ("v1", "Endpoints", "", "endpoints/default/x", "namespaces/default/endpoints/x"),
+        ("storage.k8s.io/v1", "StorageClass", "a", "storageclass/x", "storageclasses/x"),
+        ("zoo.io/v1", "Mouse", "", "mouse.zoo.io/default/x", "namespaces/default/mice/x"),
+        ("far.io/v1", "Gateway", "a", "gateway.far.io/a/x", "namespaces/a/gateways/x"),
+        ("far.io/v1", "Etcd", "", "etcd.far.io/x", "etcds/x"),
+    ],
+)
+def test_where_an_object_lies(version, kind, namespace, name, path):
+    document = {"apiVersion": version, "kind": kind, "metadata": {"name": "x", "namespace": namespace}}
+    found = to_object(document, find_definitions([MICE]))
+    assert (found.name, found.path.partition(f"/{version}/")[2]) == (name, path)
