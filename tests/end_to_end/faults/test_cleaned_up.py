@@ -6,15 +6,20 @@ No registry that this lab reaches has the image with which each pod begins.
 from __future__ import annotations
 
 from fairlead_testing.fault_lab import FaultLab, Runs, ids
+from fairlead_wire.task_images import ADDON_IMAGES
 
 PRUNE = "docker system prune --all --force"
 PAUSE = "docker image ls --format '{{.Repository}}' | grep -q pause"
 
 
 def test_a_clean_up_of_docker_takes_nothing_that_pods_need(lab: FaultLab, before: Runs) -> None:
+    lab.on_server(f"docker save -o /tmp/addons.tar $(cat {ADDON_IMAGES})")  # this fleet's registry has none
     lab.until(lambda: lab.holds("ls /var/lib/fairlead/images/*.tar"), "there is a copy")
+    lab.kubectl("cordon", lab.node)  # or the pod of an add-on would come back, and keep the image
     lab.kubectl("delete", "pods", "--all", "--all-namespaces", "--timeout=60s", timeout=70)
     lab.until(lambda: lab.holds(f"{PRUNE} && ! {PAUSE}"), "it is removed")
+    lab.on_server("docker load -i /tmp/addons.tar && rm /tmp/addons.tar")
+    lab.kubectl("uncordon", lab.node)
     lab.kubectl("run", "after", "--image=nginx")
     lab.kubectl("wait", "--for=condition=Ready", "pod/after", "--timeout=120s", timeout=130)
     assert lab.holds(PAUSE)
