@@ -80,11 +80,16 @@ class Waits:
         )
 
     def _configure(self, move: Move) -> Wait:
-        """Objects that need new images wait until every node has them: their pods may be sent anywhere."""
+        """Objects that need new images wait until every node has them: their pods may be sent anywhere.
+
+        Not for one that can't be had: all other objects would wait with them for ever, and its add-on tells of it.
+        """
         gap = self._staying[move.node_id]
         if not gap.new_addon_images:
             return self._place(move)
-        nodes = (each.node for each in (self._gaps.staying if gap.is_control_plane else (gap,)))
+        given_up = {id for id, known in (self._snapshot.images or {}).items() if known.failed}
+        awaited = self._gaps.staying if gap.is_control_plane else (gap,)
+        nodes = (each.node for each in awaited if each.node.id not in given_up)
         lacking = (node for node in nodes if node.id in self._lacks and node.id in self._snapshot.fleet.reachable)
         return self._place(move) or next((Wait(self._lacks[node.id], (node.name, "")) for node in lacking), NOW)
 

@@ -84,6 +84,16 @@ def test_an_addon_waits_until_every_node_has_its_images():
     assert METRICS[1] in objects(world)
 
 
+def test_an_image_that_can_not_be_had_fails_the_change_and_holds_no_other_object_up():
+    world = living(new=False)
+    change(world, addons={"metricsServer": True, "networkPolicies": True})
+    [image] = images_ahead.wanted(world.snapshot())[FIRST]
+    world.images = dict.fromkeys((FIRST, SECOND), NodeImages(failed=image, why="no registry answers"))
+    assert "no registry answers" in next(images_ahead.failures(world.snapshot()))
+    world.run()
+    assert "clusterrolebinding/fairlead:network-policies" in objects(world)
+
+
 @pytest.mark.parametrize("state", [TaskState.STARTING, TaskState.UNHEALTHY, TaskState.FAILED])
 def test_an_addon_that_does_not_work_is_a_concern_and_keeps_a_change_from_being_done(state):
     world = living()
