@@ -11,7 +11,7 @@ from fairlead_cli.lab import down, front
 from fairlead_cli.lab.names import Lab
 from fairlead_testing.cloud import Person, apply_spec, pod
 
-LAB, TURNS = Lab("bench-cloud", 2), 5
+LAB, TURNS = Lab("bench-cloud", 3), 5
 ON_EACH_NODE = "network-policies|metallb-speaker"
 USUAL = "network-policies|local-path|metrics-server"
 ONCE = "local-path|metrics-server|metallb-controller|traefik"
