@@ -31,6 +31,7 @@ KNOWN_SEEDS = {
     499: "an agent whose Docker was away told so, and components that name Docker's API were replaced",
     7374: "good news was forgotten together with the failure that it came after",
     1087: "an agent looked at certificates without a pause while those of a deleted cluster were being signed",
+    7598: "a control plane that left wrote a tenant's fence of before over the new one",
 }
 
 

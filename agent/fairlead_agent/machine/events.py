@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 from dataclasses import replace
 
 from fairlead_agent.machine.questions import of_these
-from fairlead_agent.machine.view import Fallback, Memory, Moment, View
+from fairlead_agent.machine.view import Fallback, Memory, Moment, ObjectState, View
 from fairlead_wire.assignment import Assignment, FileSpec
+from fairlead_wire.object_marks import marks_of
 from fairlead_wire.task import OnChange, TaskSpec
 
 _COALESCE_SECONDS = 0.05
@@ -36,8 +37,7 @@ def assigned(view: View, assignment: Assignment, refusals: Mapping[str, str], no
         finished={name: hash_ for name, hash_ in view.memory.finished.items() if name in components},
     )
     attempts = {key: item for key, item in view.attempts.items() if not key.startswith(_OF_ASSIGNMENT)}
-    known = ((spec.name, view.objects[spec.name]) for spec in assignment.objects if spec.name in view.objects)
-    objects = {name: state for name, state in known if not state.has_failed(now)}  # those get another chance
+    objects = dict(_known_objects(view, assignment, now))
     removals = {item.key: view.removals[item.key] for item in assignment.removals if item.key in view.removals}
     return replace(
         _without_others(view, assignment),
@@ -51,6 +51,15 @@ def assigned(view: View, assignment: Assignment, refusals: Mapping[str, str], no
         answers=of_these(view.answers, assignment.questions),
         questions_due=now.steady if assignment.questions != view.assignment.questions else view.questions_due,
     )
+
+
+def _known_objects(view: View, assignment: Assignment, now: Moment) -> Iterator[tuple[str, ObjectState]]:
+    """What has failed gets another chance. What the spec brings is due again: while a change goes on, a control plane
+    that is a revision behind may have written an older form over it."""
+    for spec in assignment.objects:
+        state = view.objects.get(spec.name)
+        if state is not None and not state.has_failed(now):
+            yield spec.name, replace(state, due=now.steady) if marks_of(spec).owner else state
 
 
 def _without_others(view: View, assignment: Assignment) -> View:
