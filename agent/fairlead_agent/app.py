@@ -26,6 +26,7 @@ from fairlead_agent.components.probes import HostProber
 from fairlead_agent.config import (
     ETCD_AUTHORITY,
     ETCD_CERTIFICATE,
+    ETCD_DIRECTORY,
     OBJECTS_AUTHORITY,
     OBJECTS_CERTIFICATE,
     Settings,
@@ -41,6 +42,7 @@ from fairlead_agent.host.facts import RESOLVERS, FactsReader
 from fairlead_agent.host.forwarding import Forwarding
 from fairlead_agent.host.linux_host import LinuxHost
 from fairlead_agent.host.paths import HostPaths, engine_url
+from fairlead_agent.host.usage import UsageMeter
 from fairlead_agent.identity.enrol import Enrolment
 from fairlead_agent.identity.renewer import Renewer
 from fairlead_agent.identity.store import IdentityStore
@@ -72,7 +74,7 @@ from fairlead_agent.session.relay_targets import AllowedTargets
 from fairlead_agent.session.reporter import Reporter
 from fairlead_agent.session.session import Greeting, Outbox, Services
 from fairlead_agent.worker import Worker
-from fairlead_wire import draining
+from fairlead_wire import draining, usage
 from fairlead_wire.docker_calls import RELAY_TARGET
 from fairlead_wire.errors import FairleadError
 from fairlead_wire.facts import Facts
@@ -211,6 +213,7 @@ async def _build(chosen: Settings, closing: AsyncExitStack) -> _Parts:
             {RELAY_TARGET: calls},
             fetching,
             SeedKeeper(people, seed_files, fetching.ask, prober, sources.allowed),
+            UsageMeter(paths, lambda: _data_places(policy, loop.memory())).read,
         ),
         greeting,
         clock.random,
@@ -230,6 +233,12 @@ async def _build(chosen: Settings, closing: AsyncExitStack) -> _Parts:
 
     pod_logins = PodLogins(host, sources.pod_logins, has_kubelet)
     return _Parts(loop, connection, keeper, fetching, pod_logins, etcd)
+
+
+def _data_places(policy: Policy, memory: Memory) -> dict[str, str]:
+    places = {usage.DOCKER: policy.docker_root} if isinstance(policy, NodePolicy) else {}
+    has_etcd = any(task.component == "etcd" for task in memory.assignment.tasks)
+    return places | {usage.ETCD: ETCD_DIRECTORY} if has_etcd else places
 
 
 async def _policy(chosen: Settings, runtime: DockerEngine) -> Policy:

@@ -14,6 +14,7 @@ from fairlead_controller.model.snapshot import Cluster, Snapshot
 from fairlead_wire.assignment import Assignment, Observation, Subject
 from fairlead_wire.errors import Unreachable
 from fairlead_wire.inspection import Packet
+from fairlead_wire.usage import Usage
 
 
 @dataclass(frozen=True)
@@ -62,6 +63,14 @@ class Sessions(Protocol):
 
     def last_seen(self) -> Mapping[str, float]:
         """Node identifier → seconds since 1970 of the last message, for nodes seen since this controller started."""
+        ...
+
+    def usage(self, node_id: str) -> Usage | None:
+        """The newest reading; None for a node that is unreachable, or whose agent is too old to tell."""
+        ...
+
+    def usage_history(self, node_id: str) -> Sequence[tuple[float, int, int]]:
+        """(seconds since 1970, cpu_permille, memory_bytes): one a minute of the last hour, the oldest first."""
         ...
 
     def images_changed(self) -> None:

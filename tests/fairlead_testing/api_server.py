@@ -30,6 +30,7 @@ from fairlead_wire.channels import Credentials, open_channel
 from fairlead_wire.facts import Facts
 from fairlead_wire.identity import Role
 from fairlead_wire.inspection import Inspection
+from fairlead_wire.usage import Usage
 
 T = TypeVar("T")
 Report = Callable[[Assignment], Iterable[Observation]]
@@ -108,15 +109,17 @@ async def obedient_agent(
     inspection: Inspection | None = None,
     ahead: float = 0.0,
     images: set[str] | None = None,
+    usage: Usage | None = None,
     **node: Any,
 ) -> AsyncIterator[FakeAgent]:
     """A node whose agent does everything at once, and well or as `report` says, for as long as the block lasts.
 
     `inspection`: what it finds on its host, by default nothing to complain about; `ahead`: seconds of its clock;
-    `images`: see FakeAgent.
+    `images`, `usage`: see FakeAgent.
     """
     made, credentials = ready_node(server, name, **node)
     agent = FakeAgent(server.fleet_endpoint, credentials, made.facts, inspection=inspection, ahead=ahead, images=images)
+    agent.usage = usage
     working = asyncio.create_task(agent.obey(report))
     try:
         await until(server.feed, "events", lambda: made.id in server.dispatch.sessions.reachable())

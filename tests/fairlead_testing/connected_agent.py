@@ -38,6 +38,7 @@ from fairlead_testing.fake_runtime import FakeRuntime
 from fairlead_testing.machine_checks import validate_instructions, validate_view
 from fairlead_wire.facts import Facts
 from fairlead_wire.inspection import Inspection, Packet
+from fairlead_wire.usage import Usage
 
 # Back-off of a test: still jittered by its code, and short.
 _IMPATIENT = 0.02
@@ -67,6 +68,8 @@ class ConnectedAgent:
     """How long what was for a registry stays when it is gone."""
     news: Callable[[Facts], Awaitable[Facts]] | None = None
     """Waits for another host than these facts say."""
+    usage: Callable[[], Awaitable[Usage | None]] | None = None
+    """Reads how much of its server is in use."""
     full: bool = False
     """Whether its disk takes no more of the journal."""
     loop: Loop = field(init=False)
@@ -102,6 +105,7 @@ class ConnectedAgent:
                 self.conversations or {},
                 fetching,
                 self.seed,
+                self.usage,
             ),
             greeting,
             clock.random,

@@ -24,6 +24,7 @@ from fairlead_wire.identity import PrivateKey, key_pem, new_key, request_der
 from fairlead_wire.inspection import Inspection
 from fairlead_wire.task import TaskState
 from fairlead_wire.token import parse_token
+from fairlead_wire.usage import Usage
 
 DEADLINE = 10.0
 COMPLETE, INCREMENTAL = session_pb2.ASSIGNMENT_TYPE_COMPLETE, session_pb2.ASSIGNMENT_TYPE_INCREMENTAL
@@ -117,8 +118,9 @@ class FakeSession:
         held = self.held if message.type == INCREMENTAL else Assignment()
         self.held = apply_increment(held, from_message(message, Increment))
 
-    async def heartbeat(self) -> None:
-        await self.send(session_pb2.SessionRequest(heartbeat=session_pb2.Heartbeat()))
+    async def heartbeat(self, usage: Usage | None = None) -> None:
+        told = to_message(usage, session_pb2.Usage) if usage else None
+        await self.send(session_pb2.SessionRequest(heartbeat=session_pb2.Heartbeat(usage=told)))
 
     async def observe(self, *observations: Observation) -> None:
         """Reports, numbering what has no number."""
@@ -178,6 +180,8 @@ class FakeAgent:
     """The Nodes that it has closed."""
     gate: asyncio.Event = field(default_factory=asyncio.Event)
     """While it is clear, fetching takes its time."""
+    usage: Usage | None = None
+    """What it tells after its hello and with each heartbeat; None: nothing, as an older agent."""
 
     def __post_init__(self) -> None:
         self.gate.set()
@@ -222,7 +226,7 @@ class FakeAgent:
         """Holds a session until it is cancelled, answering each assignment with `report` of it."""
         async with self.session() as session:
             welcome = await session.hello(self.facts)
-            beating = asyncio.create_task(_beat(session, welcome.heartbeat_ms / 1000))
+            beating = asyncio.create_task(_beat(session, welcome.heartbeat_ms / 1000, self))
             aside: list[asyncio.Task[None]] = []
             try:
                 await session.observe(*report(session.held))
@@ -274,10 +278,12 @@ class FakeAgent:
         return session_pb2.SessionRequest(instruction_result=result)
 
 
-async def _beat(session: FakeSession, period: float) -> None:
+async def _beat(session: FakeSession, period: float, agent: FakeAgent) -> None:
+    if agent.usage is not None:
+        await session.heartbeat(agent.usage)
     while True:
         await asyncio.sleep(period)
-        await session.heartbeat()
+        await session.heartbeat(agent.usage)
 
 
 def everything_well(assignment: Assignment) -> Iterable[Observation]:

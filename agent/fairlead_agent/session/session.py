@@ -7,6 +7,7 @@ import logging
 from collections.abc import Awaitable, Callable, Coroutine
 from contextlib import suppress
 from dataclasses import dataclass, field
+from itertools import count
 from typing import Any, Protocol
 
 import grpc
@@ -27,11 +28,13 @@ from fairlead_wire.assignment_messages import applied
 from fairlead_wire.codec import to_message
 from fairlead_wire.errors import Refused, Unreachable
 from fairlead_wire.facts import Facts
+from fairlead_wire.usage import Usage
 
 # With thousands of agents connecting at once some streams die silently: no answer within this is an end.
 WELCOME_SECONDS = 10.0
 # How soon a full disk is tried again. To end the session for it would only bring the same back, many times a minute.
 ROOM_SECONDS = 1.0
+USAGE_SECONDS = 14.5
 _log = logging.getLogger(__name__)
 
 
@@ -72,13 +75,14 @@ class Outbox:
 @dataclass(frozen=True)
 class Services:
     """What this node does for its controller beside the assignment: relays to `targets`, `conversations` by their
-    name, what it is `instructed` to do once, and the fleet's images."""
+    name, what it is `instructed` to do once, the fleet's images, and readings of its `usage`."""
 
     targets: RelayTargets
     instructed: Instructed = field(default_factory=Instructed)
     conversations: Conversations = field(default_factory=dict)
     images: ToldImages | None = None
     seed: Seed | None = None
+    usage: Callable[[], Awaitable[Usage | None]] | None = None
 
 
 class Session:
@@ -102,6 +106,8 @@ class Session:
         self._assigned: asyncio.Queue[session_pb2.Assignment] = asyncio.Queue()
         self._aside: set[asyncio.Task[None]] = set()
         self._images = SessionImages(services.images, services.seed, self._begin, upkeep.happened, self._tell_seed)
+        self._read_usage = services.usage
+        self._usage: session_pb2.Usage | None = None
         self.welcome: session_pb2.Welcome | None = None
 
     async def run(self, greeting: Greeting) -> None:
@@ -157,6 +163,8 @@ class Session:
         said: tuple[Coroutine[Any, Any, None], ...] = (self._beat(), self._report(), self._tell())
         if greeting.news is not None:
             said = (*said, self._tell_of_host(greeting.facts, greeting.news))
+        if self._read_usage is not None:
+            said = (*said, self._measure(self._read_usage))
         tasks = [asyncio.create_task(part) for part in (self._receive(), self._hold(), *said)]
         try:
             done, _ = await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
@@ -218,7 +226,20 @@ class Session:
         period = max(self.welcome.heartbeat_ms, 50) / 1000
         while True:
             await asyncio.sleep(period)
-            await self._write(session_pb2.SessionRequest(heartbeat=session_pb2.Heartbeat()))
+            await self._heartbeat()
+
+    async def _heartbeat(self) -> None:
+        usage, self._usage = self._usage, None
+        await self._write(session_pb2.SessionRequest(heartbeat=session_pb2.Heartbeat(usage=usage)))
+
+    async def _measure(self, read: Callable[[], Awaitable[Usage | None]]) -> None:
+        """The first reading goes out at once, each other with the next heartbeat, which waits for none."""
+        for number in count():
+            if (usage := await read()) is not None:
+                self._usage = to_message(usage, session_pb2.Usage)
+                if number == 0:
+                    await self._heartbeat()
+            await asyncio.sleep(USAGE_SECONDS)
 
     async def _report(self) -> None:
         while True:

@@ -34,6 +34,8 @@ class Inbox(Protocol):
         """A sign of life, whatever came."""
         ...
 
+    def measured(self, session: Session, usage: pb.Usage) -> None: ...
+
     def observed(self, session: Session, observations: Iterable[Observation]) -> None: ...
 
     def happened(self, session: Session, kind: str, component: str, message: str) -> None: ...
@@ -130,7 +132,9 @@ class Session:
 
     def _handle(self, message: pb.SessionRequest) -> None:
         kind = message.WhichOneof("message")
-        if kind == "observations":
+        if kind == "heartbeat" and message.heartbeat.HasField("usage"):
+            self._inbox.measured(self, message.heartbeat.usage)
+        elif kind == "observations":
             self._inbox.observed(self, _readable(message.observations.observations))
         elif kind == "happening":
             happening = message.happening

@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Collection, Iterable, Mapping
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 from functools import partial
 
-from fairlead.agent.v1 import images_pb2
+from fairlead.agent.v1 import images_pb2, session_pb2
 from fairlead_controller.background import Background
 from fairlead_controller.dispatch.ahead import AheadBook, take_newcomer
 from fairlead_controller.dispatch.greeting import Greeted, greet, renew
@@ -16,6 +16,7 @@ from fairlead_controller.dispatch.observations import ObservationBook
 from fairlead_controller.dispatch.presence import Presence
 from fairlead_controller.dispatch.seeds import SeedBook
 from fairlead_controller.dispatch.session import Session
+from fairlead_controller.dispatch.usage import UsageBook
 from fairlead_controller.feed import Feed
 from fairlead_controller.grpc_server.caller import ENROL_AGAIN
 from fairlead_controller.model.event import Event
@@ -24,6 +25,7 @@ from fairlead_controller.ports import Ahead, Clock, FleetImages
 from fairlead_controller.store.port import Repositories, Store
 from fairlead_wire.assignment import Observation
 from fairlead_wire.facts import Facts
+from fairlead_wire.usage import Usage
 
 
 @dataclass(frozen=True)
@@ -54,6 +56,7 @@ class SessionBook:
         self._current: dict[str, Session] = {}
         self._observed_only: set[str] = set()
         self._presence = Presence(clock.now, self._lost)
+        self._usage = UsageBook()
         self._ahead = AheadBook(self._publish_change, self._take_newcomer)
         self._background = Background()
         self.wake: Callable[[str], None] = lambda cluster: None
@@ -79,11 +82,18 @@ class SessionBook:
         if (session := self._current.get(node_id)) is not None:
             session.end("This node was forgotten.", ENROL_AGAIN)
         self._presence.forget(node_id)
+        self._usage.forget(node_id)
         self._observed_only.discard(node_id)
         self._observations.forget(node_id)
 
     def last_seen(self) -> Mapping[str, float]:
         return self._presence.last_seen()
+
+    def usage(self, node_id: str) -> Usage | None:
+        return self._usage.newest(node_id)
+
+    def usage_history(self, node_id: str) -> Sequence[tuple[float, int, int]]:
+        return self._usage.history(node_id, self._clock.now())
 
     def zone_seeds(self) -> Mapping[str, Seed]:
         return self.seeds.all()
@@ -130,6 +140,10 @@ class SessionBook:
     def heard(self, session: Session) -> None:
         if self._current.get(session.node_id) is session:
             self._presence.heard(session.node_id, session.heartbeat * self._settings.missed)
+
+    def measured(self, session: Session, usage: session_pb2.Usage) -> None:
+        if self._current.get(session.node_id) is session:
+            self._usage.take(session.node_id, usage, self._clock.now())
 
     def observed(self, session: Session, observations: Iterable[Observation]) -> None:
         self._observations.take(session.node_id, session.epoch, observations)
@@ -192,6 +206,7 @@ class SessionBook:
         if (session := self._current.get(node_id)) is not None:
             session.end("Three heartbeats were missed.", "Look at the agent's log and at the network between.")
         self.seeds.lost(node_id)
+        self._usage.lost(node_id)
         self._background.start(self._tell_lost(node_id), f"node {node_id} is unreachable")
 
     async def _renew(self, node_id: str, facts: Facts) -> None:

@@ -10,6 +10,7 @@ from fairlead_testing.fleet_server import IMPATIENT, FleetServer, running
 from fairlead_testing.tasks import assignment, reads, service
 from fairlead_wire.assignment import FileSpec, Subject
 from fairlead_wire.task import TaskState
+from fairlead_wire.usage import Disk, Usage
 
 ETCD = service("etcd", port=2379)
 API = service("kube-apiserver", port=6443)
@@ -66,3 +67,22 @@ async def test_a_used_token_makes_no_second_node(tmp_path: Path) -> None:
                     await asyncio.sleep(0.01)
             assert (second.state / "join").exists()
         assert len(server.store.now(lambda repositories: repositories.nodes.all())) == 1
+
+
+async def test_usage_reaches_the_controller_and_no_heartbeat_waits_for_it(tmp_path: Path) -> None:
+    usage, readings = Usage(250, 2**33, (Disk("docker", 1, 2**40),), 2**25, 900), asyncio.Queue[Usage]()
+    async with (
+        running(FleetServer(settings=IMPATIENT)) as server,
+        connected(server.enrolment_endpoint, tmp_path, token=server.token(), usage=readings.get),
+        asyncio.timeout(20),
+    ):
+        await server.event("node-connected")
+        sessions = server.dispatch.sessions
+        ((node_id, greeted),) = sessions.last_seen().items()
+        while sessions.last_seen()[node_id] < greeted + 0.2:  # noqa: ASYNC110 - heartbeats tell nobody
+            await asyncio.sleep(0.01)
+        assert sessions.usage(node_id) is None
+        readings.put_nowait(usage)
+        while sessions.usage(node_id) != usage:  # noqa: ASYNC110
+            await asyncio.sleep(0.01)
+        assert [point[1:] for point in sessions.usage_history(node_id)] == [(250, 2**33)]

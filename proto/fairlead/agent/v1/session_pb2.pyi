@@ -240,17 +240,94 @@ class Hello(_message.Message):
 Global___Hello: _TypeAlias = Hello  # noqa: Y015
 
 @_typing.final
+class DiskUsage(_message.Message):
+    """The room on one file system."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    PURPOSE_FIELD_NUMBER: _builtins.int
+    FREE_BYTES_FIELD_NUMBER: _builtins.int
+    TOTAL_BYTES_FIELD_NUMBER: _builtins.int
+    purpose: _builtins.str
+    """Whose data it holds: "docker" or "etcd"."""
+    free_bytes: _builtins.int
+    """What is free and not reserved for root."""
+    total_bytes: _builtins.int
+    """Its size."""
+    def __init__(
+        self,
+        *,
+        purpose: _builtins.str = ...,
+        free_bytes: _builtins.int = ...,
+        total_bytes: _builtins.int = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["free_bytes", b"free_bytes", "purpose", b"purpose", "total_bytes", b"total_bytes"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___DiskUsage: _TypeAlias = DiskUsage  # noqa: Y015
+
+@_typing.final
+class Usage(_message.Message):
+    """How much of a server is in use."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    CPU_PERMILLE_FIELD_NUMBER: _builtins.int
+    MEMORY_BYTES_FIELD_NUMBER: _builtins.int
+    DISKS_FIELD_NUMBER: _builtins.int
+    AGENT_MEMORY_BYTES_FIELD_NUMBER: _builtins.int
+    AGENT_CPU_MS_FIELD_NUMBER: _builtins.int
+    cpu_permille: _builtins.int
+    """The busy share of all processors since the reading before, 0 to 1000."""
+    memory_bytes: _builtins.int
+    """Memory in use, without caches that the kernel would give up."""
+    agent_memory_bytes: _builtins.int
+    """What is resident of the agent itself."""
+    agent_cpu_ms: _builtins.int
+    """The agent's own processor time since its start."""
+    @_builtins.property
+    def disks(self) -> _containers.RepeatedCompositeFieldContainer[Global___DiskUsage]:
+        """Those that answered."""
+
+    def __init__(
+        self,
+        *,
+        cpu_permille: _builtins.int = ...,
+        memory_bytes: _builtins.int = ...,
+        disks: _abc.Iterable[Global___DiskUsage] | None = ...,
+        agent_memory_bytes: _builtins.int = ...,
+        agent_cpu_ms: _builtins.int = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["agent_cpu_ms", b"agent_cpu_ms", "agent_memory_bytes", b"agent_memory_bytes", "cpu_permille", b"cpu_permille", "disks", b"disks", "memory_bytes", b"memory_bytes"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___Usage: _TypeAlias = Usage  # noqa: Y015
+
+@_typing.final
 class Heartbeat(_message.Message):
     """A sign of life."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
+    USAGE_FIELD_NUMBER: _builtins.int
+    @_builtins.property
+    def usage(self) -> Global___Usage:
+        """Soon after the hello, then about every 15 seconds."""
+
     def __init__(
         self,
+        *,
+        usage: Global___Usage | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["usage", b"usage"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["usage", b"usage"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
