@@ -5,14 +5,16 @@ from __future__ import annotations
 import hashlib
 import itertools
 import sqlite3
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
 from typing import TypeVar
 
+from sqlalchemy import Engine, event
 from sqlmodel import Session
 
-from fairlead_controller.store.assignments import Opened
 from fairlead_controller.store.engine import in_memory
 from fairlead_controller.store.faults import translated
+from fairlead_controller.store.mirror import Mirrors
 from fairlead_controller.store.port import Repositories
 from fairlead_controller.store.repositories import SqlRepositories
 from fairlead_controller.store.sealing import KEY_BYTES, Sealer
@@ -27,13 +29,28 @@ def counted_bytes() -> Callable[[int], bytes]:
     return lambda size: hashlib.shake_128(str(next(count)).encode()).digest(size)
 
 
+@contextmanager
+def statements() -> Iterator[list[str]]:
+    """All SQL that any store carries out inside the block: work that can be counted."""
+    said: list[str] = []
+
+    def note(_connection: object, _cursor: object, statement: str, *_rest: object) -> None:
+        said.append(statement)
+
+    event.listen(Engine, "before_cursor_execute", note)
+    try:
+        yield said
+    finally:
+        event.remove(Engine, "before_cursor_execute", note)
+
+
 class MemoryStore:
     """Implements `store.port.Store`. `content`: a database that it begins as a copy of, sealed with `sealer`."""
 
     def __init__(self, sealer: Sealer | None = None, content: sqlite3.Connection | None = None) -> None:
         self._engine = in_memory()
         self._sealer = sealer or Sealer(bytes(KEY_BYTES), counted_bytes())
-        self._opened: Opened = {}
+        self._mirrors = Mirrors()
         if content is None:
             Row.metadata.create_all(self._engine)
         else:
@@ -48,7 +65,7 @@ class MemoryStore:
     def now(self, work: Callable[[Repositories], T]) -> T:
         """`write` without awaiting, to arrange a test."""
         with translated("memory"), Session(self._engine) as session, session.begin():
-            return work(SqlRepositories(session, self._sealer, self._opened))
+            return work(SqlRepositories(session, self._sealer, self._mirrors))
 
     def copied(self) -> MemoryStore:
         """A store of its own with all that is in this one now: a backup."""

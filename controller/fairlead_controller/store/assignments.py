@@ -2,44 +2,59 @@
 
 from __future__ import annotations
 
-from sqlmodel import Session, col, delete
+from dataclasses import dataclass
+
+from sqlalchemy import bindparam
+from sqlmodel import Session, col, delete, select
 
 from fairlead.agent.v1 import session_pb2
+from fairlead_controller.store.mirror import Mirror, Mirrored
 from fairlead_controller.store.rows import Repository
 from fairlead_controller.store.sealing import Sealer
 from fairlead_controller.store.tables import AssignmentRow
-from fairlead_wire.assignment import Assignment
+from fairlead_wire.assignment import Assignment, normalised
 from fairlead_wire.assignment_messages import assignment_of, whole_message
 
 NOTHING = Assignment()
+_SEALED = select(AssignmentRow.sealed).where(AssignmentRow.node_id == bindparam("node"))
 
-# Node identifier → what was sealed and what is in it: decoding costs milliseconds, comparing bytes nothing.
-Opened = dict[str, tuple[bytes, Assignment]]
+
+@dataclass(slots=True)
+class _Stored:
+    """One row as it was written once. Opened by the first who asks: that costs a millisecond."""
+
+    opened: Assignment | None = None
 
 
 class SqlAssignments(Repository):
-    def __init__(self, session: Session, sealer: Sealer, opened: Opened) -> None:
+    def __init__(self, session: Session, sealer: Sealer, mirror: Mirror) -> None:
         super().__init__(session)
         self._sealer = sealer
-        self._opened = opened
+        self._stored = Mirrored(mirror, session, "assignment", _load)
 
     def get(self, node_id: str) -> Assignment:
-        row = self._session.get(AssignmentRow, node_id)
-        if row is None:
+        stored = self._stored.values().get(node_id)
+        if stored is None:
             return NOTHING
-        sealed, assignment = self._opened.get(node_id, (b"", NOTHING))
-        if sealed != row.sealed:
-            assignment = decoded(self._sealer.open(row.sealed, _owner(node_id)))
-            self._opened[node_id] = (row.sealed, assignment)
-        return assignment
+        if stored.opened is None:
+            sealed = self._session.connection().execute(_SEALED, {"node": node_id}).scalar_one()
+            stored.opened = decoded(self._sealer.open(sealed, _owner(node_id)))
+        return stored.opened
 
     def put(self, node_id: str, assignment: Assignment) -> None:
-        sealed = self._sealer.seal(encoded(assignment), _owner(node_id))
-        self._put(AssignmentRow(node_id=node_id, revision=assignment.revision, sealed=sealed))
+        stored, sealed = self._stored.changing(), self._sealer.seal(encoded(assignment), _owner(node_id))
+        row = {"node_id": node_id, "revision": assignment.revision, "sealed": sealed}
+        self._upsert(AssignmentRow, [row], ("revision", "sealed"))
+        stored[node_id] = _Stored(normalised(assignment))
 
     def remove(self, node_id: str) -> None:
+        stored = self._stored.changing()
         self._session.exec(delete(AssignmentRow).where(col(AssignmentRow.node_id) == node_id))
-        self._opened.pop(node_id, None)
+        stored.pop(node_id, None)
+
+
+def _load(session: Session) -> dict[str, _Stored]:
+    return {node_id: _Stored() for node_id in session.exec(select(AssignmentRow.node_id))}
 
 
 def encoded(assignment: Assignment) -> bytes:

@@ -15,6 +15,7 @@ DATABASE = "fairlead.db"
 # Only `admin-cert` and a backup ever compete with the one writer, for milliseconds.
 BUSY_SECONDS = 10
 READERS = 4
+STAMPS = 2**31
 
 
 def writer(path: Path, synchronous: str) -> Engine:
@@ -33,6 +34,15 @@ def in_memory() -> Engine:
     """One connection to a database of its own, for tests."""
     engine = create_engine("sqlite://", poolclass=StaticPool, connect_args={"check_same_thread": False})
     return _configured(engine, "BEGIN", {})
+
+
+def read_stamp(connection: Connection) -> int:
+    """A number below STAMPS in the database's header, which is part of a transaction as any row is."""
+    return int(connection.exec_driver_sql("PRAGMA user_version").scalar_one())
+
+
+def write_stamp(connection: Connection, stamp: int) -> None:
+    connection.exec_driver_sql(f"PRAGMA user_version={stamp:d}")
 
 
 def _engine(path: Path, begin: str, pragmas: dict[str, str], connections: int) -> Engine:

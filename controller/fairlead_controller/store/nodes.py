@@ -4,18 +4,25 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
-from sqlmodel import col, delete, select
+from sqlalchemy import bindparam
+from sqlmodel import Session, col, delete, select
 
 from fairlead_controller.model.node import Node
+from fairlead_controller.store.mirror import Mirror, Mirrored
 from fairlead_controller.store.rows import Repository, facts_json, facts_of, pairs_json, pairs_of
 from fairlead_controller.store.tables import NodeRow, PresenceRow
 from fairlead_wire.errors import Exists
 
+_EPOCH = select(PresenceRow.epoch).where(PresenceRow.node_id == bindparam("node"))
+
 
 class SqlNodes(Repository):
+    def __init__(self, session: Session, mirror: Mirror) -> None:
+        super().__init__(session)
+        self._nodes = Mirrored(mirror, session, "node", _load)
+
     def get(self, node_id: str) -> Node | None:
-        row = self._session.get(NodeRow, node_id)
-        return None if row is None else _node(row)
+        return self._nodes.values().get(node_id)
 
     def by_name(self, name: str) -> Node | None:
         row = self._session.exec(select(NodeRow).where(NodeRow.name == name)).first()
@@ -27,32 +34,38 @@ class SqlNodes(Repository):
         return None if row is None else _node(row)
 
     def all(self) -> tuple[Node, ...]:
-        return tuple(map(_node, self._session.exec(select(NodeRow).order_by(col(NodeRow.name)))))
+        return self._nodes.ordered(lambda node: node.name)
 
     def put(self, node: Node) -> None:
         other = self.by_name(node.name)
         if other is not None and other.id != node.id:
             raise Exists(f"There is another node called {node.name!r}.", "Give the server another host name.")
-        self._put(_row(node))
+        nodes, row = self._nodes.changing(), _row(node)
+        self._put(row)
+        nodes[node.id] = _node(row)
 
     def remove(self, node_id: str) -> None:
+        nodes = self._nodes.changing()
         self._session.exec(delete(PresenceRow).where(col(PresenceRow.node_id) == node_id))
         self._session.exec(delete(NodeRow).where(col(NodeRow.id) == node_id))
+        nodes.pop(node_id, None)
 
     def last_seen(self) -> Mapping[str, float]:
-        rows = self._session.exec(select(PresenceRow).where(PresenceRow.last_seen > 0))
-        return {row.node_id: row.last_seen for row in rows}
+        seen = select(PresenceRow.node_id, PresenceRow.last_seen).where(PresenceRow.last_seen > 0)
+        return dict(self._session.exec(seen).all())
 
     def touch(self, seen: Mapping[str, float]) -> None:
         rows = [{"node_id": node_id, "epoch": 0, "last_seen": at} for node_id, at in seen.items()]
         self._upsert(PresenceRow, rows, ("last_seen",))
 
     def next_epoch(self, node_id: str) -> int:
-        row = self._session.get(PresenceRow, node_id) or PresenceRow(node_id=node_id, epoch=0, last_seen=0.0)
-        row.epoch += 1
-        self._session.add(row)
-        self._session.flush()
-        return row.epoch
+        epoch: int = (self._session.connection().scalar(_EPOCH, {"node": node_id}) or 0) + 1
+        self._upsert(PresenceRow, [{"node_id": node_id, "epoch": epoch, "last_seen": 0.0}], ("epoch",))
+        return epoch
+
+
+def _load(session: Session) -> dict[str, Node]:
+    return {row.id: _node(row) for row in session.exec(select(NodeRow).order_by(col(NodeRow.name)))}
 
 
 def _row(node: Node) -> NodeRow:

@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+import sys
 from collections.abc import Iterable
 from typing import Any
 
+from sqlalchemy import bindparam
 from sqlmodel import col, delete, select
 
 from fairlead_controller.store.rows import Repository
@@ -13,13 +15,16 @@ from fairlead_wire.assignment import Observation, Subject
 from fairlead_wire.task import TaskState
 
 _NEWS = ("hash", "state", "message", "restarts", "sequence", "observed_ms")
+_OF_NODE = (
+    select(ObservationRow)
+    .where(ObservationRow.node_id == bindparam("node"))
+    .order_by(col(ObservationRow.subject), col(ObservationRow.name))
+)
 
 
 class SqlObservations(Repository):
     def of(self, node_id: str) -> tuple[Observation, ...]:
-        rows = select(ObservationRow).where(ObservationRow.node_id == node_id)
-        ordered = rows.order_by(col(ObservationRow.subject), col(ObservationRow.name))
-        return tuple(map(_observation, self._session.exec(ordered)))
+        return tuple(map(_observation, self._session.connection().execute(_OF_NODE, {"node": node_id}).all()))
 
     def put(self, node_id: str, observations: Iterable[Observation]) -> None:
         newest = {observation.identity: observation for observation in observations}
@@ -43,11 +48,12 @@ def _row(node_id: str, observation: Observation) -> dict[str, Any]:
     }
 
 
-def _observation(row: ObservationRow) -> Observation:
+def _observation(row: Any) -> Observation:
+    """Of plain columns. Most names and hashes are the same on all nodes, and kept once."""
     return Observation(
         Subject(row.subject),
-        row.name,
-        row.hash,
+        sys.intern(row.name),
+        sys.intern(row.hash),
         TaskState(row.state),
         row.message,
         row.restarts,

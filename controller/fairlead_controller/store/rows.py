@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 from collections.abc import Iterable, Mapping
 from dataclasses import asdict, fields
+from functools import cache
 from typing import Any, TypeVar
 
 from sqlalchemy.dialects import postgresql, sqlite
@@ -16,6 +17,7 @@ from fairlead_wire.task import canonical_json
 
 R = TypeVar("R", bound=Row)
 Pairs = tuple[tuple[str, str], ...]
+_FACTS = frozenset(field.name for field in fields(Facts))
 
 # Both have the same `on_conflict_do_update`, and no type in common.
 _INSERTS: Mapping[str, Any] = {"sqlite": sqlite.insert, "postgresql": postgresql.insert}
@@ -37,11 +39,17 @@ class Repository:
         values = [dict(row) for row in rows]
         if not values:
             return
-        table = row_type.metadata.tables[str(row_type.__tablename__)]
-        insert = _INSERTS[self._session.get_bind().dialect.name](table)
-        replaced = {name: insert.excluded[name] for name in changed}
-        statement = insert.on_conflict_do_update(index_elements=list(table.primary_key), set_=replaced)
+        statement = _upsert_of(self._session.get_bind().dialect.name, str(row_type.__tablename__), changed)
         self._session.connection().execute(statement, values)
+
+
+@cache
+def _upsert_of(dialect: str, table_name: str, changed: tuple[str, ...]) -> Any:
+    """Making the statement costs several times as much as carrying it out."""
+    table = Row.metadata.tables[table_name]
+    insert = _INSERTS[dialect](table)
+    replaced = {name: insert.excluded[name] for name in changed}
+    return insert.on_conflict_do_update(index_elements=list(table.primary_key), set_=replaced)
 
 
 def pairs_json(pairs: Pairs) -> str:
@@ -58,10 +66,9 @@ def facts_json(facts: Facts) -> str:
 
 def facts_of(text: str) -> Facts:
     """Facts as an older or newer release stored them: what is unknown is left out, what is missing has its default."""
-    known = {field.name for field in fields(Facts)}
     stored: dict[str, Any] = {
         name: tuple(value) if isinstance(value, list) else value
         for name, value in json.loads(text).items()
-        if name in known
+        if name in _FACTS
     }
     return Facts(**stored)

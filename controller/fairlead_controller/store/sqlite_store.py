@@ -15,11 +15,11 @@ from sqlalchemy import Engine
 from sqlmodel import Session
 
 from fairlead_controller.store import backup, migrate, seal
-from fairlead_controller.store.assignments import Opened
 from fairlead_controller.store.engine import DATABASE, READERS, reader, writer
 from fairlead_controller.store.faults import StorageFault, translated
 from fairlead_controller.store.keys import KeySource
 from fairlead_controller.store.lock import DataLock
+from fairlead_controller.store.mirror import Mirrors
 from fairlead_controller.store.port import Repositories
 from fairlead_controller.store.repositories import SqlRepositories
 from fairlead_controller.store.sealing import Sealer
@@ -49,7 +49,7 @@ class SqliteStore:
         self._engines = engines
         self._sealer = sealer
         self._lock = lock
-        self._opened: Opened = {}
+        self._mirrors = Mirrors()
         self._writing = ThreadPoolExecutor(1, "store-write")
         self._reading = ThreadPoolExecutor(READERS, "store-read")
 
@@ -118,7 +118,7 @@ class SqliteStore:
 
     def _perform(self, engine: Engine, work: Callable[[Repositories], T]) -> T:
         with translated(self._data), Session(engine) as session, session.begin():
-            return work(SqlRepositories(session, self._sealer, self._opened))
+            return work(SqlRepositories(session, self._sealer, self._mirrors))
 
 
 def _locked(data: Path, undo: ExitStack) -> DataLock:

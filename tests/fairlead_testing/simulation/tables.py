@@ -191,6 +191,9 @@ class Clusters:
 class Claims:
     at: Tables
 
+    def get(self, node_id: str) -> Claim | None:
+        return self.at.claims.get(node_id)
+
     def all(self) -> tuple[Claim, ...]:
         return tuple(sorted(self.at.claims.values(), key=lambda claim: (claim.cluster, claim.range_index)))
 
