@@ -62,7 +62,10 @@ class Sessions(Protocol):
         ...
 
     def last_seen(self) -> Mapping[str, float]:
-        """Node identifier → seconds since 1970 of the last message, for nodes seen since this controller started."""
+        """Node identifier → seconds since 1970 of the last message, for nodes seen since this controller started.
+
+        No copy: it changes at each await, and is not for other threads.
+        """
         ...
 
     def usage(self, node_id: str) -> Usage | None:

@@ -208,7 +208,7 @@ DOCKER_AWAY = "Docker does not answer"
 """How a component's observation says that its node's Docker is at fault; the controller's advice goes by it."""
 
 
-@dataclass(frozen=True)
+@dataclass(frozen=True, slots=True)
 class Observation:
     """What an agent last saw of one subject. `observed_ms` is milliseconds since 1970 by the agent's clock."""
 
@@ -227,9 +227,11 @@ class Observation:
 
     def same_news(self, other: Observation | None) -> bool:
         """Whether reporting this after `other` would tell nothing new."""
-        return other is not None and replace(self, sequence=0, observed_ms=0) == replace(
-            other, sequence=0, observed_ms=0
-        )
+        return other is not None and self._news == other._news
+
+    @property
+    def _news(self) -> tuple[object, ...]:
+        return (self.subject, self.name, self.hash, self.state, self.message, self.restarts)
 
 
 class _Keyed(Protocol):

@@ -3,9 +3,16 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator
+from itertools import islice
 
 FIRST_SECONDS = 0.5
 LAST_SECONDS = 30.0
+WELCOMES_A_SECOND = 200
+"""What a controller does on one core with time to spare."""
+# A session that ends sooner is taken as a failure like any other: two servers with one identity, for example, end each
+# other's, and would do so several times a second.
+_LASTING_SECONDS = 30.0
+_MOST_BRIEF = 10
 
 
 def delays(random: Callable[[], float], first: float = FIRST_SECONDS, last: float = LAST_SECONDS) -> Iterator[float]:
@@ -14,3 +21,28 @@ def delays(random: Callable[[], float], first: float = FIRST_SECONDS, last: floa
     while True:
         yield random() * ceiling
         ceiling = min(last, ceiling * 2)
+
+
+def spread_for(agents: int) -> float:
+    """Seconds over which so many should come back, so that none gives up waiting for its welcome."""
+    return min(agents / WELCOMES_A_SECOND, LAST_SECONDS)
+
+
+class SessionPauses:
+    """Seconds that an agent waits before its next session. The first try after one that lasted comes soon: mostly that
+    one connection broke. If it fails the controller is away, for all others too, and they must not come at once."""
+
+    def __init__(self, random: Callable[[], float]) -> None:
+        self._random, self._delays = random, delays(random)
+        self._brief, self._spread = 0, 0.0
+
+    def after_session(self, lasted: float, spread: float) -> float:
+        """`spread`: the seconds that its welcome named."""
+        self._brief = 0 if lasted >= _LASTING_SECONDS else min(self._brief + 1, _MOST_BRIEF)
+        self._delays, self._spread = islice(delays(self._random), self._brief, None), min(spread, LAST_SECONDS)
+        return next(self._delays)
+
+    def after_failure(self) -> float:
+        if self._spread > FIRST_SECONDS * 2 ** (self._brief + 1):
+            self._delays, self._spread = delays(self._random, self._spread), 0.0
+        return next(self._delays)

@@ -6,7 +6,6 @@ import asyncio
 import logging
 from collections.abc import Awaitable, Callable, Sequence
 from contextlib import AsyncExitStack
-from itertools import islice
 from typing import Any
 
 import grpc
@@ -22,7 +21,7 @@ from fairlead_agent.identity.store import Identity
 from fairlead_agent.runtime.port import RuntimeFailure
 from fairlead_agent.session.session import WELCOME_SECONDS, Greeting, Outbox, Services, Session, Upkeep
 from fairlead_wire.assignment import GapError
-from fairlead_wire.backoff import delays
+from fairlead_wire.backoff import SessionPauses
 from fairlead_wire.cancelling import is_cancelled
 from fairlead_wire.channels import Credentials, open_channel
 from fairlead_wire.errors import Denied, FairleadError, Unidentified, Unreachable
@@ -30,10 +29,6 @@ from fairlead_wire.status import from_rpc_error
 
 ISSUE_SECONDS = 15.0
 _LEAST_PAUSE = 0.05
-# A session that ends sooner is taken as a failure like any other: two servers with one identity, for example, end each
-# other's, and would do so several times a second.
-_LASTING_SECONDS = 30.0
-_MOST_BRIEF = 10
 _log = logging.getLogger(__name__)
 
 
@@ -64,16 +59,16 @@ class Connection:
         """Until it is cancelled. Back-off with full jitter, which starts anew after each session that lasted."""
         identity = await self._membership.identity(self._enrolment.store.load(), disowned=False)
         time = asyncio.get_running_loop().time
-        pauses, turn, brief = delays(self._random), 0, 0
+        pauses, turn = SessionPauses(self._random), 0
         while True:
             self._disowned, began = False, time()
             session, identity = await self._one_session(identity, self._endpoint(identity, turn), upkeep)
             if session is not None and session.welcome is not None:
-                brief = 0 if time() - began >= _LASTING_SECONDS else min(brief + 1, _MOST_BRIEF)
-                pauses, self._said = islice(delays(self._random), brief, None), ""
+                pause, self._said = pauses.after_session(time() - began, session.welcome.spread_ms / 1000), ""
             else:
                 identity, turn = await self._membership.identity(identity, self._disowned), turn + 1
-            await asyncio.sleep(max(_LEAST_PAUSE, next(pauses)))
+                pause = pauses.after_failure()
+            await asyncio.sleep(max(_LEAST_PAUSE, pause))
 
     async def issue(self, cluster: str, requests: Sequence[tuple[str, bytes]]) -> dict[str, bytes]:
         """(path, request DER) → certificate PEM by path. Raises Unreachable without a session, FairleadError."""

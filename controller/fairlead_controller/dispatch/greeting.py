@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass, replace
-from functools import partial
+from functools import cache, partial
 
 from fairlead_controller.dispatch.host_news import Asked, address_event, learned
 from fairlead_controller.model.event import Event
+from fairlead_controller.model.fleet import FleetRecord
 from fairlead_controller.model.node import Claim, Node
 from fairlead_controller.model.snapshot import ClusterPhase
 from fairlead_controller.plan.addresses import dns_service
@@ -24,6 +26,15 @@ class Greeted:
     cluster: str = ""
     revision: int = 0
     generation: int = 0
+
+
+@dataclass(frozen=True)
+class Arrival:
+    """A hello, and whose certificate it came with."""
+
+    node_id: str
+    key_digest: str
+    greeted: Greeted
 
 
 @dataclass(frozen=True)
@@ -48,6 +59,7 @@ class Greeting:
     basis: Basis
     clusters: frozenset[str]
     greeted_generation: int = 0
+    fleet_size: int = 0
 
 
 UNCONFIRMED = "the database was restored and no admin has confirmed it"
@@ -80,35 +92,47 @@ def _knows_more(newest: Assignment, greeted: Greeted, generation: int) -> str:
     return ""
 
 
-def greet(repositories: Repositories, node_id: str, greeted: Greeted, key_digest: str, now: float) -> Greeting:
-    """Opens the node's next session. Raises Denied if the node was revoked or removed meanwhile."""
+def greet(repositories: Repositories, arrivals: Sequence[Arrival], now: float) -> list[Greeting]:
+    """Opens the next session of each. Raises Denied if a node was revoked or removed meanwhile."""
+    fleet, size = repositories.fleets.get(), len(repositories.nodes.all())
+    active = cache(partial(_active_clusters, repositories))
+    repositories.nodes.touch({arrival.node_id: now for arrival in arrivals})
+    return [replace(_greet(repositories, arrival, fleet, active, now), fleet_size=size) for arrival in arrivals]
+
+
+def _greet(
+    repositories: Repositories,
+    arrival: Arrival,
+    fleet: FleetRecord | None,
+    active: Callable[[], frozenset[str]],
+    now: float,
+) -> Greeting:
+    node_id, greeted = arrival.node_id, arrival.greeted
     node = repositories.nodes.get(node_id)
     if node is None or node.revoked:
         raise Denied(f"The node {node_id} is revoked or unknown.", "Enrol the server again with a new join token.")
-    claim = _claim(repositories, node_id)
-    fresh = replace(_renewed(repositories, node, claim, greeted.facts, now), key_digest=key_digest)
+    claim = repositories.claims.get(node_id)
+    fresh = replace(_renewed(repositories, node, claim, greeted.facts, now), key_digest=arrival.key_digest)
     if fresh != node:
         repositories.nodes.put(fresh)
-    repositories.nodes.touch({node_id: now})
-    fleet = repositories.fleets.get()
     generation = fleet.generation if fleet else 0
     unconfirmed = fleet is not None and fleet.restored_at > 0
     start = basis(repositories.assignments.get(node_id), greeted, generation, unconfirmed)
-    clusters = _concerned(repositories, claim)
+    clusters = frozenset({claim.cluster}) if claim else active()
     _tell(repositories, fresh, start, claim.cluster if claim else "", now)
     return Greeting(fresh, repositories.nodes.next_epoch(node_id), generation, start, clusters, greeted.generation)
 
 
 def renew(repositories: Repositories, node_id: str, told: Facts, now: float) -> frozenset[str]:
     """Takes what an agent tells of its host in the middle of a session. The clusters that may depend on it."""
-    node, claim = repositories.nodes.get(node_id), _claim(repositories, node_id)
+    node, claim = repositories.nodes.get(node_id), repositories.claims.get(node_id)
     if node is None:
         return frozenset()
     fresh = _renewed(repositories, node, claim, told, now)
     if fresh == node:
         return frozenset()
     repositories.nodes.put(fresh)
-    return _concerned(repositories, claim)
+    return frozenset({claim.cluster}) if claim else _active_clusters(repositories)
 
 
 def _renewed(repositories: Repositories, node: Node, claim: Claim | None, told: Facts, now: float) -> Node:
@@ -128,14 +152,8 @@ def _asked(repositories: Repositories, own: tuple[str, ...], claim: Claim | None
     return asked if cluster is None else asked | {str(dns_service(cluster.spec.spec.network)): own}
 
 
-def _claim(repositories: Repositories, node_id: str) -> Claim | None:
-    return next((claim for claim in repositories.claims.all() if claim.node_id == node_id), None)
-
-
-def _concerned(repositories: Repositories, claim: Claim | None) -> frozenset[str]:
-    """The node's cluster; without one all that could take it."""
-    if claim is not None:
-        return frozenset({claim.cluster})
+def _active_clusters(repositories: Repositories) -> frozenset[str]:
+    """All that could take a free node."""
     return frozenset(each.name for each in repositories.clusters.all() if each.phase is ClusterPhase.ACTIVE)
 
 

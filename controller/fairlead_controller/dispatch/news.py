@@ -45,7 +45,7 @@ def write_news(repositories: Repositories, batch: Sequence[Change | Happened], a
     """Stores the newest of each subject and the events, in order. The clusters that it is about."""
     touched = {item.node_id for item in batch}
     names = {id: node.name for id in touched if (node := repositories.nodes.get(id)) is not None}
-    clusters = {claim.node_id: claim.cluster for claim in repositories.claims.all() if claim.node_id in touched}
+    clusters = {id: claim.cluster for id in touched if (claim := repositories.claims.get(id)) is not None}
     plain = cache(lambda node_id: _find_plain_objects(repositories.assignments.get(node_id)))
     for item in batch:
         if isinstance(item, Change) and _is_applied_at_once(item) and item.now.name in plain(item.node_id):
@@ -53,8 +53,9 @@ def write_news(repositories: Repositories, batch: Sequence[Change | Happened], a
         event = item.event(names.get(item.node_id, ""), clusters.get(item.node_id, ""))
         if event is not None and item.node_id in names:
             repositories.events.append(event, at)
-    for node_id in names:
-        repositories.observations.put(node_id, _newest(batch, node_id).values())
+    for node_id, seen in _by_node(batch).items():
+        if node_id in names:
+            repositories.observations.put(node_id, seen)
     return frozenset(clusters.values())
 
 
@@ -68,5 +69,9 @@ def _is_applied_at_once(change: Change) -> bool:
     return change.now.subject is Subject.OBJECT and change.now.state is TaskState.HEALTHY and not was_ill
 
 
-def _newest(batch: Sequence[Change | Happened], node_id: str) -> dict[tuple[Subject, str], Observation]:
-    return {item.now.identity: item.now for item in batch if isinstance(item, Change) and item.node_id == node_id}
+def _by_node(batch: Sequence[Change | Happened]) -> dict[str, list[Observation]]:
+    seen: dict[str, list[Observation]] = {}
+    for item in batch:
+        if isinstance(item, Change):
+            seen.setdefault(item.node_id, []).append(item.now)
+    return seen

@@ -143,8 +143,8 @@ class ObservationBook:
             _log.warning("a node reports too many subjects", node=node_id, subject=observation.name[:80])
             return
         numbers[observation.identity] = observation.sequence
-        taken[observation.identity] = observation
         if not observation.same_news(before):
+            taken[observation.identity] = observation
             self._put(Change(node_id, before, observation, self._causes.of(node_id, observation.name)))
 
     def _put(self, item: Change | Happened) -> None:

@@ -4,6 +4,11 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable, Mapping
+from types import MappingProxyType
+
+STALL_SECONDS = 1.0
+"""A timer that is later than this says that the controller itself stood still: heartbeats may be waiting to be read."""
+CATCH_UP_SECONDS = 5.0
 
 
 class Presence:
@@ -14,6 +19,7 @@ class Presence:
         self._due: dict[str, float] = {}
         self._timers: dict[str, asyncio.TimerHandle] = {}
         self._seen: dict[str, float] = {}
+        self._present: frozenset[str] | None = None
 
     def heard(self, node_id: str, within: float) -> None:
         """A message came; the next is due `within` seconds."""
@@ -21,28 +27,42 @@ class Presence:
         self._seen[node_id] = self._now()
         self._due[node_id] = loop.time() + within
         if node_id not in self._timers:
+            self._present = None
             self._timers[node_id] = loop.call_at(self._due[node_id], self._check, node_id)
 
     def present(self) -> frozenset[str]:
-        return frozenset(self._timers)
+        """The same set until somebody comes or goes."""
+        if self._present is None:
+            self._present = frozenset(self._timers)
+        return self._present
+
+    def has(self, node_id: str) -> bool:
+        return node_id in self._timers
 
     def last_seen(self) -> Mapping[str, float]:
-        return dict(self._seen)
+        return MappingProxyType(self._seen)
 
     def forget(self, node_id: str) -> None:
         if (timer := self._timers.pop(node_id, None)) is not None:
             timer.cancel()
         self._seen.pop(node_id, None)
+        self._due.pop(node_id, None)
+        self._present = None
 
     def close(self) -> None:
         for timer in self._timers.values():
             timer.cancel()
         self._timers.clear()
+        self._present = None
 
-    def _check(self, node_id: str) -> None:
+    def _check(self, node_id: str, excused: bool = False) -> None:
         loop = asyncio.get_running_loop()
         if self._due[node_id] > loop.time():
             self._timers[node_id] = loop.call_at(self._due[node_id], self._check, node_id)
             return
+        if not excused and loop.time() > self._timers[node_id].when() + STALL_SECONDS:
+            self._timers[node_id] = loop.call_later(CATCH_UP_SECONDS, self._check, node_id, True)
+            return
         del self._timers[node_id]
+        self._present = None
         self._lost(node_id)

@@ -2,19 +2,20 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Iterable, Mapping
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 
 import structlog
 
 from fairlead.agent.v1 import images_pb2
 from fairlead_controller.background import Background
+from fairlead_controller.dispatch.batches import Batches
 from fairlead_controller.dispatch.image_sources import sources_message
 from fairlead_controller.feed import Feed
 from fairlead_controller.model.event import Event
 from fairlead_controller.model.node import Node
 from fairlead_controller.model.seed import NOBODY, Seed
 from fairlead_controller.plan.catalogue import REGISTRY_IMAGE
-from fairlead_controller.plan.seeds import seeds, zone_of
+from fairlead_controller.plan.seeds import seeds, seniority, zone_of
 from fairlead_controller.ports import Clock, FleetImages
 from fairlead_controller.store.port import Store
 
@@ -23,7 +24,7 @@ _log = structlog.get_logger(__name__)
 
 
 class SeedBook:
-    """`able`: nodes on which something may be begun now; `tell` has these nodes' agents told anew where images are."""
+    """`able`: whether something may be begun on a node now; `tell` has these nodes' agents told where images are."""
 
     def __init__(
         self,
@@ -31,7 +32,7 @@ class SeedBook:
         feed: Feed,
         clock: Clock,
         images: FleetImages,
-        able: Callable[[], frozenset[str]],
+        able: Callable[[str], bool],
         tell: Callable[[Collection[str]], None],
     ) -> None:
         self._store, self._feed, self._clock, self._images = store, feed, clock, images
@@ -40,17 +41,27 @@ class SeedBook:
         self._answering: dict[str, str] = {}
         self._failed: dict[str, str] = {}
         self._current: Mapping[str, Seed] = {}
+        self._seed_nodes: Mapping[str, Node] = {}
+        self._sources = Batches("sources of images are read", self._read_sources, self._background)
         self._stale = self._looking = False
 
-    def begun(self, node_id: str) -> None:
-        """A new session: what failed before may go now."""
-        self._failed.pop(node_id, None)
-        self.look()
+    def begun(self, node: Node) -> None:
+        """A new session: what failed before may go now. Most come after their zone's seed, and change nothing."""
+        self._failed.pop(node.id, None)
+        seed = self._seed_nodes.get(self._current.get(zone_of(node), NOBODY).node_id)
+        if (
+            seed is None
+            or node.id in self._seed_nodes
+            or not self._can_be(seed.id)
+            or seniority(node) < seniority(seed)
+        ):
+            self.look()
 
     def lost(self, node_id: str) -> None:
         """Nobody can count on it any more."""
         self._answering.pop(node_id, None)
-        self.look()
+        if node_id in self._seed_nodes:
+            self.look()
 
     def reported(self, node_id: str, report: images_pb2.SeedReport) -> None:
         """A node that can't be one lets the next take its place, until its next session."""
@@ -66,6 +77,8 @@ class SeedBook:
 
     def look(self) -> None:
         """Something changed that seeds depend on. However often it is called, few looks follow."""
+        if not self._current and REGISTRY_IMAGE not in self._images.all():
+            return
         self._stale = True
         if not self._looking:
             self._looking = True
@@ -73,9 +86,7 @@ class SeedBook:
 
     async def sources(self, node: Node) -> images_pb2.ImageSources:
         """All that a node's agent is told now."""
-        registries = await self._store.read(lambda repositories: repositories.registries.all())
-        seed = self._current.get(zone_of(node), NOBODY)
-        return sources_message(self._images, registries, seed.at, self._seeding(node, seed))
+        return await self._sources.ask(node)
 
     def is_seed(self, node: Node) -> bool:
         return self._current.get(zone_of(node), NOBODY).node_id == node.id
@@ -87,9 +98,26 @@ class SeedBook:
     async def close(self) -> None:
         await self._background.close()
 
+    def _can_be(self, node_id: str) -> bool:
+        return self._able(node_id) and node_id not in self._failed
+
+    async def _read_sources(self, nodes: Sequence[Node]) -> Sequence[images_pb2.ImageSources]:
+        """Nodes that are told the same share one message."""
+        registries = await self._store.read(lambda repositories: repositories.registries.all())
+        made: dict[tuple[Seed, bool, bool], images_pb2.ImageSources] = {}
+
+        def message(node: Node) -> images_pb2.ImageSources:
+            seed = self._current.get(zone_of(node), NOBODY)
+            case = seed, seed.node_id == node.id, self._able(node.id)
+            if case not in made:
+                made[case] = sources_message(self._images, registries, seed.at, self._seeding(node, seed))
+            return made[case]
+
+        return [message(node) for node in nodes]
+
     def _seeding(self, node: Node, seed: Seed) -> images_pb2.Seeding | None:
         """None leaves the node as it is: while nothing may be begun there, and while there is no registry to serve."""
-        if not self._images.registry or node.id not in self._able():
+        if not self._images.registry or not self._able(node.id):
             return None
         if seed.node_id != node.id:
             return images_pb2.Seeding()
@@ -109,17 +137,19 @@ class SeedBook:
     def _take(self, nodes: Iterable[Node]) -> None:
         members = tuple(nodes)
         before, self._current = self._current, self._chosen(members)
-        changed = {zone for zone in before.keys() | self._current.keys() if before.get(zone) != self._current.get(zone)}
-        if changed:
-            self._tell([node.id for node in members if zone_of(node) in changed])
+        chosen = {seed.node_id for seed in self._current.values()}
+        self._seed_nodes = {node.id: node for node in members if node.id in chosen}
+        if before != self._current:
+            self._tell([node.id for node in members if _part(node, before) != _part(node, self._current)])
 
-    def _chosen(self, nodes: Iterable[Node]) -> Mapping[str, Seed]:
+    def _chosen(self, nodes: Sequence[Node]) -> Mapping[str, Seed]:
         """Nobody where the fleet has no image that a seed could run. Nor a node at the registry's own address: it would
         get a certificate for that, and has the registry beside it anyway."""
         if REGISTRY_IMAGE not in self._images.all():
             return {}
         beside = self._images.registry.rpartition(":")[0]
-        chosen = seeds((node for node in nodes if node.address != beside), self._able() - self._failed.keys())
+        able = {node.id for node in nodes if self._can_be(node.id)}
+        chosen = seeds((node for node in nodes if node.address != beside), able)
         return {zone: Seed(node_id, self._answering.get(node_id, "")) for zone, node_id in chosen.items()}
 
     async def _record(self, node_id: str, report: images_pb2.SeedReport) -> None:
@@ -130,6 +160,12 @@ class SeedBook:
         _log.info(event.kind, node=node.name, at=report.at, why=report.reason)
         await self._store.note(lambda repositories: repositories.events.append(event, self._clock.now()))
         self._feed.publish("events")
+
+
+def _part(node: Node, by_zone: Mapping[str, Seed]) -> tuple[bool, str]:
+    """What a node knows of seeds: whether it is one, and where its zone's answers."""
+    seed = by_zone.get(zone_of(node), NOBODY)
+    return seed.node_id == node.id, seed.at
 
 
 def _event(node: Node, report: images_pb2.SeedReport) -> Event:

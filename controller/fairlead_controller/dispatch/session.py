@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import sys
 from collections import deque
 from collections.abc import Awaitable, Callable, Iterable, Iterator
 from typing import Any, Protocol
@@ -15,11 +16,13 @@ from fairlead.agent.v1 import session_pb2 as pb
 from fairlead_controller.dispatch.greeting import Greeting
 from fairlead_controller.dispatch.pipe import SEE_LOG
 from fairlead_controller.ports import Ahead, SessionOver
-from fairlead_wire.assignment import Assignment, Observation, difference
+from fairlead_wire.assignment import Assignment, Observation, Subject, difference
 from fairlead_wire.assignment_messages import increment_message, whole_message
+from fairlead_wire.backoff import spread_for
 from fairlead_wire.codec import from_message
 from fairlead_wire.errors import Invalid, Unreachable
 from fairlead_wire.facts import Facts
+from fairlead_wire.task import TaskState
 
 _log = structlog.get_logger(__name__)
 
@@ -63,7 +66,7 @@ class Session:
         self.ahead = Ahead(greeting.basis.objection, greeting.greeted_generation) if greeting.basis.ahead else None
         self._greeting, self._newest, self._inbox = greeting, newest, inbox
         self._image_sources, self._images_due = image_sources, True
-        self._held = greeting.basis.held
+        self._held, self._assignment_due = greeting.basis.held, True
         self._offers: deque[pb.SessionResponse] = deque()
         self._instructed: dict[str, asyncio.Future[pb.InstructionResult]] = {}
         self._woken = asyncio.Event()
@@ -72,6 +75,7 @@ class Session:
 
     def push(self) -> None:
         """There may be a newer assignment."""
+        self._assignment_due = True
         self._woken.set()
 
     def images_changed(self) -> None:
@@ -165,8 +169,9 @@ class Session:
                 await self._write(context, message)
 
     async def _next_assignment(self) -> pb.SessionResponse | None:
-        if self.observed_only:
+        if self.observed_only or not self._assignment_due:
             return None
+        self._assignment_due = False
         newest = await self._newest()
         if newest.revision <= (self._held.revision if self._held is not None else 0):
             return None
@@ -191,6 +196,7 @@ class Session:
                 generation=self._greeting.generation,
                 heartbeat_ms=round(self.heartbeat * 1000),
                 node_id=self.node_id,
+                spread_ms=round(spread_for(self._greeting.fleet_size) * 1000),
             )
         )
 
@@ -199,6 +205,20 @@ def _readable(messages: Iterable[pb.Observation]) -> Iterator[Observation]:
     """What this controller has words for: a newer agent may know more states, and is still heard."""
     for message in messages:
         try:
-            yield from_message(message, Observation)
+            yield _observation(message)
         except ValueError:
             _log.warning("an observation has a state that is not known here", subject=message.name[:80])
+
+
+def _observation(message: pb.Observation) -> Observation:
+    """Not by the codec: after a restart hundreds of thousands come, most with the same few names and hashes."""
+    return Observation(
+        Subject(message.subject),
+        sys.intern(message.name),
+        sys.intern(message.hash),
+        TaskState(message.state),
+        message.message,
+        message.restarts,
+        message.sequence,
+        message.observed_ms,
+    )

@@ -11,7 +11,8 @@ from functools import partial
 from fairlead.agent.v1 import images_pb2, session_pb2
 from fairlead_controller.background import Background
 from fairlead_controller.dispatch.ahead import AheadBook, take_newcomer
-from fairlead_controller.dispatch.greeting import Greeted, greet, renew
+from fairlead_controller.dispatch.batches import Batches
+from fairlead_controller.dispatch.greeting import Arrival, Greeted, Greeting, greet, renew
 from fairlead_controller.dispatch.observations import ObservationBook
 from fairlead_controller.dispatch.presence import Presence
 from fairlead_controller.dispatch.seeds import SeedBook
@@ -23,7 +24,7 @@ from fairlead_controller.model.event import Event
 from fairlead_controller.model.seed import Seed
 from fairlead_controller.ports import Ahead, Clock, FleetImages
 from fairlead_controller.store.port import Repositories, Store
-from fairlead_wire.assignment import Observation
+from fairlead_wire.assignment import Assignment, Observation
 from fairlead_wire.facts import Facts
 from fairlead_wire.usage import Usage
 
@@ -52,20 +53,24 @@ class SessionBook:
     ) -> None:
         self._store, self._feed, self._clock = store, feed, clock
         self._observations, self._settings = observations, settings
-        self.seeds = SeedBook(store, feed, clock, images, self.reachable, self._images_changed_for)
+        self.seeds = SeedBook(store, feed, clock, images, self._is_reachable, self._images_changed_for)
         self._current: dict[str, Session] = {}
         self._observed_only: set[str] = set()
         self._presence = Presence(clock.now, self._lost)
         self._usage = UsageBook()
         self._ahead = AheadBook(self._publish_change, self._take_newcomer)
         self._background = Background()
+        self._greetings = Batches("agents are greeted", self._greet, self._background)
+        self._assignments = Batches("assignments are read", self._read_assignments, self._background)
+        self._losses = Batches("losses are recorded", self._record_losses, self._background)
         self.wake: Callable[[str], None] = lambda cluster: None
         images.on_change(self.images_changed)
         images.on_change(self.seeds.look)
 
     def reachable(self) -> frozenset[str]:
         """Nodes heard of in time, without those that may only be observed: nothing is planned on them."""
-        return self._presence.present() - self._observed_only
+        present = self._presence.present()
+        return present - self._observed_only if self._observed_only else present
 
     def connected(self) -> frozenset[str]:
         return self._presence.present()
@@ -85,6 +90,7 @@ class SessionBook:
         self._usage.forget(node_id)
         self._observed_only.discard(node_id)
         self._observations.forget(node_id)
+        self.seeds.look()
 
     def last_seen(self) -> Mapping[str, float]:
         return self._presence.last_seen()
@@ -111,21 +117,18 @@ class SessionBook:
         back."""
         with suppress(TimeoutError):
             async with asyncio.timeout(timeout):
-                while self.session(node_id) is None and node_id in self.connected():
+                while self.session(node_id) is None and self._presence.has(node_id):
                     await self._feed.changed("events", self._feed.version("events"))
         return self.session(node_id)
 
     async def begin(self, node_id: str, greeted: Greeted, key_digest: str) -> Session:
         """The node's next session; the one before it is ended."""
-        now = self._clock.now()
-        greeting = await self._store.note(
-            partial(greet, node_id=node_id, greeted=greeted, key_digest=key_digest, now=now)
-        )
-        newest = partial(self._store.read, lambda repositories: repositories.assignments.get(node_id))
+        greeting = await self._greetings.ask(Arrival(node_id, key_digest, greeted))
+        newest = partial(self._assignments.ask, node_id)
         session = Session(greeting, self._heartbeat(), newest, self, partial(self.seeds.sources, greeting.node))
         self._replace(session)
         self.heard(session)
-        self.seeds.begun(node_id)
+        self.seeds.begun(greeting.node)
         self._feed.publish("events")
         for cluster in sorted(greeting.clusters):
             self.wake(cluster)
@@ -167,6 +170,24 @@ class SessionBook:
         await self._ahead.close()
         await self.seeds.close()
         await self._background.close()
+
+    def _is_reachable(self, node_id: str) -> bool:
+        return self._presence.has(node_id) and node_id not in self._observed_only
+
+    async def _greet(self, arrivals: Sequence[Arrival]) -> Sequence[Greeting]:
+        return await self._store.note(partial(greet, arrivals=arrivals, now=self._clock.now()))
+
+    async def _read_assignments(self, nodes: Sequence[str]) -> Sequence[Assignment]:
+        return await self._store.read(lambda repositories: [repositories.assignments.get(each) for each in nodes])
+
+    async def _record_losses(self, nodes: Sequence[str]) -> Sequence[frozenset[str]]:
+        """Not of who came back while it waited for its turn: the log would end with the loss."""
+        seen, now = self.last_seen(), self._clock.now()
+        away = {each: seen.get(each, 0.0) for each in nodes if not self._presence.has(each)}
+        clusters = await self._store.note(
+            lambda repositories: {each: _record_lost(repositories, each, at, now) for each, at in away.items()}
+        )
+        return [clusters.get(each, frozenset()) for each in nodes]
 
     def _replace(self, session: Session) -> None:
         before = self._current.get(session.node_id)
@@ -217,8 +238,7 @@ class SessionBook:
             self.wake(cluster)
 
     async def _tell_lost(self, node_id: str) -> None:
-        seen, now = self._presence.last_seen().get(node_id, 0.0), self._clock.now()
-        clusters = await self._store.note(partial(_record_lost, node_id=node_id, seen=seen, now=now))
+        clusters = await self._losses.ask(node_id)
         self._feed.publish("events")
         for cluster in sorted(clusters):
             self.wake(cluster)
@@ -226,7 +246,8 @@ class SessionBook:
 
 def _record_lost(repositories: Repositories, node_id: str, seen: float, now: float) -> frozenset[str]:
     node = repositories.nodes.get(node_id)
-    clusters = frozenset(claim.cluster for claim in repositories.claims.all() if claim.node_id == node_id)
+    claim = repositories.claims.get(node_id)
+    clusters = frozenset({claim.cluster} if claim else ())
     if node is not None:  # it may have been forgotten since
         repositories.nodes.touch({node_id: seen})
         message = f"{node.name} missed three heartbeats and is unreachable; what runs on it is left as it is."

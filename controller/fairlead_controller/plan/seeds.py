@@ -27,8 +27,13 @@ def seeds(nodes: Iterable[Node], able: Collection[str]) -> Mapping[str, str]:
     for zone, members in sorted(zones.items()):
         candidates = [node for node in members if node.id in able and node.address]
         if len(members) >= SMALLEST_ZONE and candidates:
-            chosen[zone] = min(candidates, key=lambda node: (node.enrolled_at, node.name)).id
+            chosen[zone] = min(candidates, key=seniority).id
     return chosen
+
+
+def seniority(node: Node) -> tuple[float, str]:
+    """The least is chosen."""
+    return node.enrolled_at, node.name
 
 
 def zone_of(node: Node) -> str:

@@ -46,7 +46,7 @@ def news(snapshot: Snapshot, before: Told, now: float, started: float) -> News:
     seen = {key: before.seen.get(key, now) for key in there}
     known = {key for key, concern in there.items() if 0 < concern.since < started}
     ripe = {key for key in there if key in known or now >= seen[key] + SETTLE_SECONDS}
-    begun = [there[key] for key in there if key in ripe - known and key not in before.begun]
+    begun = [there[key] for key in there if key in ripe and key not in known and key not in before.begun]
     well = answered(snapshot, {node for node, _ in before.begun})
     over = {key: concern for key, concern in before.begun.items() if key not in there and key[0] in well}
     members = _names(snapshot)

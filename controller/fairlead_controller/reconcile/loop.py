@@ -29,6 +29,7 @@ from fairlead_controller.reconcile.bringing import Bringing
 from fairlead_controller.reconcile.concern_news import Told, news
 from fairlead_controller.reconcile.leavers import Drained, due
 from fairlead_controller.reconcile.operations import Awaited, Since, answers_due
+from fairlead_controller.reconcile.pace import Pace
 from fairlead_controller.reconcile.reminders import Reminders
 from fairlead_controller.reconcile.retries import Identity
 from fairlead_controller.reconcile.round import OutdatedError, Written, think, write
@@ -88,13 +89,17 @@ class ClusterReconciler:
         self._told: dict[str, Told] = {}
         self._started = clock.now()
         self._wakes: dict[str, Wake] = {}
+        self._pace = Pace()
         self._background = Background()
         self._reminders = Reminders(clock.now, self.wake, self._background)
         self._bringing = Bringing(instructions, self.wake, self._background) if instructions else None
 
     async def start(self) -> None:
         """Looks at every cluster once."""
-        for cluster in await self._store.read(lambda repositories: repositories.clusters.all()):
+        clusters, self._pace.fleet_size = await self._store.read(
+            lambda repositories: (repositories.clusters.all(), len(repositories.nodes.all()))
+        )
+        for cluster in clusters:
             self.wake(cluster.name)
 
     async def close(self) -> None:
@@ -129,7 +134,8 @@ class ClusterReconciler:
         while True:
             cause_id = await wake.rung()
             try:
-                known = await self._round(name, cause_id)
+                async with self._pace.turn():
+                    known = await self._round(name, cause_id)
             except Exception as error:
                 failure = await self._failed(name, error, failure)
                 await asyncio.sleep(next(waits))
@@ -150,6 +156,7 @@ class ClusterReconciler:
         if self._bringing:
             self._bringing.begin(cluster, running.id if running else "")
         round = think(await self.snapshot(cluster))
+        self._pace.fleet_size = len(round.snapshot.fleet.nodes)
         if round.snapshot.fleet.unconfirmed:
             self._since.stamped(name, round.progress.steps)
             return True

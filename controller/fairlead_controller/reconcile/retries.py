@@ -22,12 +22,14 @@ def retry(
 ) -> dict[str, frozenset[Identity]]:
     """What had failed, by node. A new operation gives it another chance, once: at a new revision agents forget what
     they gave up. Without this nobody could get past a failure that is no fault of the spec."""
-    if operation is None or repositories.moves.of(operation.id):
+    if operation is None:
         return {}
     members = {claim.node_id for claim in snapshot.fleet.claims_of(snapshot.cluster.name)} & snapshot.fleet.reachable
     found = ((id, snapshot.observed_on(id).values()) for id in sorted(members))
     failures = {id: frozenset(item.identity for item in seen if item.state is TaskState.FAILED) for id, seen in found}
     failures = {id: identities for id, identities in failures.items() if identities}
+    if not failures or repositories.moves.of(operation.id):
+        return {}
     for node_id in failures:
         if node_id not in assigned:
             newest = repositories.assignments.get(node_id)

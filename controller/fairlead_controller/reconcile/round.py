@@ -175,7 +175,8 @@ def write(
 def _check(repositories: Repositories, snapshot: Snapshot) -> None:
     if repositories.clusters.get(snapshot.cluster.name) != snapshot.cluster:
         raise OutdatedError("the cluster has changed")
-    if set(repositories.claims.all()) != set(snapshot.fleet.claims):
+    claims = repositories.claims.all()
+    if claims != snapshot.fleet.claims and set(claims) != set(snapshot.fleet.claims):
         raise OutdatedError("the claims have changed")
 
 
@@ -220,8 +221,8 @@ def _record(
 
 def _is_gone(repositories: Repositories, snapshot: Snapshot) -> bool:
     cluster = snapshot.cluster
-    left = any(claim.cluster == cluster.name for claim in repositories.claims.all())
-    return cluster.phase is ClusterPhase.DELETING and not left
+    is_deleted = cluster.phase is ClusterPhase.DELETING
+    return is_deleted and not any(claim.cluster == cluster.name for claim in repositories.claims.all())
 
 
 def _settle(

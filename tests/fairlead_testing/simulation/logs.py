@@ -21,7 +21,8 @@ def unexpected_errors() -> Iterator[list[str]]:
     log = logging.getLogger("fairlead_agent")
     propagated, level = log.propagate, log.level
     log.addHandler(handler)
-    log.propagate, log.level = False, logging.ERROR
+    log.propagate = False
+    log.setLevel(logging.ERROR)
     structlog.configure(
         processors=[lambda logger, name, event: _controller(found, event)],
         wrapper_class=structlog.make_filtering_bound_logger(logging.ERROR),
@@ -31,7 +32,8 @@ def unexpected_errors() -> Iterator[list[str]]:
     finally:
         structlog.reset_defaults()
         log.removeHandler(handler)
-        log.propagate, log.level = propagated, level
+        log.propagate = propagated
+        log.setLevel(level)
 
 
 class _Handler(logging.Handler):

@@ -7,7 +7,7 @@ from functools import partial
 
 import pytest
 
-from fairlead_controller.dispatch.greeting import Basis, Greeted, basis, greet
+from fairlead_controller.dispatch.greeting import Arrival, Basis, Greeted, basis, greet
 from fairlead_controller.model.fleet import FleetRecord
 from fairlead_controller.model.node import Claim, Node, NodeRole
 from fairlead_controller.ports import Clock
@@ -60,7 +60,9 @@ def store() -> MemoryStore:
 
 
 def test_a_free_node_takes_the_address_that_its_agent_tells(store: MemoryStore) -> None:
-    greeting = store.now(lambda it: greet(it, "n1", Greeted(Facts("node-1", address="192.0.2.9")), "k", 1.0))
+    greeting = store.now(
+        lambda it: greet(it, [Arrival("n1", "k", Greeted(Facts("node-1", address="192.0.2.9")))], 1.0)[0]
+    )
     assert (greeting.node.address, greeting.generation, greeting.epoch) == ("192.0.2.9", 3, 1)
 
 
@@ -68,7 +70,7 @@ def test_a_control_plane_keeps_its_address_since_certificates_and_etcd_carry_it(
     store.now(lambda repositories: accepted(repositories, lab_spec(), CLOCK))
     store.now(lambda repositories: repositories.claims.add(Claim("n1", "lab", NodeRole.CONTROL_PLANE, 0)))
     greeting = store.now(
-        lambda it: greet(it, "n1", Greeted(Facts("node-1", kernel="6.1", address="192.0.2.9")), "k", 1.0)
+        lambda it: greet(it, [Arrival("n1", "k", Greeted(Facts("node-1", kernel="6.1", address="192.0.2.9")))], 1.0)[0]
     )
     assert (greeting.node.address, greeting.node.facts.kernel) == ("192.0.2.1", "6.1")
     assert greeting.clusters == {"lab"}
@@ -80,19 +82,19 @@ def test_a_server_that_asks_the_cluster_s_dns_service_is_not_what_coredns_asks(s
     known = []
     for resolvers in (("198.51.100.53",), ("10.96.0.10",), ("192.0.2.1",)):
         told = Facts("node-1", address="192.0.2.1", resolvers=resolvers)
-        known.append(store.now(partial(greet, node_id="n1", greeted=Greeted(told), key_digest="k", now=1.0)))
+        known.extend(store.now(partial(greet, arrivals=[Arrival("n1", "k", Greeted(told))], now=1.0)))
     assert [each.node.facts.resolvers for each in known] == [("198.51.100.53",)] * 3
 
 
 def test_an_agent_whose_docker_is_away_tells_nothing_of_docker(store: MemoryStore) -> None:
     known = replace(Facts("node-1", address="192.0.2.1"), docker_version="29.1", docker_api="1.52")
     known = replace(known, docker_root="/srv/docker", cgroup_driver="systemd", live_restore=True)
-    greeting = store.now(lambda it: greet(it, "n1", Greeted(known), "k", 1.0))
+    greeting = store.now(lambda it: greet(it, [Arrival("n1", "k", Greeted(known))], 1.0)[0])
     assert greeting.node.facts == known
-    away = store.now(lambda it: greet(it, "n1", Greeted(Facts("node-1", kernel="6.18")), "k", 1.0))
+    away = store.now(lambda it: greet(it, [Arrival("n1", "k", Greeted(Facts("node-1", kernel="6.18")))], 1.0)[0])
     assert away.node.facts == replace(known, kernel="6.18")
     newer = replace(known, docker_version="30.0", cgroup_driver="cgroupfs", live_restore=False)
-    assert store.now(lambda it: greet(it, "n1", Greeted(newer), "k", 1.0)).node.facts == newer
+    assert store.now(lambda it: greet(it, [Arrival("n1", "k", Greeted(newer))], 1.0)[0]).node.facts == newer
 
 
 def test_a_revoked_node_is_not_greeted(store: MemoryStore) -> None:
@@ -100,4 +102,4 @@ def test_a_revoked_node_is_not_greeted(store: MemoryStore) -> None:
     assert node is not None
     store.now(lambda repositories: repositories.nodes.put(replace(node, revoked=True)))
     with pytest.raises(Denied):
-        store.now(lambda it: greet(it, "n1", said("", 0), "k", 1.0))
+        store.now(lambda it: greet(it, [Arrival("n1", "k", said("", 0))], 1.0)[0])
