@@ -16,6 +16,7 @@ from typing import Annotated
 
 import typer
 
+from fairlead_agent import logs
 from fairlead_agent.components.draining import NodeDrains
 from fairlead_agent.components.etcd_keeper import EtcdKeeper
 from fairlead_agent.components.etcd_members import EtcdMembers
@@ -94,7 +95,7 @@ def run_agent(
 ) -> None:
     """Make this server a node and keep it as its controller says."""
     os.environ.setdefault("GRPC_VERBOSITY", "NONE")  # what breaks is told in our own words
-    logging.basicConfig(level=logging.INFO, format="%(asctime)s %(levelname)s %(message)s", stream=sys.stderr)
+    logs.configure()
     asyncio.run(serve(settings(controller, state, host_root, docker, address)))
 
 

@@ -11,7 +11,9 @@ from collections import deque
 from collections.abc import Awaitable, Callable, Iterator, Mapping
 from dataclasses import dataclass
 
+from fairlead_agent.causes import Causes
 from fairlead_agent.effects import ChangeSource, Policy
+from fairlead_agent.logs import for_request
 from fairlead_agent.machine import decide, events
 from fairlead_agent.machine.instructions import Instruction, ListContainers
 from fairlead_agent.machine.news import news
@@ -73,6 +75,7 @@ class Loop:
         self.view = events.remembered(memory, self._refusals(memory.assignment))
         self._saved, self._disk_failed = memory, False
         self._inputs: deque[_Input] = deque()
+        self._causes = Causes()
         self._wake = asyncio.Event()
         self._running: set[asyncio.Task[None]] = set()
 
@@ -87,10 +90,15 @@ class Loop:
         state = self.view.objects.get(KEPT)
         return tuple(member.name for member in heard(state.found)) if state is not None else ()
 
-    async def assign(self, assignment: Assignment) -> None:
+    async def assign(self, assignment: Assignment, request: str = "") -> None:
         """Holds a new assignment; it is journaled when this returns. Raises OSError when it can't be."""
         refusals = self._refusals(assignment)
-        await self._put(lambda view, now: events.assigned(view, assignment, refusals, now))
+
+        def fold(view: View, now: Moment) -> View:
+            self._causes.assigned(view.assignment, assignment, request)
+            return events.assigned(view, assignment, refusals, now)
+
+        await self._put(fold)
 
     async def session_began(self, generation: int, obeyed: bool) -> None:
         await self._put(lambda view, now: events.session_began(view, generation, obeyed))
@@ -113,6 +121,7 @@ class Loop:
                 await self._take_inputs()
                 self._begin()
                 observations = observe(self.view, self._clock.now())
+                self._causes.observed(self.view, observations)
                 self._reporter.observed(self.view.assignment.revision, observations, self._clock.wall())
                 await self._wait()
         finally:
@@ -172,7 +181,8 @@ class Loop:
         self._checks(self.view, instructions)
         self.view = decide.issued(self.view, instructions, now)
         for instruction in instructions:
-            task = asyncio.create_task(self._perform(instruction), name=instruction.lane)
+            with for_request(self._causes.of(instruction)):
+                task = asyncio.create_task(self._perform(instruction), name=instruction.lane)
             self._running.add(task)
             task.add_done_callback(self._running.discard)
 

@@ -37,6 +37,7 @@ from fairlead_agent.machine.instructions import (
     RunProbe,
     Signal,
     Start,
+    TaskInstruction,
     UndoHost,
     WriteFile,
 )
@@ -67,6 +68,15 @@ _KINDS: tuple[tuple[type[BaseException], FailureKind], ...] = (
     (NameTaken, FailureKind.NAME_TAKEN),
     (Unreachable, FailureKind.CONTROLLER_AWAY),
 )
+_DEEDS: Mapping[type[Instruction], str] = {
+    Launch: "created and started",
+    Start: "started",
+    Restart: "restarted",
+    Retire: "stopped and set aside",
+    Restore: "brought back",
+    Discard: "discarded",
+    RemoveTask: "removed",
+}
 _log = logging.getLogger(__name__)
 
 
@@ -85,6 +95,13 @@ class Worker:
     asker: Asker
 
     async def perform(self, instruction: Instruction) -> Outcome:
+        outcome = await self._outcome(instruction)
+        if isinstance(instruction, TaskInstruction) and (deed := _DEEDS.get(type(instruction))):
+            said = f"not {deed}: {outcome.message}" if isinstance(outcome, Failed) else deed
+            _log.info("a container of %s was %s", instruction.component, said)
+        return outcome
+
+    async def _outcome(self, instruction: Instruction) -> Outcome:
         try:
             async with asyncio.timeout(instruction.deadline):
                 return Done(instruction, await self._table[type(instruction)](instruction))

@@ -84,8 +84,8 @@ class Sessions(Protocol):
         """The seed of each zone that has one."""
         ...
 
-    def push(self, node_id: str) -> None:
-        """The node's assignment changed: its session, if it has one, sends the difference."""
+    def push(self, node_id: str, request: str = "") -> None:
+        """The node's assignment changed: its session, if it has one, sends the difference, naming `request`."""
         ...
 
 

@@ -53,6 +53,7 @@ class Instructed:
     async def carry_out(self, asked: Asked) -> Result:
         """The result, also of what failed."""
         kind = asked.instruction.WhichOneof("instruction") or ""
+        _log.info("instruction %s", kind or "(unknown)")
         try:
             if kind not in self._table:
                 raise HostFailure("this agent does not know that instruction; install one of the controller's version")

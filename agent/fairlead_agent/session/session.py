@@ -16,6 +16,7 @@ from fairlead.agent.v1 import enrollment_pb2, images_pb2, session_pb2
 from fairlead.agent.v1.session_pb2_grpc import SessionServiceStub
 from fairlead_agent.effects import RelayTargets
 from fairlead_agent.images.sources import ToldImages
+from fairlead_agent.logs import for_request
 from fairlead_agent.machine.view import Memory
 from fairlead_agent.session.happenings import Happenings
 from fairlead_agent.session.image_news import Seed, SessionImages
@@ -43,7 +44,7 @@ class Upkeep(Protocol):
 
     def memory(self) -> Memory: ...
 
-    async def assign(self, assignment: Assignment) -> None:
+    async def assign(self, assignment: Assignment, request: str = "") -> None:
         """Journaled when it returns. Raises OSError."""
         ...
 
@@ -103,7 +104,7 @@ class Session:
         self._relays = SessionRelays(bulk, services.targets, services.conversations, self._begin)
         self._stream: Any = SessionServiceStub(control).Session()
         self._writing = asyncio.Lock()
-        self._assigned: asyncio.Queue[session_pb2.Assignment] = asyncio.Queue()
+        self._assigned: asyncio.Queue[session_pb2.SessionResponse] = asyncio.Queue()
         self._aside: set[asyncio.Task[None]] = set()
         self._images = SessionImages(services.images, services.seed, self._begin, upkeep.happened, self._tell_seed)
         self._read_usage = services.usage
@@ -180,13 +181,15 @@ class Session:
         while (message := await self._stream.read()) is not grpc.aio.EOF:
             match message.WhichOneof("message"):
                 case "assignment":
-                    self._assigned.put_nowait(message.assignment)
+                    self._assigned.put_nowait(message)
                 case "relay_offer":
-                    self._relays.open(message.relay_offer)
+                    with for_request(message.request):
+                        self._relays.open(message.relay_offer)
                 case "relay_end":
                     self._relays.leave(message.relay_end.relay_id)
                 case "instruction":
-                    self._begin(self._carry_out(message.instruction))
+                    with for_request(message.request):
+                        self._begin(self._carry_out(message.instruction))
                 case "image_sources":
                     self._images.take(message.image_sources)
         raise _ended()
@@ -197,12 +200,13 @@ class Session:
             message = await self._assigned.get()
             while True:
                 try:
-                    await self._take(message)
+                    with for_request(message.request):
+                        await self._take(message.assignment, message.request)
                     break
                 except OSError:  # told by the loop
                     await asyncio.sleep(ROOM_SECONDS)
 
-    async def _take(self, message: session_pb2.Assignment) -> None:
+    async def _take(self, message: session_pb2.Assignment, request: str) -> None:
         memory = self._upkeep.memory()
         assert self.welcome is not None
         if self.welcome.generation < memory.generation:
@@ -218,7 +222,7 @@ class Session:
                 f"The controller knows no assignment of this node; revision {memory.assignment.revision} is kept.",
             )
             return
-        await self._upkeep.assign(assignment)
+        await self._upkeep.assign(assignment, request)
         _log.info("holds revision %d of cluster %s", assignment.revision, assignment.cluster or "(none)")
 
     async def _beat(self) -> None:

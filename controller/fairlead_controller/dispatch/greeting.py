@@ -60,6 +60,8 @@ class Greeting:
     clusters: frozenset[str]
     greeted_generation: int = 0
     fleet_size: int = 0
+    request: str = ""
+    """That of the running operation, if the agent has missed an assignment."""
 
 
 UNCONFIRMED = "the database was restored and no admin has confirmed it"
@@ -117,10 +119,13 @@ def _greet(
         repositories.nodes.put(fresh)
     generation = fleet.generation if fleet else 0
     unconfirmed = fleet is not None and fleet.restored_at > 0
-    start = basis(repositories.assignments.get(node_id), greeted, generation, unconfirmed)
+    newest = repositories.assignments.get(node_id)
+    running = repositories.operations.running(newest.cluster) if greeted.revision < newest.revision else None
+    start = basis(newest, greeted, generation, unconfirmed)
     clusters = frozenset({claim.cluster}) if claim else active()
     _tell(repositories, fresh, start, claim.cluster if claim else "", now)
-    return Greeting(fresh, repositories.nodes.next_epoch(node_id), generation, start, clusters, greeted.generation)
+    epoch, request = repositories.nodes.next_epoch(node_id), running.request_id if running else ""
+    return Greeting(fresh, epoch, generation, start, clusters, greeted.generation, request=request)
 
 
 def renew(repositories: Repositories, node_id: str, told: Facts, now: float) -> frozenset[str]:

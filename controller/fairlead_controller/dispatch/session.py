@@ -28,6 +28,7 @@ _log = structlog.get_logger(__name__)
 
 # An agent that takes nothing for so long is gone, even if its heartbeats still come.
 WRITE_SECONDS = 30.0
+LONGEST_REQUEST = 64
 
 
 class Inbox(Protocol):
@@ -67,15 +68,16 @@ class Session:
         self._greeting, self._newest, self._inbox = greeting, newest, inbox
         self._image_sources, self._images_due = image_sources, True
         self._held, self._assignment_due = greeting.basis.held, True
+        self._request = greeting.request
         self._offers: deque[pb.SessionResponse] = deque()
         self._instructed: dict[str, asyncio.Future[pb.InstructionResult]] = {}
         self._woken = asyncio.Event()
         self._woken.set()
         self._ended: asyncio.Future[None] = asyncio.get_running_loop().create_future()
 
-    def push(self) -> None:
-        """There may be a newer assignment."""
-        self._assignment_due = True
+    def push(self, request: str = "") -> None:
+        """There may be a newer assignment, because of that request."""
+        self._assignment_due, self._request = True, request or self._request
         self._woken.set()
 
     def images_changed(self) -> None:
@@ -84,7 +86,8 @@ class Session:
         self._woken.set()
 
     def offer(self, relay_id: str, target: str) -> None:
-        self._offers.append(pb.SessionResponse(relay_offer=pb.RelayOffer(relay_id=relay_id, target=target)))
+        offer = pb.RelayOffer(relay_id=relay_id, target=target)
+        self._offers.append(pb.SessionResponse(relay_offer=offer, request=_current_request()))
         self._woken.set()
 
     def end_relay(self, relay_id: str) -> None:
@@ -96,7 +99,7 @@ class Session:
         """The result of an instruction, whenever it comes. Raises Unreachable when the session ends before."""
         result: asyncio.Future[pb.InstructionResult] = asyncio.get_running_loop().create_future()
         self._instructed[instruction.id] = result
-        self._offers.append(pb.SessionResponse(instruction=instruction))
+        self._offers.append(pb.SessionResponse(instruction=instruction, request=_current_request()))
         self._woken.set()
         try:
             return await result
@@ -173,11 +176,14 @@ class Session:
             return None
         self._assignment_due = False
         newest = await self._newest()
+        request = self._request[:LONGEST_REQUEST]
+        if not self._assignment_due:  # else it may be that of one still newer
+            self._request = ""
         if newest.revision <= (self._held.revision if self._held is not None else 0):
             return None
         known, self._held = self._held, newest
         message = whole_message(newest) if known is None else increment_message(difference(known, newest))
-        return pb.SessionResponse(assignment=message)
+        return pb.SessionResponse(assignment=message, request=request)
 
     async def _write(self, context: Any, message: pb.SessionResponse) -> None:
         try:
@@ -199,6 +205,11 @@ class Session:
                 spread_ms=round(spread_for(self._greeting.fleet_size) * 1000),
             )
         )
+
+
+def _current_request() -> str:
+    """The one that the controller's own log names here."""
+    return str(structlog.contextvars.get_contextvars().get("request", ""))[:LONGEST_REQUEST]
 
 
 def _readable(messages: Iterable[pb.Observation]) -> Iterator[Observation]:

@@ -104,9 +104,9 @@ class SessionBook:
     def zone_seeds(self) -> Mapping[str, Seed]:
         return self.seeds.all()
 
-    def push(self, node_id: str) -> None:
+    def push(self, node_id: str, request: str = "") -> None:
         if (session := self._current.get(node_id)) is not None:
-            session.push()
+            session.push(request)
 
     def session(self, node_id: str) -> Session | None:
         """The node's session at this moment."""

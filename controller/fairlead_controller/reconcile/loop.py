@@ -129,6 +129,7 @@ class ClusterReconciler:
         return operation, self._since.stamped(cluster.name, progress.steps)
 
     async def _follow(self, name: str, wake: Wake) -> None:
+        structlog.contextvars.clear_contextvars()  # it outlives the call that woke it first
         waits = _waits(self._clock)
         failure = ""
         while True:
@@ -178,7 +179,8 @@ class ClusterReconciler:
             self.wake(name, cause_id)
             return True
         if self._bringing:
-            self._bringing.bring(name, images_ahead.wanted(round.snapshot))
+            with structlog.contextvars.bound_contextvars(request=written.request):
+                self._bringing.bring(name, images_ahead.wanted(round.snapshot))
         self._told[name] = told.told
         self._since.stamped(name, round.progress.steps)
         self._spread(name, cause_id, written)
@@ -196,7 +198,7 @@ class ClusterReconciler:
         for node_id, identities in written.forgotten.items():
             self._observations.forget_subjects(node_id, identities)
         for node_id in sorted(written.touched - written.removed):
-            self._sessions.push(node_id)
+            self._sessions.push(node_id, written.request)
         for node_id in sorted(written.removed):
             self._sessions.forget(node_id)
         if written.operation is not None:

@@ -73,6 +73,11 @@ class Written:
     news: tuple[Event, ...] = ()
 
     @property
+    def request(self) -> str:
+        """The request that this follows from; empty without an operation."""
+        return self.operation.request_id if self.operation is not None else ""
+
+    @property
     def is_under_way(self) -> bool:
         """Whether an operation goes on."""
         return self.operation is not None and self.operation.state is OperationState.RUNNING

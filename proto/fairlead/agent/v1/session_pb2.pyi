@@ -784,6 +784,9 @@ class SessionResponse(_message.Message):
     INSTRUCTION_FIELD_NUMBER: _builtins.int
     RELAY_END_FIELD_NUMBER: _builtins.int
     IMAGE_SOURCES_FIELD_NUMBER: _builtins.int
+    REQUEST_FIELD_NUMBER: _builtins.int
+    request: _builtins.str
+    """The request of a person or program that this follows from, or empty. For the agent's log and nothing else."""
     @_builtins.property
     def welcome(self) -> Global___Welcome:
         """First, within 10 seconds of the hello."""
@@ -817,10 +820,11 @@ class SessionResponse(_message.Message):
         instruction: Global___Instruction | None = ...,
         relay_end: Global___RelayEnd | None = ...,
         image_sources: _images_pb2.ImageSources | None = ...,
+        request: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["assignment", b"assignment", "image_sources", b"image_sources", "instruction", b"instruction", "message", b"message", "relay_end", b"relay_end", "relay_offer", b"relay_offer", "welcome", b"welcome"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["assignment", b"assignment", "image_sources", b"image_sources", "instruction", b"instruction", "message", b"message", "relay_end", b"relay_end", "relay_offer", b"relay_offer", "welcome", b"welcome"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["assignment", b"assignment", "image_sources", b"image_sources", "instruction", b"instruction", "message", b"message", "relay_end", b"relay_end", "relay_offer", b"relay_offer", "request", b"request", "welcome", b"welcome"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType_message: _TypeAlias = _typing.Literal["welcome", "assignment", "relay_offer", "instruction", "relay_end", "image_sources"]  # noqa: Y015
     _WhichOneofArgType_message: _TypeAlias = _typing.Literal["message", b"message"]  # noqa: Y015

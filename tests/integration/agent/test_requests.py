@@ -1,0 +1,69 @@
+"""A request's number goes from the controller into the agent's log."""
+
+from __future__ import annotations
+
+import asyncio
+from dataclasses import replace
+from pathlib import Path
+from typing import Any, cast
+
+import pytest
+from structlog.contextvars import bound_contextvars
+
+from fairlead.agent.v1 import docker_pb2, session_pb2
+from fairlead_agent.docker_calls.conversation import DockerCalls
+from fairlead_agent.docker_calls.permission import Permission
+from fairlead_agent.logs import Lines
+from fairlead_agent.policy import NodePolicy
+from fairlead_testing.api_server import ready_node
+from fairlead_testing.connected_agent import connected
+from fairlead_testing.fake_agent import FakeAgent
+from fairlead_testing.fleet_server import running
+from fairlead_testing.lab_cluster import accepted, lab_spec
+from fairlead_testing.tasks import assignment, service
+from fairlead_wire.docker_calls import RELAY_TARGET
+
+
+async def test_the_agents_lines_name_it(
+    tmp_path: Path, caplog: pytest.LogCaptureFixture, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    caplog.set_level("INFO")
+    monkeypatch.setattr(caplog.handler, "formatter", Lines())
+    calls = {RELAY_TARGET: DockerCalls(cast(Any, None), Permission(NodePolicy().docker, "policy.json"))}
+    show = session_pb2.Instruction(show_assignment=session_pb2.ShowAssignment())
+    async with (
+        running() as server,
+        connected(server.enrolment_endpoint, tmp_path, "etcd:1", token=server.token(), conversations=calls),
+        asyncio.timeout(20),
+    ):
+        await server.event("node-connected")
+        (node_id,) = server.dispatch.sessions.connected()
+        with bound_contextvars(request="r-1"):
+            await server.dispatch.instructions.carry_out(node_id, show, 10)
+        await server.dispatch.instructions.carry_out(node_id, show, 10)
+        with bound_contextvars(request="r-2"):
+            pipe = await server.dispatch.relays.open(node_id, RELAY_TARGET, 10)
+        await pipe.write(docker_pb2.DockerCall(method="ListContainers", caller="anna").SerializeToString())
+        await pipe.read()
+        await pipe.close()
+        server.store.now(lambda repositories: repositories.assignments.put(node_id, assignment(service("etcd"))))
+        server.dispatch.sessions.push(node_id, "r-3")
+        await server.event("task-healthy")
+    assert "instruction show_assignment request=r-1\n" in caplog.text
+    assert "instruction show_assignment\n" in caplog.text
+    assert "ListContainers for anna request=r-2\n" in caplog.text
+    assert "a container of etcd was created and started request=r-3\n" in caplog.text
+
+
+async def test_assignments_name_that_of_their_operation_also_to_who_missed_them() -> None:
+    async with running() as server:
+        node, credentials = ready_node(server, "node-1", wanted_cluster="lab")
+        agent = FakeAgent(server.fleet_endpoint, credentials, node.facts)
+        server.store.now(lambda r: r.operations.put(replace(accepted(r, lab_spec(), server.clock), request_id="r-1")))
+        with bound_contextvars(request="of-who-woke-it"):
+            server.reconciler.wake("lab")
+        for _ in range(2):
+            async with agent.session() as session:
+                await session.hello(agent.facts)
+                message = await session.receive()
+            assert (message.WhichOneof("message"), message.request) == ("assignment", "r-1")
