@@ -137,10 +137,11 @@ def serve(
     # gRPC's own log repeats every failed handshake of every scanner; what matters is logged by us.
     os.environ.setdefault("GRPC_VERBOSITY", "NONE")
     os.umask(0o077)
-    from fairlead_controller.process import logs, setup
+    from fairlead_controller.process import capacity, logs, setup
     from fairlead_controller.process.serve import serve as run_until_told
 
     logs.configure(log_format.value)
+    capacity.make_room()
     key = setup.key_source(key_file, passphrase_file, systemd_credential)
     check_port(registry_port)
     program = registry_program(registry)
