@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass, field
 from enum import StrEnum
+from functools import cached_property
 
 from fairlead_wire.facts import Facts
 
@@ -101,7 +102,11 @@ class Fleet:
     unconfirmed: bool = False
 
     def node(self, node_id: str) -> Node:
-        return next(node for node in self.nodes if node.id == node_id)
+        return self._by_id[node_id]
+
+    @cached_property
+    def _by_id(self) -> dict[str, Node]:
+        return {node.id: node for node in self.nodes}
 
     def claims_of(self, cluster: str) -> tuple[Claim, ...]:
         return tuple(claim for claim in self.claims if claim.cluster == cluster)

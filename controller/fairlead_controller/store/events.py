@@ -5,28 +5,22 @@ from __future__ import annotations
 from dataclasses import replace
 from typing import Any
 
-from sqlmodel import col, delete, func, select
+from sqlmodel import col, delete, func, insert, select
 
 from fairlead_controller.model.event import Event
 from fairlead_controller.store.rows import Repository
 from fairlead_controller.store.tables import EventRow
 
+# Without an object for the row, which would cost several times as much: a large cluster has tens of thousands at once.
+_INSERT = insert(EventRow)
+_TOLD = tuple(name for name in EventRow.model_fields if name != "id")
+
 
 class SqlEvents(Repository):
     def append(self, event: Event, at: float) -> Event:
-        row = EventRow(
-            at=at,
-            kind=event.kind,
-            message=event.message,
-            cluster=event.cluster,
-            node=event.node,
-            component=event.component,
-            cause_id=event.cause_id,
-            principal=event.principal,
-        )
-        self._session.add(row)
-        self._session.flush()
-        return replace(event, id=row.id or 0, at=at)
+        row = {name: getattr(event, name) for name in _TOLD} | {"at": at}
+        (number,) = self._session.connection().execute(_INSERT, row).inserted_primary_key or (0,)
+        return replace(event, id=number, at=at)
 
     def page(self, cluster: str = "", node: str = "", limit: int = 100, before_id: int = 0) -> tuple[Event, ...]:
         wanted = _about(cluster, node)
