@@ -10,7 +10,7 @@ from __future__ import annotations
 import types
 from dataclasses import fields, is_dataclass
 from enum import Enum, IntEnum
-from functools import cache
+from functools import cache, lru_cache
 from typing import Any, TypeAlias, TypeVar, cast, get_args, get_origin, get_type_hints
 
 from google.protobuf.message import Message
@@ -22,24 +22,39 @@ FieldDescriptor: TypeAlias = Any
 EnumDescriptor: TypeAlias = Any
 # Most fields are of these, which are the same on both sides.
 _AS_THEY_ARE = frozenset({str, bytes, int, float, bool})
+Shared: TypeAlias = frozenset[type[Any]]
+"""Types of parts that come again and again: equal ones are converted once, and are one object afterwards."""
+NOTHING: Shared = frozenset()
+_MOST_SHARED = 1024
 
 
-def to_message(value: Any, message_type: type[M]) -> M:
+def to_message(value: Any, message_type: type[M], shared: Shared = NOTHING) -> M:
     """A message with the fields of the dataclass instance `value`. Raises KeyError for a field it lacks."""
     message = message_type()
     for field in fields(value):
-        _put(message, message_type.DESCRIPTOR.fields_by_name[field.name], getattr(value, field.name))
+        _put(message, message_type.DESCRIPTOR.fields_by_name[field.name], getattr(value, field.name), shared)
     return message
 
 
-def from_message(message: Message, value_type: type[T]) -> T:
+def from_message(message: Message, value_type: type[T], shared: Shared = NOTHING) -> T:
     """The dataclass instance with the fields of `message`. Raises KeyError for a field it lacks."""
     descriptors = message.DESCRIPTOR.fields_by_name
     values = {
-        name: _get(getattr(message, name), descriptors[name], hint)
+        name: _get(getattr(message, name), descriptors[name], hint, shared)
         for name, hint in _hints(cast(Any, value_type)).items()
     }
     return value_type(**values)
+
+
+@lru_cache(maxsize=_MOST_SHARED)
+def _shared_message(value: Any, message_type: Any, shared: Shared) -> Any:
+    """Only ever copied into another."""
+    return to_message(value, message_type, shared)
+
+
+@lru_cache(maxsize=_MOST_SHARED)
+def _shared_value(content: bytes, message_type: Any, value_type: Any, shared: Shared) -> Any:
+    return from_message(message_type.FromString(content), value_type, shared)
 
 
 @cache
@@ -54,21 +69,22 @@ def _prefix(enum: EnumDescriptor) -> str:
     return str(enum.values_by_number[0].name).removesuffix("UNSPECIFIED")
 
 
-def _put(message: Message, descriptor: FieldDescriptor, value: Any) -> None:
+def _put(message: Message, descriptor: FieldDescriptor, value: Any, shared: Shared) -> None:
     name = descriptor.name
     if type(value) in _AS_THEY_ARE:
         setattr(message, name, value)
     elif isinstance(value, tuple):
-        getattr(message, name).extend(_wire(descriptor, item) for item in value)
+        getattr(message, name).extend(_wire(descriptor, item, shared) for item in value)
     elif is_dataclass(value):
-        getattr(message, name).CopyFrom(_wire(descriptor, value))
+        getattr(message, name).CopyFrom(_wire(descriptor, value, shared))
     else:
-        setattr(message, name, _wire(descriptor, value))
+        setattr(message, name, _wire(descriptor, value, shared))
 
 
-def _wire(descriptor: FieldDescriptor, value: Any) -> Any:
+def _wire(descriptor: FieldDescriptor, value: Any, shared: Shared) -> Any:
     if descriptor.message_type is not None:
-        return to_message(value, cast(Any, descriptor.message_type)._concrete_class)
+        convert = _shared_message if type(value) in shared else to_message
+        return convert(value, descriptor.message_type._concrete_class, shared)
     if isinstance(value, IntEnum):
         return int(value)
     if isinstance(value, Enum):
@@ -77,22 +93,26 @@ def _wire(descriptor: FieldDescriptor, value: Any) -> Any:
     return value
 
 
-def _get(value: Any, descriptor: FieldDescriptor, hint: Any) -> Any:
+def _get(value: Any, descriptor: FieldDescriptor, hint: Any, shared: Shared) -> Any:
     if hint in _AS_THEY_ARE:
         return value
     if get_origin(hint) is tuple:
         item_hint = get_args(hint)[0]
         if item_hint in _AS_THEY_ARE:
             return tuple(value)
-        return tuple(_plain(item, descriptor, item_hint) for item in value)
-    return _plain(value, descriptor, hint)
+        return tuple(_plain(item, descriptor, item_hint, shared) for item in value)
+    return _plain(value, descriptor, hint, shared)
 
 
-def _plain(value: Any, descriptor: FieldDescriptor, hint: Any) -> Any:
+def _plain(value: Any, descriptor: FieldDescriptor, hint: Any, shared: Shared) -> Any:
     if isinstance(hint, types.UnionType) or not isinstance(hint, type):
         raise TypeError(f"{descriptor.full_name}: {hint} has no wire form")
+    if hint in shared:
+        return _shared_value(
+            value.SerializeToString(), descriptor.message_type._concrete_class, cast(Any, hint), shared
+        )
     if is_dataclass(hint):
-        return from_message(value, hint)
+        return from_message(value, hint, shared)
     if issubclass(hint, IntEnum):
         return hint(value)
     if issubclass(hint, Enum):

@@ -15,6 +15,7 @@ from fairlead.agent.v1 import draining_pb2, enrollment_pb2, images_pb2, inspecti
 from fairlead.agent.v1.enrollment_pb2_grpc import EnrollmentServiceStub
 from fairlead.agent.v1.session_pb2_grpc import CertificateServiceStub, RelayServiceStub, SessionServiceStub
 from fairlead_wire.assignment import Assignment, Increment, Observation, Subject, apply_increment, difference
+from fairlead_wire.assignment_messages import PARTS_OF_TASKS
 from fairlead_wire.channels import Credentials, open_channel
 from fairlead_wire.codec import from_message, to_message
 from fairlead_wire.draining import PodLeft
@@ -116,7 +117,7 @@ class FakeSession:
 
     def take(self, message: session_pb2.Assignment) -> None:
         held = self.held if message.type == INCREMENTAL else Assignment()
-        self.held = apply_increment(held, from_message(message, Increment))
+        self.held = apply_increment(held, from_message(message, Increment, PARTS_OF_TASKS))
 
     async def heartbeat(self, usage: Usage | None = None) -> None:
         told = to_message(usage, session_pb2.Usage) if usage else None

@@ -12,10 +12,11 @@ from fairlead_controller.store.mirror import Mirror, Mirrored
 from fairlead_controller.store.rows import Repository
 from fairlead_controller.store.sealing import Sealer
 from fairlead_controller.store.tables import AssignmentRow
-from fairlead_wire.assignment import Assignment, normalised
-from fairlead_wire.assignment_messages import assignment_of, whole_message
+from fairlead_wire.assignment import Assignment, FileSpec, normalised
+from fairlead_wire.assignment_messages import PARTS_OF_TASKS, assignment_of, whole_message
 
 NOTHING = Assignment()
+_ON_MANY_NODES = PARTS_OF_TASKS | {FileSpec}
 _SEALED = select(AssignmentRow.sealed).where(AssignmentRow.node_id == bindparam("node"))
 
 
@@ -63,7 +64,7 @@ def encoded(assignment: Assignment) -> bytes:
 
 
 def decoded(content: bytes) -> Assignment:
-    return assignment_of(session_pb2.Assignment.FromString(content))
+    return assignment_of(session_pb2.Assignment.FromString(content), _ON_MANY_NODES)
 
 
 def _owner(node_id: str) -> str:

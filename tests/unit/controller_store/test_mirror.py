@@ -9,13 +9,15 @@ from pathlib import Path
 
 import pytest
 
+from fairlead_controller.store.assignments import decoded, encoded
 from fairlead_controller.store.keys import KeySource
 from fairlead_controller.store.mirror import KEPT
 from fairlead_controller.store.port import Repositories, Store
 from fairlead_controller.store.sqlite_store import SqliteStore
 from fairlead_testing.planning import node
 from fairlead_testing.stores import statements
-from fairlead_wire.assignment import Assignment
+from fairlead_testing.tasks import assignment, service
+from fairlead_wire.assignment import Assignment, FileSpec
 
 
 def enrol(number: int) -> Callable[[Repositories], None]:
@@ -80,3 +82,11 @@ async def test_a_slow_reader_sees_the_state_at_which_it_began(data: Path, key: K
     written.set()
     assert (await reading, await store.read(look)) == ((1, 1), (2 * KEPT, 2 * KEPT))
     await store.close()
+
+
+def test_what_stored_assignments_have_in_common_is_kept_once() -> None:
+    written = [assignment(service("a"), service("b", port=port), FileSpec.of("/zone", "text")) for port in (1, 2)]
+    one, other = (decoded(encoded(each)) for each in written)
+    assert [one, other] == written
+    assert one.tasks[0] is other.tasks[0]
+    assert one.files[0] is other.files[0]

@@ -4,7 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
-from ipaddress import IPv4Network, ip_address
+from functools import lru_cache
+from ipaddress import IPv4Address, IPv4Network, ip_address
 
 from fairlead_controller.model.addons import LOAD_BALANCER, NETWORK_POLICIES
 from fairlead_controller.model.node import Node
@@ -149,7 +150,8 @@ def _is_attached(route: Route, own: str) -> bool:
 
 def _others_hidden(name: str, wanted: IPv4Network, others: Iterable[Node]) -> Iterator[Fault]:
     """Servers of other clusters, which are asked for themselves when they join this one."""
-    hidden = [f"{node.name} ({node.address})" for node in others if _is_in(wanted, node.address)]
+    inside = range(int(wanted.network_address), int(wanted.broadcast_address) + 1)
+    hidden = [f"{node.name} ({node.address})" for node in others if _number(node.address) in inside]
     if hidden:
         more = f" and {len(hidden) - 3} more" if len(hidden) > 3 else ""
         yield warning(
@@ -157,6 +159,15 @@ def _others_hidden(name: str, wanted: IPv4Network, others: Iterable[Node]) -> It
             "here don't reach them.",
             f"{_another(name).rstrip('.')}, unless none has to.",
         )
+
+
+@lru_cache(maxsize=16384)
+def _number(host: str) -> int:
+    """Of an IPv4 address, else -1. Each server that joins is held against all others."""
+    try:
+        return int(IPv4Address(host))
+    except ValueError:
+        return -1
 
 
 def _is_in(network: IPv4Network, host: str) -> bool:
