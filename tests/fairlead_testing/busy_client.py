@@ -1,6 +1,7 @@
 """A client that lists, watches and writes all the while, and counts: a program by itself, so that servers run it too.
 
 By its input it is told, as JSON: `servers` (name → https URL), `authority`, `certificate` and `key` (PEM), `seconds`.
+That is one line; when the input is closed, it ends at once.
 Its output is one JSON object: server → what → figures. It needs a namespace `busy`.
 
 A write counts until it is done, whatever it takes of new tries: that is what somebody waits for.
@@ -10,6 +11,7 @@ from __future__ import annotations
 
 import http.client
 import json
+import os
 import ssl
 import sys
 import tempfile
@@ -146,8 +148,14 @@ def context(told: dict[str, Any]) -> ssl.SSLContext:
     return made
 
 
+def end_with_input() -> None:
+    os.read(sys.stdin.fileno(), 1)
+    os._exit(1)
+
+
 def main() -> None:
-    told = json.load(sys.stdin)
+    told = json.loads(sys.stdin.readline())
+    threading.Thread(target=end_with_input, daemon=True).start()
     secure, began = context(told), time.monotonic()
     end, run = began + told["seconds"], str(int(time.time()))
     found: dict[str, dict[str, Figures]] = {}

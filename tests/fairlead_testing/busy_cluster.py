@@ -6,12 +6,13 @@ import base64
 import json
 import subprocess
 import time
-from collections.abc import Iterable, Mapping
+from collections.abc import Mapping, Sequence
 from pathlib import Path
-from typing import Any
+from typing import Any, Self
 
 import yaml
 
+from fairlead_cli.lab.wait import until
 from fairlead_testing import busy_client
 from fairlead_testing.bare_servers import APPLY_SECONDS, BareServers
 
@@ -25,7 +26,10 @@ _ETCDCTL = """docker exec fairlead-etcd /usr/local/bin/etcdctl --endpoints=https
 
 
 class BusyClient:
-    """Writes, lists and watches from a server, by each of these ways, for so many seconds."""
+    """Writes, lists and watches from a server, by each of these ways, for so many seconds.
+
+    It ends with its `with` block at the latest.
+    """
 
     def __init__(self, servers: BareServers, node: str, ways: Mapping[str, str], seconds: float) -> None:
         told = _kubeconfig_parts(servers.lab.kubeconfig) | {"servers": dict(ways), "seconds": seconds}
@@ -33,9 +37,21 @@ class BusyClient:
         python = ["/opt/fairlead/bin/python", "-c", _CLIENT]
         self._running = subprocess.Popen([*words, *python], stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True)
         assert self._running.stdin is not None
-        self._running.stdin.write(json.dumps(told))
-        self._running.stdin.close()
-        self._running.stdin = None
+        self._running.stdin.write(json.dumps(told) + "\n")
+        self._running.stdin.flush()
+        self._input, self._running.stdin = self._running.stdin, None  # or `communicate` would close it
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, *failure: object) -> None:
+        """It ends with its input: no signal gets through `docker exec`."""
+        self._input.close()
+        with self._running:
+            try:
+                self._running.wait(timeout=10)
+            except subprocess.TimeoutExpired:
+                self._running.kill()
 
     def found(self) -> Found:
         """What came of it, once its time is over."""
@@ -64,13 +80,14 @@ def members(servers: BareServers, node: str) -> list[str]:
     return sorted(member["name"] for member in told if not member.get("isLearner"))
 
 
-def leader(servers: BareServers, nodes: Iterable[str]) -> str:
-    """Whose member leads the others."""
-    for node in nodes:
+def leader(servers: BareServers, nodes: Sequence[str]) -> str:
+    """Whose member leads the others; an election is waited for."""
+
+    def leads(node: str) -> bool:
         told = json.loads(servers.shell(node, f"{_ETCDCTL} endpoint status"))[0]["Status"]
-        if told["header"]["member_id"] == told["leader"]:
-            return node
-    raise AssertionError("nobody leads")
+        return bool(told["header"]["member_id"] == told.get("leader"))
+
+    return until(lambda: next(filter(leads, nodes), ""), what="a member of etcd leads", timeout=30, advice=lambda: "")
 
 
 def wait_until_ready(servers: BareServers, seconds: float = 180) -> None:

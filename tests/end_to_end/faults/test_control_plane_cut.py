@@ -57,12 +57,12 @@ def test_a_control_plane_dies_in_silence(three: Three, role: str) -> None:
     healthy = [node for node in three.control_planes if node != dead]
     ways = PROXY | {"address": f"https://{three.address}:6443"}
     ways |= {node: f"https://{three.servers.address(node)}:6443" for node in healthy}
-    client = BusyClient(three.servers, three.servers.nodes[3], ways, BEFORE + CUT + AFTER)
-    time.sleep(BEFORE)  # what is measured is a stretch of time
-    with silently_cut(dead):
-        time.sleep(CUT)
-        assert sum(three.holds_address(node) for node in healthy) == 1
-    found = client.found()
+    with BusyClient(three.servers, three.servers.nodes[3], ways, BEFORE + CUT + AFTER) as client:
+        time.sleep(BEFORE)  # what is measured is a stretch of time
+        with silently_cut(dead):
+            time.sleep(CUT)
+            assert sum(three.holds_address(node) for node in healthy) == 1
+        found = client.found()
     print(f"\n{role} {dead} cut, address was on {holder}\n{json.dumps(found)}")
     for way in ways:
         # Who has asked the dead server itself hears from nobody that it is dead: it waits as long as it is patient.

@@ -27,13 +27,13 @@ def grown() -> Iterator[BareServers]:
 def watch_while(servers: BareServers, node: str, what: str, change: list[str] | str) -> None:
     """No request fails that its client repeats once, whatever this changes."""
     wait_until_ready(servers)
-    client = BusyClient(servers, node, PROXY, CHANGE_SECONDS)
-    if isinstance(change, str):
-        apply(servers, change)
-    else:
-        done = servers.fairlead(*change, timeout=APPLY_SECONDS)
-        assert done.ok, done.output + done.errors
-    found = client.found()["api-proxy"]
+    with BusyClient(servers, node, PROXY, CHANGE_SECONDS) as client:
+        if isinstance(change, str):
+            apply(servers, change)
+        else:
+            done = servers.fairlead(*change, timeout=APPLY_SECONDS)
+            assert done.ok, done.output + done.errors
+        found = client.found()["api-proxy"]
     print(f"\n{what}: {json.dumps(found)}")
     for kind in ("write", "write kept"):
         assert found[kind]["done"] > CHANGE_SECONDS
@@ -72,11 +72,11 @@ def masters_of(servers: BareServers) -> list[str]:
 def watch_while_dead(servers: BareServers, dead: str) -> None:
     """The cluster is degraded, so nothing is waited for first."""
     alive = next(node for node in reversed(servers.nodes) if node != dead)
-    client = BusyClient(servers, alive, PROXY, CHANGE_SECONDS)
-    done = servers.fairlead("node", "replace", dead, "--yes", dead, timeout=APPLY_SECONDS)
-    assert done.ok, done.output + done.errors
-    # People's kubeconfig may have named the one that died.
-    servers.fairlead("kubeconfig", servers.lab.name, "--out", str(servers.lab.kubeconfig))
-    found = client.found()["api-proxy"]
+    with BusyClient(servers, alive, PROXY, CHANGE_SECONDS) as client:
+        done = servers.fairlead("node", "replace", dead, "--yes", dead, timeout=APPLY_SECONDS)
+        assert done.ok, done.output + done.errors
+        # People's kubeconfig may have named the one that died.
+        servers.fairlead("kubeconfig", servers.lab.name, "--out", str(servers.lab.kubeconfig))
+        found = client.found()["api-proxy"]
     print(f"\n{dead} replaced: {json.dumps(found)}")
     assert found["write"]["tries"] <= 2, found["write"]
