@@ -9,13 +9,25 @@ import logging
 from collections.abc import Collection
 from pathlib import Path
 
-from fairlead_agent.runtime.port import Runtime, RuntimeFailure
+from fairlead_agent.runtime.port import EngineAway, Runtime, RuntimeFailure
+from fairlead_wire.assignment import Assignment
+from fairlead_wire.references import repository
+from fairlead_wire.task_images import addon_images, further_images
 from fairlead_wire.whole_files import read_or_empty, remove_file, write_private
 
 FOLDER = "images"
 MOST_BYTES = 16 << 20
-"""The pause image has less than one. One that is larger is not copied: it would be held in memory."""
+"""The pause image has less than one, busybox five. One that is larger is not copied: it would be held in memory."""
+AGAIN_SECONDS = 600.0
+"""After a copy that failed: Docker writes the whole image out for each try."""
+SHELL = "docker.io/library/busybox"
+"""Its pods make the folder of a volume and end. No add-on looks ill without it, but claims stay pending."""
 _log = logging.getLogger(__name__)
+
+
+def worth_a_copy(assignment: Assignment) -> tuple[str, ...]:
+    of_tasks = (reference for task in assignment.tasks for reference in further_images(task))
+    return (*of_tasks, *(reference for reference in addon_images(assignment) if repository(reference) == SHELL))
 
 
 class ImageCopies:
@@ -23,14 +35,17 @@ class ImageCopies:
 
     def __init__(self, runtime: Runtime, state: Path) -> None:
         self._runtime, self._folder = runtime, state / FOLDER
+        self._not_before: dict[str, float] = {}
 
     async def keep(self, reference: str) -> None:
         """Copies an image that is here, once."""
-        path = self._path(reference)
+        path, now = self._path(reference), asyncio.get_running_loop().time()
         try:
-            if not path.exists():
+            if not path.exists() and now >= self._not_before.get(reference, now):
                 await asyncio.to_thread(write_private, path, await self._runtime.save_image(reference, MOST_BYTES))
         except (OSError, RuntimeFailure) as failure:
+            if not isinstance(failure, EngineAway):
+                self._not_before[reference] = now + AGAIN_SECONDS
             _log.warning("there is no copy of %s, for the case that it is removed: %s", reference, failure)
 
     async def bring_back(self, reference: str) -> bool:

@@ -16,7 +16,7 @@ from typing import Protocol
 
 from fairlead.agent.v1 import images_pb2
 from fairlead_agent.effects import HostFailure
-from fairlead_agent.images.copies import ImageCopies
+from fairlead_agent.images.copies import ImageCopies, worth_a_copy
 from fairlead_agent.images.sources import KnownSources, Offered
 from fairlead_agent.machine.view import Memory
 from fairlead_agent.runtime.failures import not_pulled
@@ -106,7 +106,7 @@ class Fetching:
     async def ensure(self, reference: str) -> None:
         """The image is here when this returns. Raises NoSuchImage with all that was tried; EngineAway."""
         async with self._alone(reference):
-            if await self._runtime.has_image(reference):
+            if await self._is_at_hand(reference):
                 return
             tries = await self._from_fleet(reference)
             if tries is not None:
@@ -118,7 +118,10 @@ class Fetching:
 
         Nothing is raised: without them the program asks the registries that their names say, as it would anyway.
         """
-        for reference in further_images(task):
+        await self._try_to_have(further_images(task))
+
+    async def _try_to_have(self, references: Sequence[str]) -> None:
+        for reference in references:
             if not self._refusal(reference):
                 with suppress(TimeoutError, RuntimeFailure):
                     async with asyncio.timeout(BESIDE_SECONDS), self._alone(reference):
@@ -126,22 +129,25 @@ class Fetching:
 
     async def _have(self, reference: str) -> None:
         """The image and a copy of it are here, if that can be had without its own registry."""
-        here = await self._runtime.has_image(reference)
-        if not here and not (self._copies and await self._copies.bring_back(reference)):
+        if not await self._is_at_hand(reference):
             if self._known.newest.offered(reference) is None or await self._from_fleet(reference) is not None:
                 return
             await self._came(reference)
         if self._copies:
             await self._copies.keep(reference)
 
+    async def _is_at_hand(self, reference: str) -> bool:
+        """Whether Docker has it, or has now got it back from its copy."""
+        here = await self._runtime.has_image(reference)
+        return here or (self._copies is not None and await self._copies.bring_back(reference))
+
     async def keep_beside(self, memory: Callable[[], Memory]) -> None:
-        """Endless: gets the same again for each task that is held, where a clean-up has taken it away."""
+        """Endless: gets those that no container keeps again, where a clean-up has taken them away."""
         while True:
-            tasks = memory().assignment.tasks
-            for task in tasks:
-                await self.beside(task)
+            references = worth_a_copy(memory().assignment)
+            await self._try_to_have(references)
             if self._copies:
-                await self._copies.forget_others([name for task in tasks for name in further_images(task)])
+                await self._copies.forget_others(references)
             await asyncio.sleep(LOOK_SECONDS)
 
     async def _from_fleet(self, reference: str) -> list[Try] | None:

@@ -1,10 +1,17 @@
 FROM debian:trixie-slim
 ARG SOURCE_DATE_EPOCH
-# On Debian's base, which servers hold anyway. Its links come first in PATH.
+# With what tells a bundle of its licences. The C library is linked into it.
 RUN apt-get update \
- && apt-get install -y --no-install-recommends busybox \
- && find /var/log -type f -delete \
- && rm -rf /var/lib/apt/lists/* /var/cache/apt/* /var/cache/ldconfig/* \
- && busybox --install -s /usr/local/bin \
- && ln -sf busybox /bin/sh
+ && apt-get install -y --no-install-recommends busybox-static \
+ && mkdir -p /small/bin /small/etc /small/var/lib/dpkg \
+ && mkdir -m 1777 /small/tmp \
+ && cp /usr/bin/busybox /small/bin/ \
+ && for name in $(busybox --list | grep -vx busybox); do ln -s busybox "/small/bin/$name"; done \
+ && cp --parents /etc/passwd /etc/group /usr/share/doc/busybox-static/copyright /usr/share/doc/libc6/copyright \
+      /usr/share/common-licenses/GPL-2 /usr/share/common-licenses/LGPL-2.1 /small \
+ && dpkg-query --status busybox-static libc6 > /small/var/lib/dpkg/status
+
+# As small as upstream's, so that agents can keep a copy of it.
+FROM scratch
+COPY --from=0 /small /
 CMD ["sh"]

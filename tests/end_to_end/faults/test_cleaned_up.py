@@ -1,15 +1,26 @@
 """`docker system prune -af`, which people run when a disk is full: pods start afterwards as they did before.
 
-No registry that this lab reaches has the image with which each pod begins.
+No registry that this lab reaches has the image with which each pod begins, or the one that makes volumes.
 """
 
 from __future__ import annotations
 
+from fairlead_testing.cloud import Person, claim, pod
 from fairlead_testing.fault_lab import FaultLab, Runs, ids
 from fairlead_wire.task_images import ADDON_IMAGES
 
 PRUNE = "docker system prune --all --force"
 PAUSE = "docker image ls --format '{{.Repository}}' | grep -q pause"
+
+
+def test_a_claim_gets_its_volume_after_a_clean_up(lab: FaultLab, before: Runs) -> None:
+    lab.until(lambda: lab.holds("test $(ls /var/lib/fairlead/images/*.tar | wc -l) = 2"), "there are both copies")
+    lab.until(lambda: lab.holds(f"{PRUNE} | grep 'untagged: busybox'"), "it is removed")
+    me = Person(lab.lab, "default")
+    me.make(claim("after"), pod("with-claim", claim="after"))
+    me("delete", "pod/with-claim", "pvc/after")
+    lab.until(lambda: not me("get", "persistentvolumes", "-o=name"), "the volume goes")
+    assert ids(lab.until_well()) == ids(before)
 
 
 def test_a_clean_up_of_docker_takes_nothing_that_pods_need(lab: FaultLab, before: Runs) -> None:

@@ -11,7 +11,7 @@ import pytest
 
 from fairlead.agent.v1 import images_pb2
 from fairlead_agent.effects import HostFailure
-from fairlead_agent.images.copies import ImageCopies
+from fairlead_agent.images.copies import AGAIN_SECONDS, ImageCopies, worth_a_copy
 from fairlead_agent.images.fetching import LOOK_SECONDS, Fetching
 from fairlead_agent.images.sources import KnownSources
 from fairlead_agent.machine.view import Memory
@@ -19,7 +19,9 @@ from fairlead_agent.runtime.port import EngineAway, NoSuchImage
 from fairlead_testing.fake_runtime import FakeRuntime
 from fairlead_testing.tasks import assignment
 from fairlead_testing.virtual_time import virtually
+from fairlead_wire.assignment import FileSpec
 from fairlead_wire.task import TaskSpec
+from fairlead_wire.task_images import ADDON_IMAGES
 
 ETCD, KUBELET = "registry.k8s.io/etcd:3.7.3-0", "fairlead/kubelet:v1.37.2"
 PAUSE = "registry.k8s.io/pause:3.10.2"
@@ -256,6 +258,33 @@ async def test_it_comes_back_without_any_registry(tmp_path: Path) -> None:
     runtime.images.clear()
     await fetching.beside(CRI)
     assert runtime.images == set(), "nobody needed it, so it was not kept"
+
+
+async def test_of_the_images_of_addons_the_shell_that_makes_volumes_comes_back(tmp_path: Path) -> None:
+    shell, large = "docker.io/library/busybox:1.37", "docker.io/library/traefik:3"
+    held = assignment(CRI, FileSpec.of(ADDON_IMAGES, f"{shell}\n{large}\n"))
+    assert worth_a_copy(held) == (PAUSE, shell)
+    runtime = FakeRuntime([shell])
+    copies = ImageCopies(runtime, tmp_path)
+    await copies.keep(shell)
+    runtime.images.clear()
+    await Fetching(runtime, copies=copies).ask(shell)
+    assert runtime.images == {shell}
+
+
+def test_an_image_that_is_too_large_for_a_copy_is_not_read_at_each_look(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    async def main() -> None:
+        runtime = FakeRuntime([PAUSE])
+        copies = ImageCopies(runtime, tmp_path)
+        for seconds, tries in ((0, 1), (LOOK_SECONDS, 1), (AGAIN_SECONDS, 2)):
+            await asyncio.sleep(seconds)
+            await copies.keep(PAUSE)
+            assert runtime.calls.count(f"save_image {PAUSE}") == tries
+
+    monkeypatch.setattr("fairlead_agent.images.copies.MOST_BYTES", 1)
+    virtually(main())
 
 
 async def test_and_is_left_to_the_program_where_the_fleet_does_not_give_it() -> None:
