@@ -14,6 +14,8 @@ class Edition(IntEnum):
     FIRST = 1
     ORDINARY_SERVERS = 2
     """Pods see the server's own folders."""
+    LIGHT_ADDONS = 3
+    """The pods of add-ons keep apart, and hold less memory."""
 
 
 NEWEST = max(Edition)

@@ -7,6 +7,7 @@ from ipaddress import ip_address, ip_network
 import pytest
 
 from fairlead_agent.policy import NodePolicy
+from fairlead_controller.model.edition import Edition
 from fairlead_controller.model.node_images import NodeImages
 from fairlead_controller.plan import images, images_ahead
 from fairlead_controller.plan.addons.health import addons_seen
@@ -71,6 +72,26 @@ def test_each_image_of_their_pods_is_brought_to_workers_and_allowed_there():
     assert len(pods) == 8
     assert all(any(name.endswith(pod["containers"][0]["image"]) for name in needed) for pod in pods)
     assert {*map(NodePolicy().image_refusal, needed), *map(NodePolicy().refusal, world.held[SECOND].tasks)} == {""}
+
+
+def test_each_single_pod_would_rather_be_apart_from_all_others_and_most_from_its_own_kind():
+    single = [each for each in objects(living(addons=ALL)).values() if each.get("kind") == "Deployment"]
+    names = [(each["metadata"]["namespace"], *each["spec"]["selector"]["matchLabels"].values()) for each in single]
+    for name, each in zip(names, single, strict=True):
+        [(how, wishes)] = each["spec"]["template"]["spec"]["affinity"]["podAntiAffinity"].items()
+        terms = [(wish["podAffinityTerm"], wish["weight"]) for wish in wishes]
+        weights = {(*term["namespaces"], *term["labelSelector"]["matchLabels"].values()): n for term, n in terms}
+        assert how.startswith("preferred")
+        assert weights.keys() == set(names)
+        assert weights.pop(name) > sum(weights.values())
+
+
+@pytest.mark.parametrize("edition", Edition)
+def test_a_newer_controller_alone_replaces_no_pod_to_save_memory(edition):
+    world = World((node(1),), replace(cluster(addons=ALL), born_with_addons=True, edition=edition))
+    world.run()
+    text = json.dumps(objects(world))
+    assert {"GOGC" in text, "podAntiAffinity" in text} == {edition >= Edition.LIGHT_ADDONS}
 
 
 def test_an_addon_waits_until_every_node_has_its_images():

@@ -7,8 +7,9 @@ from dataclasses import dataclass
 from functools import lru_cache
 
 from fairlead_controller.model import addons
+from fairlead_controller.model.edition import Edition
 from fairlead_controller.plan import certificates
-from fairlead_controller.plan.addons import ingress, load_balancer, manifests, metrics, storage, tenants
+from fairlead_controller.plan.addons import ingress, load_balancer, manifests, memory, metrics, storage, tenants
 from fairlead_controller.plan.context import ClusterContext, NodeContext
 from fairlead_controller.plan.kinds import (
     Document,
@@ -63,9 +64,15 @@ ADDONS: Mapping[str, Addon] = {
 def addon_objects(cluster: ClusterContext, nodes: Sequence[NodeContext]) -> tuple[ObjectSpec, ...]:
     """Those of all add-ons that the cluster has, each marked with its owner; people's own come last."""
     chosen = (name for name in ADDONS if name in cluster.addons)
-    documents = [annotate(each, {OWNER: name}) for name in chosen for each in ADDONS[name].build(cluster, nodes)]
+    documents = [annotate(each, {OWNER: name}) for name in chosen for each in _build(ADDONS[name], cluster, nodes)]
     defined = find_definitions(documents)
     return tuple(to_object(each, defined) for each in documents)
+
+
+def _build(addon: Addon, cluster: ClusterContext, nodes: Sequence[NodeContext]) -> Iterable[Document]:
+    documents = addon.build(cluster, nodes)
+    is_light = addon.images and cluster.cluster.edition >= Edition.LIGHT_ADDONS
+    return map(memory.lighten, documents) if is_light else documents
 
 
 @lru_cache(maxsize=64)
