@@ -251,7 +251,7 @@ def test_from_the_first_release_no_file_is_lost(lab: FolderLab) -> None:
         database.execute("UPDATE revision SET edition = ?", (Edition.FIRST,))
     lab.start_controller()
     entrypoint = "docker inspect --format '{{.Path}}' fairlead-kubelet"
-    lab.until(lambda: "nsenter" not in lab.on_server(entrypoint), "the kubelet is that of the first release")
+    lab.until(lambda: lab.holds(f"{entrypoint} | grep kubelet | grep -v nsenter"), "it is the first release's kubelet")
     lab.until_well()
     lab.create(pod(OLD, ends=False))
     lab.kubectl("wait", "--for=condition=Ready", "pod/old", "--timeout=60s", timeout=70)
