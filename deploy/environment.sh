@@ -8,5 +8,6 @@ if ! python3 -c 'import ensurepip, sys; sys.exit(sys.version_info < (3, 11))' 2>
 fi
 [ -x "$venv/bin/python" ] || { echo "Making $venv"; python3 -m venv "$venv"; }
 echo "Installing the locked dependencies (a minute the first time)"
-"$venv/bin/python" -m pip install --quiet --disable-pip-version-check --require-hashes -r constraints.txt
+# The lock has them all; older releases of pip take a dependency with an extra for one that it lacks.
+"$venv/bin/python" -m pip install --quiet --disable-pip-version-check --require-hashes --no-deps -r constraints.txt
 "$venv/bin/python" -m pip install --quiet --disable-pip-version-check --no-deps --no-build-isolation -e .

@@ -13,6 +13,7 @@ from hatchling.builders.hooks.plugin.interface import BuildHookInterface
 SHIPPED = (
     "deploy/images",
     "deploy/lab",
+    "deploy/monitoring",
     "deploy/systemd",
     "nginx-test-pod.yaml",
     "pyproject.toml",

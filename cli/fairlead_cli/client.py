@@ -56,6 +56,9 @@ SERVICES = {
     "docker": "docker/DockerService",
     "images": "images/ImageService",
     "registries": "registries/RegistryService",
+    "people": "people/PeopleService",
+    "audit": "audit/AuditService",
+    "web": "web/WebService",
 }
 """Attribute of a client → file and service of fairlead.api.v1."""
 

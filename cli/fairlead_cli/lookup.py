@@ -2,8 +2,11 @@
 
 from __future__ import annotations
 
-from fairlead.api.v1 import clusters_pb2, nodes_pb2
-from fairlead_cli.client import Client
+from collections.abc import Iterable
+
+from fairlead.api.v1 import clusters_pb2, concerns_pb2, fleet_pb2, nodes_pb2
+from fairlead_cli.client import UNKNOWN_THERE, Client
+from fairlead_wire.errors import FairleadError
 
 
 async def get_cluster(client: Client, name: str) -> clusters_pb2.Cluster:
@@ -22,5 +25,15 @@ async def list_waiting(client: Client) -> list[nodes_pb2.WaitingServer]:
 
 
 async def list_nodes(client: Client, cluster: str = "") -> list[nodes_pb2.Node]:
-    request = nodes_pb2.ListNodesRequest(cluster=f"clusters/{cluster}" if cluster else "")
+    request = nodes_pb2.ListNodesRequest(cluster=f"clusters/{cluster}" if cluster else "", page_size=1000)
     return await client.pages(client.nodes.ListNodes, request, "nodes")
+
+
+async def list_concerns(client: Client, clusters: Iterable[clusters_pb2.Cluster]) -> list[concerns_pb2.Concern]:
+    """From a controller that is too old to list them, those that these clusters have."""
+    try:
+        return await client.pages(client.fleet.ListConcerns, fleet_pb2.ListConcernsRequest(page_size=1000), "concerns")
+    except FairleadError as error:
+        if error.code != UNKNOWN_THERE:
+            raise
+        return [concern for cluster in clusters for concern in cluster.concerns]

@@ -15,6 +15,7 @@ ROOT = IN_A_WHEEL if IS_INSTALLED else HERE.parents[1]
 RECIPES = Path("deploy/images")
 SPEC = ROOT / "deploy" / "lab" / "cluster.yaml"
 RUNTIME = ROOT / "deploy" / "lab" / "oci-runtime"
+MONITORING = ROOT / "deploy" / "monitoring"
 UNITS = ROOT / "deploy" / "systemd"
 JOIN = UNITS / "join.sh"
 FIRST_BOOT = UNITS / "first-boot.sh"

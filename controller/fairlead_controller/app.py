@@ -22,6 +22,7 @@ from fairlead_controller.config import (
     FLEET_PORT,
     REGISTRY_PORT,
     Serving,
+    WebPort,
     check_port,
     default_context,
     registry_program,
@@ -128,6 +129,16 @@ def serve(
         typer.Option(metavar="PROGRAM", help="The CNCF registry, for nodes' images; by default `registry` in PATH."),
     ] = "",
     registry_port: Annotated[int, typer.Option(help="Where nodes get images from it.")] = REGISTRY_PORT,
+    web_port: Annotated[
+        int, typer.Option(help="A port for the dashboard and /metrics, such as 7074; `fairlead web` needs none.")
+    ] = 0,
+    web_host: Annotated[str, typer.Option(metavar="HOST", help="How browsers reach it; as `init` was told.")] = "",
+    web_certificate: Annotated[
+        Path | None, typer.Option(metavar="FILE", help="Your own certificate for it, PEM; read anew as it changes.")
+    ] = None,
+    web_key: Annotated[
+        Path | None, typer.Option(metavar="FILE", help="Its key, if that is not in the same file.")
+    ] = None,
     log_format: Annotated[LogForm, typer.Option(help="For people or for machines.")] = LogForm.CONSOLE,
     key_file: KeyFile = None,
     passphrase_file: PassphraseFile = None,
@@ -145,7 +156,15 @@ def serve(
     key = setup.key_source(key_file, passphrase_file, systemd_credential)
     check_port(registry_port)
     program = registry_program(registry)
-    serving = Serving(data, listen, enrol_port, fleet_port, program, registry_port)
+    serving = Serving(
+        data,
+        listen,
+        enrol_port,
+        fleet_port,
+        program,
+        registry_port,
+        WebPort(web_port, web_host, web_certificate, web_key),
+    )
     asyncio.run(run_until_told(serving, key, system_clock()))
 
 
@@ -186,6 +205,8 @@ def restore(
         typer.echo(f"The database that was there is kept as {done.replaced}.")
     if done.revoked:
         typer.echo(f"{done.revoked} join token(s) that may have been used since are revoked.")
+    if not done.knows_revoked:
+        typer.echo("Who was revoked after this backup was made can call again: repeat `fairlead user revoke` for them.")
     typer.echo(f"Next: fairlead-controller serve --data {data}")
     typer.echo("Then: fairlead fleet show, and fairlead fleet confirm; until then nothing is changed anywhere.")
 

@@ -26,6 +26,22 @@ LogFormat = Literal["console", "json"]
 
 
 @dataclass(frozen=True)
+class WebPort:
+    """The dashboard's own port, 0 for none. Without a `certificate` the controller makes one for `host`."""
+
+    port: int = 0
+    host: str = ""
+    certificate: Path | None = None
+    key: Path | None = None
+
+    def __post_init__(self) -> None:
+        if not self.port and (self.host or self.certificate or self.key):
+            raise Invalid("The dashboard has no port that these options could be for.", "Say --web-port 7074 too.")
+        if self.key and not self.certificate:
+            raise Invalid("--web-key is the key of a certificate, and none is given.", "Say --web-certificate too.")
+
+
+@dataclass(frozen=True)
 class Serving:
     """What `serve` needs. Ports of 0 are those that `init` wrote down; `registry`: the program, None for none."""
 
@@ -35,6 +51,7 @@ class Serving:
     fleet_port: int = 0
     registry: Path | None = None
     registry_port: int = REGISTRY_PORT
+    web: WebPort = WebPort()
 
 
 def registry_program(given: str) -> Path | None:

@@ -8,9 +8,12 @@ import ssl
 
 from cryptography import x509
 from cryptography.hazmat.primitives.serialization import Encoding
+from cryptography.x509.oid import NameOID
 
 from fairlead_wire.errors import Refused, Unreachable
 from fairlead_wire.identity import public_key_digest
+
+_AUTHORITY_PREFIX = "Fairlead fleet "
 
 
 async def fetch_authority(endpoint: str, expected_digest: bytes, timeout: float = 10.0) -> bytes:
@@ -51,3 +54,10 @@ def _served_chain(host: str, port: int, timeout: float) -> list[bytes]:
 def _der_of(certificate: object) -> bytes:
     encoded = certificate.public_bytes(2)  # type: ignore[attr-defined]  # 2 is _ssl.ENCODING_DER
     return bytes(encoded)
+
+
+def fleet_of(authority: bytes) -> str:
+    """The fleet's identifier, from its authority's certificate (PEM)."""
+    subject = x509.load_pem_x509_certificate(authority).subject
+    names = subject.get_attributes_for_oid(NameOID.COMMON_NAME)
+    return "".join(str(item.value) for item in names).removeprefix(_AUTHORITY_PREFIX)

@@ -25,10 +25,26 @@ class Role(StrEnum):
 
 @dataclass(frozen=True)
 class Principal:
-    """A name (for agents the node's identifier) and a role, taken from a verified certificate."""
+    """A name (for agents the node's identifier) and a role, taken from a verified certificate.
+
+    `clusters`: the only ones that the role counts for, none for the whole fleet. `epoch`: rises with each revocation of
+    the name, and what has a lower one is void. `invited`: the certificate is short, and renewed as it is used.
+    """
 
     name: str
     role: Role
+    clusters: tuple[str, ...] = ()
+    epoch: int = 0
+    invited: bool = False
+
+    def reaches(self, cluster: str) -> bool:
+        """Whether the role counts for this cluster; "" is for what is in none."""
+        return not self.clusters or cluster in self.clusters
+
+
+PEOPLE = (Role.VIEWER, Role.OPERATOR, Role.ADMIN)
+"""From the lowest to the highest."""
+_CLUSTER, _EPOCH, _INVITED = NameOID.ORGANIZATIONAL_UNIT_NAME, NameOID.GENERATION_QUALIFIER, NameOID.TITLE
 
 
 def seed_name(node_id: str) -> str:
@@ -76,8 +92,20 @@ def public_key_digest(certificate: x509.Certificate) -> bytes:
 
 def principal_of(certificate: x509.Certificate) -> Principal | None:
     """The principal of a fleet certificate, None if it has no known role."""
-    names = certificate.subject.get_attributes_for_oid(NameOID.COMMON_NAME)
-    organizations = certificate.subject.get_attributes_for_oid(NameOID.ORGANIZATION_NAME)
-    if len(names) != 1 or len(organizations) != 1 or organizations[0].value not in set(Role):
+    subject = certificate.subject
+
+    def read(attribute: x509.ObjectIdentifier) -> tuple[str, ...]:
+        return tuple(str(each.value) for each in subject.get_attributes_for_oid(attribute))
+
+    names, roles = read(NameOID.COMMON_NAME), read(NameOID.ORGANIZATION_NAME)
+    if len(names) != 1 or len(roles) != 1 or roles[0] not in set(Role):
         return None
-    return Principal(str(names[0].value), Role(str(organizations[0].value)))
+    epoch = max(map(int, read(_EPOCH)), default=0)
+    return Principal(names[0], Role(roles[0]), read(_CLUSTER), epoch, bool(read(_INVITED)))
+
+
+def attributes_of(principal: Principal) -> tuple[x509.NameAttribute[str], ...]:
+    """What a certificate's subject says of a person beside name and role."""
+    said = [(_CLUSTER, cluster) for cluster in principal.clusters]
+    said += [(_EPOCH, str(principal.epoch or "")), (_INVITED, "invited" * principal.invited)]
+    return tuple(x509.NameAttribute(attribute, text) for attribute, text in said if text)

@@ -30,10 +30,15 @@ class Reason(StrEnum):
     OPERATION_NOT_FOUND = auto()
     SNAPSHOT_NOT_FOUND = auto()
     REGISTRY_NOT_FOUND = auto()
+    REVISION_NOT_FOUND = auto()
+    PERSON_NOT_FOUND = auto()
+    SESSION_NOT_FOUND = auto()
     RESOURCE_NAME_INVALID = auto()
     PAGE_TOKEN_INVALID = auto()
 
     ROLE_TOO_LOW = auto()
+    OTHER_CLUSTER = auto()
+    PERSON_REVOKED = auto()
     NODE_POLICY = auto()
 
     NODE_CONNECTED = auto()

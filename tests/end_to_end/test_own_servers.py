@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import json
 import os
 import re
@@ -21,6 +22,8 @@ from fairlead_cli.lab.progress import display_for
 from fairlead_cli.lab.spec import spec_for
 from fairlead_cli.lab.steps import run
 from fairlead_cli.lab.wait import until
+from fairlead_controller.web.pages import PATHS
+from fairlead_testing.browser import is_live, signed_in, web_command
 
 PAGE = Path(__file__).parents[2] / "docs" / "servers.md"
 LAB = Lab("own", servers=1)
@@ -103,7 +106,15 @@ def server(tmp_path: Path) -> Iterator[Server]:
     down.down(LAB)
 
 
-def test_a_controller_in_a_container_manages_the_server_that_it_runs_on(server: Server) -> None:
+async def see_each_page() -> None:
+    """From the controller's image, on a server that has no way out of its network."""
+    async with web_command("own") as link, signed_in(link) as page:
+        for path in PATHS:
+            assert (await page.goto(path.format(name=NODE if "nodes" in path else LAB.name))).status == 200
+            await is_live(page)
+
+
+def test_a_controller_in_a_container_manages_the_server_that_it_runs_on(server: Server, monkeypatch) -> None:
     server.shell(documented("mkdir -p ~/.config/fairlead\ndocker run --rm", server.address))
     server.shell(documented("docker run -d --name fairlead-controller", server.address))
     server.take_context()
@@ -128,6 +139,20 @@ def test_a_controller_in_a_container_manages_the_server_that_it_runs_on(server: 
     assert {"fairlead-etcd", "fairlead-kubelet", CONTROLLER} <= set(running)
     [node] = server.json("node", "ls")
     assert node["orphans"] == [], "the controller is none"
+
+    monkeypatch.setenv("FAIRLEAD_CONFIG", str(server.config))
+    way_out = server.shell("ip route show default").splitlines()[0]
+    server.shell(f"ip route del {way_out}")
+    asyncio.run(see_each_page())
+    assert "fairlead_agent_memory_bytes{" in server.fairlead("metrics", "show")
+    server.shell(f"ip route add {way_out}")
+    [request] = {
+        line["request"]
+        for line in map(json.loads, server.fairlead("audit", "ls", "-o", "json").splitlines())
+        if line["method"] == "ApplyCluster"
+    }
+    assert request in server.shell(f"docker logs {CONTROLLER} 2>&1")
+    assert "etcd" in server.shell(f"docker logs fairlead-agent 2>&1 | grep request={request}")
 
     server.fairlead("cluster", "delete", LAB.name, "--yes", LAB.name, "--destroy-data", timeout=600)
     assert server.containers() == before

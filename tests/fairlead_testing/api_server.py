@@ -12,12 +12,12 @@ from pathlib import Path
 from typing import Any, TypeVar
 
 import grpc
+import structlog
 from grpc_health.v1 import health, health_pb2_grpc
 from grpc_reflection.v1alpha import reflection
 
 from fairlead.agent.v1 import session_pb2
 from fairlead_cli import contexts
-from fairlead_controller.api.parts import Parts
 from fairlead_controller.api.server import add_api_services
 from fairlead_controller.feed import Feed
 from fairlead_controller.model.node import Node
@@ -34,30 +34,11 @@ from fairlead_wire.usage import Usage
 
 T = TypeVar("T")
 Report = Callable[[Assignment], Iterable[Observation]]
-IMAGE = "fairlead/agent:0.1.0"
 DEADLINE = 20.0
 
 
-def parts_of(server: FleetServer) -> Parts:
-    dispatch = server.dispatch
-    return Parts(
-        server.store,
-        server.clock,
-        server.feed,
-        dispatch.sessions,
-        dispatch.observations,
-        dispatch.relays,
-        server.reconciler,
-        IMAGE,
-        dispatch.instructions,
-        dispatch.inspections,
-        server.fleet_images,
-        server.known,
-    )
-
-
 def _add(listener: grpc.aio.Server, server: FleetServer) -> None:
-    add_api_services(listener, parts_of(server))
+    add_api_services(listener, server.parts, server.site)
     health_pb2_grpc.add_HealthServicer_to_server(health.aio.HealthServicer(), listener)
     reflection.enable_server_reflection(["fairlead.api.v1.ClusterService", reflection.SERVICE_NAME], listener)
 
@@ -69,9 +50,11 @@ async def api_running(server: FleetServer | None = None) -> AsyncIterator[FleetS
 
 
 @asynccontextmanager
-async def people(server: FleetServer, role: Role = Role.ADMIN, name: str = "anna") -> AsyncIterator[grpc.aio.Channel]:
+async def people(
+    server: FleetServer, role: Role = Role.ADMIN, name: str = "anna", **more
+) -> AsyncIterator[grpc.aio.Channel]:
     """A channel with the certificate of somebody of that role."""
-    async with open_channel(server.fleet_endpoint, server.authority.person(name, role)) as channel:
+    async with open_channel(server.fleet_endpoint, server.authority.person(name, role, **more)) as channel:
         yield channel
 
 
@@ -280,9 +263,12 @@ async def _rest() -> None:
 
 @contextmanager
 def threaded_server(folder: Path, make: Callable[[], FleetServer] = FleetServer) -> Iterator[ThreadedServer]:
-    server = ThreadedServer(folder, make)
+    server, before = ThreadedServer(folder, make), structlog.get_config()["logger_factory"]
+    # Not onto standard output, which is the CLI's.
+    structlog.configure(logger_factory=structlog.stdlib.LoggerFactory())
     server.start()
     try:
         yield server
     finally:
         server.stop()
+        structlog.configure(logger_factory=before)

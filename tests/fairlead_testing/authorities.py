@@ -46,8 +46,8 @@ class FleetAuthority:
         chain = node_certificate(self.record, node_id, request_der(key), self.stamp())
         return Credentials(self.fleet_id, self.record.certificate, chain, key_pem(key))
 
-    def person(self, name: str, role: Role, days: int = 30) -> Credentials:
+    def person(self, name: str, role: Role, days: int = 30, **more) -> Credentials:
         """What a person's context holds."""
         key = new_key()
-        chain = person_certificate(self.record, Principal(name, role), key.public_key(), days, self.stamp())
+        chain = person_certificate(self.record, Principal(name, role, **more), key.public_key(), days, self.stamp())
         return Credentials(self.fleet_id, self.record.certificate, chain, key_pem(key))

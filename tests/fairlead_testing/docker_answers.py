@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import json
 import os
 from collections.abc import Iterator
@@ -43,3 +44,16 @@ def standard_input(content: bytes, path: Path) -> Iterator[None]:
         os.dup2(before, 0)
         os.close(before)
         os.close(descriptor)
+
+
+def endless_log(*lines: str):
+    """Answers ReadLogs with these lines, and stays open."""
+
+    async def answer(calling):
+        await calling.answer(docker_pb2.ReadLogsResponse(terminal=False))
+        await calling.answer(
+            docker_pb2.ReadLogsResponse(data=frame(1, "".join(f"{line}\n" for line in lines).encode()))
+        )
+        await asyncio.Event().wait()
+
+    return answer

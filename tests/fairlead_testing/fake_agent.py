@@ -20,7 +20,7 @@ from fairlead_wire.channels import Credentials, open_channel
 from fairlead_wire.codec import from_message, to_message
 from fairlead_wire.draining import PodLeft
 from fairlead_wire.facts import Facts
-from fairlead_wire.first_contact import fetch_authority
+from fairlead_wire.first_contact import fetch_authority, fleet_of
 from fairlead_wire.identity import PrivateKey, key_pem, new_key, request_der
 from fairlead_wire.inspection import Inspection
 from fairlead_wire.task import TaskState
@@ -36,7 +36,7 @@ async def enrol(endpoint: str, token: str, facts: Facts, key: PrivateKey) -> tup
     parsed = parse_token(token)
     authority = await fetch_authority(endpoint, parsed.authority_digest, DEADLINE)
     # The fleet's name is not known before enrolment: the certificate of the served chain has it.
-    fleet_id = _fleet_of(authority)
+    fleet_id = fleet_of(authority)
     async with open_channel(endpoint, Credentials(fleet_id, authority)) as channel:
         answer = await EnrollmentServiceStub(channel).Enroll(
             enrollment_pb2.EnrollRequest(
@@ -46,14 +46,6 @@ async def enrol(endpoint: str, token: str, facts: Facts, key: PrivateKey) -> tup
         )
     identity = Credentials(answer.fleet_id, authority, answer.certificate_chain.encode(), key_pem(key))
     return answer.node_id, identity, answer.fleet_endpoint
-
-
-def _fleet_of(authority: bytes) -> str:
-    from cryptography import x509
-    from cryptography.x509.oid import NameOID
-
-    subject = x509.load_pem_x509_certificate(authority).subject
-    return str(subject.get_attributes_for_oid(NameOID.COMMON_NAME)[0].value).rpartition(" ")[2]
 
 
 @dataclass

@@ -7,12 +7,14 @@ import time
 from collections.abc import AsyncIterator, Callable, Mapping, Sequence
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, field, replace
-from functools import partial
+from functools import cached_property
 from typing import Any
 
 import grpc
 
-from fairlead_controller.api.access import AccessInterceptor
+from fairlead_controller.api.interceptor import AccessInterceptor
+from fairlead_controller.api.parts import Parts
+from fairlead_controller.api.server import add_invitation_service
 from fairlead_controller.dispatch.server import (
     Dispatch,
     DispatchSettings,
@@ -21,7 +23,6 @@ from fairlead_controller.dispatch.server import (
 )
 from fairlead_controller.dispatch.sessions import SessionSettings
 from fairlead_controller.feed import Feed
-from fairlead_controller.grpc_server.caller import is_known_node, principal_from_context
 from fairlead_controller.grpc_server.errors import ErrorInterceptor
 from fairlead_controller.images.fleet_images import StoredImages
 from fairlead_controller.model.event import Event
@@ -30,6 +31,7 @@ from fairlead_controller.model.node import Node
 from fairlead_controller.plan.vocabulary import Known, nothing_known
 from fairlead_controller.ports import Clock, FleetImages
 from fairlead_controller.reconcile.loop import ClusterReconciler
+from fairlead_controller.web.site import Site
 from fairlead_testing.authorities import FleetAuthority
 from fairlead_testing.fake_fleet_images import FakeFleetImages
 from fairlead_testing.fleet_images import new_images
@@ -46,6 +48,7 @@ from fairlead_wire.facts import Facts
 from fairlead_wire.identity import public_key_digest
 from fairlead_wire.token import JoinToken, new_token, secret_hash, token_id
 
+IMAGE = "fairlead/agent:0.1.0"
 # A test that says nothing for a while must not lose its session; one about silence wants it soon.
 PATIENT = DispatchSettings(SessionSettings(heartbeat=30.0), batch=0.01)
 IMPATIENT = DispatchSettings(SessionSettings(heartbeat=0.1, jitter=0.01, hello=0.3), batch=0.01)
@@ -92,6 +95,28 @@ class FleetServer:
         self.reconciler = ClusterReconciler(
             self.store, self.feed, self.clock, dispatch.sessions, dispatch.observations, dispatch.causes
         )
+
+    @cached_property
+    def parts(self) -> Parts:
+        dispatch = self.dispatch
+        return Parts(
+            self.store,
+            self.clock,
+            self.feed,
+            dispatch.sessions,
+            dispatch.observations,
+            dispatch.relays,
+            self.reconciler,
+            IMAGE,
+            dispatch.instructions,
+            dispatch.inspections,
+            self.fleet_images,
+            self.known,
+        )
+
+    @cached_property
+    def site(self) -> Site:
+        return Site(self.parts)
 
     @property
     def fleet_images(self) -> FleetImages:
@@ -175,6 +200,7 @@ async def running(
     finally:
         await enrolment.stop(None)
         await fleet.stop(None)
+        await controller.site.close()
         await controller.dispatch.close()
         await controller.reconciler.close()
         await controller.images.close()
@@ -191,7 +217,7 @@ async def channel(endpoint: str, credentials: Credentials) -> AsyncIterator[grpc
 
 def _listeners(controller: FleetServer) -> tuple[grpc.aio.Server, grpc.aio.Server]:
     identity = controller.authority.server()
-    access = AccessInterceptor(principal_from_context, partial(is_known_node, controller.store))
+    access = AccessInterceptor(controller.parts)
     enrolment = grpc.aio.server(options=SERVER_OPTIONS, interceptors=(controller.calls, ErrorInterceptor()))
     fleet = grpc.aio.server(options=SERVER_OPTIONS, interceptors=(controller.calls, ErrorInterceptor(), access))
     open_to_all = enrolment_server_credentials(lambda: identity)
@@ -200,6 +226,7 @@ def _listeners(controller: FleetServer) -> tuple[grpc.aio.Server, grpc.aio.Serve
     controller.fleet_endpoint = f"127.0.0.1:{fleet.add_secure_port('127.0.0.1:0', mutual)}"
     _store_fleet(controller)
     add_enrolment_services(enrolment, controller.dispatch)
+    add_invitation_service(enrolment, controller.parts)
     add_fleet_services(fleet, controller.dispatch)
     return enrolment, fleet
 

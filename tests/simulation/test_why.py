@@ -16,6 +16,7 @@ from fairlead_testing.simulation.fleet import SimulatedFleet
 from fairlead_testing.simulation.process import adopting
 from fairlead_testing.simulation.schedule import UNLUCKY, Fault, Schedule, Wish
 from fairlead_testing.virtual_time import virtually
+from fairlead_wire.identity import Principal, Role
 
 # The fleet is at rest after some ten seconds; three heartbeats and a slow start fit between a fault and the question.
 FAULT, CHANGE, ASKED, LASTS = 40.0, 41.0, 75.0, 60.0
@@ -131,7 +132,7 @@ async def _asked(row: Row) -> str:
     await asyncio.gather(*happening)
     assert fleet.controller.rooms is not None
     parts = fleet.controller.rooms.parts
-    found = await explanations(parts, row.names)
+    found = await explanations(parts, Principal("anna", Role.ADMIN), row.names)
     for process in (fleet.controller.process, *(server.process for server in fleet.servers)):
         process.kill()
     return explanations_text([explanation_message(each) for each in found], parts.clock.now())

@@ -9,8 +9,6 @@ from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
 
 import grpc
-from cryptography import x509
-from cryptography.x509.oid import NameOID
 
 from fairlead.agent.v1 import enrollment_pb2
 from fairlead.agent.v1.enrollment_pb2_grpc import EnrollmentServiceStub
@@ -21,7 +19,7 @@ from fairlead_wire.channels import Credentials, open_channel
 from fairlead_wire.codec import to_message
 from fairlead_wire.errors import FairleadError, Unreachable
 from fairlead_wire.facts import Facts
-from fairlead_wire.first_contact import fetch_authority
+from fairlead_wire.first_contact import fetch_authority, fleet_of
 from fairlead_wire.identity import key_pem, request_der
 from fairlead_wire.status import from_rpc_error
 from fairlead_wire.token import JoinToken
@@ -30,7 +28,7 @@ ENROL_SECONDS = 15.0
 # How soon a new token file, or another host name, is noticed.
 LOOK_AGAIN_SECONDS = 2.0
 # The authority's common name, which tells the fleet before there is a certificate that does.
-_AUTHORITY_PREFIX = "Fairlead fleet "
+
 _log = logging.getLogger(__name__)
 
 
@@ -112,13 +110,6 @@ class Enrolment:
     async def _change(self, tried: tuple[bytes, str]) -> None:
         while self._situation() == tried:  # noqa: ASYNC110 - neither tells anybody
             await asyncio.sleep(LOOK_AGAIN_SECONDS)
-
-
-def fleet_of(authority: bytes) -> str:
-    """The fleet's identifier, from its authority's certificate (PEM)."""
-    subject = x509.load_pem_x509_certificate(authority).subject
-    names = subject.get_attributes_for_oid(NameOID.COMMON_NAME)
-    return "".join(str(item.value) for item in names).removeprefix(_AUTHORITY_PREFIX)
 
 
 def _say(sentence: str, said: str) -> str:

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
 from typing import Annotated
 
 import typer
@@ -20,7 +19,7 @@ app = single()
 
 @app.command(
     epilog=examples(
-        "fairlead events --cluster lab",
+        "fairlead events --cluster lab --without docker-called",
         "fairlead events --follow --node lab-1",
         "fairlead events --follow -o json | jq -r .message",
     )
@@ -30,6 +29,12 @@ def events(
     follow: Annotated[bool, typer.Option("--follow", "-f", "-F", help="Go on with new ones until Ctrl-C.")] = False,
     cluster: Annotated[str, typer.Option("--cluster", metavar="CLUSTER", help="Only this cluster's.")] = "",
     node: Annotated[str, typer.Option("--node", metavar="NODE", help="Only this node's.")] = "",
+    kind: Annotated[
+        list[str] | None, typer.Option("--kind", metavar="KIND", help="Only this kind; repeatable.")
+    ] = None,
+    without: Annotated[
+        list[str] | None, typer.Option("--without", metavar="KIND", help="All but this kind; repeatable.")
+    ] = None,
     last: Annotated[int, typer.Option("--last", "-n", min=1, max=1000, help="So many of the newest.")] = 50,
     output: As = Form.TABLE,
 ) -> None:
@@ -37,7 +42,9 @@ def events(
 
     async def work(client: Client) -> None:
         newest = await _newest(client) if follow else 0
-        request = events_pb2.ListEventsRequest(cluster=cluster, node=node, page_size=last)
+        request = events_pb2.ListEventsRequest(
+            cluster=cluster, node=node, page_size=last, kinds=kind, except_kinds=without
+        )
         listed = (await client.call(client.events.ListEvents, request)).events
         if output is not Form.TABLE and not follow:
             say(document(output, [plain(event) for event in listed]))
@@ -47,15 +54,13 @@ def events(
             say(line(event))
         if follow:
             after = max(newest, *(event.id for event in listed)) if listed else newest
-            await _follow(client, cluster, node, after, line)
+            watch = events_pb2.WatchEventsRequest(
+                cluster=cluster, node=node, after_id=after, kinds=kind, except_kinds=without
+            )
+            async for answer in client.following(client.events.WatchEvents, watch, _go_on):
+                say(line(answer.event))
 
     run(context, work)
-
-
-async def _follow(client: Client, cluster: str, node: str, after: int, line: Callable[[events_pb2.Event], str]) -> None:
-    request = events_pb2.WatchEventsRequest(cluster=cluster, node=node, after_id=after)
-    async for answer in client.following(client.events.WatchEvents, request, _go_on):
-        say(line(answer.event))
 
 
 def _go_on(request: events_pb2.WatchEventsRequest, answer: events_pb2.WatchEventsResponse) -> None:

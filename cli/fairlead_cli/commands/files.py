@@ -21,6 +21,8 @@ FILES = {
         (shipped_files.SPEC, "the spec of `fairlead lab`'s cluster, with its zones in the folder beside it"),
         (shipped_files.UNITS / "fairlead-controller.service", "the controller as a unit of systemd"),
         (shipped_files.UNITS / "fairlead-agent.service", "the agent as a unit of systemd"),
+        (shipped_files.MONITORING / "fairlead-alerts.yaml", "alert rules for Prometheus"),
+        (shipped_files.MONITORING / "fairlead-grafana.json", "a dashboard for Grafana"),
     )
 }
 

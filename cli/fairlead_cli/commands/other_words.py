@@ -16,6 +16,7 @@ _NOUNS = {
     "nodes": "node",
     "clusters": "cluster",
     "tokens": "token",
+    "users": "user",
     "snapshots": "snapshot",
     "registries": "registry",
     "contexts": "context",
@@ -49,7 +50,7 @@ _ELSEWHERE = {
     ("check",): "`fairlead node check` looks at servers, `fairlead cluster validate` at a spec.",
     ("use",): "`fairlead context use` chooses the controller.",
     ("cluster", "kubeconfig"): "`fairlead kubeconfig CLUSTER` prints it.",
-    ("login",): "`fairlead registry set` gives the fleet a registry's login.",
+    ("dashboard",): "`fairlead web` opens it.",
 } | {(word,): _BY_KUBECTL for word in ("expose", "port-forward", "scale")}
 _ELSEWHERE |= {(word,): f"Here it is `fairlead node {word} NODE`." for word in ("cordon", "drain", "uncordon")}
 _ELSEWHERE |= {
@@ -61,6 +62,7 @@ _ELSEWHERE |= {
         ("node", "add create join", _JOIN),
         ("node", "exec logs", "Containers on nodes have `fairlead docker exec` and `logs`."),
         ("rollout", "history restart status undo", _BY_KUBECTL),
+        ("user", "add create", "`fairlead user invite NAME --role viewer` lets somebody in."),
         ("registry", "add login", "`fairlead registry set` keeps a registry's mirror or login."),
     )
     for verb in verbs.split()

@@ -6,17 +6,18 @@ import asyncio
 import time
 from collections.abc import Callable, Sequence
 from contextlib import suppress
+from dataclasses import dataclass
 from typing import Annotated, Any
 
 import typer
 
-from fairlead.api.v1 import clusters_pb2, events_pb2, nodes_pb2
+from fairlead.api.v1 import clusters_pb2, concerns_pb2, events_pb2, nodes_pb2
 from fairlead_cli.client import Client
 from fairlead_cli.commands.options import examples, run, single
 from fairlead_cli.commands.printing import As, Form, one_of_many, show
-from fairlead_cli.lookup import list_clusters, list_nodes
+from fairlead_cli.lookup import list_clusters, list_concerns, list_nodes
 from fairlead_cli.render.clusters import addons_table, clusters_table
-from fairlead_cli.render.concerns import headed, troubles
+from fairlead_cli.render.concerns import concerns_lines, headed, unsettled
 from fairlead_cli.render.console import is_terminal, note, say
 from fairlead_cli.render.nodes import nodes_table
 from fairlead_cli.render.plain import plain
@@ -25,8 +26,28 @@ from fairlead_wire.errors import Unreachable
 # What no event tells of (times since, a node that falls silent) is looked up again so often.
 REFRESH_SECONDS = 2.0
 
-Clusters = Sequence[clusters_pb2.Cluster]
-Nodes = Sequence[nodes_pb2.Node]
+
+@dataclass(frozen=True)
+class Look:
+    clusters: Sequence[clusters_pb2.Cluster]
+    nodes: Sequence[nodes_pb2.Node]
+    concerns: Sequence[concerns_pb2.Concern]
+
+    def as_json(self) -> dict[str, Any]:
+        return {name: [plain(item) for item in items] for name, items in vars(self).items()}
+
+    def as_text(self) -> str:
+        wrong = headed(
+            [*concerns_lines(self.concerns), *(line for cluster in self.clusters for line in unsettled(cluster))]
+        )
+        tables = clusters_table(self.clusters), nodes_table(self.nodes, time.time()), addons_table(self.clusters)
+        return "\n\n".join(filter(None, (*tables, "\n".join(wrong))))
+
+    def gist(self) -> object:
+        """Without what each heartbeat changes: a pipe gets news, not the time."""
+        nodes = [{**plain(node), "last_seen_time": None, "usage": None} for node in self.nodes]
+        return self.clusters, nodes, self.concerns
+
 
 app = single()
 
@@ -34,7 +55,9 @@ app = single()
 @app.command(epilog=examples("fairlead status", "fairlead status --watch", "fairlead status -o json"))
 def status(
     context: typer.Context,
-    watch: Annotated[bool, typer.Option("--watch", "-w", help="Keep it up to date until Ctrl-C.")] = False,
+    watch: Annotated[
+        bool, typer.Option("--watch", "-w", help="Keep it up to date until Ctrl-C; a pipe gets it at each change.")
+    ] = False,
     output: As = Form.TABLE,
 ) -> None:
     """Clusters and nodes at a glance, and what is not as it should be."""
@@ -43,43 +66,33 @@ def status(
         if watch:
             await _watch(client, _screen(output))
         else:
-            clusters, nodes = await look(client)
-            show(output, as_json(clusters, nodes), lambda: status_text(clusters, nodes))
+            now = await look(client)
+            show(output, now.as_json(), now.as_text)
 
     run(context, work)
 
 
-async def look(client: Client) -> tuple[Clusters, Nodes]:
-    return await asyncio.gather(list_clusters(client), list_nodes(client))
+async def look(client: Client) -> Look:
+    clusters, nodes = await asyncio.gather(list_clusters(client), list_nodes(client))
+    return Look(clusters, nodes, await list_concerns(client, clusters))
 
 
-def as_json(clusters: Clusters, nodes: Nodes) -> dict[str, Any]:
-    return {"clusters": [plain(item) for item in clusters], "nodes": [plain(item) for item in nodes]}
-
-
-def status_text(clusters: Clusters, nodes: Nodes) -> str:
-    wrong = headed(line for cluster in clusters for line in troubles(cluster))
-    tables = clusters_table(clusters), nodes_table(nodes, time.time()), addons_table(clusters)
-    return "\n\n".join(filter(None, (*tables, "\n".join(wrong))))
-
-
-def _screen(output: Form) -> Callable[[Clusters, Nodes], None]:
+def _screen(output: Form) -> Callable[[Look], None]:
     """Puts each look where it belongs: in place on a terminal, one after the other elsewhere if anything changed."""
-    last: list[str] = []
+    last: list[object] = []
 
-    def put(clusters: Clusters, nodes: Nodes) -> None:
+    def put(now: Look) -> None:
         people = output is Form.TABLE
-        text = status_text(clusters, nodes) if people else one_of_many(output, as_json(clusters, nodes))
         if is_terminal() and people:
-            say("\x1b[H\x1b[2J" + text)
-        elif last != [text]:
-            say(text)
-        last[:] = [text]
+            say("\x1b[H\x1b[2J" + now.as_text())
+        elif last != [gist := now.gist()]:
+            say(now.as_text() if people else one_of_many(output, now.as_json()))
+            last[:] = [gist]
 
     return put
 
 
-async def _watch(client: Client, show: Callable[[Clusters, Nodes], None]) -> None:
+async def _watch(client: Client, show: Callable[[Look], None]) -> None:
     news = asyncio.Event()
     listening = asyncio.create_task(_listen(client, news))
     listening.add_done_callback(lambda _: news.set())
@@ -87,7 +100,7 @@ async def _watch(client: Client, show: Callable[[Clusters, Nodes], None]) -> Non
         while not listening.done():
             news.clear()
             try:
-                show(*await look(client))
+                show(await look(client))
             except Unreachable as error:
                 note(f"{error.message} Trying again.")
             with suppress(TimeoutError):

@@ -14,10 +14,11 @@ from fairlead_cli.commands.options import Format, Output, run, single
 from fairlead_cli.docker import fanout
 from fairlead_cli.docker.command import docker_command
 from fairlead_cli.docker.nodes import AllNodes, ClusterName, NodeNames, choose, resource, wanted
-from fairlead_cli.docker.streams import STDERR, STDOUT, Sink
-from fairlead_cli.docker.streams import Output as Frames
+from fairlead_cli.docker.streams import Sink
 from fairlead_cli.docker.when import moment
 from fairlead_cli.render.plain import json_line
+from fairlead_wire.docker_frames import STDERR, STDOUT
+from fairlead_wire.docker_frames import Output as Frames
 from fairlead_wire.errors import Invalid
 
 ALL = -1

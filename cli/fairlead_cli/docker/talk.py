@@ -14,8 +14,9 @@ from fairlead.api.v1 import docker_pb2
 from fairlead_cli.client import Client
 from fairlead_cli.docker.detach_keys import DetachKeys
 from fairlead_cli.docker.duplex import Duplex
-from fairlead_cli.docker.streams import Output, Sink
+from fairlead_cli.docker.streams import Sink
 from fairlead_cli.docker.terminal import STDIN, raw, signals, typed, window_size
+from fairlead_wire.docker_frames import Output
 from fairlead_wire.errors import Unreachable
 
 Target = docker_pb2.AttachTarget | docker_pb2.ExecTarget

@@ -18,8 +18,12 @@ def headed(lines: Iterable[str]) -> list[str]:
 
 def troubles(cluster: clusters_pb2.Cluster) -> list[str]:
     """Its concerns, and a line for each component that is only about to get well."""
+    return concerns_lines(cluster.concerns) + unsettled(cluster)
+
+
+def unsettled(cluster: clusters_pb2.Cluster) -> list[str]:
     told = {(node, concern.subject) for concern in cluster.concerns for node in concern.nodes}
-    return concerns_lines(cluster.concerns) + [
+    return [
         f"{item.node} {item.component} is {item.state}"
         + (f": {' '.join(item.message.split())}" if item.message else "")
         for item in cluster.components
@@ -34,6 +38,7 @@ def concerns_lines(concerns: Iterable[concerns_pb2.Concern]) -> list[str]:
 
 def _concern(concern: concerns_pb2.Concern) -> Iterable[str]:
     since = f" (since {clock_time(concern.since)})" if concern.HasField("since") else ""
-    yield f"{concern.reason.removesuffix('.')}{since}. {concern.cause}".rstrip()
+    warning = "Warning: " if concern.severity == concerns_pb2.CONCERN_SEVERITY_WARNING else ""
+    yield f"{warning}{concern.reason.removesuffix('.')}{since}. {concern.cause}".rstrip()
     if concern.cure:
         yield f"  → {concern.cure}"

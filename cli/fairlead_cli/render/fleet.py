@@ -22,6 +22,8 @@ def fleet_text(fleet: fleet_pb2.Fleet) -> str:
         ("Agents and people", fleet.fleet_endpoint),
         ("Made", clock_time(fleet.create_time)),
         ("Nodes", f"{fleet.nodes}, {fleet.connected_nodes} connected"),
+        ("Last backup", clock_time(fleet.last_backup_time)),
+        ("Free disk", size(fleet.disk.free_bytes)),
         ("Restored", clock_time(fleet.restore_time)),
     ]
     return "\n".join([pairs(entries), *_ahead(fleet.ahead_nodes), *_what_next(fleet)])

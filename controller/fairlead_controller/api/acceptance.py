@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 
 from fairlead_controller.api import audit
+from fairlead_controller.api.access import Visit, visit
 from fairlead_controller.api.concerns import newest_operation
 from fairlead_controller.api.planning import Plan, check_stays
 from fairlead_controller.model.event import Event
@@ -35,11 +36,12 @@ class Acceptance:
     clock: Clock
     request_id: str = ""
     overruled: str = ""
+    call: Visit = field(default_factory=visit.get)
 
     def repeated(self, repositories: Repositories) -> Accepted | None:
         """What the same request was answered before."""
         known = repositories.operations.by_request(self.request_id) if self.request_id else None
-        return Accepted(known) if known else None
+        return Accepted(known) if known and self.call.who.reaches(known.cluster) else None
 
     def apply(self, repositories: Repositories, plan: Plan) -> Accepted:
         """Stores the next revision, or finds that there is nothing to do. Raises Refused if another came first."""
@@ -50,7 +52,7 @@ class Acceptance:
             return self._same_again(repositories, plan)
         at = self.clock.now()
         source = plan.source
-        cluster = repositories.clusters.accept(source.spec, source.spec_yaml, source.files, at)
+        cluster = repositories.clusters.accept(source.spec, source.spec_yaml, source.files, at, self.call.who.name)
         ensure_authorities(repositories, cluster.name, self.clock)
         said = f"Revision {cluster.revision} of cluster {cluster.name} was accepted: {_counted(plan)}."
         event = audit.record(repositories, at, "revision-accepted", said, cluster.name)
@@ -104,9 +106,10 @@ class Acceptance:
             cluster,
             kind,
             revision,
-            request_id=self.request_id,
+            request_id=self.request_id or self.call.request,
             cause_id=event.id,
             created_at=event.at,
+            principal=event.principal,
         )
         repositories.operations.add(operation)
         if self.overruled:

@@ -6,16 +6,14 @@ forgotten: a test walks the descriptors.
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Mapping
+from collections.abc import Mapping
 from contextvars import ContextVar
-from typing import Any
+from dataclasses import dataclass
+from enum import Enum
 
-import grpc
-
-from fairlead_controller.grpc_server.handlers import Call, wrapped
 from fairlead_wire.docker_calls import CHANGES
-from fairlead_wire.errors import Denied, Unidentified
-from fairlead_wire.identity import Principal, Role
+from fairlead_wire.errors import Denied
+from fairlead_wire.identity import PEOPLE, Principal, Role
 from fairlead_wire.reasons import Reason
 
 NOBODY: frozenset[Role] = frozenset()
@@ -25,146 +23,203 @@ OPERATORS = ADMINS | {Role.OPERATOR}
 VIEWERS = OPERATORS | {Role.VIEWER}
 ALL = VIEWERS | AGENTS
 
-_ROLES_BY_SERVICE: Mapping[str, Mapping[str, frozenset[Role]]] = {
+
+class Reach(Enum):
+    """What a method is to somebody whose role counts for certain clusters only."""
+
+    FLEET = "no"
+    NAMED = "in theirs"
+    """The request names a cluster, or what belongs to one; the door looks which."""
+    SPEC = "with a spec of theirs"
+    """`read_next` and ValidateCluster ask `require`, once the spec is read."""
+    FILTERED = "sees theirs only"
+    SELF = "yes"
+
+
+@dataclass(frozen=True)
+class Rule:
+    """`audited`: it changes something or hands out what may be secret. Of all others only refusals are audited."""
+
+    roles: frozenset[Role]
+    reach: Reach = Reach.FLEET
+    audited: bool = False
+
+
+FLEET, NAMED, SPEC, FILTERED, SELF = Reach
+DOCKER_SECRETS = ("ReadLogs", "InspectDocker")
+
+_RULES_BY_SERVICE: Mapping[str, Mapping[str, Rule]] = {
     "fairlead.api.v1.ClusterService": {
-        "ValidateCluster": OPERATORS,
-        "PlanCluster": OPERATORS,
-        "ApplyCluster": ADMINS,
-        "GetCluster": VIEWERS,
-        "ListClusters": VIEWERS,
-        "DeleteCluster": ADMINS,
-        "IssueKubeconfig": ADMINS,
-        "PauseRollout": OPERATORS,
-        "ResumeRollout": OPERATORS,
+        "ValidateCluster": Rule(OPERATORS, SPEC),
+        "PlanCluster": Rule(OPERATORS, SPEC),
+        "ApplyCluster": Rule(ADMINS, SPEC, audited=True),
+        "GetCluster": Rule(VIEWERS, NAMED),
+        "ListClusters": Rule(VIEWERS, FILTERED),
+        "DeleteCluster": Rule(ADMINS, NAMED, audited=True),
+        "IssueKubeconfig": Rule(ADMINS, NAMED, audited=True),
+        "PauseRollout": Rule(OPERATORS, NAMED, audited=True),
+        "ResumeRollout": Rule(OPERATORS, NAMED, audited=True),
+        "ListRevisions": Rule(VIEWERS, NAMED),
+        "GetRevision": Rule(VIEWERS, NAMED),
     },
     "fairlead.api.v1.OperationService": {
-        "GetOperation": VIEWERS,
-        "ListOperations": VIEWERS,
-        "WatchOperation": VIEWERS,
+        "GetOperation": Rule(VIEWERS, NAMED),
+        "ListOperations": Rule(VIEWERS, FILTERED),
+        "WatchOperation": Rule(VIEWERS, NAMED),
     },
-    # Checking keeps a server's disk busy for a moment.
+    # Checking keeps a server's disk busy for a moment. Which servers the fleet has is no matter of one cluster.
     "fairlead.api.v1.NodeService": {
-        "GetNode": VIEWERS,
-        "ListNodes": VIEWERS,
-        "CheckNodes": OPERATORS,
-        "ForgetNode": ADMINS,
-        "ListWaitingServers": VIEWERS,
-        "AcceptServer": ADMINS,
-        "RefuseServer": ADMINS,
-        "CordonNode": OPERATORS,
-        "UncordonNode": OPERATORS,
-        "DrainNode": OPERATORS,
-        "RemoveNode": ADMINS,
-        "ReplaceNode": ADMINS,
+        "GetNode": Rule(VIEWERS, NAMED),
+        "ListNodes": Rule(VIEWERS, FILTERED),
+        "CheckNodes": Rule(OPERATORS, NAMED),
+        "ForgetNode": Rule(ADMINS, audited=True),
+        "ListWaitingServers": Rule(VIEWERS, FILTERED),
+        "AcceptServer": Rule(ADMINS, audited=True),
+        "RefuseServer": Rule(ADMINS, audited=True),
+        "CordonNode": Rule(OPERATORS, NAMED, audited=True),
+        "UncordonNode": Rule(OPERATORS, NAMED, audited=True),
+        "DrainNode": Rule(OPERATORS, NAMED, audited=True),
+        "RemoveNode": Rule(ADMINS, audited=True),
+        "ReplaceNode": Rule(ADMINS, audited=True),
     },
-    "fairlead.api.v1.TokenService": {"CreateToken": ADMINS, "ListTokens": OPERATORS, "RevokeToken": ADMINS},
-    "fairlead.api.v1.EventService": {"ListEvents": VIEWERS, "WatchEvents": VIEWERS, "Explain": VIEWERS},
-    "fairlead.api.v1.RelayService": {"OpenRelay": ADMINS},
-    "fairlead.api.v1.FleetService": {"GetFleet": VIEWERS, "ConfirmFleet": ADMINS},
+    "fairlead.api.v1.TokenService": {
+        "CreateToken": Rule(ADMINS, audited=True),
+        "ListTokens": Rule(OPERATORS),
+        "RevokeToken": Rule(ADMINS, audited=True),
+    },
+    "fairlead.api.v1.EventService": {
+        "ListEvents": Rule(VIEWERS, FILTERED),
+        "WatchEvents": Rule(VIEWERS, FILTERED),
+        "Explain": Rule(VIEWERS, FILTERED),
+    },
+    "fairlead.api.v1.RelayService": {"OpenRelay": Rule(ADMINS, NAMED, audited=True)},
+    "fairlead.api.v1.FleetService": {
+        "GetFleet": Rule(VIEWERS, FILTERED),
+        "ConfirmFleet": Rule(ADMINS, audited=True),
+        "ListConcerns": Rule(VIEWERS, FILTERED),
+        "WatchFleet": Rule(VIEWERS, FILTERED),
+        "GetMetrics": Rule(VIEWERS, FILTERED),
+    },
     # Whoever has a snapshot has the cluster's Secrets.
     "fairlead.api.v1.SnapshotService": {
-        "CreateSnapshot": ADMINS,
-        "ListSnapshots": VIEWERS,
-        "ExportSnapshot": ADMINS,
+        "CreateSnapshot": Rule(ADMINS, NAMED, audited=True),
+        "ListSnapshots": Rule(VIEWERS, NAMED),
+        "ExportSnapshot": Rule(ADMINS, NAMED, audited=True),
     },
-    # What lies in the registry is what nodes will run.
+    # What lies in the registry is what nodes will run. Nobody sees a blob until an image names it.
     "fairlead.api.v1.ImageService": {
-        "ListFleetImages": VIEWERS,
-        "FindMissingBlobs": ADMINS,
-        "UploadBlob": ADMINS,
-        "PutFleetImage": ADMINS,
-        "DeleteFleetImage": ADMINS,
-        "FindMissingImages": OPERATORS,
-        "PrefetchImages": ADMINS,
+        "ListFleetImages": Rule(VIEWERS),
+        "FindMissingBlobs": Rule(ADMINS),
+        "UploadBlob": Rule(ADMINS),
+        "PutFleetImage": Rule(ADMINS, audited=True),
+        "DeleteFleetImage": Rule(ADMINS, audited=True),
+        "FindMissingImages": Rule(OPERATORS, SPEC),
+        "PrefetchImages": Rule(ADMINS, SPEC, audited=True),
     },
     "fairlead.api.v1.RegistryService": {
-        "ListRegistries": VIEWERS,
-        "SetRegistry": ADMINS,
-        "DeleteRegistry": ADMINS,
+        "ListRegistries": Rule(VIEWERS),
+        "SetRegistry": Rule(ADMINS, audited=True),
+        "DeleteRegistry": Rule(ADMINS, audited=True),
+    },
+    "fairlead.api.v1.PeopleService": {
+        "InvitePerson": Rule(ADMINS, audited=True),
+        "ListPeople": Rule(ADMINS),
+        "RevokePerson": Rule(ADMINS, audited=True),
+        "RenewCertificate": Rule(VIEWERS, SELF, audited=True),
+    },
+    "fairlead.api.v1.AuditService": {
+        "ListAudit": Rule(ADMINS),
+        "WatchAudit": Rule(ADMINS),
+        "VerifyAudit": Rule(ADMINS),
+    },
+    "fairlead.api.v1.WebService": {
+        "GetWeb": Rule(VIEWERS, SELF),
+        "CreateWebSession": Rule(VIEWERS, SELF, audited=True),
+        "ListWebSessions": Rule(VIEWERS, SELF),
+        "RevokeWebSession": Rule(VIEWERS, SELF, audited=True),
+        "OpenWebRelay": Rule(VIEWERS, SELF),
     },
     # A node's own policy may forbid more.
-    "fairlead.api.v1.DockerService": {method: ADMINS if changes else OPERATORS for method, changes in CHANGES.items()},
-    # Served by the enrolment listener, where whoever calls is nobody yet; never here.
-    "fairlead.agent.v1.EnrollmentService": {"Enroll": NOBODY, "RenewExpired": NOBODY},
-    "fairlead.agent.v1.SessionService": {"Session": AGENTS},
-    "fairlead.agent.v1.CertificateService": {
-        "IssueCertificates": AGENTS,
-        "IssueSeedCertificate": AGENTS,
-        "Renew": AGENTS,
+    "fairlead.api.v1.DockerService": {
+        method: Rule(ADMINS if changes else OPERATORS, NAMED, changes or method in DOCKER_SECRETS)
+        for method, changes in CHANGES.items()
     },
-    "fairlead.agent.v1.RelayService": {"Relay": AGENTS},
+    # Served by the enrolment listener, where whoever calls is nobody yet; never here.
+    "fairlead.api.v1.InvitationService": {"AcceptInvitation": Rule(NOBODY)},
+    "fairlead.agent.v1.EnrollmentService": {"Enroll": Rule(NOBODY), "RenewExpired": Rule(NOBODY)},
+    "fairlead.agent.v1.SessionService": {"Session": Rule(AGENTS)},
+    "fairlead.agent.v1.CertificateService": {
+        "IssueCertificates": Rule(AGENTS),
+        "IssueSeedCertificate": Rule(AGENTS),
+        "Renew": Rule(AGENTS),
+    },
+    "fairlead.agent.v1.RelayService": {"Relay": Rule(AGENTS)},
     # grpcio's own servicer has no List.
-    "grpc.health.v1.Health": {"Check": ALL, "List": NOBODY, "Watch": VIEWERS},
-    "grpc.reflection.v1alpha.ServerReflection": {"ServerReflectionInfo": VIEWERS},
+    "grpc.health.v1.Health": {"Check": Rule(ALL, SELF), "List": Rule(NOBODY), "Watch": Rule(VIEWERS, SELF)},
+    "grpc.reflection.v1alpha.ServerReflection": {"ServerReflectionInfo": Rule(VIEWERS, SELF)},
 }
 
-ROLES: Mapping[str, frozenset[Role]] = {
-    f"/{service}/{method}": roles for service, methods in _ROLES_BY_SERVICE.items() for method, roles in methods.items()
+RULES: Mapping[str, Rule] = {
+    f"/{service}/{method}": rule for service, methods in _RULES_BY_SERVICE.items() for method, rule in methods.items()
 }
 
-_principal: ContextVar[Principal] = ContextVar("principal")
+
+@dataclass
+class Visit:
+    """One call of a person. `ends`: when their certificate or session does; `request`: its number in all logs;
+    `subject`: what it is about, as soon as that is known."""
+
+    who: Principal
+    method: str
+    address: str
+    request: str
+    ends: float
+    subject: str = ""
+
+
+visit: ContextVar[Visit] = ContextVar("visit")
+"""The call that is being handled."""
 
 
 def principal() -> Principal:
     """Who made the call that is being handled. Raises LookupError outside of one."""
-    return _principal.get()
+    return visit.get().who
 
 
-def check(method: str, caller: Principal) -> None:
-    """Raises Denied, with who may, if the table does not let `caller` call `method`."""
-    allowed = ROLES.get(method, NOBODY)
-    if caller.role in allowed:
-        return
-    called = method.rpartition("/")[2]
-    raise Denied(
-        f"{caller.name} has the role {caller.role}, which may not call {called}.",
-        _who_may(allowed),
-        reason=Reason.ROLE_TOO_LOW,
+def check(method: str, caller: Principal) -> Rule:
+    """The method's rule. Raises Denied, with who may, if it does not let `caller` call it at all."""
+    rule, called = RULES.get(method, Rule(NOBODY)), method.rpartition("/")[2]
+    if caller.role not in rule.roles:
+        raise Denied(
+            f"{caller.name} has the role {caller.role}, which may not call {called}.",
+            _who_may(rule.roles),
+            reason=Reason.ROLE_TOO_LOW,
+        )
+    if caller.clusters and rule.reach is FLEET:
+        raise out_of_reach(caller, f"{called} is about the whole fleet")
+    return rule
+
+
+def require(cluster: str) -> None:
+    """The call that is being handled turns out to be about this cluster. Raises Denied if it is not the caller's."""
+    now = visit.get()
+    now.subject = f"clusters/{cluster} {now.subject}".strip()
+    if not now.who.reaches(cluster):
+        raise out_of_reach(now.who, f"this is about cluster {cluster}")
+
+
+def out_of_reach(caller: Principal, why: str) -> Denied:
+    return Denied(
+        f"{caller.name} is {caller.role} of {', '.join(caller.clusters)} only, and {why}.",
+        "`fairlead status` shows what is yours; for more, ask an admin of the fleet.",
+        reason=Reason.OTHER_CLUSTER,
     )
 
 
 def _who_may(allowed: frozenset[Role]) -> str:
-    people = [role for role in (Role.VIEWER, Role.OPERATOR, Role.ADMIN) if role in allowed]
+    people = [role for role in PEOPLE if role in allowed]
     if people:
         return f"It takes the role {people[0]}: choose a context that has it with `fairlead context use NAME`."
     if Role.AGENT in allowed:
         return "Only agents may call it."
     return "Nobody may call it here."
-
-
-class AccessInterceptor(grpc.aio.ServerInterceptor):
-    """Takes the principal from the client's certificate and refuses what the table lacks, before any handler runs."""
-
-    def __init__(
-        self,
-        identify: Callable[[Any], Principal | None],
-        known: Callable[[str], Awaitable[bool]],
-    ) -> None:
-        """`identify(context)`: the principal of a verified certificate; `known(node_id)`: enrolled, not revoked."""
-        self._identify = identify
-        self._known = known
-
-    async def intercept_service(self, continuation: Callable[[Any], Awaitable[Any]], details: Any) -> Any:
-        handler = await continuation(details)
-        return handler and wrapped(handler, self._guard(details.method))
-
-    def _guard(self, method: str) -> Callable[[Call], Awaitable[None]]:
-        async def guard(call: Call) -> None:
-            caller = self._identify(call.context)
-            if caller is None:
-                raise Unidentified(
-                    "The call came without a certificate of this fleet that names a role.",
-                    "Make one on the controller's machine with `fairlead-controller admin-cert`.",
-                )
-            check(method, caller)
-            await self._check_known(caller)
-            _principal.set(caller)
-
-        return guard
-
-    async def _check_known(self, caller: Principal) -> None:
-        if caller.role is Role.AGENT and not await self._known(caller.name):
-            raise Denied(
-                f"The node {caller.name} is revoked or unknown.",
-                "Enrol the server again with a new line from `fairlead token create`.",
-            )

@@ -1,4 +1,4 @@
-"""The audit trail: every call that changes something leaves an event with who did it, in the same transaction."""
+"""Events of people: every call that changes something leaves an event with who did it, in the same transaction."""
 
 from __future__ import annotations
 
@@ -39,6 +39,8 @@ CHANGING: Mapping[str, str] = {
     "/fairlead.api.v1.ImageService/PrefetchImages": "images-prefetched",
     "/fairlead.api.v1.RegistryService/SetRegistry": "registry-set",
     "/fairlead.api.v1.RegistryService/DeleteRegistry": "registry-forgotten",
+    "/fairlead.api.v1.PeopleService/InvitePerson": "person-invited",
+    "/fairlead.api.v1.PeopleService/RevokePerson": "person-revoked",
     **{f"/{SERVICE}/{method}": "docker-called" for method, changes in CHANGES.items() if changes},
 }
 

@@ -1,22 +1,30 @@
-"""How a cluster is, from its spec, its assignments and what agents last saw. Pure."""
+"""How a cluster is, from its spec, its assignments and what agents last saw."""
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
+from typing import TypeAlias
 
-from fairlead.api.v1 import clusters_pb2
-from fairlead_controller.api.concerns import Look
+from fairlead.api.v1 import clusters_pb2, nodes_pb2
+from fairlead_controller.api.concerns import Look, look
 from fairlead_controller.api.messages import SHORT_HASH, concern_message, timestamp
+from fairlead_controller.api.parts import Parts
 from fairlead_controller.api.resource_names import CLUSTERS, resource_name
+from fairlead_controller.model.event import EventFilter
 from fairlead_controller.model.node import Claim, Node, NodeRole
 from fairlead_controller.model.operation import OperationState
-from fairlead_controller.model.snapshot import ClusterPhase, Snapshot
+from fairlead_controller.model.snapshot import Cluster, ClusterPhase, Observed, Snapshot
 from fairlead_controller.plan.addons.health import addons_seen
+from fairlead_controller.plan.remembered import Remembered
+from fairlead_controller.plan.seen import question_seen, task_seen
 from fairlead_controller.plan.ways_in import ways_in
 from fairlead_controller.store.port import Revision
-from fairlead_wire.assignment import Subject
-from fairlead_wire.task import TaskSpec, TaskState
+from fairlead_wire.assignment import Assignment, Subject
+from fairlead_wire.task import TaskState
+
+Health: TypeAlias = "nodes_pb2.NodeHealth.ValueType"
+_SNAPSHOTS = EventFilter(kinds=("snapshot-created",))
 
 
 @dataclass(frozen=True)
@@ -25,26 +33,35 @@ class View:
 
     look: Look
     revision: Revision
+    snapshot_at: float = 0.0
 
     @property
     def snapshot(self) -> Snapshot:
         return self.look.snapshot
 
-    def message(self) -> clusters_pb2.Cluster:
-        cluster, joined = self.snapshot.cluster, members(self.snapshot)
-        components = [self._component(node, task) for _, node in joined for task in self._tasks(node)]
+    def message(self, brief: bool = False) -> clusters_pb2.Cluster:
+        message, joined = self.heading(), [node for _, node in members(self.snapshot)]
+        message.nodes.extend(node.name for node in joined)
+        message.concerns.extend(concern_message(each, self.snapshot.cluster.name) for each in self.look.concerns)
+        if not brief:
+            message.spec_yaml = self.revision.spec_yaml
+            for node in joined:
+                held = self.snapshot.held.get(node.id, Assignment())
+                message.components.extend(list_components(node.name, held, self.snapshot.observed_on(node.id)))
+        return message
+
+    def heading(self) -> clusters_pb2.Cluster:
+        """Without all that grows with its nodes."""
+        cluster = self.snapshot.cluster
         return clusters_pb2.Cluster(
             name=resource_name(CLUSTERS, cluster.name),
-            spec_yaml=self.revision.spec_yaml,
             revision=cluster.revision,
-            state=self._state(bool(components)),
+            state=self._state(self._has_components()),
             kubernetes_version=cluster.spec.spec.kubernetes,
             endpoint=next((way.server for way in ways_in(self.snapshot)), ""),
-            components=components,
-            nodes=[node.name for _, node in joined],
             create_time=timestamp(self.revision.first_accepted_at),
             update_time=timestamp(self.revision.accepted_at),
-            concerns=map(concern_message, self.look.concerns),
+            last_snapshot_time=timestamp(self.snapshot_at),
             paused=cluster.paused,
             addons=[
                 clusters_pb2.AddonStatus(name=name, state=seen.state.word, message=seen.message)
@@ -52,22 +69,9 @@ class View:
             ],
         )
 
-    def _tasks(self, node: Node) -> Iterable[TaskSpec]:
-        held = self.snapshot.held.get(node.id)
-        return held.tasks if held else ()
-
-    def _component(self, node: Node, task: TaskSpec) -> clusters_pb2.ComponentStatus:
-        seen = self.snapshot.seen(node.id, Subject.TASK, task.component)
-        fresh = seen is not None and seen.hash in ("", task.hash)
-        return clusters_pb2.ComponentStatus(
-            node=node.name,
-            component=task.component,
-            state=seen.state.word if seen and fresh else TaskState.PENDING.word,
-            message=seen.message if seen and fresh else "",
-            restarts=seen.restarts if seen else 0,
-            image=task.image,
-            hash=task.hash[:SHORT_HASH],
-        )
+    def _has_components(self) -> bool:
+        claims = self.snapshot.fleet.claims_of(self.snapshot.cluster.name)
+        return any(self.snapshot.held.get(claim.node_id, Assignment()).tasks for claim in claims)
 
     def _state(self, has_components: bool) -> clusters_pb2.ClusterState.ValueType:
         if self.snapshot.cluster.phase is ClusterPhase.DELETING:
@@ -82,5 +86,67 @@ class View:
 def members(snapshot: Snapshot) -> list[tuple[Claim, Node]]:
     """The cluster's nodes, control planes first, then by name."""
     claims = snapshot.fleet.claims_of(snapshot.cluster.name)
-    pairs = [(claim, snapshot.fleet.node(claim.node_id)) for claim in claims]
+    nodes = {node.id: node for node in snapshot.fleet.nodes}
+    pairs = [(claim, nodes[claim.node_id]) for claim in claims]
     return sorted(pairs, key=lambda pair: (pair[0].role is not NodeRole.CONTROL_PLANE, pair[1].name))
+
+
+async def view_cluster(parts: Parts, cluster: Cluster, last_seen: Mapping[str, float] | None = None) -> View | None:
+    """None if it was deleted since."""
+    revision, snapshots = await parts.store.read(
+        lambda stored: (
+            stored.clusters.revision(cluster.name),
+            stored.events.page(cluster.name, limit=1, only=_SNAPSHOTS),
+        )
+    )
+    if revision is None:
+        return None
+    # An earlier cluster may have had this name.
+    made = max((event.at for event in snapshots if event.at >= revision.first_accepted_at), default=0.0)
+    return View(await look(parts, cluster, last_seen), revision, made)
+
+
+def list_components(node: str, held: Assignment, observed: Observed) -> Iterator[clusters_pb2.ComponentStatus]:
+    for task in held.tasks:
+        seen = observed.get((Subject.TASK, task.component))
+        fresh = seen if seen is not None and seen.hash in ("", task.hash) else None
+        yield clusters_pb2.ComponentStatus(
+            node=node,
+            component=task.component,
+            state=(fresh.state if fresh else TaskState.PENDING).word,
+            message=fresh.message if fresh else "",
+            restarts=seen.restarts if seen else 0,
+            image=task.image,
+            hash=task.hash[:SHORT_HASH],
+            since=timestamp(fresh.observed_ms / 1000 if fresh else 0),
+        )
+
+
+def healths(now: Look) -> dict[str, Health]:
+    """How the cluster's nodes are if they are connected, by identifier."""
+    snapshot = now.snapshot
+    claimed = (claim.node_id for claim in snapshot.fleet.claims_of(snapshot.cluster.name))
+    inputs = ((node_id, (snapshot.held.get(node_id), snapshot.observed_on(node_id))) for node_id in claimed)
+    named = {name for concern in now.concerns for name in concern.nodes}
+    ill = {node.id: nodes_pb2.NODE_HEALTH_UNHEALTHY for node in snapshot.fleet.nodes if node.name in named}
+    return _SETTLED.each(snapshot.cluster.name, inputs) | ill
+
+
+def judge_health(node: nodes_pb2.Node, in_cluster: Health | None) -> Health:
+    if node.state != nodes_pb2.NODE_STATE_REACHABLE:
+        return nodes_pb2.NODE_HEALTH_UNREACHABLE
+    return in_cluster or nodes_pb2.NODE_HEALTH_FREE
+
+
+def _judge_settled(held: Assignment | None, observed: Observed) -> Health:
+    """Not healthy before it was asked whether pods work there; an answer that is bad is a concern."""
+    settled = (
+        held is not None
+        and held.tasks
+        and all(task_seen(observed, task).well for task in held.tasks)
+        and all(question_seen(observed, question).state is not TaskState.PENDING for question in held.questions)
+    )
+    return nodes_pb2.NODE_HEALTH_HEALTHY if settled else nodes_pb2.NODE_HEALTH_CHANGING
+
+
+_SETTLED = Remembered(_judge_settled)

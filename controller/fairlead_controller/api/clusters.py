@@ -4,21 +4,21 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 from dataclasses import replace
+from functools import partial
 from typing import Any
 
 from fairlead.api.v1 import clusters_pb2, clusters_pb2_grpc
-from fairlead_controller.api import audit, details, preflight
+from fairlead_controller.api import audit, details, preflight, revisions
 from fairlead_controller.api.acceptance import Acceptance, Accepted
-from fairlead_controller.api.access import principal
-from fairlead_controller.api.cluster_view import View
-from fairlead_controller.api.concerns import look
+from fairlead_controller.api.access import principal, require
+from fairlead_controller.api.cluster_view import view_cluster
 from fairlead_controller.api.kubeconfigs import DAY_SECONDS, choose_profile
 from fairlead_controller.api.messages import move_message, timestamp
 from fairlead_controller.api.operations import operation_now
 from fairlead_controller.api.pages import page
 from fairlead_controller.api.parts import Parts
 from fairlead_controller.api.planning import Plan, plan_source, read_next
-from fairlead_controller.api.resource_names import CLUSTERS, missing, name_in, resource_name
+from fairlead_controller.api.resource_names import CLUSTERS, missing, name_in, plain_name, resource_name
 from fairlead_controller.model.preflight import Finding
 from fairlead_controller.model.snapshot import Cluster
 from fairlead_controller.pki.cluster import issue_kubeconfig
@@ -39,7 +39,9 @@ class ClusterService(clusters_pb2_grpc.ClusterServiceServicer):
     async def ValidateCluster(
         self, request: clusters_pb2.ValidateClusterRequest, context: Any
     ) -> clusters_pb2.ValidateClusterResponse:
-        return validate(request, self._parts.known)
+        answer = validate(request, self._parts.known)
+        require(plain_name(CLUSTERS, answer.cluster))
+        return answer
 
     async def PlanCluster(
         self, request: clusters_pb2.PlanClusterRequest, context: Any
@@ -91,9 +93,13 @@ class ClusterService(clusters_pb2_grpc.ClusterServiceServicer):
         self, request: clusters_pb2.ListClustersRequest, context: Any
     ) -> clusters_pb2.ListClustersResponse:
         clusters = await self._parts.store.read(lambda repositories: repositories.clusters.all())
-        ordered = sorted(clusters, key=lambda cluster: cluster.name)
+        ordered = sorted(
+            (each for each in clusters if principal().reaches(each.name)), key=lambda cluster: cluster.name
+        )
         chosen, following = page(ordered, lambda cluster: cluster.name, CLUSTERS, request.page_size, request.page_token)
-        messages = [await self._message(cluster) for cluster in chosen]
+        messages = [
+            view.message(request.brief) for cluster in chosen if (view := await view_cluster(self._parts, cluster))
+        ]
         return clusters_pb2.ListClustersResponse(clusters=messages, next_page_token=following)
 
     async def DeleteCluster(
@@ -147,6 +153,16 @@ class ClusterService(clusters_pb2_grpc.ClusterServiceServicer):
     ) -> clusters_pb2.ResumeRolloutResponse:
         return clusters_pb2.ResumeRolloutResponse(changed=await self._pause(name_in(CLUSTERS, request.name), False))
 
+    async def ListRevisions(
+        self, request: clusters_pb2.ListRevisionsRequest, context: Any
+    ) -> clusters_pb2.ListRevisionsResponse:
+        return await self._parts.store.read(partial(revisions.list_revisions, request))
+
+    async def GetRevision(
+        self, request: clusters_pb2.GetRevisionRequest, context: Any
+    ) -> clusters_pb2.GetRevisionResponse:
+        return await self._parts.store.read(partial(revisions.get_revision, request))
+
     async def _pause(self, name: str, paused: bool) -> bool:
         """Whether this changes anything."""
 
@@ -173,10 +189,10 @@ class ClusterService(clusters_pb2_grpc.ClusterServiceServicer):
         return cluster
 
     async def _message(self, cluster: Cluster) -> clusters_pb2.Cluster:
-        revision = await self._parts.store.read(lambda repositories: repositories.clusters.revision(cluster.name))
-        if revision is None:  # deleted since
+        view = await view_cluster(self._parts, cluster)
+        if view is None:
             raise missing(CLUSTERS, cluster.name)
-        return View(await look(self._parts, cluster), revision).message()
+        return view.message()
 
     async def _applied(
         self, accepted: Accepted, found: Iterable[Finding] = (), notes: Iterable[str] = ()

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Mapping
 from dataclasses import dataclass
 
 from fairlead_controller.api.parts import Parts
@@ -21,10 +22,11 @@ class Look:
     concerns: tuple[Concern, ...]
 
 
-async def look(parts: Parts, cluster: Cluster) -> Look:
-    newest, last_seen = await parts.store.read(
-        lambda repositories: (newest_operation(repositories, cluster.name), repositories.nodes.last_seen())
-    )
+async def look(parts: Parts, cluster: Cluster, last_seen: Mapping[str, float] | None = None) -> Look:
+    """`last_seen`: as it is stored, from who looks at many clusters."""
+    newest = await parts.store.read(lambda repositories: newest_operation(repositories, cluster.name))
+    if last_seen is None:
+        last_seen = await parts.store.read(lambda repositories: repositories.nodes.last_seen())
     snapshot = await parts.reconciler.snapshot(cluster)
     found = concerns(snapshot, newest, {**last_seen, **parts.sessions.last_seen()})
     return Look(snapshot, newest, found)

@@ -45,26 +45,27 @@ class DockerService:
         name = method.name
 
         async def one(request: bytes, context: Any) -> bytes:
-            async with aclosing(self._call(name, request)) as answers:
+            async with aclosing(self.call(name, request)) as answers:
                 async for answer in answers:
                     return answer
             raise FairleadError(f"The agent gave no answer to {name}.", "Bring the agent to this controller's release.")
 
         async def from_one(request: bytes, context: Any) -> AsyncIterator[bytes]:
-            async with aclosing(self._call(name, request)) as answers:
+            async with aclosing(self.call(name, request)) as answers:
                 async for answer in answers:
                     yield answer
 
         async def from_many(requests: AsyncIterator[bytes], context: Any) -> AsyncIterator[bytes]:
             more = aiter(requests)
-            async with aclosing(self._call(name, await anext(more, b""), more)) as answers:
+            async with aclosing(self.call(name, await anext(more, b""), more)) as answers:
                 async for answer in answers:
                     yield answer
 
         behaviour: Any = from_many if method.client_streaming else from_one if method.server_streaming else one
         return handler(method.client_streaming, method.server_streaming, behaviour)
 
-    async def _call(self, method: str, first: bytes, more: AsyncIterator[bytes] | None = None) -> AsyncGenerator[bytes]:
+    async def call(self, method: str, first: bytes, more: AsyncIterator[bytes] | None = None) -> AsyncGenerator[bytes]:
+        """The answers to one call of somebody who has come through the door."""
         subject = _subject(method, first)
         node = await self._node(subject.node)
         if CHANGES[method]:
@@ -96,9 +97,8 @@ class DockerService:
 
     async def _node(self, name: str) -> Node:
         wanted = name_in(NODES, name, "node")
-        nodes = await self._parts.store.read(lambda repositories: repositories.nodes.all())
-        node = next((node for node in nodes if node.name == wanted and not node.revoked), None)
-        if node is None:
+        node = await self._parts.store.read(lambda repositories: repositories.nodes.by_name(wanted))
+        if node is None or node.revoked:
             raise missing(NODES, wanted)
         if node.id not in self._parts.sessions.connected():
             raise Unreachable(

@@ -7,12 +7,13 @@ from functools import partial
 from typing import Any
 
 from fairlead.api.v1 import events_pb2, events_pb2_grpc
+from fairlead_controller.api.access import principal
 from fairlead_controller.api.explaining import explanations
 from fairlead_controller.api.messages import event_message, explanation_message
-from fairlead_controller.api.pages import foreign_token, key_in, page_size, token_after
+from fairlead_controller.api.pages import number_in, page_size, token_after
 from fairlead_controller.api.parts import Parts
 from fairlead_controller.api.resource_names import CLUSTERS, NODES, plain_name
-from fairlead_controller.model.event import Event
+from fairlead_controller.model.event import Event, EventFilter
 from fairlead_controller.store.port import Repositories
 
 _LISTING = "events"
@@ -23,13 +24,11 @@ class EventService(events_pb2_grpc.EventServiceServicer):
         self._parts = parts
 
     async def ListEvents(self, request: events_pb2.ListEventsRequest, context: Any) -> events_pb2.ListEventsResponse:
-        size, before = page_size(request.page_size), key_in(_LISTING, request.page_token) or 0
-        if not isinstance(before, int):
-            raise foreign_token()
-        cluster, node = _about(request)
+        size, before = page_size(request.page_size), number_in(_LISTING, request.page_token)
+        (cluster, node), only = _about(request), _only(request)
         # One more than asked tells whether there are older ones.
         events = await self._parts.store.read(
-            lambda repositories: repositories.events.page(cluster, node, size + 1, before)
+            lambda repositories: repositories.events.page(cluster, node, size + 1, before, only)
         )
         shown = events[-size:]
         older = token_after(_LISTING, shown[0].id) if len(events) > size else ""
@@ -43,7 +42,7 @@ class EventService(events_pb2_grpc.EventServiceServicer):
         await context.send_initial_metadata(())  # says that nothing is missed from here on
         while True:
             version = feed.version("events")
-            events = await store.read(partial(_after, request=request, seen=seen))
+            events = await store.read(partial(_after, request=request, seen=seen, only=_only(request)))
             for event in events:
                 seen = event.id
                 yield events_pb2.WatchEventsResponse(event=event_message(event))
@@ -51,14 +50,20 @@ class EventService(events_pb2_grpc.EventServiceServicer):
                 await feed.changed("events", version)
 
     async def Explain(self, request: events_pb2.ExplainRequest, context: Any) -> events_pb2.ExplainResponse:
-        found = await explanations(self._parts, request.names)
+        found = await explanations(self._parts, principal(), request.names)
         return events_pb2.ExplainResponse(explanations=map(explanation_message, found))
 
 
-def _after(repositories: Repositories, request: events_pb2.WatchEventsRequest, seen: int) -> tuple[Event, ...]:
-    return repositories.events.after(seen, *_about(request))
+def _after(
+    repositories: Repositories, request: events_pb2.WatchEventsRequest, seen: int, only: EventFilter
+) -> tuple[Event, ...]:
+    return repositories.events.after(seen, *_about(request), only=only)
 
 
 def _about(request: events_pb2.ListEventsRequest | events_pb2.WatchEventsRequest) -> tuple[str, str]:
     """The cluster and the node that are meant."""
     return plain_name(CLUSTERS, request.cluster), plain_name(NODES, request.node)
+
+
+def _only(request: events_pb2.ListEventsRequest | events_pb2.WatchEventsRequest) -> EventFilter:
+    return EventFilter(principal().clusters, tuple(request.kinds), tuple(request.except_kinds))

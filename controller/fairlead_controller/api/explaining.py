@@ -10,6 +10,7 @@ from functools import partial
 from fairlead_controller.api.concerns import Look, look
 from fairlead_controller.api.parts import Parts
 from fairlead_controller.api.resource_names import CLUSTERS, NODES, plain_name
+from fairlead_controller.api.subjects import list_nodes
 from fairlead_controller.model.explanation import Explanation
 from fairlead_controller.model.node import Claim, Node
 from fairlead_controller.model.operation import Operation
@@ -21,6 +22,7 @@ from fairlead_controller.plan.troubles import About, troubles
 from fairlead_controller.plan.why import KNOWN, explain, places
 from fairlead_controller.store.port import Repositories
 from fairlead_wire.errors import Missing
+from fairlead_wire.identity import Principal
 
 MOST = 20
 _CONTAINER = "fairlead-"
@@ -38,9 +40,9 @@ class _Fleet:
         return next((claim.cluster for claim in self.claims if claim.node_id in ids), "")
 
 
-async def explanations(parts: Parts, names: Sequence[str]) -> tuple[Explanation, ...]:
+async def explanations(parts: Parts, who: Principal, names: Sequence[str]) -> tuple[Explanation, ...]:
     """Raises Missing for a name that nothing has."""
-    fleet = await parts.store.read(_fleet)
+    fleet = await parts.store.read(partial(_fleet, who))
     about = _meant(names, fleet)
     home = fleet.cluster_of(about.node)
     if about.node and not home:
@@ -54,9 +56,9 @@ async def explanations(parts: Parts, names: Sequence[str]) -> tuple[Explanation,
     return tuple([each for each in found if not each.well] or found)[:MOST]
 
 
-def _fleet(repositories: Repositories) -> _Fleet:
-    nodes = tuple(node for node in repositories.nodes.all() if not node.revoked)
-    return _Fleet(repositories.clusters.all(), nodes, repositories.claims.all())
+def _fleet(who: Principal, repositories: Repositories) -> _Fleet:
+    clusters = tuple(cluster for cluster in repositories.clusters.all() if who.reaches(cluster.name))
+    return _Fleet(clusters, list_nodes(repositories, who), repositories.claims.all())
 
 
 def _meant(names: Iterable[str], fleet: _Fleet) -> About:

@@ -1,17 +1,22 @@
-"""FleetService: the fleet as a whole, and the confirmation of a restored database."""
+"""FleetService: the fleet as a whole, what needs somebody in it, and the confirmation of a restored database."""
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
+from collections.abc import AsyncIterator, Collection, Iterator, Mapping
 from dataclasses import dataclass
+from functools import partial
 from importlib.metadata import version
 from typing import Any
 
-from fairlead.api.v1 import fleet_pb2, fleet_pb2_grpc
+from fairlead.api.v1 import fleet_pb2, fleet_pb2_grpc, nodes_pb2
 from fairlead_controller.api import audit
+from fairlead_controller.api.access import principal
 from fairlead_controller.api.messages import timestamp
+from fairlead_controller.api.pages import page
 from fairlead_controller.api.parts import Parts
 from fairlead_controller.api.resource_names import CLUSTERS, NODES, resource_name
+from fairlead_controller.api.subjects import list_nodes
+from fairlead_controller.api.surveyor import Surveyor
 from fairlead_controller.model.fleet import FleetRecord
 from fairlead_controller.model.node import Node
 from fairlead_controller.ports import Ahead
@@ -19,6 +24,7 @@ from fairlead_controller.reconcile import adoption
 from fairlead_controller.store.port import Repositories
 from fairlead_wire.assignment import Assignment
 from fairlead_wire.errors import Missing
+from fairlead_wire.identity import Principal
 
 
 @dataclass(frozen=True)
@@ -28,21 +34,46 @@ class _Stored:
     assignments: Mapping[str, Assignment]
 
 
-def _stored(repositories: Repositories) -> _Stored:
+def _stored(who: Principal, ahead: Collection[str], repositories: Repositories) -> _Stored:
     fleet = repositories.fleets.get()
     if fleet is None:
         raise Missing("This controller has no fleet yet.", "Run `fairlead-controller init` on its machine.")
-    nodes = tuple(node for node in repositories.nodes.all() if not node.revoked)
-    return _Stored(fleet, nodes, {node.id: repositories.assignments.get(node.id) for node in nodes})
+    nodes = list_nodes(repositories, who)
+    return _Stored(fleet, nodes, {node.id: repositories.assignments.get(node.id) for node in nodes if node.id in ahead})
 
 
 class FleetService(fleet_pb2_grpc.FleetServiceServicer):
     def __init__(self, parts: Parts) -> None:
-        self._parts = parts
+        self._parts, self._surveyor = parts, Surveyor(parts)
 
     async def GetFleet(self, request: fleet_pb2.GetFleetRequest, context: Any) -> fleet_pb2.GetFleetResponse:
-        stored = await self._parts.store.read(_stored)
-        return fleet_pb2.GetFleetResponse(fleet=self._message(stored, self._parts.sessions.ahead()))
+        ahead = dict(self._parts.sessions.ahead())
+        fleet = self._message(await self._parts.store.read(partial(_stored, principal(), ahead)), ahead)
+        housing = await self._parts.housing()
+        disk = nodes_pb2.Disk(purpose="controller", free_bytes=housing.free_bytes, total_bytes=housing.total_bytes)
+        fleet.MergeFrom(fleet_pb2.Fleet(last_backup_time=timestamp(housing.backup_at), disk=disk))
+        return fleet_pb2.GetFleetResponse(fleet=fleet)
+
+    async def ListConcerns(
+        self, request: fleet_pb2.ListConcernsRequest, context: Any
+    ) -> fleet_pb2.ListConcernsResponse:
+        found = [*enumerate((await self._surveyor.look()).within(principal().clusters).concerns)]
+        chosen, following = page(found, lambda each: each[0], "concerns", request.page_size, request.page_token)
+        return fleet_pb2.ListConcernsResponse(concerns=[concern for _, concern in chosen], next_page_token=following)
+
+    async def WatchFleet(
+        self, request: fleet_pb2.WatchFleetRequest, context: Any
+    ) -> AsyncIterator[fleet_pb2.WatchFleetResponse]:
+        told = None
+        async for whole in self._surveyor.fresh.follow():
+            if (survey := whole.within(principal().clusters)) != told:
+                yield survey.news_since(told)
+                told = survey
+
+    async def GetMetrics(self, request: fleet_pb2.GetMetricsRequest, context: Any) -> fleet_pb2.GetMetricsResponse:
+        from fairlead_controller.api.metrics import render_metrics  # most controllers are never asked
+
+        return fleet_pb2.GetMetricsResponse(text=await render_metrics(self._parts, await self._surveyor.look()))
 
     async def ConfirmFleet(
         self, request: fleet_pb2.ConfirmFleetRequest, context: Any
@@ -53,7 +84,7 @@ class FleetService(fleet_pb2_grpc.FleetServiceServicer):
             confirmed = adoption.confirm(repositories, ahead)
             if confirmed.changed:
                 audit.record(repositories, now, "fleet-confirmed", _sentence(confirmed))
-            return confirmed, _stored(repositories)
+            return confirmed, _stored(principal(), ahead, repositories)
 
         confirmed, stored = await audit.change(self._parts, work, self._go_on)
         left = {node_id: known for node_id, known in ahead.items() if known.kept is None}

@@ -13,8 +13,9 @@ from fairlead_controller.model.event import Event
 from fairlead_controller.model.explanation import Explanation, Fact
 from fairlead_controller.model.fleet import TokenRecord
 from fairlead_controller.model.move import Move
-from fairlead_controller.model.node import Node
+from fairlead_controller.model.node import Claim, Node
 from fairlead_controller.model.operation import Operation, Step
+from fairlead_wire.usage import Usage
 
 SHORT_HASH = 12
 
@@ -66,6 +67,7 @@ def operation_message(operation: Operation, steps: Iterable[Step] = ()) -> opera
         steps=[step_message(step) for step in steps],
         create_time=timestamp(operation.created_at),
         end_time=timestamp(operation.ended_at),
+        principal=operation.principal,
     )
 
 
@@ -79,7 +81,7 @@ def step_message(step: Step) -> operations_pb2.Step:
     )
 
 
-def concern_message(concern: Concern) -> concerns_pb2.Concern:
+def concern_message(concern: Concern, cluster: str) -> concerns_pb2.Concern:
     return concerns_pb2.Concern(
         nodes=concern.nodes,
         subject=concern.subject,
@@ -87,6 +89,8 @@ def concern_message(concern: Concern) -> concerns_pb2.Concern:
         cause=concern.cause,
         cure=concern.cure,
         since=timestamp(concern.since),
+        severity=concerns_pb2.CONCERN_SEVERITY_WARNING if concern.warning else concerns_pb2.CONCERN_SEVERITY_ERROR,
+        cluster=resource_name(CLUSTERS, cluster),
     )
 
 
@@ -112,19 +116,15 @@ def _fact_message(fact: Fact) -> explanations_pb2.Fact:
 
 
 def node_message(
-    node: Node,
-    cluster: str,
-    reachable: bool,
-    last_seen: float,
-    orphans: Iterable[str] = (),
-    concerns: Iterable[Concern] = (),
+    node: Node, claim: Claim | None, reachable: bool, last_seen: float, usage: Usage | None
 ) -> nodes_pb2.Node:
     facts = node.facts
     return nodes_pb2.Node(
         name=resource_name(NODES, node.name),
         id=node.id,
         state=nodes_pb2.NODE_STATE_REACHABLE if reachable else nodes_pb2.NODE_STATE_UNREACHABLE,
-        cluster=resource_name(CLUSTERS, cluster),
+        cluster=resource_name(CLUSTERS, claim.cluster if claim else ""),
+        role=claim.role if claim else "",
         wanted_cluster=node.wanted_cluster,
         labels=dict(node.labels),
         address=node.address,
@@ -138,10 +138,17 @@ def node_message(
         last_seen_time=timestamp(last_seen),
         create_time=timestamp(node.enrolled_at),
         certificate_expire_time=timestamp(node.certificate_ends),
-        orphans=orphans,
-        concerns=map(concern_message, concerns),
+        usage=_usage_message(usage) if usage else None,
         leaving=node.leaves,
     )
+
+
+def _usage_message(usage: Usage) -> nodes_pb2.Usage:
+    disks = [
+        nodes_pb2.Disk(purpose=disk.purpose, free_bytes=disk.free_bytes, total_bytes=disk.total_bytes)
+        for disk in usage.disks
+    ]
+    return nodes_pb2.Usage(cpu=usage.cpu_permille / 1000, memory_bytes=usage.memory_bytes, disks=disks)
 
 
 def token_message(token: TokenRecord, node: str = "") -> nodes_pb2.Token:

@@ -2,41 +2,56 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Iterable, Mapping
+from collections.abc import AsyncIterator, Callable, Mapping
 from dataclasses import dataclass
+from functools import partial
 from typing import Any
 
 from fairlead.api.v1 import nodes_pb2, nodes_pb2_grpc
 from fairlead_controller.api import removing, replacing
+from fairlead_controller.api.access import principal
+from fairlead_controller.api.cluster_view import healths, judge_health
 from fairlead_controller.api.concerns import look
 from fairlead_controller.api.draining import Draining
 from fairlead_controller.api.forgetting import Forgetting, consequences
-from fairlead_controller.api.messages import node_message
+from fairlead_controller.api.messages import concern_message, node_message, timestamp
 from fairlead_controller.api.node_checks import check_nodes
 from fairlead_controller.api.operations import operation_now
-from fairlead_controller.api.pages import page
+from fairlead_controller.api.pages import Key, page
 from fairlead_controller.api.parts import Parts
 from fairlead_controller.api.removing import Removing
 from fairlead_controller.api.replacing import Replacing
 from fairlead_controller.api.resource_names import CLUSTERS, NODES, missing, name_in
 from fairlead_controller.api.waiting import WaitingServers
-from fairlead_controller.model.concern import Concern
-from fairlead_controller.model.node import Node
+from fairlead_controller.model.node import Claim, Node
+from fairlead_controller.plan.fleet_concerns import of_disks
 from fairlead_controller.store.port import Repositories
 from fairlead_wire.assignment import Subject
+from fairlead_wire.errors import Invalid
+from fairlead_wire.survey import matches
 
 
 @dataclass(frozen=True)
 class _Stored:
     nodes: tuple[Node, ...]
-    clusters: Mapping[str, str]
+    claims: Mapping[str, Claim]
     last_seen: Mapping[str, float]
+
+    def cluster_of(self, node: Node) -> str:
+        return claim.cluster if (claim := self.claims.get(node.id)) else ""
+
+
+_ORDERS: Mapping[str, Callable[[_Stored, Node], Key]] = {
+    "name": lambda stored, node: node.name,
+    "cluster": lambda stored, node: (stored.cluster_of(node), node.name),
+    "create_time": lambda stored, node: (node.enrolled_at, node.name),
+}
 
 
 def _stored(repositories: Repositories) -> _Stored:
-    clusters = {claim.node_id: claim.cluster for claim in repositories.claims.all()}
+    claims = {claim.node_id: claim for claim in repositories.claims.all()}
     nodes = tuple(node for node in repositories.nodes.all() if not node.revoked)
-    return _Stored(nodes, clusters, repositories.nodes.last_seen())
+    return _Stored(nodes, claims, repositories.nodes.last_seen())
 
 
 class NodeService(nodes_pb2_grpc.NodeServiceServicer):
@@ -51,16 +66,32 @@ class NodeService(nodes_pb2_grpc.NodeServiceServicer):
         node = next((node for node in stored.nodes if node.name == name), None)
         if node is None:
             raise missing(NODES, name)
-        concerns = await self._concerns(node, stored.clusters.get(node.id, ""))
-        return nodes_pb2.GetNodeResponse(node=self._message(node, stored, concerns))
+        message, home = self._message(node, stored), stored.cluster_of(node)
+        cluster = await self._parts.store.read(lambda repositories: repositories.clusters.get(home))
+        now = await look(self._parts, cluster, stored.last_seen) if cluster is not None else None
+        found = (*(now.concerns if now else ()), *of_disks(name, self._parts.sessions.usage(node.id)))
+        message.concerns.extend(concern_message(concern, home) for concern in found if name in concern.nodes)
+        message.health = judge_health(message, healths(now).get(node.id) if now else None)
+        history = (
+            nodes_pb2.Usage(time=timestamp(at), cpu=permille / 1000, memory_bytes=memory)
+            for at, permille, memory in self._parts.sessions.usage_history(node.id)
+        )
+        return nodes_pb2.GetNodeResponse(node=message, history=history)
 
     async def ListNodes(self, request: nodes_pb2.ListNodesRequest, context: Any) -> nodes_pb2.ListNodesResponse:
         cluster = name_in(CLUSTERS, request.cluster, "cluster") if request.cluster else ""
         stored = await self._parts.store.read(_stored)
-        nodes = [node for node in stored.nodes if not cluster or stored.clusters.get(node.id) == cluster]
-        chosen, following = page(nodes, lambda node: node.name, NODES, request.page_size, request.page_token)
+        if (order := _ORDERS.get(request.order_by or "name")) is None:
+            raise Invalid(f"Nodes can't be ordered by {request.order_by!r}.", f"Give one of: {', '.join(_ORDERS)}.")
+        who, key = principal(), partial(order, stored)
+        nodes = [
+            node for node in stored.nodes if cluster in ("", home := stored.cluster_of(node)) and who.reaches(home)
+        ]
+        if request.filter:
+            nodes = [node for node in nodes if matches(self._message(node, stored), request.filter)]
+        chosen, following = page(sorted(nodes, key=key), key, NODES, request.page_size, request.page_token)
         return nodes_pb2.ListNodesResponse(
-            nodes=[self._message(node, stored) for node in chosen], next_page_token=following
+            nodes=[self._message(node, stored) for node in chosen], next_page_token=following, total_size=len(nodes)
         )
 
     async def CheckNodes(self, request: nodes_pb2.CheckNodesRequest, context: Any) -> nodes_pb2.CheckNodesResponse:
@@ -127,15 +158,12 @@ class NodeService(nodes_pb2_grpc.NodeServiceServicer):
             operation=operation,
         )
 
-    async def _concerns(self, node: Node, name: str) -> tuple[Concern, ...]:
-        """What concerns this node in the cluster of that name."""
-        cluster = await self._parts.store.read(lambda repositories: repositories.clusters.get(name))
-        found = (await look(self._parts, cluster)).concerns if cluster is not None else ()
-        return tuple(concern for concern in found if node.name in concern.nodes)
-
-    def _message(self, node: Node, stored: _Stored, concerns: Iterable[Concern] = ()) -> nodes_pb2.Node:
-        seen = max(stored.last_seen.get(node.id, 0.0), self._parts.sessions.last_seen().get(node.id, 0.0))
+    def _message(self, node: Node, stored: _Stored) -> nodes_pb2.Node:
+        sessions = self._parts.sessions
+        seen = max(stored.last_seen.get(node.id, 0.0), sessions.last_seen().get(node.id, 0.0))
+        message = node_message(
+            node, stored.claims.get(node.id), node.id in sessions.connected(), seen, sessions.usage(node.id)
+        )
         observed = self._parts.observations.of(node.id)
-        orphans = sorted(name for subject, name in observed if subject is Subject.ORPHAN)
-        reachable = node.id in self._parts.sessions.connected()
-        return node_message(node, stored.clusters.get(node.id, ""), reachable, seen, orphans, concerns)
+        message.orphans.extend(sorted(name for subject, name in observed if subject is Subject.ORPHAN))
+        return message

@@ -6,11 +6,14 @@ from collections.abc import AsyncIterator
 from typing import Any
 
 from fairlead.api.v1 import operations_pb2, operations_pb2_grpc
+from fairlead_controller.api.access import principal
 from fairlead_controller.api.messages import operation_message
 from fairlead_controller.api.pages import foreign_token, key_in, page_size, token_after
 from fairlead_controller.api.parts import Parts
 from fairlead_controller.api.resource_names import CLUSTERS, OPERATIONS, missing, name_in
 from fairlead_controller.model.operation import Operation, OperationState
+
+_STATES = {operations_pb2.OperationState.Value(f"OPERATION_STATE_{each.name}"): each.value for each in OperationState}
 
 
 class OperationService(operations_pb2_grpc.OperationServiceServicer):
@@ -28,9 +31,10 @@ class OperationService(operations_pb2_grpc.OperationServiceServicer):
     ) -> operations_pb2.ListOperationsResponse:
         cluster = name_in(CLUSTERS, request.cluster, "cluster") if request.cluster else ""
         size, (before, last) = page_size(request.page_size), _end_of_page(request.page_token)
+        among, state = principal().clusters, _STATES.get(request.state, "")
         # One more than asked tells whether there are older ones.
         found = await self._parts.store.read(
-            lambda repositories: repositories.operations.all(cluster, size + 1, before, last)
+            lambda repositories: repositories.operations.all(cluster, size + 1, before, last, among, state)
         )
         shown = found[:size]
         older = token_after(OPERATIONS, (shown[-1].created_at, shown[-1].id)) if len(found) > size else ""

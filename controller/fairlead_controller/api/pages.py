@@ -46,6 +46,14 @@ def key_in(listing: str, token: str) -> Key | None:
     return key
 
 
+def number_in(listing: str, token: str) -> int:
+    """The same for a list that goes by numbers, 0 for its first page."""
+    number = key_in(listing, token) or 0
+    if not isinstance(number, int) or not 0 <= number < 2**63:
+        raise foreign_token()
+    return number
+
+
 def page(entries: Sequence[T], key: Callable[[T], Key], listing: str, size: int, token: str) -> tuple[list[T], str]:
     """One page of entries that are all at hand and ordered by `key`, and the token of the next page.
 

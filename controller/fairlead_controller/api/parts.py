@@ -2,11 +2,15 @@
 
 from __future__ import annotations
 
+from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
+from functools import cached_property
 from importlib.metadata import version
 from typing import Protocol
 
+from fairlead_controller.api.door import Door
 from fairlead_controller.feed import Feed
+from fairlead_controller.model.housing import Housing
 from fairlead_controller.model.operation import Operation, Step
 from fairlead_controller.plan.vocabulary import Known, nothing_known
 from fairlead_controller.ports import (
@@ -25,6 +29,11 @@ from fairlead_controller.store.port import Store
 def agent_image() -> str:
     """The agent's image of this release, for example "fairlead/agent:0.1.0"."""
     return f"fairlead/agent:{version('fairlead')}"
+
+
+async def no_housing() -> Housing:
+    """For a database that is on no disk."""
+    return Housing()
 
 
 class Viewer(Reconciler, Protocol):
@@ -49,3 +58,8 @@ class Parts:
     inspections: Inspections
     images: FleetImages
     known: Known = nothing_known
+    housing: Callable[[], Awaitable[Housing]] = no_housing
+
+    @cached_property
+    def door(self) -> Door:
+        return Door(self.store, self.feed, self.clock)

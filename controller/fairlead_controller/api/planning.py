@@ -8,6 +8,7 @@ from dataclasses import dataclass, replace
 from itertools import takewhile
 
 from fairlead.api.v1 import clusters_pb2
+from fairlead_controller.api.access import require
 from fairlead_controller.api.parts import Parts
 from fairlead_controller.model.addons import addons_of, always_pulls
 from fairlead_controller.model.cluster_spec import ClusterSpec, ComponentOptions
@@ -46,21 +47,25 @@ class Plan:
 
 
 async def read_next(parts: Parts, message: clusters_pb2.ClusterSource) -> Source:
-    """The source of a cluster's next revision. Raises Invalid with all problems at once.
+    """The source of a cluster's next revision. Raises Invalid with all problems at once, Denied for a
+    cluster that is not the caller's.
 
     Flags, settings and zone files that its newest revision has already are no problem but a note: who accepted them
     did not know better, and a cluster that lives with them has to be changeable.
     """
     try:
-        return read_source(message, parts.known)
+        source = read_source(message, parts.known)
     except Invalid as refused:
         with suppress(Invalid):
             source = read_source(message, parts.known, accepted=True)
+            require(source.spec.name)
             newest = await parts.store.read(lambda repositories: repositories.clusters.get(source.spec.name))
             if newest is not None and all(_has_it(newest, source, each) for each in refused.problems):
                 notes = (f"Accepted before, so it stays: {each.where}: {each.what}" for each in refused.problems)
                 return replace(source, notes=tuple(notes))
         raise
+    require(source.spec.name)
+    return source
 
 
 def _has_it(newest: Cluster, source: Source, problem: Problem) -> bool:

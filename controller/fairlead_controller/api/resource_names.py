@@ -1,5 +1,5 @@
 """Resource names: "clusters/NAME", "nodes/NAME", "tokens/ID", "operations/ID", "snapshots/NAME",
-"registries/HOST", "waiting/KEY" (AIP-122)."""
+"registries/HOST", "waiting/KEY", "people/NAME", "sessions/ID" (AIP-122)."""
 
 from __future__ import annotations
 
@@ -8,7 +8,9 @@ from fairlead_wire.reasons import Reason
 
 CLUSTERS, NODES, TOKENS, OPERATIONS = "clusters", "nodes", "tokens", "operations"
 SNAPSHOTS, REGISTRIES, WAITING = "snapshots", "registries", "waiting"
+PEOPLE, SESSIONS = "people", "sessions"
 _LISTED_BY = {
+    SESSIONS: "fairlead web ls",
     CLUSTERS: "fairlead cluster ls",
     NODES: "fairlead node ls",
     TOKENS: "fairlead token ls",

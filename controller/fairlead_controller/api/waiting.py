@@ -6,6 +6,7 @@ from dataclasses import replace
 
 from fairlead.api.v1 import nodes_pb2
 from fairlead_controller.api import audit
+from fairlead_controller.api.access import principal
 from fairlead_controller.api.messages import timestamp
 from fairlead_controller.api.pages import page
 from fairlead_controller.api.parts import Parts
@@ -23,7 +24,8 @@ class WaitingServers:
 
     async def list(self, request: nodes_pb2.ListWaitingServersRequest) -> nodes_pb2.ListWaitingServersResponse:
         """Those whose token was revoked have been sent away with it."""
-        found = await self._parts.store.read(_waiting)
+        waiting = await self._parts.store.read(list_waiting)
+        found = [(server, token) for server, token in waiting if principal().reaches(token.cluster)]
         chosen, following = page(found, _longest_first, WAITING, request.page_size, request.page_token)
         return nodes_pb2.ListWaitingServersResponse(
             servers=[_message(server, token) for server, token in chosen], next_page_token=following
@@ -56,7 +58,7 @@ class WaitingServers:
         return await audit.change(self._parts, work)
 
 
-def _waiting(repositories: Repositories) -> list[tuple[WaitingServer, TokenRecord]]:
+def list_waiting(repositories: Repositories) -> list[tuple[WaitingServer, TokenRecord]]:
     tokens = {token.id: token for token in repositories.tokens.all() if not token.revoked_at}
     return [
         (server, tokens[server.token_id])
@@ -71,7 +73,7 @@ def _longest_first(waiting: tuple[WaitingServer, TokenRecord]) -> tuple[float, s
 
 def _known(repositories: Repositories, name: str) -> tuple[WaitingServer, TokenRecord]:
     key = name_in(WAITING, name)
-    found = next((each for each in _waiting(repositories) if each[0].key_digest == key), None)
+    found = next((each for each in list_waiting(repositories) if each[0].key_digest == key), None)
     if found is None:
         raise Missing("No server with this key waits to be let in.", "See `fairlead node waiting`.")
     return found

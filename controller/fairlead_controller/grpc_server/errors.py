@@ -3,16 +3,16 @@
 from __future__ import annotations
 
 import asyncio
-import inspect
 import secrets
-from collections.abc import Awaitable, Callable
-from contextlib import aclosing
+from collections.abc import AsyncIterator, Awaitable, Callable
+from contextlib import asynccontextmanager
+from functools import partial
 from typing import Any, NoReturn
 
 import grpc
 import structlog
 
-from fairlead_controller.grpc_server.handlers import remade
+from fairlead_controller.grpc_server.handlers import Call, guarded
 from fairlead_wire.errors import FairleadError
 from fairlead_wire.status import room_for, to_status
 
@@ -30,44 +30,17 @@ class ErrorInterceptor(grpc.aio.ServerInterceptor):
 
     async def intercept_service(self, continuation: Callable[[Any], Awaitable[Any]], details: Any) -> Any:
         handler = await continuation(details)
-        return handler and _guarded(handler, details.method)
+        return handler and guarded(handler, partial(_answering_errors, details.method))
 
 
-def _guarded(handler: Any, method: str) -> Any:
-    return remade(handler, lambda inner: _single(inner, method), lambda inner: _streaming(inner, method))
-
-
-def _single(inner: Any, method: str) -> Any:
-    async def behaviour(request: Any, context: Any) -> Any:
-        try:
-            answer = inner(request, context)
-            return await answer if inspect.isawaitable(answer) else answer
-        except grpc.aio.AbortError:
-            raise
-        except Exception as error:
-            await _abort(context, error, method)
-
-    return behaviour
-
-
-def _streaming(inner: Any, method: str) -> Any:
-    async def behaviour(request: Any, context: Any) -> None:
-        try:
-            answer = inner(request, context)
-            if inspect.isawaitable(answer):  # it writes to the context by itself
-                await answer
-                return
-            async with aclosing(answer):  # at once, also when a peer has gone amid a message
-                async for message in answer:
-                    await context.write(message)
-        except grpc.aio.AbortError:
-            raise
-        except grpc.aio.InternalError as error:  # how a write fails whose peer has gone
-            raise asyncio.CancelledError from error
-        except Exception as error:
-            await _abort(context, error, method)
-
-    return behaviour
+@asynccontextmanager
+async def _answering_errors(method: str, call: Call) -> AsyncIterator[None]:
+    try:
+        yield
+    except grpc.aio.AbortError:
+        raise
+    except Exception as error:
+        await _abort(call.context, error, method)
 
 
 async def _abort(context: Any, error: Exception, method: str) -> NoReturn:

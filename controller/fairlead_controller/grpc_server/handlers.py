@@ -5,8 +5,10 @@ An interceptor sees no peer, a wrapped handler does; so what has to run before a
 
 from __future__ import annotations
 
+import asyncio
 import inspect
-from collections.abc import AsyncIterator, Awaitable, Callable
+from collections.abc import AsyncIterable, AsyncIterator, Callable
+from contextlib import AbstractAsyncContextManager, aclosing
 from dataclasses import dataclass
 from typing import Any
 
@@ -25,43 +27,53 @@ def handler(requests: bool, answers: bool, behaviour: Any) -> Any:
     return _MAKERS[requests, answers][1](behaviour, None, None)
 
 
-def remade(handler: Any, single: Callable[[Any], Any], streaming: Callable[[Any], Any]) -> Any:
-    """The same method around `single(inner)`, or `streaming(inner)` if it answers with a stream."""
-    kind, maker = _MAKERS[handler.request_streaming, handler.response_streaming]
-    behaviour = (streaming if handler.response_streaming else single)(getattr(handler, kind))
-    return maker(behaviour, handler.request_deserializer, handler.response_serializer)
-
-
-@dataclass(frozen=True)
+@dataclass
 class Call:
-    """What a guard may look at. `request` is a message, or an iterator of them that must be left alone."""
+    """What a guard may look at. `request` is a message, or an iterator of them."""
 
     request: Any
     context: Any
 
+    async def peek(self) -> Any:
+        """The request, or the first of a stream, which the method still gets; None if a stream has none."""
+        if not isinstance(self.request, AsyncIterable):
+            return self.request
+        rest = aiter(self.request)
+        first = await anext(rest, None)
+        self.request = _again(first, rest)
+        return first
 
-def wrapped(handler: Any, before: Callable[[Call], Awaitable[None]]) -> Any:
-    """The same method, with `before` awaited first in the same task; what it raises, the method raises."""
-    return remade(handler, lambda inner: _single(inner, before), lambda inner: _streaming(inner, before))
+
+async def _again(first: Any, rest: AsyncIterator[Any]) -> AsyncIterator[Any]:
+    if first is not None:
+        yield first
+        async for request in rest:
+            yield request
 
 
-def _single(inner: Any, before: Callable[[Call], Awaitable[None]]) -> Any:
+def guarded(handler: Any, guard: Callable[[Call], AbstractAsyncContextManager[None]]) -> Any:
+    """The same method inside of `guard`, in one task, with all that it sends."""
+    kind, maker = _MAKERS[handler.request_streaming, handler.response_streaming]
+    inner = getattr(handler, kind)
+
     async def behaviour(request: Any, context: Any) -> Any:
-        await before(Call(request, context))
-        answer = inner(request, context)
-        return await answer if inspect.isawaitable(answer) else answer
+        call = Call(request, context)
+        async with guard(call):
+            answer = inner(call.request, context)
+            if handler.response_streaming:
+                return await _send(answer, context)
+            return await answer if inspect.isawaitable(answer) else answer
 
-    return behaviour
+    return maker(behaviour, handler.request_deserializer, handler.response_serializer)
 
 
-def _streaming(inner: Any, before: Callable[[Call], Awaitable[None]]) -> Any:
-    async def behaviour(request: Any, context: Any) -> AsyncIterator[Any]:
-        await before(Call(request, context))
-        answer = inner(request, context)
-        if inspect.isawaitable(answer):  # it writes to the context by itself
-            await answer
+async def _send(answers: Any, context: Any) -> None:
+    try:
+        if inspect.isawaitable(answers):  # it writes to the context by itself
+            await answers
             return
-        async for message in answer:
-            yield message
-
-    return behaviour
+        async with aclosing(answers):  # at once, also when a peer has gone amid a message
+            async for message in answers:
+                await context.write(message)
+    except grpc.aio.InternalError as error:  # how a write fails whose peer has gone
+        raise asyncio.CancelledError from error

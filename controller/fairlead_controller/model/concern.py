@@ -1,4 +1,4 @@
-"""Concerns: what is not as it should be in a cluster."""
+"""Concerns: what is not as it should be."""
 
 from __future__ import annotations
 
@@ -11,7 +11,8 @@ class Concern:
 
     `reason` says what does not answer or is not well, `cause` why that is likely so, `cure` what to do next: a sentence
     each, the last two may be empty. `since`: seconds since 1970, 0 if that is not known. `over`: what the event log
-    says when it is over, with `{nodes}` for their names; empty where other events tell of it.
+    says when it is over, with `{nodes}` for their names; empty where other events tell of it. `warning`: all
+    works, but it may not stay so.
     """
 
     nodes: tuple[str, ...]
@@ -21,6 +22,7 @@ class Concern:
     cure: str = ""
     since: float = 0.0
     over: str = ""
+    warning: bool = False
 
     @property
     def sentences(self) -> str:

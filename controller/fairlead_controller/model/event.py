@@ -18,3 +18,15 @@ class Event:
     principal: str = "fairlead"
     id: int = 0
     at: float = 0.0
+
+
+@dataclass(frozen=True)
+class EventFilter:
+    """Which events are meant; what is empty holds none back."""
+
+    clusters: tuple[str, ...] = ()
+    kinds: tuple[str, ...] = ()
+    except_kinds: tuple[str, ...] = ()
+
+
+ALL_EVENTS = EventFilter()

@@ -43,3 +43,4 @@ class Operation:
     cause_id: int = 0
     created_at: float = 0.0
     ended_at: float = 0.0
+    principal: str = ""

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from ipaddress import ip_address
+from ipaddress import ip_address, ip_network
 
 from cryptography import x509
 from cryptography.exceptions import InvalidSignature
@@ -10,9 +10,9 @@ from cryptography.hazmat.primitives.asymmetric import ec
 
 from fairlead_controller.model.fleet import FLEET, AuthorityRecord
 from fairlead_controller.pki.requests import public_key_of
-from fairlead_controller.pki.signing import Profile, PublicKey, Stamp, new_authority, sign
+from fairlead_controller.pki.signing import LONGEST_NAME, Profile, PublicKey, Stamp, new_authority, sign
 from fairlead_wire.channels import server_name
-from fairlead_wire.identity import Principal, Role, seed_name
+from fairlead_wire.identity import Principal, Role, attributes_of, seed_name
 
 NODE_DAYS = 30
 SERVER_DAYS = 365
@@ -33,7 +33,7 @@ def person_certificate(
     authority: AuthorityRecord, principal: Principal, public_key: PublicKey, days: int, stamp: Stamp
 ) -> bytes:
     """The certificate of a person or program followed by the authority's, PEM."""
-    profile = Profile(principal.name, principal.role.value, client=True, days=days)
+    profile = Profile(principal.name, principal.role.value, client=True, days=days, attributes=attributes_of(principal))
     return chain(authority, public_key, profile, stamp)
 
 
@@ -52,9 +52,30 @@ def registry_certificate(
 
     Raises Invalid for a host that is neither a name nor an address.
     """
+    return chain(authority, public_key, _serving(f"registry.{fleet_id}", host), stamp)
+
+
+def new_web_authority(name: str, host: str, stamp: Stamp) -> AuthorityRecord:
+    """One that people may trust in their browsers: whoever has its key can pose as `host`, and as no other site.
+
+    A kind of name that constraints don't mention is free, so the other kind is bound too.
+    """
+    if _is_address(host):
+        bounds = x509.NameConstraints([x509.IPAddress(ip_network(host)), x509.DNSName("invalid")], None)
+    else:
+        addresses = [x509.IPAddress(ip_network(everything)) for everything in ("0.0.0.0/0", "::/0")]
+        bounds = x509.NameConstraints([x509.DNSName(host)], addresses)
+    return new_authority(FLEET, name, f"Fairlead dashboard at {host}"[:LONGEST_NAME], stamp, bounds)
+
+
+def web_certificate(authority: AuthorityRecord, host: str, public_key: PublicKey, stamp: Stamp) -> bytes:
+    """That of the dashboard's own port, PEM."""
+    return chain(authority, public_key, _serving("Fairlead dashboard", host), stamp)
+
+
+def _serving(common_name: str, host: str) -> Profile:
     names, addresses = ((), (host,)) if _is_address(host) else ((host,), ())
-    profile = Profile(f"registry.{fleet_id}", "", names, addresses, server=True, days=SERVER_DAYS)
-    return chain(authority, public_key, profile, stamp)
+    return Profile(common_name, "", names, addresses, server=True, days=SERVER_DAYS)
 
 
 def seed_certificate(authority: AuthorityRecord, node_id: str, address: str, request: bytes, stamp: Stamp) -> bytes:

@@ -45,7 +45,7 @@ class Stamp:
 
 @dataclass(frozen=True)
 class Profile:
-    """All that a leaf certificate says."""
+    """All that a leaf certificate says. `attributes`: what its subject has beside the two names."""
 
     common_name: str
     organization: str = ""
@@ -54,9 +54,12 @@ class Profile:
     server: bool = False
     client: bool = False
     days: float = 365
+    attributes: tuple[x509.NameAttribute[str], ...] = ()
 
 
-def new_authority(scope: str, name: str, common_name: str, stamp: Stamp) -> AuthorityRecord:
+def new_authority(
+    scope: str, name: str, common_name: str, stamp: Stamp, bounds: x509.NameConstraints | None = None
+) -> AuthorityRecord:
     """A self-signed authority with a key of its own, for ten years; it may sign leaves and no further authority."""
     key = new_key()
     public = key.public_key()
@@ -65,13 +68,16 @@ def new_authority(scope: str, name: str, common_name: str, stamp: Stamp) -> Auth
     builder = builder.add_extension(x509.BasicConstraints(ca=True, path_length=0), critical=True)
     builder = builder.add_extension(_usage(authority=True), critical=True)
     builder = builder.add_extension(x509.AuthorityKeyIdentifier.from_issuer_public_key(public), critical=False)
+    if bounds is not None:
+        builder = builder.add_extension(bounds, critical=True)
     return AuthorityRecord(scope, name, certificate_pem(builder.sign(key, hashes.SHA256())), key_pem(key))
 
 
 def sign(authority: AuthorityRecord, public_key: PublicKey, profile: Profile, stamp: Stamp) -> bytes:
     """The leaf, PEM. Raises Invalid for a profile that no certificate can carry."""
     issuer = x509.load_pem_x509_certificate(authority.certificate)
-    builder = _builder(_subject(profile.common_name, profile.organization), issuer.subject, public_key, stamp)
+    subject = x509.Name([*_subject(profile.common_name, profile.organization), *profile.attributes])
+    builder = _builder(subject, issuer.subject, public_key, stamp)
     builder = builder.not_valid_after(min(_end(stamp, profile.days), issuer.not_valid_after_utc))
     builder = builder.add_extension(x509.BasicConstraints(ca=False, path_length=None), critical=True)
     builder = builder.add_extension(_usage(rsa_key=isinstance(public_key, rsa.RSAPublicKey)), critical=True)

@@ -87,7 +87,7 @@ def _placement(snapshot: Snapshot) -> Iterator[Concern]:
 
 def _without_session(snapshot: Snapshot, nodes: Sequence[Node], last_seen: Mapping[str, float]) -> Iterator[Concern]:
     fleet = snapshot.fleet
-    away = [node for node in nodes if node.id not in fleet.reachable | fleet.observed_only]
+    away = [node for node in nodes if node.id not in fleet.reachable and node.id not in fleet.observed_only]
     if away:
         names, since = tuple(node.name for node in away), min(last_seen.get(node.id, 0.0) for node in away)
         what = f"{listed(names)} can't be seen; what runs there is left as it is."

@@ -7,14 +7,16 @@ changed anywhere until an admin has seen what it would do and confirms it (`fair
 from __future__ import annotations
 
 import asyncio
+from collections.abc import Mapping
 from dataclasses import dataclass, replace
 from datetime import UTC, datetime
 from pathlib import Path
 
 from fairlead_controller.model.event import Event
 from fairlead_controller.model.fleet import FleetRecord
+from fairlead_controller.model.person import Person
 from fairlead_controller.ports import Clock
-from fairlead_controller.process.setup import issuer, make_folder
+from fairlead_controller.process.setup import issuer, make_folder, own_line
 from fairlead_controller.store import backup as copies
 from fairlead_controller.store import restore as places
 from fairlead_controller.store.keys import KeySource
@@ -26,11 +28,13 @@ from fairlead_wire.errors import Exists, Refused
 
 @dataclass(frozen=True)
 class Restored:
-    """`replaced`: where the database is that was there before, None if there was none; `revoked`: join tokens."""
+    """`replaced`: where the database is that was there before, None if there was none; `revoked`: join tokens;
+    `knows_revoked`: whether it could be read there which people were revoked since the backup."""
 
     fleet: FleetRecord
     replaced: Path | None
     revoked: int
+    knows_revoked: bool
 
 
 def backup(data: Path, out: Path | None, clock: Clock) -> Path:
@@ -58,15 +62,17 @@ async def restore(data: Path, source: Path, key: KeySource | None, clock: Clock)
 
 async def _restore(data: Path, source: Path, key: KeySource | None, clock: Clock) -> Restored:
     held = await asyncio.to_thread(places.held_fleet, data)
+    epochs = await asyncio.to_thread(places.held_epochs, data)
     with places.scratch(data) as folder:
         await asyncio.to_thread(places.copy_from, source, folder)
         store = SqliteStore.open_alone(folder, key)
         try:
             fleet, revoked = await store.write(lambda repositories: renew(repositories, source, held, clock.now()))
+            await store.write(lambda repositories: _keep_shut_out(repositories, epochs or {}, clock.now()))
         finally:
             await store.close()
         replaced = await asyncio.to_thread(places.put_in_place, data, folder, _stamp(clock.now()))
-    return Restored(fleet, replaced, revoked)
+    return Restored(fleet, replaced, revoked, epochs is not None)
 
 
 def renew(
@@ -91,6 +97,7 @@ def renew(
         "Nothing is changed until an admin confirms it."
     )
     repositories.events.append(Event("database-restored", said), now)
+    repositories.audit.append(own_line("restore", source.name), now)
     return restored, revoked
 
 
@@ -101,6 +108,17 @@ def _revoke_tokens(repositories: Repositories, now: float) -> int:
     for token in open_now:
         repositories.tokens.revoke(token.id, now)
     return len(open_now)
+
+
+def _keep_shut_out(repositories: Repositories, epochs: Mapping[str, int], now: float) -> None:
+    """Who was revoked since the backup stays so. Sessions and invitations end: they may have ended since."""
+    repositories.web_sessions.remove(repositories.web_sessions.all())
+    for person in repositories.people.all():
+        repositories.people.put(replace(person, invitation=""))
+    for name, epoch in epochs.items():
+        person = repositories.people.get(name) or Person(name)
+        if person.epoch < epoch:
+            repositories.people.put(replace(person.revoked(now), epoch=epoch))
 
 
 def _stamp(at: float) -> str:

@@ -2,15 +2,18 @@
 
 from __future__ import annotations
 
+from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
 
-from fairlead_controller.api.parts import Parts, agent_image
+from fairlead_controller.api.parts import Parts, agent_image, no_housing
 from fairlead_controller.dispatch.server import Dispatch
 from fairlead_controller.feed import Feed
+from fairlead_controller.model.housing import Housing
 from fairlead_controller.plan.vocabulary import Known
 from fairlead_controller.ports import Clock, FleetImages
 from fairlead_controller.reconcile.loop import ClusterReconciler
 from fairlead_controller.store.port import Store
+from fairlead_controller.web.site import Site
 
 
 @dataclass(frozen=True)
@@ -20,6 +23,7 @@ class Rooms:
     dispatch: Dispatch
     reconciler: ClusterReconciler
     parts: Parts
+    site: Site
 
     async def start(self) -> None:
         """Before any listener opens: what was seen is loaded, every cluster is looked at."""
@@ -28,11 +32,18 @@ class Rooms:
 
     async def close(self) -> None:
         """After the listeners are closed: nothing is planned any more, and what agents reported is written."""
+        await self.site.close()
         await self.reconciler.close()
         await self.dispatch.close()
 
 
-def build(store: Store, clock: Clock, images: FleetImages, known: Known) -> Rooms:
+def build(
+    store: Store,
+    clock: Clock,
+    images: FleetImages,
+    known: Known,
+    housing: Callable[[], Awaitable[Housing]] = no_housing,
+) -> Rooms:
     feed = Feed()
     dispatch = Dispatch.build(store, feed, clock, images)
     reconciler = ClusterReconciler(
@@ -51,5 +62,6 @@ def build(store: Store, clock: Clock, images: FleetImages, known: Known) -> Room
         dispatch.inspections,
         images,
         known,
+        housing,
     )
-    return Rooms(dispatch, reconciler, parts)
+    return Rooms(dispatch, reconciler, parts, Site(parts))

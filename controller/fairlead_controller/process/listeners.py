@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 from dataclasses import dataclass
-from typing import Any
 
 import grpc
 from grpc_health.v1 import health as grpc_health
@@ -12,20 +11,8 @@ from grpc_health.v1 import health_pb2_grpc
 from grpc_health.v1.health_pb2 import HealthCheckResponse
 from grpc_reflection.v1alpha import reflection
 
-from fairlead.agent.v1 import session_pb2
-from fairlead.api.v1 import (
-    clusters_pb2,
-    docker_pb2,
-    events_pb2,
-    fleet_pb2,
-    images_pb2,
-    nodes_pb2,
-    operations_pb2,
-    registries_pb2,
-    relays_pb2,
-    snapshots_pb2,
-)
-from fairlead_controller.api.server import add_api_services, fleet_interceptors
+from fairlead_controller.api.access import RULES
+from fairlead_controller.api.server import add_api_services, add_invitation_service, fleet_interceptors
 from fairlead_controller.config import endpoint
 from fairlead_controller.dispatch.server import add_enrolment_services, add_fleet_services
 from fairlead_controller.grpc_server.errors import ErrorInterceptor
@@ -38,19 +25,6 @@ from fairlead_wire.channels import (
 )
 from fairlead_wire.errors import Refused
 
-_FILES = (
-    session_pb2,
-    clusters_pb2,
-    docker_pb2,
-    events_pb2,
-    fleet_pb2,
-    images_pb2,
-    nodes_pb2,
-    operations_pb2,
-    registries_pb2,
-    relays_pb2,
-    snapshots_pb2,
-)
 # What still runs after this is cut off: agents and watchers come back by themselves.
 GRACE_SECONDS = 1.0
 
@@ -75,9 +49,10 @@ async def open_listeners(rooms: Rooms, held: Held, listen: str, enrol_port: int,
     """Binds both ports, or neither. Raises Refused for a port that can't be had."""
     enrolment = grpc.aio.server(interceptors=(ErrorInterceptor(),), options=SERVER_OPTIONS)
     add_enrolment_services(enrolment, rooms.dispatch)
-    fleet = grpc.aio.server(interceptors=fleet_interceptors(rooms.parts.store), options=SERVER_OPTIONS)
+    add_invitation_service(enrolment, rooms.parts)
+    fleet = grpc.aio.server(interceptors=fleet_interceptors(rooms.parts), options=SERVER_OPTIONS)
     add_fleet_services(fleet, rooms.dispatch)
-    add_api_services(fleet, rooms.parts)
+    add_api_services(fleet, rooms.parts, rooms.site)
     health = grpc_health.aio.HealthServicer()
     health_pb2_grpc.add_HealthServicer_to_server(health, fleet)
     reflection.enable_server_reflection(service_names(), fleet)
@@ -95,8 +70,7 @@ async def open_listeners(rooms: Rooms, held: Held, listen: str, enrol_port: int,
 
 def service_names() -> list[str]:
     """Full names of all services of the fleet listener, as reflection lists them."""
-    named: list[Any] = [service for file in _FILES for service in file.DESCRIPTOR.services_by_name.values()]
-    return [*(service.full_name for service in named), grpc_health.SERVICE_NAME, reflection.SERVICE_NAME]
+    return sorted({method.split("/")[1] for method, rule in RULES.items() if rule.roles})
 
 
 def _bind(server: grpc.aio.Server, listen: str, port: int, credentials: grpc.ServerCredentials, option: str) -> str:

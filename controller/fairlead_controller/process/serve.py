@@ -25,9 +25,11 @@ from fairlead_controller.process.daily import keep_up
 from fairlead_controller.process.listeners import Listeners, open_listeners
 from fairlead_controller.process.setup import issuer
 from fairlead_controller.spec.vocabularies import IN_THE_DATA, IN_THE_IMAGE, tables_in
+from fairlead_controller.store.backup import HousingWatch
 from fairlead_controller.store.keys import KeySource
 from fairlead_controller.store.place import network_filesystem
 from fairlead_controller.store.sqlite_store import SqliteStore
+from fairlead_controller.web.certificate import WebCertificate
 from fairlead_wire.channels import Credentials
 from fairlead_wire.identity import key_pem, new_key
 from fairlead_wire.references import repository
@@ -63,7 +65,9 @@ async def running(serving: Serving, key: KeySource | None, clock: Clock) -> Asyn
         images = StoredImages((serving.data / IMAGES).absolute(), clock.now)  # the registry runs in another folder
         stack.push_async_callback(images.close)
         await images.open()
-        rooms = build(store, clock, images, tables_in(IN_THE_IMAGE, serving.data / IN_THE_DATA))
+        rooms = build(
+            store, clock, images, tables_in(IN_THE_IMAGE, serving.data / IN_THE_DATA), HousingWatch(serving.data).read
+        )
         stack.push_async_callback(rooms.close)
         await rooms.start()
         enrol_port = serving.enrol_port or port_of(fleet.enrolment_endpoint)
@@ -71,6 +75,12 @@ async def running(serving: Serving, key: KeySource | None, clock: Clock) -> Asyn
         mine = OwnCertificate(fleet.id, authority, clock)
         listeners = await open_listeners(rooms, mine.held, serving.listen, enrol_port, fleet_port)
         stack.push_async_callback(listeners.stop)
+        if serving.web.port:
+            certificate = WebCertificate(serving.web, serving.web.host or host_of(fleet.fleet_endpoint), store, clock)
+            await certificate.load()
+            rooms.site.listen(serving.listen, serving.web.port, certificate)
+            _keep(stack, "the dashboard's certificate", certificate.keep_new())
+            _log.info("dashboard", url=rooms.site.url)
         _keep(stack, "upkeep", keep_up(store, store, clock))
         _keep(stack, "sweep of images", images.keep_swept())
         if serving.registry is not None:

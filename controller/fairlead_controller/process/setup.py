@@ -3,20 +3,22 @@
 from __future__ import annotations
 
 import json
-import re
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 
 from fairlead_controller.config import endpoint
 from fairlead_controller.model.event import Event
 from fairlead_controller.model.fleet import FLEET, AuthorityRecord, FleetRecord
-from fairlead_controller.pki.authority import new_fleet_authority, person_certificate
+from fairlead_controller.model.person import check_name
+from fairlead_controller.pki.authority import new_fleet_authority
+from fairlead_controller.pki.people import certify_person
 from fairlead_controller.pki.signing import Stamp
 from fairlead_controller.ports import Clock
 from fairlead_controller.store.engine import DATABASE
 from fairlead_controller.store.keys import KeyKind, KeySource, make_key_file
 from fairlead_controller.store.port import Repositories
 from fairlead_controller.store.sqlite_store import SqliteStore
+from fairlead_wire.audit_chain import DONE, AuditLine
 from fairlead_wire.errors import Denied, FairleadError, Invalid, Missing, Refused
 from fairlead_wire.identity import Principal, Role, key_pem, new_key
 from fairlead_wire.whole_files import write_private
@@ -24,7 +26,6 @@ from fairlead_wire.whole_files import write_private
 KEY_FILE = "seal.key"
 ADMIN_DAYS = 365
 FLEET_ID_BYTES = 6
-_PERSON = re.compile(r"[A-Za-z0-9][A-Za-z0-9._@+-]{0,63}")
 
 
 @dataclass(frozen=True)
@@ -63,11 +64,7 @@ def key_source(key_file: Path | None, passphrase_file: Path | None, credential: 
 
 def person(name: str, role: str) -> Principal:
     """Raises Invalid for a name that an event log could not show."""
-    if not _PERSON.fullmatch(name):
-        raise Invalid(
-            f"{name!r} can't be the name of a person or program.",
-            "Use 1 to 64 letters, digits and . _ @ + - (as in alice or alice@example.com).",
-        )
+    check_name(name)
     return Principal(name, Role(role))
 
 
@@ -82,10 +79,11 @@ async def init(data: Path, new: NewFleet, key: KeySource, admin: Issued, clock: 
         _write_key(Path(key.path), clock)
     store = SqliteStore.create(data, key, clock.random_bytes)
     try:
-        authority = await store.write(lambda repositories: _make(repositories, fleet, data, clock))
+        await store.write(lambda repositories: _make(repositories, fleet, data, clock))
+        context = await store.write(lambda repositories: _make_context(repositories, data, admin, clock))
     finally:
         await store.close()
-    _write_context(admin, fleet, authority, clock)
+    _write_context(admin, context)
     return fleet
 
 
@@ -95,10 +93,10 @@ async def admin_cert(data: Path, issued: Issued, clock: Clock, key: KeySource | 
         raise Denied("Agents get their certificates by enrolling.", "Use `fairlead token create`.")
     store = SqliteStore.open_beside(data, key)
     try:
-        fleet, authority = await store.write(lambda repositories: _issue(repositories, data, issued, clock))
+        fleet, context = await store.write(lambda repositories: _issue(repositories, data, issued, clock))
     finally:
         await store.close()
-    _write_context(issued, fleet, authority, clock)
+    _write_context(issued, context)
     return fleet
 
 
@@ -109,7 +107,7 @@ def _fleet(new: NewFleet, clock: Clock) -> FleetRecord:
     return FleetRecord(clock.random_bytes(FLEET_ID_BYTES).hex(), 1, enrolment, fleet, clock.now())
 
 
-def _make(repositories: Repositories, fleet: FleetRecord, data: Path, clock: Clock) -> AuthorityRecord:
+def _make(repositories: Repositories, fleet: FleetRecord, data: Path, clock: Clock) -> None:
     if (held := repositories.fleets.get()) is not None:
         raise Refused(
             f"{data} already holds a fleet ({held.id}).",
@@ -120,7 +118,6 @@ def _make(repositories: Repositories, fleet: FleetRecord, data: Path, clock: Clo
     repositories.fleets.put(fleet)
     repositories.authorities.put(authority)
     repositories.events.append(Event("fleet-made", f"The fleet {fleet.id} was made."), fleet.created_at)
-    return authority
 
 
 def issuer(repositories: Repositories, data: Path) -> tuple[FleetRecord, AuthorityRecord]:
@@ -131,17 +128,26 @@ def issuer(repositories: Repositories, data: Path) -> tuple[FleetRecord, Authori
     return fleet, authority
 
 
-def _issue(repositories: Repositories, data: Path, issued: Issued, clock: Clock) -> tuple[FleetRecord, AuthorityRecord]:
+def _issue(repositories: Repositories, data: Path, issued: Issued, clock: Clock) -> tuple[FleetRecord, dict[str, str]]:
     who = issued.principal
     said = f"A certificate of role {who.role.value} was issued to {who.name} on the controller's machine."
     repositories.events.append(Event("certificate-issued", said), clock.now())
-    return issuer(repositories, data)
+    return issuer(repositories, data)[0], _make_context(repositories, data, issued, clock)
 
 
-def _write_context(issued: Issued, fleet: FleetRecord, authority: AuthorityRecord, clock: Clock) -> None:
-    key = new_key()
-    chain = person_certificate(authority, issued.principal, key.public_key(), issued.days, Stamp.of(clock))
-    context = {
+def own_line(command: str, subject: str) -> AuditLine:
+    """For the audit: what was done on the controller's machine, where nobody shows a certificate."""
+    return AuditLine(principal="(controller's machine)", method=command, subject=subject, outcome=DONE)
+
+
+def _make_context(repositories: Repositories, data: Path, issued: Issued, clock: Clock) -> dict[str, str]:
+    """It counts also if the name was revoked before: this is the way back in."""
+    fleet, authority = issuer(repositories, data)
+    known, key = repositories.people.get(issued.principal.name), new_key()
+    who = replace(issued.principal, epoch=known.epoch if known else 0)
+    chain = certify_person(repositories, who, key.public_key(), issued.days, Stamp.of(clock))
+    repositories.audit.append(own_line("admin-cert", f"people/{who.name} role={who.role}"), clock.now())
+    return {
         "name": issued.context_name or issued.context_file.stem,
         "endpoint": fleet.fleet_endpoint,
         "fleet_id": fleet.id,
@@ -149,6 +155,9 @@ def _write_context(issued: Issued, fleet: FleetRecord, authority: AuthorityRecor
         "certificate": chain.decode(),
         "key": key_pem(key).decode(),
     }
+
+
+def _write_context(issued: Issued, context: dict[str, str]) -> None:
     try:
         write_private(issued.context_file, json.dumps(context, indent=2).encode() + b"\n")
     except OSError as error:

@@ -2,11 +2,14 @@
 
 from __future__ import annotations
 
+import asyncio
+import shutil
 import sqlite3
 from contextlib import closing, suppress
 from datetime import UTC, datetime
 from pathlib import Path
 
+from fairlead_controller.model.housing import Housing
 from fairlead_controller.store.engine import BUSY_SECONDS, DATABASE
 from fairlead_controller.store.faults import StorageFault
 from fairlead_wire.whole_files import sync_directory, sync_file
@@ -60,3 +63,23 @@ def vacuum_into(database: Path, target: Path) -> None:
         verdict = copy.execute("PRAGMA quick_check").fetchone()[0]
     if verdict != "ok":
         raise sqlite3.DatabaseError(f"the copy is damaged: {verdict}")
+
+
+class HousingWatch:
+    """Backups may lie on a mount that hangs: then what was last read is told, and no second thread waits there."""
+
+    def __init__(self, data: Path) -> None:
+        self._data, self._known = data, Housing()
+        self._reading: asyncio.Future[None] | None = None
+
+    async def read(self) -> Housing:
+        if self._reading is None or self._reading.done():
+            self._reading = asyncio.ensure_future(asyncio.to_thread(self._look))
+            await asyncio.wait([self._reading], timeout=1)
+        return self._known
+
+    def _look(self) -> None:
+        with suppress(OSError):
+            disk = shutil.disk_usage(self._data)
+            newest = max((path.stat().st_mtime for path in (self._data / FOLDER).glob(_DAILY)), default=0.0)
+            self._known = Housing(disk.free, disk.total, newest)

@@ -39,9 +39,13 @@ class SqlClusters(Repository):
         if row is None or held is None:
             return None
         files = self._files(held)
-        return Revision(name, held.number, held.spec_yaml, held.accepted_at, row.first_accepted_at, files)
+        return Revision(
+            name, held.number, held.spec_yaml, held.accepted_at, row.first_accepted_at, files, held.principal
+        )
 
-    def accept(self, spec: ClusterSpec, spec_yaml: str, files: Mapping[str, str], at: float) -> Cluster:
+    def accept(
+        self, spec: ClusterSpec, spec_yaml: str, files: Mapping[str, str], at: float, principal: str = ""
+    ) -> Cluster:
         row = self._session.get(ClusterRow, spec.name) or ClusterRow(
             name=spec.name,
             revision=0,
@@ -60,6 +64,7 @@ class SqlClusters(Repository):
             files_json=canonical_json(dict(files)),
             accepted_at=at,
             edition=NEWEST,
+            principal=principal,
         )
         if spec.spec.manifests:  # Secrets may be among them
             held.sealed_files, held.files_json = self._sealer.seal(held.files_json.encode(), _owner(held)), "{}"

@@ -7,7 +7,7 @@ from typing import Any
 
 from sqlmodel import col, delete, func, insert, select
 
-from fairlead_controller.model.event import Event
+from fairlead_controller.model.event import ALL_EVENTS, Event, EventFilter
 from fairlead_controller.store.rows import Repository
 from fairlead_controller.store.tables import EventRow
 
@@ -22,15 +22,19 @@ class SqlEvents(Repository):
         (number,) = self._session.connection().execute(_INSERT, row).inserted_primary_key or (0,)
         return replace(event, id=number, at=at)
 
-    def page(self, cluster: str = "", node: str = "", limit: int = 100, before_id: int = 0) -> tuple[Event, ...]:
-        wanted = _about(cluster, node)
+    def page(
+        self, cluster: str = "", node: str = "", limit: int = 100, before_id: int = 0, only: EventFilter = ALL_EVENTS
+    ) -> tuple[Event, ...]:
+        wanted = _about(cluster, node, only)
         if before_id:
             wanted = wanted.where(col(EventRow.id) < before_id)
         newest = self._session.exec(wanted.order_by(col(EventRow.id).desc()).limit(limit)).all()
         return tuple(map(_event, reversed(newest)))
 
-    def after(self, event_id: int, cluster: str = "", node: str = "", limit: int = 500) -> tuple[Event, ...]:
-        later = _about(cluster, node).where(col(EventRow.id) > event_id)
+    def after(
+        self, event_id: int, cluster: str = "", node: str = "", limit: int = 500, only: EventFilter = ALL_EVENTS
+    ) -> tuple[Event, ...]:
+        later = _about(cluster, node, only).where(col(EventRow.id) > event_id)
         return tuple(map(_event, self._session.exec(later.order_by(col(EventRow.id)).limit(limit))))
 
     def of_component(self, node: str, component: str, limit: int = 200) -> tuple[Event, ...]:
@@ -48,8 +52,14 @@ class SqlEvents(Repository):
         return self._session.exec(delete(EventRow).where(col(EventRow.at) < before)).rowcount
 
 
-def _about(cluster: str, node: str) -> Any:
+def _about(cluster: str, node: str, only: EventFilter = ALL_EVENTS) -> Any:
     wanted = select(EventRow)
+    if only.clusters:
+        wanted = wanted.where(col(EventRow.cluster).in_(only.clusters))
+    if only.kinds:
+        wanted = wanted.where(col(EventRow.kind).in_(only.kinds))
+    if only.except_kinds:
+        wanted = wanted.where(col(EventRow.kind).not_in(only.except_kinds))
     if cluster:
         wanted = wanted.where(EventRow.cluster == cluster)
     return wanted.where(EventRow.node == node) if node else wanted

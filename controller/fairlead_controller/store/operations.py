@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
+
 from sqlmodel import and_, col, or_, select
 
 from fairlead_controller.model.operation import Operation, OperationKind, OperationState
@@ -31,10 +33,22 @@ class SqlOperations(Repository):
         row = self._session.exec(running.order_by(col(OperationRow.created_at).desc())).first()
         return None if row is None else _operation(row)
 
-    def all(self, cluster: str = "", limit: int = 100, before: float = 0.0, last: str = "") -> tuple[Operation, ...]:
+    def all(
+        self,
+        cluster: str = "",
+        limit: int = 100,
+        before: float = 0.0,
+        last: str = "",
+        among: Sequence[str] = (),
+        state: str = "",
+    ) -> tuple[Operation, ...]:
         wanted = select(OperationRow)
         if cluster:
             wanted = wanted.where(OperationRow.cluster == cluster)
+        if among:
+            wanted = wanted.where(col(OperationRow.cluster).in_(among))
+        if state:
+            wanted = wanted.where(OperationRow.state == state)
         if before:
             same_time = and_(col(OperationRow.created_at) == before, col(OperationRow.id) > last)
             earlier = col(OperationRow.created_at) < before
@@ -55,6 +69,7 @@ def _row(operation: Operation) -> OperationRow:
         cause_id=operation.cause_id,
         created_at=operation.created_at,
         ended_at=operation.ended_at,
+        principal=operation.principal,
     )
 
 
@@ -70,4 +85,5 @@ def _operation(row: OperationRow) -> Operation:
         row.cause_id,
         row.created_at,
         row.ended_at,
+        row.principal,
     )

@@ -6,20 +6,22 @@ in tests, in place. Keys and assignments are sealed at rest; callers see them op
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Protocol, TypeVar
 
 from fairlead_controller.model.cluster_spec import ClusterSpec
-from fairlead_controller.model.event import Event
+from fairlead_controller.model.event import ALL_EVENTS, Event, EventFilter
 from fairlead_controller.model.fleet import AuthorityRecord, FleetRecord, TokenRecord
 from fairlead_controller.model.move import Move
 from fairlead_controller.model.node import Claim, Node
 from fairlead_controller.model.operation import Operation
+from fairlead_controller.model.person import Person, WebSession
 from fairlead_controller.model.registry import UpstreamRegistry
 from fairlead_controller.model.snapshot import Cluster, ClusterPhase
 from fairlead_controller.model.waiting import WaitingServer
 from fairlead_wire.assignment import Assignment, Observation
+from fairlead_wire.audit_chain import AuditLine
 
 T = TypeVar("T")
 
@@ -34,6 +36,7 @@ class Revision:
     accepted_at: float
     first_accepted_at: float
     files: Mapping[str, str] = field(default_factory=dict)
+    principal: str = ""
 
 
 class Fleets(Protocol):
@@ -105,7 +108,9 @@ class Clusters(Protocol):
         """That revision, the newest for 0."""
         ...
 
-    def accept(self, spec: ClusterSpec, spec_yaml: str, files: Mapping[str, str], at: float) -> Cluster:
+    def accept(
+        self, spec: ClusterSpec, spec_yaml: str, files: Mapping[str, str], at: float, principal: str = ""
+    ) -> Cluster:
         """Stores the next revision (1 for a new cluster)."""
         ...
 
@@ -145,8 +150,17 @@ class Operations(Protocol):
     def get(self, operation_id: str) -> Operation | None: ...
     def by_request(self, request_id: str) -> Operation | None: ...
     def running(self, cluster: str) -> Operation | None: ...
-    def all(self, cluster: str = "", limit: int = 100, before: float = 0.0, last: str = "") -> tuple[Operation, ...]:
-        """Newest first; `before` is a created_at, 0 for the newest, and `last` the last one had of that time."""
+    def all(
+        self,
+        cluster: str = "",
+        limit: int = 100,
+        before: float = 0.0,
+        last: str = "",
+        among: Sequence[str] = (),
+        state: str = "",
+    ) -> tuple[Operation, ...]:
+        """Newest first; `before` is a created_at, 0 for the newest, and `last` the last one had of that time.
+        `among`: only of these clusters."""
         ...
 
 
@@ -160,11 +174,15 @@ class Events(Protocol):
         """The event with its id and time."""
         ...
 
-    def page(self, cluster: str = "", node: str = "", limit: int = 100, before_id: int = 0) -> tuple[Event, ...]:
+    def page(
+        self, cluster: str = "", node: str = "", limit: int = 100, before_id: int = 0, only: EventFilter = ALL_EVENTS
+    ) -> tuple[Event, ...]:
         """The newest `limit` (older than `before_id`, unless 0), oldest first."""
         ...
 
-    def after(self, event_id: int, cluster: str = "", node: str = "", limit: int = 500) -> tuple[Event, ...]: ...
+    def after(
+        self, event_id: int, cluster: str = "", node: str = "", limit: int = 500, only: EventFilter = ALL_EVENTS
+    ) -> tuple[Event, ...]: ...
     def of_component(self, node: str, component: str, limit: int = 200) -> tuple[Event, ...]:
         """The newest about a component on a node, or about that node as a whole; newest first."""
         ...
@@ -188,6 +206,41 @@ class Registries(Protocol):
         ...
 
 
+class People(Protocol):
+    def get(self, name: str) -> Person | None: ...
+    def invited_with(self, invitation: str) -> Person | None: ...
+    def all(self) -> tuple[Person, ...]:
+        """By name."""
+        ...
+
+    def put(self, person: Person) -> None: ...
+
+
+class WebSessions(Protocol):
+    def by_secret_hash(self, secret_hash: str) -> WebSession | None: ...
+    def all(self) -> tuple[WebSession, ...]:
+        """Oldest first."""
+        ...
+
+    def put(self, session: WebSession) -> None: ...
+    def remove(self, sessions: Iterable[WebSession]) -> None: ...
+
+
+class Audit(Protocol):
+    def append(self, line: AuditLine, at: float) -> None:
+        """Gives it its time, its number and its hashes."""
+        ...
+
+    def page(self, principal: str = "", limit: int = 100, before: int = 0) -> tuple[AuditLine, ...]:
+        """The newest `limit` (older than `before`, unless 0), oldest first."""
+        ...
+
+    def after(self, number: int, principal: str = "", limit: int = 500) -> tuple[AuditLine, ...]: ...
+    def end(self) -> AuditLine:
+        """Number and hash of the line that was appended last, as they were sealed."""
+        ...
+
+
 class Repositories(Protocol):
     """All repositories of one transaction."""
 
@@ -204,6 +257,9 @@ class Repositories(Protocol):
     moves: Moves
     events: Events
     registries: Registries
+    people: People
+    web_sessions: WebSessions
+    audit: Audit
 
 
 class Store(Protocol):

@@ -6,6 +6,7 @@ from sqlmodel import Session
 
 from fairlead_controller.store import port
 from fairlead_controller.store.assignments import SqlAssignments
+from fairlead_controller.store.audit import SqlAudit
 from fairlead_controller.store.authorities import SqlAuthorities
 from fairlead_controller.store.claims import SqlClaims
 from fairlead_controller.store.clusters import SqlClusters
@@ -16,6 +17,7 @@ from fairlead_controller.store.moves import SqlMoves
 from fairlead_controller.store.nodes import SqlNodes
 from fairlead_controller.store.observations import SqlObservations
 from fairlead_controller.store.operations import SqlOperations
+from fairlead_controller.store.people import SqlPeople, SqlWebSessions
 from fairlead_controller.store.registries import SqlRegistries
 from fairlead_controller.store.sealing import Sealer
 from fairlead_controller.store.tokens import SqlTokens
@@ -38,3 +40,6 @@ class SqlRepositories:
         self.moves: port.Moves = SqlMoves(session)
         self.events: port.Events = SqlEvents(session)
         self.registries: port.Registries = SqlRegistries(session, sealer)
+        self.people: port.People = SqlPeople(session)
+        self.web_sessions: port.WebSessions = SqlWebSessions(session)
+        self.audit: port.Audit = SqlAudit(session, sealer)

@@ -32,6 +32,18 @@ def held_fleet(data: Path) -> tuple[str, int] | None:
     return (str(row[0]), int(row[1])) if row else None
 
 
+def held_epochs(data: Path) -> dict[str, int] | None:
+    """The epoch of each name that was ever revoked in `data`; None if that can't be read."""
+    database = data / DATABASE
+    if not database.is_file():
+        return None
+    try:
+        with closing(sqlite3.connect(database, timeout=BUSY_SECONDS)) as connection:
+            return dict(connection.execute("SELECT name, epoch FROM person WHERE epoch > 0"))
+    except sqlite3.Error:
+        return None
+
+
 @contextmanager
 def scratch(data: Path) -> Iterator[Path]:
     """A folder on the same disk as the database, gone afterwards. What an interrupted restore left is no loss."""

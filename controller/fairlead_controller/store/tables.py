@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from typing import ClassVar
 
-from sqlalchemy import BigInteger, Integer, LargeBinary, MetaData, UniqueConstraint
+from sqlalchemy import BigInteger, Index, Integer, LargeBinary, MetaData, UniqueConstraint
 from sqlmodel import Field, SQLModel
 
 # SQLite numbers rows by itself only in a column of type INTEGER; elsewhere 32 bits are too few.
@@ -137,6 +137,7 @@ class RevisionRow(Row, table=True):
     sealed_files: bytes | None = None
     accepted_at: float
     edition: int
+    principal: str = ""
 
 
 class ClaimRow(Row, table=True):
@@ -182,6 +183,7 @@ class OperationRow(Row, table=True):
     cause_id: int = Field(sa_type=BigInteger)
     created_at: float = Field(index=True)
     ended_at: float
+    principal: str = ""
 
 
 class MoveRow(Row, table=True):
@@ -216,7 +218,7 @@ class RegistryRow(Row, table=True):
 class EventRow(Row, table=True):
     __tablename__ = "event"
     # Identifiers are never used again, also after the oldest events have gone: followers ask for what came after one.
-    __table_args__ = ({"sqlite_autoincrement": True},)
+    __table_args__ = (Index(None, "kind", "cluster"), {"sqlite_autoincrement": True})
     id: int | None = Field(default=None, primary_key=True, sa_type=_Number)
     at: float = Field(index=True)
     kind: str
@@ -226,3 +228,54 @@ class EventRow(Row, table=True):
     component: str
     cause_id: int = Field(sa_type=BigInteger)
     principal: str
+
+
+class PersonRow(Row, table=True):
+    __tablename__ = "person"
+    name: str = Field(primary_key=True)
+    role: str
+    clusters_json: str
+    epoch: int = Field(sa_type=BigInteger)
+    inviter: str
+    seen_at: float
+    ends_at: float
+    revoked_at: float
+    invitation: str
+    invitation_ends_at: float
+
+
+class WebSessionRow(Row, table=True):
+    __tablename__ = "web_session"
+    id: str = Field(primary_key=True)
+    kind: str
+    secret_hash: str = Field(unique=True)
+    name: str
+    role: str
+    clusters_json: str
+    epoch: int = Field(sa_type=BigInteger)
+    created_at: float
+    ends_at: float
+    code_ends_at: float
+
+
+class AuditRow(Row, table=True):
+    __tablename__ = "audit"
+    number: int = Field(primary_key=True, sa_type=_Number)
+    time: str
+    principal: str = Field(index=True)
+    role: str
+    address: str
+    request: str
+    method: str
+    subject: str
+    outcome: str
+    previous: str
+    hash: str
+
+
+class AuditEndRow(Row, table=True):
+    """Number and hash of the audit's last line. One row."""
+
+    __tablename__ = "audit_end"
+    id: int = Field(primary_key=True)
+    sealed: bytes = Field(sa_type=LargeBinary)

@@ -52,7 +52,7 @@ class SimulatedController:
         clock = Clock(lambda: EPOCH + loop.time(), self.random.randbytes)
         store = StoreHandle(self.database, self.process, self._delay)
         self.rooms = build(store, clock, no_images(), nothing_known)
-        self.process.start(self._open(self.rooms, store))
+        self.process.start(self._open(self.rooms))
 
     def kill(self) -> None:
         """SIGKILL: its connections are reset, as the kernel does it."""
@@ -64,11 +64,11 @@ class SimulatedController:
         for link in self.links:
             link.lose(link.delay(), 0.0)
 
-    async def _open(self, rooms: Rooms, store: StoreHandle) -> None:
+    async def _open(self, rooms: Rooms) -> None:
         await rooms.start()
-        server = Server(self.process, fleet_interceptors(store))
+        server = Server(self.process, fleet_interceptors(rooms.parts))
         add_fleet_services(server, rooms.dispatch)  # type: ignore[arg-type]
-        add_api_services(server, rooms.parts)  # type: ignore[arg-type]
+        add_api_services(server, rooms.parts, rooms.site)  # type: ignore[arg-type]
         self.process.check()
         self._server = server
 

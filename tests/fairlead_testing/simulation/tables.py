@@ -6,16 +6,18 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field, replace
 
 from fairlead_controller.model.cluster_spec import ClusterSpec
-from fairlead_controller.model.event import Event
+from fairlead_controller.model.event import ALL_EVENTS, Event, EventFilter
 from fairlead_controller.model.fleet import AuthorityRecord, FleetRecord, TokenRecord
 from fairlead_controller.model.move import Move
 from fairlead_controller.model.node import Claim, Node
 from fairlead_controller.model.operation import Operation, OperationState
+from fairlead_controller.model.person import Person
 from fairlead_controller.model.registry import UpstreamRegistry
 from fairlead_controller.model.snapshot import Cluster, ClusterPhase
 from fairlead_controller.store import port
 from fairlead_controller.store.port import Revision
 from fairlead_wire.assignment import Assignment, Observation, Subject
+from fairlead_wire.audit_chain import AuditLine
 from fairlead_wire.errors import Refused
 
 Seen = dict[tuple[Subject, str], Observation]
@@ -39,6 +41,8 @@ class Tables:
     operations: dict[str, Operation] = field(default_factory=dict)
     moves: list[tuple[str, Move]] = field(default_factory=list)
     events: list[Event] = field(default_factory=list)
+    people: dict[str, Person] = field(default_factory=dict)
+    audit: list[AuditLine] = field(default_factory=list)
 
     def copy(self) -> Tables:
         """For a transaction that may be undone."""
@@ -162,12 +166,14 @@ class Clusters:
         cluster = self.at.clusters.get(name)
         return self.at.revisions.get((name, number or cluster.revision)) if cluster else None
 
-    def accept(self, spec: ClusterSpec, spec_yaml: str, files: Mapping[str, str], at: float) -> Cluster:
+    def accept(
+        self, spec: ClusterSpec, spec_yaml: str, files: Mapping[str, str], at: float, principal: str = ""
+    ) -> Cluster:
         before = self.at.clusters.get(spec.name) or Cluster(spec.name, 0, spec)
         first = self.at.revisions.get((spec.name, 1))
         cluster = replace(before, revision=before.revision + 1, spec=spec, files=dict(files))
         revision = Revision(
-            spec.name, cluster.revision, spec_yaml, at, first.accepted_at if first else at, cluster.files
+            spec.name, cluster.revision, spec_yaml, at, first.accepted_at if first else at, cluster.files, principal
         )
         self.at.clusters[spec.name], self.at.revisions[spec.name, cluster.revision] = cluster, revision
         self.at.specs[spec.name, cluster.revision] = spec
@@ -287,9 +293,11 @@ class Events:
         self.at.events.append(told)
         return told
 
-    def page(self, cluster: str = "", node: str = "", limit: int = 100, before_id: int = 0) -> tuple[Event, ...]:
+    def page(
+        self, cluster: str = "", node: str = "", limit: int = 100, before_id: int = 0, only: EventFilter = ALL_EVENTS
+    ) -> tuple[Event, ...]:
         found = [item for item in self._about(cluster, node) if not before_id or item.id < before_id]
-        return tuple(found[-limit:])
+        return tuple(item for item in found if not only.kinds or item.kind in only.kinds)[-limit:]
 
     def after(self, event_id: int, cluster: str = "", node: str = "", limit: int = 500) -> tuple[Event, ...]:
         return tuple(item for item in self._about(cluster, node) if item.id > event_id)[:limit]
@@ -311,6 +319,25 @@ class Events:
         return [item for item in self.at.events if cluster in ("", item.cluster) and node in ("", item.node)]
 
 
+@dataclass(frozen=True)
+class People:
+    at: Tables
+
+    def get(self, name: str) -> Person | None:
+        return self.at.people.get(name)
+
+    def put(self, person: Person) -> None:
+        self.at.people[person.name] = person
+
+
+@dataclass(frozen=True)
+class Audit:
+    at: Tables
+
+    def append(self, line: AuditLine, at: float) -> None:
+        self.at.audit.append(line)
+
+
 class TableRepositories:
     """All repositories over one set of tables."""
 
@@ -327,3 +354,4 @@ class TableRepositories:
         self.moves: port.Moves = Moves(tables)
         self.events: port.Events = Events(tables)
         self.registries: port.Registries = Registries()
+        self.people, self.audit = People(tables), Audit(tables)

@@ -9,8 +9,8 @@ from typing import Any
 import grpc
 import pytest
 
-from fairlead.api.v1 import events_pb2
-from fairlead_controller.api.access import ROLES
+from fairlead.api.v1 import audit_pb2, events_pb2
+from fairlead_controller.api.access import RULES
 from fairlead_controller.model.event import Event
 from fairlead_testing.api_server import people, ready_node
 from fairlead_testing.authorities import FleetAuthority
@@ -19,15 +19,20 @@ from fairlead_wire.channels import Credentials, open_channel
 from fairlead_wire.identity import Role
 from fairlead_wire.status import from_rpc_error
 
+ROLES = {method: rule.roles for method, rule in RULES.items()}
 REFUSED = (grpc.StatusCode.PERMISSION_DENIED, grpc.StatusCode.UNAUTHENTICATED)
 # It would wait for ever for the first event after an empty request.
-REQUESTS = {"/fairlead.api.v1.EventService/WatchEvents": events_pb2.WatchEventsRequest(after_id=1).SerializeToString()}
+REQUESTS = {
+    "/fairlead.api.v1.EventService/WatchEvents": events_pb2.WatchEventsRequest(after_id=1).SerializeToString(),
+    "/fairlead.api.v1.AuditService/WatchAudit": audit_pb2.WatchAuditRequest(once=True).SerializeToString(),
+}
 
 
 STREAMED = (
     "/Session",
     "/Relay",
     "/OpenRelay",
+    "/OpenWebRelay",
     "/ServerReflectionInfo",
     "/AttachContainer",
     "/ExecContainer",

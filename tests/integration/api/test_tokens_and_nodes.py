@@ -7,9 +7,9 @@ import pytest
 
 from fairlead.api.v1 import nodes_pb2
 from fairlead.api.v1.nodes_pb2_grpc import NodeServiceStub, TokenServiceStub
-from fairlead_testing.api_server import IMAGE, obedient_agent, ready_node
+from fairlead_testing.api_server import obedient_agent, ready_node
 from fairlead_testing.fake_agent import enrol
-from fairlead_testing.fleet_server import FleetServer
+from fairlead_testing.fleet_server import IMAGE, FleetServer
 from fairlead_wire.assignment import Observation, Subject
 from fairlead_wire.errors import Invalid, Missing
 from fairlead_wire.facts import Facts

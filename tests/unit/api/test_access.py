@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 from collections.abc import Iterator
 from typing import Any
 
@@ -11,6 +12,7 @@ from grpc_reflection.v1alpha import reflection_pb2
 
 from fairlead.agent.v1 import enrollment_pb2, session_pb2
 from fairlead.api.v1 import (
+    audit_pb2,
     clusters_pb2,
     docker_pb2,
     events_pb2,
@@ -18,16 +20,23 @@ from fairlead.api.v1 import (
     images_pb2,
     nodes_pb2,
     operations_pb2,
+    people_pb2,
     registries_pb2,
     relays_pb2,
     snapshots_pb2,
+    web_pb2,
 )
-from fairlead_controller.api.access import ROLES, check
+from fairlead_controller.api.access import RULES, check
 from fairlead_controller.api.audit import CHANGING
+from fairlead_testing.manual import ROOT
 from fairlead_wire.errors import Denied
 from fairlead_wire.identity import Principal, Role
 
+ROLES = {method: rule.roles for method, rule in RULES.items()}
 FILES: tuple[Any, ...] = (
+    audit_pb2,
+    people_pb2,
+    web_pb2,
     clusters_pb2,
     docker_pb2,
     events_pb2,
@@ -49,6 +58,8 @@ OPERATORS_CHANGE = {"CordonNode", "UncordonNode", "DrainNode", "PauseRollout", "
 OPERATORS_TOO = {"ValidateCluster", "PlanCluster", "CheckNodes", "FindMissingImages"}
 # Parts of an upload that nobody sees until PutFleetImage, which leaves an event.
 UPLOADING = {"FindMissingBlobs", "UploadBlob"}
+OF_ONESELF = {"RenewCertificate", "CreateWebSession", "RevokeWebSession", "OpenWebRelay"}
+OF_OTHERS = {"ListPeople", "ListAudit", "WatchAudit", "VerifyAudit"}
 DOCKER_READS = ("/InspectDocker", "/ReadLogs", "/WaitContainer")
 
 
@@ -65,10 +76,10 @@ def test_every_method_is_in_the_table_and_nothing_else() -> None:
 @pytest.mark.parametrize("method", [name for name in methods() if ".api.v1." in name and "Docker" not in name])
 def test_people_get_what_their_role_says(method: str) -> None:
     name = method.rpartition("/")[2]
-    reads = name.startswith(READS) and name != "ListTokens"
+    reads = name in OF_ONESELF or (name.startswith(READS) and name not in {"ListTokens", *OF_OTHERS})
     assert (Role.VIEWER in ROLES[method]) == reads
     assert (Role.OPERATOR in ROLES[method]) == (reads or name in OPERATORS_TOO | OPERATORS_CHANGE | {"ListTokens"})
-    assert Role.ADMIN in ROLES[method]
+    assert (Role.ADMIN in ROLES[method]) == (name != "AcceptInvitation")
     assert Role.AGENT not in ROLES[method]
 
 
@@ -99,6 +110,26 @@ def test_every_changing_method_leaves_an_event() -> None:
     reading = {
         name
         for name in methods()
-        if name.rpartition("/")[2].startswith(READS) or name.endswith((*OPERATORS_TOO, *DOCKER_READS, *UPLOADING))
+        if name.rpartition("/")[2].startswith(READS)
+        or name.endswith((*OPERATORS_TOO, *DOCKER_READS, *UPLOADING, *OF_ONESELF, *OF_OTHERS, "AcceptInvitation"))
     }
     assert set(CHANGING) == {name for name in methods() if ".api.v1." in name} - reading
+    assert all(RULES[method].audited for method in CHANGING)
+
+
+def test_the_page_of_roles_is_the_table():
+    """UPDATE_GOLDEN=1 writes it anew."""
+    page, head = (
+        ROOT / "docs" / "roles.md",
+        "| call | viewer | operator | admin | agent | for certain clusters only | audited |\n",
+    )
+    rows = ["|---|---|---|---|---|---|---|\n"]
+    for method, rule in RULES.items():
+        name = method[1:].removeprefix("fairlead.api.v1.")
+        roles = " | ".join("yes" if role in rule.roles else "-" for role in Role)
+        reach = rule.reach.value if rule.roles - {Role.AGENT} else "-"
+        rows.append(f"| {name} | {roles} | {reach} | {'yes' if rule.audited else '-'} |\n")
+    wanted = page.read_text().partition(head)[0] + head + "".join(rows)
+    if os.environ.get("UPDATE_GOLDEN"):
+        page.write_text(wanted)
+    assert page.read_text() == wanted

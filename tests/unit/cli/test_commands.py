@@ -16,8 +16,8 @@ from fairlead_cli.commands.asking import asked
 from fairlead_cli.commands.lazy import Lazy
 from fairlead_cli.commands.source import read_source
 from fairlead_cli.commands.tokens import duration
-from fairlead_cli.commands.tunnel import address
 from fairlead_cli.kubeconfig_file import Document, default_path, document, merged, read
+from fairlead_cli.local_port import address
 from fairlead_cli.main import COMMANDS
 from fairlead_wire.errors import Invalid
 

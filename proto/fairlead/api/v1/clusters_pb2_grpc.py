@@ -80,6 +80,16 @@ class ClusterServiceStub:
                 request_serializer=fairlead_dot_api_dot_v1_dot_clusters__pb2.ResumeRolloutRequest.SerializeToString,
                 response_deserializer=fairlead_dot_api_dot_v1_dot_clusters__pb2.ResumeRolloutResponse.FromString,
                 _registered_method=True)
+        self.ListRevisions = channel.unary_unary(
+                '/fairlead.api.v1.ClusterService/ListRevisions',
+                request_serializer=fairlead_dot_api_dot_v1_dot_clusters__pb2.ListRevisionsRequest.SerializeToString,
+                response_deserializer=fairlead_dot_api_dot_v1_dot_clusters__pb2.ListRevisionsResponse.FromString,
+                _registered_method=True)
+        self.GetRevision = channel.unary_unary(
+                '/fairlead.api.v1.ClusterService/GetRevision',
+                request_serializer=fairlead_dot_api_dot_v1_dot_clusters__pb2.GetRevisionRequest.SerializeToString,
+                response_deserializer=fairlead_dot_api_dot_v1_dot_clusters__pb2.GetRevisionResponse.FromString,
+                _registered_method=True)
 
 
 class ClusterServiceServicer:
@@ -149,6 +159,20 @@ class ClusterServiceServicer:
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def ListRevisions(self, request, context):
+        """Who changed what of a cluster, and when.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def GetRevision(self, request, context):
+        """One revision, and what it changed.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
 
 def add_ClusterServiceServicer_to_server(servicer, server):
     rpc_method_handlers = {
@@ -196,6 +220,16 @@ def add_ClusterServiceServicer_to_server(servicer, server):
                     servicer.ResumeRollout,
                     request_deserializer=fairlead_dot_api_dot_v1_dot_clusters__pb2.ResumeRolloutRequest.FromString,
                     response_serializer=fairlead_dot_api_dot_v1_dot_clusters__pb2.ResumeRolloutResponse.SerializeToString,
+            ),
+            'ListRevisions': grpc.unary_unary_rpc_method_handler(
+                    servicer.ListRevisions,
+                    request_deserializer=fairlead_dot_api_dot_v1_dot_clusters__pb2.ListRevisionsRequest.FromString,
+                    response_serializer=fairlead_dot_api_dot_v1_dot_clusters__pb2.ListRevisionsResponse.SerializeToString,
+            ),
+            'GetRevision': grpc.unary_unary_rpc_method_handler(
+                    servicer.GetRevision,
+                    request_deserializer=fairlead_dot_api_dot_v1_dot_clusters__pb2.GetRevisionRequest.FromString,
+                    response_serializer=fairlead_dot_api_dot_v1_dot_clusters__pb2.GetRevisionResponse.SerializeToString,
             ),
     }
     generic_handler = grpc.method_handlers_generic_handler(
@@ -442,6 +476,60 @@ class ClusterService:
             '/fairlead.api.v1.ClusterService/ResumeRollout',
             fairlead_dot_api_dot_v1_dot_clusters__pb2.ResumeRolloutRequest.SerializeToString,
             fairlead_dot_api_dot_v1_dot_clusters__pb2.ResumeRolloutResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def ListRevisions(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/fairlead.api.v1.ClusterService/ListRevisions',
+            fairlead_dot_api_dot_v1_dot_clusters__pb2.ListRevisionsRequest.SerializeToString,
+            fairlead_dot_api_dot_v1_dot_clusters__pb2.ListRevisionsResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def GetRevision(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/fairlead.api.v1.ClusterService/GetRevision',
+            fairlead_dot_api_dot_v1_dot_clusters__pb2.GetRevisionRequest.SerializeToString,
+            fairlead_dot_api_dot_v1_dot_clusters__pb2.GetRevisionResponse.FromString,
             options,
             channel_credentials,
             insecure,

@@ -51,6 +51,10 @@ class ClusterServiceStub:
     """Replaces nothing more in a cluster until its rollout is resumed."""
     ResumeRollout: _grpc.UnaryUnaryMultiCallable[_clusters_pb2.ResumeRolloutRequest, _clusters_pb2.ResumeRolloutResponse]
     """Goes on with what was held up."""
+    ListRevisions: _grpc.UnaryUnaryMultiCallable[_clusters_pb2.ListRevisionsRequest, _clusters_pb2.ListRevisionsResponse]
+    """Who changed what of a cluster, and when."""
+    GetRevision: _grpc.UnaryUnaryMultiCallable[_clusters_pb2.GetRevisionRequest, _clusters_pb2.GetRevisionResponse]
+    """One revision, and what it changed."""
 
 @_typing.type_check_only
 class ClusterServiceAsyncStub(ClusterServiceStub):
@@ -75,6 +79,10 @@ class ClusterServiceAsyncStub(ClusterServiceStub):
     """Replaces nothing more in a cluster until its rollout is resumed."""
     ResumeRollout: _aio.UnaryUnaryMultiCallable[_clusters_pb2.ResumeRolloutRequest, _clusters_pb2.ResumeRolloutResponse]  # type: ignore[assignment]
     """Goes on with what was held up."""
+    ListRevisions: _aio.UnaryUnaryMultiCallable[_clusters_pb2.ListRevisionsRequest, _clusters_pb2.ListRevisionsResponse]  # type: ignore[assignment]
+    """Who changed what of a cluster, and when."""
+    GetRevision: _aio.UnaryUnaryMultiCallable[_clusters_pb2.GetRevisionRequest, _clusters_pb2.GetRevisionResponse]  # type: ignore[assignment]
+    """One revision, and what it changed."""
 
 class ClusterServiceServicer(metaclass=_abc_1.ABCMeta):
     """Kubernetes clusters."""
@@ -150,5 +158,21 @@ class ClusterServiceServicer(metaclass=_abc_1.ABCMeta):
         context: _ServicerContext,
     ) -> _typing.Union[_clusters_pb2.ResumeRolloutResponse, _abc.Awaitable[_clusters_pb2.ResumeRolloutResponse]]:
         """Goes on with what was held up."""
+
+    @_abc_1.abstractmethod
+    def ListRevisions(
+        self,
+        request: _clusters_pb2.ListRevisionsRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_clusters_pb2.ListRevisionsResponse, _abc.Awaitable[_clusters_pb2.ListRevisionsResponse]]:
+        """Who changed what of a cluster, and when."""
+
+    @_abc_1.abstractmethod
+    def GetRevision(
+        self,
+        request: _clusters_pb2.GetRevisionRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_clusters_pb2.GetRevisionResponse, _abc.Awaitable[_clusters_pb2.GetRevisionResponse]]:
+        """One revision, and what it changed."""
 
 def add_ClusterServiceServicer_to_server(servicer: ClusterServiceServicer, server: _typing.Union[_grpc.Server, _aio.Server]) -> None: ...

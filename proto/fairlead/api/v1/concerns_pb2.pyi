@@ -8,6 +8,7 @@ from google.protobuf import descriptor as _descriptor
 from google.protobuf import message as _message
 from google.protobuf import timestamp_pb2 as _timestamp_pb2
 from google.protobuf.internal import containers as _containers
+from google.protobuf.internal import enum_type_wrapper as _enum_type_wrapper
 import builtins as _builtins
 import sys
 import typing as _typing
@@ -19,9 +20,33 @@ else:
 
 DESCRIPTOR: _descriptor.FileDescriptor
 
+class _ConcernSeverity:
+    ValueType = _typing.NewType("ValueType", _builtins.int)
+    V: _TypeAlias = ValueType  # noqa: Y015
+
+class _ConcernSeverityEnumTypeWrapper(_enum_type_wrapper._EnumTypeWrapper[_ConcernSeverity.ValueType], _builtins.type):
+    DESCRIPTOR: _descriptor.EnumDescriptor
+    CONCERN_SEVERITY_UNSPECIFIED: _ConcernSeverity.ValueType  # 0
+    """From an older controller, which tells of errors only."""
+    CONCERN_SEVERITY_WARNING: _ConcernSeverity.ValueType  # 1
+    """All works, but it may not stay so."""
+    CONCERN_SEVERITY_ERROR: _ConcernSeverity.ValueType  # 2
+    """Something does not work."""
+
+class ConcernSeverity(_ConcernSeverity, metaclass=_ConcernSeverityEnumTypeWrapper):
+    """How soon a concern needs somebody."""
+
+CONCERN_SEVERITY_UNSPECIFIED: ConcernSeverity.ValueType  # 0
+"""From an older controller, which tells of errors only."""
+CONCERN_SEVERITY_WARNING: ConcernSeverity.ValueType  # 1
+"""All works, but it may not stay so."""
+CONCERN_SEVERITY_ERROR: ConcernSeverity.ValueType  # 2
+"""Something does not work."""
+Global___ConcernSeverity: _TypeAlias = ConcernSeverity  # noqa: Y015
+
 @_typing.final
 class Concern(_message.Message):
-    """Something that is not as it should be in a cluster."""
+    """Something that is not as it should be."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -31,6 +56,8 @@ class Concern(_message.Message):
     CAUSE_FIELD_NUMBER: _builtins.int
     CURE_FIELD_NUMBER: _builtins.int
     SINCE_FIELD_NUMBER: _builtins.int
+    SEVERITY_FIELD_NUMBER: _builtins.int
+    CLUSTER_FIELD_NUMBER: _builtins.int
     subject: _builtins.str
     """What it is about: a component, or for example "pods", "node", "change"."""
     reason: _builtins.str
@@ -39,6 +66,10 @@ class Concern(_message.Message):
     """Why that is likely so, one sentence, or empty."""
     cure: _builtins.str
     """What to do next, one sentence, or empty."""
+    severity: Global___ConcernSeverity.ValueType
+    """How soon it needs somebody."""
+    cluster: _builtins.str
+    """Resource name of the cluster; empty for the fleet, and for nodes that are in none."""
     @_builtins.property
     def nodes(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """Names of the nodes that it is about; none for the cluster as a whole."""
@@ -56,10 +87,12 @@ class Concern(_message.Message):
         cause: _builtins.str = ...,
         cure: _builtins.str = ...,
         since: _timestamp_pb2.Timestamp | None = ...,
+        severity: Global___ConcernSeverity.ValueType = ...,
+        cluster: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["since", b"since"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["cause", b"cause", "cure", b"cure", "nodes", b"nodes", "reason", b"reason", "since", b"since", "subject", b"subject"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["cause", b"cause", "cluster", b"cluster", "cure", b"cure", "nodes", b"nodes", "reason", b"reason", "severity", b"severity", "since", b"since", "subject", b"subject"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

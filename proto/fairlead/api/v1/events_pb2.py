@@ -26,7 +26,7 @@ from fairlead.api.v1 import explanations_pb2 as fairlead_dot_api_dot_v1_dot_expl
 from google.protobuf import timestamp_pb2 as google_dot_protobuf_dot_timestamp__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1c\x66\x61irlead/api/v1/events.proto\x12\x0f\x66\x61irlead.api.v1\x1a\"fairlead/api/v1/explanations.proto\x1a\x1fgoogle/protobuf/timestamp.proto\"\xb3\x01\n\x05\x45vent\x12\n\n\x02id\x18\x01 \x01(\x03\x12(\n\x04time\x18\x02 \x01(\x0b\x32\x1a.google.protobuf.Timestamp\x12\x0c\n\x04kind\x18\x03 \x01(\t\x12\x0f\n\x07\x63luster\x18\x04 \x01(\t\x12\x0c\n\x04node\x18\x05 \x01(\t\x12\x11\n\tcomponent\x18\x06 \x01(\t\x12\x0f\n\x07message\x18\x07 \x01(\t\x12\x10\n\x08\x63\x61use_id\x18\x08 \x01(\x03\x12\x11\n\tprincipal\x18\t \x01(\t\"Y\n\x11ListEventsRequest\x12\x0f\n\x07\x63luster\x18\x01 \x01(\t\x12\x0c\n\x04node\x18\x02 \x01(\t\x12\x11\n\tpage_size\x18\x03 \x01(\x05\x12\x12\n\npage_token\x18\x04 \x01(\t\"U\n\x12ListEventsResponse\x12&\n\x06\x65vents\x18\x01 \x03(\x0b\x32\x16.fairlead.api.v1.Event\x12\x17\n\x0fnext_page_token\x18\x02 \x01(\t\"E\n\x12WatchEventsRequest\x12\x0f\n\x07\x63luster\x18\x01 \x01(\t\x12\x0c\n\x04node\x18\x02 \x01(\t\x12\x10\n\x08\x61\x66ter_id\x18\x03 \x01(\x03\"<\n\x13WatchEventsResponse\x12%\n\x05\x65vent\x18\x01 \x01(\x0b\x32\x16.fairlead.api.v1.Event\"\x1f\n\x0e\x45xplainRequest\x12\r\n\x05names\x18\x01 \x03(\t\"E\n\x0f\x45xplainResponse\x12\x32\n\x0c\x65xplanations\x18\x01 \x03(\x0b\x32\x1c.fairlead.api.v1.Explanation2\x8f\x02\n\x0c\x45ventService\x12U\n\nListEvents\x12\".fairlead.api.v1.ListEventsRequest\x1a#.fairlead.api.v1.ListEventsResponse\x12Z\n\x0bWatchEvents\x12#.fairlead.api.v1.WatchEventsRequest\x1a$.fairlead.api.v1.WatchEventsResponse0\x01\x12L\n\x07\x45xplain\x12\x1f.fairlead.api.v1.ExplainRequest\x1a .fairlead.api.v1.ExplainResponseb\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1c\x66\x61irlead/api/v1/events.proto\x12\x0f\x66\x61irlead.api.v1\x1a\"fairlead/api/v1/explanations.proto\x1a\x1fgoogle/protobuf/timestamp.proto\"\xb3\x01\n\x05\x45vent\x12\n\n\x02id\x18\x01 \x01(\x03\x12(\n\x04time\x18\x02 \x01(\x0b\x32\x1a.google.protobuf.Timestamp\x12\x0c\n\x04kind\x18\x03 \x01(\t\x12\x0f\n\x07\x63luster\x18\x04 \x01(\t\x12\x0c\n\x04node\x18\x05 \x01(\t\x12\x11\n\tcomponent\x18\x06 \x01(\t\x12\x0f\n\x07message\x18\x07 \x01(\t\x12\x10\n\x08\x63\x61use_id\x18\x08 \x01(\x03\x12\x11\n\tprincipal\x18\t \x01(\t\"~\n\x11ListEventsRequest\x12\x0f\n\x07\x63luster\x18\x01 \x01(\t\x12\x0c\n\x04node\x18\x02 \x01(\t\x12\x11\n\tpage_size\x18\x03 \x01(\x05\x12\x12\n\npage_token\x18\x04 \x01(\t\x12\r\n\x05kinds\x18\x05 \x03(\t\x12\x14\n\x0c\x65xcept_kinds\x18\x06 \x03(\t\"U\n\x12ListEventsResponse\x12&\n\x06\x65vents\x18\x01 \x03(\x0b\x32\x16.fairlead.api.v1.Event\x12\x17\n\x0fnext_page_token\x18\x02 \x01(\t\"j\n\x12WatchEventsRequest\x12\x0f\n\x07\x63luster\x18\x01 \x01(\t\x12\x0c\n\x04node\x18\x02 \x01(\t\x12\x10\n\x08\x61\x66ter_id\x18\x03 \x01(\x03\x12\r\n\x05kinds\x18\x04 \x03(\t\x12\x14\n\x0c\x65xcept_kinds\x18\x05 \x03(\t\"<\n\x13WatchEventsResponse\x12%\n\x05\x65vent\x18\x01 \x01(\x0b\x32\x16.fairlead.api.v1.Event\"\x1f\n\x0e\x45xplainRequest\x12\r\n\x05names\x18\x01 \x03(\t\"E\n\x0f\x45xplainResponse\x12\x32\n\x0c\x65xplanations\x18\x01 \x03(\x0b\x32\x1c.fairlead.api.v1.Explanation2\x8f\x02\n\x0c\x45ventService\x12U\n\nListEvents\x12\".fairlead.api.v1.ListEventsRequest\x1a#.fairlead.api.v1.ListEventsResponse\x12Z\n\x0bWatchEvents\x12#.fairlead.api.v1.WatchEventsRequest\x1a$.fairlead.api.v1.WatchEventsResponse0\x01\x12L\n\x07\x45xplain\x12\x1f.fairlead.api.v1.ExplainRequest\x1a .fairlead.api.v1.ExplainResponseb\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -36,17 +36,17 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['_EVENT']._serialized_start=119
   _globals['_EVENT']._serialized_end=298
   _globals['_LISTEVENTSREQUEST']._serialized_start=300
-  _globals['_LISTEVENTSREQUEST']._serialized_end=389
-  _globals['_LISTEVENTSRESPONSE']._serialized_start=391
-  _globals['_LISTEVENTSRESPONSE']._serialized_end=476
-  _globals['_WATCHEVENTSREQUEST']._serialized_start=478
-  _globals['_WATCHEVENTSREQUEST']._serialized_end=547
-  _globals['_WATCHEVENTSRESPONSE']._serialized_start=549
-  _globals['_WATCHEVENTSRESPONSE']._serialized_end=609
-  _globals['_EXPLAINREQUEST']._serialized_start=611
-  _globals['_EXPLAINREQUEST']._serialized_end=642
-  _globals['_EXPLAINRESPONSE']._serialized_start=644
-  _globals['_EXPLAINRESPONSE']._serialized_end=713
-  _globals['_EVENTSERVICE']._serialized_start=716
-  _globals['_EVENTSERVICE']._serialized_end=987
+  _globals['_LISTEVENTSREQUEST']._serialized_end=426
+  _globals['_LISTEVENTSRESPONSE']._serialized_start=428
+  _globals['_LISTEVENTSRESPONSE']._serialized_end=513
+  _globals['_WATCHEVENTSREQUEST']._serialized_start=515
+  _globals['_WATCHEVENTSREQUEST']._serialized_end=621
+  _globals['_WATCHEVENTSRESPONSE']._serialized_start=623
+  _globals['_WATCHEVENTSRESPONSE']._serialized_end=683
+  _globals['_EXPLAINREQUEST']._serialized_start=685
+  _globals['_EXPLAINREQUEST']._serialized_end=716
+  _globals['_EXPLAINRESPONSE']._serialized_start=718
+  _globals['_EXPLAINRESPONSE']._serialized_end=787
+  _globals['_EVENTSERVICE']._serialized_start=790
+  _globals['_EVENTSERVICE']._serialized_end=1061
 # @@protoc_insertion_point(module_scope)

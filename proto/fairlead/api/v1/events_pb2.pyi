@@ -86,6 +86,8 @@ class ListEventsRequest(_message.Message):
     NODE_FIELD_NUMBER: _builtins.int
     PAGE_SIZE_FIELD_NUMBER: _builtins.int
     PAGE_TOKEN_FIELD_NUMBER: _builtins.int
+    KINDS_FIELD_NUMBER: _builtins.int
+    EXCEPT_KINDS_FIELD_NUMBER: _builtins.int
     cluster: _builtins.str
     """Only this cluster's, or empty."""
     node: _builtins.str
@@ -94,6 +96,14 @@ class ListEventsRequest(_message.Message):
     """At most so many, 0 for the server's choice; the newest ones."""
     page_token: _builtins.str
     """From an earlier answer; leads to older ones."""
+    @_builtins.property
+    def kinds(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """Only these kinds; none for all."""
+
+    @_builtins.property
+    def except_kinds(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """All but these kinds."""
+
     def __init__(
         self,
         *,
@@ -101,10 +111,12 @@ class ListEventsRequest(_message.Message):
         node: _builtins.str = ...,
         page_size: _builtins.int = ...,
         page_token: _builtins.str = ...,
+        kinds: _abc.Iterable[_builtins.str] | None = ...,
+        except_kinds: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["cluster", b"cluster", "node", b"node", "page_size", b"page_size", "page_token", b"page_token"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["cluster", b"cluster", "except_kinds", b"except_kinds", "kinds", b"kinds", "node", b"node", "page_size", b"page_size", "page_token", b"page_token"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -147,22 +159,34 @@ class WatchEventsRequest(_message.Message):
     CLUSTER_FIELD_NUMBER: _builtins.int
     NODE_FIELD_NUMBER: _builtins.int
     AFTER_ID_FIELD_NUMBER: _builtins.int
+    KINDS_FIELD_NUMBER: _builtins.int
+    EXCEPT_KINDS_FIELD_NUMBER: _builtins.int
     cluster: _builtins.str
     """Only this cluster's, or empty."""
     node: _builtins.str
     """Only this node's, or empty."""
     after_id: _builtins.int
     """Events after this one; 0 for only new ones."""
+    @_builtins.property
+    def kinds(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """Only these kinds; none for all."""
+
+    @_builtins.property
+    def except_kinds(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """All but these kinds."""
+
     def __init__(
         self,
         *,
         cluster: _builtins.str = ...,
         node: _builtins.str = ...,
         after_id: _builtins.int = ...,
+        kinds: _abc.Iterable[_builtins.str] | None = ...,
+        except_kinds: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["after_id", b"after_id", "cluster", b"cluster", "node", b"node"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["after_id", b"after_id", "cluster", b"cluster", "except_kinds", b"except_kinds", "kinds", b"kinds", "node", b"node"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

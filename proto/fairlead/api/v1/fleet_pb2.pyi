@@ -4,6 +4,10 @@ isort:skip_file
 The fleet as a whole, and whether its database may command."""
 
 from collections import abc as _abc
+from fairlead.api.v1 import clusters_pb2 as _clusters_pb2
+from fairlead.api.v1 import concerns_pb2 as _concerns_pb2
+from fairlead.api.v1 import nodes_pb2 as _nodes_pb2
+from fairlead.api.v1 import operations_pb2 as _operations_pb2
 from google.protobuf import descriptor as _descriptor
 from google.protobuf import message as _message
 from google.protobuf import timestamp_pb2 as _timestamp_pb2
@@ -87,6 +91,8 @@ class Fleet(_message.Message):
     CONNECTED_NODES_FIELD_NUMBER: _builtins.int
     AHEAD_NODES_FIELD_NUMBER: _builtins.int
     CONTROLLER_VERSION_FIELD_NUMBER: _builtins.int
+    LAST_BACKUP_TIME_FIELD_NUMBER: _builtins.int
+    DISK_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     """Its identifier."""
     generation: _builtins.int
@@ -113,6 +119,14 @@ class Fleet(_message.Message):
     def ahead_nodes(self) -> _containers.RepeatedCompositeFieldContainer[Global___AheadNode]:
         """Nodes whose agents know more than the database."""
 
+    @_builtins.property
+    def last_backup_time(self) -> _timestamp_pb2.Timestamp:
+        """When the newest daily backup of the database was made; unset for none."""
+
+    @_builtins.property
+    def disk(self) -> _nodes_pb2.Disk:
+        """The disk of the database."""
+
     def __init__(
         self,
         *,
@@ -126,10 +140,12 @@ class Fleet(_message.Message):
         connected_nodes: _builtins.int = ...,
         ahead_nodes: _abc.Iterable[Global___AheadNode] | None = ...,
         controller_version: _builtins.str = ...,
+        last_backup_time: _timestamp_pb2.Timestamp | None = ...,
+        disk: _nodes_pb2.Disk | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["create_time", b"create_time", "restore_time", b"restore_time"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["create_time", b"create_time", "disk", b"disk", "last_backup_time", b"last_backup_time", "restore_time", b"restore_time"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["ahead_nodes", b"ahead_nodes", "connected_nodes", b"connected_nodes", "controller_version", b"controller_version", "create_time", b"create_time", "enrolment_endpoint", b"enrolment_endpoint", "fleet_endpoint", b"fleet_endpoint", "generation", b"generation", "id", b"id", "nodes", b"nodes", "restore_time", b"restore_time"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["ahead_nodes", b"ahead_nodes", "connected_nodes", b"connected_nodes", "controller_version", b"controller_version", "create_time", b"create_time", "disk", b"disk", "enrolment_endpoint", b"enrolment_endpoint", "fleet_endpoint", b"fleet_endpoint", "generation", b"generation", "id", b"id", "last_backup_time", b"last_backup_time", "nodes", b"nodes", "restore_time", b"restore_time"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -226,3 +242,197 @@ class ConfirmFleetResponse(_message.Message):
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___ConfirmFleetResponse: _TypeAlias = ConfirmFleetResponse  # noqa: Y015
+
+@_typing.final
+class ListConcernsRequest(_message.Message):
+    """Asks what needs somebody."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    PAGE_SIZE_FIELD_NUMBER: _builtins.int
+    PAGE_TOKEN_FIELD_NUMBER: _builtins.int
+    page_size: _builtins.int
+    """At most so many, 0 for the server's choice."""
+    page_token: _builtins.str
+    """From an earlier answer."""
+    def __init__(
+        self,
+        *,
+        page_size: _builtins.int = ...,
+        page_token: _builtins.str = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["page_size", b"page_size", "page_token", b"page_token"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___ListConcernsRequest: _TypeAlias = ListConcernsRequest  # noqa: Y015
+
+@_typing.final
+class ListConcernsResponse(_message.Message):
+    """Concerns, errors first."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    CONCERNS_FIELD_NUMBER: _builtins.int
+    NEXT_PAGE_TOKEN_FIELD_NUMBER: _builtins.int
+    next_page_token: _builtins.str
+    """For the next page, empty at the end."""
+    @_builtins.property
+    def concerns(self) -> _containers.RepeatedCompositeFieldContainer[_concerns_pb2.Concern]:
+        """The concerns; none if all is well."""
+
+    def __init__(
+        self,
+        *,
+        concerns: _abc.Iterable[_concerns_pb2.Concern] | None = ...,
+        next_page_token: _builtins.str = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["concerns", b"concerns", "next_page_token", b"next_page_token"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___ListConcernsResponse: _TypeAlias = ListConcernsResponse  # noqa: Y015
+
+@_typing.final
+class WatchFleetRequest(_message.Message):
+    """Asks to follow the fleet."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    def __init__(
+        self,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___WatchFleetRequest: _TypeAlias = WatchFleetRequest  # noqa: Y015
+
+@_typing.final
+class WatchFleetResponse(_message.Message):
+    """The fleet now. Of nodes only news is told; the rest is whole each time."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    WHOLE_FIELD_NUMBER: _builtins.int
+    NODES_FIELD_NUMBER: _builtins.int
+    GONE_NODES_FIELD_NUMBER: _builtins.int
+    CLUSTERS_FIELD_NUMBER: _builtins.int
+    CONCERNS_FIELD_NUMBER: _builtins.int
+    CHANGES_FIELD_NUMBER: _builtins.int
+    whole: _builtins.bool
+    """Whether `nodes` are all there are, as in the first answer of each call."""
+    @_builtins.property
+    def nodes(self) -> _containers.RepeatedCompositeFieldContainer[_nodes_pb2.Node]:
+        """Nodes that are new or otherwise than before; `last_seen_time` only of unreachable ones, no `concerns`."""
+
+    @_builtins.property
+    def gone_nodes(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """Resource names of nodes that are gone."""
+
+    @_builtins.property
+    def clusters(self) -> _containers.RepeatedCompositeFieldContainer[_clusters_pb2.Cluster]:
+        """All clusters, without `spec_yaml`, `components`, `nodes` and `concerns`."""
+
+    @_builtins.property
+    def concerns(self) -> _containers.RepeatedCompositeFieldContainer[_concerns_pb2.Concern]:
+        """As from ListConcerns."""
+
+    @_builtins.property
+    def changes(self) -> _containers.RepeatedCompositeFieldContainer[Global___Change]:
+        """What is under way."""
+
+    def __init__(
+        self,
+        *,
+        whole: _builtins.bool = ...,
+        nodes: _abc.Iterable[_nodes_pb2.Node] | None = ...,
+        gone_nodes: _abc.Iterable[_builtins.str] | None = ...,
+        clusters: _abc.Iterable[_clusters_pb2.Cluster] | None = ...,
+        concerns: _abc.Iterable[_concerns_pb2.Concern] | None = ...,
+        changes: _abc.Iterable[Global___Change] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["changes", b"changes", "clusters", b"clusters", "concerns", b"concerns", "gone_nodes", b"gone_nodes", "nodes", b"nodes", "whole", b"whole"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___WatchFleetResponse: _TypeAlias = WatchFleetResponse  # noqa: Y015
+
+@_typing.final
+class Change(_message.Message):
+    """An operation that is under way, in short."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    OPERATION_FIELD_NUMBER: _builtins.int
+    STEPS_FIELD_NUMBER: _builtins.int
+    DONE_STEPS_FIELD_NUMBER: _builtins.int
+    steps: _builtins.int
+    """How many steps it has."""
+    done_steps: _builtins.int
+    """How many of them are done."""
+    @_builtins.property
+    def operation(self) -> _operations_pb2.Operation:
+        """With the first few steps that are not done."""
+
+    def __init__(
+        self,
+        *,
+        operation: _operations_pb2.Operation | None = ...,
+        steps: _builtins.int = ...,
+        done_steps: _builtins.int = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["operation", b"operation"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["done_steps", b"done_steps", "operation", b"operation", "steps", b"steps"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___Change: _TypeAlias = Change  # noqa: Y015
+
+@_typing.final
+class GetMetricsRequest(_message.Message):
+    """Asks for metrics."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    def __init__(
+        self,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___GetMetricsRequest: _TypeAlias = GetMetricsRequest  # noqa: Y015
+
+@_typing.final
+class GetMetricsResponse(_message.Message):
+    """Metrics of the controller, the clusters and the agents."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    TEXT_FIELD_NUMBER: _builtins.int
+    text: _builtins.str
+    """In Prometheus' text format."""
+    def __init__(
+        self,
+        *,
+        text: _builtins.str = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["text", b"text"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___GetMetricsResponse: _TypeAlias = GetMetricsResponse  # noqa: Y015

@@ -45,6 +45,21 @@ class FleetServiceStub:
                 request_serializer=fairlead_dot_api_dot_v1_dot_fleet__pb2.ConfirmFleetRequest.SerializeToString,
                 response_deserializer=fairlead_dot_api_dot_v1_dot_fleet__pb2.ConfirmFleetResponse.FromString,
                 _registered_method=True)
+        self.ListConcerns = channel.unary_unary(
+                '/fairlead.api.v1.FleetService/ListConcerns',
+                request_serializer=fairlead_dot_api_dot_v1_dot_fleet__pb2.ListConcernsRequest.SerializeToString,
+                response_deserializer=fairlead_dot_api_dot_v1_dot_fleet__pb2.ListConcernsResponse.FromString,
+                _registered_method=True)
+        self.WatchFleet = channel.unary_stream(
+                '/fairlead.api.v1.FleetService/WatchFleet',
+                request_serializer=fairlead_dot_api_dot_v1_dot_fleet__pb2.WatchFleetRequest.SerializeToString,
+                response_deserializer=fairlead_dot_api_dot_v1_dot_fleet__pb2.WatchFleetResponse.FromString,
+                _registered_method=True)
+        self.GetMetrics = channel.unary_unary(
+                '/fairlead.api.v1.FleetService/GetMetrics',
+                request_serializer=fairlead_dot_api_dot_v1_dot_fleet__pb2.GetMetricsRequest.SerializeToString,
+                response_deserializer=fairlead_dot_api_dot_v1_dot_fleet__pb2.GetMetricsResponse.FromString,
+                _registered_method=True)
 
 
 class FleetServiceServicer:
@@ -65,6 +80,27 @@ class FleetServiceServicer:
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def ListConcerns(self, request, context):
+        """What is wrong, since when, why, and what to do.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def WatchFleet(self, request, context):
+        """The fleet now and at each change; lasts until the caller ends it.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def GetMetrics(self, request, context):
+        """What Prometheus gets at the dashboard's /metrics.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
 
 def add_FleetServiceServicer_to_server(servicer, server):
     rpc_method_handlers = {
@@ -77,6 +113,21 @@ def add_FleetServiceServicer_to_server(servicer, server):
                     servicer.ConfirmFleet,
                     request_deserializer=fairlead_dot_api_dot_v1_dot_fleet__pb2.ConfirmFleetRequest.FromString,
                     response_serializer=fairlead_dot_api_dot_v1_dot_fleet__pb2.ConfirmFleetResponse.SerializeToString,
+            ),
+            'ListConcerns': grpc.unary_unary_rpc_method_handler(
+                    servicer.ListConcerns,
+                    request_deserializer=fairlead_dot_api_dot_v1_dot_fleet__pb2.ListConcernsRequest.FromString,
+                    response_serializer=fairlead_dot_api_dot_v1_dot_fleet__pb2.ListConcernsResponse.SerializeToString,
+            ),
+            'WatchFleet': grpc.unary_stream_rpc_method_handler(
+                    servicer.WatchFleet,
+                    request_deserializer=fairlead_dot_api_dot_v1_dot_fleet__pb2.WatchFleetRequest.FromString,
+                    response_serializer=fairlead_dot_api_dot_v1_dot_fleet__pb2.WatchFleetResponse.SerializeToString,
+            ),
+            'GetMetrics': grpc.unary_unary_rpc_method_handler(
+                    servicer.GetMetrics,
+                    request_deserializer=fairlead_dot_api_dot_v1_dot_fleet__pb2.GetMetricsRequest.FromString,
+                    response_serializer=fairlead_dot_api_dot_v1_dot_fleet__pb2.GetMetricsResponse.SerializeToString,
             ),
     }
     generic_handler = grpc.method_handlers_generic_handler(
@@ -134,6 +185,87 @@ class FleetService:
             '/fairlead.api.v1.FleetService/ConfirmFleet',
             fairlead_dot_api_dot_v1_dot_fleet__pb2.ConfirmFleetRequest.SerializeToString,
             fairlead_dot_api_dot_v1_dot_fleet__pb2.ConfirmFleetResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def ListConcerns(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/fairlead.api.v1.FleetService/ListConcerns',
+            fairlead_dot_api_dot_v1_dot_fleet__pb2.ListConcernsRequest.SerializeToString,
+            fairlead_dot_api_dot_v1_dot_fleet__pb2.ListConcernsResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def WatchFleet(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_stream(
+            request,
+            target,
+            '/fairlead.api.v1.FleetService/WatchFleet',
+            fairlead_dot_api_dot_v1_dot_fleet__pb2.WatchFleetRequest.SerializeToString,
+            fairlead_dot_api_dot_v1_dot_fleet__pb2.WatchFleetResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def GetMetrics(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/fairlead.api.v1.FleetService/GetMetrics',
+            fairlead_dot_api_dot_v1_dot_fleet__pb2.GetMetricsRequest.SerializeToString,
+            fairlead_dot_api_dot_v1_dot_fleet__pb2.GetMetricsResponse.FromString,
             options,
             channel_credentials,
             insecure,

@@ -37,6 +37,12 @@ class FleetServiceStub:
     """The fleet, and what keeps it from being commanded."""
     ConfirmFleet: _grpc.UnaryUnaryMultiCallable[_fleet_pb2.ConfirmFleetRequest, _fleet_pb2.ConfirmFleetResponse]
     """Lets a restored database command again: what the agents hold is taken over, then plans are carried out."""
+    ListConcerns: _grpc.UnaryUnaryMultiCallable[_fleet_pb2.ListConcernsRequest, _fleet_pb2.ListConcernsResponse]
+    """What is wrong, since when, why, and what to do."""
+    WatchFleet: _grpc.UnaryStreamMultiCallable[_fleet_pb2.WatchFleetRequest, _fleet_pb2.WatchFleetResponse]
+    """The fleet now and at each change; lasts until the caller ends it."""
+    GetMetrics: _grpc.UnaryUnaryMultiCallable[_fleet_pb2.GetMetricsRequest, _fleet_pb2.GetMetricsResponse]
+    """What Prometheus gets at the dashboard's /metrics."""
 
 @_typing.type_check_only
 class FleetServiceAsyncStub(FleetServiceStub):
@@ -47,6 +53,12 @@ class FleetServiceAsyncStub(FleetServiceStub):
     """The fleet, and what keeps it from being commanded."""
     ConfirmFleet: _aio.UnaryUnaryMultiCallable[_fleet_pb2.ConfirmFleetRequest, _fleet_pb2.ConfirmFleetResponse]  # type: ignore[assignment]
     """Lets a restored database command again: what the agents hold is taken over, then plans are carried out."""
+    ListConcerns: _aio.UnaryUnaryMultiCallable[_fleet_pb2.ListConcernsRequest, _fleet_pb2.ListConcernsResponse]  # type: ignore[assignment]
+    """What is wrong, since when, why, and what to do."""
+    WatchFleet: _aio.UnaryStreamMultiCallable[_fleet_pb2.WatchFleetRequest, _fleet_pb2.WatchFleetResponse]  # type: ignore[assignment]
+    """The fleet now and at each change; lasts until the caller ends it."""
+    GetMetrics: _aio.UnaryUnaryMultiCallable[_fleet_pb2.GetMetricsRequest, _fleet_pb2.GetMetricsResponse]  # type: ignore[assignment]
+    """What Prometheus gets at the dashboard's /metrics."""
 
 class FleetServiceServicer(metaclass=_abc_1.ABCMeta):
     """The fleet as a whole."""
@@ -66,5 +78,29 @@ class FleetServiceServicer(metaclass=_abc_1.ABCMeta):
         context: _ServicerContext,
     ) -> _typing.Union[_fleet_pb2.ConfirmFleetResponse, _abc.Awaitable[_fleet_pb2.ConfirmFleetResponse]]:
         """Lets a restored database command again: what the agents hold is taken over, then plans are carried out."""
+
+    @_abc_1.abstractmethod
+    def ListConcerns(
+        self,
+        request: _fleet_pb2.ListConcernsRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_fleet_pb2.ListConcernsResponse, _abc.Awaitable[_fleet_pb2.ListConcernsResponse]]:
+        """What is wrong, since when, why, and what to do."""
+
+    @_abc_1.abstractmethod
+    def WatchFleet(
+        self,
+        request: _fleet_pb2.WatchFleetRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_abc.Iterator[_fleet_pb2.WatchFleetResponse], _abc.AsyncIterator[_fleet_pb2.WatchFleetResponse]]:
+        """The fleet now and at each change; lasts until the caller ends it."""
+
+    @_abc_1.abstractmethod
+    def GetMetrics(
+        self,
+        request: _fleet_pb2.GetMetricsRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_fleet_pb2.GetMetricsResponse, _abc.Awaitable[_fleet_pb2.GetMetricsResponse]]:
+        """What Prometheus gets at the dashboard's /metrics."""
 
 def add_FleetServiceServicer_to_server(servicer: FleetServiceServicer, server: _typing.Union[_grpc.Server, _aio.Server]) -> None: ...

@@ -46,6 +46,42 @@ NODE_STATE_UNREACHABLE: NodeState.ValueType  # 2
 """Three heartbeats were missed; nothing is moved because of that."""
 Global___NodeState: _TypeAlias = NodeState  # noqa: Y015
 
+class _NodeHealth:
+    ValueType = _typing.NewType("ValueType", _builtins.int)
+    V: _TypeAlias = ValueType  # noqa: Y015
+
+class _NodeHealthEnumTypeWrapper(_enum_type_wrapper._EnumTypeWrapper[_NodeHealth.ValueType], _builtins.type):
+    DESCRIPTOR: _descriptor.EnumDescriptor
+    NODE_HEALTH_UNSPECIFIED: _NodeHealth.ValueType  # 0
+    """Not told by this call."""
+    NODE_HEALTH_UNREACHABLE: _NodeHealth.ValueType  # 1
+    """Its agent is not heard."""
+    NODE_HEALTH_UNHEALTHY: _NodeHealth.ValueType  # 2
+    """A concern of severity error names it."""
+    NODE_HEALTH_CHANGING: _NodeHealth.ValueType  # 3
+    """Not all of its components are healthy yet."""
+    NODE_HEALTH_HEALTHY: _NodeHealth.ValueType  # 4
+    """Its components are healthy, and no error names it."""
+    NODE_HEALTH_FREE: _NodeHealth.ValueType  # 5
+    """It is connected, and in no cluster."""
+
+class NodeHealth(_NodeHealth, metaclass=_NodeHealthEnumTypeWrapper):
+    """How a node is, in one word."""
+
+NODE_HEALTH_UNSPECIFIED: NodeHealth.ValueType  # 0
+"""Not told by this call."""
+NODE_HEALTH_UNREACHABLE: NodeHealth.ValueType  # 1
+"""Its agent is not heard."""
+NODE_HEALTH_UNHEALTHY: NodeHealth.ValueType  # 2
+"""A concern of severity error names it."""
+NODE_HEALTH_CHANGING: NodeHealth.ValueType  # 3
+"""Not all of its components are healthy yet."""
+NODE_HEALTH_HEALTHY: NodeHealth.ValueType  # 4
+"""Its components are healthy, and no error names it."""
+NODE_HEALTH_FREE: NodeHealth.ValueType  # 5
+"""It is connected, and in no cluster."""
+Global___NodeHealth: _TypeAlias = NodeHealth  # noqa: Y015
+
 class _Severity:
     ValueType = _typing.NewType("ValueType", _builtins.int)
     V: _TypeAlias = ValueType  # noqa: Y015
@@ -69,6 +105,74 @@ SEVERITY_WARNING: Severity.ValueType  # 1
 SEVERITY_ERROR: Severity.ValueType  # 2
 """Kubernetes would not work on this node, or not for long."""
 Global___Severity: _TypeAlias = Severity  # noqa: Y015
+
+@_typing.final
+class Disk(_message.Message):
+    """The file system on which something keeps its data."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    PURPOSE_FIELD_NUMBER: _builtins.int
+    FREE_BYTES_FIELD_NUMBER: _builtins.int
+    TOTAL_BYTES_FIELD_NUMBER: _builtins.int
+    purpose: _builtins.str
+    """"docker", "etcd" or "controller"."""
+    free_bytes: _builtins.int
+    """What is left."""
+    total_bytes: _builtins.int
+    """Its size."""
+    def __init__(
+        self,
+        *,
+        purpose: _builtins.str = ...,
+        free_bytes: _builtins.int = ...,
+        total_bytes: _builtins.int = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["free_bytes", b"free_bytes", "purpose", b"purpose", "total_bytes", b"total_bytes"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___Disk: _TypeAlias = Disk  # noqa: Y015
+
+@_typing.final
+class Usage(_message.Message):
+    """What a server used at one time."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    CPU_FIELD_NUMBER: _builtins.int
+    MEMORY_BYTES_FIELD_NUMBER: _builtins.int
+    DISKS_FIELD_NUMBER: _builtins.int
+    TIME_FIELD_NUMBER: _builtins.int
+    cpu: _builtins.float
+    """The busy share of all its processors, from 0 to 1."""
+    memory_bytes: _builtins.int
+    """Memory in use; 0 if its agent has not told."""
+    @_builtins.property
+    def disks(self) -> _containers.RepeatedCompositeFieldContainer[Global___Disk]:
+        """Its disks; none in a history."""
+
+    @_builtins.property
+    def time(self) -> _timestamp_pb2.Timestamp:
+        """When; in a history only."""
+
+    def __init__(
+        self,
+        *,
+        cpu: _builtins.float = ...,
+        memory_bytes: _builtins.int = ...,
+        disks: _abc.Iterable[Global___Disk] | None = ...,
+        time: _timestamp_pb2.Timestamp | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["time", b"time"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["cpu", b"cpu", "disks", b"disks", "memory_bytes", b"memory_bytes", "time", b"time"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___Usage: _TypeAlias = Usage  # noqa: Y015
 
 @_typing.final
 class Node(_message.Message):
@@ -116,6 +220,9 @@ class Node(_message.Message):
     ORPHANS_FIELD_NUMBER: _builtins.int
     CONCERNS_FIELD_NUMBER: _builtins.int
     LEAVING_FIELD_NUMBER: _builtins.int
+    ROLE_FIELD_NUMBER: _builtins.int
+    USAGE_FIELD_NUMBER: _builtins.int
+    HEALTH_FIELD_NUMBER: _builtins.int
     name: _builtins.str
     """Resource name, "nodes/NAME"."""
     id: _builtins.str
@@ -144,6 +251,10 @@ class Node(_message.Message):
     """Version of its agent."""
     leaving: _builtins.bool
     """Whether somebody is removing it: see RemoveNode."""
+    role: _builtins.str
+    """"control-plane" or "worker"; empty outside of a cluster."""
+    health: Global___NodeHealth.ValueType
+    """How it is; from GetNode and WatchFleet only."""
     @_builtins.property
     def labels(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]:
         """Labels from its token."""
@@ -168,6 +279,10 @@ class Node(_message.Message):
     def concerns(self) -> _containers.RepeatedCompositeFieldContainer[_concerns_pb2.Concern]:
         """What its cluster's concerns say of it. Only GetNode tells them."""
 
+    @_builtins.property
+    def usage(self) -> Global___Usage:
+        """What it uses now; unset while it is unreachable, and for older agents."""
+
     def __init__(
         self,
         *,
@@ -191,10 +306,13 @@ class Node(_message.Message):
         orphans: _abc.Iterable[_builtins.str] | None = ...,
         concerns: _abc.Iterable[_concerns_pb2.Concern] | None = ...,
         leaving: _builtins.bool = ...,
+        role: _builtins.str = ...,
+        usage: Global___Usage | None = ...,
+        health: Global___NodeHealth.ValueType = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["certificate_expire_time", b"certificate_expire_time", "create_time", b"create_time", "last_seen_time", b"last_seen_time"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["certificate_expire_time", b"certificate_expire_time", "create_time", b"create_time", "last_seen_time", b"last_seen_time", "usage", b"usage"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["address", b"address", "agent_version", b"agent_version", "architecture", b"architecture", "certificate_expire_time", b"certificate_expire_time", "cluster", b"cluster", "concerns", b"concerns", "cpus", b"cpus", "create_time", b"create_time", "docker_version", b"docker_version", "id", b"id", "kernel", b"kernel", "labels", b"labels", "last_seen_time", b"last_seen_time", "leaving", b"leaving", "memory_bytes", b"memory_bytes", "name", b"name", "orphans", b"orphans", "os", b"os", "state", b"state", "wanted_cluster", b"wanted_cluster"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["address", b"address", "agent_version", b"agent_version", "architecture", b"architecture", "certificate_expire_time", b"certificate_expire_time", "cluster", b"cluster", "concerns", b"concerns", "cpus", b"cpus", "create_time", b"create_time", "docker_version", b"docker_version", "health", b"health", "id", b"id", "kernel", b"kernel", "labels", b"labels", "last_seen_time", b"last_seen_time", "leaving", b"leaving", "memory_bytes", b"memory_bytes", "name", b"name", "orphans", b"orphans", "os", b"os", "role", b"role", "state", b"state", "usage", b"usage", "wanted_cluster", b"wanted_cluster"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -229,18 +347,24 @@ class GetNodeResponse(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 
     NODE_FIELD_NUMBER: _builtins.int
+    HISTORY_FIELD_NUMBER: _builtins.int
     @_builtins.property
     def node(self) -> Global___Node:
         """The node."""
+
+    @_builtins.property
+    def history(self) -> _containers.RepeatedCompositeFieldContainer[Global___Usage]:
+        """What it used in the last hour, one a minute, oldest first; it begins anew with the controller."""
 
     def __init__(
         self,
         *,
         node: Global___Node | None = ...,
+        history: _abc.Iterable[Global___Usage] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["node", b"node"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["node", b"node"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["history", b"history", "node", b"node"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -255,22 +379,30 @@ class ListNodesRequest(_message.Message):
     CLUSTER_FIELD_NUMBER: _builtins.int
     PAGE_SIZE_FIELD_NUMBER: _builtins.int
     PAGE_TOKEN_FIELD_NUMBER: _builtins.int
+    FILTER_FIELD_NUMBER: _builtins.int
+    ORDER_BY_FIELD_NUMBER: _builtins.int
     cluster: _builtins.str
     """Resource name of a cluster, or empty for all."""
     page_size: _builtins.int
     """At most so many, 0 for the server's choice."""
     page_token: _builtins.str
     """From an earlier answer."""
+    filter: _builtins.str
+    """Words, each of which is part of its name, cluster, role or address, or is its state or a label as KEY=VALUE."""
+    order_by: _builtins.str
+    """"name" (also if empty), "cluster" or "create_time"."""
     def __init__(
         self,
         *,
         cluster: _builtins.str = ...,
         page_size: _builtins.int = ...,
         page_token: _builtins.str = ...,
+        filter: _builtins.str = ...,
+        order_by: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["cluster", b"cluster", "page_size", b"page_size", "page_token", b"page_token"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["cluster", b"cluster", "filter", b"filter", "order_by", b"order_by", "page_size", b"page_size", "page_token", b"page_token"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -284,8 +416,11 @@ class ListNodesResponse(_message.Message):
 
     NODES_FIELD_NUMBER: _builtins.int
     NEXT_PAGE_TOKEN_FIELD_NUMBER: _builtins.int
+    TOTAL_SIZE_FIELD_NUMBER: _builtins.int
     next_page_token: _builtins.str
     """For the next page, empty at the end."""
+    total_size: _builtins.int
+    """How many there are on all pages."""
     @_builtins.property
     def nodes(self) -> _containers.RepeatedCompositeFieldContainer[Global___Node]:
         """The nodes."""
@@ -295,10 +430,11 @@ class ListNodesResponse(_message.Message):
         *,
         nodes: _abc.Iterable[Global___Node] | None = ...,
         next_page_token: _builtins.str = ...,
+        total_size: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["next_page_token", b"next_page_token", "nodes", b"nodes"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["next_page_token", b"next_page_token", "nodes", b"nodes", "total_size", b"total_size"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -1,0 +1,49 @@
+"""A value that many follow: made anew after news, once for all of them, and only while somebody asks."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import AsyncIterator, Awaitable, Callable
+from contextlib import suppress
+from typing import Generic, TypeVar
+
+from fairlead_controller.feed import Feed
+
+T = TypeVar("T")
+
+LASTS_SECONDS = 5.0
+"""What no event tells of, such as the use of a server, is seen so much later."""
+REST_SECONDS = 0.2
+
+
+class Fresh(Generic[T]):
+    """`make` runs in the task of whoever asks first. Between two beginnings lies `thrift` times what the first took:
+    the same loop serves the agents."""
+
+    def __init__(self, feed: Feed, make: Callable[[], Awaitable[T]], topic: str = "events", thrift: float = 0) -> None:
+        self._feed, self._make, self._topic, self._thrift = feed, make, topic, thrift
+        self._alone = asyncio.Lock()
+        self._value: T
+        self._version, self._good_until, self._rests_until = -1, 0.0, 0.0
+
+    async def get(self) -> T:
+        """With all news up to this moment."""
+        now, needed = asyncio.get_running_loop().time, self._feed.version(self._topic)
+        async with self._alone:
+            if self._version < needed or now() >= self._good_until:
+                await asyncio.sleep(self._rests_until - now())
+                version, began = self._feed.version(self._topic), now()
+                self._value = await self._make()
+                self._version, self._good_until = version, now() + LASTS_SECONDS
+                self._rests_until = began + min(max(REST_SECONDS, self._thrift * (now() - began)), LASTS_SECONDS)
+            return self._value
+
+    async def follow(self) -> AsyncIterator[T]:
+        """Now, and whenever it may be another; who is slow skips some."""
+        while True:
+            value = await self.get()
+            version, until = self._version, self._good_until
+            yield value
+            with suppress(TimeoutError):
+                async with asyncio.timeout_at(until):
+                    await self._feed.changed(self._topic, version)

@@ -1,0 +1,91 @@
+"""Looks at the whole fleet: the one source of ListConcerns, WatchFleet, the metrics and the dashboard."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping, Sequence
+
+from fairlead.api.v1 import fleet_pb2, nodes_pb2
+from fairlead_controller.api.cluster_view import healths, judge_health, view_cluster
+from fairlead_controller.api.fresh import Fresh
+from fairlead_controller.api.messages import concern_message, node_message, operation_message
+from fairlead_controller.api.parts import Parts
+from fairlead_controller.api.waiting import list_waiting
+from fairlead_controller.model.concern import Concern
+from fairlead_controller.model.node import Claim, Node
+from fairlead_controller.model.operation import Operation, OperationState
+from fairlead_controller.plan import fleet_concerns
+from fairlead_controller.plan.remembered import Remembered
+from fairlead_wire.survey import Survey
+from fairlead_wire.usage import Usage
+
+SHOWN_STEPS = 8
+_DONE = ("healthy", "completed", "removed")
+
+
+class Surveyor:
+    """What it finds is of all clusters: whoever shows it takes `within` those of the caller."""
+
+    def __init__(self, parts: Parts) -> None:
+        self._parts = parts
+        self._nodes = Remembered(_survey_node)
+        self.fresh = Fresh(parts.feed, self.look, thrift=5)
+
+    async def look(self) -> Survey:
+        parts = self._parts
+        clusters, nodes, claims, stored_seen = await parts.store.read(
+            lambda stored: (stored.clusters.all(), stored.nodes.all(), stored.claims.all(), stored.nodes.last_seen())
+        )
+        views = [view for cluster in clusters if (view := await view_cluster(parts, cluster, stored_seen))]
+        health = {node_id: how for view in views for node_id, how in healths(view.look).items()}
+        places, connected = {claim.node_id: claim for claim in claims}, parts.sessions.connected()
+        nodes, heard = tuple(node for node in nodes if not node.revoked), parts.sessions.last_seen()
+        away = {
+            node.id: heard.get(node.id) or stored_seen.get(node.id, 0.0) for node in nodes if node.id not in connected
+        }
+        inputs = (
+            (
+                node.name,
+                (node, places.get(node.id), away.get(node.id), parts.sessions.usage(node.id), health.get(node.id)),
+            )
+            for node in nodes
+        )
+        surveyed = self._nodes.each("", inputs)
+        found = [(view.snapshot.cluster.name, concern) for view in views for concern in view.look.concerns]
+        found += [each for _, warnings in surveyed.values() for each in warnings]
+        free_away = [node for node in nodes if node.id in away and node.id not in places]
+        found += [("", concern) for concern in await self._of_fleet(free_away, away)]
+        newest = filter(None, (view.look.newest for view in views))
+        return Survey(
+            {name: message for name, (message, _) in surveyed.items()},
+            [view.heading() for view in views],
+            [concern_message(concern, cluster) for cluster, concern in sorted(found, key=lambda each: each[1].warning)],
+            [await self._summarise(each) for each in newest if each.state is OperationState.RUNNING],
+        )
+
+    async def _of_fleet(self, away: Sequence[Node], last_seen: Mapping[str, float]) -> Iterable[Concern]:
+        parts = self._parts
+        fleet, waiting = await parts.store.read(lambda stored: (stored.fleets.get(), list_waiting(stored)))
+        return (
+            *(fleet_concerns.of_controller(fleet, await parts.housing(), parts.clock.now()) if fleet else ()),
+            *fleet_concerns.of_free_nodes(away, last_seen),
+            *fleet_concerns.of_waiting([server for server, _ in waiting]),
+        )
+
+    async def _summarise(self, operation: Operation) -> fleet_pb2.Change:
+        operation, steps = await self._parts.reconciler.operation_view(operation)
+        left = sorted((step for step in steps if step.state not in _DONE), key=lambda step: step.state == "waiting")
+        shown = operation_message(operation, left[:SHOWN_STEPS])
+        return fleet_pb2.Change(operation=shown, steps=len(steps), done_steps=len(steps) - len(left))
+
+
+def _survey_node(
+    node: Node,
+    claim: Claim | None,
+    away_since: float | None,
+    usage: Usage | None,
+    health: nodes_pb2.NodeHealth.ValueType | None,
+) -> tuple[nodes_pb2.Node, list[tuple[str, Concern]]]:
+    """Its message, and its own warnings with their cluster."""
+    message = node_message(node, claim, away_since is None, away_since or 0.0, usage)
+    message.health = judge_health(message, health)
+    return message, [(claim.cluster if claim else "", each) for each in fleet_concerns.of_disks(node.name, usage)]

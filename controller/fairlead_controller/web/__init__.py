@@ -1,0 +1,1 @@
+"""The dashboard: pages that the controller renders, whose parts it sends anew as they change."""

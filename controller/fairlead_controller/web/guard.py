@@ -1,0 +1,56 @@
+"""What holds for every request and every answer, whoever is signed in."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from urllib.parse import urlsplit
+
+from starlette.datastructures import MutableHeaders
+from starlette.requests import Request
+from starlette.responses import PlainTextResponse, Response
+from starlette.types import ASGIApp, Message, Receive, Scope, Send
+
+POLICY = (
+    "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; form-action 'self'; "
+    "base-uri 'none'; frame-ancestors 'none'; require-trusted-types-for 'script'; trusted-types fairlead"
+)
+HEADERS = {
+    "content-security-policy": POLICY,
+    "x-content-type-options": "nosniff",
+    "referrer-policy": "no-referrer",
+    "cross-origin-opener-policy": "same-origin",
+    "cross-origin-resource-policy": "same-origin",
+}
+
+
+class Guard:
+    """`hosts`: the names that it answers to, so that another site's name for its address gets nothing."""
+
+    def __init__(self, app: ASGIApp, hosts: Sequence[str]) -> None:
+        self._app, self._hosts = app, hosts
+
+    async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
+        async def send_guarded(message: Message) -> None:
+            if message["type"] == "http.response.start":
+                kept = "no-cache" if scope["path"].startswith("/static/") else "no-store"
+                MutableHeaders(scope=message).update({**HEADERS, "cache-control": kept})
+            await send(message)
+
+        await (self._refuse(Request(scope)) or self._app)(scope, receive, send_guarded)
+
+    def _refuse(self, request: Request) -> Response | None:
+        if split_host(request)[0] not in self._hosts:
+            return PlainTextResponse(f"This dashboard answers as {self._hosts[0]} only; see --web-host.", 421)
+        # SameSite knows no ports: to it, another service on this host is the same site.
+        if request.method not in ("GET", "HEAD") and request.headers.get("sec-fetch-site") != "same-origin":
+            return PlainTextResponse("Only the dashboard's own pages may send this.", 403)
+        return None
+
+
+def split_host(request: Request) -> tuple[str, int]:
+    """The name and port that the browser has asked for; empty and 0 for what it has not said or is none."""
+    try:
+        address = urlsplit(f"//{request.headers.get('host', '')}")
+        return address.hostname or "", address.port or 0
+    except ValueError:
+        return "", 0

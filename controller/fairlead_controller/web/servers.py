@@ -1,0 +1,63 @@
+"""uvicorn in the controller's own loop, once for each way to the dashboard."""
+
+from __future__ import annotations
+
+import asyncio
+import socket
+import ssl
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager
+from contextvars import Context
+
+import uvicorn
+
+from fairlead_controller.api.parts import Parts
+from fairlead_controller.background import Background
+from fairlead_controller.model.person import SessionKind
+from fairlead_controller.web.pages import Pages
+from fairlead_controller.web.routes import Routes
+from fairlead_controller.web.sign_in import SignIn
+
+MOST_CONNECTIONS = 1000
+
+
+class _Server(uvicorn.Server):
+    @contextmanager
+    def capture_signals(self) -> Iterator[None]:
+        """They are the controller's."""
+        yield
+
+
+class Servers:
+    def __init__(self, parts: Parts) -> None:
+        self._parts, self._pages = parts, Pages(parts)
+        self._closing, self._background = asyncio.Event(), Background()
+        self._servers: list[_Server] = []
+
+    def start(
+        self, listener: socket.socket, kind: SessionKind, hosts: Sequence[str], tls: ssl.SSLContext | None
+    ) -> None:
+        config = uvicorn.Config(
+            Routes(self._parts, self._pages, SignIn(self._parts, kind), self._closing).build(hosts),
+            http="h11",
+            ws="none",
+            lifespan="off",
+            log_config=None,
+            access_log=False,
+            server_header=False,
+            proxy_headers=False,
+            limit_concurrency=MOST_CONNECTIONS,
+            timeout_graceful_shutdown=1,
+        )
+        config.load()
+        config.ssl = tls
+        self._servers.append(server := _Server(config))
+        # Not as a part of the call that happens to be the first.
+        Context().run(self._background.start, server.serve([listener]), f"dashboard ({kind})")
+
+    async def close(self) -> None:
+        """Open pages are let go first: uvicorn would wait for them."""
+        self._closing.set()
+        for server in self._servers:
+            server.should_exit = True
+        await self._background.idle()

@@ -1,0 +1,71 @@
+"""Each page and `top` on the real lab, while something is wrong there. FAIRLEAD_PICTURES=docs/pictures keeps them."""
+
+from __future__ import annotations
+
+import os
+import re
+from contextlib import contextmanager
+from pathlib import Path
+
+from playwright.async_api import expect
+
+from fairlead_cli import contexts
+from fairlead_cli.client import connect
+from fairlead_cli.top.fleet import Top
+from fairlead_testing.browser import is_live, signed_in, web_command
+from fairlead_testing.top_screen import shows
+
+
+@contextmanager
+def frozen_dns(lab, node):
+    lab.on_server("docker pause fairlead-coredns", node=node)
+    try:
+        yield
+    finally:
+        lab.on_server("docker unpause fairlead-coredns || true", node=node)
+
+
+async def test_pages_and_top_show_what_is_wrong_and_that_it_is_over(lab, pod, tmp_path):
+    folder, name, ill = Path(os.environ.get("FAIRLEAD_PICTURES", tmp_path)), lab.lab.name, lab.lab.nodes[-1]
+    home = lab.get("pod", pod)["spec"]["nodeName"]
+    async with web_command(name) as link, signed_in(link) as page:
+
+        async def picture(title, *texts):
+            await is_live(page)
+            for text in texts:
+                await expect(page.locator("main")).to_contain_text(text, timeout=90_000)
+            await page.screenshot(path=folder / f"{title}.png", full_page=title not in ("events", "phone"))
+
+        await page.goto(f"/nodes/{home}")
+        await expect(page.locator("#containers")).to_contain_text(f"default/{pod}")
+        await page.goto(f"/clusters/{name}")
+        await picture("cluster", f"{name} ready", "Revision")
+        await page.get_by_role("link", name=re.compile("^Revision")).first.click()
+        await picture("revision", "kind: Cluster")
+        await page.goto(f"/logs?component=kube-proxy&on={name}")
+        for node in lab.lab.nodes:
+            await expect(page.locator(f"#log [data-node={node}]:not(.failure)").first).to_be_attached()
+        await picture("logs")
+        await page.goto("/")
+        with frozen_dns(lab, ill):
+            await picture("fleet", "1 unhealthy", "is degraded", "coredns is unhealthy")
+            await page.locator(f"#n-{ill}").click()
+            await picture("node", f"{ill} unhealthy", "Disk of Docker", "Of a core")
+            await page.goto("/nodes")
+            await picture("nodes", "unhealthy")
+            await page.goto("/events")
+            await picture("events", "because:")
+            async with connect(contexts.find(name)) as client, Top(client).run_test(size=(110, 18)) as pilot:
+                await shows(pilot, rf"{ill} +unhealthy")
+                drawn = re.sub(
+                    r"@font-face {.*?}", "", pilot.app.export_screenshot(), flags=re.DOTALL
+                )  # from elsewhere
+            sheet = await page.context.new_page()
+            await sheet.set_content(drawn)
+            await sheet.locator("svg").screenshot(path=folder / "top.png")
+            await page.set_viewport_size({"width": 390, "height": 780})
+            await page.emulate_media(color_scheme="dark")
+            await page.goto("/")
+            await picture("phone", "1 unhealthy")
+        await expect(page.locator("#summary")).to_contain_text(f"Cluster {name} is ready", timeout=90_000)
+        await expect(page.locator(".tile.healthy")).to_have_count(len(lab.lab.nodes))

@@ -1,0 +1,20 @@
+"""What `fairlead top` shows, as text."""
+
+from __future__ import annotations
+
+import html
+import re
+import time
+
+
+async def shows(pilot, pattern, seconds=30):
+    """The screen, once the pattern is on it."""
+    end = time.monotonic() + seconds
+    while True:
+        await pilot.pause(0.1)
+        text = html.unescape(" ".join(re.findall(r"<text[^>]*>([^<]*)", pilot.app.export_screenshot()))).replace(
+            "\xa0", " "
+        )
+        if re.search(pattern, text, re.DOTALL):
+            return text
+        assert time.monotonic() < end, text

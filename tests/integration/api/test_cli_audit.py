@@ -1,0 +1,123 @@
+"""The audit says who asked for what, and `verify` finds whatever was done to it."""
+
+from __future__ import annotations
+
+import hashlib
+import json
+
+import pytest
+
+from fairlead_cli.lab import front
+from fairlead_controller.store.audit import SqlAudit
+from fairlead_controller.store.faults import StorageFault
+from fairlead_testing.docker_agent import docker_agent
+from fairlead_testing.docker_answers import Executed, ran
+from fairlead_testing.typed_terminal import terminal
+from fairlead_wire.identity import Role
+
+
+def lines(fairlead):
+    return [json.loads(line) for line in fairlead("audit", "ls", "--all", "-o", "json").out.splitlines()]
+
+
+def hash_as_documented(line):
+    said = {key: value for key, value in line.items() if key != "hash"}
+    return hashlib.sha256(json.dumps(said, sort_keys=True, separators=(",", ":")).encode()).hexdigest()
+
+
+def tamper(beside, statement):
+    beside.store(lambda repositories: repositories.audit._session.connection().exec_driver_sql(statement))
+
+
+@pytest.fixture
+def six(fairlead):
+    for _ in range(3):
+        fairlead("token", "create")
+    assert "whole: 6 lines" in fairlead("audit", "verify").out
+    return lines(fairlead)
+
+
+def test_changes_and_refusals_are_told_and_looks_are_not(beside, fairlead, cluster):
+    beside.context("looker", Role.VIEWER)
+    fairlead("status")
+    fairlead("rollout", "pause", "none")
+    fairlead("--context", "looker", "token", "create")
+    found = lines(fairlead)
+    assert [
+        (each["role"], each["method"], each["subject"], each["outcome"]) for each in found if each["outcome"] != "asked"
+    ] == [
+        ("admin", "ApplyCluster", "clusters/lab", "done"),
+        ("admin", "PauseRollout", "clusters/none", "CLUSTER_NOT_FOUND"),
+        ("viewer", "CreateToken", "count=1", "ROLE_TOO_LOW"),
+    ]
+    assert {(each["principal"], each["address"]) for each in found} == {("anna", "127.0.0.1")}
+    assert found[0]["request"] == found[1]["request"] != found[2]["request"]
+    assert [each["hash"] for each in found] == [*map(hash_as_documented, found)]
+
+
+def test_no_command_line_and_no_environment_is_in_it(beside, docker):
+    docker_agent(beside, "n1", {"ExecContainer": ran(Executed)})
+    assert docker("exec", "--node", "n1", "-e", "PASSWORD=planted", "db", "login", "planted").code == 0
+    found = beside.store(lambda repositories: repositories.audit.page())
+    assert found[0].subject == "nodes/n1 container=db"
+    assert "planted" not in repr(found)
+
+
+@pytest.mark.parametrize("number", [1, 3, 6])
+@pytest.mark.parametrize(
+    ("statement", "what"), [("UPDATE audit SET principal = 'ben'", "was altered"), ("DELETE FROM audit", "is missing")]
+)
+def test_one_line_altered_or_missing_is_found_also_later(beside, fairlead, six, number, statement, what):
+    tamper(beside, f"{statement} WHERE number = {number}")
+    for _ in range(2):
+        said = fairlead("audit", "verify")
+        assert (said.code, said.out) == (1, f"Line {number} {what}.\n")
+        fairlead("token", "create")
+
+
+@pytest.mark.parametrize("seal", ["SELECT 1", "DELETE FROM audit_end", "UPDATE audit_end SET sealed = x'00'"])
+def test_who_hashes_anew_is_found_by_the_seal(beside, fairlead, six, seal):
+    forged = hash_as_documented({**six[-1], "principal": "ben"})
+    tamper(beside, f"UPDATE audit SET principal = 'ben', hash = '{forged}' WHERE number = 6")
+    tamper(beside, seal)
+    assert "Line 6 is not as the controller wrote it" in fairlead("audit", "verify").out
+    fairlead("token", "create")
+    assert fairlead("audit", "verify").out == "Line 7 does not follow from line 6.\n"
+
+
+@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16"])
+def test_a_copy_is_checked_as_people_save_it(fairlead, six, tmp_path, encoding):
+    def verify(kept):
+        (tmp_path / "copy").write_text("".join(f"{json.dumps(line)}\r\n" for line in kept), encoding)
+        return fairlead("audit", "verify", "--file", str(tmp_path / "copy"))
+
+    assert verify(six).code == 0
+    assert "lines 1 to 5 of them" in verify(six[:5]).err
+    assert "copy: Line 3 is missing" in verify(six[:2] + six[3:]).out
+    assert "copy: Line 1 was altered" in verify([{**six[0], "role": "viewer"}, *six[1:]]).out
+    assert "copy:2 is no line" in verify([six[0], ["something"]]).err
+
+
+def test_a_copy_shows_that_all_was_wiped(beside, fairlead, six, tmp_path):
+    (tmp_path / "copy").write_text(fairlead("audit", "ls", "--all", "-o", "json").out)
+    for table in ("audit", "audit_end"):
+        tamper(beside, f"DELETE FROM {table}")
+    assert "set back" in fairlead("audit", "verify", "--file", str(tmp_path / "copy")).out
+
+
+def test_what_cannot_be_audited_is_not_done(fairlead, monkeypatch):
+    def fail(*_):
+        raise StorageFault("The disk is full.", "Free some space.")
+
+    monkeypatch.setattr(SqlAudit, "append", fail)
+    assert "The disk is full" in fairlead("token", "create").err
+    assert json.loads(fairlead("token", "ls", "-o", "json").out) == []
+
+
+def test_following_misses_nothing(fairlead, six):
+    with terminal(str(front.command("fairlead")), "audit", "follow", "--after", "5") as person:
+        assert b"#5" not in person.sees(b"#6")
+        fairlead("user", "invite", "ben")
+        person.sees(b"InvitePerson people/ben role=viewer")
+        person.types(b"\x03")
+        assert person.ends()[0] == 130

@@ -1,0 +1,125 @@
+"""People are invited, sign in and are revoked."""
+
+from __future__ import annotations
+
+import io
+import json
+from dataclasses import replace
+
+import pytest
+
+from fairlead_cli import contexts
+from fairlead_cli.lab import front
+from fairlead_testing.docker_agent import docker_agent
+from fairlead_testing.docker_answers import endless_log
+from fairlead_testing.typed_terminal import terminal
+from fairlead_wire.identity import Role
+
+FAIRLEAD = str(front.command("fairlead"))
+DAY = 86_400
+
+
+@pytest.fixture
+def log_in(fairlead, monkeypatch):
+    def run(invitation, name, *words):
+        content = invitation if isinstance(invitation, bytes) else invitation.encode()
+        monkeypatch.setattr("sys.stdin", io.TextIOWrapper(io.BytesIO(content)))
+        said = fairlead("login", "--name", name, *words)
+        fairlead("context", "use", "test")
+        return said
+
+    return run
+
+
+def states(fairlead):
+    return {each["name"]: each["state"] for each in json.loads(fairlead("user", "ls", "-o", "json").out)}
+
+
+def test_an_invitation_works_once_and_gives_what_it_says(fairlead, log_in, cluster):
+    invitation = fairlead("user", "invite", "ben", "--role", "operator", "--cluster", "lab").out
+    assert states(fairlead) == {"people/anna": "active", "people/ben": "invited"}
+    assert "You are ben, operator" in log_in(invitation, "ben").out
+    assert states(fairlead)["people/ben"] == "active"
+    assert "was used" in log_in(invitation, "again").err
+    for line in ("status", "node ls", "why", "events", "plan -f cluster.yaml", "version", "node check lab-1"):
+        assert fairlead("--context", "ben", *line.split()).code == 0, line
+    assert "ben is operator of lab only" in fairlead("--context", "ben", "token", "ls").err
+    assert 29 * DAY < json.loads(fairlead("context", "show", "ben", "-o", "json").out)["seconds_left"] <= 30 * DAY
+    secret = invitation.split("@")[0].split("-")[-1]
+    assert secret not in fairlead("audit", "ls").out + fairlead("events").out
+
+
+def test_the_admin_of_a_cluster_makes_it_and_gets_into_it(beside, fairlead, log_in, spec):
+    beside.agent("lab-1")
+    log_in(fairlead("user", "invite", "ben", "--role", "admin", "--cluster", "lab").out, "ben")
+    for line in ("apply -f cluster.yaml", "kubeconfig lab", "cluster show lab", "cluster delete lab --yes lab"):
+        said = fairlead("--context", "ben", *line.split())
+        assert said.code == 0, said
+
+
+@pytest.mark.parametrize(
+    "saved",
+    [
+        lambda text: text.replace("\n", "\r\n").encode("utf-16"),
+        lambda text: text.encode("utf-8-sig"),
+        lambda text: f"Hello Ben,\nhere it is: `{text.strip()}`.\nAnna",
+        lambda text: f"{text[:72]}\r\n{text[72:]}",
+    ],
+    ids=["powershell", "notepad", "chat", "mail"],
+)
+def test_an_invitation_is_taken_as_people_pass_it_on(fairlead, log_in, saved):
+    assert log_in(saved(fairlead("user", "invite", "ben").out), "ben").code == 0
+
+
+def test_what_goes_wrong_here_does_not_use_an_invitation_up(fairlead, log_in):
+    invitation = fairlead("user", "invite", "ben").out
+    assert "no whole invitation" in log_in(invitation[:60], "ben").err
+    assert "still good" in log_in(invitation, "test").err
+    assert "nothing was sent" in log_in(f"FLT1-{'a' * 52}{invitation[57:]}", "ben").err
+    assert log_in(invitation, "ben").code == 0
+
+
+def test_an_invitation_ends(beside, fairlead, log_in):
+    invitation = fairlead("user", "invite", "ben", "--ttl", "10m").out
+    beside.server.ahead = 601
+    assert "has ended" in log_in(invitation, "ben").err
+
+
+def test_the_open_log_of_who_is_revoked_ends(beside, fairlead, log_in):
+    docker_agent(beside, "n1", {"ReadLogs": endless_log("first line")})
+    log_in(fairlead("user", "invite", "ben", "--role", "operator").out, "ben")
+    with terminal(FAIRLEAD, "--context", "ben", "docker", "logs", "-f", "--node", "n1", "shop") as ben:
+        ben.sees(b"first line")
+        assert "ended: 1" in fairlead("user", "revoke", "ben").out
+        code, shown = ben.ends()
+    assert (code, b"ben is revoked" in shown) == (1, True)
+    assert "ReadLogs nodes/n1 container=shop: PERSON_REVOKED" in fairlead("audit", "ls", "--user", "ben").out
+
+
+def test_another_role_takes_a_revocation_and_the_old_certificate_stays_void(fairlead, log_in):
+    log_in(fairlead("user", "invite", "ben", "--role", "admin").out, "old")
+    friend = fairlead("--context", "old", "user", "invite", "friend", "--role", "admin").out
+    assert "revoke ben` first" in fairlead("user", "invite", "ben").err
+    assert "Kubeconfigs" in fairlead("user", "revoke", "ben").err
+    assert states(fairlead)["people/ben"] == "revoked"
+    assert "taken back" in log_in(friend, "friend").err
+    assert "You are ben, viewer" in log_in(fairlead("user", "invite", "ben").out, "new").out
+    assert fairlead("--context", "new", "status").code == 0
+    assert "ben is revoked" in fairlead("--context", "old", "status").err
+
+
+def test_a_certificate_of_an_older_release_can_be_revoked_before_it_is_used(beside, fairlead):
+    lost = beside.server.authority.person("carl", Role.ADMIN, 365)
+    contexts.save(replace(contexts.find("test"), name="lost", certificate=lost.chain.decode(), key=lost.key.decode()))
+    assert "--unseen" in fairlead("user", "revoke", "carl").err
+    assert fairlead("user", "revoke", "carl", "--unseen").code == 0
+    assert "carl is revoked" in fairlead("--context", "lost", "status").err
+
+
+def test_nobody_shuts_themselves_out(fairlead):
+    assert "another admin" in fairlead("user", "revoke", "anna").err
+
+
+def test_a_connection_does_not_outlast_its_certificate(beside, fairlead):
+    beside.server.ahead = 31 * DAY  # the handshake goes by the machine's clock, as one of a month ago did
+    assert "has ended" in fairlead("node", "ls").err

@@ -1,0 +1,136 @@
+"""Every call, by every role that counts for one cluster only: about that cluster, about another, and about none."""
+
+from __future__ import annotations
+
+import grpc
+import pytest
+from google.protobuf import descriptor_pool, message_factory
+
+from fairlead.api.v1 import clusters_pb2, events_pb2, fleet_pb2, nodes_pb2
+from fairlead.api.v1.events_pb2_grpc import EventServiceStub
+from fairlead_controller.api.access import RULES, Reach
+from fairlead_controller.model.waiting import WaitingServer
+from fairlead_testing.api_server import obedient_agent, people, ready_node
+from fairlead_testing.cluster_caller import SPEC, Caller, source
+from fairlead_wire.facts import Facts
+from fairlead_wire.identity import PEOPLE, Role
+from fairlead_wire.snapshots import snapshot_name
+from fairlead_wire.status import from_rpc_error
+from fairlead_wire.token import token_id
+
+CALLS = sorted(method for method, rule in RULES.items() if ".api.v1." in method and rule.roles)
+
+
+def spec_of(cluster):
+    return SPEC.replace("lab", cluster)
+
+
+@pytest.fixture
+async def operations(server, admin):
+    """Clusters `mine` and `theirs`, each with a node that has gone since, and a server that waits; and a free node."""
+    found = {}
+    for cluster in ("mine", "theirs"):
+        async with obedient_agent(server, f"{cluster}-1", wanted_cluster=cluster):
+            accepted = await Caller(admin).apply(spec_of(cluster), request_id=f"of-{cluster}")
+            found[cluster] = (await Caller(admin).end_of(accepted.operation)).name
+        server.dispatch.sessions.forget(f"id-{cluster}-1")
+        waits = WaitingServer(cluster, token_id(server.token(cluster).secret), Facts(f"{cluster}-2"), 1.0, 1.0)
+        server.store.now(lambda repositories, waits=waits: repositories.waiting.put(waits))
+    ready_node(server, "nobodys-1", wanted_cluster="nobodys")
+    return found
+
+
+def make_request(method, cluster, operations):
+    """About that cluster, or about its node, operation or snapshot; about nothing for ""."""
+    service, name = method[1:].split("/")
+    described = descriptor_pool.Default().FindMethodByName(f"{service}.{name}")
+    request = message_factory.GetMessageClass(described.input_type)()
+    named = getattr(request, "target", request)
+    named.SetInParent()
+    node, home = f"nodes/{cluster}-1", f"clusters/{cluster}"
+    names = {
+        "Node": node,
+        "Operation": operations.get(cluster, "operations/none"),
+        "Snapshot": f"snapshots/{snapshot_name(cluster, 0)}",
+    }
+    values = {
+        "name": names.get(service.split(".")[-1].removesuffix("Service"), home),
+        "names": [node],
+        "node": node,
+        "cluster": home,
+        "source": source(spec_of(cluster)),
+    }
+    values = {**(values if cluster else {}), "after_id": 1}
+    named.MergeFrom(
+        type(named)(**{key: value for key, value in values.items() if key in named.DESCRIPTOR.fields_by_name})
+    )
+    return request
+
+
+async def hear(channel, method, request):
+    """The reason of its refusal or "", and its first answer."""
+    call = channel.unary_stream(method, bytes, bytes)(request.SerializeToString(), timeout=20)
+    try:
+        return "", await anext(aiter(call), b"")
+    except grpc.RpcError as error:
+        assert error.code() not in (grpc.StatusCode.INTERNAL, grpc.StatusCode.DEADLINE_EXCEEDED), method  # noqa: PT017
+        return from_rpc_error(error).reason if error.code() is grpc.StatusCode.PERMISSION_DENIED else "", b""
+    finally:
+        call.cancel()
+
+
+@pytest.mark.parametrize("role", PEOPLE)
+@pytest.mark.parametrize("about", ["mine", "theirs", "nobodys"])
+async def test_each_call_is_let_in_as_the_page_says(server, operations, role, about):
+    found, wanted = {}, {}
+    async with people(server, role, "ben", clusters=("mine",)) as ben:
+        for method in sorted(CALLS, key=lambda method: "Delete" in method):
+            rule = RULES[method]
+            reaches = rule.reach in (Reach.FILTERED, Reach.SELF) or (rule.reach is not Reach.FLEET and about == "mine")
+            wanted[method] = "ROLE_TOO_LOW" if role not in rule.roles else "" if reaches else "OTHER_CLUSTER"
+            request = make_request(method, "" if method.endswith("WatchEvents") else about, operations)
+            found[method], answer = await hear(ben, method, request)
+            assert b"theirs" not in answer, method
+            assert b"nobodys" not in answer, method
+    assert found == wanted
+
+
+async def test_lists_have_all_of_their_cluster_and_nothing_of_others(server, admin, operations):
+    lists = [
+        method
+        for method in CALLS
+        if RULES[method].reach is Reach.FILTERED and not method.endswith(("GetFleet", "WatchEvents"))
+    ]
+    async with people(server, Role.VIEWER, "ben", clusters=("mine",)) as ben:
+        for method in lists:
+            (_, all_of_it), (_, his) = [
+                await hear(who, method, make_request(method, "", operations)) for who in (admin, ben)
+            ]
+            assert (b"theirs" in all_of_it, b"mine" in his, b"theirs" in his, b"nobodys" in his) == (
+                True,
+                True,
+                False,
+                False,
+            ), method
+        assert (await Caller(ben).fleet.GetFleet(fleet_pb2.GetFleetRequest())).fleet.nodes == 1
+        await Caller(admin).clusters.PauseRollout(clusters_pb2.PauseRolloutRequest(name="clusters/mine"))
+        async for answer in EventServiceStub(ben).WatchEvents(events_pb2.WatchEventsRequest(after_id=1), timeout=20):
+            assert answer.event.cluster == "mine"
+            if answer.event.kind == "rollout-paused":
+                break
+
+
+@pytest.mark.parametrize("names", [[], ["nodes/mine-1", "nodes/theirs-1"]])
+async def test_all_nodes_or_one_too_many_is_refused(server, operations, names):
+    async with people(server, Role.ADMIN, "ben", clusters=("mine",)) as channel:
+        ben = Caller(channel)
+        assert (
+            await ben.refused(ben.nodes.CheckNodes(nodes_pb2.CheckNodesRequest(names=names)))
+        ).reason == "OTHER_CLUSTER"
+
+
+async def test_the_request_of_another_does_not_show_their_operation(server, operations):
+    async with people(server, Role.ADMIN, "ben", clusters=("mine",)) as channel:
+        assert (
+            await Caller(channel).apply(spec_of("mine"), request_id="of-theirs")
+        ).operation.cluster == "clusters/mine"

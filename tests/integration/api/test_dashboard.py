@@ -1,0 +1,152 @@
+"""The dashboard in a real Chromium, through `fairlead web --local`."""
+
+from __future__ import annotations
+
+import asyncio
+import re
+from dataclasses import replace
+
+import pytest
+from playwright.async_api import expect
+
+from fairlead.api.v1 import docker_pb2
+from fairlead_cli import contexts
+from fairlead_controller.model.event import Event
+from fairlead_testing.browser import check_usable, is_live, signed_in, web_command
+from fairlead_testing.docker_agent import docker_agent, silent_node
+from fairlead_testing.docker_answers import endless_log
+from fairlead_testing.planning import node
+from fairlead_wire.identity import Role
+from fairlead_wire.usage import Disk, Usage
+
+pytestmark = pytest.mark.timeout(400)
+
+FOREIGN = '<img src=x onerror="alert(1)"> & {{ 7 * 7 }}'
+DOCKER = {
+    "ReadLogs": endless_log("\x1b[31mstarted\x1b[0m", FOREIGN, "event: over"),
+    "ListContainers": docker_pb2.ListContainersResponse(containers=[docker_pb2.DockerContainer(names=["shop"])]),
+    "WatchStats": docker_pb2.WatchStatsResponse(stats=[docker_pb2.DockerStats(name="shop", cpu=0.25, memory=2**27)]),
+}
+
+
+@pytest.fixture
+def fleet(beside, fairlead, spec):
+    beside.agent("lab-1", usage=Usage(250, 2**31, (Disk("docker", 2**30, 2**36),), 2**26, 1500))
+    assert fairlead("apply", "-f", "cluster.yaml").code == 0
+    docker_agent(beside, "shop-1", DOCKER, wanted_cluster="other", labels=(("note", FOREIGN),))
+
+
+def happen(beside, *messages):
+    async def tell():
+        for message in messages:
+            beside.server.store.now(lambda stored, said=message: stored.events.append(Event("test", said), 1e9))
+        beside.server.feed.publish("events")
+
+    beside.do(tell())
+
+
+def add_person(beside, name, role, **more):
+    held = beside.server.authority.person(name, role, **more)
+    contexts.save(replace(contexts.find("test"), name=name, certificate=held.chain.decode(), key=held.key.decode()))
+
+
+async def test_each_page_says_what_is_so_to_everybody(beside, fleet):
+    silent_node(beside, "gone-1")
+    happen(beside, FOREIGN)
+    pages = {
+        "/": ["2 of 3 nodes are connected", "The disk of Docker on lab-1", "Cluster lab is ready", FOREIGN],
+        "/nodes?find=lab": ["1 node found", "25 %"],
+        "/nodes/lab-1": ["kube-apiserver", "1.0 GiB free"],
+        "/nodes/shop-1": ["128 MiB", FOREIGN],
+        "/nodes/gone-1": ["Nothing was heard", "is not reachable now"],
+        "/clusters/lab": ["Revision 1", "anna", "none in 90 days"],
+        "/clusters/lab/revisions?number=1": ["+kind: Cluster"],
+        "/events?kind=task-healthy": ["because: Place kubelet on lab-1", "because: Revision 1 of cluster lab"],
+        "/logs?container=shop&on=shop-1+gone-1": [f"started{FOREIGN}event: over", "gone-1 is not reachable now"],
+        "/nodes/none": ["There is no node 'none'"],
+        "/login": ["works once"],
+    }
+    async with web_command("test") as link, signed_in(link) as page:
+        for address, texts in pages.items():
+            await page.goto(address)
+            for text in texts:
+                await expect(page.locator("main")).to_contain_text(text)
+            await check_usable(page)
+
+
+async def test_a_page_follows_the_fleet_from_its_first_node(beside, fairlead, spec):
+    async with web_command("test") as link, signed_in(link) as page:
+        await expect(page.locator("h1")).to_have_text("No node yet")
+        beside.agent("lab-1", report=lambda assignment: ())
+        await expect(page.locator("#n-lab-1")).to_contain_text("free")
+        await page.locator("#n-lab-1").focus()
+        assert (await asyncio.to_thread(fairlead, "apply", "-f", "cluster.yaml", "--no-wait")).code == 0
+        await expect(page.locator("[data-group=lab] #n-lab-1")).to_contain_text("changing")
+        await expect(page.locator("#changes")).to_contain_text("Revision 1 of lab by anna")
+        await expect(page.locator("#n-lab-1")).to_be_focused()
+        await check_usable(page)
+
+        happen(beside, *(f"Number {number}." for number in range(40)))
+        await page.goto("/events")
+        await page.evaluate("scrollTo(0, 400)")
+        happen(beside, "The newest.")
+        await expect(page.locator("#events.held")).not_to_contain_text("The newest.")
+        await page.evaluate("scrollTo(0, 0)")
+        await expect(page.locator("#events li").first).to_contain_text("The newest.")
+    assert beside.store(lambda stored: stored.web_sessions.all()) == ()
+
+
+async def test_a_thousand_nodes_are_small_and_go_by_keyboard(beside):
+    def enrol(repositories):
+        for number in range(1000):
+            repositories.nodes.put(node(number, f"node-{number:03}", {"rack": str(number // 40)}))
+
+    beside.store(enrol)
+    async with web_command("test") as link, signed_in(link) as page:
+        await expect(page.locator(".tiles a")).to_have_count(1000)
+        await expect(page.locator("#troubles li")).to_have_count(1)
+        sizes = await page.evaluate("performance.getEntries().map(entry => entry.encodedBodySize ?? 0)")
+        assert 5_000 < sum(sizes) < 60_000
+        await page.keyboard.type("/rack=1")
+        await expect(page.locator("#peek")).to_have_text("40 nodes found")
+        for key in ("Escape", "Tab", "ArrowRight", "ArrowDown", "ArrowRight", "ArrowUp"):
+            await page.keyboard.press(key)
+        await expect(page.locator("#peek")).to_have_text("node-001, unreachable")
+        for key, name in (("Enter", "node-001"), ("j", "node-002"), ("k", "node-001")):
+            await page.keyboard.press(key)
+            await expect(page.locator("h1")).to_contain_text(name)
+            await is_live(page)
+        await page.get_by_label("Light or dark").press("Enter")
+        await page.goto("/nodes")
+        await expect(page.locator("html")).to_have_attribute("data-theme", "dark")
+        await expect(page.locator("#table")).to_contain_text("1,000 nodes, the first 200")
+
+
+async def test_pages_go_by_the_same_table_as_calls(beside, fleet):
+    add_person(beside, "ben", Role.OPERATOR, clusters=("lab",))
+    async with web_command("test", "--role", "viewer") as link, signed_in(link) as page:
+        assert (await page.goto("/logs?container=shop&on=shop-1")).status == 403
+        await page.goto("/nodes/shop-1")
+        await expect(page.locator("#containers")).to_have_count(0)
+    async with web_command("ben") as link, signed_in(link) as page:
+        for address in ("/", "/nodes", "/nodes/lab-1", "/events", "/clusters/lab"):
+            text = await (await page.goto(address)).text()
+            assert ("lab-1" in text, "shop-1" in text) == (True, False), address
+        for address in ("/nodes/shop-1", "/clusters/other", "/clusters/other/revisions"):
+            assert (await page.goto(address)).status == 403
+        await page.goto("/logs?container=shop&on=shop-1")
+        await expect(page.locator("#log")).to_have_text(re.compile("^ben is operator of lab only"))
+
+
+async def test_an_open_log_ends_with_its_session(beside, fairlead, fleet):
+    async with web_command("test") as link, signed_in(link) as page:
+        await page.goto("/logs?container=shop&on=shop-1")
+        await page.get_by_label("Find").fill("start")
+        await expect(page.locator("#log p:visible")).to_have_text(["started"])
+        session = (await asyncio.to_thread(fairlead, "web", "ls", "-o", "name")).out.strip()
+        await asyncio.to_thread(fairlead, "web", "revoke", session)
+        await expect(page.locator("h1")).to_have_text("Sign in")
+        await page.goto(link)
+        await page.get_by_role("button").click()
+        await expect(page.locator("main")).to_contain_text("used already")
+    assert "ReadLogs nodes/shop-1 container=shop" in (await asyncio.to_thread(fairlead, "audit", "ls")).out

@@ -1,0 +1,161 @@
+"""One truth about the fleet: concerns, its watch, use, revisions, and the metrics made of them."""
+
+from __future__ import annotations
+
+import json
+import re
+import subprocess
+
+import pytest
+import yaml
+
+from fairlead.api.v1 import clusters_pb2, fleet_pb2, nodes_pb2, operations_pb2
+from fairlead_cli.shipped_files import MONITORING
+from fairlead_testing.api_server import obedient_agent, ready_node
+from fairlead_testing.cluster_caller import OTHER, RUNNING, Caller
+from fairlead_testing.docker_agent import silent_node
+from fairlead_testing.fake_agent import without_answers
+from fairlead_wire.survey import Survey, health_of
+from fairlead_wire.usage import Disk, Usage
+
+GIB = 2**30
+FULL = Usage(250, 2 * GIB, (Disk("docker", 3 * GIB, 100 * GIB),), 80 * 2**20, 1500)
+ALERTS = MONITORING / "fairlead-alerts.yaml"
+
+
+@pytest.fixture
+def troubled(beside, fairlead, spec):
+    beside.agent("lab-1", usage=FULL)
+    assert fairlead("apply", "-f", "cluster.yaml").code == 0
+    silent_node(beside, "spare")
+
+
+def promtool(*words, text=None):
+    done = subprocess.run(["promtool", *words], input=text, capture_output=True, text=True, timeout=60, check=False)
+    assert done.returncode == 0, done.stdout + done.stderr
+
+
+def test_status_node_and_metrics_say_the_same(fairlead, troubled):
+    told = json.loads(fairlead("status", "-o", "json").out)
+    assert [(each["cluster"], each["subject"], each["severity"]) for each in told["concerns"]] == [
+        ("clusters/lab", "disk", "warning"),
+        ("", "node", "warning"),
+    ]
+    assert told["clusters"][0]["state"] == "ready"
+    for line in ("status", "node show lab-1"):
+        assert "Warning: The disk of Docker on lab-1 has less than 10 % free." in fairlead(*line.split()).out
+    assert "25 %, 2.0 GiB" in fairlead("node", "show", "lab-1").out
+    assert {
+        'fairlead_concerns{cluster="lab",severity="warning",subject="disk"} 1.0',
+        'fairlead_node_up{cluster="",node="spare"} 0.0',
+        'fairlead_agent_cpu_seconds_total{cluster="lab",node="lab-1"} 1.5',
+        'fairlead_calls_total{method="ApplyCluster",outcome="done"} 1.0',
+    } <= set(fairlead("metrics", "show").out.splitlines())
+
+
+def test_prometheus_takes_metrics_rules_and_the_queries_for_grafana(fairlead, troubled, tmp_path):
+    metrics = fairlead("metrics", "show").out
+    promtool("check", "metrics", text=metrics)
+    promtool("check", "rules", ALERTS)
+    grafana = fairlead("files", "fairlead-grafana.json").out
+    used = set(re.findall(r"\b(?:fairlead|process)_\w+", grafana + fairlead("files", ALERTS.name).out))
+    assert used <= set(re.findall(r"^\w+", metrics, re.MULTILINE))
+    # What the controller says now, for an hour: each panel shows something, and these alerts fire and no others.
+    samples = [line.rsplit(" ", 1) for line in [*metrics.splitlines(), "up 1"] if not line.startswith("#")]
+    series = [
+        {"series": name if "{" in name else name + '{job="fairlead"}', "values": f"{float(value):f}+0x60"}
+        for name, value in samples
+    ]
+    queries = [panel["targets"][0]["expr"].replace("$cluster", ".*") for panel in json.loads(grafana)["panels"]]
+    wanted = {f"count({query}) > bool 0": {"labels": "{}", "value": 1} for query in queries}
+    wanted['count by (alertname) (ALERTS{alertstate="firing"})'] = {
+        "labels": '{alertname="FairleadWarning"}',
+        "value": 2,
+    }
+    cases = [{"expr": query, "eval_time": "1h", "exp_samples": [sample]} for query, sample in wanted.items()]
+    test = {
+        "rule_files": [str(ALERTS)],
+        "tests": [{"interval": "1m", "input_series": series, "promql_expr_test": cases}],
+    }
+    (tmp_path / "test.yaml").write_text(yaml.safe_dump(test))
+    promtool("test", "rules", tmp_path / "test.yaml")
+
+
+async def test_a_watch_tells_only_of_nodes_that_changed(server, admin):
+    caller, survey, told = Caller(admin), Survey(), []
+    ready_node(server, "spare", wanted_cluster="other")
+    watch = caller.fleet.WatchFleet(fleet_pb2.WatchFleetRequest(), timeout=60)
+
+    async def see(healths):
+        nonlocal survey
+        while {name: health_of(node) for name, node in survey.nodes.items()} != healths:
+            survey = survey.after(news := await watch.read())
+            told.extend(node.name for node in news.nodes)
+
+    await see({"spare": "unreachable"})
+    async with obedient_agent(server, "lab-1"):
+        await see({"spare": "unreachable", "lab-1": "free"})
+        await caller.carried_out()
+        await see({"spare": "unreachable", "lab-1": "healthy"})
+        server.store.now(lambda repositories: repositories.nodes.remove("id-spare"))
+        server.feed.publish("events")
+        await see({"lab-1": "healthy"})
+    assert told.count("nodes/spare") == 1
+    assert survey.subline == "Cluster lab is ready · nothing needs you"
+
+
+async def test_a_node_whose_pods_are_cut_off_is_never_called_healthy(server, admin):
+    async with obedient_agent(server, "lab-1", without_answers("apiserver")):
+        watch = Caller(admin).fleet.WatchFleet(fleet_pb2.WatchFleetRequest(), timeout=60)
+        await Caller(admin).apply()
+        while "unhealthy" not in (healths := [health_of(node) for node in (await watch.read()).nodes]):
+            assert "healthy" not in healths
+
+
+async def test_revisions_say_who_changed_what(server, admin):
+    caller = Caller(admin)
+    async with obedient_agent(server, "lab-1"):
+        await caller.carried_out()
+        assert (await caller.carried_out(OTHER)).principal == "anna"
+    request = clusters_pb2.ListRevisionsRequest(cluster="clusters/lab", page_size=1)
+    first = await caller.clusters.ListRevisions(request)
+    request.page_token = first.next_page_token
+    second = await caller.clusters.ListRevisions(request)
+    assert [(each.number, each.principal, [*each.changes]) for each in (*first.revisions, *second.revisions)] == [
+        (2, "anna", ["spec.components.kube-apiserver.args.audit-log-maxage"]),
+        (1, "anna", []),
+    ]
+    assert not second.next_page_token
+    newest = await caller.clusters.GetRevision(clusters_pb2.GetRevisionRequest(cluster="clusters/lab"))
+    assert newest.difference.endswith(f"\n+{OTHER.splitlines()[-1]}")
+    none = caller.clusters.GetRevision(clusters_pb2.GetRevisionRequest(cluster="clusters/lab", number=3))
+    assert (await caller.refused(none)).reason == "REVISION_NOT_FOUND"
+    assert not (await caller.operations.ListOperations(operations_pb2.ListOperationsRequest(state=RUNNING))).operations
+    [brief] = (await caller.clusters.ListClusters(clusters_pb2.ListClustersRequest(brief=True))).clusters
+    assert (brief.revision, brief.spec_yaml, [*brief.components]) == (2, "", [])
+
+
+@pytest.mark.parametrize(
+    ("asked", "names", "total"),
+    [
+        ({"filter": "rack=1"}, "web-2", 1),
+        ({"filter": "WEB unreachable"}, "web-1 web-2", 2),
+        ({"filter": "reachable"}, "", 0),
+        ({"order_by": "create_time", "page_size": 2}, "web-2 db", 3),
+    ],
+)
+async def test_nodes_are_found_and_ordered(server, admin, asked, names, total):
+    for name, rack in (("web-2", "1"), ("db", "2"), ("web-1", "12")):
+        ready_node(server, name, labels=(("rack", rack),))
+    found = await Caller(admin).nodes.ListNodes(nodes_pb2.ListNodesRequest(**asked))
+    assert ([node.name for node in found.nodes], found.total_size) == (
+        [f"nodes/{name}" for name in names.split()],
+        total,
+    )
+
+
+def test_events_are_chosen_by_kind(fairlead, cluster):
+    def kinds(*words):
+        return {each["kind"] for each in json.loads(fairlead("events", "-n", "1000", "-o", "json", *words).out)}
+
+    assert kinds("--kind", "task-healthy") == {"task-healthy"} == kinds() - kinds("--without", "task-healthy")
