@@ -68,7 +68,7 @@ quick: check              ## For each commit: the checks, the unit tests and 50 
 check: $(VENV)/ready      ## Style, types, layers, wire format
 	ruff check .
 	ruff format --check .
-	mypy proto/fairlead_wire controller agent cli
+	mypy proto/fairlead_wire proto/fairlead/client controller agent cli docs/examples
 	lint-imports
 	buf lint proto
 	python deploy/check_wire.py
@@ -78,8 +78,9 @@ check: $(VENV)/ready      ## Style, types, layers, wire format
 bench: lab-engine        ## Measures the budgets on a lab of its own and rewrites docs/benchmarks.md
 	PYTHONPATH=tests timeout 3600 python -m benchmarks
 
-proto: $(VENV)/ready      ## Remakes the generated modules beside the .proto files
+proto: $(VENV)/ready      ## Remakes the generated modules, the client's services and the API's reference
 	cd proto && $(PROTOC) --python_out=. --mypy_out=quiet:. --grpc_python_out=. --mypy_grpc_out=quiet:. $(PROTO_FILES)
+	PYTHONPATH=deploy python -m api_files
 
 constraints: $(VENV)/ready ## Remakes constraints.txt from pyproject.toml
 	python -m venv build/uv && build/uv/bin/pip -q install uv

@@ -1,4 +1,4 @@
-"""Fails when the generated protobuf modules differ from what the .proto files give now."""
+"""Fails when the generated modules or the API's reference differ from what the .proto files give now."""
 
 from __future__ import annotations
 
@@ -6,6 +6,7 @@ import sys
 import tempfile
 from pathlib import Path
 
+import api_files
 import grpc_tools
 from grpc_tools import protoc
 
@@ -28,8 +29,13 @@ def main() -> int:
             for suffix in SUFFIXES
             if not same(target := source.with_name(source.stem + suffix), Path(folder) / target.relative_to(PROTO))
         ]
+    stale += [
+        str(path.relative_to(PROTO.parent))
+        for path, text in api_files.contents().items()
+        if not path.exists() or path.read_text(encoding="utf-8") != text
+    ]
     if stale:
-        print("These generated modules are not current; run `make proto`:", *stale, sep="\n  ")
+        print("These generated files are not current; run `make proto`:", *stale, sep="\n  ")
     return 1 if stale else 0
 
 

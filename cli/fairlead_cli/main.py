@@ -13,6 +13,7 @@ from typing import Annotated, Any, NoReturn
 
 import typer
 
+from fairlead_cli import request_number
 from fairlead_cli.commands.lazy import COMPLETING, Lazy, lazy_group
 from fairlead_cli.commands.noun import asked_for_help, resolved
 from fairlead_cli.commands.options import Settings, examples
@@ -115,6 +116,7 @@ def root(
 
 def main(arguments: Sequence[str]) -> int:
     """Runs one call and returns its exit code."""
+    request_number.begin()
     command: Any = typer.main.get_command(app)
     try:
         result = command.main(args=list(arguments), prog_name="fairlead", standalone_mode=False)

@@ -5,17 +5,17 @@ from __future__ import annotations
 import shlex
 import sys
 import time
-import uuid
 from collections.abc import Iterable
 from typing import Annotated
 
 import typer
 
 from fairlead.api.v1 import clusters_pb2, operations_pb2
+from fairlead.client.source import read_source
+from fairlead_cli import request_number
 from fairlead_cli.client import PLAN_SECONDS, Client
 from fairlead_cli.commands.follow import check_succeeded, follow
 from fairlead_cli.commands.options import File, examples, run, settings, single
-from fairlead_cli.commands.source import read_source
 from fairlead_cli.lookup import get_cluster
 from fairlead_cli.render.concerns import concerns_lines, headed
 from fairlead_cli.render.console import note, paint, say
@@ -70,7 +70,7 @@ def apply(
 
 async def _accept(client: Client, source: clusters_pb2.ClusterSource, pin: str, skip_checks: Iterable[str]) -> Response:
     request = clusters_pb2.ApplyClusterRequest(
-        source=source, pin=pin, request_id=str(uuid.uuid4()), skip_checks=skip_checks
+        source=source, pin=pin, request_id=request_number.for_a_change(), skip_checks=skip_checks
     )
     answer: Response = await client.call_again(client.clusters.ApplyCluster, request, PLAN_SECONDS)
     return answer

@@ -4,21 +4,20 @@ from __future__ import annotations
 
 import os
 import time
-import uuid
 from pathlib import Path
 from typing import Annotated
 
 import typer
 
 from fairlead.api.v1 import clusters_pb2
-from fairlead_cli import contexts
+from fairlead.client.source import read_source
+from fairlead_cli import contexts, request_number
 from fairlead_cli.client import Client, NoController
 from fairlead_cli.commands import apply, plan, printing
 from fairlead_cli.commands.asking import check_name
 from fairlead_cli.commands.follow import check_succeeded, follow
 from fairlead_cli.commands.options import ClusterName, File, examples, group, run, settings
 from fairlead_cli.commands.printing import As, AsList, Form, ListForm, show_list
-from fairlead_cli.commands.source import read_source
 from fairlead_cli.lookup import get_cluster, list_clusters, list_nodes
 from fairlead_cli.render.clusters import cluster_text, clusters_table
 from fairlead_cli.render.console import note, paint, say
@@ -139,7 +138,7 @@ def delete(
 
 async def _delete(client: Client, cluster: clusters_pb2.Cluster, destroy_data: bool, wait: bool, again: str) -> None:
     request = clusters_pb2.DeleteClusterRequest(
-        name=cluster.name, destroy_data=destroy_data, request_id=str(uuid.uuid4())
+        name=cluster.name, destroy_data=destroy_data, request_id=request_number.for_a_change()
     )
     answer = await client.call_again(client.clusters.DeleteCluster, request)
     if not wait:

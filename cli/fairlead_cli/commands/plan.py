@@ -7,11 +7,11 @@ import asyncio
 import typer
 
 from fairlead.api.v1 import clusters_pb2
+from fairlead.client.source import read_source
 from fairlead_cli.client import PLAN_SECONDS, Client
 from fairlead_cli.commands.missing_images import Found, find_missing
 from fairlead_cli.commands.options import File, examples, run, settings, single
 from fairlead_cli.commands.printing import As, Form, show
-from fairlead_cli.commands.source import read_source
 from fairlead_cli.render.missing_images import missing_lines
 from fairlead_cli.render.plain import plain
 from fairlead_cli.render.plans import plan_text

@@ -12,12 +12,12 @@ from typing import Annotated
 import typer
 
 from fairlead.api.v1 import docker_pb2
+from fairlead.client.duplex import Duplex
 from fairlead_cli.client import Client
 from fairlead_cli.commands.options import Format, Output, run, single
 from fairlead_cli.docker.build_source import Source, source
 from fairlead_cli.docker.command import docker_command
 from fairlead_cli.docker.container_spec import environment, labels
-from fairlead_cli.docker.duplex import Duplex
 from fairlead_cli.docker.fanout import Outcome, Prefix, each, end, show_failures
 from fairlead_cli.docker.human import size
 from fairlead_cli.docker.nodes import AllNodes, ClusterName, NodeNames, choose, resource, wanted

@@ -12,12 +12,12 @@ from typing import Annotated, Any
 import typer
 
 from fairlead.api.v1 import docker_pb2
+from fairlead.client.duplex import Duplex
 from fairlead_cli.client import Client
 from fairlead_cli.commands.options import run, single
 from fairlead_cli.docker.build_context import packed
 from fairlead_cli.docker.command import docker_command
 from fairlead_cli.docker.copies import Kind, Place, Unpacking, first_of, named_place
-from fairlead_cli.docker.duplex import Duplex
 from fairlead_cli.docker.fanout import named
 from fairlead_cli.docker.human import size
 from fairlead_cli.docker.nodes import AllNodes, ClusterName, NodeNames, choose_one, resource, wanted

@@ -11,9 +11,9 @@ from dataclasses import dataclass
 from typing import Any
 
 from fairlead.api.v1 import docker_pb2
+from fairlead.client.duplex import Duplex
 from fairlead_cli.client import Client
 from fairlead_cli.docker.detach_keys import DetachKeys
-from fairlead_cli.docker.duplex import Duplex
 from fairlead_cli.docker.streams import Sink
 from fairlead_cli.docker.terminal import STDIN, raw, signals, typed, window_size
 from fairlead_wire.docker_frames import Output

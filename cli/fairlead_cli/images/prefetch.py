@@ -9,11 +9,11 @@ from typing import Any
 import typer
 
 from fairlead.api.v1 import clusters_pb2, images_pb2
+from fairlead.client.source import read_source
 from fairlead_cli.client import Client
 from fairlead_cli.commands.missing_images import find_missing
 from fairlead_cli.commands.options import File, examples, run, settings
 from fairlead_cli.commands.printing import As, Form, document
-from fairlead_cli.commands.source import read_source
 from fairlead_cli.render.console import note, paint, say
 from fairlead_cli.render.missing_images import counted
 from fairlead_cli.render.plain import plain

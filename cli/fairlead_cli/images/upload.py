@@ -11,8 +11,8 @@ from dataclasses import dataclass
 from typing import Any, TypeVar
 
 from fairlead.api.v1 import images_pb2
+from fairlead.client.duplex import Duplex
 from fairlead_cli.client import PATIENCE_SECONDS, Client
-from fairlead_cli.docker.duplex import Duplex
 from fairlead_cli.images.archive import Blob
 from fairlead_cli.images.progress import Step
 from fairlead_wire.backoff import delays

@@ -7,7 +7,6 @@ from __future__ import annotations
 
 import asyncio
 import time
-import uuid
 from collections.abc import Callable, Coroutine, Mapping
 from concurrent.futures import Future
 from functools import cache
@@ -16,11 +15,11 @@ from threading import Thread
 from typing import Any, TypeVar
 
 from fairlead.api.v1 import clusters_pb2, nodes_pb2, operations_pb2
-from fairlead_cli import contexts
+from fairlead.client.source import read_source
+from fairlead_cli import contexts, request_number
 from fairlead_cli.client import PLAN_SECONDS, Client, connect
 from fairlead_cli.commands.follow import check_succeeded, follow
 from fairlead_cli.commands.kubeconfig import issue, write
-from fairlead_cli.commands.source import read_source
 from fairlead_cli.lab.names import Lab
 from fairlead_cli.lab.processes import CHILDREN, LabError, refuse_when_stopping
 from fairlead_cli.lab.steps import Say
@@ -85,7 +84,7 @@ def apply(lab: Lab, spec: Path, say: Say, enough: Callable[[Operation], bool]) -
 
     Raises FairleadError if it fails.
     """
-    request = clusters_pb2.ApplyClusterRequest(source=read_source(str(spec)), request_id=str(uuid.uuid4()))
+    request = clusters_pb2.ApplyClusterRequest(source=read_source(str(spec)), request_id=request_number.for_a_change())
 
     async def work(client: Client) -> None:
         async with asyncio.timeout(APPLY_SECONDS):

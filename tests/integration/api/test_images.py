@@ -10,7 +10,7 @@ import grpc
 import pytest
 
 from fairlead.api.v1 import images_pb2, images_pb2_grpc
-from fairlead_cli.docker.duplex import Duplex
+from fairlead.client.duplex import Duplex
 from fairlead_testing.fleet_images import SmallImage, digest_of, small_image
 from fairlead_testing.fleet_server import FleetServer
 from fairlead_testing.served_controller import wait_until

@@ -11,10 +11,10 @@ from pathlib import Path
 import pytest
 import typer
 
+from fairlead.client.source import read_source
 from fairlead_cli import contexts, main
 from fairlead_cli.commands.asking import asked
 from fairlead_cli.commands.lazy import Lazy
-from fairlead_cli.commands.source import read_source
 from fairlead_cli.commands.tokens import duration
 from fairlead_cli.kubeconfig_file import Document, default_path, document, merged, read
 from fairlead_cli.local_port import address

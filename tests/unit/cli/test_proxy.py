@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from fairlead_cli.proxy import proxy_for
+from fairlead.client.proxy import proxy_for
 
 
 @pytest.mark.parametrize(

@@ -12,13 +12,13 @@ from typing import Any
 
 import pytest
 
+from fairlead.client.source import read_source
 from fairlead_agent.host.paths import HostPaths
 from fairlead_agent.identity.store import IdentityStore
 from fairlead_agent.inspection.settings import has_unbounded_logs
 from fairlead_agent.policy import load as load_policy
 from fairlead_cli import contexts, kubeconfig_file
 from fairlead_cli.commands.registries import password
-from fairlead_cli.commands.source import read_source
 from fairlead_cli.docker.arguments import texts
 from fairlead_cli.docker.build_source import source as build_source
 from fairlead_controller.store.keys import KeyKind, KeySource, load_key

@@ -41,3 +41,9 @@ async def needs_proxy(host: str, port: int) -> bool:
         return True
     writer.close()
     return False
+
+
+def host_and_port(endpoint: str) -> tuple[str, int]:
+    """Port 0 where it names none."""
+    host, _, port = endpoint.rpartition(":")
+    return host.strip("[]"), int(port) if port.isdecimal() else 0

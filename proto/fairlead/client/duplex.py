@@ -9,7 +9,7 @@ from typing import Any, TypeVar
 
 import grpc
 
-from fairlead_cli.client import Client
+from fairlead.client.connection import Connection
 from fairlead_wire.errors import FairleadError
 
 T = TypeVar("T")
@@ -22,7 +22,7 @@ _SETTLE_SECONDS = 2.0
 class Duplex:
     """`call`: a stream-stream call of one of the client's stubs."""
 
-    def __init__(self, client: Client, call: Any) -> None:
+    def __init__(self, client: Connection, call: Any) -> None:
         self._client, self._call = client, call
         self._sending, self._settled = asyncio.Lock(), asyncio.Event()
         self._status: grpc.aio.AioRpcError | None = None

@@ -17,7 +17,7 @@ from fairlead_wire.text_files import decode_text, read_text, visible
 MANIFESTS = (".yaml", ".yml", ".json")
 
 
-def read_source(file: str) -> clusters_pb2.ClusterSource:
+def read_source(file: str | Path) -> clusters_pb2.ClusterSource:
     """The spec in `file` ("-": standard input). What it names is looked for beside it.
 
     Raises Invalid for what can't be read. What is wrong inside the spec, or missing beside it, is for the controller
@@ -38,7 +38,7 @@ def read_source(file: str) -> clusters_pb2.ClusterSource:
         raise Invalid("Files of the spec can't be read.", "Correct them or take them out of it.", problems)
     if room < 0 or sum(map(len, files.values())) > LARGEST_SOURCE:
         raise Invalid("The files of the spec are too large.", f"Keep them under {LARGEST_SOURCE >> 20} MiB in all.")
-    return clusters_pb2.ClusterSource(spec_yaml=text, files=files, file_name="stdin" if file == "-" else file)
+    return clusters_pb2.ClusterSource(spec_yaml=text, files=files, file_name="stdin" if file == "-" else str(file))
 
 
 def _text(path: Path, comment: str) -> str:

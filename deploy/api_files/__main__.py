@@ -1,0 +1,6 @@
+"""Writes the files; `make proto` runs it."""
+
+from api_files import contents
+
+for path, text in contents().items():
+    path.write_text(text, encoding="utf-8")

@@ -1,0 +1,86 @@
+"""The API as the .proto files have it, with their comments."""
+
+from __future__ import annotations
+
+import re
+import subprocess
+import sys
+import tempfile
+from dataclasses import dataclass, field
+from pathlib import Path
+from typing import Any
+
+from google.protobuf.descriptor_pb2 import FileDescriptorSet
+from google.protobuf.descriptor_pool import DescriptorPool
+
+from fairlead.client.service_names import SERVICES, WITHOUT_A_CONTEXT
+
+ROOT = Path(__file__).resolve().parents[2]
+PACKAGE = "fairlead.api.v1"
+
+
+@dataclass
+class Api:
+    """`files`: protobuf's descriptors; `comments`: by full name, and a file's by its path."""
+
+    files: list[Any] = field(default_factory=list)
+    comments: dict[str, str] = field(default_factory=dict)
+
+    @property
+    def services(self) -> list[Any]:
+        return [service for file in self.files for service in file.services_by_name.values()]
+
+    def comment(self, described: Any) -> str:
+        return self.comments.get(described.full_name, "")
+
+
+def read() -> Api:
+    sources = sorted(str(path) for path in (ROOT / "proto/fairlead/api/v1").glob("*.proto"))
+    with tempfile.NamedTemporaryFile() as out:
+        words = [f"-I{ROOT / 'proto'}", "--include_imports", "--include_source_info", f"-o{out.name}", *sources]
+        subprocess.run([sys.executable, "-m", "grpc_tools.protoc", *words], check=True, timeout=120)
+        files = FileDescriptorSet.FromString(out.read()).file
+    api, pool = Api(), DescriptorPool()
+    for file in files:
+        pool.Add(file)
+        if file.package == PACKAGE:
+            api.files.append(pool.FindFileByName(file.name))
+            for place in file.source_code_info.location:
+                if place.leading_comments:
+                    api.comments.setdefault(_name_at(file, place.path), " ".join(place.leading_comments.split()))
+    api.files.sort(key=lambda file: file.name)
+    return api
+
+
+def _name_at(file: Any, path: Any) -> str:
+    """A path is pairs of a field's number and an index; that of `syntax`, under the file's comment, is one number."""
+    if len(path) % 2:
+        return str(file.name)
+    names, at = [PACKAGE], file
+    for number, index in zip(path[::2], path[1::2], strict=True):
+        at = getattr(at, at.DESCRIPTOR.fields_by_number[number].name)[index]
+        names.append(getattr(at, "name", ""))
+    return ".".join(names)
+
+
+def attribute(service: Any) -> str:
+    """What clients call the service; empty if it is not for them."""
+    if service.name in WITHOUT_A_CONTEXT:
+        return ""
+    wanted = f"{Path(service.file.name).stem}/{service.name}"
+    for name, known in SERVICES.items():
+        if known == wanted:
+            return name
+    sys.exit(f"Clients lack {wanted}: give it a line in proto/fairlead/client/service_names.py.")
+
+
+def python_name(method: Any) -> str:
+    return re.sub(r"(?<!^)(?=[A-Z])", "_", method.name).lower()
+
+
+def paged(method: Any) -> tuple[str, Any] | None:
+    """Of a list in pages: Python's name for all of them, and the field with the entries."""
+    if "next_page_token" not in method.output_type.fields_by_name:
+        return None
+    entries = next(each for each in method.output_type.fields if each.is_repeated)
+    return f"all_{python_name(method).removeprefix('list_')}", entries

@@ -1,0 +1,120 @@
+"""A program's calls of any method of the API, each with a number of its own and the retries that it can bear."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import AsyncGenerator, AsyncIterable, Callable
+from contextlib import AsyncExitStack, aclosing
+from typing import Any
+
+from google.protobuf.message_factory import GetMessageClass
+
+from fairlead.api.v1 import events_pb2
+from fairlead.client.connection import Connection, all_pages, closed, dial
+from fairlead.client.contexts import Context
+from fairlead.client.duplex import Duplex
+from fairlead.client.failures import NoController
+from fairlead.client.numbered import new_number
+from fairlead.client.renewal import renewing
+from fairlead.client.repeating import WATCHES, is_repeatable
+from fairlead_wire.docker_calls import ANSWER_SECONDS
+from fairlead_wire.errors import FairleadError
+
+# Longer than the controller waits for a node, since its own sentence says more.
+_LONGER = {"CreateSnapshot": 630.0}
+_NEWEST_PAGE_FIRST = ("ListEvents", "ListAudit")
+
+
+class Caller:
+    """Connects with the first call. `method` is everywhere protobuf's descriptor of one."""
+
+    def __init__(self, context: Context, patience: float) -> None:
+        self._context, self._patience = context, patience
+        self._stack, self._turn = AsyncExitStack(), asyncio.Lock()
+        self._connection: Connection | None = None
+        self._closed = False
+
+    async def open(self) -> Connection:
+        async with self._turn:
+            if self._closed:
+                raise closed()
+            if self._connection is None:
+                made = Connection(self._context, await dial(self._context), self._patience)
+                self._connection = await self._stack.enter_async_context(made)
+                await self._stack.enter_async_context(renewing(made, new_number))
+            return self._connection
+
+    async def close(self) -> None:
+        async with self._turn:
+            self._closed = True
+            await self._stack.aclose()
+
+    async def answer(self, method: Any, request: Any, seconds: float | None, number: str = "") -> Any:
+        connection, number, fields = await self.open(), number or new_number(), method.input_type.fields_by_name
+        if "request_id" in fields and not request.request_id:
+            request.request_id = number
+
+        def harmless(failure: FairleadError) -> bool:
+            return isinstance(failure, NoController) and (is_repeatable(method.name, fields) or not failure.sent)
+
+        seconds = _LONGER.get(method.name, ANSWER_SECONDS) if seconds is None else seconds
+        stub = _stub(connection, "unary_unary", method, number)
+        return await connection.call_again(stub, request, seconds, after=harmless)
+
+    async def entries(self, method: Any, request: Any, field: str, seconds: float | None) -> list[Any]:
+        number = new_number()
+        pages = await all_pages(lambda: self.answer(method, request, seconds, number), request, field)
+        if method.name in _NEWEST_PAGE_FIRST:
+            pages.reverse()
+        return [entry for page in pages for entry in page]
+
+    async def answers(self, method: Any, request: Any) -> AsyncGenerator[Any]:
+        connection, number = await self.open(), new_number()
+        stub = _stub(connection, "unary_stream", method, number)
+        if isinstance(request, events_pb2.WatchEventsRequest) and not request.after_id:
+            request.after_id = await self._newest_event(number)  # "from now on" has to mean the same after a break
+        advance = WATCHES.get(method.name)
+        answers = connection.following(stub, request, advance) if advance else connection.stream(stub, request)
+        async with aclosing(answers):
+            async for answer in answers:
+                yield answer
+
+    async def _newest_event(self, number: str) -> int:
+        """-1 if there is none, since 0 means "from now on"."""
+        listing = events_pb2.DESCRIPTOR.services_by_name["EventService"].methods_by_name["ListEvents"]
+        answer = await self.answer(listing, events_pb2.ListEventsRequest(page_size=1), None, number)
+        return max((int(event.id) for event in answer.events), default=-1)
+
+    async def exchange(self, method: Any, requests: AsyncIterable[Any]) -> AsyncGenerator[Any]:
+        """Raises what `requests` raises, after breaking the call off: half of an upload must not pass for all."""
+        connection = await self.open()
+        talk = Duplex(connection, _stub(connection, "stream_stream", method, new_number())())
+        sending = asyncio.create_task(_send(talk, requests))
+        try:
+            with connection.in_our_words():
+                async for answer in talk.answers():
+                    yield answer
+        finally:
+            talk.cancel()
+            if not sending.cancel() and not sending.cancelled():
+                sending.result()
+
+
+async def _send(talk: Duplex, requests: AsyncIterable[Any]) -> None:
+    try:
+        async for request in requests:
+            if not await talk.send(request):
+                return
+    except Exception:
+        talk.cancel()
+        raise
+    await talk.end()
+
+
+def _stub(connection: Connection, kind: str, method: Any, number: str) -> Callable[..., Any]:
+    return connection.numbered(number).method(
+        kind,
+        f"/{method.containing_service.full_name}/{method.name}",
+        request_serializer=GetMessageClass(method.input_type).SerializeToString,
+        response_deserializer=GetMessageClass(method.output_type).FromString,
+    )

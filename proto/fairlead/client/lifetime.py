@@ -1,0 +1,58 @@
+"""When a certificate begins and ends (RFC 5280, 4.1). Pure.
+
+Every command asks this, and none should load `cryptography` for it. Nothing is trusted because of the answer.
+"""
+
+from __future__ import annotations
+
+import math
+from binascii import a2b_base64
+from datetime import datetime
+from typing import NamedTuple
+
+_SEQUENCE, _UTC_TIME, _LONG = 0x30, 0x17, 0x80
+
+
+class Lifetime(NamedTuple):
+    """In seconds since 1970."""
+
+    begins: float
+    ends: float
+
+    def is_due(self, now: float) -> bool:
+        """Whether more than a third has passed."""
+        return now > self.begins + (self.ends - self.begins) / 3
+
+
+def lifetime(chain: str) -> Lifetime:
+    """Of the first certificate of a chain in PEM; endless for what is none."""
+    try:
+        [(_, certificate)] = _elements(a2b_base64(chain.split("-----")[2]))
+        _, signed = _elements(certificate)[0]
+        _algorithm, _issuer, validity, *_ = (content for tag, content in _elements(signed) if tag == _SEQUENCE)
+        begins, ends = (_moment(*each) for each in _elements(validity))
+    except (ValueError, IndexError):
+        return Lifetime(0.0, math.inf)
+    return Lifetime(begins, ends)
+
+
+def _elements(der: bytes) -> list[tuple[int, bytes]]:
+    """Tag and content of each."""
+    found = []
+    while der:
+        tag, length, at = der[0], der[1], 2
+        if length >= _LONG:
+            at += length - _LONG
+            length = int.from_bytes(der[2:at])
+        if at + length > len(der):
+            raise ValueError("it is cut off")
+        found.append((tag, der[at : at + length]))
+        der = der[at + length :]
+    return found
+
+
+def _moment(tag: int, content: bytes) -> float:
+    text = content.decode()
+    if tag == _UTC_TIME:
+        text = ("20" if text < "50" else "19") + text
+    return datetime.fromisoformat(f"{text[:8]}T{text[8:]}").timestamp()

@@ -1,0 +1,105 @@
+"""The kinds of methods that `services` is made of. Each takes its types from its messages: the arguments are those of
+the request's constructor, and the result is awaited or not, as the client's way is."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncGenerator, AsyncIterable, Callable, Coroutine, Generator, Iterable
+from functools import partial
+from typing import Any, ClassVar, Generic, ParamSpec, TypeVar, overload
+
+from fairlead.client.ways import Awaited, Blocking, one_by_one
+
+Way = TypeVar("Way", bound=Awaited | Blocking)
+Fields = ParamSpec("Fields")
+Request = TypeVar("Request")
+Answer = TypeVar("Answer")
+
+
+class Service(Generic[Way]):
+    DESCRIPTOR: ClassVar[Any]
+
+    def __init__(self, way: Way) -> None:
+        self._way = way
+
+
+class _Method:
+    _name: str
+    _request: Callable[..., object]
+    _call: Callable[..., Any]
+
+    def _bound(self, service: Service[Any] | None) -> Any:
+        if service is None:
+            return self
+        return partial(self._call, service._way, service.DESCRIPTOR.methods_by_name[self._name])
+
+
+class Call(_Method, Generic[Fields, Answer]):
+    """One request, one answer."""
+
+    def __init__(self, name: str, request: Callable[Fields, object], answer: type[Answer]) -> None:
+        self._name, self._request = name, request
+
+    @overload
+    def __get__(self, service: Service[Awaited], owner: type) -> Callable[Fields, Coroutine[Any, Any, Answer]]: ...
+    @overload
+    def __get__(self, service: Service[Blocking], owner: type) -> Callable[Fields, Answer]: ...
+    def __get__(self, service: Service[Any], owner: type) -> Any:
+        return self._bound(service)
+
+    def _call(self, way: Awaited | Blocking, method: Any, /, **fields: Any) -> Any:
+        return way.one(way.caller.answer(method, self._request(**fields), way.seconds))
+
+
+class Listing(_Method, Generic[Fields, Answer]):
+    """The entries of all pages."""
+
+    def __init__(self, name: str, request: Callable[Fields, object], entry: type[Answer], field: str) -> None:
+        self._name, self._request, self._field = name, request, field
+
+    @overload
+    def __get__(
+        self, service: Service[Awaited], owner: type
+    ) -> Callable[Fields, Coroutine[Any, Any, list[Answer]]]: ...
+    @overload
+    def __get__(self, service: Service[Blocking], owner: type) -> Callable[Fields, list[Answer]]: ...
+    def __get__(self, service: Service[Any], owner: type) -> Any:
+        return self._bound(service)
+
+    def _call(self, way: Awaited | Blocking, method: Any, /, **fields: Any) -> Any:
+        return way.one(way.caller.entries(method, self._request(**fields), self._field, way.seconds))
+
+
+class Stream(_Method, Generic[Fields, Answer]):
+    """One request, many answers."""
+
+    def __init__(self, name: str, request: Callable[Fields, object], answer: type[Answer]) -> None:
+        self._name, self._request = name, request
+
+    @overload
+    def __get__(self, service: Service[Awaited], owner: type) -> Callable[Fields, AsyncGenerator[Answer]]: ...
+    @overload
+    def __get__(self, service: Service[Blocking], owner: type) -> Callable[Fields, Generator[Answer]]: ...
+    def __get__(self, service: Service[Any], owner: type) -> Any:
+        return self._bound(service)
+
+    def _call(self, way: Awaited | Blocking, method: Any, /, **fields: Any) -> Any:
+        return way.many(way.caller.answers(method, self._request(**fields)))
+
+
+class Exchange(_Method, Generic[Request, Answer]):
+    """Many requests, and answers while they are sent."""
+
+    def __init__(self, name: str, request: type[Request], answer: type[Answer]) -> None:
+        self._name = name
+
+    @overload
+    def __get__(
+        self, service: Service[Awaited], owner: type
+    ) -> Callable[[Iterable[Request] | AsyncIterable[Request]], AsyncGenerator[Answer]]: ...
+    @overload
+    def __get__(self, service: Service[Blocking], owner: type) -> Callable[[Iterable[Request]], Generator[Answer]]: ...
+    def __get__(self, service: Service[Any], owner: type) -> Any:
+        return self._bound(service)
+
+    def _call(self, way: Awaited | Blocking, method: Any, requests: Iterable[Request] | AsyncIterable[Request]) -> Any:
+        return way.many(way.caller.exchange(method, one_by_one(requests)))

@@ -1,0 +1,138 @@
+"""People's certificates are renewed by the way, and nobody notices when that fails."""
+
+from __future__ import annotations
+
+import asyncio
+import json
+import os
+import subprocess
+import sys
+import time
+from dataclasses import replace
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from fairlead import Client
+from fairlead.client import contexts, renewal
+from fairlead.client.lifetime import lifetime
+from fairlead_controller.pki.authority import person_certificate
+from fairlead_testing.api_cli import Run
+from fairlead_testing.api_server import ThreadedServer
+from fairlead_testing.served_controller import wait_until
+from fairlead_wire.identity import Principal, Role, key_pem, new_key
+
+DAY = 86_400
+COMMAND = """import sys; from fairlead_cli.main import main
+print(main(["node", "ls", "-o", "name"]), "cryptography" in sys.modules)"""
+
+
+@pytest.fixture(autouse=True)
+def _on_a_busy_machine(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(renewal, "GRACE_SECONDS", 20.0)
+
+
+def aged(beside: ThreadedServer, days: float, invited: bool = True) -> Path:
+    """The current context's file, with a certificate for 30 days that is so old."""
+    authority, key = beside.server.authority, new_key()
+    who, then = Principal("anna", Role.ADMIN, invited=invited), replace(authority.stamp(), now=time.time() - days * DAY)
+    chain = person_certificate(authority.record, who, key.public_key(), 30, then)
+    return contexts.save(replace(contexts.find(), certificate=chain.decode(), key=key_pem(key).decode()))
+
+
+def days_left() -> int:
+    return round((lifetime(contexts.find().certificate).ends - time.time()) / DAY)
+
+
+def renewals(beside: ThreadedServer) -> int:
+    return sum(method.endswith("/RenewCertificate") for method in beside.server.calls.methods)
+
+
+def works(fairlead: Run) -> bool:
+    said = fairlead("node", "ls")
+    return (said.code, said.err) == (0, "")
+
+
+def test_a_young_certificate_costs_nothing(beside: ThreadedServer) -> None:
+    aged(beside, 9)
+    assert subprocess.check_output([sys.executable, "-c", COMMAND], text=True, timeout=60).split() == ["0", "False"]
+    assert renewals(beside) == 0
+
+
+def test_a_command_renews_once_with_a_new_key(beside: ThreadedServer, fairlead: Run, tmp_path: Path) -> None:
+    link = aged(beside, 11)
+    file = link.rename(tmp_path / "kept elsewhere")
+    link.symlink_to(file)
+    before = {**json.loads(file.read_text()), "note": "mine"}
+    file.write_text(json.dumps(before))
+    assert works(fairlead)
+    assert works(fairlead)
+    after = json.loads(file.read_text())
+    assert {key for key in before if before[key] != after[key]} == {"key", "certificate"}
+    assert (days_left(), renewals(beside), file.stat().st_mode & 0o777, link.is_symlink()) == (30, 1, 0o600, True)
+    assert not list(tmp_path.rglob(".*"))
+
+
+def test_commands_at_once(beside: ThreadedServer, fairlead: Run) -> None:
+    aged(beside, 11)
+    words = [sys.executable, "-c", f"from fairlead.client import renewal; renewal.GRACE_SECONDS = 20; {COMMAND}"]
+    started = [subprocess.Popen(words, stdout=subprocess.PIPE, text=True) for _ in range(3)]
+    assert [each.communicate(timeout=60)[0].split()[0] for each in started] == ["0"] * 3
+    assert days_left() == 30
+    assert works(fairlead)
+
+
+def test_a_refusal_is_asked_about_once_an_hour(beside: ThreadedServer, fairlead: Run) -> None:
+    file = aged(beside, 11, invited=False)
+    assert works(fairlead)
+    assert works(fairlead)
+    assert renewals(beside) == 1
+    os.utime(contexts.renewal_mark(file), (0, time.time() - 3601))
+    assert works(fairlead)
+    assert (renewals(beside), days_left()) == (2, 19)
+
+
+@pytest.mark.parametrize("controller", ["is older", "hangs"])
+def test_a_controller_that_cannot(
+    controller: str, beside: ThreadedServer, fairlead: Run, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    async def without(continuation: Any, details: Any) -> Any:
+        if not details.method.endswith("/RenewCertificate"):
+            return await continuation(details)
+        return await asyncio.Event().wait() if controller == "hangs" else None
+
+    monkeypatch.setattr(beside.server.calls, "intercept_service", without)
+    monkeypatch.setattr(renewal, "GRACE_SECONDS", 0.5)
+    aged(beside, 11)
+    begun = time.monotonic()
+    assert works(fairlead)
+    assert time.monotonic() - begun < 8
+    assert days_left() == 19
+
+
+def test_a_command_leaves_a_read_only_file_alone(beside: ThreadedServer, fairlead: Run) -> None:
+    aged(beside, 11).chmod(0o400)
+    assert works(fairlead)
+    assert (renewals(beside), days_left()) == (0, 19)
+
+
+@pytest.mark.parametrize("mode", [0o600, 0o400])
+def test_a_program_outlives_its_certificate(mode: int, beside: ThreadedServer, monkeypatch: pytest.MonkeyPatch) -> None:
+    """For the controller it ends while the watch is open."""
+    ahead = [0.0]
+    monkeypatch.setattr(renewal, "LOOK_SECONDS", 0.01)
+    monkeypatch.setattr(renewal, "time", type("Clock", (), {"time": lambda: time.time() + ahead[0]}))
+    aged(beside, 1).chmod(mode)
+    with Client() as client:
+        client.tokens.create_token()
+        beside.server.ahead = lifetime(contexts.find().certificate).ends - time.time() - 4
+        watch = client.fleet.watch_fleet()
+        next(watch)
+        ahead[0] = 10 * DAY
+        beside.server.ahead = 0
+        wait_until(lambda: renewals(beside) == 1)
+        assert any(answer.whole for answer in watch), "it has begun anew"
+        beside.server.ahead = 29.5 * DAY
+        client.tokens.create_token()
+    assert (renewals(beside), days_left()) == (1, 30 if mode == 0o600 else 29)

@@ -1,0 +1,211 @@
+"""Programs with `from fairlead import …` against a running controller, over a line that breaks."""
+
+from __future__ import annotations
+
+import asyncio
+import json
+import os
+import re
+import subprocess
+import sys
+import threading
+from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack, closing
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from fairlead import AsyncClient, Client, NoController, Overdue, Refused, read_source
+from fairlead.api.v1 import docker_pb2
+from fairlead.client import connection
+from fairlead_cli import request_number
+from fairlead_testing.api_cli import Run
+from fairlead_testing.api_server import ThreadedServer
+from fairlead_testing.docker_agent import Calling, docker_agent, silent_node
+from fairlead_testing.manual import ROOT
+from fairlead_testing.served_controller import ServedController, wait_until
+
+EXAMPLES = ROOT / "docs" / "examples"
+NODE = "nodes/web-1"
+
+
+def python(*words: str | Path) -> tuple[int, str, str]:
+    done = subprocess.run([sys.executable, *words], capture_output=True, text=True, timeout=60, check=False)
+    return done.returncode, done.stdout, done.stderr
+
+
+@pytest.fixture
+def numbers(beside: ThreadedServer, monkeypatch: pytest.MonkeyPatch) -> list[str]:
+    """Of all calls that come to the API."""
+    seen = []
+
+    async def note(continuation: Any, details: Any) -> Any:
+        if details.method.startswith("/fairlead.api."):
+            seen.append(dict(details.invocation_metadata).get("fairlead-request", ""))
+        return await continuation(details)
+
+    monkeypatch.setattr(beside.server.calls, "intercept_service", note)
+    return seen
+
+
+def test_the_examples_that_apply_and_list(beside: ThreadedServer, spec: Path) -> None:
+    beside.agent("lab-1")
+    assert python(EXAMPLES / "careful_apply.py", spec) == (0, "clusters/lab is at revision 1.\n", "")
+    listed = "node,cluster,address,cpus,reachable\nlab-1,lab,192.0.2.11,4,True\n"
+    assert python(EXAMPLES / "inventory.py") == (0, listed, "")
+    spec.write_text(spec.read_text() + "  components: {kube-apiserver: {args: {event-ttl: 24h}}}\n")
+    assert "would be away for kube-apiserver on lab-1" in python(EXAMPLES / "careful_apply.py", spec)[2]
+
+
+def test_the_example_that_watches_outlives_restarts(tmp_path: Path) -> None:
+    (tmp_path / "contexts").mkdir()
+    with closing(ServedController(tmp_path / "contexts")) as controller, ExitStack() as stack:
+        controller.start()
+        client = stack.enter_context(Client(controller.folder / "admin.json"))
+        next(client.events.watch_events(after_id=-1))  # a watch waits for it to come up
+        environment = {**os.environ, "FAIRLEAD_CONFIG": str(tmp_path), "FAIRLEAD_CONTEXT": "admin"}
+        words = [sys.executable, EXAMPLES / "forward_events.py", "1"]
+        example = stack.enter_context(subprocess.Popen(words, env=environment, stdout=subprocess.PIPE, text=True))
+        stack.callback(example.kill)
+        seen = [1]
+        for end in (controller.kill, controller.stop, None):
+            client.fleet.get_fleet()
+            client.tokens.create_token()
+            events = [event.id for event in client.events.all_events(page_size=2)]
+            while seen[-1] < events[-1]:
+                seen.append(json.loads(example.stdout.readline())["id"])
+            assert seen == events
+            if end:
+                end()
+                controller.start()
+
+
+def test_the_programs_in_the_manual(beside: ThreadedServer, capsys: pytest.CaptureFixture[str]) -> None:
+    silent_node(beside, "web-1")
+    for part in re.findall(r"```python\n(.*?)```", (ROOT / "docs" / "python.md").read_text(), re.DOTALL):
+        exec(part, {})
+    assert "nodes/web-1 192.0.2.11\nThere is no cluster" in capsys.readouterr().out
+
+
+def test_a_program_that_closes_nothing_ends_quietly(beside: ThreadedServer) -> None:
+    program = "import fairlead; c = fairlead.Client(); w = c.fleet.watch_fleet(); print(next(w).whole)"
+    assert python("-c", program) == (0, "True\n", "")
+
+
+def test_only_what_is_harmless_is_sent_again(beside: ThreadedServer, numbers: list[str]) -> None:
+    wire = beside.wire("cut")
+
+    async def break_once(calling: Calling) -> None:
+        agent.answers[calling.method] = docker_pb2.ListContainersResponse()
+        await wire.cut()
+
+    agent = docker_agent(beside, "web-1", {"ListContainers": break_once, "RestartContainer": break_once})
+    with Client("cut") as client:
+        client.docker.list_containers(node=NODE)
+        with pytest.raises(NoController) as caught:
+            client.docker.restart_container(node=NODE, container="shop")
+    assert caught.value.sent
+    assert [call.method for call in agent.calls] == ["ListContainers", "ListContainers", "RestartContainer"]
+    assert numbers[0] == numbers[1] != numbers[2]
+
+
+def test_a_controller_that_stays_away(beside: ThreadedServer) -> None:
+    wire = beside.wire("cut")
+    with Client("cut", patience=0.2) as client:
+        watch = client.fleet.watch_fleet()
+        next(watch)
+        beside.do(wire.close())
+        with pytest.raises(NoController):
+            list(watch)
+        with pytest.raises(NoController):
+            client.fleet.get_fleet()
+    with Client("cut", patience=3600) as client, pytest.raises(NoController) as caught:
+        client.tokens.create_token()
+    assert not caught.value.sent
+
+
+def test_a_quiet_watch_misses_nothing(beside: ThreadedServer, monkeypatch: pytest.MonkeyPatch) -> None:
+    """It has had no event when the line breaks, for longer than its patience."""
+    wire, now = beside.wire("cut"), [0.0]
+    monkeypatch.setattr(connection, "time", type("Clock", (), {"monotonic": lambda: now[0]}))
+    with ThreadPoolExecutor() as pool, Client("cut") as client, Client() as other:
+        other.fleet.get_fleet()
+        first = pool.submit(next, client.events.watch_events())
+        wait_until(lambda: beside.server.calls.methods[-1].endswith("WatchEvents"))
+        now[0] += 3600
+        beside.do(wire.cut())
+        other.tokens.create_token()
+        assert first.result(20).event.kind.startswith("token")
+
+
+def test_the_audit_goes_on_behind_its_last_line(beside: ThreadedServer) -> None:
+    wire = beside.wire("cut")
+    with Client("cut") as client, Client() as other:
+        other.tokens.create_token()
+        watch = client.audit.watch_audit()
+        last = next(watch).lines[-1].number
+        beside.do(wire.cut())
+        other.tokens.create_token()
+        assert next(watch).lines[0].number == last + 1
+
+
+def test_a_deadline_and_a_close_end_a_call_that_hangs(beside: ThreadedServer) -> None:
+    asked = threading.Event()
+
+    async def hang(_: Calling) -> None:
+        asked.set()
+        await asyncio.Event().wait()
+
+    docker_agent(beside, "web-1", {"ListContainers": hang})
+    with ThreadPoolExecutor() as pool, Client() as client:
+        hanging = pool.submit(client.docker.list_containers, node=NODE)
+        assert asked.wait(20)
+        with pytest.raises(Overdue):
+            client.within(0.2).docker.list_containers(node=NODE)
+    for late in (hanging.result, client.fleet.get_fleet):
+        with pytest.raises(Refused, match="closed"):
+            late()
+
+
+def test_a_stream_both_ways(beside: ThreadedServer) -> None:
+    async def shout(calling: Calling) -> None:
+        async for request in calling.more:
+            await calling.answer(docker_pb2.ExecContainerResponse(data=request.data.upper()))
+
+    def requests(fails: bool) -> Iterator[docker_pb2.ExecContainerRequest]:
+        yield docker_pb2.ExecContainerRequest(target={"node": NODE, "container": "shop", "command": ["tr"]})
+        yield docker_pb2.ExecContainerRequest(data=b"hello")
+        if fails:
+            raise OSError("the input broke")
+
+    docker_agent(beside, "web-1", {"ExecContainer": shout})
+    with Client() as client:
+        assert [answer.data for answer in client.docker.exec_container(requests(False))] == [b"HELLO"]
+        with pytest.raises(OSError, match="the input broke"):
+            list(client.docker.exec_container(requests(True)))
+
+
+async def test_waiting_for_a_change_that_another_replaces(
+    beside: ThreadedServer, spec: Path, numbers: list[str]
+) -> None:
+    beside.agent("lab-1", report=lambda assignment: ())
+    async with AsyncClient() as client:
+        first = await client.clusters.apply_cluster(source=read_source(spec))
+        assert beside.store(lambda repositories: repositories.operations.by_request(numbers[0]))
+        await client.clusters.delete_cluster(name="clusters/lab")
+        with pytest.raises(Refused) as caught:
+            await client.wait(first.operation)
+    assert caught.value.reason == "OPERATION_SUPERSEDED"
+
+
+def test_a_command_has_one_number(beside: ThreadedServer, fairlead: Run, spec: Path, numbers: list[str]) -> None:
+    beside.agent("lab-1")
+    for line, kind in (("apply -f cluster.yaml", "APPLY"), ("cluster delete lab --yes lab", "DELETE")):
+        numbers.clear()
+        assert fairlead(*line.split()).code == 0
+        assert len(numbers) > len(set(numbers)) == 1
+        assert re.fullmatch("[0-9a-f]{16}", numbers[0])
+        assert beside.store(lambda repositories: repositories.operations.by_request(numbers[0])).kind.name == kind
+        assert request_number.for_a_change() != numbers[0], "a second change would be taken for the first"

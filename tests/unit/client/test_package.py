@@ -1,0 +1,56 @@
+"""`from fairlead import …`: all of the API is in it, and who does not ask for it does not pay."""
+
+from __future__ import annotations
+
+import math
+import re
+import subprocess
+import sys
+
+import pytest
+from cryptography import x509
+
+import fairlead
+from fairlead.client.lifetime import lifetime
+from fairlead.client.service_names import SERVICES, WITHOUT_A_CONTEXT
+from fairlead_testing.authorities import FleetAuthority
+from fairlead_testing.manual import ROOT
+from fairlead_wire.identity import Role
+
+
+def loaded_by(line: str) -> set[str]:
+    script = f"import sys; before = set(sys.modules); {line}; print(*set(sys.modules) - before)"
+    return set(subprocess.check_output([sys.executable, "-c", script], text=True, timeout=60).split())
+
+
+def test_the_way_to_the_protobuf_modules_loads_nothing() -> None:
+    assert loaded_by("import fairlead.api.v1") == {"fairlead", "fairlead.api", "fairlead.api.v1"}
+
+
+def test_the_client_loads_none_of_our_programs() -> None:
+    heavy = {"fairlead_cli", "fairlead_controller", "fairlead_agent", "cryptography", "typer"}
+    assert not loaded_by("from fairlead import *") & heavy
+
+
+def test_client_and_reference_have_each_method_of_each_service() -> None:
+    protos = "".join(file.read_text() for file in (ROOT / "proto/fairlead/api/v1").glob("*.proto"))
+    services = dict(re.findall(r"^service (\w+) {(.*?)^}", protos, re.DOTALL | re.MULTILINE))
+    names = {place.partition("/")[2]: name for name, place in SERVICES.items()}
+    assert services.keys() == {*names, *WITHOUT_A_CONTEXT}
+    client = fairlead.Client(fairlead.Context("none", "", "", "", "", ""))
+    reference = (ROOT / "docs/api-reference.md").read_text()
+    for service, body in services.items():
+        for method in re.findall(r"rpc (\w+)\(", body):
+            assert f"| `{method}` |" in reference, "run `make proto`"
+            if service in names:
+                assert callable(getattr(getattr(client, names[service]), re.sub(r"\B(?=[A-Z])", "_", method).lower()))
+
+
+@pytest.mark.parametrize("now", [9e8, 1.8e9, 2_524_000_000, 4e9])
+def test_a_lifetime_is_what_cryptography_reads(now: float) -> None:
+    """From 2050 on, times are written otherwise."""
+    chain = FleetAuthority(now).person("anna", Role.ADMIN).chain
+    read, life = x509.load_pem_x509_certificate(chain), lifetime(chain.decode())
+    assert life == (read.not_valid_before_utc.timestamp(), read.not_valid_after_utc.timestamp())
+    assert [life.is_due(now + days * 86_400) for days in (9.9, 10.1)] == [False, True]
+    assert all(lifetime(chain.decode()[:end]).ends in (math.inf, life.ends) for end in range(len(chain)))
