@@ -21,7 +21,7 @@ from fairlead_cli.commands.printing import As, AsList, Form, ListForm, show_list
 from fairlead_cli.lookup import get_cluster, list_clusters, list_nodes
 from fairlead_cli.render.clusters import cluster_text, clusters_table
 from fairlead_cli.render.console import note, paint, say
-from fairlead_cli.render.plain import plain
+from fairlead_cli.render.plain import json_text, plain
 from fairlead_cli.render.words import last_part, seconds, span
 
 # Where a control plane keeps etcd's data, as the planner lays it out.
@@ -79,6 +79,14 @@ def _checked(
 
     made_here = vocabulary.at_hand(cache.default_root(os.environ, Path.home()))
     return source.validate(request, vocabularies.tables_in(vocabularies.IN_THE_IMAGE, *made_here))
+
+
+@app.command(epilog=examples("fairlead cluster schema > cluster.schema.json"))
+def schema() -> None:
+    """Print the JSON schema of a spec, with which editors complete, explain and check it. Needs no controller."""
+    from fairlead_controller.spec import schema
+
+    say(json_text(schema.schema()))
 
 
 @app.command("ls", epilog=examples("fairlead cluster ls", "fairlead cluster ls -o json"))

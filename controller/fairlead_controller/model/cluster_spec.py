@@ -23,7 +23,7 @@ def _text(value: object) -> object:
 
 
 Folder = Annotated[str, Field(pattern=r"^(/[\w-][\w.-]*)+/?$")]
-Bytes = Annotated[str, BeforeValidator(_text), Field(pattern=r"^(0|[0-9]{1,9}(\.[0-9]{1,3})?[MGT]i?)$")]
+Bytes = Annotated[str, Field(pattern=r"^(0|[0-9]{1,9}(\.[0-9]{1,3})?[MGT]i?)$"), BeforeValidator(_text)]
 Count = Annotated[int, Field(ge=0, le=1_000_000)]
 
 
@@ -57,7 +57,7 @@ class Workers(_Part):
     share of all; one always may."""
 
     match: dict[str, str] = Field(default_factory=dict)
-    max_unavailable: Annotated[str, BeforeValidator(_text), Field(pattern=r"^(\d{1,4}|\d{1,2}%|100%)$")] = (
+    max_unavailable: Annotated[str, Field(pattern=r"^(\d{1,4}|\d{1,2}%|100%)$"), BeforeValidator(_text)] = (
         DEFAULT_UNAVAILABLE
     )
 
@@ -129,7 +129,7 @@ class Tenant(_Part):
     networks that its pods may reach; `runtime`: the one of Docker's that runs them."""
 
     admins: tuple[Annotated[str, Field(pattern=r"^[A-Za-z0-9][A-Za-z0-9._@+-]*$")], ...] = ()
-    cpu: Annotated[str, BeforeValidator(_text), Field(pattern=r"^([0-9]{1,6}(\.[0-9]{1,3})?|[0-9]{1,9}m)$")] = "2"
+    cpu: Annotated[str, Field(pattern=r"^([0-9]{1,6}(\.[0-9]{1,3})?|[0-9]{1,9}m)$"), BeforeValidator(_text)] = "2"
     memory: Bytes = "4Gi"
     storage: Bytes = "10Gi"
     pods: Count = 20

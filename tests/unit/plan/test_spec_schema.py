@@ -1,0 +1,94 @@
+"""What an editor says of a spec by `fairlead cluster schema` is what Fairlead says."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Iterator
+from typing import Any
+
+import pytest
+import yaml
+from jsonschema import Draft7Validator
+
+from fairlead_cli.main import main
+from fairlead_controller.spec.parse import parse
+from fairlead_controller.spec.schema import schema
+from fairlead_testing.cluster_caller import SPEC
+from fairlead_testing.manual import PAGES, ROOT, tokens
+from fairlead_wire.errors import Invalid
+
+
+def complaints(text: str) -> list[str]:
+    return [error.json_path for error in Draft7Validator(schema()).iter_errors(yaml.safe_load(text))]
+
+
+def keys(part: Any) -> Iterator[tuple[str, Any]]:
+    if isinstance(part, dict):
+        yield from part.get("properties", {}).items()
+    for inner in part.values() if isinstance(part, dict) else part if isinstance(part, list) else ():
+        yield from keys(inner)
+
+
+def test_the_command_prints_a_schema_that_explains_each_key(capsys: pytest.CaptureFixture[str]) -> None:
+    assert main(["cluster", "schema"]) == 0
+    printed = json.loads(capsys.readouterr().out)
+    Draft7Validator.check_schema(printed)
+    assert {"maxUnavailable", "loadBalancers", "addresses"} < dict(keys(printed)).keys()
+    for key, shape in keys(printed):
+        assert shape["description"].endswith("."), key
+        assert "default" not in shape or Draft7Validator(shape).is_valid(shape["default"]), key
+
+
+def test_each_spec_of_the_manual_and_of_deploy() -> None:
+    """A block that is indented is a part of one."""
+    blocks = [token.content for page in PAGES for token in tokens(page) if token.info == "yaml"]
+    files = [file.read_text() for folder in ("deploy", "docs") for file in (ROOT / folder).rglob("*.y*ml")]
+    specs = [text for text in (*blocks, *files) if "apiVersion: fairlead/" in text]
+    specs += [SPEC + text for text in blocks if text.startswith("  ") and text[2].isalpha()]
+    assert len(specs) >= 10
+    assert [(text, found) for text in specs if (found := complaints(text))] == []
+
+
+@pytest.mark.parametrize(
+    "line",
+    [
+        "workers:",
+        "workers: {maxUnavailable: 2}",
+        "controlPlane: {schedulable: false, count: 3}",
+        "addons: {localStorage: false, metricsServer: {enabled: false}}",
+        "tenants: {shop: {cpu: 0.5, storage: 0, reach: [10.20.0.0/24, 10.30.0.1]}}",
+    ],
+)
+def test_what_is_right(line: str) -> None:
+    parse(f"{SPEC}  {line}", {}, "cluster.yaml")
+    assert complaints(f"{SPEC}  {line}") == []
+
+
+@pytest.mark.parametrize(
+    ("line", "where"),
+    [
+        ("controlplane: {}", ""),
+        ("controlPlane: {count: 2}", ".controlPlane.count"),
+        ("controlPlane: {address: 192.0.2.256}", ".controlPlane.address"),
+        ("workers: {maxUnavailable: half}", ".workers"),
+        ("network: {pods: 10.244.0.0/33}", ".network.pods"),
+        ("network: {nodePrefix: 30}", ".network.nodePrefix"),
+        ("network: {plugin: calico}", ".network.plugin"),
+        ("dns: {forward: 192.0.2.1}", ".dns.forward"),
+        ("addons: {ingress: {replicas: 2}}", ".addons.ingress"),
+        ("components: {kubelett: {}}", ".components"),
+        ("components: {kubelet: {args: {v: 2}}}", ".components.kubelet.args.v"),
+        ("tenants: {Shop: {}}", ".tenants"),
+        ("tenants: {shop: {memory: 16}}", ".tenants.shop.memory"),
+        ("tenants: {shop: {memory: 16GB}}", ".tenants.shop.memory"),
+        ("tenants: {shop: {cpu: many}}", ".tenants.shop.cpu"),
+    ],
+)
+def test_what_is_wrong(line: str, where: str) -> None:
+    with pytest.raises(Invalid):
+        parse(f"{SPEC}  {line}", {}, "cluster.yaml")
+    assert complaints(f"{SPEC}  {line}") == [f"$.spec{where}"]
+
+
+def test_another_kind_of_file() -> None:
+    assert {"$.apiVersion", "$.kind", "$.spec"} <= set(complaints((ROOT / "nginx-test-pod.yaml").read_text()))
