@@ -51,6 +51,7 @@ COMMANDS = {
     "registry": Lazy(f"{_HERE}.registries:app", "Registries that images come from: ls, set, rm."),
     "context": Lazy(f"{_HERE}.context:app", "Controllers that this machine knows: ls, show, use, rm."),
     "files": Lazy(f"{_HERE}.files:app", "Files that come along: units for systemd, an example pod, the lab's spec."),
+    "support": Lazy(f"{_HERE}.support:app", "What a maintainer needs, in one file, with secrets removed."),
     "version": Lazy(f"{_HERE}.version:app", "The release of this program and of the controller."),
     "completion": Lazy(f"{_HERE}.completion:app", "What makes bash, zsh or fish complete lines of this program."),
 }

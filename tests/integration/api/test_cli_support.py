@@ -1,0 +1,126 @@
+"""`fairlead support` against a running controller and agents whose Docker is a script."""
+
+from __future__ import annotations
+
+import asyncio
+import json
+import signal
+import subprocess
+import sys
+import tarfile
+import threading
+from pathlib import Path
+
+import pytest
+
+from fairlead import Client
+from fairlead.api.v1 import docker_pb2, registries_pb2
+from fairlead_cli.support import of_nodes
+from fairlead_testing.api_cli import Run
+from fairlead_testing.api_server import ThreadedServer
+from fairlead_testing.docker_agent import Answer, Calling, docker_agent, silent_node
+from fairlead_wire.errors import Denied
+from fairlead_wire.identity import Role, key_pem, new_key
+
+pytestmark = pytest.mark.usefixtures("spec")
+
+
+def answers(log: str = "all is well\n", **config: object) -> dict[str, Answer]:
+    ours = [docker_pb2.DockerContainer(id=one, names=[f"fairlead-{one}"], fairlead=one) for one in ("kubelet", "agent")]
+    frame = b"\2\0\0\0" + len(log).to_bytes(4) + log.encode()
+    blocks = [docker_pb2.ReadLogsResponse(data=frame[at : at + 50_000]) for at in range(0, len(frame), 50_000)]
+    shop = docker_pb2.DockerContainer(id="shop", names=["shop"])
+    return {
+        "ListContainers": docker_pb2.ListContainersResponse(containers=[*ours, shop]),
+        "InspectDocker": docker_pb2.InspectDockerResponse(json=json.dumps({"Config": config}).encode()),
+        "ReadLogs": [docker_pb2.ReadLogsResponse(terminal=False), *blocks],
+    }
+
+
+def written() -> dict[str, str]:
+    [path] = Path().glob("*.tar.gz")
+    assert path.stat().st_mode & 0o777 == 0o600
+    with tarfile.open(path) as archive:
+        return {each.name.partition("/")[2]: archive.extractfile(each).read().decode() for each in archive}
+
+
+async def never(_: Calling) -> None:
+    await asyncio.Event().wait()
+
+
+def test_all_is_there_but_the_secrets(beside: ThreadedServer, fairlead: Run, spec: Path) -> None:
+    beside.agent("lab-1")
+    more = (
+        "  # root: PLANTED-1\n  components:\n    kubelet:\n      args:\n        vault-token: >-\n          PLANTED-2\n"
+    )
+    spec.write_text(spec.read_text() + more)
+    assert fairlead("apply", "-f", "cluster.yaml").code == 0
+    with Client() as client:
+        token, key = client.tokens.create_token().command.partition("FLT1-")[2][:79], key_pem(new_key()).decode()
+        registry = registries_pb2.Registry(name="registries/registry.example", username="anna")
+        client.registries.set_registry(registry=registry, password="PLANTED-3")
+    log = f"joining by FLT1-{token}\n{key}nobody takes PLANTED-2 or PLANTED-4\nthe disk is full\n"
+    docker_agent(beside, "web-1", answers(log, Env=["X=PLANTED-5", "PATH=/bin"], Cmd=["--password", "PLANTED-4"]))
+    said = fairlead("support", "--node", "web-1")
+    assert said.code == 0, said.err
+    assert "Asked web-1 (1 of 1)" in said.err
+    assert "is not recognised" in said.out
+    files = written()
+    for secret in ("PLANTED", token[-26:], key.splitlines()[2]):
+        assert [name for name, text in files.items() if secret in text] == []
+    assert files["README.txt"].endswith("Left out:\nNothing.\n")
+    assert files["nodes/web-1/fairlead-agent.log"].endswith("nobody takes [removed] or [removed]\nthe disk is full\n")
+    assert json.loads(files["nodes/web-1/fairlead-kubelet.json"])["Config"]["Env"] == ["X=[removed]", "PATH=/bin"]
+    assert "kubernetes: v1.37.2" in files["clusters/lab.yaml"]
+    assert "revision-accepted" in files["events.json"]
+    assert all(json.loads(files[f"{name}.json"]) for name in ("versions", "fleet", "nodes", "concerns", "operations"))
+    assert not [name for name in files if "shop" in name]
+
+
+def test_what_cannot_be_had_is_noted(beside: ThreadedServer, fairlead: Run, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(of_nodes, "NODE_SECONDS", 3.0)
+    silent_node(beside, "away")
+    docker_agent(beside, "closed", {"ListContainers": Denied("Its policy forbids it.", "Change it.")})
+    docker_agent(beside, "hanging", {**answers(), "ReadLogs": never})
+    docker_agent(beside, "loud", answers(f"password: {'PLANTED ' * 40_000}\nlast words\n"))
+    spare = docker_agent(beside, "spare", answers())
+    said, files = fairlead("support", "--max-nodes", "3"), written()
+    for gap in ("away: unreachable", "closed: Its policy", "hanging: no whole answer", "spare: not asked"):
+        assert gap in said.out
+        assert gap in files["README.txt"]
+    assert "nodes/hanging/fairlead-agent.json" in files
+    assert files["nodes/loud/fairlead-agent.log"] == "[earlier lines are left out]\nlast words\n"
+    assert (said.code, spare.calls) == (0, [])
+
+
+def test_a_viewer_gets_what_a_viewer_may_see(beside: ThreadedServer, fairlead: Run, cluster: str) -> None:
+    docker_agent(beside, "a-free-one", answers())
+    beside.context("viewer", Role.VIEWER)
+    said = fairlead("--context", "viewer", "support", "--max-nodes", "1")
+    assert "Containers of lab-1: anna has the role viewer" in said.out, "a control plane comes first"
+    assert "clusters/lab.json" in written()
+
+
+def test_a_wrong_call_writes_nothing(beside: ThreadedServer, fairlead: Run) -> None:
+    silent_node(beside, "web-1")
+    assert "is there already" in fairlead("support", "--out", "cluster.yaml").err
+    assert "No file can be written in" in fairlead("support", "--out", "none/a.tar.gz").err
+    assert "There is no node web-2." in fairlead("support", "--node", "web-2").err
+    assert {path.name for path in Path().iterdir()} == {"cluster.yaml", "zones"}
+
+
+def test_ctrl_c_leaves_nothing(beside: ThreadedServer) -> None:
+    asked = threading.Event()
+
+    async def hang(calling: Calling) -> None:
+        asked.set()
+        await never(calling)
+
+    docker_agent(beside, "web-1", {**answers(), "ReadLogs": hang})
+    program = "import signal as s, fairlead_cli.main as m; s.signal(s.SIGINT, s.default_int_handler); m.run()"
+    with subprocess.Popen([sys.executable, "-c", program, "support"], stderr=subprocess.PIPE, text=True) as process:
+        assert asked.wait(60)
+        process.send_signal(signal.SIGINT)
+        assert "Traceback" not in process.communicate(timeout=20)[1]
+    assert process.returncode == 130
+    assert {path.name for path in Path().iterdir()} == {"cluster.yaml", "zones"}
