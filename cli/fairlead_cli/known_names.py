@@ -11,7 +11,7 @@ from fairlead_cli import contexts
 from fairlead_cli.client import Client, connect
 from fairlead_cli.docker.nodes import choose, resource, wanted
 from fairlead_cli.lookup import list_clusters, list_nodes, list_waiting
-from fairlead_cli.render.words import last_part
+from fairlead_wire.words import last_part
 
 # Who types waits for it.
 SECONDS = 2.0

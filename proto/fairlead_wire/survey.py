@@ -56,21 +56,31 @@ class Survey:
 
     @property
     def headline(self) -> str:
-        total = len(self.nodes)
-        connected = sum(node.state == nodes_pb2.NODE_STATE_REACHABLE for node in self.nodes.values())
-        if total < 2:
-            return f"The only node is {'connected' if connected else 'unreachable'}" if total else "No node yet"
-        return f"{_share(connected, total)} nodes are connected"
+        return self._sum_up()[0]
 
     @property
     def subline(self) -> str:
-        states, troubles = [state_of(cluster) for cluster in self.clusters], len(gather_troubles(self.concerns))
+        return " · ".join(self._sum_up()[1:])
+
+    def _sum_up(self) -> list[str]:
+        """Bad news first: the largest words on a page must not reassure while something is wrong."""
+        total, states = len(self.nodes), [state_of(cluster) for cluster in self.clusters]
+        connected = sum(node.state == nodes_pb2.NODE_STATE_REACHABLE for node in self.nodes.values())
+        troubles = gather_troubles(self.concerns)
+        nodes = {0: "No node yet", 1: f"The only node is {'connected' if connected else 'unreachable'}"}
         if len(states) > 1:
-            said = [f"{_share(states.count('ready'), len(states))} clusters are ready"]
+            clusters = f"{_share(states.count('ready'), len(states))} clusters are ready"
         else:
-            said = [f"Cluster {last_part(self.clusters[0].name)} is {states[0]}" if states else "No cluster yet"]
-        said += [f"{counted(len(self.changes), 'change')} under way"] if self.changes else []
-        return " · ".join([*said, counted(troubles, "concern") if troubles else "nothing needs you"])
+            clusters = f"Cluster {last_part(self.clusters[0].name)} is {states[0]}" if states else "No cluster yet"
+        is_well = {
+            nodes.get(total, f"{_share(connected, total)} nodes are connected"): connected == total,
+            clusters: "degraded" not in states,
+            **({f"{counted(len(self.changes), 'change')} under way": True} if self.changes else {}),
+            counted(len(troubles), "concern") if troubles else "nothing needs you": all(
+                each.is_warning for each in troubles
+            ),
+        }
+        return sorted(is_well, key=is_well.__getitem__)
 
 
 @dataclass(frozen=True)

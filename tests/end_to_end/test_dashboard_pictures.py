@@ -54,7 +54,7 @@ async def test_pages_and_top_show_what_is_wrong_and_that_it_is_over(lab, pod, tm
             await page.goto("/nodes")
             await picture("nodes", "unhealthy")
             await page.goto("/events")
-            await picture("events", "because:")
+            await picture("events", "after:")
             async with connect(contexts.find(name)) as client, Top(client).run_test(size=(110, 18)) as pilot:
                 await shows(pilot, rf"{ill} +unhealthy")
                 drawn = re.sub(

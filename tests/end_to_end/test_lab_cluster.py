@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import re
+import tarfile
 
 import pytest
 
@@ -78,3 +79,14 @@ def test_the_token_of_the_agent_is_gone_once_used(lab: RunningLab, name: str) ->
 def test_the_core_of_kubernetes_says_that_it_is_healthy(lab: RunningLab) -> None:
     assert lab.kubectl("get", "--raw", "/readyz") == "ok"
     assert lab.kubectl("get", "--raw", "/livez/etcd") == "ok"
+
+
+def test_the_file_for_a_maintainer_has_each_component_and_no_key(lab: RunningLab, tmp_path) -> None:
+    done = lab.fairlead("support", "--out", str(tmp_path / "support.tar.gz"), timeout=180)
+    assert done.ok, done.errors
+    with tarfile.open(tmp_path / "support.tar.gz") as archive:
+        files = {each.name: archive.extractfile(each).read() for each in archive if each.isfile()}
+    for node in lab.lab.nodes:
+        for component in ("agent", *lab.components(node)):
+            assert any(name.endswith(f"nodes/{node}/fairlead-{component}.log") for name in files), (node, component)
+    assert [name for name, content in files.items() if b"PRIVATE KEY" in content or b"FLT1-" in content] == []

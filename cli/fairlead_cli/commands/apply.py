@@ -20,8 +20,8 @@ from fairlead_cli.lookup import get_cluster
 from fairlead_cli.render.concerns import concerns_lines, headed
 from fairlead_cli.render.console import note, paint, say
 from fairlead_cli.render.findings import findings_lines
-from fairlead_cli.render.words import last_part, seconds, span
 from fairlead_wire.errors import Unreachable
+from fairlead_wire.words import last_part, seconds, span
 
 INTERRUPTED = 130
 EXAMPLES = examples(

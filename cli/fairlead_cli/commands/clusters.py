@@ -22,7 +22,7 @@ from fairlead_cli.lookup import get_cluster, list_clusters, list_nodes
 from fairlead_cli.render.clusters import cluster_text, clusters_table
 from fairlead_cli.render.console import note, paint, say
 from fairlead_cli.render.plain import json_text, plain
-from fairlead_cli.render.words import last_part, seconds, span
+from fairlead_wire.words import last_part, seconds, span
 
 # Where a control plane keeps etcd's data, as the planner lays it out.
 ETCD_DATA = "/var/lib/etcd/data"

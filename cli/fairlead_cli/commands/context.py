@@ -14,8 +14,8 @@ from fairlead_cli.commands.printing import As, AsList, Form, ListForm, document,
 from fairlead_cli.contexts import Context
 from fairlead_cli.render.console import say
 from fairlead_cli.render.tables import pairs, table
-from fairlead_cli.render.words import span
 from fairlead_wire.errors import Invalid
+from fairlead_wire.words import span
 
 app = group("context", "Controllers that this machine knows: ls, show, use, rm.")
 

@@ -12,7 +12,7 @@ from fairlead_cli.commands.options import examples, run, single
 from fairlead_cli.commands.printing import As, Form, document, one_of_many
 from fairlead_cli.render.console import paint, say
 from fairlead_cli.render.plain import plain
-from fairlead_cli.render.words import clock_time
+from fairlead_wire.words import clock_time
 
 app = single()
 

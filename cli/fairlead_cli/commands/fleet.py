@@ -15,8 +15,8 @@ from fairlead_cli.commands.printing import As, Form
 from fairlead_cli.render.console import paint, say
 from fairlead_cli.render.fleet import fleet_text, waits_for_confirmation
 from fairlead_cli.render.plain import plain
-from fairlead_cli.render.words import last_part
 from fairlead_wire.errors import Invalid
+from fairlead_wire.words import last_part
 
 app = group("fleet", "The fleet as a whole: show, confirm.")
 

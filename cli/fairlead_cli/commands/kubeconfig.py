@@ -14,10 +14,10 @@ from fairlead_cli.commands.options import ClusterName, examples, run, single
 from fairlead_cli.commands.tokens import duration
 from fairlead_cli.kubeconfig_file import Document, default_path, document, merged, read, yaml_text
 from fairlead_cli.render.console import note, say
-from fairlead_cli.render.words import clock_time
 from fairlead_wire.errors import Invalid, Refused
 from fairlead_wire.identity import key_pem, new_key, request_der
 from fairlead_wire.whole_files import write_private
+from fairlead_wire.words import clock_time
 
 app = single()
 

@@ -13,7 +13,7 @@ from fairlead_cli.client import Client
 from fairlead_cli.commands.options import examples, run, settings
 from fairlead_cli.commands.tokens import duration
 from fairlead_cli.render.console import note, paint, say
-from fairlead_cli.render.words import span
+from fairlead_wire.words import span
 
 INTERRUPTED = 130
 # Two control planes may be asked, one after the other, for a minute each.

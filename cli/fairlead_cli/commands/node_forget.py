@@ -14,7 +14,7 @@ from fairlead_cli.commands.options import examples, run
 from fairlead_cli.commands.printing import As, Form, show
 from fairlead_cli.render.console import note, paint
 from fairlead_cli.render.plain import plain
-from fairlead_cli.render.words import ago
+from fairlead_wire.words import ago
 
 EXAMPLES = examples(
     "fairlead node forget web-3                says what follows, and asks for the name",

@@ -18,8 +18,8 @@ from fairlead_cli.commands.tokens import duration
 from fairlead_cli.lookup import list_nodes
 from fairlead_cli.render.console import note, paint, say
 from fairlead_cli.render.progress import Operation, display
-from fairlead_cli.render.words import span
 from fairlead_wire.errors import FairleadError, Refused
+from fairlead_wire.words import span
 
 EXAMPLES = examples(
     "fairlead node remove web-3                     says what follows, and asks for the name",

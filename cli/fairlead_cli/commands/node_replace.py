@@ -13,7 +13,7 @@ from fairlead_cli.commands.follow import check_succeeded, follow
 from fairlead_cli.commands.node_drain import INTERRUPTED
 from fairlead_cli.commands.options import examples, run, settings
 from fairlead_cli.render.console import note, paint, say
-from fairlead_cli.render.words import last_part
+from fairlead_wire.words import last_part
 
 EXAMPLES = examples(
     "fairlead node replace lab-2                         by a server that is free, or a worker",

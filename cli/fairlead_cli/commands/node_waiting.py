@@ -15,8 +15,8 @@ from fairlead_cli.commands.printing import As, AsList, Form, ListForm, show, sho
 from fairlead_cli.lookup import list_waiting
 from fairlead_cli.render.nodes import waiting_table
 from fairlead_cli.render.plain import plain
-from fairlead_cli.render.words import last_part
 from fairlead_wire.errors import Missing, Refused
+from fairlead_wire.words import last_part
 
 LISTING = examples("fairlead node waiting", "fairlead node waiting -o wide     also what they have, and their labels")
 ACCEPTING = examples(

@@ -14,7 +14,7 @@ from fairlead_cli.commands.printing import As, AsList, Form, ListForm, show_list
 from fairlead_cli.lookup import list_nodes
 from fairlead_cli.render.nodes import node_text, nodes_table
 from fairlead_cli.render.plain import plain
-from fairlead_cli.render.words import last_part
+from fairlead_wire.words import last_part
 
 app = group("node", "Nodes, the servers whose agents have enrolled: ls, show, check, drain, remove, accept.")
 app.command("check", epilog=node_check.EXAMPLES)(node_check.check)

@@ -13,9 +13,9 @@ from fairlead_cli.commands.options import examples, single
 from fairlead_cli.commands.tokens import Approve, Cluster, Count, Labels, Time, missing_image, new_token
 from fairlead_cli.render.console import note, put
 from fairlead_cli.render.first_boot import Format, first_boot
-from fairlead_cli.render.words import clock_time, last_part, seconds, span
 from fairlead_wire.errors import Invalid
 from fairlead_wire.whole_files import write_private
+from fairlead_wire.words import clock_time, last_part, seconds, span
 
 app = single()
 

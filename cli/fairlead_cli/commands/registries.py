@@ -16,9 +16,9 @@ from fairlead_cli.commands.printing import AsList, ListForm, show_list
 from fairlead_cli.render.console import say
 from fairlead_cli.render.plain import plain
 from fairlead_cli.render.tables import table
-from fairlead_cli.render.words import ago, last_part
 from fairlead_wire.errors import Invalid, Missing
 from fairlead_wire.text_files import decode_text, read_text
+from fairlead_wire.words import ago, last_part
 
 STDIN = "-"
 NONE = "Nothing is said of any registry: nodes ask each as it is, without a login. See `fairlead registry set --help`."

@@ -20,8 +20,8 @@ from fairlead_cli.commands.printing import As, AsList, Form, ListForm, document,
 from fairlead_cli.render.console import note, say
 from fairlead_cli.render.fleet import snapshots_table
 from fairlead_cli.render.plain import plain
-from fairlead_cli.render.words import last_part, size
 from fairlead_wire.errors import Exists, FairleadError, Invalid, Unreachable
+from fairlead_wire.words import last_part, size
 
 # etcd's database has at most 8 GiB; a slow disk writes that in minutes.
 CREATE_SECONDS = 630.0

@@ -16,8 +16,8 @@ from fairlead_cli.commands.printing import As, AsList, Form, ListForm, show, sho
 from fairlead_cli.render.console import paint, say
 from fairlead_cli.render.nodes import tokens_table
 from fairlead_cli.render.plain import plain
-from fairlead_cli.render.words import clock_time, iso_time, last_part, seconds, span
 from fairlead_wire.errors import Invalid, Problem, Refused
+from fairlead_wire.words import clock_time, iso_time, last_part, seconds, span
 
 Cluster = Annotated[str, typer.Option("--cluster", metavar="CLUSTER", help="The cluster it is meant for.")]
 Labels = Annotated[

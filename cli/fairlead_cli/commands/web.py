@@ -67,7 +67,7 @@ def web(
 
 @app.command("ls", epilog=examples("fairlead web ls"))
 def ls(context: typer.Context, output: AsList = ListForm.TABLE) -> None:
-    """List your sessions and tokens for metrics; an admin of the fleet sees everybody's."""
+    """List your sessions and tokens for metrics. An admin of the fleet sees everybody's."""
     found = run(
         context, lambda client: client.pages(client.web.ListWebSessions, pb.ListWebSessionsRequest(), "sessions")
     )
@@ -103,7 +103,7 @@ def revoke(
 
 @app.command(epilog=examples("fairlead web authority > fairlead-web.crt"))
 def authority(context: typer.Context) -> None:
-    """Print what browsers and Prometheus have to trust for the dashboard's port. It is good for that host alone."""
+    """Print the authority of the dashboard's port. Browsers may trust it: it is good for that host alone."""
     place = run(context, lambda client: client.call(client.web.GetWeb, pb.GetWebRequest()))
     url = require_port(place)
     if not place.authority:

@@ -11,8 +11,8 @@ import typer
 from fairlead.api.v1 import nodes_pb2
 from fairlead_cli.client import Client
 from fairlead_cli.lookup import list_nodes
-from fairlead_cli.render.words import last_part
 from fairlead_wire.errors import Invalid, Missing
+from fairlead_wire.words import last_part
 
 NodeNames = Annotated[list[str] | None, typer.Option("--node", metavar="NODE", help="On this node; repeatable.")]
 ClusterName = Annotated[str, typer.Option("--cluster", metavar="CLUSTER", help="On all nodes of this cluster.")]

@@ -23,9 +23,9 @@ from fairlead_cli.images.upload import Outgoing, Uploaded, list_images, upload
 from fairlead_cli.render.console import note, say
 from fairlead_cli.render.plain import plain
 from fairlead_cli.render.tables import table
-from fairlead_cli.render.words import ago, size
 from fairlead_wire.errors import Missing
 from fairlead_wire.image_names import image_name
+from fairlead_wire.words import ago, size
 
 # Removing takes the disk's time, and waits for a sweep that is under way.
 CHANGE_SECONDS = 120.0

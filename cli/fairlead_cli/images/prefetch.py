@@ -18,7 +18,7 @@ from fairlead_cli.render.console import note, paint, say
 from fairlead_cli.render.missing_images import counted
 from fairlead_cli.render.plain import plain
 from fairlead_cli.render.prefetch import DONE, News, Progress, display
-from fairlead_cli.render.words import size, span
+from fairlead_wire.words import size, span
 
 INTERRUPTED = 130
 EXAMPLES = examples(

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 
 from fairlead.api.v1 import clusters_pb2, concerns_pb2
-from fairlead_cli.render.words import clock_time
+from fairlead_wire.words import clock_time
 
 _GOOD = ("healthy", "completed")
 

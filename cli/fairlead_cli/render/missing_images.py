@@ -7,7 +7,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from typing import TYPE_CHECKING
 
 from fairlead_cli.render.console import paint
-from fairlead_cli.render.words import size
+from fairlead_wire.words import size
 
 if TYPE_CHECKING:
     from fairlead.api.v1 import images_pb2

@@ -8,7 +8,7 @@ from typing import Any
 from google.protobuf.message import Message
 from google.protobuf.timestamp_pb2 import Timestamp
 
-from fairlead_cli.render.words import enum_word, iso_time
+from fairlead_wire.words import enum_word, iso_time
 
 
 def plain(message: Message) -> dict[str, Any]:

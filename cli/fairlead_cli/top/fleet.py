@@ -151,6 +151,7 @@ class Top(App[FairleadError]):
     TITLE = "fairlead top"
     ENABLE_COMMAND_PALETTE = False
     CSS = """
+    Screen { overflow: hidden; }
     #head { padding: 0 1; max-height: 70%; }
     Input { margin: 0 1; }
     DataTable { height: 1fr; }

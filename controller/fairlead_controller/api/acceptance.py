@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass, field, replace
 
-from fairlead_controller.api import audit
+from fairlead_controller.api import changing
 from fairlead_controller.api.access import Visit, visit
 from fairlead_controller.api.concerns import newest_operation
 from fairlead_controller.api.planning import Plan, check_stays
@@ -55,7 +55,7 @@ class Acceptance:
         cluster = repositories.clusters.accept(source.spec, source.spec_yaml, source.files, at, self.call.who.name)
         ensure_authorities(repositories, cluster.name, self.clock)
         said = f"Revision {cluster.revision} of cluster {cluster.name} was accepted: {_counted(plan)}."
-        event = audit.record(repositories, at, "revision-accepted", said, cluster.name)
+        event = changing.record(repositories, at, "revision-accepted", said, cluster.name)
         return self._begin(repositories, cluster.name, OperationKind.APPLY, cluster.revision, event)
 
     def delete(self, repositories: Repositories, name: str, destroy_data: bool) -> Accepted | None:
@@ -71,7 +71,9 @@ class Acceptance:
         at = self.clock.now()
         repositories.clusters.set_phase(name, ClusterPhase.DELETING, destroy_data)
         kept = "with etcd's data" if destroy_data else "keeping etcd's data"
-        event = audit.record(repositories, at, "deletion-accepted", f"Cluster {name} is to be deleted, {kept}.", name)
+        event = changing.record(
+            repositories, at, "deletion-accepted", f"Cluster {name} is to be deleted, {kept}.", name
+        )
         return self._begin(repositories, name, OperationKind.DELETE, cluster.revision, event)
 
     def carry_on(self, repositories: Repositories, cluster: Cluster, event: Event) -> Operation:
@@ -90,7 +92,7 @@ class Acceptance:
         if last and carried_out and well and last.state is OperationState.SUCCEEDED:
             return Accepted(last, changed=False)
         said = f"Revision {plan.base_revision} of cluster {plan.cluster} is applied again: {_counted(plan)}."
-        event = audit.record(repositories, self.clock.now(), "revision-reapplied", said, plan.cluster)
+        event = changing.record(repositories, self.clock.now(), "revision-reapplied", said, plan.cluster)
         begun = self._begin(repositories, plan.cluster, OperationKind.APPLY, plan.base_revision, event)
         return replace(begun, changed=bool(plan.moves))
 
@@ -113,7 +115,7 @@ class Acceptance:
         )
         repositories.operations.add(operation)
         if self.overruled:
-            audit.record(repositories, event.at, "checks-skipped", self.overruled, cluster)
+            changing.record(repositories, event.at, "checks-skipped", self.overruled, cluster)
         return Accepted(operation, superseded=older.id if older else "")
 
 

@@ -1,73 +1,63 @@
-"""Events of people: every call that changes something leaves an event with who did it, in the same transaction."""
+"""AuditService: who asked for what, and whether that record is whole."""
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Mapping
-from contextvars import copy_context
-from typing import TypeVar
+import asyncio
+from collections.abc import AsyncIterator, Iterable
+from contextlib import suppress
+from typing import Any
 
-from fairlead_controller.api.access import principal
+from fairlead.api.v1 import audit_pb2 as pb
+from fairlead.api.v1 import audit_pb2_grpc
+from fairlead_controller.api.door import AUDIT
+from fairlead_controller.api.pages import number_in, page_size, token_after
 from fairlead_controller.api.parts import Parts
-from fairlead_controller.model.event import Event
 from fairlead_controller.store.port import Repositories
-from fairlead_wire.cancelling import to_the_end
-from fairlead_wire.docker_calls import CHANGES, SERVICE
-
-# Each changing method and the kind of the event that it leaves. A test calls them all.
-CHANGING: Mapping[str, str] = {
-    "/fairlead.api.v1.ClusterService/ApplyCluster": "revision-accepted",
-    "/fairlead.api.v1.ClusterService/DeleteCluster": "deletion-accepted",
-    "/fairlead.api.v1.ClusterService/IssueKubeconfig": "kubeconfig-issued",
-    "/fairlead.api.v1.ClusterService/PauseRollout": "rollout-paused",
-    "/fairlead.api.v1.ClusterService/ResumeRollout": "rollout-resumed",
-    "/fairlead.api.v1.NodeService/ForgetNode": "node-forgotten",
-    "/fairlead.api.v1.NodeService/AcceptServer": "server-accepted",
-    "/fairlead.api.v1.NodeService/RefuseServer": "server-refused",
-    "/fairlead.api.v1.NodeService/CordonNode": "node-cordoned",
-    "/fairlead.api.v1.NodeService/UncordonNode": "node-uncordoned",
-    "/fairlead.api.v1.NodeService/DrainNode": "drain-begun",
-    "/fairlead.api.v1.NodeService/RemoveNode": "removal-accepted",
-    "/fairlead.api.v1.NodeService/ReplaceNode": "replacement-accepted",
-    "/fairlead.api.v1.TokenService/CreateToken": "token-created",
-    "/fairlead.api.v1.TokenService/RevokeToken": "token-revoked",
-    "/fairlead.api.v1.RelayService/OpenRelay": "relay-opened",
-    "/fairlead.api.v1.FleetService/ConfirmFleet": "fleet-confirmed",
-    "/fairlead.api.v1.SnapshotService/CreateSnapshot": "snapshot-created",
-    "/fairlead.api.v1.SnapshotService/ExportSnapshot": "snapshot-exported",
-    "/fairlead.api.v1.ImageService/PutFleetImage": "image-added",
-    "/fairlead.api.v1.ImageService/DeleteFleetImage": "image-removed",
-    "/fairlead.api.v1.ImageService/PrefetchImages": "images-prefetched",
-    "/fairlead.api.v1.RegistryService/SetRegistry": "registry-set",
-    "/fairlead.api.v1.RegistryService/DeleteRegistry": "registry-forgotten",
-    "/fairlead.api.v1.PeopleService/InvitePerson": "person-invited",
-    "/fairlead.api.v1.PeopleService/RevokePerson": "person-revoked",
-    **{f"/{SERVICE}/{method}": "docker-called" for method, changes in CHANGES.items() if changes},
-}
-
-T = TypeVar("T")
+from fairlead_wire.audit_chain import AuditLine, Walk
 
 
-def record(repositories: Repositories, at: float, kind: str, message: str, cluster: str = "", node: str = "") -> Event:
-    """Appends an event by whoever made the call that is being handled."""
-    event = Event(kind, message, cluster=cluster, node=node, principal=principal().name)
-    return repositories.events.append(event, at)
+class AuditService(audit_pb2_grpc.AuditServiceServicer):
+    def __init__(self, parts: Parts) -> None:
+        self._store, self._feed = parts.store, parts.feed
+
+    async def ListAudit(self, request: pb.ListAuditRequest, context: Any) -> pb.ListAuditResponse:
+        size, before = page_size(request.page_size), number_in(AUDIT, request.page_token)
+        lines = await self._store.read(
+            lambda repositories: repositories.audit.page(request.principal, size + 1, before)
+        )
+        older = token_after(AUDIT, lines[1].number) if len(lines) > size else ""
+        return pb.ListAuditResponse(lines=_messages(lines[-size:]), next_page_token=older)
+
+    async def WatchAudit(self, request: pb.WatchAuditRequest, context: Any) -> AsyncIterator[pb.WatchAuditResponse]:
+        while True:
+            version = self._feed.version(AUDIT)
+            if lines := await self._store.read(
+                lambda repositories: repositories.audit.after(request.after, request.principal)
+            ):
+                request.after = lines[-1].number
+                yield pb.WatchAuditResponse(lines=_messages(lines))
+            elif request.once:
+                return
+            else:
+                with suppress(TimeoutError):  # `admin-cert` writes from a process of its own
+                    async with asyncio.timeout(5):
+                        await self._feed.changed(AUDIT, version)
+
+    async def VerifyAudit(self, request: pb.VerifyAuditRequest, context: Any) -> pb.VerifyAuditResponse:
+        walk = Walk()
+
+        def go_on(repositories: Repositories) -> bool:
+            """A piece at a time, so that no reader of the database is held for long."""
+            lines = repositories.audit.after(walk.last.number)
+            walk.follow(lines)
+            if not lines:
+                walk.end_at(repositories.audit.end())
+            return bool(lines)
+
+        while await self._store.read(go_on):
+            pass
+        return pb.VerifyAuditResponse(lines=walk.last.number, hash=walk.last.hash, breaks=walk.breaks)
 
 
-async def change(
-    parts: Parts, work: Callable[[Repositories], T], then: Callable[[T], Awaitable[None]] | None = None
-) -> T:
-    """Runs a change that records events, then tells those who follow them, and does what follows from it.
-
-    A caller who goes away stops none of this: what is stored would wait for somebody to wake it.
-    """
-    # The store may run it in a thread of its own, which would not know the principal.
-    here = copy_context()
-
-    async def whole() -> T:
-        result = await parts.store.write(lambda repositories: here.run(work, repositories))
-        parts.feed.publish("events")
-        if then is not None:
-            await then(result)
-        return result
-
-    return await to_the_end(whole())
+def _messages(lines: Iterable[AuditLine]) -> list[pb.AuditLine]:
+    return [pb.AuditLine(**vars(line)) for line in lines]

@@ -8,7 +8,7 @@ from functools import partial
 from typing import Any
 
 from fairlead.api.v1 import clusters_pb2, clusters_pb2_grpc
-from fairlead_controller.api import audit, details, preflight, revisions
+from fairlead_controller.api import changing, details, preflight, revisions
 from fairlead_controller.api.acceptance import Acceptance, Accepted
 from fairlead_controller.api.access import principal, require
 from fairlead_controller.api.cluster_view import view_cluster
@@ -73,7 +73,7 @@ class ClusterService(clusters_pb2_grpc.ClusterServiceServicer):
         found = () if await self._goes_on(plan) else await preflight.findings(self._parts, plan)
         preflight.check_fit(plan.cluster, found, skipped)
         responsible = replace(acceptance, overruled=preflight.overruled(found, skipped))
-        accepted = await audit.change(
+        accepted = await changing.change(
             self._parts, lambda repositories: responsible.apply(repositories, plan), self._tell
         )
         return await self._applied(accepted, found, source.notes)
@@ -107,7 +107,7 @@ class ClusterService(clusters_pb2_grpc.ClusterServiceServicer):
     ) -> clusters_pb2.DeleteClusterResponse:
         name = name_in(CLUSTERS, request.name)
         acceptance = Acceptance(self._parts.clock, request.request_id)
-        accepted = await audit.change(
+        accepted = await changing.change(
             self._parts, lambda repositories: acceptance.delete(repositories, name, request.destroy_data), self._tell
         )
         if accepted is None:
@@ -130,10 +130,10 @@ class ClusterService(clusters_pb2_grpc.ClusterServiceServicer):
 
         def work(repositories: Repositories) -> tuple[bytes, bytes]:
             said = f"A kubeconfig for cluster {cluster.name} was issued to {profile.common_name}."
-            audit.record(repositories, stamp.now, "kubeconfig-issued", said, cluster.name)
+            changing.record(repositories, stamp.now, "kubeconfig-issued", said, cluster.name)
             return issue_kubeconfig(repositories, cluster.name, profile, request.csr, stamp)
 
-        certificate, authority = await audit.change(self._parts, work)
+        certificate, authority = await changing.change(self._parts, work)
         return clusters_pb2.IssueKubeconfigResponse(
             server=ways[0].server,
             control_planes=[clusters_pb2.WayIn(node=way.node, server=way.server) for way in ways if way.node],
@@ -175,9 +175,9 @@ class ClusterService(clusters_pb2_grpc.ClusterServiceServicer):
             repositories.clusters.pause(name, paused)
             kind, said = ("rollout-paused", "paused") if paused else ("rollout-resumed", "resumed")
             now = self._parts.clock.now()
-            return audit.record(repositories, now, kind, f"The rollout of cluster {name} is {said}.", name).id
+            return changing.record(repositories, now, kind, f"The rollout of cluster {name} is {said}.", name).id
 
-        cause = await audit.change(self._parts, work)
+        cause = await changing.change(self._parts, work)
         if cause:
             self._parts.reconciler.wake(name, cause)
         return cause > 0

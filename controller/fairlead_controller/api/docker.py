@@ -15,7 +15,7 @@ import grpc
 from google.protobuf.message import DecodeError
 
 from fairlead.agent.v1 import docker_pb2 as agent_pb2
-from fairlead_controller.api import audit
+from fairlead_controller.api import changing
 from fairlead_controller.api.access import principal
 from fairlead_controller.api.parts import Parts
 from fairlead_controller.api.resource_names import NODES, missing, name_in
@@ -111,8 +111,8 @@ class DockerService:
     async def _record(self, method: str, subject: Any, node: Node) -> None:
         """Never what a command line or an environment says: either may hold a secret."""
         at, said = self._parts.clock.now(), _describe_call(method, subject)
-        await audit.change(
-            self._parts, lambda repositories: audit.record(repositories, at, "docker-called", said, node=node.name)
+        await changing.change(
+            self._parts, lambda repositories: changing.record(repositories, at, "docker-called", said, node=node.name)
         )
 
 

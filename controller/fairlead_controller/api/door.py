@@ -69,7 +69,8 @@ class Door:
             outcome = DONE
         except Exception as error:
             outcome = error.reason if isinstance(error, FairleadError) else "INTERNAL"
-            audited = audited or (isinstance(error, Denied) and self._counts_refusal(visit.who.name))
+            refused = isinstance(error, Denied) and outcome != Reason.NODE_POLICY  # that is of the node, whoever asks
+            audited = audited or (refused and self._counts_refusal(visit.who.name))
             raise
         finally:
             self.calls[_called(visit), outcome] += 1

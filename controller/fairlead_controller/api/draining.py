@@ -11,7 +11,7 @@ from dataclasses import dataclass, replace
 
 from fairlead.agent.v1 import draining_pb2, session_pb2
 from fairlead.api.v1 import nodes_pb2
-from fairlead_controller.api import audit
+from fairlead_controller.api import changing
 from fairlead_controller.api.control_planes import ask_one
 from fairlead_controller.api.parts import Parts
 from fairlead_controller.api.resource_names import NODES, missing
@@ -127,7 +127,9 @@ class Draining:
 
     async def _record(self, kind: str, said: str, found: Place) -> None:
         at, cluster, name = self._parts.clock.now(), found.claim.cluster, found.node.name
-        await audit.change(self._parts, lambda repositories: audit.record(repositories, at, kind, said, cluster, name))
+        await changing.change(
+            self._parts, lambda repositories: changing.record(repositories, at, kind, said, cluster, name)
+        )
 
 
 def find_node(repositories: Repositories, name: str, node_id: str = "") -> tuple[Node, Claim | None]:

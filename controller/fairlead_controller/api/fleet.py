@@ -9,7 +9,7 @@ from importlib.metadata import version
 from typing import Any
 
 from fairlead.api.v1 import fleet_pb2, fleet_pb2_grpc, nodes_pb2
-from fairlead_controller.api import audit
+from fairlead_controller.api import changing
 from fairlead_controller.api.access import principal
 from fairlead_controller.api.messages import timestamp
 from fairlead_controller.api.pages import page
@@ -83,10 +83,10 @@ class FleetService(fleet_pb2_grpc.FleetServiceServicer):
         def work(repositories: Repositories) -> tuple[adoption.Confirmed, _Stored]:
             confirmed = adoption.confirm(repositories, ahead)
             if confirmed.changed:
-                audit.record(repositories, now, "fleet-confirmed", _sentence(confirmed))
+                changing.record(repositories, now, "fleet-confirmed", _sentence(confirmed))
             return confirmed, _stored(principal(), ahead, repositories)
 
-        confirmed, stored = await audit.change(self._parts, work, self._go_on)
+        confirmed, stored = await changing.change(self._parts, work, self._go_on)
         left = {node_id: known for node_id, known in ahead.items() if known.kept is None}
         return fleet_pb2.ConfirmFleetResponse(
             fleet=self._message(stored, left),

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 
-from fairlead_controller.api import audit
+from fairlead_controller.api import changing
 from fairlead_controller.api.draining import find_node
 from fairlead_controller.api.parts import Parts
 from fairlead_controller.model.node import Claim, Node, NodeRole
@@ -120,10 +120,10 @@ class Forgetting:
             remove_node(repositories, standing.node.id)
             cluster = standing.cluster.name if standing.cluster else ""
             said = f"{name} (node {standing.node.id}) was forgotten; what lies on its server stays there."
-            audit.record(repositories, now, "node-forgotten", said, cluster, name)
+            changing.record(repositories, now, "node-forgotten", said, cluster, name)
             return Forgotten(standing, tuple(each.name for each in repositories.clusters.all()))
 
-        return (await audit.change(self._parts, work, self._tell)).standing
+        return (await changing.change(self._parts, work, self._tell)).standing
 
     def check_away(self, name: str, node_id: str) -> None:
         """Raises Refused for a node that is there, or may be."""

@@ -7,7 +7,7 @@ from collections.abc import AsyncIterator
 from typing import Any
 
 from fairlead.api.v1 import images_pb2
-from fairlead_controller.api import audit
+from fairlead_controller.api import changing
 from fairlead_controller.api.messages import timestamp
 from fairlead_controller.api.missing_images import MissingImages
 from fairlead_controller.api.resource_names import NODES, resource_name
@@ -76,7 +76,7 @@ class ImageService(MissingImages):
 
     async def _record(self, kind: str, said: str) -> None:
         at = self._parts.clock.now()
-        await audit.change(self._parts, lambda repositories: audit.record(repositories, at, kind, said))
+        await changing.change(self._parts, lambda repositories: changing.record(repositories, at, kind, said))
 
 
 async def _pieces(parts: AsyncIterator[images_pb2.UploadBlobRequest]) -> AsyncIterator[bytes]:

@@ -14,7 +14,7 @@ from typing import Any, TypeVar
 from fairlead.agent.v1 import images_pb2 as agent_pb2
 from fairlead.agent.v1 import session_pb2
 from fairlead.api.v1 import clusters_pb2, images_pb2, images_pb2_grpc
-from fairlead_controller.api import audit
+from fairlead_controller.api import changing
 from fairlead_controller.api.parts import Parts
 from fairlead_controller.api.planning import plan_source, read_next
 from fairlead_controller.model.node import Node
@@ -139,8 +139,8 @@ class MissingImages(images_pb2_grpc.ImageServiceServicer):
 
     async def _record_prefetch(self, cluster: str, nodes: int) -> None:
         at, said = self._parts.clock.now(), f"Asked to bring the images of cluster {cluster} to its {nodes} node(s)."
-        await audit.change(
-            self._parts, lambda repositories: audit.record(repositories, at, "images-prefetched", said, cluster)
+        await changing.change(
+            self._parts, lambda repositories: changing.record(repositories, at, "images-prefetched", said, cluster)
         )
 
 

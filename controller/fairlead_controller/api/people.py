@@ -11,7 +11,7 @@ from cryptography import x509
 
 from fairlead.api.v1 import people_pb2 as pb
 from fairlead.api.v1 import people_pb2_grpc
-from fairlead_controller.api import audit
+from fairlead_controller.api import changing
 from fairlead_controller.api.access import principal
 from fairlead_controller.api.door import AUDIT
 from fairlead_controller.api.messages import timestamp
@@ -61,10 +61,10 @@ class PeopleService(people_pb2_grpc.PeopleServiceServicer):
             person = replace(known, role=request.role, clusters=clusters, inviter=principal().name)
             person = replace(person, invitation=secret_hash(token.secret), invitation_ends_at=ends)
             repositories.people.put(person)
-            audit.record(repositories, now, "person-invited", f"{name} was invited as {_describe_role(person)}.")
+            changing.record(repositories, now, "person-invited", f"{name} was invited as {_describe_role(person)}.")
             return person, f"{token}@{fleet.enrolment_endpoint}"
 
-        person, invitation = await audit.change(self._parts, work)
+        person, invitation = await changing.change(self._parts, work)
         return pb.InvitePersonResponse(person=_message(person, now), invitation=invitation, expire_time=timestamp(ends))
 
     async def ListPeople(self, request: pb.ListPeopleRequest, context: Any) -> pb.ListPeopleResponse:
@@ -89,7 +89,9 @@ class PeopleService(people_pb2_grpc.PeopleServiceServicer):
             answer.person.CopyFrom(_message(person, now))
             answer.ended_calls = self._parts.door.shut_out(name)
 
-        await audit.change(self._parts, lambda repositories: _revoke(repositories, name, request.unseen, now), shut_out)
+        await changing.change(
+            self._parts, lambda repositories: _revoke(repositories, name, request.unseen, now), shut_out
+        )
         return answer
 
     async def RenewCertificate(self, request: pb.RenewCertificateRequest, context: Any) -> pb.RenewCertificateResponse:
@@ -153,7 +155,7 @@ def _revoke(repositories: Repositories, name: str, unseen: bool, now: float) -> 
     person = (known or Person(name)).revoked(now)
     repositories.people.put(person)
     repositories.web_sessions.remove(each for each in repositories.web_sessions.all() if each.name == name)
-    audit.record(repositories, now, "person-revoked", f"{name} was revoked.")
+    changing.record(repositories, now, "person-revoked", f"{name} was revoked.")
     return person
 
 

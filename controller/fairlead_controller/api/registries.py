@@ -7,7 +7,7 @@ from dataclasses import replace
 from typing import Any
 
 from fairlead.api.v1 import registries_pb2, registries_pb2_grpc
-from fairlead_controller.api import audit
+from fairlead_controller.api import changing
 from fairlead_controller.api.messages import timestamp
 from fairlead_controller.api.parts import Parts
 from fairlead_controller.api.resource_names import REGISTRIES, missing, name_in, resource_name
@@ -72,10 +72,10 @@ class RegistryService(registries_pb2_grpc.RegistryServiceServicer):
                 raise Invalid(f"Nothing was said of the registry {said.host}.", "Correct it and try again.", found)
             registry = replace(registry, updated_at=self._parts.clock.now())
             repositories.registries.put(registry)
-            audit.record(repositories, registry.updated_at, "registry-set", _sentence(registry))
+            changing.record(repositories, registry.updated_at, "registry-set", _sentence(registry))
             return registry
 
-        registry = await audit.change(self._parts, work)
+        registry = await changing.change(self._parts, work)
         self._parts.sessions.images_changed()
         return registries_pb2.SetRegistryResponse(registry=_message(registry))
 
@@ -88,9 +88,9 @@ class RegistryService(registries_pb2_grpc.RegistryServiceServicer):
             if not repositories.registries.remove(host):
                 raise missing(REGISTRIES, host)
             said = f"Mirrors and login of the registry {host} were forgotten."
-            audit.record(repositories, at, "registry-forgotten", said)
+            changing.record(repositories, at, "registry-forgotten", said)
 
-        await audit.change(self._parts, work)
+        await changing.change(self._parts, work)
         self._parts.sessions.images_changed()
         return registries_pb2.DeleteRegistryResponse()
 

@@ -7,7 +7,7 @@ from collections.abc import AsyncIterator
 from typing import Any
 
 from fairlead.api.v1 import relays_pb2, relays_pb2_grpc
-from fairlead_controller.api import audit
+from fairlead_controller.api import changing
 from fairlead_controller.api.cluster_view import members
 from fairlead_controller.api.parts import Parts
 from fairlead_controller.api.resource_names import CLUSTERS, missing, name_in
@@ -70,9 +70,9 @@ class RelayService(relays_pb2_grpc.RelayServiceServicer):
 
     async def _record(self, cluster: str, node: Node) -> None:
         said, at = f"A relay to the apiserver of cluster {cluster} was opened.", self._parts.clock.now()
-        await audit.change(
+        await changing.change(
             self._parts,
-            lambda repositories: audit.record(repositories, at, "relay-opened", said, cluster, node.name),
+            lambda repositories: changing.record(repositories, at, "relay-opened", said, cluster, node.name),
         )
 
 

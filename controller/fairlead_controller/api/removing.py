@@ -6,7 +6,7 @@ from collections.abc import Iterator
 from dataclasses import dataclass, replace
 
 from fairlead.api.v1 import nodes_pb2
-from fairlead_controller.api import audit
+from fairlead_controller.api import changing
 from fairlead_controller.api.acceptance import Acceptance
 from fairlead_controller.api.draining import drain_seconds
 from fairlead_controller.api.forgetting import Standing, find_standing, remove_node
@@ -46,14 +46,14 @@ class Removing:
             at, cluster = self._parts.clock.now(), standing.cluster
             where = f"cluster {cluster.name} and the fleet" if cluster else "the fleet"
             said = f"{name} (node {standing.node.id}) is to leave {where}."
-            event = audit.record(repositories, at, "removal-accepted", said, cluster.name if cluster else "", name)
+            event = changing.record(repositories, at, "removal-accepted", said, cluster.name if cluster else "", name)
             if cluster is None:
                 remove_node(repositories, standing.node.id)
                 return Removed(standing)
             repositories.nodes.put(replace(standing.node, leaves=True, drain_seconds=seconds))
             return Removed(standing, acceptance.carry_on(repositories, cluster, event))
 
-        return await audit.change(self._parts, work, self._tell)
+        return await changing.change(self._parts, work, self._tell)
 
     async def _tell(self, removed: Removed) -> None:
         if removed.operation is None:

@@ -6,7 +6,7 @@ from collections.abc import Iterator
 from dataclasses import dataclass, replace
 
 from fairlead.api.v1 import nodes_pb2
-from fairlead_controller.api import audit
+from fairlead_controller.api import changing
 from fairlead_controller.api.acceptance import Acceptance
 from fairlead_controller.api.forgetting import (
     Forgetting,
@@ -54,7 +54,7 @@ class Replacing:
             old, cluster = found.standing.node, found.standing.cluster
             assert cluster is not None
             said = f"{found.successor.name} is to take the place of {name} (node {old.id}) in cluster {cluster.name}."
-            event = audit.record(
+            event = changing.record(
                 repositories, self._parts.clock.now(), "replacement-accepted", said, cluster.name, name
             )
             repositories.claims.add(_claim(repositories, found, cluster))
@@ -64,7 +64,7 @@ class Replacing:
                 remove_node(repositories, old.id)
             return replace(found, operation=acceptance.carry_on(repositories, cluster, event))
 
-        return await audit.change(self._parts, work, self._tell)
+        return await changing.change(self._parts, work, self._tell)
 
     def _found(
         self, repositories: Repositories, name: str, request: nodes_pb2.ReplaceNodeRequest, connected: frozenset[str]

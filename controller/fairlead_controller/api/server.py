@@ -20,7 +20,7 @@ from fairlead.api.v1 import (
     snapshots_pb2_grpc,
     web_pb2_grpc,
 )
-from fairlead_controller.api.audit_lines import AuditService
+from fairlead_controller.api.audit import AuditService
 from fairlead_controller.api.clusters import ClusterService
 from fairlead_controller.api.docker import DockerService
 from fairlead_controller.api.events import EventService

@@ -10,7 +10,7 @@ from typing import Any
 from fairlead.agent.v1 import session_pb2
 from fairlead.agent.v1 import snapshots_pb2 as agent_pb2
 from fairlead.api.v1 import snapshots_pb2, snapshots_pb2_grpc
-from fairlead_controller.api import audit
+from fairlead_controller.api import changing
 from fairlead_controller.api.control_planes import ask_one, control_planes
 from fairlead_controller.api.messages import timestamp
 from fairlead_controller.api.parts import Parts
@@ -102,8 +102,8 @@ class SnapshotService(snapshots_pb2_grpc.SnapshotServiceServicer):
 
     async def _record(self, kind: str, said: str, cluster: str, node: Node) -> None:
         at = self._parts.clock.now()
-        await audit.change(
-            self._parts, lambda repositories: audit.record(repositories, at, kind, said, cluster, node.name)
+        await changing.change(
+            self._parts, lambda repositories: changing.record(repositories, at, kind, said, cluster, node.name)
         )
 
 

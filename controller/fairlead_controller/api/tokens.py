@@ -9,7 +9,7 @@ from typing import Any
 from cryptography import x509
 
 from fairlead.api.v1 import nodes_pb2, nodes_pb2_grpc
-from fairlead_controller.api import audit
+from fairlead_controller.api import changing
 from fairlead_controller.api.access import principal
 from fairlead_controller.api.join_line import advice, agent_source, join_command
 from fairlead_controller.api.messages import token_message
@@ -71,10 +71,10 @@ class TokenService(nodes_pb2_grpc.TokenServiceServicer):
             token = new_token(public_key_digest(x509.load_pem_x509_certificate(authority.certificate)), random)
             record = self._record(token, labels, cluster, request)
             repositories.tokens.add(record)
-            audit.record(repositories, record.created_at, "token-created", _created(record), cluster=record.cluster)
+            changing.record(repositories, record.created_at, "token-created", _created(record), cluster=record.cluster)
             return fleet, authority, token, record
 
-        fleet, authority, token, record = await audit.change(self._parts, work)
+        fleet, authority, token, record = await changing.change(self._parts, work)
         image, endpoint, images = self._parts.agent_image, fleet.enrolment_endpoint, self._parts.images
         source = agent_source(images, image, authority.certificate)
         return nodes_pb2.CreateTokenResponse(
@@ -122,9 +122,9 @@ class TokenService(nodes_pb2_grpc.TokenServiceServicer):
                 raise missing(TOKENS, identifier)
             if not token.revoked_at:
                 repositories.tokens.revoke(identifier, now)
-                audit.record(repositories, now, "token-revoked", f"Token {identifier} was revoked.", token.cluster)
+                changing.record(repositories, now, "token-revoked", f"Token {identifier} was revoked.", token.cluster)
 
-        await audit.change(self._parts, work)
+        await changing.change(self._parts, work)
         return nodes_pb2.RevokeTokenResponse()
 
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import replace
 
 from fairlead.api.v1 import nodes_pb2
-from fairlead_controller.api import audit
+from fairlead_controller.api import changing
 from fairlead_controller.api.access import principal
 from fairlead_controller.api.messages import timestamp
 from fairlead_controller.api.pages import page
@@ -52,10 +52,10 @@ class WaitingServers:
                 server = replace(server, refused_at=now)
             repositories.waiting.put(server)
             said = f"{server.name} {what}; the fingerprint of its key is {server.key_digest}."
-            audit.record(repositories, now, kind, said, token.cluster, server.name)
+            changing.record(repositories, now, kind, said, token.cluster, server.name)
             return _message(server, token)
 
-        return await audit.change(self._parts, work)
+        return await changing.change(self._parts, work)
 
 
 def list_waiting(repositories: Repositories) -> list[tuple[WaitingServer, TokenRecord]]:

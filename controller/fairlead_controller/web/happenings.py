@@ -16,7 +16,8 @@ MOST_CAUSES = 4
 
 @dataclass(frozen=True)
 class Happening:
-    """`events`: the newest first; `causes`: those of the newest, each because of the next."""
+    """`events`: the newest first; `causes`: those of the newest, each after the next. What a component
+    does follows from the move that placed it, which need not be its reason."""
 
     events: Sequence[Event]
     causes: Sequence[Event]

@@ -11,6 +11,7 @@ from datetime import datetime
 from typing import NamedTuple
 
 _SEQUENCE, _UTC_TIME, _LONG = 0x30, 0x17, 0x80
+_INVITED = bytes.fromhex("060355040c")  # the subject's title, as `fairlead_wire.identity` writes it
 
 
 class Lifetime(NamedTuple):
@@ -18,10 +19,11 @@ class Lifetime(NamedTuple):
 
     begins: float
     ends: float
+    renewable: bool = False
 
     def is_due(self, now: float) -> bool:
         """Whether more than a third has passed."""
-        return now > self.begins + (self.ends - self.begins) / 3
+        return self.renewable and now > self.begins + (self.ends - self.begins) / 3
 
 
 def lifetime(chain: str) -> Lifetime:
@@ -29,11 +31,11 @@ def lifetime(chain: str) -> Lifetime:
     try:
         [(_, certificate)] = _elements(a2b_base64(chain.split("-----")[2]))
         _, signed = _elements(certificate)[0]
-        _algorithm, _issuer, validity, *_ = (content for tag, content in _elements(signed) if tag == _SEQUENCE)
+        _algorithm, _issuer, validity, subject, *_ = (content for tag, content in _elements(signed) if tag == _SEQUENCE)
         begins, ends = (_moment(*each) for each in _elements(validity))
     except (ValueError, IndexError):
         return Lifetime(0.0, math.inf)
-    return Lifetime(begins, ends)
+    return Lifetime(begins, ends, _INVITED in subject)
 
 
 def _elements(der: bytes) -> list[tuple[int, bytes]]:

@@ -15,13 +15,16 @@ from typing import Any
 import pytest
 
 from fairlead import Client
+from fairlead.api.v1 import people_pb2
 from fairlead.client import contexts, renewal
 from fairlead.client.lifetime import lifetime
+from fairlead_cli.client import run
 from fairlead_controller.pki.authority import person_certificate
 from fairlead_testing.api_cli import Run
 from fairlead_testing.api_server import ThreadedServer
 from fairlead_testing.served_controller import wait_until
-from fairlead_wire.identity import Principal, Role, key_pem, new_key
+from fairlead_wire.errors import Refused
+from fairlead_wire.identity import Principal, Role, key_pem, new_key, request_der
 
 DAY = 86_400
 COMMAND = """import sys; from fairlead_cli.main import main
@@ -83,8 +86,20 @@ def test_commands_at_once(beside: ThreadedServer, fairlead: Run) -> None:
     assert works(fairlead)
 
 
-def test_a_refusal_is_asked_about_once_an_hour(beside: ThreadedServer, fairlead: Run) -> None:
-    file = aged(beside, 11, invited=False)
+def test_a_certificate_that_was_meant_to_end_is_not_renewed(beside: ThreadedServer, fairlead: Run) -> None:
+    aged(beside, 11, invited=False)
+    assert (works(fairlead), renewals(beside)) == (True, 0)
+    request = people_pb2.RenewCertificateRequest(csr=request_der(new_key()))
+    with pytest.raises(Refused, match="meant to"):
+        run("", lambda client: client.call(client.people.RenewCertificate, request))
+
+
+def test_a_refusal_is_asked_about_once_an_hour(beside: ThreadedServer, fairlead: Run, monkeypatch) -> None:
+    def refuse(*_):
+        raise Refused("Not now.", "Later.")
+
+    monkeypatch.setattr("fairlead_controller.api.people.certify_person", refuse)
+    file = aged(beside, 11)
     assert works(fairlead)
     assert works(fairlead)
     assert renewals(beside) == 1

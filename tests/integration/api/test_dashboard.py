@@ -61,7 +61,7 @@ async def test_each_page_says_what_is_so_to_everybody(beside, fleet):
         "/nodes/gone-1": ["Nothing was heard", "is not reachable now"],
         "/clusters/lab": ["Revision 1", "anna", "none in 90 days"],
         "/clusters/lab/revisions?number=1": ["+kind: Cluster"],
-        "/events?kind=task-healthy": ["because: Place kubelet on lab-1", "because: Revision 1 of cluster lab"],
+        "/events?kind=task-healthy": ["after: Place kubelet on lab-1", "after: Revision 1 of cluster lab"],
         "/logs?container=shop&on=shop-1+gone-1": [f"started{FOREIGN}event: over", "gone-1 is not reachable now"],
         "/nodes/none": ["There is no node 'none'"],
         "/login": ["works once"],

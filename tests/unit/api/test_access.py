@@ -27,7 +27,7 @@ from fairlead.api.v1 import (
     web_pb2,
 )
 from fairlead_controller.api.access import RULES, check
-from fairlead_controller.api.audit import CHANGING
+from fairlead_controller.api.changing import CHANGING
 from fairlead_testing.manual import ROOT
 from fairlead_wire.errors import Denied
 from fairlead_wire.identity import Principal, Role

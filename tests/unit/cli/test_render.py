@@ -17,8 +17,8 @@ from fairlead_cli.render.plain import plain
 from fairlead_cli.render.plans import plan_text
 from fairlead_cli.render.progress import LiveDisplay, PlainDisplay, folded
 from fairlead_cli.render.tables import pairs, table
-from fairlead_cli.render.words import ahead, enum_word, iso_time, size, span
 from fairlead_wire.errors import Invalid, Problem
+from fairlead_wire.words import ahead, enum_word, iso_time, size, span
 
 CLAIM, PLACE, REPLACE, REMOVE, CONFIGURE = (
     clusters_pb2.MOVE_ACTION_CLAIM,

@@ -49,8 +49,8 @@ def test_client_and_reference_have_each_method_of_each_service() -> None:
 @pytest.mark.parametrize("now", [9e8, 1.8e9, 2_524_000_000, 4e9])
 def test_a_lifetime_is_what_cryptography_reads(now: float) -> None:
     """From 2050 on, times are written otherwise."""
-    chain = FleetAuthority(now).person("anna", Role.ADMIN).chain
+    chain = FleetAuthority(now).person("anna", Role.ADMIN, invited=True).chain
     read, life = x509.load_pem_x509_certificate(chain), lifetime(chain.decode())
-    assert life == (read.not_valid_before_utc.timestamp(), read.not_valid_after_utc.timestamp())
+    assert life == (read.not_valid_before_utc.timestamp(), read.not_valid_after_utc.timestamp(), True)
     assert [life.is_due(now + days * 86_400) for days in (9.9, 10.1)] == [False, True]
     assert all(lifetime(chain.decode()[:end]).ends in (math.inf, life.ends) for end in range(len(chain)))
