@@ -12,6 +12,7 @@ from typing import TypeVar
 from sqlalchemy import Engine, event
 from sqlmodel import Session
 
+from fairlead_controller.model.node import Node
 from fairlead_controller.store.engine import in_memory
 from fairlead_controller.store.faults import translated
 from fairlead_controller.store.mirror import Mirrors
@@ -73,6 +74,9 @@ class MemoryStore:
 
     async def read(self, work: Callable[[Repositories], T]) -> T:
         return self.now(work)
+
+    async def node(self, node_id: str) -> Node | None:
+        return await self.read(lambda repositories: repositories.nodes.get(node_id))
 
     async def write(self, work: Callable[[Repositories], T]) -> T:
         return self.now(work)

@@ -34,7 +34,7 @@ def peer_key_digest(context: Any) -> str:
 
 async def is_known_node(store: Store, node_id: str) -> bool:
     """Whether the node is enrolled and not revoked."""
-    node = await store.read(lambda repositories: repositories.nodes.get(node_id))
+    node = await store.node(node_id)
     return node is not None and not node.revoked
 
 
@@ -43,7 +43,7 @@ async def node_from_context(context: Any, store: Store) -> Node:
     caller = principal_from_context(context)
     if caller is None or caller.role is not Role.AGENT:
         raise Unidentified("This needs the certificate of an agent.", ENROL_AGAIN)
-    node = await store.read(lambda repositories: repositories.nodes.get(caller.name))
+    node = await store.node(caller.name)
     if node is None:
         raise Denied(f"No node {caller.name} is known to this controller.", ENROL_AGAIN)
     if node.revoked:

@@ -24,6 +24,9 @@ class SqlNodes(Repository):
     def get(self, node_id: str) -> Node | None:
         return self._nodes.values().get(node_id)
 
+    def by_id(self) -> Mapping[str, Node]:
+        return self._nodes.values()
+
     def by_name(self, name: str) -> Node | None:
         row = self._session.exec(select(NodeRow).where(NodeRow.name == name)).first()
         return None if row is None else _node(row)

@@ -267,6 +267,10 @@ class Store(Protocol):
         """Runs `work` over a consistent view."""
         ...
 
+    async def node(self, node_id: str) -> Node | None:
+        """As `nodes.get` in a `read`, mostly without a transaction: each call of an agent begins with it."""
+        ...
+
     async def write(self, work: Callable[[Repositories], T]) -> T:
         """Runs `work` in one transaction, alone; an exception undoes all of it."""
         ...

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import os
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
 from dataclasses import dataclass
@@ -14,12 +14,14 @@ from typing import TypeVar
 from sqlalchemy import Engine
 from sqlmodel import Session
 
+from fairlead_controller.model.node import Node
 from fairlead_controller.store import backup, migrate, seal
 from fairlead_controller.store.engine import DATABASE, READERS, reader, writer
 from fairlead_controller.store.faults import StorageFault, translated
 from fairlead_controller.store.keys import KeySource
 from fairlead_controller.store.lock import DataLock
-from fairlead_controller.store.mirror import Mirrors
+from fairlead_controller.store.mirror import Mirror, Mirrors
+from fairlead_controller.store.nodes import SqlNodes
 from fairlead_controller.store.port import Repositories
 from fairlead_controller.store.repositories import SqlRepositories
 from fairlead_controller.store.sealing import Sealer
@@ -50,6 +52,7 @@ class SqliteStore:
         self._sealer = sealer
         self._lock = lock
         self._mirrors = Mirrors()
+        self._nodes: Mapping[str, Node] = {}
         self._writing = ThreadPoolExecutor(1, "store-write")
         self._reading = ThreadPoolExecutor(READERS, "store-read")
 
@@ -88,6 +91,10 @@ class SqliteStore:
     async def read(self, work: Callable[[Repositories], T]) -> T:
         return await self._within(self._reading, self._engines.reading, work)
 
+    async def node(self, node_id: str) -> Node | None:
+        """As the newest commit left it: only who has the data alone changes nodes."""
+        return self._nodes.get(node_id) or await self.read(lambda repositories: repositories.nodes.get(node_id))
+
     async def write(self, work: Callable[[Repositories], T]) -> T:
         return await self._within(self._writing, self._engines.lasting, work)
 
@@ -118,7 +125,12 @@ class SqliteStore:
 
     def _perform(self, engine: Engine, work: Callable[[Repositories], T]) -> T:
         with translated(self._data), Session(engine) as session, session.begin():
-            return work(SqlRepositories(session, self._sealer, self._mirrors))
+            result = work(SqlRepositories(session, self._sealer, self._mirrors))
+            if engine is self._engines.reading or self._lock is None:
+                return result
+            nodes = SqlNodes(session, Mirror(session, self._mirrors)).by_id()
+        self._nodes = nodes
+        return result
 
 
 def _locked(data: Path, undo: ExitStack) -> DataLock:

@@ -7,6 +7,7 @@ from collections.abc import Callable
 from dataclasses import dataclass, field
 from typing import Protocol, TypeVar
 
+from fairlead_controller.model.node import Node
 from fairlead_controller.model.operation import Operation, OperationState
 from fairlead_controller.store.faults import StorageFault
 from fairlead_controller.store.port import Repositories
@@ -101,6 +102,9 @@ class StoreHandle:
         await asyncio.sleep(self.database.turn(self.delay()))
         self.process.check()
         return self.database.now(work)
+
+    async def node(self, node_id: str) -> Node | None:
+        return await self.read(lambda repositories: repositories.nodes.get(node_id))
 
     async def write(self, work: Callable[[Repositories], T]) -> T:
         await asyncio.sleep(self.database.turn(self.delay()))

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import threading
 from collections.abc import Callable
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
@@ -90,3 +91,17 @@ def test_what_stored_assignments_have_in_common_is_kept_once() -> None:
     assert [one, other] == written
     assert one.tasks[0] is other.tasks[0]
     assert one.files[0] is other.files[0]
+
+
+async def test_who_calls_is_known_without_a_statement_and_revoked_at_once(data: Path, key: KeySource) -> None:
+    store = SqliteStore.create(data, key)
+    await store.write(enrol(1))
+    with pytest.raises(ZeroDivisionError):
+        await store.write(lambda r: (r.nodes.remove(node(1).id), 1 / 0))
+    with statements() as said:
+        assert (await store.node(node(1).id), said) == (node(1), [])
+    await store.write(lambda r: r.nodes.put(replace(node(1), revoked=True)))
+    assert await store.node(node(1).id) == replace(node(1), revoked=True)
+    await store.write(lambda r: r.nodes.remove(node(1).id))
+    assert await store.node(node(1).id) is None
+    await store.close()
