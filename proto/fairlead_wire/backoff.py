@@ -35,11 +35,14 @@ class SessionPauses:
     def __init__(self, random: Callable[[], float]) -> None:
         self._random, self._delays = random, delays(random)
         self._brief, self._spread = 0, 0.0
+        self.patience = 0.0
+        """Seconds that a welcome may take longer than usual: the whole fleet may be ahead in the queue."""
 
     def after_session(self, lasted: float, spread: float) -> float:
         """`spread`: the seconds that its welcome named."""
         self._brief = 0 if lasted >= _LASTING_SECONDS else min(self._brief + 1, _MOST_BRIEF)
         self._delays, self._spread = islice(delays(self._random), self._brief, None), min(spread, LAST_SECONDS)
+        self.patience = self._spread
         return next(self._delays)
 
     def after_failure(self) -> float:

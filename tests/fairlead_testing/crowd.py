@@ -18,6 +18,7 @@ import grpc
 from cryptography import x509
 
 from fairlead.agent.v1 import session_pb2
+from fairlead_agent.session.session import WELCOME_SECONDS
 from fairlead_controller.model.fleet import FLEET
 from fairlead_controller.pki.authority import node_certificate
 from fairlead_controller.pki.signing import Stamp
@@ -33,6 +34,8 @@ from fairlead_wire.usage import DOCKER, Disk, Usage
 
 ZONES = 3
 GIB = 2**30
+AT_ONCE = 100
+_LONG_SECONDS = 300.0
 
 
 @dataclass
@@ -47,15 +50,20 @@ class Member(FakeAgent):
     sources_at: float = 0.0
     assigned_at: float = 0.0
 
-    async def stay(self, after: float = 0.0) -> None:
-        """One session after the other, until it is cancelled."""
-        pauses = SessionPauses(random.random)
+    async def stay(self, turn: asyncio.Lock) -> None:
+        """One session after the other, until it is cancelled. `turn` lets one dial at a time: thousands in one step of
+        the loop would make the whole crowd miss its deadlines, which servers of their own would not."""
+        pauses, after = SessionPauses(random.random), 0.0
         while True:
             await asyncio.sleep(after)
+            async with turn:
+                await asyncio.sleep(0)
             welcome = None
             with suppress(grpc.RpcError, TimeoutError, EOFError, asyncio.InvalidStateError, asyncio.CancelledError):
                 async with self.session() as session:
-                    welcome = await session.hello(self.facts)
+                    session.deadline = _LONG_SECONDS
+                    async with asyncio.timeout(WELCOME_SECONDS + pauses.patience):
+                        welcome = await session.hello(self.facts)
                     await self._live(session, welcome.heartbeat_ms / 1000)
             if is_cancelled():
                 raise asyncio.CancelledError
@@ -118,11 +126,15 @@ def _enrol(repositories: Repositories, number: int, cluster: str) -> Member:
 
 
 @asynccontextmanager
-async def present(members: Sequence[Member], within: float = 0.0) -> AsyncIterator[None]:
-    """They connect, one after the other `within` so many seconds; the block begins when all are in."""
-    tasks = [asyncio.create_task(each.stay(within * place / len(members))) for place, each in enumerate(members)]
+async def present(members: Sequence[Member]) -> AsyncIterator[None]:
+    """They connect, a hundred at a time; the block begins when all are in."""
+    turn = asyncio.Lock()
+    tasks: list[asyncio.Task[None]] = []
     try:
-        await until_all(members, lambda member: member.is_in and member.sources_at > 0, within + 60)
+        for first in range(0, len(members), AT_ONCE):
+            some = members[first : first + AT_ONCE]
+            tasks += [asyncio.create_task(member.stay(turn)) for member in some]
+            await until_all(some, lambda member: member.is_in and member.sources_at > 0)
         yield
     finally:
         for task in tasks:

@@ -57,6 +57,7 @@ class FakeSession:
     sequence: int = 0
     sources: list[images_pb2.ImageSources] = field(default_factory=list)
     """What it was told of images, the newest last."""
+    deadline: float = DEADLINE
     _writing: asyncio.Lock = field(default_factory=asyncio.Lock)
 
     async def hello(self, facts: Facts, generation: int = 0, revision: int | None = None) -> session_pb2.Welcome:
@@ -72,7 +73,7 @@ class FakeSession:
         return (await self.receive()).welcome
 
     async def send(self, message: session_pb2.SessionRequest) -> None:
-        async with asyncio.timeout(DEADLINE), self._writing:
+        async with asyncio.timeout(self.deadline), self._writing:
             await self.call.write(message)
 
     async def receive(self) -> session_pb2.SessionResponse:
@@ -97,7 +98,7 @@ class FakeSession:
         return message.image_sources  # type: ignore[no-any-return]
 
     async def _next(self) -> Any:
-        async with asyncio.timeout(DEADLINE):
+        async with asyncio.timeout(self.deadline):
             return await self.call.read()
 
     async def assignment(self) -> session_pb2.Assignment:

@@ -50,7 +50,8 @@ class Connection:
         dial: Callable[[str, Credentials], grpc.aio.Channel] = open_channel,
     ) -> None:
         self._enrolment, self._renewer, self._outbox, self._services = enrolment, renewer, outbox, services
-        self._greeting, self._random, self._welcome_seconds, self._dial = greeting, random, welcome_seconds, dial
+        self._greeting, self._welcome_seconds, self._dial = greeting, welcome_seconds, dial
+        self._pauses = SessionPauses(random)
         self._channel: grpc.aio.Channel | None = None
         self._membership = Membership(enrolment)
         self._said, self._disowned = "", False
@@ -59,7 +60,7 @@ class Connection:
         """Until it is cancelled. Back-off with full jitter, which starts anew after each session that lasted."""
         identity = await self._membership.identity(self._enrolment.store.load(), disowned=False)
         time = asyncio.get_running_loop().time
-        pauses, turn = SessionPauses(self._random), 0
+        pauses, turn = self._pauses, 0
         while True:
             self._disowned, began = False, time()
             session, identity = await self._one_session(identity, self._endpoint(identity, turn), upkeep)
@@ -108,7 +109,7 @@ class Connection:
             async with AsyncExitStack() as stack:
                 control = await stack.enter_async_context(self._dial(endpoint, identity.credentials))
                 bulk = await stack.enter_async_context(self._dial(endpoint, identity.credentials))
-                welcoming = self._welcome_seconds, self._membership.confirmed
+                welcoming = self._welcome_seconds + self._pauses.patience, self._membership.confirmed
                 session = Session(control, bulk, upkeep, self._outbox, self._services, *welcoming)
                 identity = await self._until_end(session, greeting, identity, control)
         except grpc.RpcError as error:

@@ -32,6 +32,21 @@ async def test_who_asks_together_is_answered_together_unless_it_gave_up() -> Non
     assert (set(await asyncio.gather(*asking)), sizes) == ({4}, [MOST, 2])
 
 
+def test_a_steady_stream_is_gathered_and_the_first_wait_for_nothing() -> None:
+    sizes: list[int] = []
+
+    async def main() -> None:
+        batches = _dividing(sizes)
+        async with asyncio.TaskGroup() as asking:
+            for _ in range(1000):
+                asking.create_task(batches.ask(1))
+                await asyncio.sleep(0.005)
+
+    virtually(main())
+    assert (sizes[:10], sum(sizes)) == ([1] * 10, 1000)
+    assert len(sizes) < 130
+
+
 async def test_the_fault_of_one_fails_no_other() -> None:
     first, second, third = await asyncio.gather(*map(_dividing([]).ask, (1, 0, 2)), return_exceptions=True)
     assert (first, type(second), third) == (12, ZeroDivisionError, 6)

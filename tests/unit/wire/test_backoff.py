@@ -23,3 +23,4 @@ def test_a_large_fleet_tries_once_at_once_and_then_spreads_out() -> None:
     for agents, bounds in ((0, [0.5, 1, 2]), (100, [0.5, 1, 2]), (5000, [0.5, 25, 30])):
         pauses = SessionPauses(lambda: 1.0)
         assert [pauses.after_session(60, spread_for(agents)), pauses.after_failure(), pauses.after_failure()] == bounds
+        assert pauses.patience == agents / 200
