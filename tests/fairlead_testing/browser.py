@@ -79,3 +79,11 @@ async def check_usable(page):
             colours,
         )
         assert await page.evaluate("document.documentElement.scrollWidth") <= width, (page.url, width)
+
+
+async def weigh_page(page):
+    """Bytes on the wire for it and all that it loads, to a browser that has nothing yet."""
+    await page.route("/nothing", lambda route: route.abort())  # any route switches the cache off
+    await page.reload()
+    await is_live(page)
+    return sum(await page.evaluate("performance.getEntries().map(entry => entry.transferSize ?? 0)"))

@@ -91,7 +91,9 @@ def members(snapshot: Snapshot) -> list[tuple[Claim, Node]]:
     return sorted(pairs, key=lambda pair: (pair[0].role is not NodeRole.CONTROL_PLANE, pair[1].name))
 
 
-async def view_cluster(parts: Parts, cluster: Cluster, last_seen: Mapping[str, float] | None = None) -> View | None:
+async def view_cluster(
+    parts: Parts, cluster: Cluster, last_seen: Mapping[str, float] | None = None, before: Look | None = None
+) -> View | None:
     """None if it was deleted since."""
     revision, snapshots = await parts.store.read(
         lambda stored: (
@@ -103,7 +105,7 @@ async def view_cluster(parts: Parts, cluster: Cluster, last_seen: Mapping[str, f
         return None
     # An earlier cluster may have had this name.
     made = max((event.at for event in snapshots if event.at >= revision.first_accepted_at), default=0.0)
-    return View(await look(parts, cluster, last_seen), revision, made)
+    return View(await look(parts, cluster, last_seen, before), revision, made)
 
 
 def list_components(node: str, held: Assignment, observed: Observed) -> Iterator[clusters_pb2.ComponentStatus]:

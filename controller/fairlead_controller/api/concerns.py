@@ -22,12 +22,16 @@ class Look:
     concerns: tuple[Concern, ...]
 
 
-async def look(parts: Parts, cluster: Cluster, last_seen: Mapping[str, float] | None = None) -> Look:
-    """`last_seen`: as it is stored, from who looks at many clusters."""
+async def look(
+    parts: Parts, cluster: Cluster, last_seen: Mapping[str, float] | None = None, before: Look | None = None
+) -> Look:
+    """For who looks often: `last_seen` as it is stored, and the look `before`, which is given back if it holds."""
     newest = await parts.store.read(lambda repositories: newest_operation(repositories, cluster.name))
     if last_seen is None:
         last_seen = await parts.store.read(lambda repositories: repositories.nodes.last_seen())
     snapshot = await parts.reconciler.snapshot(cluster)
+    if before is not None and (before.newest, vars(before.snapshot)) == (newest, vars(snapshot)):
+        return before
     found = concerns(snapshot, newest, {**last_seen, **parts.sessions.last_seen()})
     return Look(snapshot, newest, found)
 

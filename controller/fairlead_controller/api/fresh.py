@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import time
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import suppress
 from typing import Generic, TypeVar
@@ -17,8 +18,8 @@ REST_SECONDS = 0.2
 
 
 class Fresh(Generic[T]):
-    """`make` runs in the task of whoever asks first. Between two beginnings lies `thrift` times what the first took:
-    the same loop serves the agents."""
+    """`make` runs in the task of whoever asks first. Between two beginnings lies `thrift` times the processor time
+    of the first: the same loop serves the agents."""
 
     def __init__(self, feed: Feed, make: Callable[[], Awaitable[T]], topic: str = "events", thrift: float = 0) -> None:
         self._feed, self._make, self._topic, self._thrift = feed, make, topic, thrift
@@ -32,10 +33,12 @@ class Fresh(Generic[T]):
         async with self._alone:
             if self._version < needed or now() >= self._good_until:
                 await asyncio.sleep(self._rests_until - now())
-                version, began = self._feed.version(self._topic), now()
+                version, began, used = self._feed.version(self._topic), now(), time.thread_time()
                 self._value = await self._make()
                 self._version, self._good_until = version, now() + LASTS_SECONDS
-                self._rests_until = began + min(max(REST_SECONDS, self._thrift * (now() - began)), LASTS_SECONDS)
+                self._rests_until = began + min(
+                    max(REST_SECONDS, self._thrift * (time.thread_time() - used)), LASTS_SECONDS
+                )
             return self._value
 
     async def follow(self) -> AsyncIterator[T]:

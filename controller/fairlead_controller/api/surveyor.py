@@ -6,6 +6,7 @@ from collections.abc import Iterable, Mapping, Sequence
 
 from fairlead.api.v1 import fleet_pb2, nodes_pb2
 from fairlead_controller.api.cluster_view import healths, judge_health, view_cluster
+from fairlead_controller.api.concerns import Look
 from fairlead_controller.api.fresh import Fresh
 from fairlead_controller.api.messages import concern_message, node_message, operation_message
 from fairlead_controller.api.parts import Parts
@@ -28,6 +29,8 @@ class Surveyor:
     def __init__(self, parts: Parts) -> None:
         self._parts = parts
         self._nodes = Remembered(_survey_node)
+        self._clusters = Remembered(lambda view: (view.heading(), healths(view.look)))
+        self._looks: Mapping[str, Look] = {}
         self.fresh = Fresh(parts.feed, self.look, thrift=5)
 
     async def look(self) -> Survey:
@@ -35,8 +38,11 @@ class Surveyor:
         clusters, nodes, claims, stored_seen = await parts.store.read(
             lambda stored: (stored.clusters.all(), stored.nodes.all(), stored.claims.all(), stored.nodes.last_seen())
         )
-        views = [view for cluster in clusters if (view := await view_cluster(parts, cluster, stored_seen))]
-        health = {node_id: how for view in views for node_id, how in healths(view.look).items()}
+        viewed = [await view_cluster(parts, each, stored_seen, self._looks.get(each.name)) for each in clusters]
+        views = {view.snapshot.cluster.name: view for view in viewed if view}
+        self._looks = looks = {name: view.look for name, view in views.items()}
+        judged = self._clusters.each("", ((name, (view,)) for name, view in views.items())).values()
+        health = {node_id: how for _, of_nodes in judged for node_id, how in of_nodes.items()}
         places, connected = {claim.node_id: claim for claim in claims}, parts.sessions.connected()
         nodes, heard = tuple(node for node in nodes if not node.revoked), parts.sessions.last_seen()
         away = {
@@ -50,14 +56,14 @@ class Surveyor:
             for node in nodes
         )
         surveyed = self._nodes.each("", inputs)
-        found = [(view.snapshot.cluster.name, concern) for view in views for concern in view.look.concerns]
+        found = [(name, concern) for name, now in looks.items() for concern in now.concerns]
         found += [each for _, warnings in surveyed.values() for each in warnings]
         free_away = [node for node in nodes if node.id in away and node.id not in places]
         found += [("", concern) for concern in await self._of_fleet(free_away, away)]
-        newest = filter(None, (view.look.newest for view in views))
+        newest = filter(None, (now.newest for now in looks.values()))
         return Survey(
             {name: message for name, (message, _) in surveyed.items()},
-            [view.heading() for view in views],
+            [heading for heading, _ in judged],
             [concern_message(concern, cluster) for cluster, concern in sorted(found, key=lambda each: each[1].warning)],
             [await self._summarise(each) for each in newest if each.state is OperationState.RUNNING],
         )

@@ -12,7 +12,7 @@ from playwright.async_api import expect
 from fairlead.api.v1 import docker_pb2
 from fairlead_cli import contexts
 from fairlead_controller.model.event import Event
-from fairlead_testing.browser import check_usable, is_live, signed_in, web_command
+from fairlead_testing.browser import check_usable, is_live, signed_in, web_command, weigh_page
 from fairlead_testing.docker_agent import docker_agent, silent_node
 from fairlead_testing.docker_answers import endless_log
 from fairlead_testing.planning import node
@@ -105,8 +105,8 @@ async def test_a_thousand_nodes_are_small_and_go_by_keyboard(beside):
     async with web_command("test") as link, signed_in(link) as page:
         await expect(page.locator(".tiles a")).to_have_count(1000)
         await expect(page.locator("#troubles li")).to_have_count(1)
-        sizes = await page.evaluate("performance.getEntries().map(entry => entry.encodedBodySize ?? 0)")
-        assert 5_000 < sum(sizes) < 60_000
+        size = await weigh_page(page)
+        assert 5_000 < size < 60_000
         await page.keyboard.type("/rack=1")
         await expect(page.locator("#peek")).to_have_text("40 nodes found")
         for key in ("Escape", "Tab", "ArrowRight", "ArrowDown", "ArrowRight", "ArrowUp"):
