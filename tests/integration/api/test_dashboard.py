@@ -150,3 +150,16 @@ async def test_an_open_log_ends_with_its_session(beside, fairlead, fleet):
         await page.get_by_role("button").click()
         await expect(page.locator("main")).to_contain_text("used already")
     assert "ReadLogs nodes/shop-1 container=shop" in (await asyncio.to_thread(fairlead, "audit", "ls")).out
+
+
+async def test_a_code_lasts_a_minute_and_a_session_twelve_hours(beside):
+    async with web_command("test") as link, web_command("test") as late, signed_in(link) as page:
+        beside.server.ahead = 61
+        place, _, code = late.partition("#")
+        assert (
+            await page.request.post(place, form={"code": code}, headers={"sec-fetch-site": "same-origin"})
+        ).status == 403
+        for hours, heading in ((11.9, "No node yet"), (12, "Sign in")):
+            beside.server.ahead = hours * 3600
+            await page.reload()
+            await expect(page.locator("h1")).to_have_text(heading)

@@ -4,15 +4,19 @@ from __future__ import annotations
 
 import io
 import json
+import re
 import struct
 import subprocess
+from importlib.metadata import distribution
 from pathlib import Path
 
 import pytest
 
 from fairlead_cli.bundle.document import UNKNOWN, Part
 from fairlead_cli.bundle.licences import debian, go_info, go_table, python_dists, spdx
+from fairlead_cli.images.python_files import runtime_lock
 from fairlead_testing import small_bundle
+from fairlead_testing.manual import ROOT
 
 MIT = """Permission is hereby granted, free of charge, to any person obtaining a copy of this software and
 associated documentation files … The above copyright notice and this permission notice shall be included in all
@@ -202,3 +206,12 @@ def test_a_trimmed_module_is_listed_and_a_folder_of_ours_is_not() -> None:
     trimmed = "mod\texample.com/tool\tv1.2.0\n=>\t./_instead/tool\t(devel)\t\n\n"
     ours = f"dep\texample.com/ext\t{go_info.UNPUBLISHED}\n=>\t./_instead/ext\t(devel)\t\n"
     assert list(go_info.modules(trimmed + ours)) == [go_info.Module("example.com/tool", "v1.2.0")]
+
+
+def test_each_library_of_the_images_has_a_known_licence() -> None:
+    names = re.findall(r"^([\w-]+)==\S+ \\$", runtime_lock(ROOT), re.MULTILINE)
+    assert {"starlette", "uvicorn", "jinja2", "prometheus-client"} <= set(names)
+    assert "textual" not in names
+    assert [
+        name for name in names if python_dists.part(distribution(name).read_text("METADATA")).licence == UNKNOWN
+    ] == []

@@ -122,3 +122,12 @@ def test_a_backup_of_it_can_be_restored(tmp_path: Path) -> None:
     before, after = columns(tmp_path), columns(data)
     for place in (("node", "id"), ("claim", "node_id"), ("assignment", "sealed"), ("revision", "spec_yaml")):
         assert after[place] == before[place] != []
+
+
+async def test_who_applied_a_revision_is_taken_from_the_events() -> None:
+    store = open_in_memory()
+    [event, *_] = (
+        each for each in store.now(lambda stored: stored.events.page(limit=1000)) if each.kind == "revision-accepted"
+    )
+    assert store.now(lambda stored: stored.clusters.revision(event.cluster, 1)).principal == event.principal != ""
+    await store.close()
