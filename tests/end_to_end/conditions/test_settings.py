@@ -86,10 +86,13 @@ def test_a_node_takes_no_more_pods_than_its_range_has_addresses(servers: BareSer
     allowed = int(servers.kubectl("get", "node", worker, "-o=jsonpath={.status.allocatable.pods}"))
     assert 8 <= allowed < 16
     wait_for_account(servers.kubectl)
-    servers.kubectl("create", "-f", "-", stdin=json.dumps(many(worker, allowed + 1)))
+    there = partial(servers.kubectl, "get", "pods", "-A", f"--field-selector=spec.nodeName={worker}", "-o=name")
+    room = allowed - len(there().split())  # an add-on's pod may be there
+    servers.kubectl("create", "-f", "-", stdin=json.dumps(many(worker, room + 1)))
     phases = partial(servers.kubectl, "get", "pods", "-o=jsonpath={.items[*].status.phase}")
-    expected = ["Pending", *["Running"] * allowed]
+    expected = ["Pending", *["Running"] * room]
     until(lambda: sorted(phases().split()) == expected, what="all but one run", timeout=180, advice=phases)
+    assert len(there().split()) == allowed
     servers.kubectl("delete", "deployment", "many", "--timeout=60s", timeout=70)
 
 
