@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 from collections.abc import AsyncGenerator, Mapping
 from contextlib import AsyncExitStack, aclosing
 from typing import Any
@@ -34,11 +33,8 @@ async def attach(call: Call, target: docker_pb2.AttachTarget) -> AsyncGenerator[
         if target.start:
             await call.do(start_request(found["Id"]))
         yield Response(terminal=terminal)
-        resize = resizer(call, path)
-        sizing = asyncio.ensure_future(resize(target.size))
-        stack.callback(sizing.cancel)
-        dialogue = Dialogue(stream, call.more, resize, stdin=target.stdin, terminal=terminal)
-        async with aclosing(dialogue.output()) as output:
+        dialogue = Dialogue(stream, call.more, resizer(call, path), stdin=target.stdin, terminal=terminal)
+        async with aclosing(dialogue.output(target.size)) as output:
             async for block in output:
                 yield Response(data=block)
         if not (terminal and dialogue.detached and await _runs(call, path)):

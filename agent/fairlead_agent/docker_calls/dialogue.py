@@ -32,15 +32,18 @@ class Dialogue:
         self, stream: EngineStream, input: AsyncIterator[Any], resize: Resize, *, stdin: bool, terminal: bool
     ) -> None:
         self._stream, self._input, self._resize = stream, input, resize
-        self._stdin, self._ends = stdin, stdin and not terminal
+        self._stdin, self._terminal = stdin, terminal
         self._last = b""
         self._wrong: FairleadError | None = None
         self.detached = False
         """Whether the client said that it lets go."""
 
-    async def output(self) -> AsyncGenerator[bytes, None]:
-        """What comes out, while what comes in is passed on. Raises FairleadError for a frame that can't be read."""
-        feeding = asyncio.create_task(self._feed())
+    async def output(self, size: docker_pb2.TerminalSize) -> AsyncGenerator[bytes, None]:
+        """What comes out, while what comes in is passed on. Raises FairleadError for a frame that can't be read.
+
+        A terminal has its first `size` before any key, or any later size, gets there.
+        """
+        feeding = asyncio.create_task(self._feed(size))
         try:
             while block := await self._stream.read():
                 yield block
@@ -50,9 +53,11 @@ class Dialogue:
             feeding.cancel()
             await asyncio.gather(feeding, return_exceptions=True)
 
-    async def _feed(self) -> None:
+    async def _feed(self, size: docker_pb2.TerminalSize) -> None:
         """A program that has ended, or takes no input, is no failure: how it ended is told at the end."""
         try:
+            if self._terminal:
+                await self._resize(size)
             async for request in self._input:
                 match request.WhichOneof("frame"):
                     case "data" if self._stdin:
@@ -62,7 +67,7 @@ class Dialogue:
                         await self._resize(request.size)
                     case "end":
                         break
-            if self._ends:
+            if self._stdin and not self._terminal:
                 self._stream.end()
         except OSError:
             return

@@ -38,12 +38,8 @@ async def execute(call: Call, target: docker_pb2.ExecTarget) -> AsyncGenerator[R
     async with AsyncExitStack() as stack:
         stream = await stack.enter_async_context(await call.engine.open(start))
         yield Response(terminal=target.terminal)
-        resize = resizer(call, path)
-        if target.terminal:
-            sizing = asyncio.ensure_future(resize(target.size))
-            stack.callback(sizing.cancel)
-        dialogue = Dialogue(stream, call.more, resize, stdin=target.stdin, terminal=target.terminal)
-        async with aclosing(dialogue.output()) as output:
+        dialogue = Dialogue(stream, call.more, resizer(call, path), stdin=target.stdin, terminal=target.terminal)
+        async with aclosing(dialogue.output(target.size)) as output:
             async for block in output:
                 yield Response(data=block)
         may_run_on = target.terminal and dialogue.detached
