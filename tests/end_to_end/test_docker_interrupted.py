@@ -47,7 +47,9 @@ COMMANDS = {
 
 @pytest.fixture(scope="module")
 def faults(docker_lab: RunningLab) -> FaultLab:
-    return FaultLab(docker_lab.lab)
+    made = FaultLab(docker_lab.lab)
+    made.components -= {"network-policies"}  # this lab has no add-ons
+    return made
 
 
 @pytest.fixture(autouse=True)
