@@ -4,11 +4,12 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable, Mapping
+from math import inf
 from types import MappingProxyType
 
 STALL_SECONDS = 1.0
 """A timer that is later than this says that the controller itself stood still: heartbeats may be waiting to be read."""
-CATCH_UP_SECONDS = 5.0
+CATCH_UP_SECONDS = 10.0
 
 
 class Presence:
@@ -20,6 +21,7 @@ class Presence:
         self._timers: dict[str, asyncio.TimerHandle] = {}
         self._seen: dict[str, float] = {}
         self._present: frozenset[str] | None = None
+        self._caught_up_at = -inf
 
     def heard(self, node_id: str, within: float) -> None:
         """A message came; the next is due `within` seconds."""
@@ -57,10 +59,12 @@ class Presence:
 
     def _check(self, node_id: str, excused: bool = False) -> None:
         loop = asyncio.get_running_loop()
+        if loop.time() > self._timers[node_id].when() + STALL_SECONDS:
+            self._caught_up_at = loop.time() + CATCH_UP_SECONDS
         if self._due[node_id] > loop.time():
             self._timers[node_id] = loop.call_at(self._due[node_id], self._check, node_id)
             return
-        if not excused and loop.time() > self._timers[node_id].when() + STALL_SECONDS:
+        if not excused and loop.time() < self._caught_up_at:
             self._timers[node_id] = loop.call_later(CATCH_UP_SECONDS, self._check, node_id, True)
             return
         del self._timers[node_id]

@@ -71,14 +71,14 @@ def test_a_controller_that_stood_still_loses_only_who_stays_silent() -> None:
     async def main() -> None:
         loop, lost = cast(VirtualLoop, asyncio.get_running_loop()), list[str]()
         presence = Presence(loop.time, lost.append)
-        presence.heard("well", 15)
+        presence.heard("well", 20.5)
         presence.heard("dead", 15)
         before = presence.present()
         loop.moment += 20
         await asyncio.sleep(1)
         presence.heard("well", 15)
         assert presence.present() is before
-        await asyncio.sleep(5)
+        await asyncio.sleep(10)
         assert (lost, presence.present()) == (["dead"], {"well"})
 
     virtually(main())
