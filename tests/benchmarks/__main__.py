@@ -18,6 +18,7 @@ from benchmarks import (
     footprint,
     lab_again,
     machine,
+    many_agents,
     planning,
     private_cloud,
     recovery,
@@ -35,6 +36,7 @@ ALONE: Mapping[str, Callable[[], list[Figure]]] = {
     "cloud": private_cloud.figures,
     "distribution": distribution.figures,
     "five": bring_up.figures_of_five,
+    "agents": many_agents.figures,
 }
 WHEN_NAMED: Mapping[str, Callable[[], list[Figure]]] = {"kind": beside_kind.figures}
 """Needs what few machines have, so that `make bench` leaves it out."""

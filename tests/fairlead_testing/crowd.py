@@ -10,7 +10,7 @@ import os
 import random
 import time
 from collections.abc import AsyncIterator, Callable, Sequence
-from contextlib import asynccontextmanager, suppress
+from contextlib import AsyncExitStack, asynccontextmanager, suppress
 from dataclasses import dataclass, replace
 from itertools import count
 
@@ -50,17 +50,18 @@ class Member(FakeAgent):
     sources_at: float = 0.0
     assigned_at: float = 0.0
 
-    async def stay(self, turn: asyncio.Lock) -> None:
-        """One session after the other, until it is cancelled. `turn` lets one dial at a time: thousands in one step of
-        the loop would make the whole crowd miss its deadlines, which servers of their own would not."""
+    async def stay(self, dialling: asyncio.Semaphore) -> None:
+        """One session after the other, until it is cancelled. `dialling` bounds the handshakes: behind thousands
+        the crowd would miss its own deadlines, which agents on servers of their own would not."""
         pauses, after = SessionPauses(random.random), 0.0
         while True:
             await asyncio.sleep(after)
-            async with turn:
-                await asyncio.sleep(0)
             welcome = None
             with suppress(grpc.RpcError, TimeoutError, EOFError, asyncio.InvalidStateError, asyncio.CancelledError):
-                async with self.session() as session:
+                async with AsyncExitStack() as stack:
+                    async with dialling, asyncio.timeout(WELCOME_SECONDS):
+                        session = await stack.enter_async_context(self.session())
+                        await session.call.wait_for_connection()
                     session.deadline = _LONG_SECONDS
                     async with asyncio.timeout(WELCOME_SECONDS + pauses.patience):
                         welcome = await session.hello(self.facts)
@@ -128,12 +129,12 @@ def _enrol(repositories: Repositories, number: int, cluster: str) -> Member:
 @asynccontextmanager
 async def present(members: Sequence[Member]) -> AsyncIterator[None]:
     """They connect, a hundred at a time; the block begins when all are in."""
-    turn = asyncio.Lock()
+    dialling = asyncio.Semaphore(AT_ONCE)
     tasks: list[asyncio.Task[None]] = []
     try:
         for first in range(0, len(members), AT_ONCE):
             some = members[first : first + AT_ONCE]
-            tasks += [asyncio.create_task(member.stay(turn)) for member in some]
+            tasks += [asyncio.create_task(member.stay(dialling)) for member in some]
             await until_all(some, lambda member: member.is_in and member.sources_at > 0)
         yield
     finally:
