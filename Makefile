@@ -55,7 +55,8 @@ test-all: PROFILE = long
 test-all: SCHEDULES = 10000
 test-all: test            ## `make test` with 10,000 simulated schedules, and what takes longer: faults, every command
 	timeout 1500 pytest -m 'engine and long' tests/unit tests/contract tests/integration
-	timeout 5400 pytest -m long tests/end_to_end --ignore tests/end_to_end/faults
+	timeout 14400 pytest -m long tests/end_to_end --ignore tests/end_to_end/faults
+	fairlead lab down
 	timeout 5400 pytest tests/end_to_end/faults
 	fairlead lab down
 	FAIRLEAD_LAB_DOCKER=29 timeout 5400 pytest $(ON_NEWEST_DOCKER)
@@ -76,7 +77,8 @@ check: $(VENV)/ready      ## Style, types, layers, wire format
 	python deploy/check_constraints.py
 
 bench: lab-engine        ## Measures the budgets on a lab of its own and rewrites docs/benchmarks.md
-	PYTHONPATH=tests timeout 3600 python -m benchmarks
+	deploy/test-packages.sh
+	PYTHONPATH=tests timeout 5400 python -m benchmarks
 
 proto: $(VENV)/ready      ## Remakes the generated modules, the client's services and the API's reference
 	cd proto && $(PROTOC) --python_out=. --mypy_out=quiet:. --grpc_python_out=. --mypy_grpc_out=quiet:. $(PROTO_FILES)

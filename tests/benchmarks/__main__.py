@@ -1,4 +1,4 @@
-"""`make bench`: measures every budget and writes the table into docs/benchmarks.md. Takes about half an hour.
+"""`make bench`: measures every budget and writes the table into docs/benchmarks.md. Takes about 45 minutes.
 
 `python -m benchmarks planning commands` measures only these and writes nothing.
 `kind` is measured only when it is named.
@@ -13,6 +13,7 @@ from benchmarks import (
     beside_kind,
     bring_up,
     commands,
+    dashboard,
     distribution,
     docker_calls,
     footprint,
@@ -37,6 +38,7 @@ ALONE: Mapping[str, Callable[[], list[Figure]]] = {
     "distribution": distribution.figures,
     "five": bring_up.figures_of_five,
     "agents": many_agents.figures,
+    "dashboard": dashboard.figures,
 }
 WHEN_NAMED: Mapping[str, Callable[[], list[Figure]]] = {"kind": beside_kind.figures}
 """Needs what few machines have, so that `make bench` leaves it out."""

@@ -58,14 +58,14 @@ async def _of_fleets(fleets: Iterable[str]) -> list[Figure]:
             tempfile.TemporaryDirectory() as folder,
             closing(await asyncio.to_thread(ServedController, Path(folder))) as controller,
         ):
-            async for figure in (await _prepared(controller, fleet)).figures():
+            async for figure in (await prepare_fleet(controller, fleet)).figures():
                 remark = "; ".join(filter(None, (figure.remark, f"load {os.getloadavg()[0]:.1f}")))
                 found.append(replace(figure, name=f"{fleet} agents: {figure.name}", remark=remark))
                 print(f"   {found[-1].row}", flush=True)
     return found
 
 
-async def _prepared(controller: ServedController, fleet: str) -> _Run:
+async def prepare_fleet(controller: ServedController, fleet: str) -> Run:
     times, _, size = fleet.removesuffix("-old").rpartition("x")
     clusters = [f"c{number}" for number in range(int(times or 0))]
     meant_for = [name for name in clusters or [""] for _ in range(int(size))]
@@ -74,11 +74,11 @@ async def _prepared(controller: ServedController, fleet: str) -> _Run:
     await store.close()
     for member in members:
         member.spreads = not fleet.endswith("-old")
-    return _Run(controller, members, clusters)
+    return Run(controller, members, clusters)
 
 
 @dataclass
-class _Run:
+class Run:
     controller: ServedController
     members: Sequence[Member]
     clusters: Sequence[str]
@@ -90,11 +90,11 @@ class _Run:
         async with present(self.members):
             yield Figure("connecting, ms of a core each", "ms", 0, (1000 * (self._used() - used) / size,))
             if self.clusters:
-                yield await self._apply("all have their first assignment, p99", 0, ZONE)
-            yield Figure("at rest", "% of a core", 60, tuple([await self._rest() for _ in range(REPEATS)]))
+                yield await self.apply_zone("all have their first assignment, p99", 0, ZONE)
+            yield Figure("at rest", "% of a core", 60, tuple([await self.measure_share() for _ in range(REPEATS)]))
             yield await self._mirrors()
             if self.clusters:
-                yield await self._apply("a DNS record to all, p99", 2, f"{ZONE}new 3600 IN A 10.9.8.6\n")
+                yield await self.apply_zone("a DNS record to all, p99", 2, f"{ZONE}new 3600 IN A 10.9.8.6\n")
             yield self._memory("memory each", empty)
             yield await self._restart()
             await asyncio.sleep(LOST_SECONDS)
@@ -103,7 +103,7 @@ class _Run:
             lost = self._count("event WHERE kind = 'node-unreachable'")
             yield Figure("lost in the whole run", "", 0, (lost,), f"{broken} had to begin another session")
 
-    async def _rest(self) -> float:
+    async def measure_share(self) -> float:
         used, began = self._used(), time.monotonic()
         await asyncio.sleep(REST_SECONDS)
         return 100 * (self._used() - used) / (time.monotonic() - began)
@@ -121,7 +121,7 @@ class _Run:
         await until_all(self.members, lambda member: member.sources_at > began)
         return _p99(member.sources_at for member in self.members) - began
 
-    async def _apply(self, name: str, budget: float, zone: str) -> Figure:
+    async def apply_zone(self, name: str, budget: float, zone: str) -> Figure:
         """To all clusters, one after the other."""
         used, began = self._used(), time.monotonic()
         async with self.controller.channel() as channel, asyncio.timeout(2 * PATIENCE):

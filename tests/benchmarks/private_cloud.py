@@ -39,6 +39,7 @@ def measure(lab: Lab) -> list[Figure]:
             "… and once in a cluster", "MiB", 0, (sum(once),), "volumes, metrics, addresses, two pods of the ingress"
         ),
         Figure("Memory of the usual add-ons, on the fullest node", "MiB", 80, (max(usual),)),
+        Figure("… and of all add-ons", "MiB", 80, (max(map(sum, zip(each, once, strict=True))),)),
         noise,
     ]
 

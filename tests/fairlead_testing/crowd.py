@@ -45,6 +45,7 @@ class Member(FakeAgent):
     spreads: bool = True
     """False: it comes back as older agents do, whatever the size of the fleet."""
     is_in: bool = False
+    current: FakeSession | None = None
     sessions: int = 0
     welcomed_at: float = 0.0
     sources_at: float = 0.0
@@ -76,6 +77,7 @@ class Member(FakeAgent):
 
     async def _live(self, session: FakeSession, period: float) -> None:
         self.is_in, self.sessions, self.welcomed_at = True, self.sessions + 1, time.monotonic()
+        self.current = session
         beating = asyncio.create_task(self._beat(session, period))
         try:
             if session.held.revision:
