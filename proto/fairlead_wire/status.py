@@ -16,7 +16,7 @@ from google.rpc import code_pb2, error_details_pb2, status_pb2
 from grpc_status import rpc_status
 
 from fairlead_wire.channels import LONGEST_ERROR, USER_AGENT
-from fairlead_wire.errors import BY_CODE, FairleadError, Problem
+from fairlead_wire.errors import BY_CODE, FairleadError, Problem, Unreachable
 
 DOMAIN = "fairlead.dev"
 # Of gRPC's 8 KiB, with the names of the trailers and what else is counted.
@@ -53,7 +53,9 @@ def from_rpc_error(error: grpc.RpcError) -> FairleadError:
     call: Any = error
     code: grpc.StatusCode = call.code()
     reason, next_step, problems = _details(_status(call))
-    result = BY_CODE.get(code.name, FairleadError)(call.details() or code.name, next_step, problems, reason)
+    # A server that stops, or has too many calls waiting, cancels what just came.
+    kind = Unreachable if code is grpc.StatusCode.CANCELLED else BY_CODE.get(code.name, FairleadError)
+    result = kind(call.details() or code.name, next_step, problems, reason)
     result.code = code.name
     return result
 

@@ -42,8 +42,8 @@ def meaning(error: grpc.RpcError, context: Context, connected: bool, seconds: fl
     if meant.code == UNKNOWN_THERE:
         meant.message = f"The controller at {_place(context)} is older than this program: it can't do this yet."
         meant.next_step = "`fairlead version` shows both releases, docs/upgrades.md the way to a newer controller."
-    # Without a next step no controller spoke: the sentence is gRPC's own. A server that stops cancels what just came.
-    if meant.next_step or not (isinstance(meant, Unreachable) or meant.code == "CANCELLED"):
+    # Without a next step no controller spoke: the sentence is gRPC's own.
+    if meant.next_step or not isinstance(meant, Unreachable):
         return meant
     if isinstance(meant, Overdue) and connected:
         return SlowController(

@@ -112,5 +112,10 @@ async def test_nobody_there_is_unreachable() -> None:
     assert isinstance(from_rpc_error(caught.value), Unreachable)
 
 
+def test_a_call_that_a_busy_server_turns_away_may_be_tried_again() -> None:
+    turned_away = grpc.aio.AioRpcError(grpc.StatusCode.CANCELLED, grpc.aio.Metadata(), grpc.aio.Metadata())
+    assert isinstance(from_rpc_error(turned_away), Unreachable)
+
+
 def test_problems_read_as_one_line_each() -> None:
     assert str(Invalid("Two things are wrong.", problems=[Problem("a:1", "x")]).problems[0]) == "a:1: x"
