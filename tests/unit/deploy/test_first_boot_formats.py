@@ -96,7 +96,7 @@ def test_ignition_itself_writes_what_makes_a_server_join(tmp_path: Path) -> None
     assert script.stat().st_mode & 0o777 == 0o600
     assert f"ExecStart=/bin/sh {SCRIPT}" in unit.read_text()
     [preset] = (etc / "systemd/system-preset").iterdir()
-    assert preset.read_text().splitlines() == ["enable docker.service", "enable fairlead-join.service"]
+    assert sorted(preset.read_text().splitlines()) == ["enable docker.service", "enable fairlead-join.service"]
 
 
 def no_selinux(settings: Path, programs: Path) -> None:
