@@ -72,7 +72,7 @@ class Loop:
     ) -> None:
         self._worker, self._policy, self._save, self._clock = worker, policy, save, clock
         self._reporter, self._happenings, self._checks = reporter, happenings, checks
-        self.view = events.remembered(memory, self._refusals(memory.assignment))
+        self.view = events.woke(events.remembered(memory, self._refusals(memory.assignment)), clock.steady())
         self._saved, self._disk_failed = memory, False
         self._inputs: deque[_Input] = deque()
         self._causes = Causes()
@@ -100,8 +100,8 @@ class Loop:
 
         await self._put(fold)
 
-    async def session_began(self, generation: int, obeyed: bool) -> None:
-        await self._put(lambda view, now: events.session_began(view, generation, obeyed))
+    async def session_began(self, generation: int, obeyed: bool, revision: int) -> None:
+        await self._put(lambda view, now: events.session_began(view, generation, obeyed, revision))
 
     def session_ended(self) -> None:
         self._put(lambda view, now: events.session_ended(view))

@@ -172,9 +172,9 @@ class AgentBench:
         if online:
             await self.online()
 
-    async def online(self, generation: int = 1) -> None:
+    async def online(self, generation: int = 1, revision: int = 0) -> None:
         self.issuer.away = False
-        await self.loop.session_began(generation, obeyed=True)
+        await self.loop.session_began(generation, obeyed=True, revision=revision)
 
     def offline(self) -> None:
         self.issuer.away = True

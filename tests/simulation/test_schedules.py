@@ -32,6 +32,7 @@ KNOWN_SEEDS = {
     7374: "good news was forgotten together with the failure that it came after",
     1087: "an agent looked at certificates without a pause while those of a deleted cluster were being signed",
     7598: "a control plane that left wrote a tenant's fence of before over the new one",
+    1219: "a control plane that came back wrote the roles of nodes from its old journal",
 }
 
 

@@ -68,6 +68,7 @@ def _moments(view: View, now: Moment) -> Iterator[float]:
     yield view.listing_due
     yield view.inspection_due
     yield view.questions_due
+    yield view.doubts_until
     yield from (attempt.not_before for attempt in view.attempts.values())
     yield from (state.due for state in view.objects.values())
     for known in view.health.values():

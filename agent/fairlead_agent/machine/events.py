@@ -15,6 +15,9 @@ _COALESCE_SECONDS = 0.05
 # Attempts that begin anew with a new assignment.
 _OF_ASSIGNMENT = ("task/", "image/", "file/", "again/")
 
+DOUBT_SECONDS = 15.0
+"""So long the controller has to say that the journal is old; after that the node goes on without it."""
+
 
 def remembered(memory: Memory, refusals: Mapping[str, str]) -> View:
     """The first view after the agent's start."""
@@ -72,13 +75,19 @@ def _without_others(view: View, assignment: Assignment) -> View:
     )
 
 
-def session_began(view: View, generation: int, obeyed: bool) -> View:
-    """`obeyed`: whether this controller's assignments are taken. Waiting for it ends now."""
+def woke(view: View, steady: float) -> View:
+    """The agent has started, and may have missed any number of assignments."""
+    return replace(view, doubts_until=steady + DOUBT_SECONDS)
+
+
+def session_began(view: View, generation: int, obeyed: bool, revision: int) -> View:
+    """`obeyed`: whether this controller's assignments are taken; `revision`: its newest. Waiting for it ends now."""
     memory = view.memory
     if generation > memory.generation:
         memory = replace(memory, generation=generation)
     attempts = {key: item for key, item in view.attempts.items() if not key.startswith("certificates/")}
-    return replace(view, memory=memory, online=obeyed, attempts=attempts)
+    announced = revision if obeyed else 0
+    return replace(view, memory=memory, online=obeyed, attempts=attempts, announced=announced, doubts_until=0.0)
 
 
 def session_ended(view: View) -> View:

@@ -23,6 +23,8 @@ def objects(view: View, now: Moment) -> Iterator[Instruction]:
     """
     if view.leaving or not component_is_healthy(view, APISERVER, now):
         return
+    if view.assignment.revision < view.announced or now.steady < view.doubts_until:
+        return  # other control planes may have written newer ones
     removed = {each.removal.path for each in view.in_flight.values() if isinstance(each, RemoveObject)}
     for spec in view.assignment.objects:
         state = view.objects.get(spec.name)

@@ -207,6 +207,7 @@ class View:
     `settled`: how many instructions have ended; `touched`: component → that number when the last one about its
     containers had; `unsure`: components where that one failed, perhaps half-way, and no listing has begun since.
     `assigned_at`: steady second of the newest assignment, if it came after this agent's start.
+    `announced`: the newest revision, by the last welcome; `doubts_until`: steady second up to which one is waited for.
     `answers`: by name of question; `pod_address`: the one that the agent holds in the pods' network, "" without any.
     """
 
@@ -214,6 +215,8 @@ class View:
     hashes: Mapping[str, str] = field(default_factory=dict)
     refusals: Mapping[str, str] = field(default_factory=dict)
     online: bool = False
+    announced: int = 0
+    doubts_until: float = 0.0
     engine: bool = False
     listed: bool = False
     containers: Mapping[str, Container] = field(default_factory=dict)

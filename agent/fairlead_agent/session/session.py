@@ -48,7 +48,7 @@ class Upkeep(Protocol):
         """Journaled when it returns. Raises OSError."""
         ...
 
-    async def session_began(self, generation: int, obeyed: bool) -> None: ...
+    async def session_began(self, generation: int, obeyed: bool, revision: int) -> None: ...
 
     def session_ended(self) -> None: ...
 
@@ -144,7 +144,7 @@ class Session:
         self.welcome = answer.welcome
         self._welcomed()
         _log.info("session %d is open", answer.welcome.epoch)
-        await self._upkeep.session_began(answer.welcome.generation, self._is_obeyed(memory))
+        await self._upkeep.session_began(answer.welcome.generation, self._is_obeyed(memory), answer.welcome.revision)
         self._outbox.reporter.begin_session()
 
     def _is_obeyed(self, memory: Memory) -> bool:

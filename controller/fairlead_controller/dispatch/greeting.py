@@ -62,6 +62,7 @@ class Greeting:
     fleet_size: int = 0
     request: str = ""
     """That of the running operation, if the agent has missed an assignment."""
+    revision: int = 0
 
 
 UNCONFIRMED = "the database was restored and no admin has confirmed it"
@@ -125,7 +126,8 @@ def _greet(
     clusters = frozenset({claim.cluster}) if claim else active()
     _tell(repositories, fresh, start, claim.cluster if claim else "", now)
     epoch, request = repositories.nodes.next_epoch(node_id), running.request_id if running else ""
-    return Greeting(fresh, epoch, generation, start, clusters, greeted.generation, request=request)
+    revision = 0 if start.objection else newest.revision
+    return Greeting(fresh, epoch, generation, start, clusters, greeted.generation, request=request, revision=revision)
 
 
 def renew(repositories: Repositories, node_id: str, told: Facts, now: float) -> frozenset[str]:

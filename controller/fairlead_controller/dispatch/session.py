@@ -202,6 +202,7 @@ class Session:
                 generation=self._greeting.generation,
                 heartbeat_ms=round(self.heartbeat * 1000),
                 node_id=self.node_id,
+                revision=self._greeting.revision,
                 spread_ms=round(spread_for(self._greeting.fleet_size) * 1000),
             )
         )

@@ -526,6 +526,7 @@ class Welcome(_message.Message):
     HEARTBEAT_MS_FIELD_NUMBER: _builtins.int
     NODE_ID_FIELD_NUMBER: _builtins.int
     SPREAD_MS_FIELD_NUMBER: _builtins.int
+    REVISION_FIELD_NUMBER: _builtins.int
     epoch: _builtins.int
     """Number of this session; rises for each node."""
     generation: _builtins.int
@@ -536,6 +537,8 @@ class Welcome(_message.Message):
     """The node's identifier."""
     spread_ms: _builtins.int
     """Over how many milliseconds the agents of this fleet spread their next try, once they have found the controller away."""
+    revision: _builtins.int
+    """Of the node's newest assignment, which follows if the agent has an older one; 0 if none may be sent."""
     def __init__(
         self,
         *,
@@ -544,10 +547,11 @@ class Welcome(_message.Message):
         heartbeat_ms: _builtins.int = ...,
         node_id: _builtins.str = ...,
         spread_ms: _builtins.int = ...,
+        revision: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["epoch", b"epoch", "generation", b"generation", "heartbeat_ms", b"heartbeat_ms", "node_id", b"node_id", "spread_ms", b"spread_ms"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["epoch", b"epoch", "generation", b"generation", "heartbeat_ms", b"heartbeat_ms", "node_id", b"node_id", "revision", b"revision", "spread_ms", b"spread_ms"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
