@@ -230,8 +230,8 @@ def next_commands(lab: Lab) -> list[str]:
     return [
         "Try next:",
         f"  {fairlead}{chosen} status --watch",
-        f"  {fairlead}{chosen} web",
         f"  KUBECONFIG={front.shorter(lab.kubeconfig)} {typed} get pods --all-namespaces",
         f"  KUBECONFIG={front.shorter(lab.kubeconfig)} {typed} create -f {front.shorter(shipped_files.POD)}",
+        f"`{fairlead}{chosen} web` shows it in a browser.",
         f"It all goes away with `{front.typed(lab.command('down'))}`.",
     ]
