@@ -45,8 +45,8 @@ defaults
 frontend local
     bind {host}:{port}
 """
-# A server that is gone closes nothing: whoever still waits for it there is told after 2 s and dials anew, and new
-# connections go elsewhere after one. `on-marked-down shutdown-sessions`, which the first edition has in place of that,
+# A server that is gone closes nothing: whoever still waits for it there is told so and dials anew, and new
+# connections go elsewhere after 1 s. `on-marked-down shutdown-sessions`, which the first edition has in place of that,
 # leaves those hanging for good that are just being made.
 _GONE = """\
     timeout connect 1s
@@ -55,7 +55,10 @@ _GONE = """\
     srvtcpka-intvl 1s
     srvtcpka-cnt 2
 """
-_UNANSWERED = " tcp-ut 2s"  # counts on the line of a server alone, not on `default-server`
+_ETCD_UNANSWERED = " tcp-ut 2s"  # counts on the line of a server alone, not on `default-server`
+# The waits add up, since who dials anew is sent to the dead server again: it has the fewest connections now. With the
+# 0.2 to 0.4 s before the kernel begins to count, they stay below 3 s. The first who dials in vain spares all others.
+_APISERVER_UNANSWERED = " tcp-ut 1200ms observe layer4 error-limit 1 on-error mark-down"
 _CHECKED = """\
     default_backend apiservers
 
@@ -128,7 +131,7 @@ def _configuration(members: tuple[Member, ...], edition: Edition, etcd: str) -> 
         return FileSpec.of(CONFIGURATION, head + _checked(verified, marked_down=" on-marked-down shutdown-sessions"))
     if len(members) == 1:
         return FileSpec.of(CONFIGURATION, head + _ALONE.format(servers=servers) + etcd)
-    checked = _checked([f"{line}{_UNANSWERED}" for line in verified], gone=_GONE)
+    checked = _checked([f"{line}{_APISERVER_UNANSWERED}" for line in verified], gone=_GONE)
     return FileSpec.of(CONFIGURATION, head + _UNREADY_RULE + checked + _UNREADY.format(servers=servers) + etcd)
 
 
@@ -140,7 +143,9 @@ def _checked(servers: Sequence[str], gone: str = "", marked_down: str = "") -> s
 def _way_to_etcd(node: NodeContext) -> str:
     others = [member for member in node.others if member.has_etcd]
     stand_in = " backup" if node.birth != NO_MEMBER else ""
-    lines = [f"    server {other.name} {other.address}:{ports.ETCD_CLIENT}{_UNANSWERED}{stand_in}" for other in others]
+    lines = [
+        f"    server {other.name} {other.address}:{ports.ETCD_CLIENT}{_ETCD_UNANSWERED}{stand_in}" for other in others
+    ]
     if stand_in:
         own = _OWN_ETCD.format(name=node.name, host=ports.LOCAL, port=ports.ETCD_CLIENT, health=ports.ETCD_METRICS)
         lines.insert(0, own if others else own.partition(" check ")[0])
