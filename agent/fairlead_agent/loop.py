@@ -10,6 +10,7 @@ import logging
 from collections import deque
 from collections.abc import Awaitable, Callable, Iterator, Mapping
 from dataclasses import dataclass
+from functools import partial
 
 from fairlead_agent.causes import Causes
 from fairlead_agent.effects import ChangeSource, Policy
@@ -212,9 +213,9 @@ class Loop:
         pauses = self._pauses()
         while True:
             try:
-                async for _ in self._worker.runtime.events():
+                async for event in self._worker.runtime.events():
                     pauses = self._pauses()
-                    self._put(events.docker_stirred)
+                    self._put(partial(events.docker_stirred, component=event.component))
             except RuntimeFailure as error:
                 _log.debug("no events from Docker: %s", error)
             # Whether it is away, and what was missed, the listing finds out.

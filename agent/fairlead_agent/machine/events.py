@@ -94,8 +94,13 @@ def session_ended(view: View) -> View:
     return replace(view, online=False)
 
 
-def docker_stirred(view: View, now: Moment) -> View:
-    """Something happened to a container of ours: events that come together make one listing."""
+def docker_stirred(view: View, now: Moment, component: str = "") -> View:
+    """Something happened to a container of ours: events that come together make one listing.
+
+    While we change a component ourselves, no listing is believed about it, and one follows once that is over.
+    """
+    if f"task/{component}" in view.in_flight:
+        return view
     return replace(view, listing_due=min(view.listing_due, now.steady + _COALESCE_SECONDS))
 
 

@@ -73,7 +73,9 @@ class EngineClient:
             return self._client
 
     def _opened(self, version: str) -> APIClient:
-        return APIClient(self.base_url, version=version, timeout=self.seconds, max_pool_size=self._threads)
+        client = APIClient(self.base_url, version=version, timeout=self.seconds, max_pool_size=self._threads)
+        client.trust_env = False  # else each call looks for proxies and a .netrc, which no local Engine needs
+        return client
 
     def forget(self) -> None:
         with self._lock:

@@ -41,3 +41,16 @@ def test_an_agent_at_rest_turns_twice_for_all_that_falls_due_together() -> None:
             assert bench.turns - turned <= 10 * 2 + len(("listing", "inspection")) * 4
 
     virtually(main())
+
+
+def test_a_slow_start_of_its_own_makes_it_list_the_containers_once() -> None:
+    async def main() -> None:
+        async with agent("etcd:1", lag=lambda: 0.3) as bench:
+            await bench.live(2)
+            listed = bench.runtime.calls.count("containers")
+            await bench.hold(assignment(service("etcd")))
+            await bench.until_healthy("etcd")
+            await bench.live(2)
+            assert bench.runtime.calls.count("containers") - listed == 1
+
+    virtually(main())
