@@ -13,7 +13,7 @@ from fairlead_controller.api.door import AUDIT
 from fairlead_controller.api.pages import number_in, page_size, token_after
 from fairlead_controller.api.parts import Parts
 from fairlead_controller.store.port import Repositories
-from fairlead_wire.audit_chain import AuditLine, Walk
+from fairlead_wire.audit_chain import MOST_BREAKS, AuditLine, Walk
 
 
 class AuditService(audit_pb2_grpc.AuditServiceServicer):
@@ -45,6 +45,8 @@ class AuditService(audit_pb2_grpc.AuditServiceServicer):
 
     async def VerifyAudit(self, request: pb.VerifyAuditRequest, context: Any) -> pb.VerifyAuditResponse:
         walk = Walk()
+        ahead = await self._store.read(lambda repositories: repositories.audit.page(limit=MOST_BREAKS, before=1))
+        walk.breaks += [f"Line {line.number} was added: the first line is 1." for line in ahead]
 
         def go_on(repositories: Repositories) -> bool:
             """A piece at a time, so that no reader of the database is held for long."""

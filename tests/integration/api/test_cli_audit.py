@@ -75,6 +75,14 @@ def test_one_line_altered_or_missing_is_found_also_later(beside, fairlead, six, 
         fairlead("token", "create")
 
 
+@pytest.mark.parametrize("number", [0, -7])
+def test_a_line_ahead_of_the_first_is_found(beside, fairlead, six, number):
+    columns = ", ".join(key for key in six[0] if key != "number")
+    tamper(beside, f"INSERT INTO audit (number, {columns}) SELECT {number}, {columns} FROM audit WHERE number = 1")
+    said = fairlead("audit", "verify")
+    assert (said.code, said.out) == (1, f"Line {number} was added: the first line is 1.\n")
+
+
 @pytest.mark.parametrize("seal", ["SELECT 1", "DELETE FROM audit_end", "UPDATE audit_end SET sealed = x'00'"])
 def test_who_hashes_anew_is_found_by_the_seal(beside, fairlead, six, seal):
     forged = hash_as_documented({**six[-1], "principal": "ben"})
