@@ -11,10 +11,10 @@ export PATH := $(CURDIR)/$(VENV)/bin:$(PATH)
 PROTO_FILES = $(sort $(shell cd proto && find fairlead -name '*.proto'))
 PROTOC = $(abspath $(PYTHON)) -m grpc_tools.protoc -I .
 
-.PHONY: lab lab-down lab-engine quick test test-engine test-all check proto constraints bench clean help
+.PHONY: lab lab-down lab-engine quick test test-engine test-all test-long test-faults test-newest-docker check proto constraints bench clean help
 
 help:            ## Lists the targets
-	@grep -hE '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed -E 's/:[^#]*##/\t/' | expand -t 18
+	@grep -hE '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed -E 's/:[^#]*##/\t/' | expand -t 20
 
 lab: $(VENV)/ready        ## A real cluster on three lab servers, and a pod in it
 	fairlead lab up
@@ -54,10 +54,17 @@ test-all: UNIT_SECONDS = 1200
 test-all: PROFILE = long
 test-all: SCHEDULES = 10000
 test-all: test            ## `make test` with 10,000 simulated schedules, and what takes longer: faults, every command
+	$(MAKE) --no-print-directory -j 1 --keep-going test-long test-faults test-newest-docker
+
+test-long: lab-engine     ## Of `test-all`: every command, other releases, a virtual machine
 	timeout 1500 pytest -m 'engine and long' tests/unit tests/contract tests/integration
 	timeout 14400 pytest -m long tests/end_to_end --ignore tests/end_to_end/faults
 	fairlead lab down
-	timeout 5400 pytest tests/end_to_end/faults
+
+test-faults: lab-engine   ## Of `test-all`: what is killed, cut off or full
+	timeout 7200 pytest tests/end_to_end/faults
+
+test-newest-docker: lab-engine ## Of `test-all`: the cluster and the Docker commands on Docker 29
 	fairlead lab down
 	FAIRLEAD_LAB_DOCKER=29 timeout 5400 pytest $(ON_NEWEST_DOCKER)
 	fairlead lab down
