@@ -10,6 +10,7 @@ from dataclasses import dataclass
 import pytest
 
 from fairlead_cli.lab import network
+from fairlead_controller.plan import paths, ports
 from fairlead_testing.bare_servers import BareServers, bare_servers
 from fairlead_testing.busy_client import GIVEN_UP
 from fairlead_testing.busy_cluster import PROXY, BusyClient, apply, leader, wait_until_ready
@@ -45,6 +46,15 @@ def three() -> Iterator[Three]:
         apply(servers, f"{{count: 3, address: {address}}}")
         servers.kubectl("create", "namespace", "busy")
         yield Three(servers, address)
+
+
+def test_a_ready_apiserver_is_never_taken_for_unready(three: Three) -> None:
+    """Three such mistakes in a row take the address from it. Four ask at once: they were made on busy servers."""
+    wait_until_ready(three.servers)
+    ask = f"apiserver-answers {ports.APISERVER} {paths.CLUSTER_AUTHORITY} 2>/dev/null; echo $?"
+    script = f"for asker in 1 2 3 4; do for turn in $(seq 25); do {ask}; done & done; wait"
+    codes = three.servers.shell(three.control_planes[0], f"docker exec fairlead-keepalived sh -c '{script}'")
+    assert codes.split() == ["0"] * 100
 
 
 @pytest.mark.parametrize("role", ["follower", "leader"])
