@@ -21,6 +21,7 @@ class FakeEtcd:
 
     def __init__(self) -> None:
         self.members: dict[str, Member] = {}
+        self._founders: set[str] = set()
         self._begun: set[str] = set()
         self._ids = count(0x10)
 
@@ -29,16 +30,19 @@ class FakeEtcd:
         flags = dict(arg.lstrip("-").split("=", 1) for arg in task.args if "=" in arg)
         name, peer = flags["name"], flags["initial-advertise-peer-urls"]
         born = dict(entry.split("=", 1) for entry in flags["initial-cluster"].split(","))
-        if not has_data and flags["initial-cluster-state"] == "new" and peer not in self.members:
+        founds = flags["initial-cluster-state"] == "new"
+        if not has_data and founds and peer not in self.members:
             self.members = {url: Member(f"{next(self._ids):x}", url) for url in born.values()}
+            self._founders = set(self.members)
         mine = self.members.get(peer)
         if mine is None:
             return "the member has been permanently removed from the cluster"
         if has_data:
             return ""
         if mine.id in self._begun:
-            return BOOTSTRAPPED if flags["initial-cluster-state"] == "new" else OUT_OF_RANGE
-        if set(born.values()) != set(self.members):
+            return BOOTSTRAPPED if founds else OUT_OF_RANGE
+        # A founder that starts late reads in the log who has come and gone since.
+        if set(born.values()) != (self._founders if founds else set(self.members)):
             return "error validating peerURLs: member count is unequal"
         self._begun.add(mine.id)
         self.members[peer] = replace(mine, name=name)
