@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import re
 from collections.abc import Iterator
 from typing import Any
 
@@ -53,10 +54,10 @@ def serving(zone: RunningLab, other_than: str = "") -> str:
 
 def bring(zone: RunningLab) -> dict[str, str]:
     """Takes the pause image from all servers and has it brought again; server → the registry that it came from."""
+    began = {node: zone.on_server("date -u +%Y-%m-%dT%H:%M:%S.%N", node=node).strip() for node in zone.lab.nodes}
     for node in zone.lab.nodes:
         users = f"rm -rf /var/lib/fairlead/images; docker ps -aq --filter ancestor={PAUSE}"  # the agent keeps a copy
         zone.on_server(f"{users} | xargs -r docker rm -f; docker rmi -f {PAUSE}; true", node=node)
-    began = {node: zone.on_server("date -u +%Y-%m-%dT%H:%M:%S.%N", node=node).strip() for node in zone.lab.nodes}
     brought = zone.fairlead("images", "prefetch", "-f", str(spec_for(zone.lab)), timeout=BRING_SECONDS)
     assert (brought.ok, brought.errors) == (True, "")
     return {node: _came_from(zone, node, began[node]) for node in zone.lab.nodes}
@@ -64,13 +65,13 @@ def bring(zone: RunningLab) -> dict[str, str]:
 
 def _came_from(zone: RunningLab, node: str, since: str) -> str:
     log = zone.on_server(f"docker logs --since {since}Z fairlead-agent 2>&1", node=node)
-    [line] = [line for line in log.splitlines() if f"{PAUSE} came from the fleet's registry" in line]
-    return line.rpartition(" ")[2]
+    [source] = re.findall(rf"{PAUSE} came from the fleet's registry (\S+)", log)
+    return source
 
 
 def test_all_of_the_zone_get_images_from_the_seed(zone: RunningLab) -> None:
     node = serving(zone)
-    address = zone.on_server("hostname -i", node=node).split()[0]
+    address = network.addresses(zone.lab).server(zone.lab.nodes.index(node))
     assert bring(zone) == dict.fromkeys(zone.lab.nodes, f"{address}:7073")
     assert f"{node} in zone a ({address}:7073)" in zone.fairlead("images", "ls").errors
 
