@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from contextlib import suppress
 
 from fairlead.agent.v1 import inspection_pb2
 from fairlead.agent.v1 import session_pb2 as pb
@@ -22,12 +23,13 @@ class InspectionBook:
     async def inspect(self, node_id: str, timeout: float, packets: Sequence[Packet] = ()) -> Inspected:
         """What the node's agent finds, within `timeout` seconds. Raises Unreachable; Refused, with its reason.
 
-        An agent that ends in the middle is asked once more: to look twice harms nobody.
+        An agent that ends in the middle is asked once more, and so is a server that was too busy, as many are just
+        after their first boot: to look twice harms nobody.
         """
-        try:
-            return await self._inspect(node_id, timeout, packets)
-        except SessionOver:
-            return await self._inspect(node_id, timeout, packets)
+        with suppress(SessionOver):
+            if (found := await self._inspect(node_id, timeout, packets)).has_facts:
+                return found
+        return await self._inspect(node_id, timeout, packets)
 
     async def _inspect(self, node_id: str, timeout: float, packets: Sequence[Packet]) -> Inspected:
         asked_for = inspection_pb2.InspectHost(packets=[to_message(each, inspection_pb2.Packet) for each in packets])

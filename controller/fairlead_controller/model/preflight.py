@@ -36,3 +36,8 @@ class Inspected:
     inspection: Inspection
     clock_offset: float = 0.0
     round_trip: float = 0.0
+
+    @property
+    def has_facts(self) -> bool:
+        """False where the server or its Docker was too slow to tell them: then all are empty."""
+        return bool(self.inspection.facts.hostname)

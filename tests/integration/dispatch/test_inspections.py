@@ -51,6 +51,19 @@ async def test_an_agent_that_fails_says_so_and_its_session_lives(
         assert len(server.events("node-connected")) == 1
 
 
+@pytest.mark.parametrize(
+    ("names", "taken"), [(["first", "second"], "first"), (["", "second"], "second"), (["", ""], "")]
+)
+async def test_a_server_that_was_too_busy_is_asked_once_more(tmp_path, monkeypatch, names, taken) -> None:
+    async def look(agent: ConnectedAgent, packets: object) -> Inspection:
+        return Inspection(Facts(names.pop(0)))
+
+    monkeypatch.setattr(ConnectedAgent, "inspect", look)
+    async with running() as server, connected(server.enrolment_endpoint, tmp_path, token=server.token()):
+        found = await server.dispatch.inspections.inspect(await _node_id(server), 10)
+    assert found.inspection.facts.hostname == taken
+
+
 async def test_an_agent_that_is_just_coming_back_is_waited_for() -> None:
     async with running() as server:
         async with idle_agent(server, "web-1") as agent:

@@ -19,6 +19,7 @@ from fairlead_controller.plan.preflight.case import Neighbour
 from fairlead_controller.plan.preflight.firewall import needed_packets
 from fairlead_controller.plan.preflight.table import CHECKS, NAMES, examine, unskipped
 from fairlead_testing.preflight import DISKS, GIB, case, other
+from fairlead_wire.facts import Facts
 from fairlead_wire.inspection import Disk, KubeletFolder, Listener, Packet, Route, Stopped, SyncLatency
 
 ERROR, WARNING = Severity.ERROR, Severity.WARNING
@@ -179,6 +180,11 @@ def test_a_cure_that_makes_docker_forget_its_containers_says_so(different: dict[
     [free], [claimed] = examine(case(**different)), examine(case(claimed=True, **different))
     assert "Docker forgets its images and containers" in free.cure
     assert claimed.cure.startswith("Take the node out of its cluster first; then ")
+
+
+def test_a_slow_server_is_not_blamed_for_what_could_not_be_read() -> None:
+    [finding] = examine(case(**vars(Facts("")), answers=False))
+    assert (finding.check, finding.reason) == ("docker", "Docker did not answer in time.")
 
 
 def test_no_check_is_without_a_fault_that_it_finds() -> None:

@@ -54,8 +54,8 @@ class Case:
 
     @property
     def facts(self) -> Facts:
-        """As they are now; the node's own are those of its last hello."""
-        return self.inspected.inspection.facts
+        """As they are now; as the agent told them last, where they could not be read."""
+        return self.seen.facts if self.inspected.has_facts else self.node.facts
 
     @property
     def is_control_plane(self) -> bool:

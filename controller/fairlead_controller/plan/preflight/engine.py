@@ -16,6 +16,9 @@ RESTART = f"in {DAEMON} and restart Docker"
 def docker(case: Case) -> Iterator[Fault]:
     """cri-dockerd speaks one version of Docker's API and doesn't negotiate; the planner sets the lower of the two."""
     engine, api = case.seen.engine, version_tuple(case.facts.docker_api)
+    if not engine.answers and not case.inspected.has_facts:
+        yield error("Docker did not answer in time.", "See how long `docker info` takes there, and what keeps it busy.")
+        return
     if not engine.answers:
         yield error("Docker does not answer.", "Start it with `systemctl start docker`, and look at its log.")
         return
