@@ -26,6 +26,7 @@ NAME = "metal"
 PLACE = 100  # in the lab's range, behind all servers
 JOIN_SECONDS, BACK_SECONDS = 1800.0, 900.0
 GIVEN = ("api-proxy", "coredns", "cri-dockerd", "flannel", "kube-proxy", "kubelet", "pause", images.AGENT)
+OF_ADDONS = ("network-policies", "local-path-provisioner", "busybox")
 # What the packet filter's own programs make and leave empty, and what the kernel loads, is nobody's.
 TRACES = r"""
 docker ps --all --format '{{.Names}}'; docker volume ls --quiet; docker network ls --format '{{.Name}}'
@@ -43,7 +44,7 @@ find /etc /opt /root /srv /usr /var/lib -xdev -path /var/lib/docker -prune -o -p
 def fleet() -> Iterator[BareServers]:
     """A controller that gives images, and a server of a lab, which will be the control plane."""
     with bare_servers("machine", count=1) as found:
-        give(found, *GIVEN)
+        give(found, *GIVEN, *OF_ADDONS)
         found.join()
         found.patience = 6
         yield found

@@ -72,6 +72,8 @@ class PacketTrial:
         pods = next((packet.source for packet in packets if "/" in packet.source), "")
         if not pods:
             return ()
+        if not address:
+            raise HostFailure("the server's own address is not known")
         place = Place(await self._card(address), IPv4Address(address), IPv4Network(pods))
         rules = await host_rules(self._prefix, pods)
         found = await asyncio.gather(*(_stopped(each, place, packets) for each in rules), return_exceptions=True)
