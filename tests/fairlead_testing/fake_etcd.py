@@ -22,6 +22,7 @@ class FakeEtcd:
     def __init__(self) -> None:
         self.members: dict[str, Member] = {}
         self._founders: set[str] = set()
+        self._token = ""
         self._begun: set[str] = set()
         self._ids = count(0x10)
 
@@ -31,9 +32,12 @@ class FakeEtcd:
         name, peer = flags["name"], flags["initial-advertise-peer-urls"]
         born = dict(entry.split("=", 1) for entry in flags["initial-cluster"].split(","))
         founds = flags["initial-cluster-state"] == "new"
-        if not has_data and founds and peer not in self.members:
+        founding = set(born.values()), flags["initial-cluster-token"]
+        # A founder that was let go before its first start hears so from the others, and founds nothing.
+        has_fellows = founding == (self._founders, self._token) and bool(self._founders & set(self.members))
+        if not has_data and founds and peer not in self.members and not has_fellows:
             self.members = {url: Member(f"{next(self._ids):x}", url) for url in born.values()}
-            self._founders = set(self.members)
+            self._founders, self._token = founding
         mine = self.members.get(peer)
         if mine is None:
             return "the member has been permanently removed from the cluster"

@@ -33,6 +33,8 @@ KNOWN_SEEDS = {
     1087: "an agent looked at certificates without a pause while those of a deleted cluster were being signed",
     7598: "a control plane that left wrote a tenant's fence of before over the new one",
     1219: "a control plane that came back wrote the roles of nodes from its old journal",
+    1796: "the fake etcd refused a founder that started after others had left",
+    5275: "the fake etcd began anew when a founder started that had been let go",
 }
 
 
