@@ -134,11 +134,15 @@ def test_what_its_role_lacks(alice, words, reason):
 
 
 def test_no_more_pods_than_its_share(alice):
-    more = "".join(json.dumps(pod(f"more-{number}", "nowhere")) for number in range(4))
-    done = alice.attempt("create", "-f", "-", stdin=more)
-    alice("delete", "--ignore-not-found", "-f", "-", stdin=more)
-    assert done.output.count("created") == 3
-    assert "limited: pods=5" in done.errors
+    """Not in one burst: Kubernetes recounts from a cache, which may be a pod behind."""
+    more = "".join(json.dumps(pod(f"more-{number}", "nowhere")) for number in range(3))
+    try:
+        assert alice.attempt("create", "-f", "-", stdin=more).output.count("created") == 3
+        alice("wait", "--for=jsonpath={.status.used.pods}=5", "resourcequota/tenant", "--timeout=20s")
+        refused = alice.attempt("create", "--dry-run=server", "-f", "-", stdin=json.dumps(pod("sixth", "nowhere")))
+        assert "limited: pods=5" in refused.errors
+    finally:
+        alice("delete", "--ignore-not-found", "-f", "-", stdin=more)
 
 
 def test_its_pods_reach_each_other_by_name_and_the_apiserver(alice):
