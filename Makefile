@@ -57,14 +57,17 @@ test-all: test            ## `make test` with 10,000 simulated schedules, and wh
 	$(MAKE) --no-print-directory -j 1 --keep-going test-long test-faults test-newest-docker
 
 test-long: lab-engine     ## Of `test-all`: every command, other releases, a virtual machine
+	deploy/test-packages.sh
 	timeout 1500 pytest -m 'engine and long' tests/unit tests/contract tests/integration
 	timeout 14400 pytest -m long tests/end_to_end --ignore tests/end_to_end/faults
 	fairlead lab down
 
 test-faults: lab-engine   ## Of `test-all`: what is killed, cut off or full
+	deploy/test-packages.sh
 	timeout 7200 pytest tests/end_to_end/faults
 
 test-newest-docker: lab-engine ## Of `test-all`: the cluster and the Docker commands on Docker 29
+	deploy/test-packages.sh
 	fairlead lab down
 	FAIRLEAD_LAB_DOCKER=29 timeout 5400 pytest $(ON_NEWEST_DOCKER)
 	fairlead lab down
