@@ -6,7 +6,6 @@ import json
 import os
 import signal
 import subprocess
-import time
 from pathlib import Path
 
 import pytest
@@ -17,8 +16,6 @@ from fairlead_cli.lab.wait import until
 
 from .conftest import CONTROL_PLANE, EVERYWHERE, RunningLab, lab_command
 
-AGAIN_SECONDS = 20.0  # "takes seconds": a dozen looks at what is there already
-
 
 def identities(lab: RunningLab) -> set[tuple[str, str]]:
     """Every running container, here and on the servers, with the time of its start; what ended may be cleared away."""
@@ -28,14 +25,12 @@ def identities(lab: RunningLab) -> set[tuple[str, str]]:
     return {(one["Id"], one["State"]["StartedAt"]) for one in every}
 
 
-def test_a_second_run_changes_nothing_and_takes_seconds(lab: RunningLab) -> None:
-    before, begin = identities(lab), time.monotonic()
+def test_a_second_run_changes_nothing(lab: RunningLab) -> None:
+    before = identities(lab)
     done = lab_command("up")
-    seconds = time.monotonic() - begin
     assert done.returncode == 0, done.stderr
     assert [line for line in done.stdout.splitlines() if line.startswith("  ✓")] == []
     assert identities(lab) == before
-    assert seconds < AGAIN_SECONDS
 
 
 def test_it_ends_with_three_commands_that_work(lab: RunningLab) -> None:

@@ -10,12 +10,14 @@ from fairlead_controller.model.housing import Housing
 from fairlead_controller.model.node import Node
 from fairlead_controller.model.waiting import WaitingServer
 from fairlead_controller.plan.concerns import AWAY, NODE, UNCONFIRMED
+from fairlead_controller.plan.preflight.storage import IMAGES_NEED
 from fairlead_controller.plan.words import listed
 from fairlead_wire.usage import DOCKER, Usage
 
 DISK, BACKUP, DATABASE, WAITING = "disk", "backup", "database", "waiting"
 LOW_PERCENT = 10
-"""Of a disk: below it the kubelet evicts pods, if nobody has set it otherwise."""
+DOCKER_LOW_PERCENT = IMAGES_NEED.percent + 2
+"""A little before the kubelet makes room by itself, if nobody has set it otherwise."""
 BACKUP_SECONDS = 2 * 86_400
 
 
@@ -23,7 +25,7 @@ def of_controller(fleet: FleetRecord, housing: Housing, now: float) -> Iterator[
     if fleet.restored_at:
         what = "The database was restored; nothing is changed anywhere until an admin confirms it."
         yield Concern((), DATABASE, what, cure=UNCONFIRMED, since=fleet.restored_at)
-    if _is_low(housing.free_bytes, housing.total_bytes):
+    if _is_low(housing.free_bytes, housing.total_bytes, LOW_PERCENT):
         what = f"The controller's disk has less than {LOW_PERCENT} % free."
         yield Concern((), DISK, what, cure="`fairlead images ls` shows what its images take.", warning=True)
     newest = housing.backup_at or fleet.created_at
@@ -48,13 +50,20 @@ def of_waiting(servers: Sequence[WaitingServer]) -> Iterator[Concern]:
 
 
 def of_disks(node: str, usage: Usage | None) -> Iterator[Concern]:
-    low = [disk.purpose for disk in (usage.disks if usage else ()) if _is_low(disk.free_bytes, disk.total_bytes)]
+    disks = usage.disks if usage else ()
+    low = [disk.purpose for disk in disks if _is_low(disk.free_bytes, disk.total_bytes, _choose_limit(disk.purpose))]
     if low:
         whose = " and ".join("Docker" if purpose == DOCKER else purpose for purpose in low)
-        what = f"The disk of {whose} on {node} has less than {LOW_PERCENT} % free."
+        what = f"The disk of {whose} on {node} has less than {max(map(_choose_limit, low))} % free."
+        if DOCKER in low:
+            what += f" Below {IMAGES_NEED.percent} % a kubelet removes images and evicts pods."
         cure = "Make room there; `docker system df` shows what Docker takes."
         yield Concern((node,), DISK, what, cure=cure, warning=True)
 
 
-def _is_low(free: int, total: int) -> bool:
-    return free * 100 < total * LOW_PERCENT
+def _choose_limit(purpose: str) -> int:
+    return DOCKER_LOW_PERCENT if purpose == DOCKER else LOW_PERCENT
+
+
+def _is_low(free: int, total: int, percent: int) -> bool:
+    return free * 100 < total * percent

@@ -19,7 +19,7 @@ from fairlead_wire.survey import Survey, health_of
 from fairlead_wire.usage import Disk, Usage
 
 GIB = 2**30
-FULL = Usage(250, 2 * GIB, (Disk("docker", 3 * GIB, 100 * GIB),), 80 * 2**20, 1500)
+FULL = Usage(250, 2 * GIB, (Disk("docker", 16 * GIB, 100 * GIB),), 80 * 2**20, 1500)
 ALERTS = MONITORING / "fairlead-alerts.yaml"
 
 
@@ -43,7 +43,7 @@ def test_status_node_and_metrics_say_the_same(fairlead, troubled):
     ]
     assert told["clusters"][0]["state"] == "ready"
     for line in ("status", "node show lab-1"):
-        assert "Warning: The disk of Docker on lab-1 has less than 10 % free." in fairlead(*line.split()).out
+        assert "Warning: The disk of Docker on lab-1 has less than 17 % free." in fairlead(*line.split()).out
     assert "25 %, 2.0 GiB" in fairlead("node", "show", "lab-1").out
     assert {
         'fairlead_concerns{cluster="lab",severity="warning",subject="disk"} 1.0',

@@ -109,6 +109,7 @@ FAULTS: list[Wrong] = [
         "Make room",
     ),
     ("disk-space", WARNING, disks("/var/lib/docker", 9 * GIB, 30 * GIB), "10.0 GiB would be ample", "Make room"),
+    ("disk-space", WARNING, disks("/var/lib/docker", 41 * GIB, 252 * GIB), "once 3.2 GiB more is used", "Make room"),
     ("disk-space", ERROR, disks("/var/lib/kubelet", 9 * GIB), "evicts pods below 10 %", "Make room"),
     ("disk-space", ERROR, disks("/var/lib/etcd", 500 * MIB), "500 MiB (0 %)", "/var/lib/etcd"),
     ("disk-space", ERROR, disks("/var/lib/kubelet", 60 * GIB, free_inodes=400_000), "400000 more files", "inodes"),

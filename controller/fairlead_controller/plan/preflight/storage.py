@@ -60,6 +60,8 @@ def _space(disk: Disk, need: Need) -> Iterator[Fault]:
         yield error(f"Only {free}, and the kubelet evicts pods below {need.percent} %.", cure)
     elif disk.free_bytes < need.ample:
         yield warning(f"Only {free}; {size(need.ample)} would be ample.", cure)
+    elif (spare := disk.free_bytes - disk.total_bytes * need.percent // 100) < need.ample:
+        yield warning(f"Only {free}; once {size(spare)} more is used, the kubelet removes images and pods.", cure)
     if disk.total_inodes and 100 * disk.free_inodes < LEAST_INODES * disk.total_inodes:
         yield error(
             f"The file system at {disk.path} can have {disk.free_inodes} more files, and the kubelet evicts pods below "
