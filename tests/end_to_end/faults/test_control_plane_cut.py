@@ -10,6 +10,7 @@ from dataclasses import dataclass
 import pytest
 
 from fairlead_cli.lab import network
+from fairlead_cli.lab.wait import until
 from fairlead_controller.plan import paths, ports
 from fairlead_testing.bare_servers import BareServers, bare_servers
 from fairlead_testing.busy_client import GIVEN_UP
@@ -62,8 +63,12 @@ def test_a_control_plane_dies_in_silence(three: Three, role: str) -> None:
     wait_until_ready(three.servers)
     led = leader(three.servers, three.control_planes)
     followers = [node for node in three.control_planes if node != led]
+    if role == "follower" and three.holds_address(led):  # the follower that is missed most is one that holds it
+        three.servers.shell(led, "docker restart fairlead-keepalived")
+        until(lambda: any(map(three.holds_address, followers)), what="a follower holds it", timeout=60, advice=str)
+        wait_until_ready(three.servers)
     holder = next(node for node in three.control_planes if three.holds_address(node))
-    dead = led if role == "leader" else (holder if holder in followers else followers[0])
+    dead = led if role == "leader" else holder
     healthy = [node for node in three.control_planes if node != dead]
     ways = PROXY | {"address": f"https://{three.address}:6443"}
     ways |= {node: f"https://{three.servers.address(node)}:6443" for node in healthy}
@@ -75,9 +80,10 @@ def test_a_control_plane_dies_in_silence(three: Three, role: str) -> None:
         found = client.found()
     print(f"\n{role} {dead} cut, address was on {holder}\n{json.dumps(found)}")
     for way in ways:
-        # Who has asked the dead server itself hears from nobody that it is dead: it waits as long as it is patient.
-        patience = GIVEN_UP if way == "address" and dead == holder else 0.0
         for what in ("write", "write kept"):
+            # Whose request the holder took just before it died has nothing to send again, and so hears from nobody.
+            unanswered = any(error.startswith("TimeoutError") for _, error in found[way][what]["errors"])
+            patience = GIVEN_UP if way == "address" and dead == holder and unanswered else 0.0
             assert found[way][what]["done"] > CUT, f"{what} by {way} stood still"
             assert found[way][what]["worst"] <= LONGEST[role] + patience, f"{what} by {way}: {found[way][what]}"
     assert sum(three.holds_address(node) for node in three.control_planes) == 1

@@ -48,12 +48,8 @@ def test_one_control_plane_tells_nobody_on_the_network() -> None:
     assert configuration(world.held["id-lab-1"]).partition("unicast_peer {")[2].split()[0] == "127.0.0.1"
 
 
-def test_its_password_is_in_the_secret_file_alone() -> None:
-    held = three().held["id-lab-1"]
-    password = configuration(held).partition("auth_pass ")[2].split()[0]
-    assert len(password) == 8
-    assert next(file for file in held.files if file.path == FILE).secret
-    assert password not in repr(held.tasks)
+def test_only_the_other_control_planes_are_listened_to() -> None:
+    assert "check_unicast_src" in configuration(three().held["id-lab-1"]).split()
 
 
 def test_other_control_planes_are_read_again_and_need_no_new_container() -> None:

@@ -2,14 +2,10 @@
 
 from __future__ import annotations
 
-import hashlib
-import hmac
-from functools import lru_cache
-
 from fairlead_controller.plan import certificates, paths, ports
 from fairlead_controller.plan.catalogue import KEEPALIVED
 from fairlead_controller.plan.components.part import Part, authorities, read_only, reread
-from fairlead_controller.plan.context import ClusterContext, NodeContext
+from fairlead_controller.plan.context import NodeContext
 from fairlead_wire.assignment import FileSpec
 from fairlead_wire.task import Input, OnChange, Probe, ProbeKind, TaskSpec
 
@@ -24,10 +20,11 @@ START_SECONDS = 300
 # Whoever has no majority of etcd has no ready apiserver either, and lets go: so two never hold it for long.
 # `listens` finds at once who is away. On a busy server both checks may be late, which is no reason to move: so the one
 # has far more time than it needs, and the other has to fail three times.
-# `down_timer_adverts 2`: another one takes over 2 s after the last sign of life.
+# Another one takes over 1.25 s after the last sign of life. A client on a kept connection learns of it when its kernel
+# sends again, which is after 1.6 s, and then only after 3.2 s. Parts of a second take version 3 of VRRP.
 # After a cut two hold it for a moment, and neighbours may have learnt the one that lets go. So that one says a last
 # word, at which the other announces the address, as it does every 2 s anyway.
-# The password is no protection from who can read the network; it keeps out who means another address.
+# `check_unicast_src` is no protection from who can forge packets; it keeps out who means another address.
 _TEMPLATE = """\
 global_defs {{
     router_id {name}
@@ -59,17 +56,15 @@ vrrp_instance apiserver {{
     interface ${{_INSTANCE}}
     virtual_router_id {number}
     priority {priority}
-    advert_int 1
-    down_timer_adverts 2
+    version 3
+    advert_int 0.25
+    down_timer_adverts 5
     garp_master_refresh 2
     higher_prio_send_advert true
+    check_unicast_src
     unicast_src_ip {own}
     unicast_peer {{
 {peers}
-    }}
-    authentication {{
-        auth_type PASS
-        auth_pass {password}
     }}
     virtual_ipaddress {{
         {address}/32
@@ -129,14 +124,6 @@ def _configuration(node: NodeContext) -> FileSpec:
         own=node.address,
         # Without any it would send to everybody on the network.
         peers="\n".join(f"        {each}" for each in [other.address for other in node.others] or [ports.LOCAL]),
-        password=_password(node.cluster),
         address=address,
     )
-    return FileSpec.of(CONFIGURATION, text, secret=True)
-
-
-@lru_cache(maxsize=1024)
-def _password(cluster: ClusterContext) -> str:
-    """The same on all control planes, which share this key; VRRP takes eight characters."""
-    shared = cluster.material.secrets.get("sa.key", b"")
-    return hmac.new(shared, KEEPALIVED.encode(), hashlib.sha256).hexdigest()[:8]
+    return FileSpec.of(CONFIGURATION, text)
