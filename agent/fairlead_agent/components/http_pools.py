@@ -8,6 +8,7 @@ import threading
 from dataclasses import dataclass
 
 import urllib3
+from urllib3.util import create_urllib3_context
 
 from fairlead_agent.host.paths import HostPaths
 
@@ -63,15 +64,16 @@ class HttpPools:
     def _made(self, endpoint: Endpoint) -> urllib3.HTTPConnectionPool:
         if not endpoint.secure:
             return urllib3.HTTPConnectionPool(endpoint.host, endpoint.port, maxsize=CONNECTIONS, retries=False)
+        # One for all connections: a component that is starting is dialled ten times a second.
+        context = create_urllib3_context()
+        if authority := self._place(endpoint.authority):
+            context.load_verify_locations(authority)
+        else:
+            context.load_default_certs()
+        if certificate := self._place(endpoint.certificate):
+            context.load_cert_chain(certificate, self._place(_key(endpoint.certificate)))
         return urllib3.HTTPSConnectionPool(
-            endpoint.host,
-            endpoint.port,
-            maxsize=CONNECTIONS,
-            retries=False,
-            cert_reqs="CERT_REQUIRED",
-            ca_certs=self._place(endpoint.authority),
-            cert_file=self._place(endpoint.certificate),
-            key_file=self._place(_key(endpoint.certificate)),
+            endpoint.host, endpoint.port, maxsize=CONNECTIONS, retries=False, ssl_context=context
         )
 
     def _place(self, path: str) -> str | None:

@@ -113,14 +113,17 @@ class HostProber:
 
 
 def node_ready(body: str) -> ProbeResult:
-    """Whether the Node in this JSON has the condition Ready; otherwise the condition's own reason."""
+    """Whether the Node in this JSON is Ready and has its range for pods; otherwise what it lacks."""
     try:
-        conditions: list[dict[str, Any]] = json.loads(body)["status"]["conditions"]
+        node = json.loads(body)
+        conditions: list[dict[str, Any]] = node["status"]["conditions"]
     except (ValueError, KeyError, TypeError):
         return ProbeResult(False, "The Node has no conditions yet.")
     ready = next((condition for condition in conditions if condition.get("type") == "Ready"), {})
     if ready.get("status") == "True":
-        return ProbeResult(True)
+        if node.get("spec", {}).get("podCIDR"):
+            return ProbeResult(True)
+        return ProbeResult(False, "The Node waits for its range for pods from a control plane's agent.", answers=True)
     told = ": ".join(filter(None, (ready.get("reason", ""), ready.get("message", "")))) or "no condition Ready yet"
     return ProbeResult(False, f"The Node is not ready ({in_one_line(told)}).")
 

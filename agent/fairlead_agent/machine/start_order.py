@@ -41,6 +41,9 @@ _KUBELET: Mapping[str, How] = {
     "api-proxy": _well,
     "network-policies": _answers,  # its rules are there by then: no pod is quicker than its fence
 }
+_READY: Mapping[str, How] = {"kube-apiserver": _well, "kubelet": _answers}
+# A kubelet answers once its Node is Ready, and is well once that has its range. The roles of these come with the range,
+# and who is refused for want of one waits seconds before it asks again.
 _NODE: Mapping[str, How] = {"kube-apiserver": _well, "kubelet": _well}
 _CONTROL: Mapping[str, How] = {"etcd": _runs, "kube-apiserver": _runs}
 _WAY_TO_ETCD: Mapping[str, How] = {"etcd": _runs, "api-proxy": _runs}
@@ -50,8 +53,8 @@ _AFTER: Mapping[str, Mapping[str, How]] = {
     "cri-dockerd": _CONTROL,
     "network-policies": _CONTROL,
     "kubelet": _KUBELET,
-    "kube-controller-manager": _NODE,
-    "kube-scheduler": _NODE,
+    "kube-controller-manager": _READY,
+    "kube-scheduler": _READY,
     "kube-proxy": _NODE,
     "flannel": _NODE,
     "coredns": _NODE,

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Iterable
+from contextlib import suppress
 from dataclasses import replace
 
 from fairlead_wire.assignment import Observation, Subject
@@ -14,6 +15,8 @@ from fairlead_wire.task import TaskState
 
 # What happens together is told together: at bring-up ten components change within one blink.
 COALESCE_SECONDS = 0.02
+# How far something is on its way is for people's eyes alone, yet each batch costs the controller a round.
+PROGRESS_SECONDS = 0.5
 
 Identity = tuple[Subject, str]
 
@@ -24,8 +27,7 @@ class Reporter:
     `newest`: what was observed last, by subject.
     """
 
-    def __init__(self, coalesce: float = COALESCE_SECONDS) -> None:
-        self._coalesce = coalesce
+    def __init__(self) -> None:
         self.newest: dict[Identity, Observation] = {}
         self._raw: dict[Identity, Observation] = {}
         self._told: dict[Identity, Observation] = {}
@@ -62,7 +64,12 @@ class Reporter:
         """Waits for news; the revision that they refer to, and the newest observation of each changed subject."""
         while True:
             await self._news.wait()
-            await asyncio.sleep(self._coalesce)
+            with suppress(TimeoutError):
+                async with asyncio.timeout(PROGRESS_SECONDS):
+                    while all(map(self._is_progress, self._pending())):
+                        self._news.clear()
+                        await self._news.wait()
+            await asyncio.sleep(COALESCE_SECONDS)
             self._news.clear()
             if pending := self._pending():
                 return self._revision, tuple(self._numbered(item) for item in pending)
@@ -78,6 +85,11 @@ class Reporter:
 
     def _pending(self) -> list[Observation]:
         return [item for key, item in self.newest.items() if not _same_news(self._told.get(key), item)]
+
+    def _is_progress(self, item: Observation) -> bool:
+        """Whether the controller knows it to be on its way, and it still is."""
+        told = self._told.get(item.identity)
+        return told is not None and told.hash == item.hash and max(told.state, item.state) <= TaskState.STARTING
 
     def _numbered(self, observation: Observation) -> Observation:
         self._sequence += 1

@@ -52,6 +52,21 @@ def test_a_kubelet_needs_an_apiserver_that_answers_and_all_others_one_that_is_re
     virtually(main())
 
 
+def test_only_who_needs_the_node_s_range_waits_for_it() -> None:
+    async def main() -> None:
+        async with agent(*IMAGES, "kube-scheduler:1") as bench:
+            ready = ProbeResult(False, "The Node waits for its range for pods.", answers=True)
+            bench.prober.answer = lambda probe: ready if probe.port == 10248 else ProbeResult(True)
+            await bench.hold(assignment(*ALL.tasks, service("kube-scheduler", port=3)))
+            await bench.until_healthy("kube-scheduler")
+            await bench.live(5)
+            assert getattr(bench.seen("flannel"), "message", "") == "starts after kubelet"
+            bench.prober.answer = None
+            await bench.until_healthy("flannel")
+
+    virtually(main())
+
+
 def test_what_stays_ill_keeps_nobody_down() -> None:
     async def main() -> None:
         async with agent(*IMAGES) as bench:

@@ -5,6 +5,8 @@ from __future__ import annotations
 import asyncio
 from dataclasses import replace
 
+import pytest
+
 from fairlead_agent.session.reporter import Reporter
 from fairlead_testing.virtual_time import virtually
 from fairlead_wire.assignment import Observation, Subject
@@ -68,5 +70,25 @@ def test_an_orphan_that_went_away_is_told_as_removed() -> None:
         reporter.observed(1, (), 20.0)
         _, told = await reporter.batch()
         assert [item.state for item in told] == [TaskState.REMOVED]
+
+    virtually(main())
+
+
+@pytest.mark.parametrize(
+    ("state", "waits"), [(TaskState.STARTING, True), (TaskState.HEALTHY, False), (TaskState.FAILED, False)]
+)
+def test_only_progress_waits_for_more(state: TaskState, waits: bool) -> None:
+    async def main() -> None:
+        reporter = Reporter()
+        reporter.observed(1, (ETCD, API), 10.0)
+        await reporter.batch()
+        waiting, further = asyncio.create_task(reporter.batch()), replace(API, message="answered 500")
+        reporter.observed(1, (ETCD, further), 10.0)
+        await asyncio.sleep(0.1)
+        reporter.observed(1, (replace(ETCD, state=state, message="has a leader"), further), 10.1)
+        await asyncio.sleep(0.1)
+        assert waiting.done() is not waits
+        _, told = await asyncio.wait_for(waiting, 0.5)
+        assert [item.message for item in told] == ["has a leader", "answered 500"]
 
     virtually(main())

@@ -186,6 +186,13 @@ def test_a_node_without_the_condition_is_not_ready(body: str) -> None:
     assert not node_ready(body).healthy
 
 
-def _node(status: str, reason: str = "", message: str = "") -> str:
+def test_a_ready_node_without_a_range_answers_and_is_not_well() -> None:
+    found = node_ready(_node("True", pods=""))
+    assert (found.answers, found.healthy, "range for pods" in found.message) == (True, False, True)
+
+
+def _node(status: str, reason: str = "", message: str = "", pods: str = "10.244.0.0/24") -> str:
     ready = {"type": "Ready", "status": status, "reason": reason, "message": message}
-    return json.dumps({"status": {"conditions": [{"type": "MemoryPressure", "status": "False"}, ready]}})
+    return json.dumps(
+        {"spec": {"podCIDR": pods}, "status": {"conditions": [{"type": "MemoryPressure", "status": "False"}, ready]}}
+    )
