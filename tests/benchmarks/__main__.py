@@ -1,4 +1,4 @@
-"""`make bench`: measures every budget and writes the table into docs/benchmarks.md. Takes about 45 minutes.
+"""`make bench`: measures every budget and writes the tables into docs/benchmarks.md. Takes about 45 minutes.
 
 `python -m benchmarks planning commands` measures only these and writes nothing.
 `kind` is measured only when it is named.
@@ -50,6 +50,14 @@ ON_SERVERS: Mapping[str, Callable[[Lab], list[Figure]]] = {
     "docker": docker_calls.figures,
 }
 """In this order: the second makes the cluster that the later ones need."""
+TABLES: Mapping[str, Sequence[str]] = {
+    "figures": ("planning", "again", "distribution", "five", *ON_SERVERS),
+    "add-ons": ("cloud",),
+    "agents": ("agents",),
+    "dashboard": ("dashboard",),
+    "kind": ("kind",),
+}
+"""Each is written as soon as its parts are measured, so that what fails later loses nothing."""
 
 
 def measured(names: Sequence[str], keep: bool) -> Iterator[Figure]:
@@ -65,6 +73,14 @@ def measured(names: Sequence[str], keep: bool) -> Iterator[Figure]:
                     yield from figures(lab)
 
 
+def measure_table(names: Sequence[str], keep: bool) -> str:
+    where, found = machine.sentence(), []
+    for figure in measured(names, keep):
+        print(figure.row, flush=True)
+        found.append(figure)
+    return report.lay_out(where, found)
+
+
 def main(words: Sequence[str]) -> int:
     every = [*dict.fromkeys([*ALONE, *ON_SERVERS])]
     names = [word for word in words if word != "--keep"]
@@ -73,14 +89,12 @@ def main(words: Sequence[str]) -> int:
     if unknown:
         print(f"There is no benchmark {', '.join(sorted(unknown))}; write some of: {' '.join(known)}.", file=sys.stderr)
         return 1
-    where, found = machine.sentence(), []
-    for figure in measured(names or every, "--keep" in words):
-        print(figure.row, flush=True)
-        found.append(figure)
-    text = report.table(where, found)
-    print(f"\n{text}")
-    if not names:
-        report.write(text)
+    for table, parts in TABLES.items():
+        if wanted := [part for part in parts if part in (names or every)]:
+            text = measure_table(wanted, "--keep" in words)
+            print(f"\n{text}\n", flush=True)
+            if not names:
+                report.write(table, text)
     return 0
 
 

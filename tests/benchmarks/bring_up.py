@@ -24,7 +24,7 @@ from fairlead_cli.lab import front, network
 from fairlead_cli.lab.names import Lab
 from fairlead_cli.lookup import get_cluster
 
-REPEATS, LOOK_SECONDS, LONGEST_SECONDS = 5, 0.05, 300.0
+REPEATS, LOOK_SECONDS, LONGEST_SECONDS = 7, 0.05, 300.0
 BUDGET, JOINING_BUDGET, FIVE_BUDGET = 1.15, 1.5, 1.3
 FIVE = Lab("bench-five", 5, control_planes=3)
 AGENT, AUTHORITY = "/etc/kubernetes/pki/agent/client.crt", "/etc/kubernetes/pki/authorities/ca.crt"

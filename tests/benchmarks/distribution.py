@@ -36,7 +36,9 @@ class Fleet:
     def __init__(self, lab: Lab, folder: Path) -> None:
         self.lab, self.folder, self.spec = lab, folder, folder / "cluster.yaml"
         workers = bring_up.WORKERS
-        self.spec.write_text(bring_up.SPEC.format(name=lab.name, first=lab.nodes[0], workers=workers), encoding="utf-8")
+        self.spec.write_text(
+            bring_up.SPEC.format(name=lab.name, control_planes=lab.nodes[0], workers=workers), encoding="utf-8"
+        )
         stock = images.Stock()
         if stock.find(COMPONENTS) is None:
             raise RuntimeError("the cache lacks images: run `fairlead images build`")

@@ -11,13 +11,17 @@ NONE = "-"
 
 @dataclass(frozen=True)
 class Figure:
-    """`values` in `unit`, as measured one after the other; the least is best. `budget` 0: for information."""
+    """`values` in `unit`, as measured one after the other; the least is best. `budget` 0: for information.
+
+    `case`: which of several that it was measured for; they stand side by side.
+    """
 
     name: str
     unit: str
     budget: float
     values: tuple[float, ...]
     remark: str = ""
+    case: str = ""
 
     @property
     def middle(self) -> float:
@@ -28,17 +32,24 @@ class Figure:
         return not self.budget or self.middle <= self.budget
 
     @property
+    def limit(self) -> str:
+        return f"≤ {self.budget:g} {self.unit}".rstrip() if self.budget else NONE
+
+    @property
+    def amount(self) -> str:
+        return f"{written(self.middle)} {self.unit}".rstrip()
+
+    @property
     def row(self) -> str:
         """A row of the table in docs/benchmarks.md."""
-        budget = f"≤ {written(self.budget)} {self.unit}".rstrip() if self.budget else NONE
-        spread = f"{written(min(self.values))} … {written(max(self.values))}"
+        spread = f"{written(min(self.values))} … {written(max(self.values))}" if len(self.values) > 1 else "once"
         mark = ("yes" if self.met else "**no**") if self.budget else NONE
-        return f"| {self.name} | {budget} | {written(self.middle)} | {spread} | {mark} | {self.remark} |"
+        return f"| {self.name} | {self.limit} | {self.amount} | {spread} | {mark} | {self.remark} |"
 
 
 def written(value: float) -> str:
     """Three digits that count."""
-    if value >= 100:
+    if value >= 100 or not value:
         return f"{value:.0f}"
     return f"{value:.1f}" if value >= 10 else f"{value:.2f}" if value >= 0.1 else f"{value:.3f}"
 

@@ -23,4 +23,4 @@ def figure() -> Figure:
         taken = time.perf_counter() - begin
     finally:
         down.down(lab)
-    return Figure("`make lab` again, three servers", "s", 60, (taken,), "measured once")
+    return Figure("`make lab` again, three servers", "s", 60, (taken,), "with all add-ons")

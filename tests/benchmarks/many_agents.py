@@ -59,9 +59,8 @@ async def _of_fleets(fleets: Iterable[str]) -> list[Figure]:
             closing(await asyncio.to_thread(ServedController, Path(folder))) as controller,
         ):
             async for figure in (await prepare_fleet(controller, fleet)).figures():
-                remark = "; ".join(filter(None, (figure.remark, f"load {os.getloadavg()[0]:.1f}")))
-                found.append(replace(figure, name=f"{fleet} agents: {figure.name}", remark=remark))
-                print(f"   {found[-1].row}", flush=True)
+                found.append(replace(figure, case=fleet))
+                print(f"   {fleet} agents, load {os.getloadavg()[0]:.1f} {figure.row}", flush=True)
     return found
 
 
@@ -88,7 +87,7 @@ class Run:
         await asyncio.to_thread(self.controller.says, "serving")
         size, empty, used = len(self.members), self._resident_kib(), self._used()
         async with present(self.members):
-            yield Figure("connecting, ms of a core each", "ms", 0, (1000 * (self._used() - used) / size,))
+            yield Figure("connecting, processor time each", "ms", 0, (1000 * (self._used() - used) / size,))
             if self.clusters:
                 yield await self.apply_zone("all have their first assignment, p99", 0, ZONE)
             yield Figure("at rest", "% of a core", 60, tuple([await self.measure_share() for _ in range(REPEATS)]))
@@ -101,7 +100,9 @@ class Run:
             yield self._memory("memory each after the restart", empty)
             broken = sum(member.sessions != 2 or not member.is_in for member in self.members)
             lost = self._count("event WHERE kind = 'node-unreachable'")
-            yield Figure("lost in the whole run", "", 0, (lost,), f"{broken} had to begin another session")
+            yield Figure(
+                "taken for unreachable in the whole run", "", 0, (lost,), f"{broken} had to begin another session"
+            )
 
     async def measure_share(self) -> float:
         used, began = self._used(), time.monotonic()

@@ -1,27 +1,36 @@
-"""The table of docs/benchmarks.md: written anew by each run, between two marks; the text around it is people's."""
+"""The tables of docs/benchmarks.md: each run writes them anew between their marks, and leaves the text alone."""
 
 from __future__ import annotations
 
 from collections.abc import Sequence
 from pathlib import Path
 
-from benchmarks.figures import Figure
+from benchmarks.figures import NONE, Figure
 
 PAGE = Path(__file__).resolve().parents[2] / "docs" / "benchmarks.md"
-BEGIN, END = "<!-- figures: written by `make bench` -->", "<!-- end of figures -->"
+BEGIN, END = "<!-- {name}: written by `make bench` -->", "<!-- end of figures -->"
 HEAD = "| what | budget | median | least … most | met | |\n|---|---|---|---|---|---|"
 
 
-def table(machine: str, figures: Sequence[Figure]) -> str:
-    rows = "\n".join(figure.row for figure in figures)
-    return f"Measured on {machine}.\n\n{HEAD}\n{rows}"
+def lay_out(machine: str, figures: Sequence[Figure]) -> str:
+    cases = [*dict.fromkeys(figure.case for figure in figures)]
+    rows = _compare_cases(cases, figures) if any(cases) else [HEAD, *(figure.row for figure in figures)]
+    return "\n".join([f"Measured on {machine}.", "", *rows])
 
 
-def write(text: str) -> None:
+def _compare_cases(cases: Sequence[str], figures: Sequence[Figure]) -> list[str]:
+    """A column of medians for each case; what misses its budget is bold."""
+    cells = {(each.name, each.case): each.amount if each.met else f"**{each.amount}**" for each in figures}
+    limits = {each.name: each.limit for each in figures}
+    rows = [[name, limit, *(cells.get((name, case), NONE) for case in cases)] for name, limit in limits.items()]
+    head = ["what", "budget", *cases]
+    return [f"| {' | '.join(row)} |" for row in (head, ["---"] * len(head), *rows)]
+
+
+def write(name: str, table: str) -> None:
     """Raises ValueError where the marks are missing."""
-    page = PAGE.read_text(encoding="utf-8")
-    before, begin, rest = page.partition(BEGIN)
+    before, begin, rest = PAGE.read_text(encoding="utf-8").partition(BEGIN.format(name=name))
     _, end, after = rest.partition(END)
-    if not begin or not end:
-        raise ValueError(f"{PAGE.name} has no place for the figures: write {BEGIN} and {END}")
-    PAGE.write_text(f"{before}{BEGIN}\n{text}\n{END}{after}", encoding="utf-8")
+    if not end:
+        raise ValueError(f"{PAGE.name} has no place for the figures: write {BEGIN.format(name=name)} and {END}")
+    PAGE.write_text(f"{before}{begin}\n{table}\n{END}{after}", encoding="utf-8")
