@@ -6,7 +6,6 @@ The API version is negotiated at the first call and again after the Engine was a
 from __future__ import annotations
 
 import asyncio
-import socket
 import threading
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
@@ -18,6 +17,7 @@ from docker.api.client import APIClient
 from docker.utils import version_lt
 
 from fairlead_agent.runtime.failures import away, from_answer, overdue
+from fairlead_agent.runtime.tidy_client import TidyClient
 
 CALL_SECONDS = 30
 """How long the Engine may be silent within a short call; creating a container takes seconds on a slow disk."""
@@ -62,8 +62,7 @@ class EngineClient:
         return error
 
     def connected(self) -> APIClient:
-        """Raises OSError when nobody listens."""
-        _knock(self.base_url)
+        """Raises DockerException when the version has to be asked for and nobody listens."""
         with self._lock:
             if self._client is None:
                 self._client = self._opened("auto")
@@ -73,7 +72,7 @@ class EngineClient:
             return self._client
 
     def _opened(self, version: str) -> APIClient:
-        client = APIClient(self.base_url, version=version, timeout=self.seconds, max_pool_size=self._threads)
+        client = TidyClient(self.base_url, version=version, timeout=self.seconds, max_pool_size=self._threads)
         client.trust_env = False  # else each call looks for proxies and a .netrc, which no local Engine needs
         return client
 
@@ -97,15 +96,6 @@ def opened(client: APIClient, method: str, path: str, **how: Any) -> requests.Re
         with answer:
             raise from_answer(answer.status_code, _message(answer))
     return answer
-
-
-def _knock(base_url: str) -> None:
-    """Raises OSError when nobody listens. Before each call, since docker's own connections leave the socket of such an
-    attempt open for as long as anybody has the exception."""
-    if base_url.startswith("unix://"):
-        with socket.socket(socket.AF_UNIX) as knocking:
-            knocking.settimeout(CALL_SECONDS)
-            knocking.connect(base_url.removeprefix("unix://"))
 
 
 def _message(response: requests.Response) -> str:

@@ -2,9 +2,12 @@
 
 from __future__ import annotations
 
+import asyncio
+import gc
 import json
 from collections.abc import Iterator
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from pathlib import Path
 from threading import Thread
 
 import pytest
@@ -86,3 +89,12 @@ async def test_an_image_that_does_not_come_is_never_taken_for_one_that_came(
             await runtime.load_image(b"archive")
     finally:
         runtime.close()
+
+
+async def test_an_engine_that_is_not_there_leaves_no_socket_open(tmp_path: Path) -> None:
+    client = EngineClient(f"unix://{tmp_path}/docker.sock", 10, 1)
+    with pytest.raises(RuntimeFailure, match="No such file"):
+        await client.call(lambda docker: docker.info())
+    client.close()
+    await asyncio.sleep(0)  # the loop still holds the failure
+    gc.collect()  # an open socket warns now, and warnings are errors
