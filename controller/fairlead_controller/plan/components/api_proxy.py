@@ -48,10 +48,11 @@ frontend local
 # A server that is gone closes nothing: whoever still waits for it there is told so and dials anew, and new
 # connections go elsewhere after 1 s. `on-marked-down shutdown-sessions`, which the first edition has in place of that,
 # leaves those hanging for good that are just being made.
+# A request that the server took before it died leaves nothing to acknowledge: only a keepalive finds that out, in 2 s.
 _GONE = """\
     timeout connect 1s
     option redispatch 1
-    srvtcpka-idle 2s
+    srvtcpka-idle 1s
     srvtcpka-intvl 1s
     srvtcpka-cnt 2
 """
