@@ -13,7 +13,7 @@ from fairlead_controller.model.seed import Seed
 from fairlead_controller.model.snapshot import Cluster, Snapshot
 from fairlead_wire.assignment import Assignment, Observation, Subject
 from fairlead_wire.errors import Unreachable
-from fairlead_wire.inspection import Packet
+from fairlead_wire.inspection import InspectHost
 from fairlead_wire.usage import Usage
 
 
@@ -118,9 +118,8 @@ class Relays(Protocol):
 
 
 class Inspections(Protocol):
-    async def inspect(self, node_id: str, timeout: float, packets: Sequence[Packet] = ()) -> Inspected:
-        """What the node's agent finds on its host, within `timeout` seconds, and which of these packets its packet
-        filter would stop. Raises Unreachable, Refused."""
+    async def inspect(self, node_id: str, timeout: float, wanted: InspectHost) -> Inspected:
+        """What the node's agent finds on its host, within `timeout` seconds. Raises Unreachable, Refused."""
         ...
 
 

@@ -14,6 +14,8 @@ KUBELET_DIRECTORY = "/var/lib/kubelet"
 CONTAINERD_DIRECTORY = "/var/lib/containerd"
 NFQUEUE = "xt_NFQUEUE"
 """The feature of the kernel by which network policies hold."""
+VRRP = "vrrp"
+"""The protocol by which control planes agree who holds their address; it has no ports."""
 CGROUP_CONTROLLERS = ("cpu", "cpuset", "memory", "pids")
 """What kubelet asks for in both versions of control groups (kubeadm's list; devices and freezer are built into v2)."""
 
@@ -83,14 +85,32 @@ class KubeletFolder:
 
 @dataclass(frozen=True)
 class Packet:
-    """What a server has to take from `source`, an address or the range of pods, at `port`.
-
-    Port 0: what pods send is to be forwarded, also to each other.
-    """
+    """What a server has to take from `source`, an address or the range of pods, at `port`."""
 
     source: str
     protocol: str = ""
     port: int = 0
+
+    @property
+    def is_forwarded(self) -> bool:
+        """Whether it stands for all that pods send, also to each other."""
+        return not self.protocol
+
+
+@dataclass(frozen=True)
+class InspectHost:
+    """What is to be tried out in a look: `packets` on the packet filter, and whether anybody has `addresses`."""
+
+    packets: tuple[Packet, ...] = ()
+    addresses: tuple[str, ...] = ()
+
+
+@dataclass(frozen=True)
+class Holder:
+    """Who has an address, by the hardware address of its card; "" for the server itself."""
+
+    address: str
+    hardware: str = ""
 
 
 @dataclass(frozen=True)
@@ -129,3 +149,4 @@ class Inspection:
     kubelet_folders: tuple[KubeletFolder, ...] = ()
     kubelet_folders_known: bool = False
     stopped: tuple[Stopped, ...] = ()
+    holders: tuple[Holder, ...] = ()

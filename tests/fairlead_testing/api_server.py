@@ -77,6 +77,7 @@ def ready_node(server: FleetServer, name: str, **node: Any) -> tuple[Node, Crede
         asks_questions=True,
         drains_nodes=True,
         keeps_addons=True,
+        gives_capabilities=True,
     )
     made = Node(identity, name, facts, enrolled_at=server.clock.now(), **node)
     server.store.now(lambda repositories: repositories.nodes.put(made))

@@ -12,6 +12,8 @@ from typing import Any, Self
 
 import yaml
 
+from fairlead_cli.lab.processes import Result
+from fairlead_cli.lab.spec import spec_for
 from fairlead_cli.lab.wait import until
 from fairlead_testing import busy_client
 from fairlead_testing.bare_servers import APPLY_SECONDS, BareServers
@@ -60,15 +62,18 @@ class BusyClient:
         return found
 
 
-def apply(servers: BareServers, control_planes: str) -> None:
-    """The lab's spec with this `controlPlane`, carried out; people's kubeconfig is made anew."""
-    from fairlead_cli.lab.spec import spec_for
-
+def try_apply(servers: BareServers, control_planes: str) -> Result:
+    """How `fairlead apply` of the lab's spec with this `controlPlane` ends."""
     path = spec_for(servers.lab)
     text = path.read_text("utf-8")
     line = next(line for line in text.splitlines() if line.strip().startswith("controlPlane:"))
     path.with_name("changed.yaml").write_text(text.replace(line, f"  controlPlane: {control_planes}"), "utf-8")
-    done = servers.fairlead("apply", "-f", str(path.with_name("changed.yaml")), timeout=APPLY_SECONDS)
+    return servers.fairlead("apply", "-f", str(path.with_name("changed.yaml")), timeout=APPLY_SECONDS)
+
+
+def apply(servers: BareServers, control_planes: str) -> None:
+    """The lab's spec with this `controlPlane`, carried out; people's kubeconfig is made anew."""
+    done = try_apply(servers, control_planes)
     assert done.ok, done.output + done.errors
     done = servers.fairlead("kubeconfig", servers.lab.name, "--out", str(servers.lab.kubeconfig))
     assert done.ok, done.errors

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import errno
 import time
-from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -37,7 +37,7 @@ from fairlead_testing.fake_host import FakeAsker, FakeHost, FakeObjects, FakePol
 from fairlead_testing.fake_runtime import FakeRuntime
 from fairlead_testing.machine_checks import validate_instructions, validate_view
 from fairlead_wire.facts import Facts
-from fairlead_wire.inspection import Inspection, Packet
+from fairlead_wire.inspection import InspectHost, Inspection
 from fairlead_wire.usage import Usage
 
 # Back-off of a test: still jittered by its code, and short.
@@ -122,7 +122,7 @@ class ConnectedAgent:
         self.loop = Loop(worker, self.policy, journal.load(), save, reporter, happenings, clock, _check)
         self.tasks = [asyncio.create_task(self.loop.run()), asyncio.create_task(connection.run(self.loop))]
 
-    async def inspect(self, packets: Sequence[Packet]) -> Inspection:
+    async def inspect(self, asked: InspectHost) -> Inspection:
         """A host without faults."""
         return Inspection(await self.host.facts(self.runtime))
 

@@ -266,7 +266,9 @@ class FakeAgent:
             result.pods_left.SetInParent()
         if instruction.HasField("inspect_host"):
             now = round((time.time() + self.ahead) * 1000)
-            found = to_message(self.inspection or Inspection(self.facts), inspection_pb2.Inspection)
+            seen, asked_for = self.inspection or Inspection(self.facts), instruction.inspect_host.addresses
+            holders = tuple(holder for holder in seen.holders if holder.address in asked_for)
+            found = to_message(replace(seen, holders=holders), inspection_pb2.Inspection)
             report = inspection_pb2.InspectionReport(received_ms=now, sent_ms=now, inspection=found)
             result.inspection.CopyFrom(report)
         return session_pb2.SessionRequest(instruction_result=result)

@@ -9,7 +9,7 @@ import asyncio
 import math
 import secrets
 import time
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Awaitable, Callable
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import TypeVar
@@ -20,6 +20,7 @@ from fairlead_agent.host.mounts import HostMounts
 from fairlead_agent.host.paths import HostPaths
 from fairlead_agent.inspection import disks, leftovers
 from fairlead_agent.inspection.folders import KubeletImage
+from fairlead_agent.inspection.holders import find_holders
 from fairlead_agent.inspection.network import HostNetwork
 from fairlead_agent.inspection.packets import PacketTrial
 from fairlead_agent.inspection.programs import missing_programs
@@ -34,10 +35,11 @@ from fairlead_wire.inspection import (
     KUBELET_DIRECTORY,
     Disk,
     EngineDetails,
+    Holder,
+    InspectHost,
     Inspection,
     KubeletFolder,
     Listener,
-    Packet,
     Route,
     SyncLatency,
 )
@@ -87,16 +89,15 @@ class HostInspection:
     seconds: float = SECONDS
     is_found: Callable[[str], Awaitable[bool]] = is_found
 
-    async def look(self, packets: Sequence[Packet] = ()) -> Inspection:
-        """`packets`: those that are to be tried on the packet filter."""
+    async def look(self, asked: InspectHost) -> Inspection:
         gaps = Gaps(self.seconds)
-        (facts, engine, chosen), (found, rivals), (routes, missing), (programs, folders) = await asyncio.gather(
+        (facts, engine, chosen), (found, rivals), (routes, missing, held), (programs, folders) = await asyncio.gather(
             self._read_host(gaps),
             gaps.part("processes and ports", self._processes(), ((), ())),
-            self._network(gaps),
+            self._network(gaps, asked.addresses),
             self._volumes(gaps),
         )
-        stopped = await gaps.part("the packet filter", self.filter.stopped(facts.address, packets), ())
+        stopped = await gaps.part("the packet filter", self.filter.stopped(facts.address, asked.packets), ())
         space, (files, data), latency, wildcards = await asyncio.gather(
             gaps.part("room on disks", asyncio.to_thread(self._disks, facts.docker_root, engine), ()),
             gaps.part("files of an earlier cluster", asyncio.to_thread(self._leftovers), ((), False)),
@@ -124,6 +125,7 @@ class HostInspection:
             kubelet_folders=folders or (),
             kubelet_folders_known=folders is not None,
             stopped=stopped,
+            holders=held,
             wildcard_domains=wildcards,
             unbounded_logs=chosen.unbounded_logs,
         )
@@ -140,10 +142,13 @@ class HostInspection:
             gaps.part("settings of the kernel", asyncio.to_thread(settings, self.paths), _NO_SETTINGS),
         )
 
-    async def _network(self, gaps: Gaps) -> tuple[tuple[Route, ...], tuple[str, ...]]:
+    async def _network(
+        self, gaps: Gaps, addresses: tuple[str, ...]
+    ) -> tuple[tuple[Route, ...], tuple[str, ...], tuple[Holder, ...]]:
         return await asyncio.gather(
             gaps.part("routes", self.network.routes(), ()),
             gaps.part("features of the kernel", self.network.missing_features(), ()),
+            gaps.part("who has the cluster's addresses", find_holders(addresses), ()),
         )
 
     async def _volumes(self, gaps: Gaps) -> tuple[tuple[str, ...], tuple[KubeletFolder, ...] | None]:

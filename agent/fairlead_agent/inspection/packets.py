@@ -56,7 +56,7 @@ class Place:
     def ways(self, packet: Packet) -> tuple[tuple[IPv4Address, IPv4Address], ...]:
         """From where to where one has to get, so that a packet is not stopped."""
         here, beside, elsewhere = self.links
-        if packet.port:
+        if not packet.is_forwarded:
             return ((here if "/" in packet.source else IPv4Address(packet.source), self.address),)
         return ((here, beside), (here, elsewhere), (elsewhere, here), (here, OUTSIDE))
 
@@ -107,7 +107,8 @@ async def _stopped(rules: Rules, place: Place, packets: Sequence[Packet]) -> tup
         namespace.close()
     lost = dict.fromkeys(packet for mark, (packet, _, _) in enumerate(sent, 1) if mark not in passed)
     return tuple(
-        Stopped(packet, rules.author, rules.chains.get("input" if packet.port else "forward", "")) for packet in lost
+        Stopped(packet, rules.author, rules.chains.get("forward" if packet.is_forwarded else "input", ""))
+        for packet in lost
     )
 
 
@@ -134,7 +135,7 @@ def _send(place: Place, sent: Iterable[tuple[Packet, IPv4Address, IPv4Address]])
     far_ends = _far_ends(place)
     with socket.socket(socket.AF_PACKET, socket.SOCK_DGRAM) as wire:
         for mark, (packet, source, target) in enumerate(sent, 1):
-            protocol, port = (packet.protocol, packet.port) if packet.port else WEB
+            protocol, port = WEB if packet.is_forwarded else (packet.protocol, packet.port)
             far_end = far_ends[place.links.get(source, place.card)]
             content = packet_bytes(mark, source, target, protocol, port)
             wire.sendto(content, (far_end, _IPV4, 0, 0, bytes.fromhex(_HARDWARE.replace(":", ""))))

@@ -1,20 +1,25 @@
-"""Single IPv4 packets that begin something, as bytes: a UDP datagram without content, or a TCP segment with SYN."""
+"""Single IPv4 packets that begin something, as bytes: an empty UDP datagram, a TCP segment with SYN, a word of VRRP."""
 
 from __future__ import annotations
 
 import struct
 from ipaddress import IPv4Address
 
+from fairlead_wire.inspection import VRRP
+
 PORT = 40000
 """Where they come from."""
-_UDP, _TCP, _SYN = 17, 6, 0x02
-_TIME_TO_LIVE = 64
+_UDP, _TCP, _VRRP, _SYN = 17, 6, 112, 0x02
+_TIME_TO_LIVE = 255  # VRRP has no other, and rules may ask for it
 
 
 def packet_bytes(mark: int, source: IPv4Address, target: IPv4Address, protocol: str, port: int) -> bytes:
-    """`mark` becomes its identification (RFC 791), by which it is known again; `protocol` is "udp" or "tcp"."""
-    number = _UDP if protocol == "udp" else _TCP
-    body = _datagram(port) if number == _UDP else _segment(source, target, port)
+    """`mark` becomes its identification (RFC 791), by which it is known again; `protocol` is a `Packet`'s."""
+    number, body = {
+        "udp": (_UDP, _datagram(port)),
+        "tcp": (_TCP, _segment(source, target, port)),
+        VRRP: (_VRRP, bytes(12)),  # no packet filter reads its content
+    }[protocol]
     sizes = (0x45, 0, 20 + len(body), mark, 0, _TIME_TO_LIVE, number)
     head = struct.pack("!BBHHHBBxx4s4s", *sizes, source.packed, target.packed)
     return head[:10] + _checksum(head) + head[12:] + body

@@ -30,7 +30,7 @@ _ZONES = "spec.dns.zones."
 @dataclass(frozen=True)
 class Plan:
     """`base_revision`: the newest accepted one, 0 for a new cluster; `unchanged`: the source says the same as it;
-    `since`: the edition that it was accepted with; `new_addons`: those that it has not."""
+    `since`: the edition that it was accepted with; `new_addons`, `new_addresses`: those that it has not."""
 
     source: Source
     snapshot: Snapshot
@@ -40,6 +40,7 @@ class Plan:
     pin: str
     since: Edition = NEWEST
     new_addons: frozenset[str] = frozenset()
+    new_addresses: tuple[str, ...] = ()
 
     @property
     def cluster(self) -> str:
@@ -103,8 +104,10 @@ async def plan_source(parts: Parts, source: Source) -> Plan:
     moves = tuple(rollout.next_moves(snapshot, diff.moves(snapshot)))
     base = newest.revision if newest else 0
     since = newest.edition if newest else NEWEST
-    new = addons_of(candidate) - (addons_of(newest) if newest else frozenset())
-    return Plan(source, snapshot, base, unchanged, moves, pin.pin(base, source.spec, source.files, moves), since, new)
+    addons = addons_of(candidate) - (addons_of(newest) if newest else frozenset())
+    addresses = taken.find_new_addresses(source.spec, newest.spec if newest else None)
+    pinned = pin.pin(base, source.spec, source.files, moves)
+    return Plan(source, snapshot, base, unchanged, moves, pinned, since, addons, addresses)
 
 
 def check_stays(cluster: Cluster) -> None:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, replace
 
 from fairlead.api.v1 import nodes_pb2
@@ -25,6 +25,7 @@ from fairlead_controller.plan.preflight.firewall import needed_packets
 from fairlead_controller.plan.preflight.table import (
     BEFORE_A_NEW_KUBELET,
     BEFORE_AN_ADDON,
+    BEFORE_AN_ADDRESS,
     NAMES,
     examine,
     ordered,
@@ -33,6 +34,7 @@ from fairlead_controller.plan.preflight.table import (
     unskipped,
 )
 from fairlead_wire.errors import FairleadError, Invalid, Problem, Refused, Unreachable
+from fairlead_wire.inspection import InspectHost
 from fairlead_wire.reasons import Reason
 
 INSPECT_SECONDS = 10.0
@@ -45,6 +47,7 @@ class Examinee:
     """A node, the role and the cluster (None: none yet) that it is examined for, and whether it is in it already.
 
     `kubelet_sees_image`: see `Case`. `together`: the nodes of that cluster with their roles, itself among them.
+    `addresses`: those that it asks its neighbours for.
     """
 
     node: Node
@@ -53,6 +56,11 @@ class Examinee:
     claimed: bool = False
     kubelet_sees_image: bool = False
     together: tuple[tuple[Node, NodeRole], ...] = ()
+    addresses: tuple[str, ...] = ()
+
+    @property
+    def is_control_plane(self) -> bool:
+        return self.role is NodeRole.CONTROL_PLANE
 
     @property
     def network(self) -> Network:
@@ -89,7 +97,7 @@ async def examined(parts: Parts, examinees: Sequence[Examinee], fleet: Fleet) ->
 
 async def findings(parts: Parts, plan: Plan) -> tuple[Finding, ...]:
     """Of the nodes that would join the cluster, errors first. Of those that are in it only what would be lost with the
-    kubelet's container, and what a new add-on needs."""
+    kubelet's container, and what a new add-on or address needs."""
     fleet, cluster = plan.snapshot.fleet, plan.snapshot.cluster
     known = {claim.node_id for claim in fleet.claims}
     claims = placement.place(cluster, fleet).claims
@@ -101,19 +109,28 @@ async def findings(parts: Parts, plan: Plan) -> tuple[Finding, ...]:
         for node, role in together
         if node.id in known and node.id in held
     )
-    of_all = BEFORE_AN_ADDON if plan.new_addons & {NETWORK_POLICIES, LOAD_BALANCER, METRICS_SERVER} else ()
-    changing = [each for each in members if each.kubelet_sees_image or of_all]
-    found = (
-        finding for each in await examined(parts, [*joining, *changing], fleet) for finding in _counting(each, of_all)
+    examinees = [each for each in (*joining, *members) if _choose_checks(plan, each)]
+    # One asks for all: each would hear the same answers.
+    connected = parts.sessions.connected()
+    asker = next((each for each in examinees if each.is_control_plane and each.node.id in connected), None)
+    examinees = [replace(each, addresses=plan.new_addresses) if each is asker else each for each in examinees]
+    return ordered(
+        finding
+        for each in await examined(parts, examinees, fleet)
+        for finding in each.findings
+        if finding.check in _choose_checks(plan, each.examinee)
     )
-    return ordered(found)
 
 
-def _counting(each: Examined, of_all: tuple[str, ...]) -> Iterator[Finding]:
-    checks = of_all + (BEFORE_A_NEW_KUBELET if each.examinee.kubelet_sees_image else ())
-    for finding in each.findings:
-        if not each.examinee.claimed or finding.check in checks:
-            yield finding
+def _choose_checks(plan: Plan, examinee: Examinee) -> tuple[str, ...]:
+    """The names of those that count for a node."""
+    if not examinee.claimed:
+        return NAMES
+    return (
+        *(BEFORE_A_NEW_KUBELET if examinee.kubelet_sees_image else ()),
+        *(BEFORE_AN_ADDON if plan.new_addons & {NETWORK_POLICIES, LOAD_BALANCER, METRICS_SERVER} else ()),
+        *(BEFORE_AN_ADDRESS if plan.new_addresses and examinee.is_control_plane else ()),
+    )
 
 
 def check_names(names: Iterable[str]) -> None:
@@ -168,9 +185,10 @@ def check_message(each: Examined) -> nodes_pb2.NodeCheck:
 async def _examined(parts: Parts, examinee: Examinee, fleet: Fleet, controller: str) -> Examined:
     node, neighbours = examinee.node, examinee.neighbours
     addons = addons_of(examinee.cluster) if examinee.cluster else frozenset(USUAL)
-    packets = needed_packets(examinee.network.pods, examinee.role, neighbours, addons)
+    shared = examinee.cluster.spec.spec.control_plane.address if examinee.cluster else None
+    packets = needed_packets(examinee.network.pods, examinee.role, neighbours, addons, shared is not None)
     try:
-        inspected = await parts.inspections.inspect(node.id, INSPECT_SECONDS, packets)
+        inspected = await parts.inspections.inspect(node.id, INSPECT_SECONDS, InspectHost(packets, examinee.addresses))
     except (Unreachable, Refused) as error:
         return Examined(examinee, (_unreachable(node, error),))
     others = tuple(other for other in fleet.nodes if other.id != node.id and not other.revoked)
@@ -185,17 +203,12 @@ async def _examined(parts: Parts, examinee: Examinee, fleet: Fleet, controller: 
         neighbours=neighbours,
         connected=parts.sessions.connected(),
         controller=controller,
+        shared_address=shared,
         addons=addons,
     )
     if (cluster := examinee.cluster) is not None:
         spec = cluster.spec.spec
-        case = replace(
-            case,
-            dns=spec.dns,
-            files=cluster.files,
-            shared_address=spec.control_plane.address,
-            balancer=balancer_spans(spec),
-        )
+        case = replace(case, dns=spec.dns, files=cluster.files, balancer=balancer_spans(spec))
     return Examined(examinee, examine(case), inspected)
 
 

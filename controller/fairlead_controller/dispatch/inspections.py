@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
 from contextlib import suppress
 
 from fairlead.agent.v1 import inspection_pb2
@@ -11,7 +10,7 @@ from fairlead_controller.dispatch.instructions import InstructionBook
 from fairlead_controller.model.preflight import Inspected
 from fairlead_controller.ports import Clock, SessionOver
 from fairlead_wire.codec import from_message, to_message
-from fairlead_wire.inspection import Inspection, Packet
+from fairlead_wire.inspection import InspectHost, Inspection
 
 
 class InspectionBook:
@@ -20,20 +19,19 @@ class InspectionBook:
     def __init__(self, instructions: InstructionBook, clock: Clock) -> None:
         self._instructions, self._clock = instructions, clock
 
-    async def inspect(self, node_id: str, timeout: float, packets: Sequence[Packet] = ()) -> Inspected:
+    async def inspect(self, node_id: str, timeout: float, wanted: InspectHost) -> Inspected:
         """What the node's agent finds, within `timeout` seconds. Raises Unreachable; Refused, with its reason.
 
         An agent that ends in the middle is asked once more, and so is a server that was too busy, as many are just
         after their first boot: to look twice harms nobody.
         """
         with suppress(SessionOver):
-            if (found := await self._inspect(node_id, timeout, packets)).has_facts:
+            if (found := await self._inspect(node_id, timeout, wanted)).has_facts:
                 return found
-        return await self._inspect(node_id, timeout, packets)
+        return await self._inspect(node_id, timeout, wanted)
 
-    async def _inspect(self, node_id: str, timeout: float, packets: Sequence[Packet]) -> Inspected:
-        asked_for = inspection_pb2.InspectHost(packets=[to_message(each, inspection_pb2.Packet) for each in packets])
-        instruction = pb.Instruction(inspect_host=asked_for)
+    async def _inspect(self, node_id: str, timeout: float, wanted: InspectHost) -> Inspected:
+        instruction = pb.Instruction(inspect_host=to_message(wanted, inspection_pb2.InspectHost))
         asked = self._clock.now()
         result = await self._instructions.carry_out(node_id, instruction, timeout)
         return inspected(result.inspection, asked, self._clock.now())

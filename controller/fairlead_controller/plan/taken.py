@@ -1,8 +1,10 @@
-"""Addresses in a spec at which somebody else of the fleet answers."""
+"""Addresses in a spec at which somebody else of the fleet answers, and those at which a stranger might."""
 
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Sequence
+from ipaddress import IPv4Address
+from itertools import chain, islice
 
 from fairlead_controller.model.cluster_spec import ClusterSpec
 from fairlead_controller.model.node import Claim, Fleet, NodeRole
@@ -11,6 +13,9 @@ from fairlead_controller.plan.addresses import Span
 from fairlead_controller.plan.resolvers import Resolver, resolver
 from fairlead_controller.plan.words import listed
 from fairlead_wire.errors import Problem
+
+MOST_ASKED_FOR = 256
+"""Each is a broadcast on the servers' network."""
 
 
 def problems(
@@ -23,6 +28,21 @@ def problems(
         *_balancer(spec, fleet, others),
         *_forward(spec, fleet, claims),
     )
+
+
+def find_new_addresses(spec: ClusterSpec, before: ClusterSpec | None) -> tuple[str, ...]:
+    """The first of those that a cluster is to announce and had not. At the others it answers itself."""
+    rows = [range(int(span.first), int(span.last) + 1) for span in _list_announced(spec)]
+    for old in _list_announced(before) if before else ():
+        below = (range(row.start, min(row.stop, int(old.first))) for row in rows)
+        above = (range(max(row.start, int(old.last) + 1), row.stop) for row in rows)
+        rows = [row for pair in zip(below, above, strict=True) for row in pair if row]
+    return tuple(str(IPv4Address(number)) for number in islice(chain(*rows), MOST_ASKED_FOR))
+
+
+def _list_announced(spec: ClusterSpec) -> tuple[Span, ...]:
+    shared = spec.spec.control_plane.address
+    return (*([Span.of(shared)] if shared else ()), *addresses.balancer_spans(spec.spec))
 
 
 def _endpoint(spec: ClusterSpec, fleet: Fleet) -> Iterator[Problem]:
@@ -59,9 +79,7 @@ def _balancer(spec: ClusterSpec, fleet: Fleet, others: Sequence[ClusterSpec]) ->
 def _holders(span: Span, spec: ClusterSpec, fleet: Fleet, others: Iterable[ClusterSpec]) -> Iterator[str]:
     yield from (f"server {node.name}" for node in fleet.nodes if node.address and span.overlaps(Span.of(node.address)))
     for other in others:
-        shared = other.spec.control_plane.address
-        theirs = (*addresses.balancer_spans(other.spec), *([Span.of(shared)] if shared else ()))
-        if other.name != spec.name and any(map(span.overlaps, theirs)):
+        if other.name != spec.name and any(map(span.overlaps, _list_announced(other))):
             yield f"cluster {other.name}"
 
 

@@ -18,6 +18,7 @@ from fairlead_testing.fake_agent import FakeAgent, everything_well
 from fairlead_testing.fake_fleet_images import FakeFleetImages, fleet_image
 from fairlead_testing.fleet_server import FleetServer
 from fairlead_wire.identity import Role
+from fairlead_wire.inspection import InspectHost
 
 SPEC = f"{cluster_caller.SPEC}  controlPlane: {{nodes: [lab-1]}}\n  workers: {{}}\n"
 SOURCE = clusters_pb2.ClusterSource(spec_yaml=SPEC, file_name="cluster.yaml")
@@ -231,7 +232,7 @@ async def nothing_is_asked(server: FleetServer) -> None:
 
 async def answered(server: FleetServer, agent: FakeAgent) -> None:
     """Returns once the agent has answered what it was asked before."""
-    await server.dispatch.inspections.inspect("id-lab-2", 10)
+    await server.dispatch.inspections.inspect("id-lab-2", 10, InspectHost())
 
 
 @pytest.mark.parametrize(("role", "finds"), [(Role.OPERATOR, True), (Role.VIEWER, False)])

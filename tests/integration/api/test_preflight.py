@@ -16,16 +16,16 @@ from fairlead_controller.model.node import NodeRole
 from fairlead_controller.plan.preflight.table import NAMES
 from fairlead_controller.store import clusters
 from fairlead_testing.api_server import idle_agent, obedient_agent, people, ready_node, until
-from fairlead_testing.cluster_caller import SPEC
+from fairlead_testing.cluster_caller import SPEC, source
 from fairlead_testing.fleet_server import FleetServer
 from fairlead_testing.preflight import inspection
 from fairlead_wire.errors import FairleadError, Invalid, Missing, Refused
 from fairlead_wire.identity import Role
-from fairlead_wire.inspection import KubeletFolder, Listener
+from fairlead_wire.inspection import Holder, KubeletFolder, Listener
 from fairlead_wire.status import from_rpc_error
 
 BUSY = inspection(listeners=(Listener("tcp", "0.0.0.0", 6443, "nginx (process 7)"),), ip_forward=False, swap_bytes=1)
-SOURCE = clusters_pb2.ClusterSource(spec_yaml=SPEC, file_name="cluster.yaml")
+SOURCE = source()
 
 
 class Caller:
@@ -37,8 +37,8 @@ class Caller:
     async def plan(self) -> clusters_pb2.PlanClusterResponse:
         return await self.clusters.PlanCluster(clusters_pb2.PlanClusterRequest(source=SOURCE))
 
-    async def apply(self, *skipped: str) -> clusters_pb2.ApplyClusterResponse:
-        request = clusters_pb2.ApplyClusterRequest(source=SOURCE, skip_checks=skipped)
+    async def apply(self, *skipped: str, spec: str = SPEC) -> clusters_pb2.ApplyClusterResponse:
+        request = clusters_pb2.ApplyClusterRequest(source=source(spec), skip_checks=skipped)
         return await self.clusters.ApplyCluster(request)
 
     async def check(self, *names: str, role: str = "") -> list[nodes_pb2.NodeCheck]:
@@ -151,6 +151,21 @@ async def test_nodes_of_the_cluster_are_never_gated(server: FleetServer, anna: C
         agent.inspection = BUSY
         assert list((await anna.plan()).findings) == []
         assert (await anna.apply()).revision == 1
+
+
+async def test_a_stranger_s_address_is_refused_and_the_cluster_s_own_is_not(server: FleetServer, anna: Caller) -> None:
+    mine, theirs = (f"{SPEC}  controlPlane: {{address: 192.0.2.{last}}}\n" for last in (100, 101))
+    printer, itself = Holder("192.0.2.101", "02:00:00:00:00:07"), Holder("192.0.2.100")
+    async with obedient_agent(server, "web-1", inspection=inspection(holders=(printer,))) as agent:
+        [problem] = (await anna.refused(anna.apply(spec=theirs))).problems
+        assert problem.what.startswith("[taken-addresses] spec.controlPlane.address would cut off")
+        await anna.apply(spec=mine)
+        await until(server.feed, "events", lambda: bool(server.events("operation-succeeded")))
+        agent.inspection = inspection(holders=(printer, itself), ip_forward=False)
+        before = touched(server)
+        assert list((await anna.refused(anna.apply(spec=theirs))).problems) == [problem], "a living cluster asks too"
+        assert touched(server) == before
+        assert (await anna.apply(spec=f"{mine}  workers: {{match: {{}}}}\n")).revision == 2
 
 
 async def test_whoever_has_data_in_the_kubelet_s_image_is_told_before_it_goes(

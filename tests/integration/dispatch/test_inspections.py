@@ -15,7 +15,7 @@ from fairlead_testing.fleet_server import FleetServer, running
 from fairlead_wire.codec import to_message
 from fairlead_wire.errors import Refused, Unreachable
 from fairlead_wire.facts import Facts
-from fairlead_wire.inspection import Inspection, Listener
+from fairlead_wire.inspection import InspectHost, Inspection, Listener
 
 
 async def _node_id(server: FleetServer) -> str:
@@ -30,7 +30,7 @@ async def test_what_the_agent_finds_and_how_its_clock_is(tmp_path: Path, ahead: 
         running() as server,
         connected(server.enrolment_endpoint, tmp_path, token=server.token(), ahead=ahead) as agent,
     ):
-        found = await server.dispatch.inspections.inspect(await _node_id(server), 10)
+        found = await server.dispatch.inspections.inspect(await _node_id(server), 10, InspectHost())
     assert found.inspection.facts == agent.host.held
     assert abs(found.clock_offset - ahead) <= found.round_trip / 2 + 0.01
     assert 0 <= found.round_trip < 5
@@ -47,7 +47,7 @@ async def test_an_agent_that_fails_says_so_and_its_session_lives(
         node_id = await _node_id(server)
         for _ in range(2):
             with pytest.raises(Refused, match="a fault of ours"):
-                await server.dispatch.inspections.inspect(node_id, 10)
+                await server.dispatch.inspections.inspect(node_id, 10, InspectHost())
         assert len(server.events("node-connected")) == 1
 
 
@@ -60,7 +60,7 @@ async def test_a_server_that_was_too_busy_is_asked_once_more(tmp_path, monkeypat
 
     monkeypatch.setattr(ConnectedAgent, "inspect", look)
     async with running() as server, connected(server.enrolment_endpoint, tmp_path, token=server.token()):
-        found = await server.dispatch.inspections.inspect(await _node_id(server), 10)
+        found = await server.dispatch.inspections.inspect(await _node_id(server), 10, InspectHost())
     assert found.inspection.facts.hostname == taken
 
 
@@ -68,7 +68,7 @@ async def test_an_agent_that_is_just_coming_back_is_waited_for() -> None:
     async with running() as server:
         async with idle_agent(server, "web-1") as agent:
             pass
-        asking = asyncio.create_task(server.dispatch.inspections.inspect("id-web-1", 10))
+        asking = asyncio.create_task(server.dispatch.inspections.inspect("id-web-1", 10, InspectHost()))
         async with agent.session() as session, asyncio.timeout(10):
             await session.hello(agent.facts)
             while not (message := await session.receive()).HasField("instruction"):
@@ -81,14 +81,14 @@ async def test_an_agent_that_is_just_coming_back_is_waited_for() -> None:
 async def test_nobody_to_ask() -> None:
     async with running() as server:
         with pytest.raises(Unreachable, match="no session"):
-            await server.dispatch.inspections.inspect("id-none", 10)
+            await server.dispatch.inspections.inspect("id-none", 10, InspectHost())
 
 
 async def test_an_agent_that_does_not_know_the_question_is_not_waited_for_long() -> None:
     async with running() as server, idle_agent(server, "web-1") as agent:
         agent.deaf = True
         with pytest.raises(Unreachable, match="no result within"):
-            await server.dispatch.inspections.inspect("id-web-1", 0.1)
+            await server.dispatch.inspections.inspect("id-web-1", 0.1, InspectHost())
 
 
 def test_the_way_there_and_back_does_not_count() -> None:

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import time
-from collections.abc import Sequence
 from dataclasses import replace
 from pathlib import Path
 
@@ -20,7 +19,7 @@ from fairlead_agent.runtime.port import EngineInfo
 from fairlead_testing.fake_runtime import FakeRuntime
 from fairlead_wire.codec import from_message
 from fairlead_wire.facts import Facts
-from fairlead_wire.inspection import Inspection, Packet, Stopped
+from fairlead_wire.inspection import InspectHost, Inspection, Packet, Stopped
 
 
 def looking(runtime: FakeRuntime, tmp_path: Path, seconds: float = SECONDS, **parts: object) -> HostInspection:
@@ -34,7 +33,7 @@ def looking(runtime: FakeRuntime, tmp_path: Path, seconds: float = SECONDS, **pa
 
 async def test_this_machine(tmp_path: Path) -> None:
     begin = time.monotonic()
-    found = await looking(FakeRuntime(), tmp_path).look()
+    found = await looking(FakeRuntime(), tmp_path).look(InspectHost())
     assert time.monotonic() - begin < SECONDS + 1
     assert found.gaps == ()
     assert found.facts.cpus > 0
@@ -53,7 +52,7 @@ async def test_room_for_images_that_are_not_on_dockers_disk(tmp_path: Path, monk
             return replace(await super().engine(), containerd_store=True)
 
     monkeypatch.setattr(disks, "images_are_apart", lambda paths, root: root == "/var/lib/docker")
-    found = await looking(Newer(), tmp_path).look()
+    found = await looking(Newer(), tmp_path).look(InspectHost())
     assert found.disks[-1].path == "/var/lib/containerd"
     assert found.disks[-1].total_bytes > 0
 
@@ -61,7 +60,7 @@ async def test_room_for_images_that_are_not_on_dockers_disk(tmp_path: Path, monk
 async def test_with_docker_away_the_rest_is_still_seen(tmp_path: Path) -> None:
     runtime = FakeRuntime()
     runtime.go_away()
-    found = await looking(runtime, tmp_path).look()
+    found = await looking(runtime, tmp_path).look(InspectHost())
     assert not found.engine.answers
     assert found.facts.docker_version == ""
     assert found.etcd_sync.samples > 0
@@ -75,7 +74,7 @@ async def test_what_takes_too_long_is_told_and_waits_for_nobody(tmp_path: Path) 
             raise AssertionError
 
     begin = time.monotonic()
-    found = await looking(Slow(), tmp_path, seconds=0.5).look()
+    found = await looking(Slow(), tmp_path, seconds=0.5).look(InspectHost())
     assert time.monotonic() - begin < 3
     assert "Docker: it took too long" in found.gaps
     assert "the host's facts: it took too long" in found.gaps
@@ -84,7 +83,7 @@ async def test_what_takes_too_long_is_told_and_waits_for_nobody(tmp_path: Path) 
 async def test_it_writes_nothing(tmp_path: Path) -> None:
     root = tmp_path / "host"
     (root / "var/lib").mkdir(parents=True)
-    await looking(FakeRuntime(), tmp_path / "state", paths=HostPaths(str(root))).look()
+    await looking(FakeRuntime(), tmp_path / "state", paths=HostPaths(str(root))).look(InspectHost())
     assert sorted(path.relative_to(root).as_posix() for path in root.rglob("*")) == ["var", "var/lib"]
     assert not (tmp_path / "state").exists()
 
@@ -92,8 +91,8 @@ async def test_it_writes_nothing(tmp_path: Path) -> None:
 async def test_the_report_has_the_node_s_clock_at_both_ends() -> None:
     times = iter((1000.0, 1002.5))
 
-    async def look(packets: Sequence[Packet]) -> Inspection:
-        return Inspection(Facts("web-1"), swap_bytes=7, stopped=tuple(map(Stopped, packets)))
+    async def look(asked: InspectHost) -> Inspection:
+        return Inspection(Facts("web-1"), swap_bytes=7, stopped=tuple(map(Stopped, asked.packets)))
 
     asked = inspection_pb2.InspectHost(packets=[inspection_pb2.Packet(source="192.0.2.12", protocol="udp", port=8472)])
     report = await Inspector(look, lambda: next(times)).report(asked)

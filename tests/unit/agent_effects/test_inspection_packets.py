@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from fairlead_agent.inspection.packets import PacketTrial
-from fairlead_wire.inspection import Packet, Stopped
+from fairlead_wire.inspection import VRRP, Packet, Stopped
 
 FILTERS = Path(__file__).parent / "packet_filters"
 """Rules as ufw 0.36.2 and firewalld 2.3.1 of Debian 13 write them, before and after the cure of `firewall`."""
@@ -100,6 +100,15 @@ async def test_rules_of_one_s_own_are_named_by_their_chain(server: tuple[str, ..
     opened = OWN.format(input="ip saddr 172.17.0.3 accept;", forward=f"ip saddr {PODS} accept; ip daddr {PODS} accept;")
     _run(server, "nft", "-f", "-", stdin=f"flush ruleset\n{opened}")
     assert await PacketTrial(server).stopped(NODE, (PODS_EACH_OTHER, OVERLAY)) == ()
+
+
+async def test_open_ports_let_no_vrrp_in(server: tuple[str, ...]) -> None:
+    vrrp = Packet("172.17.0.3", VRRP)
+    rules = OWN.format(input="meta l4proto { tcp, udp } accept;", forward="accept;")
+    _run(server, "nft", "-f", "-", stdin=rules)
+    assert await PacketTrial(server).stopped(NODE, (*ALL, vrrp)) == (Stopped(vrrp, "nftables", "inet filter input"),)
+    _run(server, "nft", "add", "rule", "inet", "filter", "input", "ip protocol 112 ip ttl 255 accept")
+    assert await PacketTrial(server).stopped(NODE, (*ALL, vrrp)) == ()
 
 
 def _ownerless(file: Path) -> str:

@@ -20,7 +20,7 @@ from fairlead_controller.plan.preflight.firewall import needed_packets
 from fairlead_controller.plan.preflight.table import CHECKS, NAMES, examine, unskipped
 from fairlead_testing.preflight import DISKS, GIB, case, other
 from fairlead_wire.facts import Facts
-from fairlead_wire.inspection import Disk, KubeletFolder, Listener, Packet, Route, Stopped, SyncLatency
+from fairlead_wire.inspection import VRRP, Disk, Holder, KubeletFolder, Listener, Packet, Route, Stopped, SyncLatency
 
 ERROR, WARNING = Severity.ERROR, Severity.WARNING
 MIB = 2**20
@@ -142,6 +142,30 @@ FAULTS: list[Wrong] = [
         "modprobe xt_NFQUEUE",
     ),
     ("shared-address", ERROR, {"shared_address": IPv4Address("10.0.0.100")}, "network, 192.0.2.0/24", "nobody has"),
+    (
+        "taken-addresses",
+        ERROR,
+        {"shared_address": IPv4Address("192.0.2.100"), "holders": (Holder("192.0.2.100", "02:00:00:00:00:07"),)},
+        "spec.controlPlane.address would cut off who answers there now: 192.0.2.100 (02:00:00:00:00:07)",
+        "nobody has",
+    ),
+    (
+        "taken-addresses",
+        ERROR,
+        {"holders": (Holder("192.0.2.200", "02:00:00:00:00:07"), Holder("192.0.2.201"))},
+        "addresses would cut off who answers there now: 192.0.2.200 (02:00:00:00:00:07) and 192.0.2.201 (this server)",
+        "no DHCP server",
+    ),
+    (
+        "firewall",
+        ERROR,
+        {
+            "stopped": (Stopped(Packet("192.0.2.12", VRRP), "iptables", "INPUT"),),
+            "neighbours": (Neighbour("192.0.2.12", NodeRole.CONTROL_PLANE),),
+        },
+        "stops what other servers of the cluster send it (VRRP, IP protocol 112), so several would hold",
+        f"`iptables -I INPUT -s {PODS},192.0.2.12 -j ACCEPT`",
+    ),
     ("address-ranges", WARNING, {"others": (other("web-2", address="10.244.7.1"),)}, "web-2 (10.244.7.1)", "unless"),
     ("forwarding", ERROR, {"ip_forward": False}, "net.ipv4.ip_forward is 0", "/etc/sysctl.d"),
     ("forwarding", ERROR, {"dropping_chains": ("ip filter FORWARD",)}, "chain ip filter FORWARD", "an agent of"),
@@ -243,6 +267,16 @@ def test_what_a_firewall_has_to_let_through() -> None:
     assert {each.port for each in control_plane if each.source == PODS} == {0, 53, 6443}
     assert {each.port for each in control_plane if each.source == "192.0.2.12"} == {2379, 2380, 6443, 8472, 10250}
     assert {each.port for each in control_plane if each.source == "192.0.2.13"} == {6443, 8472, 10250}
+
+
+@pytest.mark.parametrize(("role", "senders"), [(NodeRole.CONTROL_PLANE, ["192.0.2.12"]), (NodeRole.WORKER, [])])
+def test_control_planes_with_an_address_need_vrrp_however_many_workers_there_are(
+    role: NodeRole, senders: list[str]
+) -> None:
+    workers = [Neighbour(f"192.0.2.{number}", NodeRole.WORKER) for number in range(100, 200)]
+    others = (*workers, Neighbour("192.0.2.12", NodeRole.CONTROL_PLANE))
+    needed = needed_packets(Network().pods, role, others, shares_address=True)
+    assert [each.source for each in needed if each.protocol == VRRP] == senders
 
 
 WORKER_MAY = [

@@ -6,9 +6,9 @@ from typing import Any
 
 import pytest
 
-from fairlead_controller.model.cluster_spec import Metadata
+from fairlead_controller.model.cluster_spec import ClusterSpec, Metadata
 from fairlead_controller.model.node import Claim, NodeRole
-from fairlead_controller.plan.taken import problems
+from fairlead_controller.plan.taken import MOST_ASKED_FOR, find_new_addresses, problems
 from fairlead_testing.planning import fleet, node, spec
 
 OWN = (Claim("id-lab-1", "lab", NodeRole.CONTROL_PLANE, 0), Claim("id-lab-2", "lab", NodeRole.WORKER, 1))
@@ -55,3 +55,24 @@ def test_where_somebody_else_answers(declared: dict[str, Any], where: str, what:
 )
 def test_where_nobody_answers_or_the_right_one(declared: dict[str, Any]) -> None:
     assert told(**declared) == []
+
+
+def announcing(shared: str | None, *spans: str) -> ClusterSpec:
+    return spec(controlPlane={"address": shared}, addons={"loadBalancer": {"addresses": spans}} if spans else {})
+
+
+@pytest.mark.parametrize(
+    ("before", "now", "new"),
+    [
+        (None, announcing(None), []),
+        (None, announcing("10.0.0.9", "10.0.0.20-10.0.0.21"), [9, 20, 21]),
+        (announcing("10.0.0.9", "10.0.0.20-10.0.0.21"), announcing("10.0.0.9", "10.0.0.20/31"), []),
+        (announcing("10.0.0.9", "10.0.0.21", "10.0.0.23"), announcing("10.0.0.8", "10.0.0.20/30"), [8, 20, 22]),
+        (announcing(None, "10.0.0.2-10.255.255.255"), announcing(None, "10.0.0.0/8"), [0, 1]),
+        (None, announcing("10.0.0.0", "10.0.0.1-10.255.255.255"), list(range(MOST_ASKED_FOR))),
+    ],
+)
+def test_strangers_are_looked_for_only_where_the_cluster_does_not_answer_itself(
+    before: ClusterSpec | None, now: ClusterSpec, new: list[int]
+) -> None:
+    assert find_new_addresses(now, before) == tuple(f"10.0.0.{last}" for last in new)

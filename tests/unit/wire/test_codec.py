@@ -14,7 +14,7 @@ from fairlead.agent.v1 import enrollment_pb2, inspection_pb2, session_pb2, snaps
 from fairlead_wire.assignment import CertificateSpec, FileSpec, ObjectSpec, Observation, Question, Removal
 from fairlead_wire.codec import from_message, to_message
 from fairlead_wire.facts import Facts
-from fairlead_wire.inspection import Inspection
+from fairlead_wire.inspection import InspectHost, Inspection
 from fairlead_wire.snapshots import Snapshot
 from fairlead_wire.task import TaskSpec
 
@@ -28,6 +28,7 @@ PAIRS: list[tuple[type[Any], type[Message]]] = [
     (Observation, session_pb2.Observation),
     (Facts, enrollment_pb2.Facts),
     (Inspection, inspection_pb2.Inspection),
+    (InspectHost, inspection_pb2.InspectHost),
     (Snapshot, snapshots_pb2.Snapshot),
 ]
 st.register_type_strategy(int, st.integers(0, 2**31 - 1))

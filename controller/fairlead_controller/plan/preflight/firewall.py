@@ -11,7 +11,7 @@ from fairlead_controller.plan import ports
 from fairlead_controller.plan.addresses import PRIVATE
 from fairlead_controller.plan.preflight.case import Case, Fault, Neighbour, error
 from fairlead_controller.plan.preflight.network import DNS_PORT, VXLAN_PORT
-from fairlead_wire.inspection import Packet, Stopped
+from fairlead_wire.inspection import VRRP, Packet, Stopped
 
 MOST_NEIGHBOURS = 16
 """A rule for each of them is rare, and a trial takes a moment."""
@@ -20,20 +20,27 @@ FROM_PODS: Ports = (("udp", DNS_PORT), ("tcp", DNS_PORT))
 FROM_NODES: Ports = (("udp", VXLAN_PORT), ("tcp", ports.KUBELET))
 TO_APISERVER: Ports = (("tcp", ports.APISERVER),)
 BETWEEN_CONTROL_PLANES: Ports = (("tcp", ports.ETCD_CLIENT), ("tcp", ports.ETCD_PEER))
+BETWEEN_HOLDERS: Ports = ((VRRP, 0),)
 BETWEEN_SPEAKERS: Ports = (("tcp", ports.SPEAKERS), ("udp", ports.SPEAKERS))
 
 
 def needed_packets(
-    pods: IPv4Network, role: NodeRole, neighbours: Iterable[Neighbour], addons: Collection[str] = ()
+    pods: IPv4Network,
+    role: NodeRole,
+    neighbours: Iterable[Neighbour],
+    addons: Collection[str] = (),
+    shares_address: bool = False,
 ) -> tuple[Packet, ...]:
-    """All that has to get through to a server in this role."""
+    """All that has to get through to a server in this role. `shares_address`: control planes have one together."""
     apiserver = TO_APISERVER if role is NodeRole.CONTROL_PLANE else ()
     metrics = (("tcp", ports.KUBELET),) if METRICS_SERVER in addons else ()
     speakers = BETWEEN_SPEAKERS if LOAD_BALANCER in addons else ()
+    among_equals = (*BETWEEN_CONTROL_PLANES, *(BETWEEN_HOLDERS if shares_address else ()))
     found = [Packet(str(pods)), *(Packet(str(pods), *each) for each in (*FROM_PODS, *apiserver, *metrics))]
-    for neighbour in tuple(neighbours)[:MOST_NEIGHBOURS]:
+    control_planes_first = sorted(neighbours, key=lambda each: each.role is not NodeRole.CONTROL_PLANE)
+    for neighbour in control_planes_first[:MOST_NEIGHBOURS]:
         both = neighbour.role is role is NodeRole.CONTROL_PLANE
-        wanted = (*FROM_NODES, *apiserver, *speakers, *(BETWEEN_CONTROL_PLANES if both else ()))
+        wanted = (*FROM_NODES, *apiserver, *speakers, *(among_equals if both else ()))
         found += (Packet(neighbour.address, *each) for each in wanted)
     return tuple(found)
 
@@ -42,15 +49,17 @@ def firewall(case: Case) -> Iterator[Fault]:
     """One fault for each program that writes rules: each has its own cure."""
     for author in dict.fromkeys(stopped.author for stopped in case.seen.stopped):
         stops = [stopped for stopped in case.seen.stopped if stopped.author == author]
+        only_vrrp = all(stopped.packet.protocol == VRRP for stopped in stops)
+        harm = "several would hold the control planes' address" if only_vrrp else "pods would be cut off"
         yield error(
-            f"The firewall ({author}) stops {' and '.join(_what(case, stops))}, so pods would be cut off.",
+            f"The firewall ({author}) stops {' and '.join(_what(case, stops))}, so {harm}.",
             f"Run `{' && '.join(_CURES.get(author, _nftables)(case, stops))}`{_LASTING.get(author, '')}.",
         )
 
 
 def _what(case: Case, stops: list[Stopped]) -> Iterator[str]:
     pods = str(case.network.pods)
-    if any(not stopped.packet.port for stopped in stops):
+    if any(stopped.packet.is_forwarded for stopped in stops):
         yield "what pods send each other"
     if asked := [stopped.packet for stopped in stops if stopped.packet.port and stopped.packet.source == pods]:
         yield f"what pods ask this server ({_ports(asked)})"
@@ -59,7 +68,11 @@ def _what(case: Case, stops: list[Stopped]) -> Iterator[str]:
 
 
 def _ports(packets: Iterable[Packet]) -> str:
-    return ", ".join(dict.fromkeys(f"{packet.protocol} {packet.port}" for packet in packets))
+    return ", ".join(dict.fromkeys(map(_name_packet, packets)))
+
+
+def _name_packet(packet: Packet) -> str:
+    return "VRRP, IP protocol 112" if packet.protocol == VRRP else f"{packet.protocol} {packet.port}"
 
 
 def _sources(case: Case) -> tuple[str, ...]:
@@ -76,12 +89,12 @@ def _sources(case: Case) -> tuple[str, ...]:
 
 def _forwards(stops: Iterable[Stopped]) -> str:
     """The chain that does not forward, if there is one."""
-    return next((stopped.chain for stopped in stops if not stopped.packet.port), "")
+    return next((stopped.chain for stopped in stops if stopped.packet.is_forwarded), "")
 
 
 def _takes(stops: Iterable[Stopped]) -> str:
     """The chain that keeps out, if there is one."""
-    return next((stopped.chain for stopped in stops if stopped.packet.port), "")
+    return next((stopped.chain for stopped in stops if not stopped.packet.is_forwarded), "")
 
 
 def _ufw(case: Case, stops: list[Stopped]) -> Iterator[str]:

@@ -11,6 +11,7 @@ from fairlead_controller.model.addons import LOAD_BALANCER, NETWORK_POLICIES
 from fairlead_controller.model.node import Node
 from fairlead_controller.plan import catalogue, ports
 from fairlead_controller.plan.preflight.case import Case, Fault, error, warning
+from fairlead_controller.plan.words import listed
 from fairlead_wire.inspection import Listener, Route
 
 EVERY, NODE = "", "(the node's address)"
@@ -140,6 +141,21 @@ def balancer_addresses(case: Case) -> Iterator[Fault]:
             yield warning(
                 f"The load balancer's addresses {span.first}-{span.last} are on no network of this server.",
                 "Write some of the servers' own network that nobody has, unless a router leads these there.",
+            )
+
+
+def taken_addresses(case: Case) -> Iterator[Fault]:
+    """A cluster announces its addresses again and again, and so takes the packets of who had them."""
+    shared = str(case.shared_address)
+    for place, holders in (
+        ("spec.controlPlane.address", [each for each in case.seen.holders if each.address == shared]),
+        ("spec.addons.loadBalancer.addresses", [each for each in case.seen.holders if each.address != shared]),
+    ):
+        if holders:
+            told = listed([f"{each.address} ({each.hardware or 'this server'})" for each in holders])
+            yield error(
+                f"{place} would cut off who answers there now: {told}.",
+                "Write addresses that nobody has and that no DHCP server gives out.",
             )
 
 

@@ -50,6 +50,7 @@ CHECKS: Mapping[str, Check] = {
     "address-ranges": network.address_ranges,
     "shared-address": network.shared_address,
     "balancer-addresses": network.balancer_addresses,
+    "taken-addresses": network.taken_addresses,
     "forwarding": network.forwarding,
     "firewall": firewall.firewall,
     "inspection": inspection,
@@ -59,6 +60,8 @@ BEFORE_A_NEW_KUBELET = (REACHABLE, "mount", "kubelet-folders")
 """What counts for a node that is in the cluster already, when its kubelet is to see the server and not its image."""
 BEFORE_AN_ADDON = ("network-policies", "ports", "balancer-addresses", "firewall")
 """The same, when its cluster gets an add-on that needs something of servers."""
+BEFORE_AN_ADDRESS = ("shared-address", "balancer-addresses", "taken-addresses", "firewall")
+"""The same for a control plane, when its cluster is to announce an address that it had not."""
 
 
 def examine(case: Case) -> tuple[Finding, ...]:

@@ -245,9 +245,9 @@ class Packet(_message.Message):
     source: _builtins.str
     """Address of a server, or the range of pods."""
     protocol: _builtins.str
-    """"tcp" or "udp"."""
+    """"tcp", "udp" or "vrrp"; none: what pods send is to be forwarded, also to each other."""
     port: _builtins.int
-    """Port of this server; 0: what pods send is to be forwarded, also to each other."""
+    """Port of this server, for tcp and udp."""
     def __init__(
         self,
         *,
@@ -296,6 +296,32 @@ class Stopped(_message.Message):
 Global___Stopped: _TypeAlias = Stopped  # noqa: Y015
 
 @_typing.final
+class Holder(_message.Message):
+    """A machine that has an address which a cluster is to announce."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    ADDRESS_FIELD_NUMBER: _builtins.int
+    HARDWARE_FIELD_NUMBER: _builtins.int
+    address: _builtins.str
+    """The address."""
+    hardware: _builtins.str
+    """Hardware address of its network card; empty for the server that was asked."""
+    def __init__(
+        self,
+        *,
+        address: _builtins.str = ...,
+        hardware: _builtins.str = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["address", b"address", "hardware", b"hardware"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___Holder: _TypeAlias = Holder  # noqa: Y015
+
+@_typing.final
 class Inspection(_message.Message):
     """All that was found. What could not be looked at has its default, and a sentence in `gaps`."""
 
@@ -324,6 +350,7 @@ class Inspection(_message.Message):
     KUBELET_FOLDERS_FIELD_NUMBER: _builtins.int
     KUBELET_FOLDERS_KNOWN_FIELD_NUMBER: _builtins.int
     STOPPED_FIELD_NUMBER: _builtins.int
+    HOLDERS_FIELD_NUMBER: _builtins.int
     systemd: _builtins.bool
     """Whether the host's first process is systemd."""
     swap_bytes: _builtins.int
@@ -406,6 +433,10 @@ class Inspection(_message.Message):
     def stopped(self) -> _containers.RepeatedCompositeFieldContainer[Global___Stopped]:
         """Packets that it was asked for and that the packet filter would stop, tried out in a copy of its rules."""
 
+    @_builtins.property
+    def holders(self) -> _containers.RepeatedCompositeFieldContainer[Global___Holder]:
+        """Who has any of the addresses that it was asked for, on the server's own networks."""
+
     def __init__(
         self,
         *,
@@ -432,10 +463,11 @@ class Inspection(_message.Message):
         kubelet_folders: _abc.Iterable[Global___KubeletFolder] | None = ...,
         kubelet_folders_known: _builtins.bool = ...,
         stopped: _abc.Iterable[Global___Stopped] | None = ...,
+        holders: _abc.Iterable[Global___Holder] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["engine", b"engine", "etcd_sync", b"etcd_sync", "facts", b"facts"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["cgroup_controllers", b"cgroup_controllers", "disks", b"disks", "dropping_chains", b"dropping_chains", "engine", b"engine", "etcd_data", b"etcd_data", "etcd_sync", b"etcd_sync", "facts", b"facts", "foreign_files", b"foreign_files", "foreign_processes", b"foreign_processes", "gaps", b"gaps", "inotify_instances", b"inotify_instances", "ip_forward", b"ip_forward", "kubelet_folders", b"kubelet_folders", "kubelet_folders_known", b"kubelet_folders_known", "listeners", b"listeners", "missing_features", b"missing_features", "missing_programs", b"missing_programs", "routes", b"routes", "stopped", b"stopped", "swap_bytes", b"swap_bytes", "systemd", b"systemd", "unbounded_logs", b"unbounded_logs", "wildcard_domains", b"wildcard_domains"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["cgroup_controllers", b"cgroup_controllers", "disks", b"disks", "dropping_chains", b"dropping_chains", "engine", b"engine", "etcd_data", b"etcd_data", "etcd_sync", b"etcd_sync", "facts", b"facts", "foreign_files", b"foreign_files", "foreign_processes", b"foreign_processes", "gaps", b"gaps", "holders", b"holders", "inotify_instances", b"inotify_instances", "ip_forward", b"ip_forward", "kubelet_folders", b"kubelet_folders", "kubelet_folders_known", b"kubelet_folders_known", "listeners", b"listeners", "missing_features", b"missing_features", "missing_programs", b"missing_programs", "routes", b"routes", "stopped", b"stopped", "swap_bytes", b"swap_bytes", "systemd", b"systemd", "unbounded_logs", b"unbounded_logs", "wildcard_domains", b"wildcard_domains"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -448,18 +480,24 @@ class InspectHost(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 
     PACKETS_FIELD_NUMBER: _builtins.int
+    ADDRESSES_FIELD_NUMBER: _builtins.int
     @_builtins.property
     def packets(self) -> _containers.RepeatedCompositeFieldContainer[Global___Packet]:
         """Packets to try."""
+
+    @_builtins.property
+    def addresses(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """IPv4 addresses that nobody should have."""
 
     def __init__(
         self,
         *,
         packets: _abc.Iterable[Global___Packet] | None = ...,
+        addresses: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["packets", b"packets"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["addresses", b"addresses", "packets", b"packets"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -1,0 +1,59 @@
+"""Who has an address, asked on a network of two machines that the test makes."""
+
+from __future__ import annotations
+
+import asyncio
+import json
+import subprocess
+from collections.abc import AsyncIterator, Sequence
+
+import pytest
+
+from fairlead_agent.inspection.holders import find_holders
+from fairlead_agent.pod_network.namespace import Namespace, open_namespace
+from fairlead_wire.inspection import Holder
+
+PRINTER = "02:00:00:00:00:07"
+NETWORK = [f"192.0.2.{last}" for last in range(256)]
+
+
+@pytest.fixture
+async def server(network: tuple[str, ...]) -> AsyncIterator[Namespace]:
+    """It has two addresses and a card that is down; its neighbour, which drops all of IP, has two and one far away."""
+    namespace = await open_namespace()
+    own = f"""
+        link add eth0 type veth peer name eth0 address {PRINTER} netns {network[-1]}
+        link add eth1 type veth peer name unplugged
+        address add 192.0.2.11/24 dev eth0
+        address add 192.0.2.50/32 dev eth0
+        address add 203.0.113.11/24 dev eth1
+        link set eth0 up
+    """
+    theirs = "".join(f"address add {each}/24 dev eth0\n" for each in ("192.0.2.7", "192.0.2.254", "198.51.100.7"))
+    _run(("nsenter", f"--net={namespace.path}", "ip", "-batch", "-"), own)
+    _run((*network, "ip", "-batch", "-"), f"{theirs}link set eth0 up")
+    _run((*network, "nft", "-f", "-"), "table ip own { chain input { type filter hook input priority 0; drop; }; }")
+    yield namespace
+    namespace.close()
+
+
+def _run(argv: Sequence[str], stdin: str = "") -> str:
+    return subprocess.run(argv, input=stdin, text=True, check=True, timeout=20, stdout=subprocess.PIPE).stdout
+
+
+async def _ask(server: Namespace, addresses: Sequence[str]) -> tuple[Holder, ...]:
+    return await server.run(lambda: asyncio.run(find_holders(addresses)))
+
+
+async def test_each_holder_of_a_whole_network_is_found(server: Namespace, network: tuple[str, ...]) -> None:
+    assert await _ask(server, NETWORK) == (
+        Holder("192.0.2.7", PRINTER),
+        Holder("192.0.2.11"),
+        Holder("192.0.2.50"),
+        Holder("192.0.2.254", PRINTER),
+    )
+    assert json.loads(_run((*network, "ip", "-j", "-4", "neighbour"))) == [], "the neighbour has learnt something"
+
+
+async def test_nobody_is_asked_for_what_is_behind_a_router_or_a_card_that_is_down(server: Namespace) -> None:
+    assert await _ask(server, ["198.51.100.7", "203.0.113.7", "192.0.2.8"]) == ()
