@@ -79,6 +79,7 @@ from fairlead_wire import draining, usage
 from fairlead_wire.docker_calls import RELAY_TARGET
 from fairlead_wire.errors import FairleadError
 from fairlead_wire.facts import Facts
+from fairlead_wire.quick_values import take_quickly
 from fairlead_wire.task import TaskSpec
 
 _log = logging.getLogger("fairlead_agent")
@@ -88,7 +89,7 @@ app = typer.Typer(rich_markup_mode=None, pretty_exceptions_enable=False, add_com
 @app.command("run")
 def run_agent(
     controller: Annotated[str, typer.Option(help="HOST:PORT of the controller's enrolment listener.")],
-    state: Annotated[Path, typer.Option(help="The agent's own directory.")] = Path("/var/lib/fairlead"),
+    state: Annotated[str, typer.Option(metavar="<path>", help="The agent's own directory.")] = "/var/lib/fairlead",
     host_root: Annotated[str, typer.Option(help="Where the host's / is.")] = "/host",
     docker: Annotated[str, typer.Option(help="The Engine's socket.")] = "unix:///var/run/docker.sock",
     address: Annotated[str, typer.Option(help="By which other nodes reach this one, if not found by itself.")] = "",
@@ -96,7 +97,7 @@ def run_agent(
     """Make this server a node and keep it as its controller says."""
     os.environ.setdefault("GRPC_VERBOSITY", "NONE")  # what breaks is told in our own words
     logs.configure()
-    asyncio.run(serve(settings(controller, state, host_root, docker, address)))
+    asyncio.run(serve(settings(controller, Path(state), host_root, docker, address)))
 
 
 @app.command("version")
@@ -107,8 +108,10 @@ def show_version() -> None:
 
 def run() -> int:
     """What the console script runs. What is wrong is told in one sentence."""
+    command = typer.main.get_command(app)
+    take_quickly(command)
     try:
-        app(standalone_mode=True)
+        command()
     except FairleadError as error:
         sys.stderr.write(f"fairlead-agent: {error}\n")
         return 1

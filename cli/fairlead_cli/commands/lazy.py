@@ -11,7 +11,7 @@ from typing import Any
 import typer
 from typer.core import TyperCommand, TyperGroup
 
-from fairlead_cli.commands.quick_values import take_quickly
+from fairlead_wire.quick_values import take_quickly
 
 COMPLETING = "_FAIRLEAD_COMPLETE"
 """Set by the script of `fairlead completion`, with what the shell asks."""

@@ -10,7 +10,7 @@ from typing import Annotated, Any
 import pytest
 import typer
 
-from fairlead_cli.commands.quick_values import take_quickly
+from fairlead_wire.quick_values import take_quickly
 
 
 class Colour(StrEnum):
@@ -94,3 +94,13 @@ def test_a_command_starts_without_pydantic(arguments: list[str]) -> None:
     )
     assert (done.returncode, "Traceback" in done.stderr) == (0, False), done.stderr
     assert "has no context" in done.stderr
+
+
+def test_an_agent_has_not_loaded_pydantic_when_its_options_are_read() -> None:
+    script = "import sys; from fairlead_agent.app import run; run(); print('pydantic' in sys.modules)"
+    options = ("run", "--controller", "no port", "--state", "/srv/agent", "--address", "192.0.2.11")
+    done = subprocess.run(
+        [sys.executable, "-c", script, *options], capture_output=True, text=True, timeout=60, check=True
+    )
+    assert "is not the address of a controller" in done.stderr
+    assert done.stdout == "False\n"
