@@ -1,4 +1,4 @@
-"""`make bench`: measures every budget and writes the tables into docs/benchmarks.md. Takes about 45 minutes.
+"""`make bench`: measures every budget and writes the tables into docs/benchmarks.md. Takes about 40 minutes.
 
 `python -m benchmarks planning commands` measures only these and writes nothing.
 `kind` is measured only when it is named.

@@ -33,7 +33,7 @@ class Figure:
 
     @property
     def limit(self) -> str:
-        return f"≤ {self.budget:g} {self.unit}".rstrip() if self.budget else NONE
+        return f"≤ {self.budget:.3g} {self.unit}".rstrip() if self.budget else NONE
 
     @property
     def amount(self) -> str:

@@ -12,11 +12,11 @@ ROUNDS = 2_000_000
 
 
 def sentence() -> str:
-    cores, load = os.cpu_count() or 1, os.getloadavg()[0]
+    cores = os.cpu_count() or 1
     lines = Path("/proc/meminfo").read_text().splitlines()
     gibibytes = next(int(line.split()[1]) for line in lines if line.startswith("MemTotal:")) / 1024 / 1024
     software = f"Linux {platform.release()}, Python {platform.python_version()}"
-    busy = f"load {load:.1f}, {ROUNDS // 1_000_000} million rounds of an empty loop took {spin():.2f} s"
+    busy = f"{ROUNDS // 1_000_000} million rounds of an empty loop took {spin():.2f} s"
     return f"{cores} cores, {gibibytes:.0f} GiB, {software}; {busy}"
 
 
