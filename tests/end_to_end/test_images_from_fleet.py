@@ -17,7 +17,7 @@ from .conftest import RunningLab, give_images, lab_command
 # A lab of its own: it is cut off from every registry.
 pytestmark = pytest.mark.long
 
-COREDNS, PAUSE = "registry.k8s.io/coredns/coredns:v1.14.7", "registry.k8s.io/pause:3.10.2"
+COREDNS, KEEPALIVED = "registry.k8s.io/coredns/coredns:v1.14.7", "docker.io/fairlead/keepalived:2.3"
 UPSTREAM = ("registry.k8s.io", "ghcr.io", "registry-1.docker.io")
 BRING_SECONDS, WAIT_SECONDS = 180.0, 180.0
 
@@ -28,11 +28,11 @@ def cut_off() -> Iterator[RunningLab]:
     made = RunningLab(Lab("images", 1))
     done = lab_command("up", "--name", "images", "--servers", "1", "--addons", "basic")
     assert done.returncode == 0, done.stdout + done.stderr
-    give_images(made, {"coredns": COREDNS, "pause": PAUSE})
+    give_images(made, {"coredns": COREDNS, "keepalived": KEEPALIVED})
     made.on_server("".join(f"echo 127.0.0.1 {name} >> /etc/hosts; " for name in UPSTREAM))
     yield made
     lab_command("down", "--name", "images")
-    outer.try_docker("rmi", COREDNS, PAUSE)
+    outer.try_docker("rmi", COREDNS, KEEPALIVED)
 
 
 @pytest.fixture
@@ -78,16 +78,19 @@ def test_a_component_comes_back_though_its_image_is_gone_and_upstream_does_not_a
 
 
 def test_what_is_missing_is_shown_before_a_change_and_brought(cut_off: RunningLab) -> None:
-    identity = take_away(cut_off, PAUSE)
-    spec = spec_for(cut_off.lab)
+    """Only the change needs this image. One that the cluster needs already, its agent may fetch at any moment."""
+    identity = take_away(cut_off, KEEPALIVED)
+    applied, address = spec_for(cut_off.lab), network.addresses(cut_off.lab).range[230]
+    spec = applied.with_name("changed.yaml")
+    spec.write_text(applied.read_text("utf-8").replace("{count: 1}", f"{{count: 1, address: {address}}}"), "utf-8")
     planned = cut_off.fairlead("plan", "-f", str(spec), "-o", "json")
     [missing] = json.loads(planned.output)["missing_images"]["images"]
-    assert (missing["node"], missing["reference"], missing["in_fleet"]) == (cut_off.node, PAUSE, True)
-    assert 0 < missing["size_bytes"] < 5_000_000
+    assert (missing["node"], missing["reference"], missing["in_fleet"]) == (cut_off.node, KEEPALIVED, True)
+    assert 1_000_000 < missing["size_bytes"] < 500_000_000
     brought = cut_off.fairlead("images", "prefetch", "-f", str(spec), timeout=BRING_SECONDS)
     assert (brought.ok, brought.errors) == (True, "")
-    assert f"has {PAUSE}" in brought.output
-    assert here(cut_off, PAUSE) == identity
+    assert f"has {KEEPALIVED}" in brought.output
+    assert here(cut_off, KEEPALIVED) == identity
     again = cut_off.fairlead("images", "prefetch", "-f", str(spec))
     assert again.output == "Every node has all that the spec needs.\n"
 
