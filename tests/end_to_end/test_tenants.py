@@ -42,10 +42,24 @@ def people(lab, tmp_path_factory):
             ).ok
             found.append(Person(lab.lab, kubeconfig=file))
             found[-1].make(pod("near", "lab-2"), pod("far", "lab-3"), service("far", type="LoadBalancer"))
+            wait_until_counted(found[-1], "services.loadbalancers", 1)
         yield found
     finally:
         apply_spec(lab.lab)
         Person(lab.lab)("delete", "namespace", *TENANTS)
+
+
+def wait_until_counted(person, resource, count):
+    """Kubernetes recounts from a cache, which may lack what was made just then; only a deletion makes it count anew."""
+
+    def is_counted():
+        if json.loads(person.read("resourcequota/tenant", ".status.used"))[resource] == str(count):
+            return True
+        person("create", "configmap", "recount")
+        person("delete", "configmap", "recount")
+        return False
+
+    eventually(is_counted, f"the quota counts {count} {resource}", seconds=60)
 
 
 @pytest.fixture
@@ -134,11 +148,10 @@ def test_what_its_role_lacks(alice, words, reason):
 
 
 def test_no_more_pods_than_its_share(alice):
-    """Not in one burst: Kubernetes recounts from a cache, which may be a pod behind."""
     more = "".join(json.dumps(pod(f"more-{number}", "nowhere")) for number in range(3))
     try:
         assert alice.attempt("create", "-f", "-", stdin=more).output.count("created") == 3
-        alice("wait", "--for=jsonpath={.status.used.pods}=5", "resourcequota/tenant", "--timeout=20s")
+        wait_until_counted(alice, "pods", 5)
         refused = alice.attempt("create", "--dry-run=server", "-f", "-", stdin=json.dumps(pod("sixth", "nowhere")))
         assert "limited: pods=5" in refused.errors
     finally:
