@@ -10,6 +10,7 @@ import sys
 from collections.abc import Callable, Iterator, Mapping, Sequence
 
 from benchmarks import (
+    asking,
     beside_kind,
     bring_up,
     commands,
@@ -47,6 +48,7 @@ ON_SERVERS: Mapping[str, Callable[[Lab], list[Figure]]] = {
     "commands": lambda lab: [commands.status_figure(lab)],
     "recovery": recovery.figures,
     "footprint": footprint.figures,
+    "asking": asking.figures,
     "docker": docker_calls.figures,
 }
 """In this order: the second makes the cluster that the later ones need."""

@@ -1,0 +1,66 @@
+"""What it takes of a node to ask whether pods work there: a process that does nothing else, with the agent's code."""
+
+from __future__ import annotations
+
+import asyncio
+import json
+import os
+import subprocess
+import sys
+import time
+from collections.abc import Sequence
+from dataclasses import replace
+from ipaddress import IPv4Address
+from pathlib import Path
+
+from benchmarks import servers
+from benchmarks.figures import Figure
+from benchmarks.footprint import resident
+from fairlead_agent.journal import Journal
+from fairlead_agent.machine.questions import ASK_SECONDS
+from fairlead_cli.lab.names import Lab
+from fairlead_wire.assignment import Question
+
+LOOKS, ROUNDS = 5, 2
+
+
+def figures(lab: Lab) -> list[Figure]:
+    """Of the control plane, which has the most questions."""
+    root = servers.root(lab.nodes[0])
+    argv = ["nsenter", f"--net={root.parent}/ns/net", sys.executable, "-m", __name__, f"{root}/var/lib/fairlead"]
+    done = subprocess.run(argv, stdout=subprocess.PIPE, check=True, timeout=servers.SCRIPT_SECONDS)
+    count, shares, memory = json.loads(done.stdout)
+    return [
+        Figure("Asking whether pods work", "% of a core", 0.5, tuple(shares), f"{count} questions each 5 s"),
+        Figure("… memory", "MiB", 10, (memory,)),
+    ]
+
+
+async def _ask(questions: Sequence[Question]) -> tuple[int, list[float], float]:
+    """From the address before the agent's, by an interface of its own: the agent keeps its place."""
+    before = resident(os.getpid())
+    from fairlead_agent.pod_network import link, place  # only now, so that their memory counts
+
+    async def find_no_resolvers() -> tuple[str, ...]:
+        return ()
+
+    address = str(IPv4Address(next(each.source for each in questions if each.source)) - 1)
+    questions = [replace(each, source=address) if each.source else each for each in questions]
+    link.INTERFACE = "vethbench"
+    own, shares = place.Place(find_no_resolvers), []
+    await own.hold(address)
+    try:
+        for _ in range(LOOKS):
+            began = time.process_time()
+            for _ in range(ROUNDS):
+                await asyncio.sleep(ASK_SECONDS)
+                if missed := [reply.message for reply in (await own.ask(questions)).values() if not reply.healthy]:
+                    raise RuntimeError(f"not at rest: {missed}")
+            shares.append(100 * (time.process_time() - began) / ROUNDS / ASK_SECONDS)
+        return len(questions), shares, resident(os.getpid()) - before
+    finally:
+        await own.hold("")
+
+
+if __name__ == "__main__":
+    print(json.dumps(asyncio.run(_ask(Journal(Path(sys.argv[1])).load().assignment.questions))))
