@@ -35,6 +35,7 @@ KNOWN_SEEDS = {
     1219: "a control plane that came back wrote the roles of nodes from its old journal",
     1796: "the fake etcd refused a founder that started after others had left",
     5275: "the fake etcd began anew when a founder started that had been let go",
+    6206: "a control plane that came back wrote old roles between its welcome and its next assignment",
 }
 
 

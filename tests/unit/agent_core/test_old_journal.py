@@ -15,7 +15,7 @@ API = service("kube-apiserver", port=6443)
 OLD, NEW = (ObjectSpec.of("patch/node/a", "/api/a", f'{{"age":"{age}"}}') for age in ("old", "new"))
 
 
-@pytest.mark.parametrize("controller", ["has a newer one", "has the same", "is away"])
+@pytest.mark.parametrize("controller", ["has a newer one", "makes a newer one", "has the same", "is away"])
 def test_objects_of_the_journal_wait_for_what_the_controller_says(controller):
     async def main():
         async with agent("kube-apiserver:1") as bench:
@@ -26,13 +26,16 @@ def test_objects_of_the_journal_wait_for_what_the_controller_says(controller):
             bench.objects.applied.clear()
             await bench.live(5)
             assert not bench.objects.applied
-            if controller == "has a newer one":
-                await bench.online(revision=held.revision + 1)
-                await bench.live(60)
+            if controller.endswith("a newer one"):
+                is_stored = controller == "has a newer one"
+                await bench.online(revision=held.revision + is_stored)
+                await bench.live(60 if is_stored else 2)
                 assert not bench.objects.applied
                 await bench.hold(replace(assignment(API, NEW), revision=held.revision + 1))
             elif controller == "has the same":
                 await bench.online(revision=held.revision)
-            await bench.until(lambda: bench.objects.applied, seconds=11 if controller == "is away" else 1)
+            await bench.until(
+                lambda: bench.objects.applied, seconds={"is away": 11, "has the same": 4}.get(controller, 1)
+            )
 
     virtually(main())
