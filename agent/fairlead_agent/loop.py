@@ -102,7 +102,7 @@ class Loop:
         await self._put(fold)
 
     async def session_began(self, generation: int, obeyed: bool, revision: int) -> None:
-        await self._put(lambda view, now: events.session_began(view, generation, obeyed, revision, now.steady))
+        await self._put(lambda view, now: events.session_began(view, generation, obeyed, revision))
 
     def session_ended(self) -> None:
         self._put(lambda view, now: events.session_ended(view))

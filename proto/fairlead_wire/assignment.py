@@ -101,7 +101,8 @@ class CertificateSpec:
 
 @dataclass(frozen=True)
 class ObjectSpec:
-    """A Kubernetes object kept by server-side apply; `path` is its URL path, `manifest` canonical JSON."""
+    """A Kubernetes object kept by server-side apply; `path` is its URL path, `manifest` canonical JSON. With another
+    `digest` it is applied anew, even if it is the same otherwise."""
 
     name: str
     path: str

@@ -17,8 +17,6 @@ _OF_ASSIGNMENT = ("task/", "image/", "file/", "again/")
 
 DOUBT_SECONDS = 15.0
 """So long the controller has to say that the journal is old; after that the node goes on without it."""
-ROUND_SECONDS = 3.0
-"""And so long after a welcome: for a node that is away nothing new is stored, so the welcome can't name it yet."""
 
 
 def remembered(memory: Memory, refusals: Mapping[str, str]) -> View:
@@ -48,7 +46,6 @@ def assigned(view: View, assignment: Assignment, refusals: Mapping[str, str], no
         _without_others(view, assignment),
         memory=memory,
         assigned_at=now.steady,
-        doubts_until=0.0,
         hashes=hashes,
         refusals=refusals,
         attempts=attempts,
@@ -83,14 +80,14 @@ def woke(view: View, steady: float) -> View:
     return replace(view, doubts_until=steady + DOUBT_SECONDS)
 
 
-def session_began(view: View, generation: int, obeyed: bool, revision: int, steady: float) -> View:
-    """`obeyed`: whether this controller's assignments are taken; `revision`: its newest so far."""
+def session_began(view: View, generation: int, obeyed: bool, revision: int) -> View:
+    """`obeyed`: whether this controller's assignments are taken; `revision`: its newest. Waiting for it ends now."""
     memory = view.memory
     if generation > memory.generation:
         memory = replace(memory, generation=generation)
     attempts = {key: item for key, item in view.attempts.items() if not key.startswith("certificates/")}
-    announced, until = (revision, steady + ROUND_SECONDS) if obeyed else (0, 0.0)
-    return replace(view, memory=memory, online=obeyed, attempts=attempts, announced=announced, doubts_until=until)
+    announced = revision if obeyed else 0
+    return replace(view, memory=memory, online=obeyed, attempts=attempts, announced=announced, doubts_until=0.0)
 
 
 def session_ended(view: View) -> View:

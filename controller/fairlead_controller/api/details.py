@@ -66,7 +66,12 @@ def _configuration(held: Assignment, wanted: Assignment) -> Iterator[str]:
         elif marks_of(entry).stays:  # of the others the planner says that they are removed
             yield f"{name} stays as it is, and is no longer looked after"
     yield from (f"+ {name}" for name in after if name not in before)
-    yield from (f"~ {name}" for name in after if name in before and before[name] != after[name])
+    yield from (f"~ {name}" for name in after if name in before and _content(before[name]) != _content(after[name]))
+
+
+def _content(entry: object) -> object:
+    """An object's digest also changes with who writes it."""
+    return (entry.path, entry.manifest) if isinstance(entry, ObjectSpec) else entry
 
 
 def _named(assignment: Assignment) -> dict[str, object]:

@@ -1,4 +1,4 @@
-"""What each node of a cluster is to hold, from its spec and its placement alone. Pure and memoised by its inputs."""
+"""What each node of a cluster is to hold, from its spec, its placement and its writers. Pure, and memoised."""
 
 from __future__ import annotations
 
@@ -17,6 +17,7 @@ from fairlead_controller.plan.members import Membership
 from fairlead_controller.plan.objects import cluster_objects, drain_objects
 from fairlead_controller.plan.questions import questions
 from fairlead_controller.plan.remembered import Remembered
+from fairlead_controller.plan.writers import find_stamp, stamp_object
 from fairlead_wire.assignment import Assignment, CertificateSpec, FileSpec, ObjectSpec, Question, normalised
 from fairlead_wire.members import Change, spec_of
 
@@ -24,8 +25,9 @@ from fairlead_wire.members import Change, spec_of
 def desired(snapshot: Snapshot, found: Membership) -> Mapping[str, Assignment]:
     """Node identifier → its assignment, revision 0, no removals. Raises catalogue.UnknownRelease."""
     cluster, fleet = snapshot.cluster, snapshot.fleet
-    before = fleet.claims_of(cluster.name)
-    return _DESIRED.one(cluster.name, cluster, snapshot.material, fleet.nodes, before, found.claims, found.change)
+    before, stamp = fleet.claims_of(cluster.name), find_stamp(snapshot, found.claims)
+    inputs = cluster, snapshot.material, fleet.nodes, before, found.claims, found.change, stamp
+    return _DESIRED.one(cluster.name, *inputs)
 
 
 def _desired(
@@ -35,6 +37,7 @@ def _desired(
     before: tuple[Claim, ...],
     claims: tuple[Claim, ...],
     change: Change,
+    stamp: str,
 ) -> Mapping[str, Assignment]:
     known = {node.id: node for node in nodes}
     context = cluster_context(cluster, material, known, claims)
@@ -42,8 +45,8 @@ def _desired(
     # Nodes that are being emptied keep their objects until they are released: until then they still are Nodes.
     left = [claim for claim in before if claim.node_id not in contexts and claim.node_id in known]
     leaving = [node_context(context, known[claim.node_id], claim) for claim in left]
-    objects = cluster_objects(context, (*contexts.values(), *leaving))
-    brought = addon_objects(context, tuple(contexts.values()))
+    objects = [stamp_object(spec, stamp) for spec in cluster_objects(context, (*contexts.values(), *leaving))]
+    brought = [stamp_object(spec, stamp) for spec in addon_objects(context, tuple(contexts.values()))]
     drains = drain_objects(cluster, (known[claim.node_id] for claim in left))
     asked = questions(contexts.values())
     members = spec_of(change)

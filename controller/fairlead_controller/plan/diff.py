@@ -53,8 +53,11 @@ def _configuration(gap: Staying) -> Iterator[Move]:
 
 def _details(gap: Staying) -> Iterator[str]:
     """Only what a comparison of contents does not show."""
-    before, after = set(gap.held.removals), gap.configured.removals
-    yield from (f"- remove {removal.name}" for removal in after if removal not in before)
+    before, after = {removal.key for removal in gap.held.removals}, gap.configured.removals
+    yield from (f"- remove {removal.name}" for removal in after if removal.key not in before)
+    digests = {(spec.name, spec.manifest): spec.digest for spec in gap.held.objects}
+    if any(digests.get((spec.name, spec.manifest), spec.digest) != spec.digest for spec in gap.wanted.objects):
+        yield "all objects are applied again, since the control planes that write them change"
 
 
 def _replacements(gap: Staying, control_planes: int) -> Iterator[Move]:

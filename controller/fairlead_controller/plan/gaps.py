@@ -18,6 +18,7 @@ from fairlead_controller.plan.desired import desired
 from fairlead_controller.plan.members import membership
 from fairlead_controller.plan.remembered import Remembered
 from fairlead_controller.plan.seen import is_removed
+from fairlead_controller.plan.writers import Writers, find_stamp, may_undo, stamp_removal
 from fairlead_wire.assignment import Assignment, CertificateSpec, FileSpec, Removal, RemovalKind, normalised
 from fairlead_wire.object_marks import marks_of
 from fairlead_wire.task import OnChange, TaskSpec
@@ -29,12 +30,13 @@ Entry = TypeVar("Entry", FileSpec, CertificateSpec)
 @dataclass(frozen=True, eq=False)
 class Staying:
     """A node that the spec covers. `before`: its claim until now, None for a new one; `finished`: removals that its
-    agent has carried out. Equal to itself only."""
+    agent has carried out; `writers`: of whom it is one, if it is to keep objects. Equal to itself only."""
 
     node: Node
     claim: Claim
     before: Claim | None
     wanted: Assignment
+    writers: Writers
     held: Assignment
     finished: frozenset[Removal]
 
@@ -110,16 +112,26 @@ class Staying:
 
     @property
     def _removals(self) -> tuple[Removal, ...]:
-        """Those under way, unless their object is wanted again, and one for each object that no longer is. Who is to
-        keep none leaves them to those who are."""
-        wanted = {spec.name.removeprefix(objects.PATCH) for spec in self.wanted.objects}
-        kept = [each for each in self.unfinished if each.kind is not RemovalKind.OBJECT or each.name not in wanted]
+        """Those under way. Who is to keep no object prunes no further one, and none without an apiserver."""
+        others = tuple(each for each in self.unfinished if each.kind is not RemovalKind.OBJECT)
+        if self.wanted.objects:
+            return (*others, *self._prunings)
+        return self.unfinished if self.held.task(catalogue.APISERVER) is not None else others
+
+    @property
+    def _prunings(self) -> tuple[Removal, ...]:
+        """One for each object that is no longer wanted, until it is carried out and no other writer can undo that."""
+        revision = self.held.revision + 1
         names = {spec.name for spec in self.wanted.objects}
-        unwanted = [spec for spec in self.held.objects if spec.name not in names and spec.path] if names else []
+        wanted = {name.removeprefix(objects.PATCH) for name in names}
+        asked = [each for each in self.held.removals if each.kind is RemovalKind.OBJECT and each.name not in wanted]
+        unwanted = [spec for spec in self.held.objects if spec.name not in names and spec.path]
         gone = [spec for spec in unwanted if not objects.is_moot(spec, wanted)]
         if not self.node.facts.keeps_addons:  # an older agent was put back: they are wanted still
             gone = [spec for spec in gone if not marks_of(spec).owner]
-        return (*kept, *(objects.removal(spec, self.held.revision + 1) for spec in gone))
+        asked += (objects.removal(spec, revision) for spec in gone)
+        stamped = (stamp_removal(each, self.writers.stamp, revision) for each in asked)
+        return tuple(each for each in stamped if self.writers.may_undo or each not in self.finished)
 
 
 @dataclass(frozen=True, eq=False)
@@ -168,7 +180,8 @@ def gaps(snapshot: Snapshot) -> Gaps:
     existing = {claim.node_id: claim for claim in snapshot.fleet.claims_of(snapshot.cluster.name)}
     left = ((nodes[id], claim) for id, claim in existing.items() if id not in wanted and id in nodes)
     staying = ((nodes[claim.node_id], claim, existing.get(claim.node_id), wanted[claim.node_id]) for claim in claims)
-    return Gaps(_all_staying(snapshot, staying), _all_leaving(snapshot, left))
+    writers = Writers(find_stamp(snapshot, claims), may_undo(snapshot, wanted))
+    return Gaps(_all_staying(snapshot, staying, writers), _all_leaving(snapshot, left))
 
 
 def _own_files(tasks: Iterable[TaskSpec], others: Iterable[TaskSpec]) -> set[str]:
@@ -207,12 +220,16 @@ def held_of(cluster: Cluster, node: Node, snapshot: Snapshot) -> Assignment:
 
 
 _STAYING, _LEAVING = Remembered(Staying), Remembered(Leaving)
+_NO_WRITER = Writers()
 
 
 def _all_staying(
-    snapshot: Snapshot, those: Iterable[tuple[Node, Claim, Claim | None, Assignment]]
+    snapshot: Snapshot, those: Iterable[tuple[Node, Claim, Claim | None, Assignment]], writers: Writers
 ) -> tuple[Staying, ...]:
-    each = ((node.id, (node, claim, before, wanted, *_held(snapshot, node))) for node, claim, before, wanted in those)
+    each = (
+        (node.id, (node, claim, before, wanted, writers if wanted.objects else _NO_WRITER, *_held(snapshot, node)))
+        for node, claim, before, wanted in those
+    )
     return tuple(_STAYING.each(snapshot.cluster.name, each).values())
 
 

@@ -101,12 +101,13 @@ def _placed(gap: Staying, move: Move) -> Assignment:
     assert task is not None
     paths = {each.path for each in task.inputs}
     held = gap.held
+    kept = (each for each in held.removals if each.kind is RemovalKind.OBJECT or each not in gap.finished)
     return replace(
         held,
         tasks=(*_without(held.tasks, move.component), task),
         files=tuple({**_by_path(held.files), **_by_path(gap.wanted.files, paths)}.values()),
         certificates=tuple({**_by_path(held.certificates), **_by_path(gap.wanted.certificates, paths)}.values()),
-        removals=tuple(each for each in gap.unfinished if (each.kind, each.name) != (RemovalKind.TASK, move.component)),
+        removals=tuple(each for each in kept if (each.kind, each.name) != (RemovalKind.TASK, move.component)),
     )
 
 

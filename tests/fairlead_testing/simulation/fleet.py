@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field, replace
 from functools import cache
 from random import Random
@@ -71,6 +71,7 @@ class SimulatedFleet:
     etcd: FakeEtcd = field(default_factory=FakeEtcd)
     _told_to_go: dict[str, dict[str, float]] = field(default_factory=dict)
     _issued: dict[str, dict[int, Assignment]] = field(default_factory=dict)
+    _pruned: dict[str, str] = field(default_factory=dict)
 
     def __post_init__(self) -> None:
         random = self._stream("fleet")
@@ -218,16 +219,23 @@ class SimulatedFleet:
         if assignment.revision <= max(issued, default=-1):
             self._breach(f"{node_id}: revision {assignment.revision} was stored after {max(issued)}")
         issued[assignment.revision] = assignment
+        self._pruned |= {each.path: each.name for each in assignment.removals if each.kind is RemovalKind.OBJECT}
 
     def _settled(self, operation: Operation) -> None:
         """What is told as done is done. Objects are what no fault takes away in between."""
         self.story.tell("database", f"{operation.kind} of revision {operation.revision} has {operation.state}")
-        if operation.kind is not OperationKind.APPLY or operation.state is not OperationState.SUCCEEDED:
-            return
-        for issued in self._issued.values():
-            for spec in issued[max(issued)].objects:
-                if spec.path and self.objects.held.get(spec.path) != spec.manifest:
-                    self._breach(f"revision {operation.revision} is told as carried out without the object {spec.name}")
+        if operation.kind is not OperationKind.APPLY:
+            self._pruned.clear()  # a cluster that is deleted with its data kept is left as it is at that moment
+        elif operation.state is OperationState.SUCCEEDED:
+            for fault in self._find_wrong_objects():
+                self._breach(f"revision {operation.revision} is told as carried out {fault}")
+
+    def _find_wrong_objects(self) -> Iterator[str]:
+        there = self.objects.held
+        wanted = [spec for issued in self._issued.values() for spec in issued[max(issued)].objects if spec.path]
+        yield from (f"without the object {spec.name}" for spec in wanted if there.get(spec.path) != spec.manifest)
+        unwanted = there.keys() - {spec.path for spec in wanted}
+        yield from (f"with the pruned object {name}" for path, name in self._pruned.items() if path in unwanted)
 
     def _holds(self, server: SimulatedServer, assignment: Assignment) -> None:
         issued = self._issued.get(server.identity.node_id, {}).get(assignment.revision, Assignment())

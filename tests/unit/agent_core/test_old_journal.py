@@ -13,18 +13,10 @@ from fairlead_wire.assignment import ObjectSpec
 
 API = service("kube-apiserver", port=6443)
 OLD, NEW = (ObjectSpec.of("patch/node/a", "/api/a", f'{{"age":"{age}"}}') for age in ("old", "new"))
-# Revisions that the welcome is ahead, if there is one; seconds without any object; whether a newer assignment comes
-# then; seconds within which objects are applied.
-CONTROLLERS = {
-    "has a newer one": (1, 60, True, 1),
-    "makes a newer one": (0, 2, True, 1),
-    "has the same": (0, 2, False, 2),
-    "is away": (None, 9, False, 2),
-}
 
 
-@pytest.mark.parametrize(("ahead", "quiet", "is_newer", "within"), CONTROLLERS.values(), ids=CONTROLLERS)
-def test_objects_of_the_journal_wait_for_what_the_controller_says(ahead, quiet, is_newer, within):
+@pytest.mark.parametrize("controller", ["has a newer one", "has the same", "is away"])
+def test_objects_of_the_journal_wait_for_what_the_controller_says(controller):
     async def main():
         async with agent("kube-apiserver:1") as bench:
             await bench.hold(held := assignment(API, OLD))
@@ -34,12 +26,13 @@ def test_objects_of_the_journal_wait_for_what_the_controller_says(ahead, quiet, 
             bench.objects.applied.clear()
             await bench.live(5)
             assert not bench.objects.applied
-            if ahead is not None:
-                await bench.online(revision=held.revision + ahead)
-            await bench.live(quiet)
-            assert not bench.objects.applied
-            if is_newer:
+            if controller == "has a newer one":
+                await bench.online(revision=held.revision + 1)
+                await bench.live(60)
+                assert not bench.objects.applied
                 await bench.hold(replace(assignment(API, NEW), revision=held.revision + 1))
-            await bench.until(lambda: bench.objects.applied, seconds=within)
+            elif controller == "has the same":
+                await bench.online(revision=held.revision)
+            await bench.until(lambda: bench.objects.applied, seconds=11 if controller == "is away" else 1)
 
     virtually(main())

@@ -648,7 +648,7 @@ class ObjectSpec(_message.Message):
     manifest: _builtins.str
     """The object as canonical JSON."""
     digest: _builtins.str
-    """SHA-256 of the manifest, hexadecimal."""
+    """SHA-256, hexadecimal: of the manifest, and of who else writes it. With another one it is applied anew."""
     def __init__(
         self,
         *,

@@ -1,0 +1,39 @@
+"""A control plane that is behind writes old objects, and then goes: no change is done before those that stay have put
+that right. The judge looks at the cluster's objects in the moment in which a change is told as done."""
+
+from __future__ import annotations
+
+import asyncio
+from dataclasses import replace
+
+import pytest
+
+from fairlead_agent.machine.host_results import KEEP_SECONDS
+from fairlead_testing.simulation.fleet import SimulatedFleet, simulate
+from fairlead_testing.simulation.schedule import Schedule, Wish
+
+THREE = Wish(4, (1, 2, 3), addons="tenants: {shop: {admins: [alice]}}")
+NO_TENANT = Wish().addons
+# A little before agents write all their objects again.
+CHANGED = KEEP_SECONDS - 5
+
+
+def _lose_the_controller_unawares(fleet: SimulatedFleet) -> None:
+    """lab-3 takes its session for open until it has written its objects; the controller knows at once."""
+    link = fleet.servers[2].link
+    asyncio.get_running_loop().call_later(CHANGED - 15, link.lose, 25.0, 0.0)
+
+
+@pytest.mark.parametrize(
+    "then",
+    [
+        replace(THREE, masters=(1,)),
+        replace(THREE, masters=(1,), addons=NO_TENANT),
+        replace(THREE, masters=(1, 2, 4), addons=NO_TENANT),
+        replace(THREE, masters=(1, 2, 4), addons=NO_TENANT, workers="half"),
+    ],
+    ids=["roles", "roles and a tenant", "a tenant, as a worker", "a tenant, as it leaves"],
+)
+def test_what_it_wrote_last_is_put_right(then: Wish) -> None:
+    schedule = Schedule(0, (0.0,) * 4, (THREE.at(0.2), then.at(CHANGED)), ())
+    assert not simulate(schedule, spoil=_lose_the_controller_unawares).broken
