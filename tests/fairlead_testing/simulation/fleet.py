@@ -219,6 +219,8 @@ class SimulatedFleet:
         if assignment.revision <= max(issued, default=-1):
             self._breach(f"{node_id}: revision {assignment.revision} was stored after {max(issued)}")
         issued[assignment.revision] = assignment
+        for spec in assignment.objects:  # wanted again, it may be left where it is next time
+            self._pruned.pop(spec.path, None)
         self._pruned |= {each.path: each.name for each in assignment.removals if each.kind is RemovalKind.OBJECT}
 
     def _settled(self, operation: Operation) -> None:
