@@ -109,6 +109,23 @@ def test_an_object_that_is_wanted_again_while_it_is_changed_or_removed_is_there(
     virtually(main())
 
 
+def test_an_object_that_is_removed_while_it_is_made_is_gone() -> None:
+    async def main() -> None:
+        async with agent("kube-apiserver:1") as bench:
+            await bench.hold(assignment(API))
+            await bench.until_healthy("kube-apiserver")
+            bench.objects.seconds = 1.0
+            await bench.hold(assignment(API, ROLE, revision=2))
+            await bench.live(0.5)
+            bench.objects.seconds = 0.1  # the removal could overtake the call that is under way
+            await bench.hold(replace(assignment(API, revision=3), removals=(REMOVE_ROLE,)))
+            await bench.live(3.0)
+            assert _state(bench.seen("role", Subject.REMOVAL)) is TaskState.REMOVED
+            assert not bench.objects.held
+
+    virtually(main())
+
+
 def test_a_removal_is_not_done_while_a_container_of_it_is_there_again() -> None:
     """Docker may carry out a call after the agent gave up on its answer."""
 

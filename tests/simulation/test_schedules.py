@@ -37,6 +37,7 @@ KNOWN_SEEDS = {
     5275: "the fake etcd began anew when a founder started that had been let go",
     6206: "a control plane that came back wrote old roles between its welcome and its next assignment",
     4258: "a control plane with a full disk wrote old roles, and then was a control plane no more",
+    2333: "the removal of an object overtook its making",
 }
 
 

@@ -86,6 +86,8 @@ def _task_waits(view: View, removal: Removal, now: Moment) -> str:
 
 
 def _object_waits(view: View, removal: Removal, now: Moment) -> str:
+    if any(f"{lane}/{removal.name}" in view.in_flight for lane in ("object", "object/patch")):
+        return "waits for an earlier write of it, which could come last"
     healthy = component_is_healthy(view, APISERVER, now)
     return "" if healthy else "waits for the kube-apiserver of this node to be healthy"
 
