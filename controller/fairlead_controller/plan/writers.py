@@ -63,15 +63,20 @@ def stamp_removal(removal: Removal, stamp: str, revision: int) -> Removal:
     return replace(removal, hash=f"r{revision}/{stamp}".removesuffix("/"))
 
 
-def _find_apiservers(snapshot: Snapshot) -> Iterator[str]:
-    """Nodes that were given one, and have not told that it is gone."""
-    for claim in snapshot.fleet.claims_of(snapshot.cluster.name):
-        held = snapshot.held.get(claim.node_id)
-        if held is None or held.cluster != claim.cluster:
-            continue
-        going = (removal.name for removal in _find_unfinished(snapshot, claim.node_id))
-        if held.task(APISERVER) is not None or (held.removals and APISERVER in going):
-            yield claim.node_id
+@lru_cache(maxsize=1)
+def _find_apiservers(snapshot: Snapshot) -> tuple[str, ...]:
+    """Nodes that were given one, and have not told that it is gone. All are looked at, so only once a snapshot."""
+    claims = snapshot.fleet.claims_of(snapshot.cluster.name)
+    return tuple(claim.node_id for claim in claims if _has_apiserver(snapshot, claim))
+
+
+def _has_apiserver(snapshot: Snapshot, claim: Claim) -> bool:
+    held = snapshot.held.get(claim.node_id)
+    if held is None or held.cluster != claim.cluster:
+        return False
+    if held.removals and any(each.name == APISERVER for each in _find_unfinished(snapshot, claim.node_id)):
+        return True
+    return APISERVER in [task.component for task in held.tasks]
 
 
 def _find_unfinished(snapshot: Snapshot, node_id: str) -> Iterator[Removal]:
