@@ -18,7 +18,7 @@ from fairlead_controller.plan.desired import desired
 from fairlead_controller.plan.members import membership
 from fairlead_controller.plan.remembered import Remembered
 from fairlead_controller.plan.seen import is_removed
-from fairlead_controller.plan.writers import Writers, find_stamp, may_undo, stamp_removal
+from fairlead_controller.plan.writers import Writers, find_handover, find_stamp, may_undo, stamp_removal
 from fairlead_wire.assignment import Assignment, CertificateSpec, FileSpec, Removal, RemovalKind, normalised
 from fairlead_wire.object_marks import marks_of
 from fairlead_wire.task import OnChange, TaskSpec
@@ -124,8 +124,9 @@ class Staying:
         revision = self.held.revision + 1
         names = {spec.name for spec in self.wanted.objects}
         wanted = {name.removeprefix(objects.PATCH) for name in names}
-        asked = [each for each in self.held.removals if each.kind is RemovalKind.OBJECT and each.name not in wanted]
-        unwanted = [spec for spec in self.held.objects if spec.name not in names and spec.path]
+        before = self.held if self.held.objects else self.writers.hand_over(revision)
+        asked = [each for each in before.removals if each.kind is RemovalKind.OBJECT and each.name not in wanted]
+        unwanted = [spec for spec in before.objects if spec.name not in names and spec.path]
         gone = [spec for spec in unwanted if not objects.is_moot(spec, wanted)]
         if not self.node.facts.keeps_addons:  # an older agent was put back: they are wanted still
             gone = [spec for spec in gone if not marks_of(spec).owner]
@@ -180,7 +181,7 @@ def gaps(snapshot: Snapshot) -> Gaps:
     existing = {claim.node_id: claim for claim in snapshot.fleet.claims_of(snapshot.cluster.name)}
     left = ((nodes[id], claim) for id, claim in existing.items() if id not in wanted and id in nodes)
     staying = ((nodes[claim.node_id], claim, existing.get(claim.node_id), wanted[claim.node_id]) for claim in claims)
-    writers = Writers(find_stamp(snapshot, claims), may_undo(snapshot, wanted))
+    writers = Writers(find_stamp(snapshot, claims), may_undo(snapshot, wanted), find_handover(snapshot, wanted))
     return Gaps(_all_staying(snapshot, staying, writers), _all_leaving(snapshot, left))
 
 

@@ -3,7 +3,8 @@
 Each control plane writes all objects, and one that is behind writes old ones, pruned ones too. If it stays, it puts
 that right when it catches up. If it goes it never does, and nobody knows what it wrote last. So the digests of objects
 and the hashes of their removals depend on who the writers are: once one can write no more, the others have all of it to
-do again, and an operation waits for that as for any other object.
+do again, and an operation waits for that as for any other object. One that comes takes over what is being pruned: it
+may be the only one left before that is done.
 """
 
 from __future__ import annotations
@@ -15,18 +16,28 @@ from functools import lru_cache
 from fairlead_controller.model.node import Claim, NodeRole
 from fairlead_controller.model.snapshot import Snapshot
 from fairlead_controller.plan.catalogue import APISERVER
+from fairlead_controller.plan.objects import PATCH
 from fairlead_controller.plan.seen import is_removed
 from fairlead_wire.assignment import Assignment, ObjectSpec, Removal, RemovalKind
 from fairlead_wire.task import digest
+
+_NOTHING = Assignment()
 
 
 @dataclass(frozen=True)
 class Writers:
     """`stamp`: tells these writers from any others; empty for one alone, whose last word is the newest. `may_undo`:
-    whether one of them may still bring back what another has pruned."""
+    whether one of them may still bring back what another has pruned. `handover`: the objects and prunings that one
+    who begins to write is taken to have held."""
 
     stamp: str = ""
     may_undo: bool = False
+    handover: Assignment = _NOTHING
+
+    def hand_over(self, revision: int) -> Assignment:
+        """The handover as asked for at a revision of who gets it: another node's could be one that it has seen done."""
+        removals = (replace(removal, hash=f"r{revision}") for removal in self.handover.removals)
+        return replace(self.handover, removals=tuple(removals))
 
 
 def find_stamp(snapshot: Snapshot, claims: Iterable[Claim]) -> str:
@@ -48,6 +59,21 @@ def may_undo(snapshot: Snapshot, wanted: Mapping[str, Assignment]) -> bool:
         if any(removal.kind is RemovalKind.OBJECT for removal in _find_unfinished(snapshot, node_id)):
             return True
     return False
+
+
+def find_handover(snapshot: Snapshot, wanted: Mapping[str, Assignment]) -> Assignment:
+    """What a node with an apiserver prunes, or still holds, and none is to keep. Empty unless one begins to write."""
+    keepers = {node_id: each for node_id, each in wanted.items() if each.objects}
+    if all(snapshot.held.get(node_id, _NOTHING).objects for node_id in keepers):
+        return _NOTHING
+    kept = {spec.name.removeprefix(PATCH) for each in keepers.values() for spec in each.objects}
+    held = [snapshot.held[node_id] for node_id in _find_apiservers(snapshot)]
+    pruned = {each.name: each for one in held for each in one.removals if each.kind is RemovalKind.OBJECT}
+    specs = {spec.name.removeprefix(PATCH): spec for one in held for spec in one.objects}
+    return Assignment(
+        objects=tuple(spec for name, spec in specs.items() if name not in kept and name not in pruned),
+        removals=tuple(removal for name, removal in pruned.items() if name not in kept),
+    )
 
 
 @lru_cache(maxsize=32768)
