@@ -96,8 +96,12 @@ class BareServers:
             command = self.json("token", "create", "--cluster", self.lab.name)["command"]
             self.shell(node, f"docker rm --force fairlead-agent 2>/dev/null\n{command} {options}\n")
         for node in nodes or self.nodes:
-            heard, log = partial(self.is_heard, node), partial(install.agent_log, node)
-            until(heard, what=f"{node} has joined", timeout=BOOT_SECONDS, advice=log, period=0.5)
+            joined, log = partial(self._has_joined, node), partial(install.agent_log, node)
+            until(joined, what=f"{node} has joined", timeout=BOOT_SECONDS, advice=log, period=0.5)
+
+    def _has_joined(self, node: str) -> bool:
+        """The agent before this one counts as heard until it has missed three heartbeats."""
+        return self.is_heard(node) and outer.in_node(node, "docker logs fairlead-agent 2>&1 | grep -q ' is open'").ok
 
     def is_heard(self, node: str) -> bool:
         """Whether the controller hears the agent of a server."""
