@@ -29,6 +29,7 @@ from fairlead_controller.plan.preflight.table import (
     NAMES,
     examine,
     ordered,
+    select_findings,
     unknown_names,
     unreachable,
     unskipped,
@@ -117,8 +118,7 @@ async def findings(parts: Parts, plan: Plan) -> tuple[Finding, ...]:
     return ordered(
         finding
         for each in await examined(parts, examinees, fleet)
-        for finding in each.findings
-        if finding.check in _choose_checks(plan, each.examinee)
+        for finding in select_findings(each.findings, _choose_checks(plan, each.examinee))
     )
 
 

@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-from contextlib import suppress
-
 from fairlead.agent.v1 import inspection_pb2
 from fairlead.agent.v1 import session_pb2 as pb
 from fairlead_controller.dispatch.instructions import InstructionBook
@@ -22,13 +20,17 @@ class InspectionBook:
     async def inspect(self, node_id: str, timeout: float, wanted: InspectHost) -> Inspected:
         """What the node's agent finds, within `timeout` seconds. Raises Unreachable; Refused, with its reason.
 
-        An agent that ends in the middle is asked once more, and so is a server that was too busy, as many are just
-        after their first boot: to look twice harms nobody.
+        An agent that ends in the middle is asked once more, and so is one that could not look at all, as on a server
+        that is busy just after its boot: to look twice harms nobody. The fuller answer counts.
         """
-        with suppress(SessionOver):
-            if (found := await self._inspect(node_id, timeout, wanted)).has_facts:
-                return found
-        return await self._inspect(node_id, timeout, wanted)
+        try:
+            first = await self._inspect(node_id, timeout, wanted)
+        except SessionOver:
+            return await self._inspect(node_id, timeout, wanted)
+        if first.has_facts and not first.inspection.gaps:
+            return first
+        second = await self._inspect(node_id, timeout, wanted)
+        return min(second, first, key=lambda found: (not found.has_facts, len(found.inspection.gaps)))
 
     async def _inspect(self, node_id: str, timeout: float, wanted: InspectHost) -> Inspected:
         instruction = pb.Instruction(inspect_host=to_message(wanted, inspection_pb2.InspectHost))

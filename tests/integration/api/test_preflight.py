@@ -168,6 +168,19 @@ async def test_a_stranger_s_address_is_refused_and_the_cluster_s_own_is_not(serv
         assert (await anna.apply(spec=f"{mine}  workers: {{match: {{}}}}\n")).revision == 2
 
 
+async def test_a_node_that_could_not_be_checked_for_a_new_address_is_named(server: FleetServer, anna: Caller) -> None:
+    async def told() -> list[tuple[str, str, int]]:
+        request = clusters_pb2.PlanClusterRequest(source=source(f"{SPEC}  controlPlane: {{address: 192.0.2.100}}\n"))
+        return [(each.node, each.check, each.severity) for each in (await anna.clusters.PlanCluster(request)).findings]
+
+    async with obedient_agent(server, "web-1") as agent:
+        await anna.apply()
+        await until(server.feed, "events", lambda: bool(server.events("operation-succeeded")))
+        agent.inspection = inspection(gaps=("the packet filter: it took too long",), swap_bytes=1)
+        assert await told() == [("web-1", "inspection", nodes_pb2.SEVERITY_WARNING)]
+    assert await told() == [("web-1", "reachable", nodes_pb2.SEVERITY_WARNING)]
+
+
 async def test_whoever_has_data_in_the_kubelet_s_image_is_told_before_it_goes(
     server: FleetServer, anna: Caller, monkeypatch: pytest.MonkeyPatch
 ) -> None:

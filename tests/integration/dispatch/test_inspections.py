@@ -64,6 +64,17 @@ async def test_a_server_that_was_too_busy_is_asked_once_more(tmp_path, monkeypat
     assert found.inspection.facts.hostname == taken
 
 
+@pytest.mark.parametrize(("gaps", "left"), [([0], 0), ([2, 0], 0), ([2, 1], 1), ([1, 2], 1)])
+async def test_a_look_with_gaps_is_taken_again_and_the_fuller_one_counts(tmp_path, monkeypatch, gaps, left) -> None:
+    async def look(agent: ConnectedAgent, packets: object) -> Inspection:
+        return Inspection(Facts("web-1"), gaps=("routes: it took too long",) * gaps.pop(0))
+
+    monkeypatch.setattr(ConnectedAgent, "inspect", look)
+    async with running() as server, connected(server.enrolment_endpoint, tmp_path, token=server.token()):
+        found = await server.dispatch.inspections.inspect(await _node_id(server), 10, InspectHost())
+    assert (len(found.inspection.gaps), gaps) == (left, [])
+
+
 async def test_an_agent_that_is_just_coming_back_is_waited_for() -> None:
     async with running() as server:
         async with idle_agent(server, "web-1") as agent:

@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Collection, Iterable, Iterator, Mapping
+from dataclasses import replace
 
 from fairlead_controller.model.preflight import Finding, Severity
 from fairlead_controller.plan.preflight import engine, firewall, names, network, storage, system, volumes
@@ -10,13 +11,14 @@ from fairlead_controller.plan.preflight.case import Case, Check, Fault, warning
 
 REACHABLE = "reachable"
 """That the agent answers at all: found by who asks it."""
+INSPECTION = "inspection"
 
 
 def inspection(case: Case) -> Iterator[Fault]:
     for gap in case.seen.gaps:
         yield warning(
             f"A part of the server could not be looked at: {gap.rstrip('.')}.",
-            "See `docker logs fairlead-agent` on the server; an agent of the controller's version can look at all.",
+            "If the server was busy, run `fairlead node check` later; else see `docker logs fairlead-agent` there.",
         )
 
 
@@ -53,7 +55,7 @@ CHECKS: Mapping[str, Check] = {
     "taken-addresses": network.taken_addresses,
     "forwarding": network.forwarding,
     "firewall": firewall.firewall,
-    "inspection": inspection,
+    INSPECTION: inspection,
 }
 NAMES = (REACHABLE, *CHECKS)
 BEFORE_A_NEW_KUBELET = (REACHABLE, "mount", "kubelet-folders")
@@ -72,6 +74,15 @@ def examine(case: Case) -> tuple[Finding, ...]:
 def unreachable(node: str, reason: str, cure: str) -> Finding:
     """The finding for a node whose agent does not answer."""
     return Finding(REACHABLE, Severity.ERROR, node, reason, cure)
+
+
+def select_findings(findings: Iterable[Finding], checks: Collection[str]) -> Iterator[Finding]:
+    """Those of these checks, and as warnings all that say that a check could not be made: silence is taken for well."""
+    for finding in findings:
+        if finding.check in checks:
+            yield finding
+        elif finding.check in (REACHABLE, INSPECTION):
+            yield replace(finding, severity=Severity.WARNING)
 
 
 def ordered(findings: Iterable[Finding]) -> tuple[Finding, ...]:
