@@ -126,7 +126,7 @@ def load(
             return
         loaded = loading.to_engine(bundle, entries, Engine(to or None), step)
         step.finish("loaded")
-    note(f"{len(loaded)} images loaded, {len(entries) - len(loaded)} were there.")
+    note(f"Images loaded: {len(loaded)}; there already: {len(entries) - len(loaded)}.")
 
 
 @app.command(
