@@ -20,7 +20,7 @@ class InspectionBook:
     async def inspect(self, node_id: str, timeout: float, wanted: InspectHost) -> Inspected:
         """What the node's agent finds, within `timeout` seconds. Raises Unreachable; Refused, with its reason.
 
-        An agent that ends in the middle is asked once more, and so is one that could not look at all, as on a server
+        An agent that ends in the middle is asked once more, and so is one that missed a part, as on a server
         that is busy just after its boot: to look twice harms nobody. The fuller answer counts.
         """
         try:
