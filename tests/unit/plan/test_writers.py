@@ -38,13 +38,15 @@ def living(kind=World, **declared):
 def said_of_the_first(world):
     """All lines that plans have of its configuration, until the change is done."""
     said = set()
-    while world.ready() or world.pending():
+    for _ in range(200):
+        if not world.ready() and not world.pending():
+            return said
         wanted = {gap.node.id: gap.wanted for gap in gaps(world.snapshot()).staying}
         moves = (move for move in world.plan() if (move.action, move.node) == (MoveAction.CONFIGURE, "lab-1"))
         said.update(line for move in moves for line in lines(move, world.snapshot(), wanted))
         world.perform(world.ready())
         world.settle_all()
-    return said
+    raise AssertionError(f"still not at rest: {world.plan()}")
 
 
 def pruned_by(world, number):
