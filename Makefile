@@ -45,9 +45,10 @@ test-engine: lab-engine
 	fairlead images build
 	timeout 1500 pytest -m 'engine and not long' tests/unit tests/contract tests/integration
 
-# The cluster and the Docker commands, which `test-all` tries on the newest Docker too.
+# What `test-all` tries on the newest Docker too: the cluster, the Docker commands, and each condition of docs/reliability.md.
 ON_NEWEST_DOCKER = $(patsubst %,tests/end_to_end/test_%.py,lab_cluster lab_dns lab_kubectl servers_network \
-  docker_reading docker_changing docker_interrupted)
+  docker_reading docker_changing docker_interrupted cut_off_pods)
+CONDITIONS = $(addprefix tests/end_to_end/,conditions test_folders.py faults/test_cleaned_up.py faults/test_etcd_full.py)
 
 test-all: UNITS = not engine
 test-all: UNIT_SECONDS = 1200
@@ -66,11 +67,12 @@ test-faults: lab-engine   ## Of `test-all`: what is killed, cut off or full
 	deploy/test-packages.sh
 	timeout 7200 pytest tests/end_to_end/faults
 
-test-newest-docker: lab-engine ## Of `test-all`: the cluster and the Docker commands on Docker 29
+test-newest-docker: lab-engine ## Of `test-all`: the cluster, the Docker commands and the conditions on Docker 29
 	deploy/test-packages.sh
 	fairlead lab down
 	FAIRLEAD_LAB_DOCKER=29 timeout 5400 pytest $(ON_NEWEST_DOCKER)
 	fairlead lab down
+	FAIRLEAD_LAB_DOCKER=29 timeout 7200 pytest $(CONDITIONS) --ignore tests/end_to_end/conditions/test_newest_docker.py
 
 quick: check              ## For each commit: the checks, the unit tests and 50 schedules
 	pytest -q -n 2 --dist loadfile -m '$(UNITS)' tests/unit

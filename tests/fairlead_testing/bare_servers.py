@@ -7,6 +7,7 @@ it before anything is touched and the cure that this check gives.
 from __future__ import annotations
 
 import json
+import os
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass
@@ -229,13 +230,17 @@ def _bring_up(lab: Lab) -> None:
 
 
 @contextmanager
-def bare_servers(name: str, count: int = 2, docker: Docker = Docker.DEBIAN) -> Iterator[BareServers]:
-    """Servers that run, beside a controller; taken away at the end."""
-    lab = Lab(name, count, docker=docker)
+def bare_servers(name: str, count: int = 2, docker: Docker | None = None) -> Iterator[BareServers]:
+    """Servers that run, beside a controller; taken away at the end.
+
+    Without `docker` they have the one that `fairlead lab up` would give them.
+    """
+    lab = Lab(name, count, docker=docker or Docker(os.environ.get("FAIRLEAD_LAB_DOCKER") or Docker.DEBIAN))
     down.down(lab)
     size.remember_addons(lab, Addons.BASIC)
     try:
         _bring_up(lab)
+        assert {str(servers.engine_version(node)).partition(".")[0] for node in lab.nodes} == {lab.docker}
         yield BareServers(lab)
     finally:
         down.down(lab)
