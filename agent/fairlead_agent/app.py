@@ -187,7 +187,8 @@ async def _build(chosen: Settings, closing: AsyncExitStack) -> _Parts:
         await reader.host_changed(told)
         return await facts()
 
-    inspector = Inspector(HostInspection(runtime, facts, paths, state=chosen.state).look, clock.wall)
+    inspection = HostInspection(runtime, facts, reader.find_address, paths, state=chosen.state)
+    inspector = Inspector(inspection.look, clock.wall)
     snapshots = EtcdSnapshots(runtime, paths, clock.wall)
     keeper = ImageKeeper(
         runtime,

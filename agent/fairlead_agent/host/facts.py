@@ -65,9 +65,13 @@ class FactsReader:
         except RuntimeFailure:
             engine = EngineInfo("", "", "/var/lib/docker", "cgroupfs", 0, False)
         await asyncio.to_thread(self._copy_resolvers)
-        address = self._address or await source_address(self._controller)
+        address = await self.find_address()
         mtu = await mtu_at(address)
         return await asyncio.to_thread(self._facts, engine, address, mtu)
+
+    async def find_address(self) -> str:
+        """The node's address; "" if it has none."""
+        return self._address or await source_address(self._controller)
 
     async def host_changed(self, told: Facts, period: float = LOOK_SECONDS) -> None:
         """Returns when the host has other addresses, or finds names in another way, than `told` says, and did so at two

@@ -75,13 +75,29 @@ class KubeletImage:
 
     def _is_of_image(self, mount: MountPoint) -> bool:
         """Docker may give the kernel the directory's name from its own root on."""
-        written = next((option for option in mount.options if option.startswith("upperdir=")), "")
-        return bool(written) and self._layers.written.endswith(written.removeprefix("upperdir="))
+        written = _option(mount, "upperdir")
+        return bool(written) and self._layers.written.endswith(written)
 
     def _pod_names(self) -> Mapping[str, str]:
         place = self._paths.followed(POD_LOGS)
         named = [each.name.split("_") for each in place.iterdir()] if place.is_dir() else []
         return {parts[2]: f"{parts[0]}/{parts[1]}" for parts in named if len(parts) == 3}
+
+
+def find_layers(mounts: Iterable[MountPoint], container_id: str) -> Layers | None:
+    """The directories of a running container by its mount, since Docker names none with containerd's store.
+
+    None if it does not run, or if containerd has shortened their names, as it does for very many layers.
+    """
+    mount = next((each for each in mounts if each.path.endswith(f"/rootfs/overlayfs/{container_id}")), None)
+    if mount is None:
+        return None
+    written, image = _option(mount, "upperdir"), tuple(_option(mount, "lowerdir").split(":"))
+    return Layers(written, image) if all(map(os.path.isabs, (written, *image))) else None
+
+
+def _option(mount: MountPoint, name: str) -> str:
+    return next((each.removeprefix(f"{name}=") for each in mount.options if each.startswith(f"{name}=")), "")
 
 
 def _content(file: Path) -> tuple[int, int] | None:

@@ -19,7 +19,7 @@ from fairlead_agent.host.facts import is_found
 from fairlead_agent.host.mounts import HostMounts
 from fairlead_agent.host.paths import HostPaths
 from fairlead_agent.inspection import disks, leftovers
-from fairlead_agent.inspection.folders import KubeletImage
+from fairlead_agent.inspection.folders import KubeletImage, find_layers
 from fairlead_agent.inspection.holders import find_holders
 from fairlead_agent.inspection.network import HostNetwork
 from fairlead_agent.inspection.packets import PacketTrial
@@ -40,7 +40,9 @@ from fairlead_wire.inspection import (
     Inspection,
     KubeletFolder,
     Listener,
+    Packet,
     Route,
+    Stopped,
     SyncLatency,
 )
 
@@ -77,10 +79,12 @@ class Gaps:
 
 @dataclass(frozen=True)
 class HostInspection:
-    """`facts` reads them anew; `state` is where the agent's ledgers are; `seconds` bounds a whole look."""
+    """`facts` reads them anew, `address` the node's own without asking Docker; `state` is where the agent's ledgers
+    are; `seconds` bounds a whole look."""
 
     runtime: Runtime
     facts: Callable[[], Awaitable[Facts]]
+    address: Callable[[], Awaitable[str]]
     paths: HostPaths = field(default_factory=HostPaths)
     network: HostNetwork = field(default_factory=HostNetwork)
     mounts: HostMounts = field(default_factory=HostMounts)
@@ -91,13 +95,13 @@ class HostInspection:
 
     async def look(self, asked: InspectHost) -> Inspection:
         gaps = Gaps(self.seconds)
-        (facts, engine, chosen), (found, rivals), (routes, missing, held), (programs, folders) = await asyncio.gather(
-            self._read_host(gaps),
+        host, (found, rivals), (routes, missing, held), (programs, folders) = await asyncio.gather(
+            self._read_host(gaps, asked.packets),
             gaps.part("processes and ports", self._processes(), ((), ())),
             self._network(gaps, asked.addresses),
             self._volumes(gaps),
         )
-        stopped = await gaps.part("the packet filter", self.filter.stopped(facts.address, asked.packets), ())
+        facts, engine, chosen, stopped = host
         space, (files, data), latency, wildcards = await asyncio.gather(
             gaps.part("room on disks", asyncio.to_thread(self._disks, facts.docker_root, engine), ()),
             gaps.part("files of an earlier cluster", asyncio.to_thread(self._leftovers), ((), False)),
@@ -135,12 +139,19 @@ class HostInspection:
         asked = [self.is_found(f"fairlead-{secrets.token_hex(6)}.{domain}.") for domain in domains]
         return tuple(domain for domain, found in zip(domains, await asyncio.gather(*asked), strict=True) if found)
 
-    async def _read_host(self, gaps: Gaps) -> tuple[Facts, EngineDetails, Settings]:
-        return await asyncio.gather(
+    async def _read_host(
+        self, gaps: Gaps, packets: tuple[Packet, ...]
+    ) -> tuple[Facts, EngineDetails, Settings, tuple[Stopped, ...]]:
+        """The packet filter comes last, since its trial takes the processor from Docker, whose time is the shorter."""
+        facts, engine, chosen = await asyncio.gather(
             gaps.part("the host's facts", self.facts(), Facts(""), FACTS_SECONDS),
             gaps.part("Docker", self._engine(), EngineDetails(answers=False), FACTS_SECONDS),
             gaps.part("settings of the kernel", asyncio.to_thread(settings, self.paths), _NO_SETTINGS),
         )
+        return facts, engine, chosen, await gaps.part("the packet filter", self._try_packets(packets), ())
+
+    async def _try_packets(self, packets: tuple[Packet, ...]) -> tuple[Stopped, ...]:
+        return await self.filter.stopped(await self.address(), packets)
 
     async def _network(
         self, gaps: Gaps, addresses: tuple[str, ...]
@@ -183,12 +194,12 @@ class HostInspection:
             return None
         if kubelet is None:
             return ()
-        layers = await self.runtime.layers(kubelet.id)
-        return await asyncio.to_thread(self._in_image, layers) if layers else None
+        return await asyncio.to_thread(self._in_image, kubelet.id, await self.runtime.layers(kubelet.id))
 
-    def _in_image(self, layers: Layers) -> tuple[KubeletFolder, ...]:
-        image = KubeletImage(self.paths, layers, time.monotonic() + FOLDERS_SECONDS)
-        return image.folders(self.mounts.current())
+    def _in_image(self, container_id: str, told: Layers | None) -> tuple[KubeletFolder, ...] | None:
+        mounts = self.mounts.current()
+        layers = told or find_layers(mounts, container_id)
+        return KubeletImage(self.paths, layers, time.monotonic() + FOLDERS_SECONDS).folders(mounts) if layers else None
 
     def _disks(self, docker_root: str, engine: EngineDetails) -> tuple[Disk, ...]:
         apart = engine.containerd_store and disks.images_are_apart(self.paths, docker_root)

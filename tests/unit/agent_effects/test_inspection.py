@@ -12,7 +12,7 @@ import pytest
 from fairlead.agent.v1 import inspection_pb2
 from fairlead_agent.host.facts import FactsReader
 from fairlead_agent.host.paths import HostPaths
-from fairlead_agent.inspection import disks
+from fairlead_agent.inspection import disks, host_inspection
 from fairlead_agent.inspection.answer import Inspector
 from fairlead_agent.inspection.host_inspection import SECONDS, HostInspection
 from fairlead_agent.runtime.port import EngineInfo
@@ -28,7 +28,7 @@ def looking(runtime: FakeRuntime, tmp_path: Path, seconds: float = SECONDS, **pa
     async def facts() -> Facts:
         return await reader.read(runtime)
 
-    return HostInspection(runtime, facts, state=tmp_path, seconds=seconds, **parts)  # type: ignore[arg-type]
+    return HostInspection(runtime, facts, reader.find_address, state=tmp_path, seconds=seconds, **parts)  # type: ignore[arg-type]
 
 
 async def test_this_machine(tmp_path: Path) -> None:
@@ -78,6 +78,25 @@ async def test_what_takes_too_long_is_told_and_waits_for_nobody(tmp_path: Path) 
     assert time.monotonic() - begin < 3
     assert "Docker: it took too long" in found.gaps
     assert "the host's facts: it took too long" in found.gaps
+
+
+async def test_a_docker_that_hangs_hides_no_firewall(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    class Hanging(FakeRuntime):
+        async def engine(self):
+            await asyncio.Event().wait()
+
+        containers = engine
+
+    class Closed:
+        async def stopped(self, address, packets):
+            await asyncio.sleep(0)  # where a time that is over would end it
+            return tuple(Stopped(packet, f"the rules of {address}") for packet in packets)
+
+    monkeypatch.setattr(host_inspection, "FACTS_SECONDS", 0.05)
+    packet = Packet("10.244.0.0/16")
+    found = await looking(Hanging(), tmp_path, seconds=2, filter=Closed()).look(InspectHost((packet,)))
+    assert "Docker: it took too long" in found.gaps
+    assert found.stopped == (Stopped(packet, "the rules of 192.0.2.11"),)
 
 
 async def test_it_writes_nothing(tmp_path: Path) -> None:

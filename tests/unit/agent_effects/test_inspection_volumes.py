@@ -10,7 +10,7 @@ import pytest
 
 from fairlead_agent.host.mounts import parse
 from fairlead_agent.host.paths import HostPaths
-from fairlead_agent.inspection.folders import KubeletImage
+from fairlead_agent.inspection.folders import KubeletImage, find_layers
 from fairlead_agent.inspection.programs import missing_programs
 from fairlead_agent.runtime.port import Layers
 from fairlead_wire.inspection import KubeletFolder
@@ -80,6 +80,16 @@ def test_pods_that_use_the_image_are_named_and_others_are_not(server: Path) -> N
     assert found(server, MOUNTS) == (image_only, KubeletFolder("/srv/shop", pods=("default/shop-0",)))
     written(server, "/overlay/own/srv/shop/rows.db")
     assert found(server, MOUNTS) == (image_only, KubeletFolder("/srv", unsaved=True, pods=("default/shop-0",)))
+
+
+@pytest.mark.parametrize(
+    ("container", "options", "layers"),
+    [("c0ffee", UPPER, IMAGE), ("beef", UPPER, None), ("c0ffee", UPPER.replace("/overlay/init", "init"), None)],
+    ids=["it runs", "another one runs", "shortened names"],
+)
+def test_with_containerd_s_store_the_mount_tells_the_layers(container: str, options: str, layers: Layers) -> None:
+    mounts = parse(f"{MOUNTS}93 21 0:50 / /var/lib/docker/rootfs/overlayfs/{container} rw shared:41 {options}")
+    assert find_layers(mounts, "c0ffee") == layers
 
 
 def test_comparing_ends_in_time(server: Path) -> None:

@@ -36,8 +36,8 @@ def kubelet_folders(case: Case) -> Iterator[Fault]:
     if not case.seen.kubelet_folders_known:
         yield error(
             f"It is not known whether pods have files in {_LOST}.",
-            'Put the newest agent on the server (docs/upgrades.md, "A newer agent"): it looks. Where Docker\'s storage '
-            f"driver is not overlay2 it can't, so look yourself with `docker diff {container_name(KUBELET)}`.",
+            'Put the newest agent on the server (docs/upgrades.md, "A newer agent"): it looks. Where Docker keeps '
+            f"containers in no overlay it can't, so look yourself with `docker diff {container_name(KUBELET)}`.",
         )
     for folder in case.seen.kubelet_folders:
         yield _unsaved(folder) if folder.unsaved else _used(folder)
