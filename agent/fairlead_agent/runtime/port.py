@@ -182,7 +182,7 @@ class Runtime(Protocol):
     async def set_restart(self, container_id: str, policy: RestartPolicy) -> None: ...
 
     async def layers(self, container_id: str) -> Layers | None:
-        """None where Docker's storage driver keeps them in another way. Raises NoSuchContainer."""
+        """None where Docker names none: with containerd's store, or without an overlay. Raises NoSuchContainer."""
         ...
 
     async def logs(self, container_id: str, lines: int) -> str:
