@@ -21,7 +21,8 @@ from fairlead_testing.browser import signed_in, web_command, weigh_page
 from fairlead_testing.crowd import present
 from fairlead_testing.fake_agent import everything_well
 from fairlead_testing.planning import ZONE
-from fairlead_testing.served_controller import ServedController, free_port
+from fairlead_testing.ports import reserve_port
+from fairlead_testing.served_controller import ServedController
 from fairlead_wire.task import TaskState
 
 VIEWERS, REPEATS, EVENTS = 50, 3, 15
@@ -34,7 +35,7 @@ def figures():
     with (
         tempfile.TemporaryDirectory() as folder,
         patch.dict(os.environ, FAIRLEAD_CONFIG=folder),
-        closing(ServedController(Path(folder), ("--web-port", str(free_port())))) as controller,
+        closing(ServedController(Path(folder), ("--web-port", str(reserve_port())))) as controller,
     ):
         contexts.save(contexts.load(Path(folder) / "admin.json"))
         return asyncio.run(measure(controller))

@@ -22,8 +22,8 @@ from fairlead_controller.pki.authority import registry_certificate
 from fairlead_testing.authorities import FleetAuthority
 from fairlead_testing.engine_image import root_filesystem
 from fairlead_testing.fleet_images import SmallImage, digest_of, new_images, put
+from fairlead_testing.ports import reserve_port
 from fairlead_testing.registry_program import registry_program
-from fairlead_testing.served_controller import free_port
 from fairlead_wire.channels import Credentials
 from fairlead_wire.identity import key_pem, new_key
 
@@ -39,7 +39,7 @@ class Served:
 
     def __init__(self, folder: Path) -> None:
         self.authority = FleetAuthority(time.time())
-        self.host, self.port = bridge_address(), free_port()
+        self.host, self.port = bridge_address(), reserve_port()
         self.at = f"{self.host}:{self.port}"
         self.images = new_images(self.authority.clock, folder / "registry")
         self.registry = Registry(

@@ -20,8 +20,8 @@ import pytest
 
 from fairlead_controller.pki.authority import seed_certificate
 from fairlead_testing.authorities import FleetAuthority
+from fairlead_testing.ports import reserve_port
 from fairlead_testing.registry_program import ask, registry_program, tls_files
-from fairlead_testing.served_controller import free_port
 from fairlead_testing.small_registry import SmallRegistry
 from fairlead_wire.channels import Credentials
 from fairlead_wire.identity import key_pem, new_key, request_der
@@ -57,7 +57,7 @@ class SeedProgram:
     def __init__(self, folder: Path) -> None:
         self.folder, self.authority = folder, FleetAuthority(time.time())
         mine, self.node = self._signed("id-seed"), self.authority.node("id-seed")
-        self.at = f"127.0.0.1:{free_port()}"
+        self.at = f"127.0.0.1:{reserve_port()}"
         upstream = self._signed("id-upstream")
         serving = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
         serving.load_verify_locations(cadata=upstream.authority.decode())

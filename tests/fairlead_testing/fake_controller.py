@@ -27,6 +27,7 @@ from fairlead.agent.v1.session_pb2_grpc import (
 from fairlead_controller.pki.authority import node_certificate
 from fairlead_testing.agent_bench import FakeIssuer
 from fairlead_testing.authorities import FleetAuthority
+from fairlead_testing.ports import reserve_port
 from fairlead_wire.assignment import Assignment, Increment, Observation, Subject, difference
 from fairlead_wire.assignment_messages import increment_message, whole_message
 from fairlead_wire.channels import SERVER_OPTIONS, enrolment_server_credentials, fleet_server_credentials
@@ -305,9 +306,9 @@ async def running(controller: FakeController) -> AsyncIterator[FakeController]:
     mutual = fleet_server_credentials(lambda: identity)
     ports = (
         enrolment.add_secure_port(
-            controller.enrolment or "127.0.0.1:0", enrolment_server_credentials(lambda: identity)
+            controller.enrolment or f"127.0.0.1:{reserve_port()}", enrolment_server_credentials(lambda: identity)
         ),
-        fleet.add_secure_port(controller.fleet or "127.0.0.1:0", mutual),
+        fleet.add_secure_port(controller.fleet or f"127.0.0.1:{reserve_port()}", mutual),
     )
     controller.enrolment, controller.fleet = (f"127.0.0.1:{port}" for port in ports)
     await enrolment.start()

@@ -5,7 +5,6 @@ from __future__ import annotations
 import json
 import os
 import queue
-import socket
 import subprocess
 import sys
 import threading
@@ -19,16 +18,11 @@ from typing import Any
 import grpc
 
 from fairlead_controller.app import main
+from fairlead_testing.ports import reserve_port
 from fairlead_wire.channels import Credentials, open_channel
 
 PROGRAM = "import sys; from fairlead_controller.app import run; sys.exit(run())"
 PATIENCE = 90.0
-
-
-def free_port() -> int:
-    with socket.socket() as probe:
-        probe.bind(("127.0.0.1", 0))
-        return int(probe.getsockname()[1])
 
 
 @dataclass
@@ -38,12 +32,12 @@ class ServedController:
     folder: Path
     words: tuple[str, ...] = ()
     environment: dict[str, str] = field(default_factory=lambda: dict(os.environ))
-    fleet_port: int = field(default_factory=free_port)
-    registry_port: int = field(default_factory=free_port)
+    fleet_port: int = field(default_factory=reserve_port)
+    registry_port: int = field(default_factory=reserve_port)
     process: subprocess.Popen[str] | None = None
 
     def __post_init__(self) -> None:
-        words = ["init", "--data", str(self.data), "--address", "127.0.0.1", "--enrol-port", str(free_port())]
+        words = ["init", "--data", str(self.data), "--address", "127.0.0.1", "--enrol-port", str(reserve_port())]
         words += ["--fleet-port", str(self.fleet_port), "--context-file", str(self.folder / "admin.json")]
         assert main(words) == 0
         self._lines: queue.Queue[dict[str, Any]] = queue.Queue()
@@ -74,9 +68,10 @@ class ServedController:
     def says(self, event: str) -> dict[str, Any]:
         """The next line of its log with that event."""
         seen: list[dict[str, Any]] = []
+        end = time.monotonic() + PATIENCE  # for all lines: one that keeps saying something else would never run out
         while True:
             try:
-                line = self._lines.get(timeout=PATIENCE)
+                line = self._lines.get(timeout=max(0, end - time.monotonic()))
             except queue.Empty:
                 raise AssertionError(f"the controller never said {event!r}, but {seen}") from None
             seen.append(line)

@@ -10,7 +10,7 @@ from fairlead_cli.lab import front
 from fairlead_cli.top.fleet import Top
 from fairlead_testing.docker_agent import docker_agent, silent_node
 from fairlead_testing.docker_answers import endless_log
-from fairlead_testing.served_controller import free_port
+from fairlead_testing.ports import reserve_port
 from fairlead_testing.top_screen import shows
 from fairlead_testing.typed_terminal import terminal
 
@@ -35,7 +35,7 @@ async def test_the_worst_is_first_and_the_selection_stays_on_its_node(beside, cl
 
 async def test_it_starts_without_a_controller_and_says_so(beside):
     async with (
-        connect(replace(contexts.find(), endpoint=f"127.0.0.1:{free_port()}")) as client,
+        connect(replace(contexts.find(), endpoint=f"127.0.0.1:{reserve_port()}")) as client,
         Top(client).run_test() as pilot,
     ):
         assert "nothing needs you" not in await shows(pilot, "No controller answers")

@@ -21,7 +21,7 @@ from fairlead_controller.config import Serving
 from fairlead_controller.ports import Clock
 from fairlead_controller.process import setup
 from fairlead_controller.process.serve import running
-from fairlead_testing.served_controller import free_port
+from fairlead_testing.ports import reserve_port
 from fairlead_wire.channels import Credentials, open_channel
 
 DAY = 24 * 3600.0
@@ -34,7 +34,7 @@ class Running:
     def __init__(self, folder: Path, began: float) -> None:
         self.folder, self.now = folder, began
         self.clock = Clock(lambda: self.now, os.urandom)
-        self.serving = Serving(folder / "data", "127.0.0.1", free_port(), free_port())
+        self.serving = Serving(folder / "data", "127.0.0.1", reserve_port(), reserve_port())
 
     async def made(self) -> None:
         new = setup.NewFleet("127.0.0.1", self.serving.enrol_port, self.serving.fleet_port)

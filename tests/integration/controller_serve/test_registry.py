@@ -262,9 +262,7 @@ async def test_an_upload_goes_on_through_a_restart_of_the_controller(running: Se
 
 
 def test_a_taken_port_is_told_and_the_controller_goes_on_without(controller: ServedController) -> None:
-    with socket.socket() as taken:
-        taken.bind(("127.0.0.1", controller.registry_port))
-        taken.listen()
+    with socket.create_server(("127.0.0.1", controller.registry_port)):
         controller.start()
         controller.says("serving")
         assert "address already in use" in controller.says("registry")["said"]

@@ -22,7 +22,7 @@ from grpc_reflection.v1alpha import reflection_pb2, reflection_pb2_grpc
 
 from fairlead.api.v1 import events_pb2, events_pb2_grpc
 from fairlead_controller.app import main
-from fairlead_testing.served_controller import free_port
+from fairlead_testing.ports import reserve_port
 from fairlead_wire.channels import Credentials, open_channel
 from fairlead_wire.first_contact import fetch_authority
 from fairlead_wire.identity import public_key_digest
@@ -51,7 +51,7 @@ class Fleet:
 
 @pytest.fixture
 def fleet(tmp_path: Path) -> Fleet:
-    made = Fleet(tmp_path / "data", free_port(), free_port())
+    made = Fleet(tmp_path / "data", reserve_port(), reserve_port())
     ports = ["--enrol-port", str(made.enrol_port), "--fleet-port", str(made.fleet_port)]
     words = ["init", "--data", str(made.data), "--address", "127.0.0.1", *ports]
     assert main([*words, "--context-file", str(tmp_path / "admin.json")]) == 0
@@ -149,9 +149,7 @@ def test_a_second_controller_on_the_same_data_is_refused(
 @pytest.mark.parametrize("which", ["enrol", "fleet"])
 def test_a_taken_port_is_one_sentence(fleet: Fleet, environment: dict[str, str], which: str) -> None:
     port = fleet.enrol_port if which == "enrol" else fleet.fleet_port
-    with socket.socket() as other:
-        other.bind(("127.0.0.1", port))
-        other.listen()
+    with socket.create_server(("127.0.0.1", port)):
         said = second(fleet, environment)
     assert f"can't listen at 127.0.0.1:{port}" in said
     assert f"--{which}-port" in said

@@ -16,7 +16,8 @@ from fairlead_cli import contexts
 from fairlead_cli.main import main
 from fairlead_controller import app
 from fairlead_testing.browser import is_live, signed_in, web_command
-from fairlead_testing.served_controller import ServedController, free_port
+from fairlead_testing.ports import reserve_port
+from fairlead_testing.served_controller import ServedController
 
 pytestmark = pytest.mark.timeout(300)
 OWN_PAGE = {"sec-fetch-site": "same-origin"}
@@ -26,7 +27,7 @@ OWN_PAGE = {"sec-fetch-site": "same-origin"}
 def controller(tmp_path, monkeypatch):
     monkeypatch.setenv("FAIRLEAD_CONFIG", str(tmp_path / "config"))
     monkeypatch.setenv("FAIRLEAD_CONTEXT", "admin")
-    with closing(ServedController(tmp_path, ("--web-port", str(free_port())))) as served:
+    with closing(ServedController(tmp_path, ("--web-port", str(reserve_port())))) as served:
         contexts.save(contexts.load(tmp_path / "admin.json"))
         assert app.main(["admin-cert", "--data", str(served.data), "--name", "ben", "--days", "2"]) == 0
         served.start()

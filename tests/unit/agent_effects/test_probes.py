@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio
 import json
 import shutil
-import socket
 import tempfile
 from collections.abc import AsyncIterator, Iterator
 from pathlib import Path
@@ -18,6 +17,7 @@ from fairlead_agent.components.http_pools import Endpoint
 from fairlead_agent.components.probes import CRI_VERSION, HostProber, node_ready
 from fairlead_agent.effects import ProbeResult
 from fairlead_testing.local_web import Authority, LocalWeb
+from fairlead_testing.ports import reserve_port
 from fairlead_wire.task import Probe, ProbeKind
 
 
@@ -45,12 +45,6 @@ async def prober(web: LocalWeb) -> AsyncIterator[HostProber]:
     made = HostProber(kubelet_health=Endpoint("127.0.0.1", web.port, secure=False))
     yield made
     made.close()
-
-
-def closed_port() -> int:
-    with socket.socket() as held:
-        held.bind(("127.0.0.1", 0))
-        return int(held.getsockname()[1])
 
 
 ANSWERS = (
@@ -81,7 +75,7 @@ async def test_http(prober: HostProber, web: LocalWeb) -> None:
 
 
 async def test_nobody_listens(prober: HostProber) -> None:
-    port = closed_port()
+    port = reserve_port()
     for kind in (ProbeKind.HTTP, ProbeKind.TCP):
         result = await prober.probe(Probe(kind, "127.0.0.1", port, "/healthz" if kind is ProbeKind.HTTP else ""))
         assert not result.healthy

@@ -1,0 +1,17 @@
+"""The ports that tests give to their controllers are theirs alone."""
+
+import socket
+
+from fairlead_testing.ports import reserve_port
+
+
+def ask_for_any_port():
+    with socket.create_server(("127.0.0.1", 0)) as other:
+        return other.getsockname()[1]
+
+
+def test_a_reserved_port_is_given_to_nobody_else():
+    """Of ports that were let go, some dozens would come again."""
+    reserved = {reserve_port() for _ in range(20)}
+    assert len(reserved) == 20
+    assert reserved.isdisjoint(ask_for_any_port() for _ in range(20_000))
