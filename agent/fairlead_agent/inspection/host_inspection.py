@@ -10,7 +10,7 @@ import math
 import secrets
 import time
 from collections.abc import Awaitable, Callable
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import TypeVar
 
@@ -94,44 +94,28 @@ class HostInspection:
     is_found: Callable[[str], Awaitable[bool]] = is_found
 
     async def look(self, asked: InspectHost) -> Inspection:
+        """Nothing waits for Docker's list of containers but what needs it: that may use up all the time."""
         gaps = Gaps(self.seconds)
-        host, (found, rivals), (routes, missing, held), (programs, folders) = await asyncio.gather(
+        host, (found, rivals), (routes, missing, held), (programs, folders), (files, data) = await asyncio.gather(
             self._read_host(gaps, asked.packets),
             gaps.part("processes and ports", self._processes(), ((), ())),
             self._network(gaps, asked.addresses),
             self._volumes(gaps),
-        )
-        facts, engine, chosen, stopped = host
-        space, (files, data), latency, wildcards = await asyncio.gather(
-            gaps.part("room on disks", asyncio.to_thread(self._disks, facts.docker_root, engine), ()),
             gaps.part("files of an earlier cluster", asyncio.to_thread(self._leftovers), ((), False)),
-            gaps.part("the latency of etcd's disk", asyncio.to_thread(self._latency), SyncLatency()),
-            self._wildcards(facts.search_domains),
         )
-        return Inspection(
-            facts=facts,
-            engine=engine,
-            systemd=chosen.systemd,
-            cgroup_controllers=chosen.cgroup_controllers,
+        return replace(
+            host,
             missing_features=missing,
-            swap_bytes=chosen.swap_bytes,
-            ip_forward=chosen.ip_forward,
             listeners=found,
             routes=routes,
-            disks=space,
-            etcd_sync=latency,
             foreign_files=files,
             foreign_processes=rivals,
             etcd_data=data,
             gaps=gaps.told(),
-            inotify_instances=chosen.inotify_instances,
             missing_programs=programs,
             kubelet_folders=folders or (),
             kubelet_folders_known=folders is not None,
-            stopped=stopped,
             holders=held,
-            wildcard_domains=wildcards,
-            unbounded_logs=chosen.unbounded_logs,
         )
 
     async def _wildcards(self, domains: tuple[str, ...]) -> tuple[str, ...]:
@@ -139,16 +123,39 @@ class HostInspection:
         asked = [self.is_found(f"fairlead-{secrets.token_hex(6)}.{domain}.") for domain in domains]
         return tuple(domain for domain, found in zip(domains, await asyncio.gather(*asked), strict=True) if found)
 
-    async def _read_host(
-        self, gaps: Gaps, packets: tuple[Packet, ...]
-    ) -> tuple[Facts, EngineDetails, Settings, tuple[Stopped, ...]]:
-        """The packet filter comes last, since its trial takes the processor from Docker, whose time is the shorter."""
+    async def _read_host(self, gaps: Gaps, packets: tuple[Packet, ...]) -> Inspection:
+        """The facts, and then what goes by them or would take the processor from Docker, whose time is the shorter."""
         facts, engine, chosen = await asyncio.gather(
             gaps.part("the host's facts", self.facts(), Facts(""), FACTS_SECONDS),
             gaps.part("Docker", self._engine(), EngineDetails(answers=False), FACTS_SECONDS),
             gaps.part("settings of the kernel", asyncio.to_thread(settings, self.paths), _NO_SETTINGS),
         )
-        return facts, engine, chosen, await gaps.part("the packet filter", self._try_packets(packets), ())
+        (stopped, latency), space, wildcards = await asyncio.gather(
+            self._try_filter_and_disk(gaps, packets),
+            gaps.part("room on disks", asyncio.to_thread(self._disks, facts.docker_root, engine), ()),
+            self._wildcards(facts.search_domains),
+        )
+        return Inspection(
+            facts=facts,
+            engine=engine,
+            systemd=chosen.systemd,
+            cgroup_controllers=chosen.cgroup_controllers,
+            swap_bytes=chosen.swap_bytes,
+            ip_forward=chosen.ip_forward,
+            inotify_instances=chosen.inotify_instances,
+            unbounded_logs=chosen.unbounded_logs,
+            stopped=stopped,
+            etcd_sync=latency,
+            disks=space,
+            wildcard_domains=wildcards,
+        )
+
+    async def _try_filter_and_disk(
+        self, gaps: Gaps, packets: tuple[Packet, ...]
+    ) -> tuple[tuple[Stopped, ...], SyncLatency]:
+        """One after the other: a busy processor would make the disk look slow."""
+        stopped = await gaps.part("the packet filter", self._try_packets(packets), ())
+        return stopped, await gaps.part("the latency of etcd's disk", asyncio.to_thread(self._latency), SyncLatency())
 
     async def _try_packets(self, packets: tuple[Packet, ...]) -> tuple[Stopped, ...]:
         return await self.filter.stopped(await self.address(), packets)
@@ -211,5 +218,4 @@ class HostInspection:
         return leftovers.foreign_files(self.paths, own), leftovers.has_etcd_data(self.paths)
 
     def _latency(self) -> SyncLatency:
-        """Last of all, so that nothing of ours keeps the disk busy meanwhile."""
         return disks.sync_latency(disks.existing(self.paths, ETCD_DIRECTORY), SYNC_SECONDS)

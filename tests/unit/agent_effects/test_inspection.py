@@ -80,7 +80,9 @@ async def test_what_takes_too_long_is_told_and_waits_for_nobody(tmp_path: Path) 
     assert "the host's facts: it took too long" in found.gaps
 
 
-async def test_a_docker_that_hangs_hides_no_firewall(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_a_docker_that_hangs_hides_neither_firewall_nor_disks(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
     class Hanging(FakeRuntime):
         async def engine(self):
             await asyncio.Event().wait()
@@ -93,10 +95,18 @@ async def test_a_docker_that_hangs_hides_no_firewall(tmp_path: Path, monkeypatch
             return tuple(Stopped(packet, f"the rules of {address}") for packet in packets)
 
     monkeypatch.setattr(host_inspection, "FACTS_SECONDS", 0.05)
+    monkeypatch.setattr(host_inspection, "SYNC_SECONDS", 0.05)
     packet = Packet("10.244.0.0/16")
-    found = await looking(Hanging(), tmp_path, seconds=2, filter=Closed()).look(InspectHost((packet,)))
-    assert "Docker: it took too long" in found.gaps
+    found = await looking(Hanging(), tmp_path, filter=Closed()).look(InspectHost((packet,)))
+    assert {gap.partition(":")[0] for gap in found.gaps} == {
+        "Docker",
+        "the host's facts",
+        "processes and ports",
+        "folders of pods in the kubelet's image",
+    }
     assert found.stopped == (Stopped(packet, "the rules of 192.0.2.11"),)
+    assert [disk.path for disk in found.disks] == ["/var/lib/docker", "/var/lib/etcd", "/var/lib/kubelet"]
+    assert found.etcd_sync.samples > 0
 
 
 async def test_it_writes_nothing(tmp_path: Path) -> None:
