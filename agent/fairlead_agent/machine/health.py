@@ -4,7 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from dataclasses import replace
+from math import inf
 
+from fairlead_agent.machine.inputs import awaited_images
 from fairlead_agent.machine.instructions import Instruction, ReadLogs, RunProbe
 from fairlead_agent.machine.last_words import may_pass
 from fairlead_agent.machine.outcomes import ProbeResult
@@ -81,8 +83,12 @@ def is_overdue(view: View, task: TaskSpec, container: Container, now: Moment) ->
 
 def overdue_at(view: View, task: TaskSpec, health: Health) -> float:
     """A revision that comes meanwhile gives a container its whole time once more: what it waits for may be just what
-    was put right, and a failure would count against the newer revision."""
-    return max(health.first_seen, view.assigned_at) + task.probe.start_timeout_ms / 1000
+    was put right, and a failure would count against the newer revision. So does the image of another component, unless
+    this is a replacement: what worked before is away meanwhile."""
+    began = max(health.first_seen, view.assigned_at)
+    if view.previous(task.component) is None:
+        began = inf if awaited_images(view) else max(began, view.fetched_at)
+    return began + task.probe.start_timeout_ms / 1000
 
 
 def can_not_start(view: View, container: Container) -> bool:

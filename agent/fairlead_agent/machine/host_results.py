@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from dataclasses import replace
 
-from fairlead_agent.machine.inputs import wanted_files
+from fairlead_agent.machine.inputs import awaited_images, wanted_files
 from fairlead_agent.machine.instructions import (
     ApplyObject,
     Inspect,
@@ -84,7 +84,8 @@ def applied(view: View, instruction: ApplyObject, value: ApplyResult, now: Momen
     same = before if before and before.digest == spec.digest else state
     state = replace(state, found=value.found or same.found, was_well=value.applied or same.was_well)
     if value.lacks:
-        given_up_at = min(same.given_up_at, now.steady + PATIENCE_SECONDS)
+        fetched_at = now.steady if awaited_images(view) else view.fetched_at  # no pod begins without its kubelet
+        given_up_at = max(min(same.given_up_at, now.steady + PATIENCE_SECONDS), fetched_at + PATIENCE_SECONDS)
         due = now.tick(_LACKING_SECONDS if now.steady < given_up_at else AWAITED_SECONDS)
         state = replace(state, given_up_at=given_up_at, due=due)
     return replace(view, objects={**view.objects, spec.name: state})

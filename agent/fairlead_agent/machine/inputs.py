@@ -23,6 +23,8 @@ from fairlead_wire.task import OnChange, TaskSpec, canonical_json, digest
 Item = TypeVar("Item", FileSpec, CertificateSpec)
 
 RESYNC_SECONDS = 30.0
+PULLS = 2
+"""So many that fail in a row are told as a failure; the image is tried on all the same."""
 _FIRST = ("etcd", "kube-apiserver")
 _LAST = len(_FIRST) + 1
 
@@ -176,6 +178,13 @@ def _is_to_be_issued(view: View, spec: CertificateSpec, now: Moment) -> bool:
     if state is None or not _is_of(state, spec) or spec.key in view.refusals:
         return False  # not known yet: the inspection comes first
     return not state.good or renewal.component_due(state.not_before, state.not_after, now.wall)
+
+
+def awaited_images(view: View) -> frozenset[str]:
+    """Images that are on their way for components without a container. Others may be ill just for want of those."""
+    lacking = (task for task in view.assignment.tasks if task.image not in view.images)
+    absent = (task for task in lacking if standing(view, task) is Standing.ABSENT and needs_image(view, task))
+    return frozenset(task.image for task in absent if view.failures(f"image/{task.image}") < PULLS)
 
 
 def _images(view: View, now: Moment) -> Iterator[Instruction]:

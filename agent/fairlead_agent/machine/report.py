@@ -11,6 +11,7 @@ from math import inf
 
 from fairlead_agent.machine.health import can_not_start, in_trouble, is_healthy, is_overdue, probe_of
 from fairlead_agent.machine.inputs import (
+    PULLS,
     certificate_serves,
     file_is_right,
     waits_for,
@@ -37,7 +38,7 @@ from fairlead_wire.assignment import (
 from fairlead_wire.members import KEPT
 from fairlead_wire.task import ProbeKind, TaskKind, TaskSpec, TaskState
 
-# Pulls or creations that fail this often are told as a failure; they are tried on all the same.
+# Creations and writes that fail this often are told as a failure; they are tried on all the same.
 _TRIES = 2
 # Of Docker's containers that failed in a row: a restart of Docker is over sooner.
 _LISTINGS = 6
@@ -98,7 +99,7 @@ def _making(view: View, task: TaskSpec, now: Moment) -> Observation:
     """No container yet: which of image, inputs, creation is under way, and why it does not come about."""
     image = f"image/{task.image}"
     if task.image not in view.images:
-        failed = view.failures(image) >= _TRIES
+        failed = view.failures(image) >= PULLS
         state = TaskState.FAILED if failed else TaskState.FETCHING
         return _observe(view, task, state, _with_reason(f"fetching the image {task.image}", _why(view, image)))
     waits = waits_for(view, task) or waits_to_start(view, task, now)

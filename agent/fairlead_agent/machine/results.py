@@ -10,6 +10,7 @@ from fairlead_agent.machine import container_results as containers
 from fairlead_agent.machine import host_results as host
 from fairlead_agent.machine import questions
 from fairlead_agent.machine.copies import changed
+from fairlead_agent.machine.inputs import awaited_images
 from fairlead_agent.machine.instructions import (
     ApplyObject,
     Ask,
@@ -130,7 +131,8 @@ def _launched(view: View, instruction: Launch, value: Any, now: Moment) -> View:
 
 
 def _pulled(view: View, instruction: EnsureImage, value: Any, now: Moment) -> View:
-    return replace(view, images=view.images | {instruction.reference})
+    fetched_at = now.steady if instruction.reference in awaited_images(view) else view.fetched_at
+    return replace(view, images=view.images | {instruction.reference}, fetched_at=fetched_at)
 
 
 def _gave_up(view: View, instruction: GiveUp, value: Any, now: Moment) -> View:

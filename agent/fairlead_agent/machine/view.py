@@ -207,6 +207,7 @@ class View:
     `settled`: how many instructions have ended; `touched`: component → that number when the last one about its
     containers had; `unsure`: components where that one failed, perhaps half-way, and no listing has begun since.
     `assigned_at`: steady second of the newest assignment, if it came after this agent's start.
+    `fetched_at`: steady second at which the last image came for a component that had no container.
     `announced`: the newest revision, by the last welcome; `doubts_until`: steady second up to which one is waited for.
     `answers`: by name of question; `pod_address`: the one that the agent holds in the pods' network, "" without any.
     """
@@ -233,6 +234,7 @@ class View:
     touched: Mapping[str, int] = field(default_factory=dict)
     unsure: frozenset[str] = frozenset()
     assigned_at: float = -inf
+    fetched_at: float = -inf
     listing_due: float = 0.0
     inspection_due: float = 0.0
     answers: Mapping[str, Answer] = field(default_factory=dict)

@@ -44,6 +44,18 @@ def test_an_addon_starts_works_falls_ill_is_given_up_and_gets_another_chance():
     virtually(main())
 
 
+def test_an_addon_has_its_whole_time_after_a_slow_image_of_the_kubelet():
+    async def main():
+        async with agent("kube-apiserver:1") as bench:
+            bench.runtime.pull_seconds, bench.runtime.registry, bench.objects.lacking = 900, {"kubelet:1"}, LACK
+            await bench.hold(assignment(API, service("kubelet"), WORKLOAD))
+            for seconds, state in ((899, TaskState.STARTING), (295, TaskState.STARTING), (10, TaskState.FAILED)):
+                await bench.live(seconds)
+                assert bench.seen(WORKLOAD.name, Subject.OBJECT).state is state
+
+    virtually(main())
+
+
 def test_images_come_when_they_are_named_and_after_a_clean_up_whatever_becomes_of_another():
     async def main():
         held, here = [Memory()], set()
