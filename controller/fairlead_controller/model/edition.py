@@ -21,6 +21,8 @@ class Edition(IntEnum):
     """Add-on pods are spread across nodes and use less memory."""
     STRICTER_ADDONS = 4
     """More admission policies for tenants and Ingresses, a longer ingress read timeout, a retaining StorageClass."""
+    REAL_HOSTS = 5
+    """CoreDNS uses systemd-resolved and queries DNS servers in order, and the ingress add-on runs a newer Traefik."""
 
 
 LATEST_EDITION = max(Edition)
