@@ -197,6 +197,10 @@ class FleetImages(Protocol):
         """Return all images by full reference."""
         ...
 
+    def get_platform_images(self, reference: str) -> Mapping[str, FleetImage]:
+        """Return the images of a tag or build tag by platform. The result is empty for an unknown reference."""
+        ...
+
     def on_change(self, callback: Callable[[], None]) -> None:
         """Register a callback that runs in the event loop whenever `registry` or the set of images changes."""
         ...

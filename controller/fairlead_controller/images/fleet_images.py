@@ -15,7 +15,9 @@ from fairlead_controller.images.manifests import Manifest, build_fleet_image, co
 from fairlead_controller.images.tags import TagStore
 from fairlead_controller.model.fleet_image import FleetImage
 from fairlead_wire.errors import FairleadError, Invalid, Missing, Problem
+from fairlead_wire.images.build_tags import strip_build_tag
 from fairlead_wire.images.names import ImageName, parse_image_name
+from fairlead_wire.images.references import normalize_reference
 from fairlead_wire.reasons import Reason
 from fairlead_wire.util.cancellation import run_shielded
 
@@ -80,6 +82,10 @@ class StoredImages:
 
     def all(self) -> Mapping[str, FleetImage]:
         return self._images
+
+    def get_platform_images(self, reference: str) -> Mapping[str, FleetImage]:
+        image = self._images.get(strip_build_tag(normalize_reference(reference)))
+        return {image.platform: image} if image else {}
 
     def on_change(self, callback: Callable[[], None]) -> None:
         self._callbacks.append(callback)

@@ -7,6 +7,7 @@ from hashlib import sha256
 
 from fairlead_controller.model.fleet_image import FleetImage
 from fairlead_wire.errors import Missing
+from fairlead_wire.images.build_tags import strip_build_tag
 from fairlead_wire.images.references import normalize_reference
 
 
@@ -25,6 +26,10 @@ class FakeFleetImages:
 
     def all(self) -> Mapping[str, FleetImage]:
         return dict(self._images)
+
+    def get_platform_images(self, reference: str) -> Mapping[str, FleetImage]:
+        image = self._images.get(strip_build_tag(normalize_reference(reference)))
+        return {image.platform: image} if image else {}
 
     def on_change(self, callback: Callable[[], None]) -> None:
         self._callbacks.append(callback)
