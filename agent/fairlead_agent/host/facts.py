@@ -13,6 +13,7 @@ from pathlib import Path
 
 from fairlead_agent.effects import HostFailure
 from fairlead_agent.host.commands import run_checked
+from fairlead_agent.host.libc import detect_libc
 from fairlead_agent.host.mounts import HostMounts, find_mount_at
 from fairlead_agent.host.paths import HostPaths
 from fairlead_agent.runtime.port import EngineInfo, Runtime, RuntimeFailure
@@ -141,6 +142,7 @@ class FactsReader:
             gives_capabilities=True,
             keeps_addons=True,
             runtimes=engine.further_runtimes,
+            libc=detect_libc(self._paths, system.machine),
         )
 
     def read_resolvers(self) -> tuple[str, ...]:

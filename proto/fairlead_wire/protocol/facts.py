@@ -6,6 +6,8 @@ from dataclasses import dataclass
 
 DOCKER_FACTS = ("docker_version", "docker_api", "docker_root", "cgroup_driver", "live_restore", "runtimes")
 """The facts that come from Docker. While Docker is unreachable they have their defaults, and the version is empty."""
+GLIBC, MUSL, NO_LIBC = "glibc", "musl", "none"
+"""The values of `Facts.libc`. It is empty if the C library is unknown, as with older agents."""
 
 
 @dataclass(frozen=True)
@@ -44,6 +46,8 @@ class Facts:
     gives_capabilities: bool = False
     keeps_addons: bool = False
     runtimes: tuple[str, ...] = ()
+    libc: str = ""
+    stub_resolvers: tuple[str, ...] = ()
 
 
 def parse_version(version: str) -> tuple[int, ...]:

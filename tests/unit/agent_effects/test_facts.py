@@ -70,6 +70,7 @@ async def test_facts_cover_host_and_engine(root: Path) -> None:
     assert (facts.cgroup_driver, facts.live_restore) == ("systemd", True)
     assert (facts.address, facts.agent_version) == ("10.0.0.7", "0.1.0")
     assert facts.architecture in ("amd64", "arm64")
+    assert facts.libc == "none"
     assert facts.cpus > 0
     assert facts.memory_bytes > 2**28
     assert facts.cgroup_version in (1, 2)

@@ -53,6 +53,8 @@ class Facts(_message.Message):
     DRAINS_NODES_FIELD_NUMBER: _builtins.int
     KEEPS_ADDONS_FIELD_NUMBER: _builtins.int
     RUNTIMES_FIELD_NUMBER: _builtins.int
+    LIBC_FIELD_NUMBER: _builtins.int
+    STUB_RESOLVERS_FIELD_NUMBER: _builtins.int
     hostname: _builtins.str
     """The hostname, which becomes the node name."""
     machine_id: _builtins.str
@@ -103,6 +105,8 @@ class Facts(_message.Message):
     """Whether the agent drains Nodes when its assignment requires it. False for older agents."""
     keeps_addons: _builtins.bool
     """Whether the agent pulls add-on images and reports add-on health. Older agents report every add-on as healthy."""
+    libc: _builtins.str
+    """The host's C library: `glibc`, `musl`, or `none` if neither is at its standard path. Empty if unknown."""
     @_builtins.property
     def resolvers(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """The host's DNS resolvers, as reachable by CoreDNS on the host network."""
@@ -118,6 +122,10 @@ class Facts(_message.Message):
     @_builtins.property
     def runtimes(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """The container runtimes that Docker has in addition to its default, such as `runsc`."""
+
+    @_builtins.property
+    def stub_resolvers(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """The loopback addresses in the host's `/etc/resolv.conf`, if `resolvers` lists the servers behind systemd-resolved."""
 
     def __init__(
         self,
@@ -151,10 +159,12 @@ class Facts(_message.Message):
         drains_nodes: _builtins.bool = ...,
         keeps_addons: _builtins.bool = ...,
         runtimes: _abc.Iterable[_builtins.str] | None = ...,
+        libc: _builtins.str = ...,
+        stub_resolvers: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["address", b"address", "address_given", b"address_given", "addresses", b"addresses", "agent_version", b"agent_version", "architecture", b"architecture", "asks_questions", b"asks_questions", "cgroup_driver", b"cgroup_driver", "cgroup_version", b"cgroup_version", "conntrack_writable", b"conntrack_writable", "cpus", b"cpus", "docker_api", b"docker_api", "docker_root", b"docker_root", "docker_version", b"docker_version", "drains_nodes", b"drains_nodes", "gives_capabilities", b"gives_capabilities", "hostname", b"hostname", "keeps_addons", b"keeps_addons", "keeps_members", b"keeps_members", "kernel", b"kernel", "live_restore", b"live_restore", "machine_id", b"machine_id", "memory_bytes", b"memory_bytes", "mtu", b"mtu", "nftables", b"nftables", "os", b"os", "resolv_conf", b"resolv_conf", "resolvers", b"resolvers", "runtimes", b"runtimes", "search_domains", b"search_domains"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["address", b"address", "address_given", b"address_given", "addresses", b"addresses", "agent_version", b"agent_version", "architecture", b"architecture", "asks_questions", b"asks_questions", "cgroup_driver", b"cgroup_driver", "cgroup_version", b"cgroup_version", "conntrack_writable", b"conntrack_writable", "cpus", b"cpus", "docker_api", b"docker_api", "docker_root", b"docker_root", "docker_version", b"docker_version", "drains_nodes", b"drains_nodes", "gives_capabilities", b"gives_capabilities", "hostname", b"hostname", "keeps_addons", b"keeps_addons", "keeps_members", b"keeps_members", "kernel", b"kernel", "libc", b"libc", "live_restore", b"live_restore", "machine_id", b"machine_id", "memory_bytes", b"memory_bytes", "mtu", b"mtu", "nftables", b"nftables", "os", b"os", "resolv_conf", b"resolv_conf", "resolvers", b"resolvers", "runtimes", b"runtimes", "search_domains", b"search_domains", "stub_resolvers", b"stub_resolvers"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
