@@ -10,6 +10,7 @@ import re
 import socket
 from contextlib import suppress
 from pathlib import Path
+from typing import NamedTuple
 
 from fairlead_agent.effects import HostFailure
 from fairlead_agent.host.commands import run_checked
@@ -38,6 +39,15 @@ would have to handle every variant.
 """
 _ARCHITECTURES = {"x86_64": "amd64", "aarch64": "arm64"}
 _LOOKUP_TIMEOUT_SECONDS, _RESOLVE_TIMEOUT_SECONDS = 5.0, 2.0
+
+
+class DnsSettings(NamedTuple):
+    """The fields of `Facts` that describe the host's DNS configuration."""
+
+    resolv_conf: str
+    resolvers: tuple[str, ...]
+    search_domains: tuple[str, ...]
+    stub_resolvers: tuple[str, ...]
 
 
 class FactsReader:
@@ -87,7 +97,8 @@ class FactsReader:
 
         The new values must be the same in two consecutive polls, because a VPN or DHCP can change them several times.
         """
-        previous = initial = (reported.resolvers, reported.search_domains), reported.addresses
+        dns = DnsSettings(reported.resolv_conf, reported.resolvers, reported.search_domains, reported.stub_resolvers)
+        previous = initial = dns, reported.addresses
         while True:
             await asyncio.sleep(period)
             current = await asyncio.to_thread(lambda: (self._read_dns_settings(), list_host_addresses(self._routes)))
@@ -95,10 +106,15 @@ class FactsReader:
                 return
             previous = current
 
-    def _read_dns_settings(self) -> tuple[tuple[str, ...], tuple[str, ...]]:
-        """Return the host's DNS servers and search domains."""
-        text = self._read_host_file(self._choose_resolv_conf())
-        return parse_nameservers(text), parse_search_domains(text)
+    def _read_dns_settings(self) -> DnsSettings:
+        """Return the host's DNS settings, with the servers behind systemd-resolved if the host uses its stub."""
+        text = self._read_host_file(RESOLV_CONF)
+        servers = parse_nameservers(text)
+        if servers and all(_is_loopback(server) for server in servers):
+            upstream_text = self._read_host_file(SYSTEMD_RESOLV_CONF)
+            if upstreams := parse_nameservers(upstream_text):
+                return DnsSettings(SYSTEMD_RESOLV_CONF, upstreams, parse_search_domains(upstream_text), servers)
+        return DnsSettings(RESOLV_CONF, servers, parse_search_domains(text), ())
 
     def _sync_resolv_conf(self) -> None:
         """Copy the host's resolv.conf over the agent's if they differ."""
@@ -111,7 +127,7 @@ class FactsReader:
     def _build_facts(self, engine: EngineInfo, address: str, mtu: int) -> Facts:
         """Combine Docker's information, the node's address and the host's settings into `Facts`."""
         system = os.uname()
-        resolvers, domains = self._read_dns_settings()
+        dns = self._read_dns_settings()
         return Facts(
             hostname=system.nodename,
             machine_id=self._read_host_file("/etc/machine-id").strip(),
@@ -128,12 +144,13 @@ class FactsReader:
             live_restore=engine.live_restore,
             address=address,
             agent_version=self._agent_version,
-            resolv_conf=self._choose_resolv_conf(),
+            resolv_conf=dns.resolv_conf,
             conntrack_writable=is_sysctl_writable(CONNTRACK_MAX_FILE),
             nftables=parse_version(system.release) >= MIN_NFTABLES_KERNEL,
             mtu=mtu,
-            resolvers=resolvers,
-            search_domains=domains,
+            resolvers=dns.resolvers,
+            search_domains=dns.search_domains,
+            stub_resolvers=dns.stub_resolvers,
             addresses=list_host_addresses(self._routes),
             address_given=bool(self._address),
             asks_questions=True,
@@ -147,7 +164,7 @@ class FactsReader:
 
     def read_resolvers(self) -> tuple[str, ...]:
         """Return the DNS servers that the host uses."""
-        return self._read_dns_settings()[0]
+        return self._read_dns_settings().resolvers
 
     def _read_host_file(self, path: str) -> str:
         """Return the text of a host file, or "" if it cannot be read."""
@@ -160,19 +177,6 @@ class FactsReader:
         """Return 2 if /sys/fs/cgroup is a cgroup v2 mount, otherwise 1. On a hybrid host, the kubelet uses v1."""
         mount = find_mount_at(self._mounts.list_host_mounts(), "/sys/fs/cgroup")
         return 2 if mount is not None and mount.filesystem == "cgroup2" else 1
-
-    def _choose_resolv_conf(self) -> str:
-        """Return the path of a resolv.conf whose DNS servers pods can reach.
-
-        Pods have their own loopback interface and cannot reach a stub resolver on the host's.
-        """
-        servers = parse_nameservers(self._read_host_file(RESOLV_CONF))
-        is_stub = bool(servers) and all(_is_loopback(server) for server in servers)
-        return (
-            SYSTEMD_RESOLV_CONF
-            if is_stub and parse_nameservers(self._read_host_file(SYSTEMD_RESOLV_CONF))
-            else RESOLV_CONF
-        )
 
 
 async def find_source_address(controller: str) -> str:

@@ -29,6 +29,9 @@ def merge_facts(
         facts = replace(facts, **{name: getattr(stored, name) for name in DOCKER_FACTS})
     if reported.resolvers != stored.resolvers:
         facts = replace(facts, resolvers=select_upstream_resolvers(facts, get_forwarders()) or stored.resolvers)
+    if facts.resolvers != reported.resolvers:
+        # systemd-resolved still uses the resolvers that were left out, so its stub would close the loop.
+        facts = replace(facts, stub_resolvers=())
     return facts
 
 

@@ -38,6 +38,10 @@ EDITION_CHANGES: Mapping[Edition, Mapping[str, str]] = {
         "coredns": "picks up changes to the host's DNS servers, and never forwards queries to itself",
         "flannel": "also uses nftables on kernels older than 5.13, and no longer requires the br_netfilter module",
     },
+    Edition.REAL_HOSTS: {
+        "coredns": "queries upstream DNS servers in order instead of at random, and uses systemd-resolved if the host "
+        "does",
+    },
 }
 """Descriptions for the plan of what each edition changes and why, by edition and component."""
 

@@ -112,6 +112,18 @@ async def test_pods_get_resolvers_that_they_can_reach(
         (root / "run/systemd/resolve/resolv.conf").write_text(resolved)
     facts = await FactsReader("192.0.2.9", "0.1.0", "10.0.0.7", HostPaths(str(root))).read(FakeRuntime())
     assert facts.resolv_conf == wanted
+    assert facts.stub_resolvers == (() if wanted == "/etc/resolv.conf" else ("127.0.0.53",))
+
+
+async def test_switch_to_stub_with_same_servers_is_reported(root: Path) -> None:
+    reader = FactsReader("192.0.2.9", "0.1.0", "10.0.0.7", HostPaths(str(root)), routes=root / "none")
+    initial_facts = await reader.read(FakeRuntime())
+    (root / "run/systemd/resolve").mkdir(parents=True)
+    (root / "etc/resolv.conf").rename(root / "run/systemd/resolve/resolv.conf")
+    (root / "etc/resolv.conf").write_text(STUB_RESOLV_CONF)
+    await asyncio.wait_for(reader.wait_for_network_change(initial_facts, period=0.01), 10)
+    facts = await reader.read(FakeRuntime())
+    assert (facts.resolvers, facts.stub_resolvers) == (initial_facts.resolvers, ("127.0.0.53",))
 
 
 async def test_changed_resolvers_are_reported_once_stable(root: Path) -> None:

@@ -70,8 +70,10 @@ RESOLVERS = [
 def test_coredns_never_forwards_to_itself(others: list[Node], told: tuple[str, ...], known: tuple[str, ...]) -> None:
     node = build_node("web-1", OLD, "203.0.113.53")
     resolvers_by_address = {other.address: other.facts.resolvers for other in (node, *others)}
-    facts = merge_facts(node, Facts("web-1", address=OLD, resolvers=told), WORKER, lambda: resolvers_by_address)
+    reported = Facts("web-1", address=OLD, resolvers=told, stub_resolvers=("127.0.0.53",))
+    facts = merge_facts(node, reported, WORKER, lambda: resolvers_by_address)
     assert facts.resolvers == known
+    assert bool(facts.stub_resolvers) == (known == told), "the stub is used only if all its servers can be"
 
 
 def test_two_nodes_do_not_forward_dns_in_a_loop() -> None:

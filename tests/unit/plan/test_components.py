@@ -239,6 +239,8 @@ def test_three_control_plane_nodes_list_each_other_as_etcd_peers() -> None:
 
 RESOLVER, OTHER_RESOLVER, NODE_ADDRESS = "192.0.2.53", "192.0.2.54", "172.30.0.11"
 ADDRESS_FACTS = {"addresses": (NODE_ADDRESS,)}
+STUB, DNS_SERVICE, LINK_LOCAL = "127.0.0.53", "10.96.0.10", "fe80::1%2"
+STUB_FACTS = {"resolvers": (RESOLVER, LINK_LOCAL), "stub_resolvers": (STUB,)}
 FORWARDS: list[tuple[str, dict[str, Any], tuple[str, ...], str]] = [
     (
         "the host's resolvers",
@@ -252,6 +254,10 @@ FORWARDS: list[tuple[str, dict[str, Any], tuple[str, ...], str]] = [
     ("never itself", ADDRESS_FACTS, (NODE_ADDRESS, "9.9.9.9"), "9.9.9.9"),
     ("nobody", ADDRESS_FACTS, ("/etc/resolv.conf",), ""),
     ("an older agent tells none", {}, ("/etc/resolv.conf",), "/etc/resolv.conf"),
+    ("systemd-resolved", STUB_FACTS, ("/etc/resolv.conf", "9.9.9.9"), f"{STUB} 9.9.9.9"),
+    ("resolved uses this node", {**STUB_FACTS, "resolvers": (NODE_ADDRESS, RESOLVER)}, ("/etc/resolv.conf",), RESOLVER),
+    ("resolved uses kube-dns", {**STUB_FACTS, "resolvers": (DNS_SERVICE, RESOLVER)}, ("/etc/resolv.conf",), RESOLVER),
+    ("link-local with a zone", {"resolvers": (LINK_LOCAL, RESOLVER)}, ("/etc/resolv.conf",), RESOLVER),
 ]
 
 
@@ -264,12 +270,27 @@ def test_coredns_upstreams_come_from_spec_or_host(facts: dict[str, Any], forward
     assert lines == ([f"{asked} {{"] if asked else [])
 
 
+@pytest.mark.parametrize(
+    ("edition", "block"),
+    [
+        (Edition.STRICTER_ADDONS, f"forward . {RESOLVER} {LINK_LOCAL} {{ max_concurrent 1000 }}"),
+        (Edition.REAL_HOSTS, f"forward . {STUB} {{ policy sequential max_concurrent 1000 }}"),
+    ],
+)
+def test_stub_and_sequential_policy_depend_on_edition(edition: Edition, block: str) -> None:
+    world = World((build_node(1, **dict[str, Any](STUB_FACTS)),), replace(build_cluster(), edition=edition))
+    world.run()
+    [corefile] = [file for file in get_assignment(world).files if file.path.endswith("/Corefile")]
+    assert block in " ".join(corefile.content.decode().split())
+
+
 def test_new_resolvers_and_a_newer_agent_replace_no_container() -> None:
     """The host's systemd-resolved stub appears and disappears with a VPN, and older agents report no resolvers."""
     world = build_converged_world()
     for facts in (
         {"resolvers": (RESOLVER,), "search_domains": ("example.com",), **ADDRESS_FACTS},
         {"resolvers": (OTHER_RESOLVER,), "resolv_conf": "/run/systemd/resolve/resolv.conf", **ADDRESS_FACTS},
+        {**STUB_FACTS, "libc": "glibc", **ADDRESS_FACTS},
         {"resolvers": (), **ADDRESS_FACTS},
     ):
         world.nodes = (build_node(**facts),)

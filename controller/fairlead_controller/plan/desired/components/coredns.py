@@ -5,7 +5,7 @@ from __future__ import annotations
 from functools import lru_cache
 
 from fairlead_controller.model.edition import Edition
-from fairlead_controller.plan import paths, ports
+from fairlead_controller.plan import addresses, paths, ports
 from fairlead_controller.plan.catalog import COREDNS
 from fairlead_controller.plan.desired import certificates, kubeconfig
 from fairlead_controller.plan.desired.components.component_spec import (
@@ -117,7 +117,9 @@ def _render_forward_block(node: NodeContext) -> str:
     Only cluster names resolve in that case.
     """
     resolvers = " ".join(_list_upstream_resolvers(node))
-    return f"    forward . {resolvers} {{\n        max_concurrent 1000\n    }}\n" if resolvers else ""
+    # By default CoreDNS picks a server at random, so a public fallback server would get queries for internal names.
+    policy = "        policy sequential\n" if node.edition >= Edition.REAL_HOSTS else ""
+    return f"    forward . {resolvers} {{\n{policy}        max_concurrent 1000\n    }}\n" if resolvers else ""
 
 
 def _list_upstream_resolvers(node: NodeContext) -> tuple[str, ...]:
@@ -140,10 +142,29 @@ def _list_upstream_resolvers(node: NodeContext) -> tuple[str, ...]:
 def _get_host_resolvers(node: NodeContext) -> tuple[str, ...]:
     """Return the resolvers of a node's host.
 
+    The stub of systemd-resolved is preferred to the servers behind it, because it also applies per-link domains and DNS
+    over TLS. It is bypassed if it forwards to this CoreDNS.
+
     An older agent reports neither resolvers nor addresses. Docker's copy of resolv.conf from container start is used
     then.
     """
-    return node.facts.resolvers or (() if node.facts.addresses else (HOST_RESOLV_CONF,))
+    facts = node.facts
+    if not facts.resolvers:
+        return () if facts.addresses else (HOST_RESOLV_CONF,)
+    if node.edition < Edition.REAL_HOSTS:
+        return facts.resolvers
+    own_addresses = {node.address, str(addresses.get_dns_service_ip(node.cluster.spec.spec.network))}
+    if facts.stub_resolvers and own_addresses.isdisjoint(facts.resolvers):
+        return facts.stub_resolvers
+    return tuple(address for address in facts.resolvers if address not in own_addresses and not has_ipv6_zone(address))
+
+
+def has_ipv6_zone(resolver: str) -> bool:
+    """Return whether a resolver is a link-local address with a zone, such as `fe80::1%eth0`.
+
+    CoreDNS takes the zone for a TLS server name and removes it, so it cannot reach such a resolver.
+    """
+    return "%" in resolver
 
 
 def _build_resolver_mounts(node: NodeContext) -> tuple[Mount, ...]:

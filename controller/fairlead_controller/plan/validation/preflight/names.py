@@ -7,7 +7,7 @@ from collections.abc import Iterator
 from ipaddress import IPv4Network
 
 from fairlead_controller.model.node import RECREATE_AGENT_HINT
-from fairlead_controller.plan.desired.components.coredns import HOST_RESOLV_CONF
+from fairlead_controller.plan.desired.components.coredns import HOST_RESOLV_CONF, has_ipv6_zone
 from fairlead_controller.plan.validation.preflight.context import (
     PreflightContext,
     PreflightIssue,
@@ -94,11 +94,20 @@ def check_resolvers(context: PreflightContext) -> Iterator[PreflightIssue]:
         {context.node.address, *(other.address for other in context.others)},
     )
     has_no_upstream = bool(resolvers) and node_addresses.issuperset(resolvers) and not context.node.facts.resolvers
-    if has_no_upstream and set(context.dns.forward) == {HOST_RESOLV_CONF}:
+    if set(context.dns.forward) != {HOST_RESOLV_CONF}:
+        return
+    remedy = f"Add an external DNS server to spec.dns.forward or to the server's {HOST_RESOLV_CONF}."
+    if has_no_upstream:
         yield build_error(
             f"The server uses only the cluster's own DNS ({', '.join(resolvers)}), so CoreDNS would have no upstream "
             "server for external names.",
-            f"Add an external DNS server to spec.dns.forward or to the server's {HOST_RESOLV_CONF}.",
+            remedy,
+        )
+    elif resolvers and all(map(has_ipv6_zone, resolvers)) and not context.facts.stub_resolvers:
+        yield build_warning(
+            f"The server uses only link-local DNS servers ({', '.join(resolvers)}), which CoreDNS cannot reach, so "
+            "pods cannot resolve external names.",
+            remedy,
         )
 
 

@@ -17,7 +17,7 @@ dns-configuration:
   host: 172.30.0.12
   port: 53
   text: kubernetes.default.svc.cluster.local.
-  identity: lab-2/6b22cee6
+  identity: lab-2/d7691cfb
 node/lab-1:
   name: node/lab-1
   kind: connect

@@ -17,7 +17,7 @@ dns-configuration:
   host: 172.30.0.11
   port: 53
   text: kubernetes.default.svc.cluster.local.
-  identity: lab-1/169133eb
+  identity: lab-1/bf8b623a
 etcd:
   name: etcd
   kind: fetch
