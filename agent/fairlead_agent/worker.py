@@ -16,6 +16,7 @@ from typing import Any
 from fairlead_agent.components.host_files import CertificateIssuer, HostFileWorker
 from fairlead_agent.effects import ApplyResult, ConnectivityChecker, Host, HostFailure, ObjectApplier, Prober
 from fairlead_agent.images.fetching import ImageFetcher
+from fairlead_agent.images.platform_check import check_image_platform
 from fairlead_agent.machine.instructions import (
     AbortReplacement,
     ApplyObject,
@@ -136,7 +137,7 @@ class Worker:
             InspectFiles: host.inspect,
             WriteFile: lambda instruction: self.host.write_file(instruction.file, instruction.cluster),
             IssueCertificates: host.issue_certificates,
-            EnsureImage: lambda instruction: self.image_fetcher.ensure_image(instruction.reference),
+            EnsureImage: self._ensure_image,
             LaunchContainer: self._launch_container,
             StartContainer: self._start_container,
             RestartContainer: self._restart_container,
@@ -159,6 +160,10 @@ class Worker:
         """Delete a Kubernetes object, with the safety checks of pruning if it was dropped from the manifests."""
         remove = self.objects.prune if instruction.removal.reason == REMOVED_FROM_MANIFESTS else self.objects.remove
         return await remove(instruction.removal.path)
+
+    async def _ensure_image(self, instruction: EnsureImage) -> None:
+        await self.image_fetcher.ensure_image(instruction.reference)
+        await check_image_platform(self.runtime, instruction.reference)
 
     async def _launch_container(self, instruction: LaunchContainer) -> str:
         """Create a task's directories and container, start the container, and return its ID."""

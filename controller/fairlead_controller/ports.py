@@ -8,7 +8,13 @@ from typing import Protocol
 
 from fairlead.agent.v1 import session_pb2
 from fairlead_controller.model.cluster_state import Cluster, ClusterState
-from fairlead_controller.model.fleet_image import FleetImage
+from fairlead_controller.model.fleet_image import (
+    DeletionResult,
+    FleetImage,
+    ImageDeletion,
+    ImageInventory,
+    PlatformImages,
+)
 from fairlead_controller.model.preflight import InspectionResult
 from fairlead_controller.model.seed import Seed
 from fairlead_wire.errors import Unreachable
@@ -193,11 +199,16 @@ class FleetImages(Protocol):
         """The total size of all images on disk in bytes. Shared blobs are counted once."""
         ...
 
-    def all(self) -> Mapping[str, FleetImage]:
-        """Return all images by full reference."""
+    @property
+    def inventory(self) -> ImageInventory:
+        """The current tags and build tags."""
         ...
 
-    def get_platform_images(self, reference: str) -> Mapping[str, FleetImage]:
+    def all(self) -> Mapping[str, PlatformImages]:
+        """Return the images of all tags, except build tags, by full reference and platform."""
+        ...
+
+    def get_platform_images(self, reference: str) -> PlatformImages:
         """Return the images of a tag or build tag by platform. The result is empty for an unknown reference."""
         ...
 
@@ -217,12 +228,12 @@ class FleetImages(Protocol):
         ...
 
     async def put(self, reference: str, manifest: bytes) -> FleetImage:
-        """Store an image's manifest under a reference.
+        """Store an image's manifest under a reference, in addition to the images of other platforms.
 
         Raises `Invalid` for a bad manifest or reference, and `Missing` if a blob is not stored.
         """
         ...
 
-    async def delete(self, reference: str) -> int:
-        """Delete an image reference and return the number of bytes freed. Raises `Missing` for an unknown reference."""
+    async def delete(self, deletion: ImageDeletion) -> DeletionResult:
+        """Delete a tag with the builds that no cluster needs, or one build. Raises `Missing` or `Refused`."""
         ...

@@ -62,6 +62,7 @@ class Reason(StrEnum):
     CONTAINER_PROTECTED = auto()
     IMAGE_NOT_FOUND = auto()
     IMAGE_NOT_PULLED = auto()
+    IMAGE_PINNED = auto()
     PORT_TAKEN = auto()
     DISK_FULL = auto()
     DOCKER_AWAY = auto()

@@ -17,13 +17,21 @@ from pathlib import Path
 
 import pytest
 
+from fairlead_agent.runtime.docker_engine import DockerEngine
 from fairlead_controller.images.registry_process import RegistryProcess, RegistryProcessConfig
 from fairlead_controller.pki.fleet_ca import issue_registry_certificate
 from fairlead_testing.certificates import FleetCa
-from fairlead_testing.images.engine_image import build_rootfs
-from fairlead_testing.images.fleet_images import SmallImage, compute_digest, create_image_store, upload_image
+from fairlead_testing.images.engine_image import build_rootfs, get_docker_socket
+from fairlead_testing.images.fleet_images import (
+    SmallImage,
+    build_small_image,
+    compute_digest,
+    create_image_store,
+    upload_image,
+)
 from fairlead_testing.images.registry_binary import extract_registry_binary
 from fairlead_testing.ports import reserve_port
+from fairlead_wire.images.build_tags import add_build_tag
 from fairlead_wire.security.channels import Credentials
 from fairlead_wire.security.identity import encode_key_pem, generate_key
 
@@ -174,3 +182,24 @@ async def test_second_release_downloads_only_changed_layers(served: RegistryHarn
     statuses = [[line.partition(": ")[2] for line in text.splitlines() if ": " in line] for text in outputs]
     assert statuses[0].count("Pull complete") == 2
     assert (statuses[1].count("Already exists"), statuses[1].count("Pull complete")) == (1, 1)
+
+
+async def test_docker_pull_by_tag_selects_the_platform(served: RegistryHarness) -> None:
+    images = {
+        architecture: build_small_image(secrets.token_bytes(16), architecture=architecture)
+        for architecture in ("amd64", "arm64")
+    }
+    for image in images.values():
+        await upload_image(served.images, f"{NAME}:1", image)
+    combined = add_build_tag(f"{NAME}:1", [image.image_id for image in images.values()])
+    engine = DockerEngine(f"unix://{get_docker_socket()}")
+    async with run_registry(served):
+        install_certificates(served)
+        for architecture, name in (("amd64", f"{NAME}:1"), ("arm64", f"{NAME}:1"), ("arm64", combined)):
+            reference = f"{served.address}/{name}"
+            pulled = await run_docker("pull", "--platform", f"linux/{architecture}", reference)
+            assert pulled.returncode == 0, pulled.stderr
+            platform = await engine.image_platform(reference)
+            await run_docker("image", "rm", "--force", reference)
+            assert platform == f"linux/{architecture}"
+    engine.close()

@@ -15,7 +15,7 @@ from pathlib import Path
 REAL_PROGRAMS = ("cat", "chmod", "cut", "env", "ln", "mkdir", "rm", "rmdir", "sh", "wc")
 MAX_SLEEPS = 20
 STUB_PROGRAMS = {
-    "uname": 'cat "$SERVER/name"',
+    "uname": '[ "$1" = -m ] && echo x86_64 || cat "$SERVER/name"',
     "sleep": f"""
 echo >>"$SERVER/sleeps"
 now=$(wc -l <"$SERVER/sleeps")

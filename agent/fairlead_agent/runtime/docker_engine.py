@@ -111,6 +111,9 @@ class DockerEngine:
         except NoSuchImage:
             return ""
 
+    async def image_platform(self, reference: str) -> str:
+        return await self._client.call(partial(engine_images.get_image_platform, reference=reference))
+
     async def pull(self, reference: str, login: Login | None = None) -> None:
         opener = partial(engine_images.start_pull, reference=reference, login=login)
         try:

@@ -15,6 +15,7 @@ from fairlead_agent.runtime.engine_client import CALL_TIMEOUT_SECONDS, open_resp
 from fairlead_agent.runtime.errors import find_progress_error
 from fairlead_agent.runtime.http_streams import iter_json_lines
 from fairlead_agent.runtime.port import Login, RuntimeFailure
+from fairlead_wire.images.platforms import normalize_platform
 
 PULL_IDLE_TIMEOUT_SECONDS = 300
 """Docker reports progress several times per second. The longest pause is unpacking a large layer on a slow disk."""
@@ -23,6 +24,11 @@ PULL_IDLE_TIMEOUT_SECONDS = 300
 def get_image_id(client: APIClient, reference: str) -> str:
     """Return Docker's ID of an image."""
     return str(client.inspect_image(reference)["Id"])  # type: ignore[no-untyped-call]
+
+
+def get_image_platform(client: APIClient, reference: str) -> str:
+    """Return the platform of an image, or "" if Docker does not report its architecture."""
+    return normalize_platform(client.inspect_image(reference).get("Architecture") or "")  # type: ignore[no-untyped-call]
 
 
 def tag_image(client: APIClient, reference: str, name: str) -> None:

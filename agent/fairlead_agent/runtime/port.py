@@ -165,6 +165,10 @@ class Runtime(Protocol):
         """
         ...
 
+    async def image_platform(self, reference: str) -> str:
+        """Return an image's platform, such as "linux/arm64", or "" if it declares none. Raises NoSuchImage."""
+        ...
+
     async def pull(self, reference: str, login: Login | None = None) -> None:
         """Pull an image. Raises NoSuchImage with Docker's reason.
 

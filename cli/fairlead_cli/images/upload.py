@@ -8,6 +8,7 @@ import random
 import time
 from collections.abc import Awaitable, Callable, Iterator, Sequence
 from dataclasses import dataclass
+from functools import partial
 from typing import Any, TypeVar
 
 from fairlead.api.v1 import images_pb2
@@ -48,47 +49,46 @@ class ImageUpload:
 class UploadResult:
     """The result of uploading images to the fleet's registry.
 
-    `images` are the images as the registry now stores them, and `changed` has the new or changed references. `blobs`
-    and `size` count the blobs and bytes that were sent. `registry` is the address that nodes pull from, or empty if the
-    controller runs no registry.
+    `images` are the images as the registry now stores them, one for each reference and platform. `changed` has the
+    reference and digest of each new or changed image. `blobs` and `size` count the blobs and bytes that were sent.
+    `registry` is the address that nodes pull from, or empty if the controller runs no registry.
     """
 
     images: tuple[images_pb2.FleetImage, ...]
-    changed: frozenset[str]
+    changed: frozenset[tuple[str, str]]
     blobs: int
     size: int
     registry: str
 
 
 async def upload_images(client: Client, images: Sequence[ImageUpload], step: StepReporter) -> UploadResult:
-    """Upload the images that the fleet's registry does not have yet.
+    """Upload the images that the fleet's registry does not have yet. A reference can have one image per platform.
 
     Raises FairleadError. Blobs that were sent before the error stay in the registry and are not sent again.
     """
     listing = await list_fleet_images(client)
-    stored = {image.reference: image for image in listing.images}
-    pending = [image for image in images if not _is_in_registry(image, stored)]
+    stored = {(image.reference, image.digest): image for image in listing.images}
+    pending = [image for image in images if _get_key(image) not in stored]
     missing = await _find_missing_blobs(client, pending)
     await _BlobUploader(client, step, missing).upload_all()
-    added = [await _retry_while_unreachable(lambda image=image: _put_manifest(client, image)) for image in pending]  # type: ignore[misc]
-    stored |= {image.reference: image for image in added}
-    results = tuple(stored[str(parse_image_name(image.reference))] for image in images)
+    for image in pending:
+        stored[_get_key(image)] = await _retry_while_unreachable(partial(_put_manifest, client, image))
+    results = tuple(stored[_get_key(image)] for image in images)
     size = sum(blob.size for blob in missing)
-    return UploadResult(results, frozenset(image.reference for image in added), len(missing), size, listing.registry)
+    return UploadResult(results, frozenset(map(_get_key, pending)), len(missing), size, listing.registry)
 
 
-async def list_fleet_images(client: Client) -> images_pb2.ListFleetImagesResponse:
-    """List the images in the fleet's registry."""
+async def list_fleet_images(client: Client, show_builds: bool = False) -> images_pb2.ListFleetImagesResponse:
+    """List the images in the fleet's registry, optionally with their build tags."""
     response: images_pb2.ListFleetImagesResponse = await client.call(
-        client.images.ListFleetImages, images_pb2.ListFleetImagesRequest()
+        client.images.ListFleetImages, images_pb2.ListFleetImagesRequest(show_builds=show_builds)
     )
     return response
 
 
-def _is_in_registry(image: ImageUpload, stored: dict[str, images_pb2.FleetImage]) -> bool:
-    """Return whether the fleet's registry has this reference with the same manifest digest."""
-    existing = stored.get(str(parse_image_name(image.reference)))
-    return existing is not None and existing.digest == image.digest
+def _get_key(image: ImageUpload) -> tuple[str, str]:
+    """Return the full reference and the digest of an image. The images of all platforms share the reference."""
+    return str(parse_image_name(image.reference)), image.digest
 
 
 async def _find_missing_blobs(client: Client, images: Sequence[ImageUpload]) -> list[Blob]:

@@ -40,11 +40,18 @@ def format_missing_images(
 
 def _format_own_images_warning(images: Iterable[images_pb2.MissingImage], program: str) -> list[str]:
     """Return a warning about Fairlead's own images that are missing from the fleet's registry."""
-    unavailable = sorted({image.reference for image in images if not image.in_fleet and is_own_image(image.reference)})
-    if not unavailable:
+    by_platform: dict[str, set[str]] = {}
+    for image in images:
+        if not image.in_fleet and is_own_image(image.reference):
+            by_platform.setdefault(image.platform, set()).add(image.reference)
+    if not by_platform:
         return []
+    lines = [
+        f"Missing from the fleet's registry{f' for {platform}' if platform else ''}: {', '.join(sorted(references))}"
+        for platform, references in sorted(by_platform.items())
+    ]
     return [
-        colorize(f"Missing from the fleet's registry: {', '.join(unavailable)}", "yellow"),
+        *(colorize(line, "yellow") for line in lines),
         f"Nodes cannot pull these Fairlead images from a public registry. Run `{program} bundle import FILE` to add "
         "them to the fleet's registry first.",
     ]

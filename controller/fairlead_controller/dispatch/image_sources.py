@@ -15,21 +15,23 @@ from fairlead_controller.ports import FleetImages
 
 def build_image_sources(
     images: FleetImages,
+    platform: str,
     registries: Iterable[UpstreamRegistry],
     seed: str = "",
     seeding: images_pb2.Seeding | None = None,
 ) -> images_pb2.ImageSources:
     """Build the message that tells an agent which registries to pull images from, and with which credentials.
 
-    `seed` is the "HOST:PORT" of the zone's seed, or empty if no seed is serving. If the fleet has no registry, the
-    message lists none, so that agents forget a previous one.
+    The message lists only the images for `platform`, under their tags and build tags. `seed` is the "HOST:PORT" of the
+    zone's seed, or empty if no seed is serving. If the fleet has no registry, the message lists none, so that agents
+    forget a previous one.
     """
     message = images_pb2.ImageSources(accesses=map(_build_registry_access, registries), seeding=seeding)
     if images.registry:
         message.registries.extend(filter(None, (seed, images.registry)))
         message.images.extend(
             images_pb2.FleetImage(reference=reference, digest=image.digest, image_id=image.image_id)
-            for reference, image in sorted(images.all().items())
+            for reference, image in images.inventory.select_platform(platform).items()
         )
     return message
 

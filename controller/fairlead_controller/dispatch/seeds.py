@@ -12,12 +12,14 @@ from fairlead_controller.dispatch.batches import Batcher
 from fairlead_controller.dispatch.image_sources import build_image_sources
 from fairlead_controller.feed import ChangeFeed
 from fairlead_controller.model.event import Event
+from fairlead_controller.model.fleet_image import ImageInventory
 from fairlead_controller.model.node import Node
 from fairlead_controller.model.seed import NO_SEED, Seed
 from fairlead_controller.plan.catalog import REGISTRY_IMAGE
 from fairlead_controller.plan.placement.seeds import choose_seeds, get_zone, rank_by_enrollment
 from fairlead_controller.ports import Clock, FleetImages
 from fairlead_controller.store.port import Store
+from fairlead_wire.images.build_tags import add_build_tag
 
 SEED_PORT = 7073
 _log = structlog.get_logger(__name__)
@@ -120,13 +122,14 @@ class SeedRegistry:
         Nodes with identical sources share one message.
         """
         registries = await self._store.read(lambda repositories: repositories.registries.all())
-        messages: dict[tuple[Seed, bool, bool], images_pb2.ImageSources] = {}
+        messages: dict[tuple[Seed, bool, bool, str], images_pb2.ImageSources] = {}
 
         def get_message(node: Node) -> images_pb2.ImageSources:
             seed = self._seeds.get(get_zone(node), NO_SEED)
-            key = seed, seed.node_id == node.id, self._is_reachable(node.id)
+            key = seed, seed.node_id == node.id, self._is_reachable(node.id), node.platform
             if key not in messages:
-                messages[key] = build_image_sources(self._images, registries, seed.at, self._build_seeding(node, seed))
+                seeding = self._build_seeding(node, seed)
+                messages[key] = build_image_sources(self._images, node.platform, registries, seed.at, seeding)
             return messages[key]
 
         return [get_message(node) for node in nodes]
@@ -140,8 +143,9 @@ class SeedRegistry:
             return None
         if seed.node_id != node.id:
             return images_pb2.Seeding()
+        image = _choose_seed_image(self._images.inventory, node.platform)
         return images_pb2.Seeding(
-            wanted=True, image=REGISTRY_IMAGE, address=node.address, port=SEED_PORT, source=self._images.registry
+            wanted=True, image=image, address=node.address, port=SEED_PORT, source=self._images.registry
         )
 
     async def _refresh_until_current(self) -> None:
@@ -170,15 +174,14 @@ class SeedRegistry:
             )
 
     def _choose_seeds(self, nodes: Sequence[Node]) -> Mapping[str, Seed]:
-        """Choose the node that mirrors images for each zone, or none if the mirror's own image is missing.
+        """Choose the node that mirrors images for each zone, among the nodes whose platform has the mirror's image.
 
         A node at the registry's own address is never chosen. It would get a certificate for that address, and the
         registry is already local to it.
         """
-        if REGISTRY_IMAGE not in self._images.all():
-            return {}
+        platforms = self._images.get_platform_images(REGISTRY_IMAGE)
         registry_host = self._images.registry.rpartition(":")[0]
-        eligible_ids = {node.id for node in nodes if self._is_eligible(node.id)}
+        eligible_ids = {node.id for node in nodes if node.platform in platforms and self._is_eligible(node.id)}
         seed_ids = choose_seeds((node for node in nodes if node.address != registry_host), eligible_ids)
         return {zone: Seed(node_id, self._endpoints.get(node_id, "")) for zone, node_id in seed_ids.items()}
 
@@ -191,6 +194,16 @@ class SeedRegistry:
         _log.info(event.kind, node=node.name, at=report.at, why=report.reason)
         await self._store.write_relaxed(lambda repositories: repositories.events.append(event, self._clock.now()))
         self._feed.publish("events")
+
+
+def _choose_seed_image(inventory: ImageInventory, platform: str) -> str:
+    """Return the build tag of the registry image, so that a seed is replaced when its image changes.
+
+    An image that an older controller stored keeps its plain tag, so that upgrading the controller replaces no seed.
+    """
+    image = inventory.get_platform_images(REGISTRY_IMAGE).get(platform)
+    build = add_build_tag(REGISTRY_IMAGE, [image.image_id]) if image else ""
+    return build if build in inventory.stored else REGISTRY_IMAGE
 
 
 def _get_seed_settings(node: Node, by_zone: Mapping[str, Seed]) -> tuple[bool, str]:

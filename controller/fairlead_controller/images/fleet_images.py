@@ -3,54 +3,74 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Mapping
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Mapping, Set
+from dataclasses import replace
 from pathlib import Path
-from types import MappingProxyType
 
 import structlog
 
 from fairlead_controller.images.blob_store import RESERVED_BYTES, BlobStore
+from fairlead_controller.images.image_files import ImageFiles
 from fairlead_controller.images.layout import StorageLayout
-from fairlead_controller.images.manifests import Manifest, build_fleet_image, compute_digest, parse_manifest
-from fairlead_controller.images.tags import TagStore
-from fairlead_controller.model.fleet_image import FleetImage
-from fairlead_wire.errors import FairleadError, Invalid, Missing, Problem
-from fairlead_wire.images.build_tags import strip_build_tag
-from fairlead_wire.images.names import ImageName, parse_image_name
-from fairlead_wire.images.references import normalize_reference
-from fairlead_wire.reasons import Reason
+from fairlead_controller.images.manifests import build_fleet_image, parse_manifest
+from fairlead_controller.images.tag_changes import TagChanges, plan_deletion, plan_expiry, plan_put
+from fairlead_controller.images.tags import StoredTag, TagStore
+from fairlead_controller.model.fleet_image import (
+    DeletionResult,
+    FleetImage,
+    ImageDeletion,
+    ImageInventory,
+    PlatformImages,
+)
+from fairlead_wire.errors import FairleadError
+from fairlead_wire.images.names import parse_image_name
 from fairlead_wire.util.cancellation import run_shielded
 
 _log = structlog.get_logger(__name__)
 
 # How long an unreferenced blob is kept. An upload that sent it, or found it present, may still add its manifest.
 BLOB_GRACE_SECONDS = 3600.0
+# How long a superseded build is kept if no cluster needs it. A pull or an apply that names it may still be running.
+BUILD_GRACE_SECONDS = 3600.0
 GC_INTERVAL_SECONDS = 3600.0
+
+
+async def _read_no_pins() -> Set[str]:
+    return frozenset()
 
 
 class StoredImages:
     """The fleet's images in a directory, which is created with the first blob. Implements `ports.FleetImages`.
 
-    `now()` returns Unix time. `reserve` is the number of bytes to keep free on the disk.
+    `now()` returns Unix time. `reserve` is the number of bytes to keep free on the disk. `read_pinned_builds()`
+    returns the full references of the build tags that clusters need.
     """
 
-    def __init__(self, directory: Path, now: Callable[[], float], reserve: int = RESERVED_BYTES) -> None:
+    def __init__(
+        self,
+        directory: Path,
+        now: Callable[[], float],
+        reserve: int = RESERVED_BYTES,
+        read_pinned_builds: Callable[[], Awaitable[Set[str]]] = _read_no_pins,
+    ) -> None:
         self.directory = directory
-        self._now = now
+        self._now, self._read_pinned_builds = now, read_pinned_builds
         layout = StorageLayout(directory)
         self._blobs = BlobStore(layout, now, reserve)
-        self._tags = TagStore(layout)
+        self._links = TagStore(layout)
+        self._files = ImageFiles(self._blobs, self._links)
         self._registry = ""
         self._allows_anonymous_pulls = False
-        self._images: Mapping[str, FleetImage] = MappingProxyType({})
-        self._sizes: Mapping[str, int] = MappingProxyType({})
+        self._tags: Mapping[str, StoredTag] = {}
+        self._inventory = ImageInventory({})
+        self._sizes: Mapping[str, int] = {}
         self._callbacks: list[Callable[[], None]] = []
         self._lock = asyncio.Lock()
 
     async def open(self) -> None:
         """Delete partial uploads and load the stored images. Raises `FairleadError`."""
         await self._blobs.run_in_thread(self._blobs.clear_incoming)
-        self._set_index(await self._blobs.run_in_thread(self._load_images))
+        await self._set_tags(await self._blobs.run_in_thread(self._files.load_tags))
 
     async def close(self) -> None:
         """Wait for pending writes and stop the worker threads."""
@@ -80,12 +100,15 @@ class StoredImages:
     def size(self) -> int:
         return sum(self._sizes.values())
 
-    def all(self) -> Mapping[str, FleetImage]:
-        return self._images
+    @property
+    def inventory(self) -> ImageInventory:
+        return self._inventory
 
-    def get_platform_images(self, reference: str) -> Mapping[str, FleetImage]:
-        image = self._images.get(strip_build_tag(normalize_reference(reference)))
-        return {image.platform: image} if image else {}
+    def all(self) -> Mapping[str, PlatformImages]:
+        return self._inventory.tags
+
+    def get_platform_images(self, reference: str) -> PlatformImages:
+        return self._inventory.get_platform_images(reference)
 
     def on_change(self, callback: Callable[[], None]) -> None:
         self._callbacks.append(callback)
@@ -97,41 +120,33 @@ class StoredImages:
         await self._blobs.add(digest, size, data)
 
     async def put(self, reference: str, manifest: bytes) -> FleetImage:
-        name, parsed = parse_image_name(reference), parse_manifest(manifest)
-        existing = self._images.get(str(name))
-        if existing is not None and existing.digest == parsed.digest:
-            return existing
-        image = build_fleet_image(str(name), parsed, self._now())
+        name, parsed = str(parse_image_name(reference)), parse_manifest(manifest)
+        for existing in self.get_platform_images(name).values():
+            if existing.digest == parsed.digest:
+                return existing
+        config = await self._blobs.run_in_thread(self._files.read_config, parsed)
+        image = build_fleet_image(name, parsed, self._now(), config)
+        await self._blobs.run_in_thread(self._blobs.write, manifest, parsed.digest)
+        await self._apply_changes(lambda: plan_put(self._inventory, image))
+        return self.get_platform_images(name).get(image.platform, image)
 
-        def write_image() -> None:
-            self._require_blobs(parsed)
-            self._blobs.write(manifest, parsed.digest)
-            self._tags.put(name, image)
-
-        await self._apply_change(write_image, lambda: {**self._images, image.reference: image})
-        return image
-
-    async def delete(self, reference: str) -> int:
-        name = parse_image_name(reference)
-        deleted_digests: list[str] = []
-
-        def remove_tag() -> None:
-            if (image := self._images.get(str(name))) is None:
-                raise Missing(
-                    f"Image {name} not found in the fleet's registry.",
-                    "Run `fairlead images ls` to list images.",
-                    reason=Reason.IMAGE_NOT_FOUND,
-                )
-            self._tags.remove(name)
-            deleted_digests.extend((image.digest, *image.blobs))
-
-        await self._apply_change(
-            remove_tag, lambda: {key: stored_image for key, stored_image in self._images.items() if key != str(name)}
-        )
-        return await self._delete_unused(deleted_digests)
+    async def delete(self, deletion: ImageDeletion) -> DeletionResult:
+        deletion = replace(deletion, reference=str(parse_image_name(deletion.reference)))
+        pinned, digests = await self._read_pinned_builds(), set(self._sizes)
+        changes = await self._apply_changes(lambda: plan_deletion(self._inventory, deletion, pinned))
+        return DeletionResult(await self._delete_unused(digests), changes.kept_builds)
 
     async def collect_garbage(self) -> int:
-        """Delete the blobs that no image or recent upload needs, and return the bytes freed. Raises `FairleadError`."""
+        """Delete the superseded builds and the blobs that nothing needs, and return the bytes freed.
+
+        Raises `FairleadError`.
+        """
+        before, pinned = self._now() - BUILD_GRACE_SECONDS, await self._read_pinned_builds()
+        await self._apply_changes(
+            lambda: plan_expiry(
+                self._inventory, {name: tag.written_at for name, tag in self._tags.items()}, before, pinned
+            )
+        )
         return await self._delete_unused(None)
 
     async def collect_garbage_forever(self, sleep: Callable[[float], Awaitable[None]] = asyncio.sleep) -> None:
@@ -149,90 +164,49 @@ class StoredImages:
         before = self._now() - BLOB_GRACE_SECONDS
 
         def delete_links_and_blobs() -> int:
-            self._tags.remove_unused_links(self._images.values())
+            self._links.remove_unused_links(self._tags)
             return self._blobs.collect_garbage(self._sizes.keys(), before, among)
 
         async with self._lock:
             return await self._blobs.run_in_thread(delete_links_and_blobs)
 
-    async def _apply_change(self, work: Callable[[], None], get_images: Callable[[], Mapping[str, FleetImage]]) -> None:
-        """Change the image files on disk with `work`, then set the in-memory index of images to `get_images()`.
+    async def _apply_changes(self, plan: Callable[[], TagChanges]) -> TagChanges:
+        """Apply the changes that `plan()` returns to the disk and then to the inventory, and return them.
 
-        If `work` raises an exception, the in-memory images are unchanged. Cancellation does not interrupt the change.
+        After a disk error, the inventory has the tags that were already changed. Cancellation does not interrupt this.
         """
 
-        async def update_disk_and_index() -> None:
+        async def update_disk_and_inventory() -> TagChanges:
             async with self._lock:
-                await self._blobs.run_in_thread(work)
-                self._set_index(await self._blobs.run_in_thread(self._add_blob_sizes, get_images()))
-            self._notify_callbacks()
+                changes, tags = plan(), dict(self._tags)
+                try:
+                    await self._blobs.run_in_thread(self._write_changes, changes, tags)
+                finally:
+                    if tags != self._tags:
+                        await self._set_tags(tags)
+                        self._notify_callbacks()
+                return changes
 
-        await run_shielded(update_disk_and_index())
+        return await run_shielded(update_disk_and_inventory())
 
-    def _require_blobs(self, manifest: Manifest) -> None:
-        """Raise `Missing` if a blob of the manifest is not stored, and `Invalid` if its size differs."""
-        absent = self._blobs.find_missing(blob.digest for blob in manifest.blobs)
-        if absent:
-            raise Missing(
-                f"The registry is missing {len(absent)} of the image's {len(manifest.blobs)} blobs (layers and "
-                f"config). The first missing blob is {absent[0]}.",
-                "Upload the missing blobs, then add the image again.",
-            )
-        sizes = {blob: self._blobs.get_size(blob.digest) for blob in manifest.blobs}
-        problems = [
-            Problem("manifest", f"lists {blob.size} bytes for {blob.digest}, but the blob has {size} bytes")
-            for blob, size in sizes.items()
-            if size != blob.size
-        ]
-        if problems:
-            raise Invalid(
-                "The blob sizes in the image manifest do not match the uploaded blobs.",
-                "Send the manifest that belongs to these blobs.",
-                problems,
-            )
+    def _write_changes(self, changes: TagChanges, tags: dict[str, StoredTag]) -> None:
+        """Write and remove tags on disk, and record each completed step in `tags`. Blocks."""
+        for reference, images in changes.written.items():
+            tags[reference] = self._files.write_tag(reference, images, self._now())
+        for reference in changes.removed:
+            self._links.remove(parse_image_name(reference))
+            del tags[reference]
 
-    def _load_images(self) -> tuple[Mapping[str, FleetImage], Mapping[str, int]]:
-        """Read all complete images and their blob sizes from disk. Incomplete images are logged and skipped."""
-        images: dict[str, FleetImage] = {}
-        for name, digest, at in self._tags.all():
-            try:
-                images[str(name)] = self._load_image(name, digest, at)
-            except (Missing, Invalid) as error:
-                _log.error("skipping an incomplete or corrupted image", image=str(name), error=str(error))
-        return self._add_blob_sizes(images)
+    async def _set_tags(self, tags: Mapping[str, StoredTag]) -> None:
+        """Replace the in-memory tags, the inventory, and the sizes of all blobs, including the manifests."""
 
-    def _load_image(self, name: ImageName, digest: str, at: float) -> FleetImage:
-        """Read and verify one image, and restore its missing links.
+        def build_inventory_and_sizes() -> tuple[ImageInventory, Mapping[str, int]]:
+            needed = {digest for tag in tags.values() for digest in (*tag.manifest_digests, *tag.blob_digests)}
+            sizes = {digest: self._sizes.get(digest) or self._blobs.get_size(digest) or 0 for digest in needed}
+            return ImageInventory({reference: tag.images for reference, tag in tags.items()}), sizes
 
-        Corrupt blobs are deleted. Raises `Missing` or `Invalid` if the image is incomplete.
-        """
-        if self._blobs.get_size(digest) is None:
-            raise Missing(f"Image manifest {digest} is missing.", "Push the image again.")
-        manifest = self._blobs.read(digest)
-        if compute_digest(manifest) != digest:
-            self._blobs.discard(digest)
-            raise Invalid(f"Image manifest {digest} is corrupted.", "Push the image again.")
-        parsed = parse_manifest(manifest)
-        for blob in parsed.blobs:
-            if self._blobs.get_size(blob.digest) not in (None, blob.size):
-                self._blobs.discard(blob.digest)
-        self._require_blobs(parsed)
-        image = build_fleet_image(str(name), parsed, at)
-        self._tags.ensure_links(name, image)
-        return image
-
-    def _add_blob_sizes(self, images: Mapping[str, FleetImage]) -> tuple[Mapping[str, FleetImage], Mapping[str, int]]:
-        """Return the images together with the sizes of all their blobs, including the manifests."""
-        needed = {digest for image in images.values() for digest in (image.digest, *image.blobs)}
-        cached_sizes = dict(self._sizes)
-        sizes = {digest: cached_sizes.get(digest) or self._blobs.get_size(digest) or 0 for digest in needed}
-        return images, sizes
-
-    def _set_index(self, index: tuple[Mapping[str, FleetImage], Mapping[str, int]]) -> None:
-        """Replace the in-memory index of the registry's images and their blob sizes."""
-        images, sizes = index
-        self._images = MappingProxyType(dict(sorted(images.items())))
-        self._sizes = MappingProxyType(dict(sizes))
+        self._inventory, self._sizes = await self._blobs.run_in_thread(build_inventory_and_sizes)
+        self._tags = tags
 
     def _notify_callbacks(self) -> None:
         for callback in self._callbacks:

@@ -6,7 +6,7 @@ The layout is:
         blobs/sha256/AB/ABCD…/data
         repositories/NAME/_layers/sha256/ABCD…/link                     the repository may serve this blob
         repositories/NAME/_manifests/revisions/sha256/ABCD…/link        the repository may serve this manifest
-        repositories/NAME/_manifests/tags/TAG/current/link              the tag's current manifest
+        repositories/NAME/_manifests/tags/TAG/current/link              the tag's current manifest or image index
         repositories/NAME/_manifests/tags/TAG/index/sha256/ABCD…/link   the tag's current and earlier manifests
     ROOT/incoming/        Fairlead's partial uploads
 

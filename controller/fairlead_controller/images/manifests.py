@@ -12,6 +12,7 @@ from dataclasses import dataclass
 from hashlib import sha256
 from typing import Any
 
+from fairlead_controller.images.image_config import ImageConfig
 from fairlead_controller.images.layout import is_digest
 from fairlead_controller.model.fleet_image import FleetImage
 from fairlead_wire.errors import Invalid, Problem
@@ -25,10 +26,8 @@ CONFIG_TYPES = {
     OCI_MANIFEST_TYPE: "application/vnd.oci.image.config.v1+json",
     DOCKER_MANIFEST_TYPE: "application/vnd.docker.container.image.v1+json",
 }
-INDEX_TYPES = (
-    "application/vnd.oci.image.index.v1+json",
-    "application/vnd.docker.distribution.manifest.list.v2+json",
-)
+OCI_INDEX_TYPE = "application/vnd.oci.image.index.v1+json"
+INDEX_TYPES = (OCI_INDEX_TYPE, "application/vnd.docker.distribution.manifest.list.v2+json")
 MANIFEST_HINT = "Send a single-platform image manifest in OCI or Docker V2 Schema 2 format."
 
 
@@ -64,7 +63,10 @@ def parse_manifest(content: bytes) -> Manifest:
     document = _parse_json_object(content)
     media_type = str(document.get("mediaType", OCI_MANIFEST_TYPE))
     if media_type in INDEX_TYPES or "manifests" in document:
-        raise Invalid("Multi-platform image indexes (manifest lists) are not supported.", MANIFEST_HINT)
+        raise Invalid(
+            "Multi-platform image indexes (manifest lists) cannot be uploaded.",
+            "Send the single-platform manifest of each platform under the same reference.",
+        )
     config = document.get("config")
     layers = document.get("layers")
     problems = list(_find_manifest_problems(document, media_type, config, layers))
@@ -75,7 +77,7 @@ def parse_manifest(content: bytes) -> Manifest:
     return Manifest(compute_digest(content), _parse_descriptor(config), tuple(map(_parse_descriptor, layers)))
 
 
-def build_fleet_image(reference: str, manifest: Manifest, put_at: float) -> FleetImage:
+def build_fleet_image(reference: str, manifest: Manifest, put_at: float, config: ImageConfig) -> FleetImage:
     """Return the image record for a manifest and reference. `put_at` is the Unix time of the push."""
     return FleetImage(
         reference,
@@ -83,6 +85,8 @@ def build_fleet_image(reference: str, manifest: Manifest, put_at: float) -> Flee
         manifest.config.digest,
         {blob.digest: blob.size for blob in manifest.blobs},
         put_at,
+        config.platform,
+        config.labels,
     )
 
 

@@ -6,16 +6,37 @@ unused links are harmless, and `remove_unused_links` deletes them.
 
 from __future__ import annotations
 
+import os
 import shutil
-from collections.abc import Iterable, Iterator, Set
+from collections.abc import Iterator, Mapping, Set
+from dataclasses import dataclass
 from pathlib import Path
 
 from fairlead_controller.images.durable_files import read_link, write_link
 from fairlead_controller.images.layout import ALGORITHM, LINK, MANIFESTS, StorageLayout, is_digest
-from fairlead_controller.model.fleet_image import FleetImage
+from fairlead_controller.model.fleet_image import PlatformImages
 from fairlead_wire.errors import Invalid
 from fairlead_wire.images.names import ImageName, parse_image_name
 from fairlead_wire.util.atomic_files import sync_directory
+
+
+@dataclass(frozen=True)
+class StoredTag:
+    """A tag on disk. `digest` names its only image's manifest, or an index. `written_at` is in Unix time."""
+
+    digest: str
+    images: PlatformImages
+    written_at: float
+
+    @property
+    def manifest_digests(self) -> Set[str]:
+        """The digests of the images' manifests and of the index, if there is one."""
+        return {self.digest, *(image.digest for image in self.images.values())}
+
+    @property
+    def blob_digests(self) -> Set[str]:
+        """The digests of the images' configurations and layers."""
+        return {digest for image in self.images.values() for digest in image.blobs}
 
 
 class TagStore:
@@ -32,18 +53,28 @@ class TagStore:
                 if is_digest(digest) and _is_canonical_name(name):
                     yield name, digest, link.stat().st_mtime
 
-    def put(self, name: ImageName, image: FleetImage) -> None:
-        """Point the tag at the image."""
-        self.ensure_links(name, image)
-        write_link(self._layout.get_current_link(name), image.digest, image.put_at)
+    def read_put_time(self, name: ImageName, digest: str) -> float | None:
+        """Return the Unix time at which a manifest was added to a tag, or None if its link is missing."""
+        try:
+            return self._layout.get_index_link(name, digest).stat().st_mtime
+        except FileNotFoundError:
+            return None
 
-    def ensure_links(self, name: ImageName, image: FleetImage) -> None:
-        """Create the missing blob and manifest links of an image, without changing the tag's current link."""
-        layout, at = self._layout, image.put_at
-        for digest in image.blobs:
+    def put(self, name: ImageName, tag: StoredTag) -> None:
+        """Point the tag at its manifest or index."""
+        self.ensure_links(name, tag)
+        for image in tag.images.values():
+            os.utime(self._layout.get_index_link(name, image.digest), (image.put_at, image.put_at))
+        write_link(self._layout.get_current_link(name), tag.digest, tag.written_at)
+
+    def ensure_links(self, name: ImageName, tag: StoredTag) -> None:
+        """Create the missing blob and manifest links of a tag, without changing its current link."""
+        layout, at = self._layout, tag.written_at
+        for digest in tag.blob_digests:
             _ensure_link(layout.get_layer_link(name.repository, digest), digest, at)
-        _ensure_link(layout.get_revision_link(name.repository, image.digest), image.digest, at)
-        _ensure_link(layout.get_index_link(name, image.digest), image.digest, at)
+        for digest in tag.manifest_digests:
+            _ensure_link(layout.get_revision_link(name.repository, digest), digest, at)
+            _ensure_link(layout.get_index_link(name, digest), digest, at)
 
     def remove(self, name: ImageName) -> None:
         """Delete the tag's current link."""
@@ -51,30 +82,31 @@ class TagStore:
         link.unlink(missing_ok=True)
         sync_directory(link.parent)
 
-    def remove_unused_links(self, images: Iterable[FleetImage]) -> None:
-        """Delete the links that no image needs. `images` must contain all images in the store."""
-        by_repository: dict[str, list[tuple[ImageName, FleetImage]]] = {}
-        for image in images:
-            name = parse_image_name(image.reference)
-            by_repository.setdefault(name.repository, []).append((name, image))
+    def remove_unused_links(self, tags: Mapping[str, StoredTag]) -> None:
+        """Delete the links that no tag needs. `tags` must contain all tags in the store, by reference."""
+        by_repository: dict[str, dict[ImageName, StoredTag]] = {}
+        for reference, tag in tags.items():
+            name = parse_image_name(reference)
+            by_repository.setdefault(name.repository, {})[name] = tag
         for directory in list(_find_repository_dirs(self._layout.repositories_dir)):
             repository = directory.relative_to(self._layout.repositories_dir).as_posix()
-            self._prune_repository(repository, by_repository.get(repository, []))
+            self._prune_repository(repository, by_repository.get(repository, {}))
 
-    def _prune_repository(self, repository: str, images: list[tuple[ImageName, FleetImage]]) -> None:
+    def _prune_repository(self, repository: str, tags: Mapping[ImageName, StoredTag]) -> None:
         """Delete an image repository's unused tag, manifest and layer link files, and the repository if it is empty."""
         layout = self._layout
         _delete_entries_except(
             layout.get_layers_dir(repository),
-            {_strip_algorithm(digest) for _, image in images for digest in image.blobs},
+            {_strip_algorithm(digest) for tag in tags.values() for digest in tag.blob_digests},
         )
         _delete_entries_except(
-            layout.get_revisions_dir(repository), {_strip_algorithm(image.digest) for _, image in images}
+            layout.get_revisions_dir(repository),
+            {_strip_algorithm(digest) for tag in tags.values() for digest in tag.manifest_digests},
         )
-        _delete_entries_except(layout.get_tags_dir(repository), {name.tag for name, _ in images})
-        for name, image in images:
-            _delete_entries_except(layout.get_index_dir(name), {_strip_algorithm(image.digest)})
-        if not images:
+        _delete_entries_except(layout.get_tags_dir(repository), {name.tag for name in tags})
+        for name, tag in tags.items():
+            _delete_entries_except(layout.get_index_dir(name), set(map(_strip_algorithm, tag.manifest_digests)))
+        if not tags:
             self._remove_repository(layout.get_repository_dir(repository))
 
     def _remove_repository(self, directory: Path) -> None:

@@ -6,6 +6,7 @@ from dataclasses import dataclass, field
 from enum import StrEnum
 from functools import cached_property
 
+from fairlead_wire.images.platforms import AMD64, normalize_platform
 from fairlead_wire.protocol.facts import Facts
 
 RECREATE_AGENT_HINT = "remove the agent with `docker rm -f fairlead-agent` and run the join command again"
@@ -65,6 +66,11 @@ class Node:
     @property
     def address(self) -> str:
         return self.facts.address
+
+    @property
+    def platform(self) -> str:
+        """The platform of the images that the node runs, such as "linux/arm64"."""
+        return normalize_platform(self.facts.architecture) or AMD64
 
     @property
     def lacks_address(self) -> bool:

@@ -14,9 +14,10 @@ from fairlead_wire.images.references import qualify_name
 LATEST = "latest"
 # The length limits of repository names and tags are from reference.go in the same project.
 MAX_REPOSITORY_LENGTH = 255
+MAX_TAG_LENGTH = 128
 _COMPONENT = r"[a-z0-9]+(?:(?:[._]|__|-+)[a-z0-9]+)*"
 _REPOSITORY = re.compile(rf"{_COMPONENT}(?:/{_COMPONENT})*")
-_TAG = re.compile(r"[A-Za-z0-9_][A-Za-z0-9_.-]{0,127}")
+_TAG = re.compile(rf"[A-Za-z0-9_][A-Za-z0-9_.-]{{0,{MAX_TAG_LENGTH - 1}}}")
 
 
 @dataclass(frozen=True)

@@ -122,6 +122,7 @@ class FakeRuntime:
         self.pull_seconds = 0.0
         self.unpullable: dict[str, str] = {}
         self.ids: dict[str, str] = {}
+        self.platforms: dict[str, str] = {}
         self.away = False
         self.calls: list[str] = []
         self._now_ms, self._sleep = now_ms, sleep
@@ -148,6 +149,9 @@ class FakeRuntime:
         self._begin_call(f"image_id {reference}")
         local_name = self._find_local_image(reference)
         return "" if local_name is None else self._get_image_id(local_name)
+
+    async def image_platform(self, reference: str) -> str:
+        return self.platforms.get(reference, "")
 
     async def pull(self, reference: str, login: Login | None = None) -> None:
         self._begin_call(f"pull {reference}" + (f" as {login.username}" if login else ""))

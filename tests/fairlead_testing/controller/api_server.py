@@ -68,6 +68,7 @@ def add_ready_node(server: FleetServer, name: str, **node: Any) -> tuple[Node, C
         machine_id=f"machine-{name}",
         os="Debian GNU/Linux 13",
         kernel="6.12.0",
+        architecture=node.pop("architecture", "amd64"),
         cpus=4,
         memory_bytes=8 * 2**30,
         docker_version="28.1.0",

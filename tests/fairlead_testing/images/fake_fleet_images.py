@@ -5,9 +5,15 @@ from __future__ import annotations
 from collections.abc import AsyncIterator, Callable, Iterable, Mapping
 from hashlib import sha256
 
-from fairlead_controller.model.fleet_image import FleetImage
-from fairlead_wire.errors import Missing
-from fairlead_wire.images.build_tags import strip_build_tag
+from fairlead_controller.images.tag_changes import TagChanges, plan_deletion, plan_put
+from fairlead_controller.model.fleet_image import (
+    DeletionResult,
+    FleetImage,
+    ImageDeletion,
+    ImageInventory,
+    PlatformImages,
+)
+from fairlead_wire.images.platforms import AMD64
 from fairlead_wire.images.references import normalize_reference
 
 
@@ -17,25 +23,24 @@ class FakeFleetImages:
     def __init__(self) -> None:
         self.registry = ""
         self.allows_anonymous_pulls = True
-        self._images: dict[str, FleetImage] = {}
+        self.inventory = ImageInventory({})
         self._callbacks: list[Callable[[], None]] = []
 
     @property
     def size(self) -> int:
-        return sum({blob: size for image in self._images.values() for blob, size in image.blobs.items()}.values())
+        return sum(self._get_blob_sizes().values())
 
-    def all(self) -> Mapping[str, FleetImage]:
-        return dict(self._images)
+    def all(self) -> Mapping[str, PlatformImages]:
+        return self.inventory.tags
 
-    def get_platform_images(self, reference: str) -> Mapping[str, FleetImage]:
-        image = self._images.get(strip_build_tag(normalize_reference(reference)))
-        return {image.platform: image} if image else {}
+    def get_platform_images(self, reference: str) -> PlatformImages:
+        return self.inventory.get_platform_images(reference)
 
     def on_change(self, callback: Callable[[], None]) -> None:
         self._callbacks.append(callback)
 
     def find_missing_blobs(self, digests: Iterable[str]) -> tuple[str, ...]:
-        stored = {blob for image in self._images.values() for blob in image.blobs}
+        stored = self._get_blob_sizes()
         return tuple(digest for digest in digests if digest not in stored)
 
     async def add_blob(self, digest: str, size: int, data: AsyncIterator[bytes]) -> None:
@@ -44,12 +49,11 @@ class FakeFleetImages:
     async def put(self, reference: str, manifest: bytes) -> FleetImage:
         raise NotImplementedError
 
-    async def delete(self, reference: str) -> int:
-        if reference not in self._images:
-            raise Missing(f"Image {reference} not found in the fleet's registry.")
-        freed = self._images.pop(reference).size
+    async def delete(self, deletion: ImageDeletion) -> DeletionResult:
+        size = self.size
+        self._apply_changes(plan_deletion(self.inventory, deletion, frozenset()))
         self._notify_listeners()
-        return freed
+        return DeletionResult(size - self.size)
 
     # Test controls
 
@@ -59,29 +63,34 @@ class FakeFleetImages:
         self._notify_listeners()
 
     def add_images(self, *images: FleetImage) -> None:
-        """Add images and notify the listeners."""
-        self._images |= {image.reference: image for image in images}
+        """Add images as a push does, and notify the listeners."""
+        for image in images:
+            self._apply_changes(plan_put(self.inventory, image))
         self._notify_listeners()
+
+    def _apply_changes(self, changes: TagChanges) -> None:
+        tags = {**self.inventory.stored, **changes.written}
+        self.inventory = ImageInventory({name: tags[name] for name in tags if name not in changes.removed})
+
+    def _get_blob_sizes(self) -> dict[str, int]:
+        images = (image for images in self.inventory.stored.values() for image in images.values())
+        return {blob: size for image in images for blob, size in image.blobs.items()}
 
     def _notify_listeners(self) -> None:
         for call in self._callbacks:
             call()
 
 
-def build_fleet_image(reference: str, **layers: int) -> FleetImage:
-    """Build an image record from layer names and sizes. Images share layers that have the same name."""
+def build_fleet_image(reference: str, *, platform: str = AMD64, build: str = "", **layers: int) -> FleetImage:
+    """Build an image record from layer names and sizes. Images share layers that have the same name.
+
+    Each `platform` and `build` has its own image ID and digest.
+    """
     full = normalize_reference(reference)
-    sizes = {
-        compute_blob_digest(f"config of {full}"): 100,
-        **{compute_blob_digest(name): size for name, size in layers.items()},
-    }
-    return FleetImage(
-        full,
-        compute_blob_digest(f"manifest of {full}"),
-        compute_blob_digest(f"config of {full}"),
-        sizes,
-        0.0,
-    )
+    identity = f"{full}{'' if platform == AMD64 else platform}{build}"
+    image_id = compute_blob_digest(f"config of {identity}")
+    sizes = {image_id: 100, **{compute_blob_digest(name): size for name, size in layers.items()}}
+    return FleetImage(full, compute_blob_digest(f"manifest of {identity}"), image_id, sizes, 0.0, platform)
 
 
 def compute_blob_digest(content: str) -> str:

@@ -9,7 +9,7 @@ import secrets
 import tarfile
 import tempfile
 from collections.abc import AsyncIterator, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
@@ -32,6 +32,34 @@ def create_unused_image_store() -> StoredImages:
     return StoredImages(Path("/dev/null/images"), lambda: 0.0)
 
 
+@dataclass
+class StoreHarness:
+    """An image store in a directory, with a fake clock. `pinned` are the build tags that clusters need."""
+
+    directory: Path
+    now: float = 1_000_000_000.0
+    reserve: int = 0
+    pinned: set[str] = field(default_factory=set)
+    images: StoredImages = field(init=False)
+
+    def __post_init__(self) -> None:
+        self.images = StoredImages(self.directory, lambda: self.now, self.reserve, self._read_pinned)
+
+    async def _read_pinned(self) -> set[str]:
+        return self.pinned
+
+    async def reopen(self) -> StoredImages:
+        """Close and reopen the store, as a restarted controller does."""
+        await self.images.close()
+        self.__post_init__()
+        await self.images.open()
+        return self.images
+
+    def list_files(self) -> list[str]:
+        """Return the paths of all blobs, links and partial uploads."""
+        return sorted(str(path.relative_to(self.directory)) for path in self.directory.rglob("*") if path.is_file())
+
+
 def compute_digest(content: bytes) -> str:
     """Return the SHA-256 digest of the content, in OCI notation."""
     return f"sha256:{hashlib.sha256(content).hexdigest()}"
@@ -49,15 +77,26 @@ class SmallImage:
         return compute_digest(self.manifest)
 
     @property
+    def image_id(self) -> str:
+        return next(iter(self.blobs))
+
+    @property
     def size(self) -> int:
         return sum(map(len, self.blobs.values()))
 
 
-def build_small_image(*contents: bytes, kind: str = OCI_MANIFEST_TYPE, **overrides: Any) -> SmallImage:
+def build_small_image(
+    *contents: bytes,
+    kind: str = OCI_MANIFEST_TYPE,
+    architecture: str = "amd64",
+    labels: Mapping[str, str] | None = None,
+    **overrides: Any,
+) -> SmallImage:
     """Build an image with one single-file layer for each content. `overrides` replaces manifest fields."""
     layers = [_build_layer(number, content) for number, content in enumerate(contents)]
     rootfs = {"type": "layers", "diff_ids": [compute_digest(layer) for layer in layers]}
-    config = json.dumps({"architecture": "amd64", "os": "linux", "config": {}, "rootfs": rootfs}).encode()
+    settings = {"Labels": labels} if labels else {}
+    config = json.dumps({"architecture": architecture, "os": "linux", "config": settings, "rootfs": rootfs}).encode()
     docker = kind == DOCKER_MANIFEST_TYPE
     document = {
         "schemaVersion": 2,

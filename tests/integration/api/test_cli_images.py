@@ -20,6 +20,8 @@ from fairlead_testing.controller.cli_runner import Run
 from fairlead_testing.controller.process import wait_until
 from fairlead_testing.images.fleet_images import build_small_image, upload_image
 from fairlead_testing.images.small_bundle import write_bundle
+from fairlead_wire.images.build_tags import add_build_tag
+from fairlead_wire.images.platforms import AMD64, ARM64
 
 FIRST_IMAGE, SECOND_IMAGE = "example.com/one:1", "example.com/two:1"
 REGISTRY_ENDPOINT = "192.0.2.10:7072"
@@ -42,7 +44,7 @@ def file(tmp_path: Path) -> Path:
 
 
 def collect_digests(images: StoredImages) -> set[str]:
-    return {digest for image in images.all().values() for digest in (image.digest, *image.blobs)}
+    return {digest for tag in images.all().values() for digest in (tag[AMD64].digest, *tag[AMD64].blobs)}
 
 
 def test_import_sends_a_bundle_once(fairlead: Run, images: StoredImages, file: Path) -> None:
@@ -56,7 +58,7 @@ def test_import_sends_a_bundle_once(fairlead: Run, images: StoredImages, file: P
         (FIRST_IMAGE, False),
         (SECOND_IMAGE, False),
     ]
-    assert [entry["digest"] for entry in summary["images"]] == [image.digest for image in images.all().values()]
+    assert [entry["digest"] for entry in summary["images"]] == [tag[AMD64].digest for tag in images.all().values()]
 
 
 def test_import_skips_blobs_that_were_already_sent(fairlead: Run, images: StoredImages, file: Path) -> None:
@@ -136,6 +138,28 @@ def test_images_ls_lists_and_rm_removes_an_image(fairlead: Run, beside: Threaded
     assert (removed.code, "docker.io/library/shop:1" in removed.out, "no space freed" in removed.out) == (0, True, True)
     fairlead("images", "rm", "shop:1", "-o", "json").expect_error("docker.io/library/shop:1 not found")
     assert "0 images" in fairlead("images", "ls").err
+
+
+def test_ls_and_rm_distinguish_platforms_and_builds(
+    fairlead: Run, beside: ThreadedServer, images: StoredImages
+) -> None:
+    old, new = build_small_image(b"old"), build_small_image(b"new")
+    for image in (old, new, build_small_image(b"new", architecture="arm64")):
+        beside.do(upload_image(images, FIRST_IMAGE, image))
+
+    def list_images(*flags: str) -> list[dict[str, Any]]:
+        return list(json.loads(fairlead("images", "ls", *flags, "-o", "json").out)["images"])
+
+    assert [(row["reference"], row["platform"]) for row in list_images()] == [
+        (FIRST_IMAGE, AMD64),
+        (FIRST_IMAGE, ARM64),
+    ]
+    assert ARM64 in fairlead("images", "ls").out
+    superseded = [row["reference"] for row in list_images("--all") if row["superseded"]]
+    assert superseded == [add_build_tag(FIRST_IMAGE, [old.image_id])]
+    assert fairlead("images", "rm", FIRST_IMAGE, "--platform", "arm64").code == 0
+    assert {row["platform"] for row in list_images("--all")} == {AMD64}
+    fairlead("images", "rm", FIRST_IMAGE, "--platform", "arm64").expect_error(ARM64, "not found")
 
 
 def test_ctrl_c_keeps_complete_blobs_and_drops_partial_ones(

@@ -141,6 +141,7 @@ def test_prefetch_prints_image_states_as_json(agent: FakeAgent, fairlead: Run) -
         "reference": PROXY,
         "size_bytes": by_reference[PROXY]["size_bytes"],
         "in_fleet": True,
+        "platform": "linux/amd64",
         "state": "failed",
         "message": "No.",
     }

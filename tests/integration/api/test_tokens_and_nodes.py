@@ -23,7 +23,7 @@ async def test_token_enrolls_one_server_and_records_its_node(server: FleetServer
     created = await tokens.CreateToken(nodes_pb2.CreateTokenRequest(labels={"disk": "ssd"}, cluster="lab"))
     assert created.enrolment_endpoint == server.enrollment_endpoint
     assert created.image == IMAGE
-    assert created.command.startswith(f"(umask 077; mkdir -p /var/lib/fairlead && echo '{created.secret}' >")
+    assert f"(umask 077; mkdir -p /var/lib/fairlead && echo '{created.secret}' >" in created.command
     assert created.command.endswith(f"{IMAGE} run --controller {server.enrollment_endpoint}")
 
     await enroll(server.enrollment_endpoint, created.secret, Facts("lab-1", docker_api="1.49"), generate_key())

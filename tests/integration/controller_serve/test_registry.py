@@ -30,6 +30,7 @@ from fairlead_testing.certificates import FleetCa
 from fairlead_testing.controller.process import ControllerProcess, has_exited, list_child_pids, wait_until
 from fairlead_testing.images.fleet_images import SmallImage, build_small_image, compute_digest
 from fairlead_testing.images.registry_binary import extract_registry_binary, open_tls_context, send_https_request
+from fairlead_wire.images.build_tags import add_build_tag
 from fairlead_wire.security.channels import Credentials
 from fairlead_wire.security.identity import Role
 
@@ -110,7 +111,10 @@ async def test_registry_serves_uploaded_images_immediately_and_is_read_only(
     )
     for digest, content in image.blobs.items():
         assert send_https_request(address, client, "GET", f"{base}/blobs/{digest}") == (200, content)
-    assert json.loads(send_https_request(address, client, "GET", f"{base}/tags/list")[1])["tags"] == ["1"]
+    assert json.loads(send_https_request(address, client, "GET", f"{base}/tags/list")[1])["tags"] == [
+        "1",
+        add_build_tag("1", [image.image_id]),
+    ]
     assert (await list_images(running)).registry == address
     for method, path in (
         ("PUT", f"/manifests/{image.digest}"),

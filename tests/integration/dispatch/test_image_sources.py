@@ -6,12 +6,15 @@ from dataclasses import replace
 from pathlib import Path
 
 from fairlead.agent.v1 import images_pb2
+from fairlead_controller.model.fleet_image import ImageDeletion
 from fairlead_controller.model.registry import UpstreamRegistry
 from fairlead_testing.agent.connected_agent import run_connected_agent
 from fairlead_testing.agent.tasks import build_assignment, build_service
 from fairlead_testing.controller.fake_agent import FakeAgent
 from fairlead_testing.controller.fleet_server import FleetServer, run_fleet_server
 from fairlead_testing.images.fake_fleet_images import FakeFleetImages, build_fleet_image
+from fairlead_wire.images.build_tags import add_build_tag, has_build_tag
+from fairlead_wire.images.platforms import ARM64
 from fairlead_wire.protocol.assignment import Assignment, Subject
 from fairlead_wire.protocol.facts import Facts
 from fairlead_wire.protocol.task import TaskState
@@ -32,7 +35,9 @@ def get_fleet_images(server: FleetServer) -> FakeFleetImages:
 
 
 def summarize_sources(message: images_pb2.ImageSources) -> tuple[list[str], list[tuple[str, str, str]]]:
-    return list(message.registries), [(image.reference, image.digest, image.image_id) for image in message.images]
+    """Return the registries, and the images without their build tags."""
+    images = (image for image in message.images if not has_build_tag(image.reference))
+    return list(message.registries), [(image.reference, image.digest, image.image_id) for image in images]
 
 
 async def test_image_sources_are_sent_before_the_first_assignment() -> None:
@@ -49,6 +54,26 @@ async def test_image_sources_are_sent_before_the_first_assignment() -> None:
     assert entries == [(image.reference, image.digest, image.image_id) for image in (API, ETCD)]
 
 
+async def test_each_agent_receives_only_the_images_of_its_platform() -> None:
+    arm_etcd = build_fleet_image(ETCD.reference, platform=ARM64)
+    received = {}
+    async with run_fleet_server(FleetServer(fake_images=FakeFleetImages())) as server:
+        get_fleet_images(server).open(REGISTRY)
+        get_fleet_images(server).add_images(ETCD, API, arm_etcd)
+        for architecture in ("amd64", "arm64", "riscv64"):
+            facts = replace(FACTS, hostname=architecture, architecture=architecture)
+            async with FakeAgent(server.fleet_endpoint, server.node(architecture)[1], facts).session() as session:
+                await session.hello(facts)
+                received[architecture] = {
+                    image.reference: image.digest for image in (await session.image_sources()).images
+                }
+    combined = add_build_tag(ETCD.reference, [ETCD.image_id, arm_etcd.image_id])
+    arm_build = add_build_tag(ETCD.reference, [arm_etcd.image_id])
+    assert received["arm64"] == dict.fromkeys((ETCD.reference, arm_build, combined), arm_etcd.digest)
+    assert (received["amd64"][combined], arm_build in received["amd64"]) == (ETCD.digest, False)
+    assert received["riscv64"] == {}
+
+
 async def test_image_sources_are_resent_when_images_or_registry_change() -> None:
     async with (
         run_fleet_server(FleetServer(fake_images=FakeFleetImages())) as server,
@@ -60,7 +85,7 @@ async def test_image_sources_are_resent_when_images_or_registry_change() -> None
         assert summarize_sources(await session.image_sources()) == ([REGISTRY], [])
         get_fleet_images(server).add_images(ETCD)
         assert [name for name, _, _ in summarize_sources(await session.image_sources())[1]] == [ETCD.reference]
-        await get_fleet_images(server).delete(ETCD.reference)
+        await get_fleet_images(server).delete(ImageDeletion(ETCD.reference))
         assert summarize_sources(await session.image_sources()) == ([REGISTRY], [])
         get_fleet_images(server).open("")
         assert summarize_sources(await session.image_sources()) == ([], [])
@@ -129,3 +154,22 @@ async def test_real_agent_pulls_a_component_from_the_fleet_registry(tmp_path: Pa
                 break
             await server.feed.wait_for_change("events", version)
         assert agent.runtime.images == {ETCD.reference}
+
+
+async def test_real_agent_starts_no_container_from_an_image_of_another_platform(tmp_path: Path) -> None:
+    async with (
+        run_fleet_server(FleetServer(fake_images=FakeFleetImages())) as server,
+        run_connected_agent(server.enrollment_endpoint, tmp_path, token=server.token()) as agent,
+    ):
+        agent.runtime.images.add(ETCD.reference)
+        agent.runtime.platforms[ETCD.reference] = "linux/s390x"
+        await server.event("node-connected")
+        (node,) = server.store.now(lambda repositories: repositories.nodes.all())
+        server.assign(node.id, build_assignment(build_service("etcd", ETCD.reference, port=2379)))
+        while True:
+            version = server.feed.get_version("events")
+            observation = server.dispatch.observations.get_for_node(node.id).get((Subject.TASK, "etcd"))
+            if observation and ("linux/s390x" in observation.message or observation.state is TaskState.HEALTHY):
+                break
+            await server.feed.wait_for_change("events", version)
+        assert await agent.runtime.containers() == ()

@@ -13,6 +13,7 @@ from cryptography import x509
 
 from fairlead.agent.v1 import images_pb2, session_pb2
 from fairlead.agent.v1.session_pb2_grpc import CertificateServiceStub
+from fairlead_controller.model.fleet_image import ImageDeletion, ImageInventory
 from fairlead_controller.model.node import Node
 from fairlead_controller.plan.catalog import REGISTRY_IMAGE
 from fairlead_controller.store.port import Repositories
@@ -21,6 +22,8 @@ from fairlead_testing.controller.fleet_server import FleetServer, run_fleet_serv
 from fairlead_testing.images.fake_fleet_images import FakeFleetImages, build_fleet_image
 from fairlead_testing.planner.terms import assert_mentions
 from fairlead_wire.errors import Refused
+from fairlead_wire.images.build_tags import add_build_tag
+from fairlead_wire.images.platforms import AMD64, ARM64
 from fairlead_wire.protocol.assignment import Assignment
 from fairlead_wire.protocol.facts import Facts
 from fairlead_wire.protocol.grpc_status import from_rpc_error
@@ -28,6 +31,7 @@ from fairlead_wire.security.channels import open_channel
 from fairlead_wire.security.identity import build_csr, generate_key, parse_principal
 
 CONTROLLER_REGISTRY, SEED_REGISTRY = "192.0.2.1:7072", "127.0.0.1:7073"
+SEED_IMAGE = add_build_tag(REGISTRY_IMAGE, [build_fleet_image(REGISTRY_IMAGE).image_id])
 Sources = images_pb2.ImageSources
 
 
@@ -105,7 +109,7 @@ async def test_first_node_of_a_zone_becomes_seed_and_is_announced() -> None:
         fleet.enroll("far", zone="b")
         await fleet.connect("n1", "n2", "n3", "far")
         seeding = (await fleet.wait_for_sources("n1", is_seeding_requested)).seeding
-        assert (seeding.image, seeding.address, seeding.port) == (REGISTRY_IMAGE, "127.0.0.1", 7073)
+        assert (seeding.image, seeding.address, seeding.port) == (SEED_IMAGE, "127.0.0.1", 7073)
         assert seeding.source == CONTROLLER_REGISTRY
         first = await fleet.sessions["n2"].image_sources()
         assert list(first.registries) == [CONTROLLER_REGISTRY]
@@ -113,7 +117,8 @@ async def test_first_node_of_a_zone_becomes_seed_and_is_announced() -> None:
         await fleet.send_seed_report("n1", SEED_REGISTRY)
         for name in ("n1", "n2", "n3"):
             assert [image.reference for image in (await fleet.wait_for_sources(name, includes_seed)).images] == [
-                REGISTRY_IMAGE
+                REGISTRY_IMAGE,
+                SEED_IMAGE,
             ]
         event = await fleet.server.event("seed-serves")
         assert_mentions(event.message, "n1 ... zone a ... 127.0.0.1:7073")
@@ -165,7 +170,7 @@ async def test_seed_certificate_is_signed_only_for_the_seed(name: str) -> None:
 async def test_no_seed_is_selected_without_a_registry_or_its_image() -> None:
     async with run_zone("n1", "n2", "n3") as fleet:
         assert fleet.server.fake_images is not None
-        await fleet.server.fake_images.delete(REGISTRY_IMAGE)
+        await fleet.server.fake_images.delete(ImageDeletion(REGISTRY_IMAGE))
         await fleet.connect("n1", "n2", "n3")
         assert not (await fleet.sessions["n1"].image_sources()).seeding.wanted
         fleet.server.fake_images.add_images(build_fleet_image(REGISTRY_IMAGE, program=10))
@@ -191,3 +196,28 @@ async def test_seed_certificate_is_never_issued_for_the_registry_address() -> No
         assert not (await fleet.sessions["n1"].image_sources()).seeding.wanted
         with pytest.raises(grpc.RpcError):
             await fleet.request_seed_certificate("n1")
+
+
+async def test_seed_needs_the_registry_image_of_its_own_platform() -> None:
+    async with run_zone("n1", "n2", "n3") as fleet:
+        fleet.agents["n1"].facts = replace(fleet.agents["n1"].facts, architecture="arm64")
+        await fleet.connect("n1", "n2", "n3")
+        assert (await fleet.wait_for_sources("n2", is_seeding_requested)).seeding.image == SEED_IMAGE
+        arm_image = build_fleet_image(REGISTRY_IMAGE, platform=ARM64)
+        assert fleet.server.fake_images is not None
+        fleet.server.fake_images.add_images(arm_image)
+        seeding = (await fleet.wait_for_sources("n1", is_seeding_requested)).seeding
+        assert seeding.image == add_build_tag(REGISTRY_IMAGE, [arm_image.image_id])
+
+
+async def test_seed_is_replaced_by_a_new_build_but_not_by_a_controller_upgrade() -> None:
+    async with run_zone("n1", "n2", "n3") as fleet:
+        images = fleet.server.fake_images
+        assert images is not None
+        images.inventory = ImageInventory({REGISTRY_IMAGE: {AMD64: build_fleet_image(REGISTRY_IMAGE)}})
+        await fleet.connect("n1", "n2", "n3")
+        assert (await fleet.wait_for_sources("n1", is_seeding_requested)).seeding.image == REGISTRY_IMAGE
+        rebuilt = build_fleet_image(REGISTRY_IMAGE, build="2")
+        images.add_images(rebuilt)
+        message = await fleet.wait_for_sources("n1", lambda message: message.seeding.image != REGISTRY_IMAGE)
+        assert message.seeding.image == add_build_tag(REGISTRY_IMAGE, [rebuilt.image_id])

@@ -5,23 +5,28 @@ from __future__ import annotations
 import subprocess
 from collections.abc import Callable
 from pathlib import Path
+from typing import Any
 
 import pytest
 
 from fairlead_controller.api.actions.join_command import (
+    PERMANENT_FAILURE_EXIT_CODE,
     AgentImageSource,
     build_join_command,
     explain_missing_agent_image,
     find_agent_image_source,
 )
 from fairlead_testing.images.fake_fleet_images import FakeFleetImages, build_fleet_image
+from fairlead_wire.images.platforms import AMD64, ARM64
 
 IMAGE = "fairlead/agent:0.1.0"
 FLEET_IMAGE = build_fleet_image(IMAGE, program=1)
+ARM_IMAGE = build_fleet_image(IMAGE, platform=ARM64)
 CA_PEM = b"-----BEGIN CERTIFICATE-----\nMIIB+/=\nAQAB\n-----END CERTIFICATE-----\n"
 DOCKER_SCRIPT = """#!/bin/sh
 echo "$*" >> {log}
 case "$1" in
+    info) echo {docker_root} ;;
     image) [ -n "{here}" ] && echo "{here}" ;;
     pull) cat {root}/etc/docker/certs.d/*/joining.crt > {root}/trusted; exit {pulled} ;;
 esac
@@ -29,39 +34,76 @@ esac
 Paste = Callable[..., list[str]]
 
 
+def run_in_shell(
+    root: Path, script: str, here: str = "", pulled: int = 0, machine: str = "x86_64", docker_root: str = "/srv/docker"
+) -> subprocess.CompletedProcess[str]:
+    """Run a script with a fake `docker` and `uname`, and with its paths below `root`.
+
+    `here` is the ID of the agent image that the server already has. `pulled` is the exit code of `docker pull`.
+    """
+    docker = DOCKER_SCRIPT.format(log=root / "log", here=here, root=root, pulled=pulled, docker_root=docker_root)
+    (root / "bin").mkdir(exist_ok=True)
+    for name, content in (("docker", docker), ("uname", f"#!/bin/sh\necho {machine}\n")):
+        (root / "bin" / name).write_text(content)
+        (root / "bin" / name).chmod(0o755)
+    for directory in ("/etc/docker", "/var/lib/fairlead/join", "/var/lib/fairlead &&"):
+        script = script.replace(directory, f"{root}{directory}")
+    env = {"PATH": f"{root / 'bin'}:/usr/bin:/bin"}
+    return subprocess.run(["sh", "-e"], input=script, text=True, capture_output=True, check=False, timeout=20, env=env)
+
+
+def list_changing_calls(root: Path) -> list[str]:
+    return [call for call in (root / "log").read_text().splitlines() if not call.startswith(("image inspect", "info"))]
+
+
 @pytest.fixture
 def paste(tmp_path: Path) -> Paste:
-    """A function that runs a join command and returns the `docker` calls that it made, except `image inspect`.
+    """A function that runs a join command and returns the `docker` calls that change something."""
 
-    `here` is the ID of the image that the server already has under that name. `pulled` is the exit code of `docker
-    pull`.
-    """
-
-    def run_command(command: str, here: str = "", pulled: int = 0) -> list[str]:
-        log, program = tmp_path / "log", tmp_path / "bin" / "docker"
-        program.parent.mkdir(exist_ok=True)
-        program.write_text(DOCKER_SCRIPT.format(log=log, here=here, root=tmp_path, pulled=pulled))
-        program.chmod(0o755)
-        for directory in ("/etc/docker", "/var/lib/fairlead/join", "/var/lib/fairlead "):
-            command = command.replace(directory, f"{tmp_path}{directory}")
-        path = f"{program.parent}:/usr/bin:/bin"
-        subprocess.run(["sh", "-e"], input=command, text=True, check=False, timeout=20, env={"PATH": path})
-        return [call for call in log.read_text().splitlines() if not call.startswith("image inspect")]
+    def run_command(command: str, **server: Any) -> list[str]:
+        run_in_shell(tmp_path, command, **server)
+        return list_changing_calls(tmp_path)
 
     return run_command
 
 
 def build_source(registry: str = "192.0.2.10:7072") -> AgentImageSource:
-    return AgentImageSource(registry, CA_PEM, FLEET_IMAGE)
+    return AgentImageSource(registry, CA_PEM, {AMD64: FLEET_IMAGE})
 
 
-def test_command_without_source_uses_local_image() -> None:
-    assert build_join_command("FLT1-abc-def", "controller.example:7070", IMAGE) == (
-        "(umask 077; mkdir -p /var/lib/fairlead && echo 'FLT1-abc-def' > /var/lib/fairlead/join) && "
-        "docker run -d --name fairlead-agent --pull never --restart always --privileged --network host --pid host "
+def test_command_without_source_uses_local_image(paste: Paste) -> None:
+    assert paste(build_join_command("FLT1-abc-def", "controller.example:7070", IMAGE), machine="aarch64") == [
+        "run -d --name fairlead-agent --pull never --restart always --privileged --network host --pid host "
         "--uts host --label fairlead.agent=true -v /var/run/docker.sock:/var/run/docker.sock -v /:/host:rslave "
         "-v /var/lib/fairlead:/var/lib/fairlead fairlead/agent:0.1.0 run --controller controller.example:7070"
-    )
+    ]
+
+
+@pytest.mark.parametrize(("machine", "digest"), [("x86_64", FLEET_IMAGE.digest), ("aarch64", ARM_IMAGE.digest)])
+def test_server_pulls_the_agent_for_its_own_platform(paste: Paste, machine: str, digest: str) -> None:
+    source = AgentImageSource("192.0.2.10:7072", CA_PEM, {AMD64: FLEET_IMAGE, ARM64: ARM_IMAGE})
+    calls = paste(build_join_command("SECRET", "host:7070", IMAGE, source), machine=machine)
+    assert calls[0] == f"pull 192.0.2.10:7072/docker.io/fairlead/agent@{digest}"
+
+
+@pytest.mark.parametrize(
+    ("source", "server", "expected"),
+    [
+        (build_source(), {"machine": "aarch64"}, "fairlead bundle create --platform linux/arm64"),
+        (build_source(), {"machine": "armv7l"}, "armv7l"),
+        (build_source(), {"docker_root": "/var/snap/docker/common/var-lib-docker"}, "snap"),
+        (None, {"docker_root": "/var/snap/docker/common/var-lib-docker"}, "snap"),
+    ],
+)
+def test_unsuitable_server_fails_permanently_before_any_change(
+    tmp_path: Path, source: AgentImageSource | None, server: dict[str, Any], expected: str
+) -> None:
+    command = build_join_command("SECRET", "host:7070", IMAGE, source)
+    result = run_in_shell(tmp_path, f"{command}\necho $?", **server)
+    assert result.stdout == f"{PERMANENT_FAILURE_EXIT_CODE}\n", "the user's shell keeps running"
+    assert expected in result.stderr
+    assert list_changing_calls(tmp_path) == []
+    assert sorted(path.name for path in tmp_path.iterdir()) == ["bin", "log"]
 
 
 @pytest.mark.parametrize("registry", ["192.0.2.10:7072", "controller.example:7072", "[2001:db8::1]:7072"])

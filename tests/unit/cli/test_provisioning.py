@@ -23,7 +23,7 @@ JOIN_COMMAND = build_join_command(
     AgentImageSource(
         "192.0.2.10:7072",
         b"-----BEGIN CERTIFICATE-----\nMIIB\n-----END CERTIFICATE-----\n",
-        FleetImage("fairlead/agent:0.1.0", f"sha256:{'c' * 64}", f"sha256:{'d' * 64}", {}, 0.0),
+        {"linux/amd64": FleetImage("fairlead/agent:0.1.0", f"sha256:{'c' * 64}", f"sha256:{'d' * 64}", {}, 0.0)},
     ),
 )
 ALL_PREREQUISITES = ("docker", "engine", "network")

@@ -10,6 +10,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from fairlead_controller.images.image_config import ImageConfig
 from fairlead_controller.images.manifests import (
     DOCKER_MANIFEST_TYPE,
     INDEX_TYPES,
@@ -32,7 +33,7 @@ JSON = st.recursive(
 @pytest.mark.parametrize("kind", [OCI_MANIFEST_TYPE, DOCKER_MANIFEST_TYPE])
 def test_image_is_built_from_its_manifest(kind: str) -> None:
     source = build_small_image(b"one", b"two", kind=kind)
-    image = build_fleet_image("registry.k8s.io/etcd:1", parse_manifest(source.manifest), 7.0)
+    image = build_fleet_image("registry.k8s.io/etcd:1", parse_manifest(source.manifest), 7.0, ImageConfig())
     config, *layers = source.blobs
     assert (image.digest, image.image_id, [*image.blobs]) == (source.digest, config, [config, *layers])
     assert (image.size, image.put_at) == (source.size, 7.0)
@@ -44,7 +45,7 @@ def test_repeated_layer_counts_once() -> None:
     document["layers"] *= 2
     parsed = parse_manifest(json.dumps(document).encode())
     assert len(parsed.layers) == 2
-    assert build_fleet_image("a", parsed, 0.0).size == source.size
+    assert build_fleet_image("a", parsed, 0.0, ImageConfig()).size == source.size
 
 
 def test_oci_manifest_needs_no_media_type() -> None:

@@ -4,43 +4,26 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import AsyncIterator
-from dataclasses import dataclass, field
 from pathlib import Path
 
 import pytest
 
-from fairlead_controller.images.fleet_images import BLOB_GRACE_SECONDS, StoredImages
+from fairlead_controller.images.fleet_images import BLOB_GRACE_SECONDS
 from fairlead_controller.images.layout import StorageLayout
-from fairlead_testing.images.fleet_images import build_small_image, compute_digest, iter_chunks, upload_image
+from fairlead_controller.model.fleet_image import ImageDeletion
+from fairlead_testing.images.fleet_images import (
+    StoreHarness,
+    build_small_image,
+    compute_digest,
+    iter_chunks,
+    upload_image,
+)
 from fairlead_testing.small_disk import mount_small_disk
 from fairlead_wire.errors import FairleadError, Invalid, Missing, Refused
 from fairlead_wire.images.names import parse_image_name
+from fairlead_wire.images.platforms import AMD64
 
 ETCD, SHOP = "registry.k8s.io/etcd:1", "docker.io/library/shop:1"
-
-
-@dataclass
-class StoreHarness:
-    """An image store in a directory, with a fake clock."""
-
-    directory: Path
-    now: float = 1_000_000_000.0
-    reserve: int = 0
-    images: StoredImages = field(init=False)
-
-    def __post_init__(self) -> None:
-        self.images = StoredImages(self.directory, lambda: self.now, self.reserve)
-
-    async def reopen(self) -> StoredImages:
-        """Close and reopen the store, as a restarted controller does."""
-        await self.images.close()
-        self.__post_init__()
-        await self.images.open()
-        return self.images
-
-    def list_files(self) -> list[str]:
-        """Return the paths of all blobs, links and partial uploads."""
-        return sorted(str(path.relative_to(self.directory)) for path in self.directory.rglob("*") if path.is_file())
 
 
 @pytest.fixture
@@ -64,7 +47,7 @@ async def test_stored_images_survive_restart(bench: StoreHarness) -> None:
     await upload_image(bench.images, "registry.k8s.io/etcd:1", first)
     await upload_image(bench.images, "shop", second)
     before = dict(bench.images.all())
-    assert {name: image.digest for name, image in before.items()} == {
+    assert {name: image[AMD64].digest for name, image in before.items()} == {
         ETCD: first.digest,
         "docker.io/library/shop:latest": second.digest,
     }
@@ -83,7 +66,7 @@ async def test_listeners_are_notified_only_of_real_changes(bench: StoreHarness) 
     await upload_image(bench.images, SHOP, build_small_image(b"one"))
     bench.images.set_registry_endpoint("192.0.2.10:7072")
     bench.images.set_registry_endpoint("192.0.2.10:7072")
-    await bench.images.delete("shop:1")
+    await bench.images.delete(ImageDeletion("shop:1"))
     assert notifications == [("", [SHOP]), ("192.0.2.10:7072", [SHOP]), ("192.0.2.10:7072", [])]
 
 
@@ -155,7 +138,7 @@ async def test_a_bad_name_is_refused_before_anything_is_written(bench: StoreHarn
     with pytest.raises(Invalid):
         await bench.images.put(reference, build_small_image(b"one").manifest)
     with pytest.raises(Invalid):
-        await bench.images.delete(reference)
+        await bench.images.delete(ImageDeletion(reference))
     assert bench.list_files() == []
 
 
@@ -165,10 +148,12 @@ async def test_deleting_last_name_removes_only_unshared_blobs(bench: StoreHarnes
     await upload_image(bench.images, SHOP, second)
     bench.now += BLOB_GRACE_SECONDS + 1
     unshared = {digest: content for digest, content in first.blobs.items() if digest not in second.blobs}
-    assert await bench.images.delete(ETCD) == sum(map(len, unshared.values())) + len(first.manifest)
+    assert (await bench.images.delete(ImageDeletion(ETCD))).freed_bytes == sum(map(len, unshared.values())) + len(
+        first.manifest
+    )
     assert set(bench.images.find_missing_blobs([*first.blobs, *second.blobs])) == set(unshared)
     bench.now += BLOB_GRACE_SECONDS + 1
-    assert await bench.images.delete(SHOP) > 0
+    assert (await bench.images.delete(ImageDeletion(SHOP))).freed_bytes > 0
     assert bench.list_files() == []
     assert list(StorageLayout(bench.directory).repositories_dir.iterdir()) == []
 
@@ -179,18 +164,18 @@ async def test_blobs_checked_by_upload_are_kept_for_an_hour(bench: StoreHarness)
     bench.now += BLOB_GRACE_SECONDS + 1
     # An upload checks for these blobs and then skips them.
     assert bench.images.find_missing_blobs(image.blobs) == ()
-    await bench.images.delete(SHOP)
+    await bench.images.delete(ImageDeletion(SHOP))
     bench.now += BLOB_GRACE_SECONDS - 1
     assert await bench.images.collect_garbage() == 0
     await bench.images.put(SHOP, image.manifest)
-    await bench.images.delete(SHOP)
+    await bench.images.delete(ImageDeletion(SHOP))
     bench.now += BLOB_GRACE_SECONDS * 2
     assert await bench.images.collect_garbage() == image.size + len(image.manifest)
 
 
 async def test_deleting_unknown_name_fails(bench: StoreHarness) -> None:
     with pytest.raises(Missing, match=r"docker\.io/library/shop:1"):
-        await bench.images.delete("shop:1")
+        await bench.images.delete(ImageDeletion("shop:1"))
 
 
 async def test_retagged_image_is_removed_by_sweep(bench: StoreHarness) -> None:
@@ -203,16 +188,16 @@ async def test_retagged_image_is_removed_by_sweep(bench: StoreHarness) -> None:
     assert await bench.images.collect_garbage() == old.size + len(old.manifest)
     assert not layout.get_revision_link(name.repository, old.digest).exists()
     assert [path.name for path in layout.get_index_dir(name).iterdir()] == [new.digest.removeprefix("sha256:")]
-    assert (await bench.reopen()).all()[SHOP].digest == new.digest
+    assert (await bench.reopen()).all()[SHOP][AMD64].digest == new.digest
 
 
 async def test_nested_repository_survives_deletion_of_parent(bench: StoreHarness) -> None:
     image = build_small_image(b"one")
     await upload_image(bench.images, "example.com/shop:1", image)
     await upload_image(bench.images, "example.com/shop/till:1", image)
-    await bench.images.delete("example.com/shop:1")
+    await bench.images.delete(ImageDeletion("example.com/shop:1"))
     assert list((await bench.reopen()).all()) == ["example.com/shop/till:1"]
-    await bench.images.delete("example.com/shop/till:1")
+    await bench.images.delete(ImageDeletion("example.com/shop/till:1"))
     assert list(StorageLayout(bench.directory).repositories_dir.iterdir()) == []
 
 
@@ -294,15 +279,17 @@ async def test_disk_space_is_reserved_for_database(tmp_path: Path) -> None:
 async def test_concurrent_uploads_and_deletions_do_not_conflict(bench: StoreHarness) -> None:
     images = {f"example.com/shop:{number}": build_small_image(b"both", b"%d" % number) for number in range(8)}
     await asyncio.gather(*(upload_image(bench.images, name, image) for name, image in images.items()))
-    assert {name: image.digest for name, image in bench.images.all().items()} == {
+    assert {name: image[AMD64].digest for name, image in bench.images.all().items()} == {
         name: image.digest for name, image in images.items()
     }
     bench.now += BLOB_GRACE_SECONDS + 1
-    await asyncio.gather(*(bench.images.delete(name) for name in images), bench.images.collect_garbage())
+    await asyncio.gather(*(bench.images.delete(ImageDeletion(name)) for name in images), bench.images.collect_garbage())
     assert bench.list_files() == []
 
 
 async def test_only_one_of_two_concurrent_deletions_succeeds(bench: StoreHarness) -> None:
     await upload_image(bench.images, SHOP, build_small_image(b"one"))
-    results = await asyncio.gather(bench.images.delete(SHOP), bench.images.delete(SHOP), return_exceptions=True)
+    results = await asyncio.gather(
+        bench.images.delete(ImageDeletion(SHOP)), bench.images.delete(ImageDeletion(SHOP)), return_exceptions=True
+    )
     assert sum(isinstance(result, FairleadError) for result in results) == 1

@@ -19,7 +19,7 @@ from fairlead_cli.render.console import print_out
 from fairlead_cli.render.rich_console import EscapingConsole
 
 app = create_group_app("images", "Build images and manage the fleet's registry.")
-app.command("ls", epilog=format_examples("fairlead images ls", "fairlead images ls -o json"))(registry.ls)
+app.command("ls", epilog=format_examples("fairlead images ls", "fairlead images ls --all -o json"))(registry.ls)
 app.command(
     "push",
     epilog=format_examples(
@@ -28,7 +28,12 @@ app.command(
     ),
 )(registry.push)
 app.command(
-    "rm", epilog=format_examples("fairlead images rm shop:1.0", "fairlead images rm shop:1.0 shop:1.1 -o json")
+    "rm",
+    epilog=format_examples(
+        "fairlead images rm shop:1.0",
+        "fairlead images rm shop:1.0 --platform linux/arm64",
+        "fairlead images rm shop:1.0 shop:1.1 -o json",
+    ),
 )(registry.rm)
 
 ImageNames = Annotated[

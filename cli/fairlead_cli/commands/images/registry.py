@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import time
+from collections.abc import Sequence
 from pathlib import Path
 from typing import Annotated
 
@@ -32,7 +33,10 @@ from fairlead_cli.render.rich_console import EscapingConsole
 from fairlead_cli.render.tables import format_table
 from fairlead_wire.display.formatting import format_size, format_time_ago
 from fairlead_wire.errors import Missing
+from fairlead_wire.images.build_tags import strip_build_tag
 from fairlead_wire.images.names import parse_image_name
+from fairlead_wire.images.platforms import normalize_platform
+from fairlead_wire.reasons import Reason
 
 # Deleting is limited by disk speed, and waits for any running garbage collection.
 DELETE_TIMEOUT_SECONDS = 120.0
@@ -50,10 +54,19 @@ EngineOption = Annotated[
 ]
 
 
-def ls(context: typer.Context, output: ListOutputOption = ListFormat.TABLE) -> None:
-    """List the images in the fleet's registry."""
-    listing = run_with_client(context, list_fleet_images)
-    names = (image.reference for image in listing.images)
+def ls(
+    context: typer.Context,
+    show_builds: Annotated[
+        bool, typer.Option("--all", "-a", help="Also list build tags, including those of superseded builds.")
+    ] = False,
+    output: ListOutputOption = ListFormat.TABLE,
+) -> None:
+    """List the images in the fleet's registry.
+
+    An image has one row for each platform.
+    """
+    listing = run_with_client(context, lambda client: list_fleet_images(client, show_builds))
+    names = dict.fromkeys(image.reference for image in listing.images)
     print_list(output, to_plain(listing), names, lambda _: format_images_table(listing, time.time()))
     if output in (ListFormat.TABLE, ListFormat.WIDE):
         print_err(
@@ -76,6 +89,9 @@ def push(
 
     Prints the image reference to use in pod specs. Layers that the registry already has are skipped. To resume an
     interrupted push, run the command again.
+
+    The image replaces only the image of the same platform. For nodes of several platforms, push each platform's image
+    under the same name.
     """
     reference = str(parse_image_name(target or name))
     docker = EngineImages(engine)
@@ -85,9 +101,12 @@ def push(
             f"Image {name} not found in the Docker Engine at {docker.host}.",
             "Build or pull the image first. Run `docker image ls` to list local images.",
         )
-    existing = {image.reference: image for image in run_with_client(context, list_fleet_images).images}.get(reference)
-    if existing is not None and image_id in (existing.image_id, existing.digest):
-        result = run_with_client(context, lambda client: _build_unchanged_result(client, reference))
+    listing = run_with_client(context, list_fleet_images)
+    existing = [
+        image for image in listing.images if image.reference == reference and image_id in (image.image_id, image.digest)
+    ]
+    if existing:
+        result = UploadResult((existing[0],), frozenset(), 0, 0, listing.registry)
     else:
         result = _push_image(context, docker, name, reference)
     [image] = result.images
@@ -101,43 +120,59 @@ def push(
 def rm(
     context: typer.Context,
     names: Annotated[list[str], typer.Argument(metavar="IMAGE...", help="Image names, from `fairlead images ls`.")],
+    platform: Annotated[
+        str,
+        typer.Option(
+            "--platform", metavar="PLATFORM", help="Platform to delete, such as linux/arm64. Default: all platforms."
+        ),
+    ] = "",
+    force: Annotated[
+        bool, typer.Option("--force", help="Also delete the builds that clusters need to add nodes or to roll back.")
+    ] = False,
     output: OutputOption = OutputFormat.TABLE,
 ) -> None:
     """Delete images from the fleet's registry.
 
-    Copies on nodes are not deleted. Layers that no other image uses are deleted to free disk space. If a layer was
-    uploaded in the last hour, its space is freed later.
+    Builds that a cluster needs are kept unless you add --force. Copies on nodes are not deleted. Layers that no other
+    image uses are deleted to free disk space. If a layer was uploaded in the last hour, its space is freed later.
     """
-    freed: dict[str, int] = {}
+    references, platform = [str(parse_image_name(name)) for name in names], normalize_platform(platform)
+    results: list[dict[str, object]] = []
 
     async def delete_images(client: Client) -> None:
-        for name in names:
-            request = images_pb2.DeleteFleetImageRequest(reference=name)
+        if platform:
+            await _require_platform(client, references, platform)
+        for reference in references:
+            request = images_pb2.DeleteFleetImageRequest(reference=reference, platform=platform, force=force)
             response = await client.call(client.images.DeleteFleetImage, request, DELETE_TIMEOUT_SECONDS)
-            freed[str(parse_image_name(name))] = response.freed_bytes
+            kept_builds = list(response.kept_builds)
+            results.append({"reference": reference, "freed_bytes": response.freed_bytes, "kept_builds": kept_builds})
             if output is OutputFormat.TABLE:
-                print_out(
-                    f"Deleted {parse_image_name(name)} ({format_size(response.freed_bytes) or 'no space'} freed so "
-                    "far)."
-                )
+                print_out(_format_deletion(reference, platform, response))
 
     run_with_client(context, delete_images)
     if output is not OutputFormat.TABLE:
-        print_out(format_document(output, [{"reference": name, "freed_bytes": count} for name, count in freed.items()]))
+        print_out(format_document(output, results))
 
 
 def format_images_table(listing: images_pb2.ListFleetImagesResponse, now: float) -> str:
     """Format the table of images in the fleet's registry."""
     rows = [
-        (image.reference, image.digest[7:19], format_size(image.size_bytes), format_time_ago(image.create_time, now))
+        (
+            f"{image.reference} (superseded)" if image.superseded else image.reference,
+            image.platform,
+            image.digest[7:19],
+            format_size(image.size_bytes),
+            format_time_ago(image.create_time, now),
+        )
         for image in listing.images
     ]
-    return format_table(("IMAGE", "DIGEST", "SIZE", "PUSHED"), rows)
+    return format_table(("IMAGE", "PLATFORM", "DIGEST", "SIZE", "PUSHED"), rows)
 
 
 def format_registry_summary(listing: images_pb2.ListFleetImagesResponse) -> str:
     """Format the number of images in the fleet's registry and their size on disk."""
-    count = len(listing.images)
+    count = len({(strip_build_tag(image.reference), image.digest) for image in listing.images})
     return (
         f"{count} image{'' if count == 1 else 's'}, using {format_size(listing.size_bytes) or 'no space'} on the "
         "controller's disk."
@@ -167,7 +202,7 @@ def format_upload_result(result: UploadResult) -> str:
 
 def upload_result_to_plain(result: UploadResult) -> dict[str, object]:
     """Convert the result of an upload to a dict for JSON or YAML output."""
-    images = [{**to_plain(image), "new": image.reference in result.changed} for image in result.images]
+    images = [{**to_plain(image), "new": (image.reference, image.digest) in result.changed} for image in result.images]
     return {"registry": result.registry, "images": images, "sent_blobs": result.blobs, "sent_bytes": result.size}
 
 
@@ -195,8 +230,23 @@ def _export_image(docker: EngineImages, name: str, scratch: Path) -> archive.Ima
     return image
 
 
-async def _build_unchanged_result(client: Client, reference: str) -> UploadResult:
-    """Return the upload result for an image that the registry already has."""
-    listing = await list_fleet_images(client)
-    images = tuple(image for image in listing.images if image.reference == reference)
-    return UploadResult(images, frozenset(), 0, 0, listing.registry)
+async def _require_platform(client: Client, references: Sequence[str], platform: str) -> None:
+    """Raise `Missing` unless each image exists for the platform. An older controller would ignore the platform."""
+    listing = await list_fleet_images(client, show_builds=True)
+    stored = {image.reference for image in listing.images if image.platform == platform}
+    for reference in references:
+        if reference not in stored:
+            raise Missing(
+                f"Image {reference} for {platform} not found in the fleet's registry.",
+                "Run `fairlead images ls --all` to list images and their platforms.",
+                reason=Reason.IMAGE_NOT_FOUND,
+            )
+
+
+def _format_deletion(reference: str, platform: str, response: images_pb2.DeleteFleetImageResponse) -> str:
+    """Format the result of deleting one image, with a line for each build that was kept."""
+    subject = f"{reference} for {platform}" if platform else reference
+    notes = (
+        f"Kept {build}, because a cluster needs it to add nodes or to roll back." for build in response.kept_builds
+    )
+    return "\n".join((f"Deleted {subject} ({format_size(response.freed_bytes) or 'no space'} freed so far).", *notes))

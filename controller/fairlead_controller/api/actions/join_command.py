@@ -8,13 +8,23 @@ from __future__ import annotations
 import shlex
 from dataclasses import dataclass
 
-from fairlead_controller.model.fleet_image import FleetImage
+from fairlead_controller.model.fleet_image import PlatformImages
 from fairlead_controller.ports import FleetImages
-from fairlead_wire.images.references import get_repository, normalize_reference
+from fairlead_wire.images.platforms import KERNEL_ARCHITECTURES, SUPPORTED_PLATFORMS, get_architecture
+from fairlead_wire.images.references import get_repository
 
 DOCKER_CERTS_DIR = "/etc/docker/certs.d"
 """Docker reads trusted CAs from here on every pull. See docs.docker.com/engine/security/certificates."""
 LOAD_IMAGE_COMMAND = "`fairlead bundle load FILE agent --to ssh://root@SERVER`"
+PERMANENT_FAILURE_EXIT_CODE = 78
+"""EX_CONFIG from sysexits.h. Running the same command again cannot succeed, so deploy/systemd/join.sh stops."""
+_DEFINE_FAIL = f'fail() {{ echo "Cannot join: $1." >&2; exit {PERMANENT_FAILURE_EXIT_CODE}; }}'
+_CHECK_SNAP = (
+    "case $(docker info --format '{{.DockerRootDir}}') in /var/snap/*) "
+    'fail \'the Docker snap is not supported. Run "snap remove docker", then install the docker.io or docker-ce '
+    "package' ;; esac"
+)
+"""The snap does not read /etc/docker/certs.d, and it cannot mount the host's directories."""
 
 
 @dataclass(frozen=True)
@@ -26,19 +36,24 @@ class AgentImageSource:
 
     registry: str
     ca_certificate: bytes
-    image: FleetImage
+    images: PlatformImages
+
+    @property
+    def repository(self) -> str:
+        """The name of the agent's image in the fleet's registry, without a tag or digest."""
+        return f"{self.registry}/{get_repository(next(iter(self.images.values())).reference)}"
 
     @property
     def pull_reference(self) -> str:
-        """The image reference to pull. It uses the digest, so that no other image can be substituted."""
-        return f"{self.registry}/{get_repository(self.image.reference)}@{self.image.digest}"
+        """The reference by digest of the image for the first platform in alphabetical order."""
+        return f"{self.repository}@{self.images[min(self.images)].digest}"
 
 
 def find_agent_image_source(images: FleetImages, reference: str, ca_certificate: bytes) -> AgentImageSource | None:
     """Return where a joining server can pull the agent's image, or None if the fleet cannot serve it."""
-    image = images.all().get(normalize_reference(reference))
+    by_platform = images.get_platform_images(reference)
     is_served = images.registry and images.allows_anonymous_pulls
-    return AgentImageSource(images.registry, ca_certificate, image) if image is not None and is_served else None
+    return AgentImageSource(images.registry, ca_certificate, by_platform) if by_platform and is_served else None
 
 
 def explain_missing_agent_image(images: FleetImages, reference: str) -> str:
@@ -67,6 +82,8 @@ def build_join_command(token: str, endpoint: str, image: str, source: AgentImage
 
     Docker never pulls the agent from a public registry, where anyone could own its name. Without a `source`, the image
     must already be on the server.
+
+    The checks run before anything is changed. A subshell keeps a failure from closing the user's shell.
     """
     save_token = f"(umask 077; mkdir -p /var/lib/fairlead && echo '{token}' > /var/lib/fairlead/join)"
     options = (
@@ -75,17 +92,38 @@ def build_join_command(token: str, endpoint: str, image: str, source: AgentImage
         "-v /var/lib/fairlead:/var/lib/fairlead"
     )
     run_agent = f"docker run -d {options} {image} run --controller {endpoint}"
-    return " && ".join([save_token, *([_build_pull_command(source, image)] if source else []), run_agent])
+    steps = (
+        (_build_image_selection(source), save_token, _build_pull_command(source, image)) if source else (save_token,)
+    )
+    return f"({_DEFINE_FAIL}; {_CHECK_SNAP}; {' && '.join(steps)}) && {run_agent}"
+
+
+def _build_image_selection(source: AgentImageSource) -> str:
+    """Build the shell command that sets $m and $i to the manifest digest and ID of the server's agent image."""
+    branches = []
+    for platform in sorted({*SUPPORTED_PLATFORMS, *source.images}):
+        machine = KERNEL_ARCHITECTURES.get(platform, get_architecture(platform))
+        if (image := source.images.get(platform)) is None:
+            branches.append(
+                f"{machine}) fail 'the fleet has no agent image for {platform}. Import a bundle from \"fairlead bundle "
+                f"create --platform {platform}\", then create a new token' ;;"
+            )
+        elif platform.startswith("linux/"):
+            branches.append(f"{machine}) m={image.digest} i={image.image_id} ;;")
+    unsupported = f'*) fail "Fairlead supports {" and ".join(KERNEL_ARCHITECTURES.values())}, not $(uname -m)" ;;'
+    return f"case $(uname -m) in {' '.join(branches)} {unsupported} esac"
 
 
 def _build_pull_command(source: AgentImageSource, image: str) -> str:
     """Build the shell command that pulls and tags the agent's image, unless the server already has the same image.
 
+    The pull is by digest, so that no other image can be substituted.
+
     Docker's image ID is the digest of the configuration or of the manifest, depending on its image store. The CA is
     trusted only for this pull, through a separate file, because other files in that directory belong to an agent or to
     users.
     """
-    name = shlex.quote(source.pull_reference)
+    name = f"{shlex.quote(source.repository)}@$m"
     steps = (
         f"d={shlex.quote(f'{DOCKER_CERTS_DIR}/{source.registry}')}",
         'mkdir -p "$d"',
@@ -96,6 +134,4 @@ def _build_pull_command(source: AgentImageSource, image: str) -> str:
         f"docker rmi {name}",
     )
     local_image_id = f'"$(docker image inspect --format "{{{{.Id}}}}" {image} 2>/dev/null)"'
-    return (
-        f"case {local_image_id} in {source.image.image_id}|{source.image.digest}) ;; *) ({' && '.join(steps)}) ;; esac"
-    )
+    return f"case {local_image_id} in $i|$m) ;; *) ({' && '.join(steps)}) ;; esac"

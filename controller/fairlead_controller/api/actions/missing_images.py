@@ -119,7 +119,8 @@ class NodeImageService(images_pb2_grpc.ImageServiceServicer):
                 "Timed out waiting for the node's agent to respond.", "Run `fairlead node ls` to check the node."
             ) from None
         images = self._deps.images
-        missing_images = list_missing_images(requirement.references, frozenset(result.images.references), images.all())
+        available = images.inventory.select_platform(requirement.node.platform)
+        missing_images = list_missing_images(requirement.references, frozenset(result.images.references), available)
         # Without a registry the fleet cannot serve an image, even if its size is known.
         return (
             missing_images
@@ -226,6 +227,7 @@ def _build_missing_image_message(node: Node, missing_image: MissingImage) -> ima
         reference=missing_image.reference,
         size_bytes=missing_image.size,
         in_fleet=missing_image.in_fleet,
+        platform=node.platform,
     )
 
 

@@ -2,17 +2,24 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import replace
 
 from fairlead.api.v1 import nodes_pb2
-from fairlead_controller.api.actions.preflight import PreflightTarget, build_node_check_message, run_preflight
+from fairlead_controller.api.actions.image_checks import check_node_images
+from fairlead_controller.api.actions.preflight import (
+    PreflightResult,
+    PreflightTarget,
+    build_node_check_message,
+    run_preflight,
+)
 from fairlead_controller.api.dependencies import ApiDependencies
 from fairlead_controller.api.resource_names import NODES, build_not_found_error, parse_resource_name
 from fairlead_controller.model.cluster_state import Cluster
 from fairlead_controller.model.node import Fleet, Node, NodeRole
 from fairlead_controller.plan.catalog import KUBELET
 from fairlead_controller.plan.desired.components.kubelet_legacy import is_legacy_task
+from fairlead_controller.plan.validation.preflight.checks import sort_errors_first
 from fairlead_controller.store.port import Repositories
 from fairlead_wire.errors import Invalid, Problem
 
@@ -28,12 +35,23 @@ async def check_nodes(deps: ApiDependencies, request: nodes_pb2.CheckNodesReques
     names = [parse_resource_name(NODES, name, "names") for name in request.names]
     fleet, clusters = await deps.store.read(_read_fleet)
     nodes, members = _select_nodes(fleet, names), _group_nodes_by_cluster(fleet)
-    old_kubelets = await deps.store.read(lambda repositories: _find_old_kubelets(repositories, nodes))
+    assignments = await deps.store.read(
+        lambda repositories: {node.id: repositories.assignments.get(node.id) for node in nodes}
+    )
     targets = [
-        replace(_build_target(node, role, fleet, clusters, members), kubelet_sees_image=node.id in old_kubelets)
+        replace(
+            _build_target(node, role, fleet, clusters, members),
+            kubelet_sees_image=is_legacy_task(assignments[node.id].find_task(KUBELET)),
+        )
         for node in nodes
     ]
-    results = await run_preflight(deps, targets, fleet)
+
+    def add_image_findings(result: PreflightResult) -> PreflightResult:
+        target, assignment = result.target, assignments[result.target.node.id]
+        findings = check_node_images(target.node, target.role, target.cluster, assignment, deps.images.inventory)
+        return replace(result, findings=sort_errors_first((*findings, *result.findings)))
+
+    results = map(add_image_findings, await run_preflight(deps, targets, fleet))
     return nodes_pb2.CheckNodesResponse(checks=[build_node_check_message(result) for result in results])
 
 
@@ -41,12 +59,6 @@ def _read_fleet(repositories: Repositories) -> tuple[Fleet, Mapping[str, Cluster
     """Return the fleet without its revoked nodes, and all clusters by name."""
     nodes = tuple(node for node in repositories.nodes.all() if not node.revoked)
     return Fleet(nodes, repositories.claims.all()), {cluster.name: cluster for cluster in repositories.clusters.all()}
-
-
-def _find_old_kubelets(repositories: Repositories, nodes: Iterable[Node]) -> frozenset[str]:
-    """Return the IDs of the nodes whose legacy kubelet looks for host paths of pods in its own image."""
-    kubelet_tasks = ((node.id, repositories.assignments.get(node.id).find_task(KUBELET)) for node in nodes)
-    return frozenset(node_id for node_id, task in kubelet_tasks if is_legacy_task(task))
 
 
 def _group_nodes_by_cluster(fleet: Fleet) -> Mapping[str, tuple[tuple[Node, NodeRole], ...]]:

@@ -7,6 +7,7 @@ from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, replace
 
 from fairlead.api.v1 import nodes_pb2
+from fairlead_controller.api.actions.image_checks import check_planned_images
 from fairlead_controller.api.actions.planning import Plan
 from fairlead_controller.api.dependencies import ApiDependencies
 from fairlead_controller.api.resource_names import NODES, format_resource_name
@@ -116,7 +117,7 @@ async def run_plan_preflight(deps: ApiDependencies, plan: Plan) -> tuple[Finding
     """Run the preflight checks that a plan needs and return the findings, errors first.
 
     Joining nodes get all checks. Existing members are checked only for data that would be lost with the kubelet's
-    container, and for the requirements of new add-ons and addresses.
+    container, and for the requirements of new images, add-ons and addresses.
     """
     fleet, cluster = plan.state.fleet, plan.state.cluster
     claimed_ids = {claim.node_id for claim in fleet.claims}
@@ -140,11 +141,12 @@ async def run_plan_preflight(deps: ApiDependencies, plan: Plan) -> tuple[Finding
     connected = deps.sessions.get_connected_ids()
     prober = next((item for item in targets if item.is_control_plane and item.node.id in connected), None)
     targets = [replace(item, addresses=plan.new_addresses) if item is prober else item for item in targets]
-    return sort_errors_first(
+    host_findings = [
         finding
         for item in await run_preflight(deps, targets, fleet)
         for finding in select_findings(item.findings, _choose_checks(plan, item.target))
-    )
+    ]
+    return sort_errors_first((*check_planned_images(plan.state, deps.images.inventory), *host_findings))
 
 
 def _choose_checks(plan: Plan, target: PreflightTarget) -> tuple[str, ...]:

@@ -11,9 +11,10 @@ from fairlead_controller.api import mutations
 from fairlead_controller.api.actions.missing_images import NodeImageService
 from fairlead_controller.api.resource_names import NODES, format_resource_name
 from fairlead_controller.api.views.messages import to_timestamp
-from fairlead_controller.model.fleet_image import FleetImage
+from fairlead_controller.model.fleet_image import FleetImage, ImageDeletion
 from fairlead_wire.errors import Invalid, Unreachable
 from fairlead_wire.images.names import parse_image_name
+from fairlead_wire.images.platforms import normalize_platform
 
 MAX_CHUNK_BYTES = 256 * 1024
 # The limit for one request. A release has about a hundred blobs.
@@ -31,9 +32,19 @@ class ImageService(NodeImageService):
     ) -> images_pb2.ListFleetImagesResponse:
         """Return the images in the fleet's registry, and the seed node of each zone."""
         images = self._deps.images
-        image_messages = [_build_image_message(images.all()[reference]) for reference in sorted(images.all())]
+        inventory = images.inventory
+        listed = {**inventory.tags, **(inventory.builds if request.show_builds else {})}
+        image_messages = [
+            _build_image_message(image, name in inventory.builds and name not in inventory.current_builds)
+            for name in sorted(listed)
+            for _, image in sorted(listed[name].items())
+        ]
         return images_pb2.ListFleetImagesResponse(
-            images=image_messages, registry=images.registry, size_bytes=images.size, seeds=await self._list_zone_seeds()
+            images=image_messages,
+            registry=images.registry,
+            size_bytes=images.size,
+            seeds=await self._list_zone_seeds(),
+            stores_platforms=True,
         )
 
     async def _list_zone_seeds(self) -> list[images_pb2.ZoneSeed]:
@@ -75,7 +86,7 @@ class ImageService(NodeImageService):
         """Add an image to the registry, from its manifest and previously uploaded blobs."""
         image = await self._deps.images.put(request.reference, request.manifest)
         await self._record_event(
-            "image-added", f"Added image {image.reference} ({image.digest}) to the fleet's registry."
+            "image-added", f"Added image {image.reference} ({image.platform}, {image.digest}) to the fleet's registry."
         )
         return images_pb2.PutFleetImageResponse(image=_build_image_message(image))
 
@@ -83,11 +94,11 @@ class ImageService(NodeImageService):
         self, request: images_pb2.DeleteFleetImageRequest, context: Any
     ) -> images_pb2.DeleteFleetImageResponse:
         """Delete an image from the registry and return the number of bytes freed."""
-        freed = await self._deps.images.delete(request.reference)
-        await self._record_event(
-            "image-removed", f"Removed image {parse_image_name(request.reference)} from the fleet's registry."
-        )
-        return images_pb2.DeleteFleetImageResponse(freed_bytes=freed)
+        reference, platform = str(parse_image_name(request.reference)), normalize_platform(request.platform)
+        result = await self._deps.images.delete(ImageDeletion(reference, platform, request.force))
+        subject = f"{reference} ({platform})" if platform else reference
+        await self._record_event("image-removed", f"Removed image {subject} from the fleet's registry.")
+        return images_pb2.DeleteFleetImageResponse(freed_bytes=result.freed_bytes, kept_builds=result.kept_builds)
 
     async def _record_event(self, kind: str, message: str) -> None:
         at = self._deps.clock.now()
@@ -125,11 +136,13 @@ async def _read_upload_message(
         ) from None
 
 
-def _build_image_message(image: FleetImage) -> images_pb2.FleetImage:
+def _build_image_message(image: FleetImage, is_superseded: bool = False) -> images_pb2.FleetImage:
     return images_pb2.FleetImage(
         reference=image.reference,
         digest=image.digest,
         image_id=image.image_id,
         size_bytes=image.size,
         create_time=to_timestamp(image.put_at),
+        platform=image.platform,
+        superseded=is_superseded,
     )

@@ -37,8 +37,8 @@ def list_missing_images(
 ) -> tuple[MissingImage, ...]:
     """Return the images in `references` that are not `present`, in order, with their download sizes.
 
-    `fleet` has the fleet's images by full reference. A layer counts only once, and not at all if the node already has
-    it.
+    `fleet` has the fleet's images for the node's platform, by full reference. A layer counts only once, and not at all
+    if the node already has it.
     """
     return tuple(_iter_missing_images([*references], present, fleet))
 

@@ -108,7 +108,7 @@ class ImageSources(_message.Message):
 
     @_builtins.property
     def images(self) -> _containers.RepeatedCompositeFieldContainer[Global___FleetImage]:
-        """The images in the fleet registry."""
+        """The images in the fleet registry for the node's platform, under their tags and build tags."""
 
     @_builtins.property
     def accesses(self) -> _containers.RepeatedCompositeFieldContainer[Global___RegistryAccess]:

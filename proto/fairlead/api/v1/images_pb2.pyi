@@ -51,7 +51,7 @@ Global___PrefetchState: _TypeAlias = PrefetchState  # noqa: Y015
 
 @_typing.final
 class FleetImage(_message.Message):
-    """An image in the fleet registry."""
+    """An image in the fleet registry. A reference has one image for each platform."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -60,6 +60,8 @@ class FleetImage(_message.Message):
     IMAGE_ID_FIELD_NUMBER: _builtins.int
     SIZE_BYTES_FIELD_NUMBER: _builtins.int
     CREATE_TIME_FIELD_NUMBER: _builtins.int
+    PLATFORM_FIELD_NUMBER: _builtins.int
+    SUPERSEDED_FIELD_NUMBER: _builtins.int
     reference: _builtins.str
     """The fully qualified image reference, such as `registry.k8s.io/etcd:3.7.3-0`."""
     digest: _builtins.str
@@ -68,6 +70,10 @@ class FleetImage(_message.Message):
     """The image ID, which is the digest of the image configuration, in the format `sha256:HEX`."""
     size_bytes: _builtins.int
     """The total size of the image configuration and layers, in bytes."""
+    platform: _builtins.str
+    """The platform that the image runs on, such as `linux/amd64` or `linux/arm64`."""
+    superseded: _builtins.bool
+    """Whether the reference is a build tag that a newer build has replaced, or whose tag was deleted."""
     @_builtins.property
     def create_time(self) -> _timestamp_pb2.Timestamp:
         """The time when the image was stored under this reference."""
@@ -80,10 +86,12 @@ class FleetImage(_message.Message):
         image_id: _builtins.str = ...,
         size_bytes: _builtins.int = ...,
         create_time: _timestamp_pb2.Timestamp | None = ...,
+        platform: _builtins.str = ...,
+        superseded: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["create_time", b"create_time"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["create_time", b"create_time", "digest", b"digest", "image_id", b"image_id", "reference", b"reference", "size_bytes", b"size_bytes"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["create_time", b"create_time", "digest", b"digest", "image_id", b"image_id", "platform", b"platform", "reference", b"reference", "size_bytes", b"size_bytes", "superseded", b"superseded"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -95,12 +103,17 @@ class ListFleetImagesRequest(_message.Message):
 
     DESCRIPTOR: _descriptor.Descriptor
 
+    SHOW_BUILDS_FIELD_NUMBER: _builtins.int
+    show_builds: _builtins.bool
+    """Whether to also list the build tags, such as `docker.io/fairlead/api-proxy:3.0-build.0123456789ab`."""
     def __init__(
         self,
+        *,
+        show_builds: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["show_builds", b"show_builds"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -146,13 +159,16 @@ class ListFleetImagesResponse(_message.Message):
     REGISTRY_FIELD_NUMBER: _builtins.int
     SIZE_BYTES_FIELD_NUMBER: _builtins.int
     SEEDS_FIELD_NUMBER: _builtins.int
+    STORES_PLATFORMS_FIELD_NUMBER: _builtins.int
     registry: _builtins.str
     """The endpoint of the fleet registry, in the format `HOST:PORT`. Empty if the controller does not run a registry."""
     size_bytes: _builtins.int
     """The disk space that all images use on the controller, in bytes. Shared layers are counted once."""
+    stores_platforms: _builtins.bool
+    """Always true. False from an older controller, on which an image replaces the images of all other platforms."""
     @_builtins.property
     def images(self) -> _containers.RepeatedCompositeFieldContainer[Global___FleetImage]:
-        """The images, sorted by reference."""
+        """The images, sorted by reference and platform."""
 
     @_builtins.property
     def seeds(self) -> _containers.RepeatedCompositeFieldContainer[Global___ZoneSeed]:
@@ -165,10 +181,11 @@ class ListFleetImagesResponse(_message.Message):
         registry: _builtins.str = ...,
         size_bytes: _builtins.int = ...,
         seeds: _abc.Iterable[Global___ZoneSeed] | None = ...,
+        stores_platforms: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["images", b"images", "registry", b"registry", "seeds", b"seeds", "size_bytes", b"size_bytes"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["images", b"images", "registry", b"registry", "seeds", b"seeds", "size_bytes", b"size_bytes", "stores_platforms", b"stores_platforms"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -306,7 +323,9 @@ class PutFleetImageRequest(_message.Message):
     reference: _builtins.str
     """The fully qualified image reference, such as `registry.k8s.io/etcd:3.7.3-0`."""
     manifest: _builtins.bytes
-    """The image manifest, in OCI or Docker version 2, schema 2 format."""
+    """The image manifest, in OCI or Docker version 2, schema 2 format. The image replaces only the image of its own
+    platform, which is read from the image configuration.
+    """
     def __init__(
         self,
         *,
@@ -352,16 +371,24 @@ class DeleteFleetImageRequest(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 
     REFERENCE_FIELD_NUMBER: _builtins.int
+    PLATFORM_FIELD_NUMBER: _builtins.int
+    FORCE_FIELD_NUMBER: _builtins.int
     reference: _builtins.str
     """The fully qualified image reference, such as `registry.k8s.io/etcd:3.7.3-0`."""
+    platform: _builtins.str
+    """The platform whose image to delete, such as `linux/arm64`. If empty, the images of all platforms are deleted."""
+    force: _builtins.bool
+    """Whether to also delete the builds that clusters need to add nodes or to roll back."""
     def __init__(
         self,
         *,
         reference: _builtins.str = ...,
+        platform: _builtins.str = ...,
+        force: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["reference", b"reference"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["force", b"force", "platform", b"platform", "reference", b"reference"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -374,16 +401,22 @@ class DeleteFleetImageResponse(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 
     FREED_BYTES_FIELD_NUMBER: _builtins.int
+    KEPT_BUILDS_FIELD_NUMBER: _builtins.int
     freed_bytes: _builtins.int
     """The disk space that was freed, in bytes."""
+    @_builtins.property
+    def kept_builds(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """The build tags of the image that were kept, because clusters need them."""
+
     def __init__(
         self,
         *,
         freed_bytes: _builtins.int = ...,
+        kept_builds: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["freed_bytes", b"freed_bytes"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["freed_bytes", b"freed_bytes", "kept_builds", b"kept_builds"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -399,6 +432,7 @@ class MissingImage(_message.Message):
     REFERENCE_FIELD_NUMBER: _builtins.int
     SIZE_BYTES_FIELD_NUMBER: _builtins.int
     IN_FLEET_FIELD_NUMBER: _builtins.int
+    PLATFORM_FIELD_NUMBER: _builtins.int
     node: _builtins.str
     """The name of the node, such as `web-1`."""
     reference: _builtins.str
@@ -408,7 +442,11 @@ class MissingImage(_message.Message):
     image in the list.
     """
     in_fleet: _builtins.bool
-    """Whether the image is in the fleet registry. If false, the node pulls it from the registry in its reference."""
+    """Whether the fleet registry has the image for the node's platform. If false, the node pulls it from the registry in
+    its reference.
+    """
+    platform: _builtins.str
+    """The platform of the node, such as `linux/amd64`."""
     def __init__(
         self,
         *,
@@ -416,10 +454,11 @@ class MissingImage(_message.Message):
         reference: _builtins.str = ...,
         size_bytes: _builtins.int = ...,
         in_fleet: _builtins.bool = ...,
+        platform: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["in_fleet", b"in_fleet", "node", b"node", "reference", b"reference", "size_bytes", b"size_bytes"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["in_fleet", b"in_fleet", "node", b"node", "platform", b"platform", "reference", b"reference", "size_bytes", b"size_bytes"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -13,6 +13,7 @@ from fairlead_controller.plan.validation.preflight.context import (
     PreflightIssue,
     build_warning,
 )
+from fairlead_controller.plan.validation.preflight.images import IMAGE_CHECKS
 
 REACHABLE = "reachable"
 """The check that the agent responds. The caller that requests the inspection performs it."""
@@ -64,7 +65,7 @@ CHECKS: Mapping[str, PreflightCheck] = {
     "firewall": firewall.check_firewall,
     INSPECTION: check_inspection,
 }
-CHECK_NAMES = (REACHABLE, *CHECKS)
+CHECK_NAMES = (REACHABLE, *CHECKS, *IMAGE_CHECKS)
 NEW_KUBELET_CHECKS = (REACHABLE, "mount", "kubelet-folders")
 """The checks for an existing node whose kubelet switches from its image's file system to the server's."""
 NEW_ADDON_CHECKS = ("network-policies", "ports", "balancer-addresses", "firewall")

@@ -1,0 +1,106 @@
+"""Decides which tags and build tags a push, a deletion or garbage collection changes. No I/O."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Set
+from dataclasses import dataclass, field
+
+from fairlead_controller.model.fleet_image import (
+    FleetImage,
+    ImageDeletion,
+    ImageInventory,
+    PlatformImages,
+    list_builds,
+)
+from fairlead_wire.errors import Missing, Refused
+from fairlead_wire.images.build_tags import strip_build_tag
+from fairlead_wire.reasons import Reason
+
+
+@dataclass(frozen=True)
+class TagChanges:
+    """The tags to write, in order, and then the tags to remove. A deletion leaves `kept_builds` in place."""
+
+    written: Mapping[str, PlatformImages] = field(default_factory=dict)
+    removed: tuple[str, ...] = ()
+    kept_builds: tuple[str, ...] = ()
+
+
+def plan_put(inventory: ImageInventory, image: FleetImage) -> TagChanges:
+    """Return the changes that add an image to its tag and replace only the image of the same platform.
+
+    The builds that this supersedes are written again, which records when they were last current. Raises `Refused` if
+    the image would change the content of a build tag.
+    """
+    reference = image.reference
+    if (build := inventory.builds.get(reference)) is not None:
+        if image.image_id not in {member.image_id for member in build.values()}:
+            raise Refused(
+                f"Cannot replace {reference}: a build tag always names the same image.",
+                f"Push the image as {strip_build_tag(reference)}.",
+            )
+        return TagChanges()
+    previous = inventory.tags.get(reference, {})
+    images = {**previous, image.platform: image}
+    return TagChanges({**list_builds(reference, previous), **list_builds(reference, images), reference: images})
+
+
+def plan_deletion(inventory: ImageInventory, deletion: ImageDeletion, pinned: Set[str]) -> TagChanges:
+    """Return the changes that delete a tag with its builds, or one superseded build.
+
+    `pinned` are the build tags that clusters need. Raises `Missing` or `Refused`.
+    """
+    reference, platform = deletion.reference, deletion.platform
+    images, protected = inventory.get_platform_images(reference), frozenset() if deletion.force else pinned
+    if not images or (platform and platform not in images):
+        raise Missing(
+            f"Image {reference}{f' for {platform}' if platform else ''} not found in the fleet's registry.",
+            "Run `fairlead images ls` to list images. Add --all to include build tags.",
+            reason=Reason.IMAGE_NOT_FOUND,
+        )
+    if reference in inventory.builds:
+        _check_build_deletion(inventory, deletion, protected)
+        return TagChanges(removed=(reference,))
+    affected = {
+        name: build
+        for name, build in inventory.builds.items()
+        if strip_build_tag(name) == reference and (not platform or platform in build)
+    }
+    kept_builds = tuple(name for name in affected if name in protected)
+    remaining = {other: image for other, image in images.items() if platform and other != platform}
+    builds = {name: affected[name] for name in kept_builds if name not in inventory.stored} | list_builds(
+        reference, remaining
+    )
+    removed = tuple(name for name in affected if name not in kept_builds and name in inventory.stored)
+    if remaining:
+        return TagChanges({**builds, reference: remaining}, removed, kept_builds)
+    return TagChanges(builds, (reference, *removed), kept_builds)
+
+
+def plan_expiry(
+    inventory: ImageInventory, written_at: Mapping[str, float], before: float, pinned: Set[str]
+) -> TagChanges:
+    """Return the changes that remove the builds that were superseded before a Unix time and that no cluster needs."""
+    superseded = (name for name in inventory.builds if name not in inventory.current_builds)
+    return TagChanges(removed=tuple(name for name in superseded if name not in pinned and written_at[name] < before))
+
+
+def _check_build_deletion(inventory: ImageInventory, deletion: ImageDeletion, protected: Set[str]) -> None:
+    """Raise `Refused` unless the build tag can be deleted."""
+    reference = deletion.reference
+    if reference in inventory.current_builds:
+        raise Refused(
+            f"Cannot delete {reference}: it is the current build of {strip_build_tag(reference)}.",
+            f"To delete the image, run `fairlead images rm {strip_build_tag(reference)}`.",
+        )
+    if deletion.platform and len(inventory.builds[reference]) > 1:
+        raise Refused(
+            f"Cannot delete one platform of {reference}: a build tag always names the same images.",
+            "Omit --platform to delete the build tag.",
+        )
+    if reference in protected:
+        raise Refused(
+            f"Cannot delete {reference}: a cluster needs this build to add nodes or to roll back.",
+            "To delete the build anyway, add --force.",
+            reason=Reason.IMAGE_PINNED,
+        )

@@ -1,0 +1,94 @@
+"""Preflight checks that the fleet's images can run on a node. They need only its facts, not an inspection."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator, Mapping, Sequence
+
+from fairlead_controller.model.fleet_image import ImageInventory, PlatformImages
+from fairlead_controller.model.node import Node, NodeRole
+from fairlead_controller.model.preflight import Finding
+from fairlead_controller.plan import catalog
+from fairlead_controller.plan.formatting import join_names
+from fairlead_controller.plan.validation.preflight.context import PreflightIssue, build_error
+from fairlead_wire.images.build_tags import strip_build_tag
+from fairlead_wire.images.labels import NEEDS_GLIBC_LABEL
+from fairlead_wire.images.platforms import SUPPORTED_PLATFORMS
+from fairlead_wire.images.references import to_familiar_name
+from fairlead_wire.protocol.facts import MUSL, NO_LIBC
+
+NeededImages = Mapping[str, PlatformImages]
+"""The fleet's images for each reference that a node needs. References that the fleet does not have are omitted."""
+
+
+def check_platform(node: Node, images: NeededImages, inventory: ImageInventory) -> Iterator[PreflightIssue]:
+    """Check that the node's platform is supported, and that no image exists only for other platforms."""
+    platform = node.platform
+    missing = [reference for reference in images if platform not in images[reference]]
+    if platform not in SUPPORTED_PLATFORMS:
+        yield build_error(
+            f"The node's platform is {platform}, but Fairlead supports only {join_names(SUPPORTED_PLATFORMS)}.",
+            "Use a 64-bit x86 or ARM server with a 64-bit operating system.",
+        )
+    elif absent := [name for name in missing if platform not in inventory.get_platform_images(strip_build_tag(name))]:
+        others = sorted({other for reference in absent for other in images[reference]})
+        yield build_error(
+            f"The node's platform is {platform}, but the fleet's registry has {_format_images(absent)} only for "
+            f"{join_names(others)}.",
+            f"Run `fairlead bundle create --platform {platform}`, then `fairlead bundle import FILE`, then apply the "
+            "cluster's spec.",
+        )
+    elif missing:
+        yield build_error(
+            f"The cluster's revision uses a build of {_format_images(missing)} that has no image for {platform}.",
+            "Run `fairlead apply -f FILE` to update the cluster to the fleet's current images.",
+        )
+
+
+def check_glibc(node: Node, images: NeededImages, inventory: ImageInventory) -> Iterator[PreflightIssue]:
+    """Check that the server has glibc if an image needs it, as the kubelet that Kubernetes releases does."""
+    own_images = (by_platform[node.platform] for by_platform in images.values() if node.platform in by_platform)
+    references = [image.reference for image in own_images if image.labels.get(NEEDS_GLIBC_LABEL) == "true"]
+    if references and node.facts.libc in (MUSL, NO_LIBC):
+        yield build_error(
+            f"The fleet's image {_format_images(references)} requires glibc on the server, but the server has "
+            f"{'musl' if node.facts.libc == MUSL else 'no C library'}.",
+            f"Run `fairlead bundle create --from source --platform {node.platform}` to build a static kubelet, then "
+            "`fairlead bundle import FILE`, then apply the cluster's spec.",
+        )
+
+
+IMAGE_CHECKS: Mapping[str, Callable[[Node, NeededImages, ImageInventory], Iterator[PreflightIssue]]] = {
+    "platform": check_platform,
+    "kubelet-glibc": check_glibc,
+}
+
+
+def run_image_checks(node: Node, references: Sequence[str], inventory: ImageInventory) -> tuple[Finding, ...]:
+    """Check the images that a node needs. An image that the fleet does not have at all may come from elsewhere."""
+    images = {name: by_platform for name in references if (by_platform := inventory.get_platform_images(name))}
+    return tuple(
+        Finding(name, issue.severity, node.name, issue.reason, issue.remedy)
+        for name, check in IMAGE_CHECKS.items()
+        for issue in check(node, images, inventory)
+    )
+
+
+def list_role_images(role: NodeRole, version: str, inventory: ImageInventory) -> tuple[str, ...]:
+    """Return the images that every node of a role needs, for a node that is not in a cluster yet.
+
+    An empty `version` means the newest Kubernetes version whose kubelet the fleet has.
+    """
+    components = (*catalog.NODE_COMPONENTS, catalog.PAUSE)
+    if role is NodeRole.CONTROL_PLANE:
+        components += catalog.CONTROL_PLANE
+    for release in reversed(list(catalog.RELEASES.values())):
+        if release.version == version or (
+            not version and inventory.get_platform_images(release.get_image(catalog.KUBELET))
+        ):
+            return tuple(map(release.get_image, components))
+    return ()
+
+
+def _format_images(references: Sequence[str]) -> str:
+    """Name the first few images without their build IDs, and count the others."""
+    return join_names(sorted({to_familiar_name(strip_build_tag(reference)) for reference in references}))
