@@ -14,6 +14,9 @@ from pathlib import Path
 import pytest
 
 from fairlead_cli.builder.builder import ImageBuilder
+from fairlead_cli.builder.option_schemas import generate_release_schemas
+from fairlead_controller.plan.validation.component_options import OptionSchema
+from fairlead_controller.spec.option_schemas import load_option_schemas
 from fairlead_cli.lab.host import docker
 from fairlead_cli.lab.host.processes import CommandResult
 from fairlead_cli.lab.host.wait import wait_until
@@ -125,16 +128,11 @@ def address(fleet: RunningLab) -> Iterator[str]:
     fleet.kubectl("delete", "pod", "serves", "--timeout=60s", timeout=70)
 
 
-def test_both_patch_releases_have_the_same_option_schema() -> None:
-    """The controller's image contains only the option schema of the older release."""
-    schemas = [
-        json.loads((ImageBuilder().build_option_schemas(release) / f"{release}.json").read_bytes())
-        for release in (OLD, NEW)
-    ]
-    for schema in schemas:
-        for component_schema in schema.values():
-            del component_schema["image"]
-    assert schemas[0] == schemas[1]
+@pytest.mark.parametrize("release", [OLD, NEW])
+def test_shipped_option_schemas_match_the_binaries(release: str) -> None:
+    shipped = load_option_schemas(release)
+    generated = generate_release_schemas(ImageBuilder(), release)
+    assert {name: OptionSchema(**schema | {"image": shipped[name].image}) for name, schema in generated.items()} == shipped
 
 
 def test_upgrade_without_images_replaces_nothing(fleet: RunningLab) -> None:

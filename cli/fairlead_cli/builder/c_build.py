@@ -8,11 +8,13 @@ from fairlead_cli.builder import host_tools
 from fairlead_cli.builder.go import build as go_build
 from fairlead_cli.builder.go.toolchain import GoToolchain
 from fairlead_cli.builder.recipe import CProgram
+from fairlead_cli.builder.variant import detect_architecture
 from fairlead_cli.images.errors import ImageError
 from fairlead_cli.images.process import run_tool
 from fairlead_cli.images.progress import StepReporter
 
 COMPILE_TIMEOUT_SECONDS = 120.0
+CROSS_COMPILERS = {"amd64": "x86_64-linux-gnu-gcc", "arm64": "aarch64-linux-gnu-gcc"}
 
 
 def get_compiler_version() -> str:
@@ -27,7 +29,8 @@ def compile_c_program(
     program: CProgram, module_dir: Path, toolchain: GoToolchain, out: Path, step: StepReporter
 ) -> None:
     """Compile a C file of a pinned Go module to `out`. Raises ImageError if no compiler is available."""
-    compiler = host_tools.require_program("gcc", f"compile {program.name}", step)
+    name = "gcc" if toolchain.architecture == detect_architecture() else CROSS_COMPILERS[toolchain.architecture]
+    compiler = host_tools.require_program(name, f"compile {program.name}", step)
     source = go_build.fetch_module_source(program.package, module_dir, toolchain, step) / program.source
     step.update(f"compiling {source.name}")
     run_tool(

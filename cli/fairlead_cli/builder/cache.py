@@ -1,7 +1,7 @@
 """The content-addressed build cache, which is stored outside the checkout.
 
-A key is a digest of every input of an artifact: recipe files, sources and toolchain. An entry is therefore never stale,
-and the cache can be copied to other machines or deleted at any time.
+A key is a digest of every input of an artifact: recipe files, sources and toolchain. Debian packages and image tags change
+upstream without a new key, until `expire_moving_inputs` is called. The cache can be copied to other machines or deleted at any time.
 """
 
 from __future__ import annotations
@@ -12,6 +12,7 @@ import os
 import re
 import shutil
 import tempfile
+import uuid
 from collections.abc import Iterable, Iterator, Mapping
 from pathlib import Path
 
@@ -74,6 +75,19 @@ class BuildCache:
             MAX_ARCHIVES_PER_IMAGE - 1 :
         ]:
             path.unlink(missing_ok=True)
+            path.with_name(f"{path.name}.json").unlink(missing_ok=True)  # its provenance
+
+    def read_refresh_stamp(self) -> str:
+        """Return the value that the last refresh set, or "". It is part of the keys of entries that can age."""
+        try:
+            return (self.root / "refresh-stamp").read_text(encoding="ascii")
+        except FileNotFoundError:
+            return ""
+
+    def expire_moving_inputs(self) -> None:
+        """Invalidate the images with Debian packages and those pulled by tag, which get updates under the same name."""
+        with self.write_atomically(self.root / "refresh-stamp") as temporary:
+            temporary.write_text(uuid.uuid4().hex, encoding="ascii")
 
     def get_binary_path(self, module: str, key: str, name: str) -> Path:
         """Return the path of a Go program, which may not exist."""

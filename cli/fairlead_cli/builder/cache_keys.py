@@ -2,85 +2,81 @@
 
 from __future__ import annotations
 
-import platform
 from collections.abc import Callable
 from pathlib import Path
 
-from fairlead_cli.builder import c_build, option_schemas, python_files
-from fairlead_cli.builder.cache import compute_key, compute_tree_digest
+from fairlead_cli.builder import c_build, python_files
+from fairlead_cli.builder.cache import BuildCache, compute_key, compute_tree_digest
 from fairlead_cli.builder.go import build
-from fairlead_cli.builder.go.toolchain import GoToolchain
-from fairlead_cli.builder.recipe import Recipe, RecipeCatalog
-from fairlead_cli.images.errors import ImageError
+from fairlead_cli.builder.recipe import Recipe
+from fairlead_cli.builder.variant import BuildVariant, detect_architecture
 from fairlead_cli.shipped_files import find_package_dirs
 
 FORMAT_VERSION = "1"  # increase this when a change to the builder changes its output
-ARCHITECTURES = {"x86_64": "amd64", "aarch64": "arm64"}
-
-
-def detect_architecture(machine: str | None = None) -> str:
-    """Return Go's and Docker's name for this machine's architecture. Raises ImageError if it is not supported."""
-    machine = machine or platform.machine()
-    if machine not in ARCHITECTURES:
-        raise ImageError(
-            f"Cannot build images on unsupported architecture {machine}.", "Use an x86_64 or aarch64 machine."
-        )
-    return ARCHITECTURES[machine]
 
 
 class CacheKeys:
-    """Computes and memoizes cache keys by recipe name.
+    """Computes and memoizes the cache keys and archive paths of one variant's images, by recipe name."""
 
-    Inputs such as Go are looked up only for recipes that need them.
-    """
-
-    def __init__(
-        self, recipes: RecipeCatalog, root: Path, toolchain: Callable[[], GoToolchain], ca_bundle: Callable[[], bytes]
-    ) -> None:
-        self._recipes = recipes
+    def __init__(self, variant: BuildVariant, root: Path, cache: BuildCache, go_version: Callable[[], str]) -> None:
+        self.variant = variant
+        self._recipes = variant.recipes
         self._root = root
-        self._toolchain = toolchain
-        self._ca_bundle = ca_bundle
+        self._cache = cache
+        self._go_version = go_version
         self._keys: dict[str, str] = {}
 
     def get_image_key(self, name: str) -> str:
         """Return the cache key of a recipe, which covers its base image and its programs."""
         if name not in self._keys:
-            self._keys[name] = compute_key(*self._list_key_inputs(name, self._recipes.recipes[name]))
+            list_inputs = self._list_pull_inputs if self.variant.is_pulled(name) else self._list_build_inputs
+            self._keys[name] = compute_key(*list_inputs(name, self._recipes.recipes[name]))
         return self._keys[name]
 
-    def get_option_schemas_key(self, release: str) -> str:
-        """Return the cache key of a release's option schemas."""
-        printer = self._recipes.get_module_dir(option_schemas.GO_MODULE) / option_schemas.PRINTER
-        return compute_key(
-            option_schemas.FORMAT_VERSION,
-            compute_tree_digest(printer),
-            *map(self.get_image_key, option_schemas.map_recipes_to_components(self._recipes, release)),
-        )
+    def get_archive_name(self, name: str) -> str:
+        """Return the name under which a recipe's archives are cached, so that variants do not evict each other."""
+        source = "-upstream" if self.variant.has_upstream_parts(name) else ""
+        architecture = "" if self.variant.architecture == detect_architecture() else f"-{self.variant.architecture}"
+        return f"{name}{source}{architecture}"
 
-    def _list_key_inputs(self, name: str, recipe: Recipe) -> list[str | bytes]:
-        """Return everything that determines an image's content, for hashing into its cache key."""
+    def get_archive_path(self, name: str) -> Path:
+        """Return the cache path of a recipe's archive, which may not exist."""
+        return self._cache.get_image_path(self.get_archive_name(name), self.get_image_key(name))
+
+    def is_cached(self, name: str) -> bool:
+        """Return whether the cache has a recipe's image."""
+        return self.get_archive_path(name).exists()
+
+    def get_module_key(self, name: str) -> str:
+        """Return the cache key of a Go module's programs."""
+        module, directory = self._recipes.modules[name], self._recipes.get_module_dir(name)
+        return build.compute_module_key(module, directory, self._go_version(), self.variant.architecture)
+
+    def _list_pull_inputs(self, name: str, recipe: Recipe) -> list[str | bytes]:
+        """Return what identifies an upstream image. A tag without a pinned digest is pulled again after a refresh."""
+        version = self.variant.get_pinned_digest(name) or self._cache.read_refresh_stamp()
+        return [FORMAT_VERSION, "pulled", self.variant.architecture, version, *recipe.images]
+
+    def _list_build_inputs(self, name: str, recipe: Recipe) -> list[str | bytes]:
+        """Return everything that determines a built image's content."""
         parts: list[str | bytes] = [
             FORMAT_VERSION,
-            detect_architecture(),
+            self.variant.architecture,
             compute_tree_digest(self._recipes.get_recipe_dir(name)),
         ]
         if recipe.base:
             parts.append(self.get_image_key(recipe.base))
-        parts += [self._get_module_key(module) for module in recipe.modules]
+        modules = {binary.module for binary in self.variant.list_compiled_binaries(name)} | recipe.source_modules
+        parts += map(self.get_module_key, sorted(modules))
+        parts += [download.url for download in self.variant.list_downloads(name)]
+        if recipe.kind == "debian" and (stamp := self._cache.read_refresh_stamp()):
+            parts.append(stamp)
         if recipe.c_programs:
             parts.append(c_build.get_compiler_version())
-        if recipe.vocabulary:
-            parts.append(self.get_option_schemas_key(self._recipes.release))
         if recipe.authorities:
-            parts.append(self._ca_bundle())
+            parts.append(python_files.find_ca_bundle(self._root, self._cache) or b"")
         if recipe.python == "dependencies":
             parts.append(python_files.compute_dependencies_key(self._root))
         if recipe.python == "project":
             parts.append(python_files.compute_project_key(self._root, find_package_dirs()))
         return parts
-
-    def _get_module_key(self, name: str) -> str:
-        """Return the cache key of a Go module's programs."""
-        module, directory = self._recipes.modules[name], self._recipes.get_module_dir(name)
-        return build.compute_module_key(module, directory, self._toolchain())

@@ -24,7 +24,7 @@ def build_debian_image(job: BuildJob) -> None:
     host_tools.require_program("mmdebstrap", "build the Debian base image without a registry", job.step)
     rootfs = job.scratch / "rootfs.tar"
     run_tool(
-        build_mmdebstrap_command(job.recipe.suite, rootfs, os.environ.get(MIRROR_VARIABLE, "")),
+        build_mmdebstrap_command(job.recipe.suite, rootfs, os.environ.get(MIRROR_VARIABLE, ""), job.architecture),
         timeout=BUILD_TIMEOUT_SECONDS,
         advice=f"Check that this machine can reach the Debian package repositories, or set {MIRROR_VARIABLE} to a "
         "mirror.",
@@ -35,13 +35,15 @@ def build_debian_image(job: BuildJob) -> None:
     layer = job.scratch / "layer.tar"
     layers.normalize_layer(rootfs, layer, HOST_SPECIFIC_FILES)
     blob = archive.adopt_blob(job.scratch, layer)
-    settings = {"Cmd": list(job.recipe.command), "Labels": {archive.KEY_LABEL: job.key}}
+    settings = {"Cmd": list(job.recipe.command), "Labels": job.labels}
     document = archive.build_image_config(settings, [blob], job.architecture, "mmdebstrap")
     config = archive.add_blob(job.scratch, archive.encode_canonical_json(document))
     archive.write_archive([archive.Image(config, (blob,), job.recipe.images)], job.out)
 
 
-def build_mmdebstrap_command(suite: str, out: Path, mirror: str) -> list[str]:
+def build_mmdebstrap_command(suite: str, out: Path, mirror: str, architecture: str) -> list[str]:
     """Build the mmdebstrap command. Without a mirror, it uses Debian's default one, including security updates."""
-    arguments = ["mmdebstrap", "--variant=minbase", "--format=tar", *SLIM_OPTIONS, suite, str(out)]
+    arguments = ["mmdebstrap", "--variant=minbase", "--format=tar", f"--architectures={architecture}"]
+    # The builder has checked for emulation, and mmdebstrap's own check requires another package.
+    arguments += ["--skip=check/qemu", *SLIM_OPTIONS, suite, str(out)]
     return [*arguments, mirror] if mirror else arguments

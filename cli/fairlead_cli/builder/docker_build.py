@@ -14,8 +14,10 @@ from fairlead_cli.builder import layers
 from fairlead_cli.builder.job import BuildJob
 from fairlead_cli.images import archive
 from fairlead_cli.images.engine import EngineImages
+from fairlead_wire.images.references import normalize_reference
 
 STEP_LINE = re.compile(r"Step (\d+)/(\d+) : (.*)")
+FROM_LINE = re.compile(r"^FROM +(\S+)", re.MULTILINE)
 MACHINE_SETTINGS = ("Hostname", "Domainname", "Image")  # of the classic builder's temporary container
 # Older Docker versions write these values for unset fields, and Docker 29 omits them. Adding them gives the image the
 # same ID with every version.
@@ -37,6 +39,14 @@ def stage_context(directory: Path, binaries: Mapping[str, Path], extra: Mapping[
     normalize_modes(context)
 
 
+def replace_base_image(dockerfile: str, base: str, replacement: str) -> str:
+    """Return a Dockerfile whose stages start from `replacement` instead of the image `base`."""
+    return FROM_LINE.sub(
+        lambda match: f"FROM {replacement}" if normalize_reference(match[1]) == normalize_reference(base) else match[0],
+        dockerfile,
+    )
+
+
 def normalize_modes(directory: Path) -> None:
     """Set the modes of a tree to 0755 or 0644. Images keep the modes of their context, which vary between machines."""
     for path in (directory, *directory.rglob("*")):
@@ -52,8 +62,7 @@ def build_dockerfile_image(job: BuildJob, context: Path, base: Path, engine: Eng
             job.step.update(step[2], done=step[0] - 1, total=step[1])
 
     build_args = {"SOURCE_DATE_EPOCH": str(archive.EPOCH)}
-    labels = {archive.KEY_LABEL: job.key}
-    image_id = engine.build(context, job.scratch / "id", labels, build_args, report_line, job.step.tick)
+    image_id = engine.build(context, job.scratch / "id", job.labels, build_args, report_line, job.step.tick)
     try:
         job.step.update("writing the archive")
         saved = job.scratch / "saved.tar"
@@ -80,7 +89,9 @@ def normalize_image(saved: Path, job: BuildJob, base_layers: set[str]) -> None:
     new_layers = tuple(
         layer if layer.digest in base_layers else _normalize_layer_blob(layer, blobs) for layer in image.layers
     )
-    document = normalize_config(json.loads(image.config.path.read_bytes()), new_layers)
+    # The classic builder records its own architecture for a stage that starts from scratch.
+    original = json.loads(image.config.path.read_bytes()) | {"architecture": job.architecture}
+    document = normalize_config(original, new_layers)
     config = archive.add_blob(blobs, archive.encode_canonical_json(document))
     archive.write_archive([archive.Image(config, new_layers, job.recipe.images)], job.out)
 

@@ -4,18 +4,39 @@ from __future__ import annotations
 
 import os
 import shutil
+import threading
+from pathlib import Path
 
 from fairlead_cli.images.errors import ImageError
 from fairlead_cli.images.process import run_tool
 from fairlead_cli.images.progress import StepReporter
+from fairlead_wire.images.platforms import KERNEL_ARCHITECTURES
 
 INSTALL_TIMEOUT_SECONDS = 600.0
 QUICK_TIMEOUT_SECONDS = 20.0
 PACKAGES = {
+    "aarch64-linux-gnu-gcc": ("gcc-aarch64-linux-gnu", "libc6-dev-arm64-cross"),
+    "x86_64-linux-gnu-gcc": ("gcc-x86-64-linux-gnu", "libc6-dev-amd64-cross"),
     "gcc": ("gcc", "libc6-dev"),
     "libseccomp": ("pkg-config", "libseccomp-dev"),
     "mmdebstrap": ("mmdebstrap",),
 }
+BINFMT_DIRECTORY = Path("/proc/sys/fs/binfmt_misc")
+_APT_LOCK = threading.Lock()  # a second apt-get fails instead of waiting
+
+
+def require_emulation(architecture: str, images: str, binfmt_dir: Path = BINFMT_DIRECTORY) -> None:
+    """Raise ImageError unless containers on this machine can run the programs of another architecture."""
+    handler = binfmt_dir / f"qemu-{KERNEL_ARCHITECTURES[f'linux/{architecture}']}"
+    lines = handler.read_text(encoding="utf-8").splitlines() if handler.exists() else []
+    # Without the F flag, the kernel looks for the emulator inside the container.
+    if "enabled" not in lines or not any(line.startswith("flags:") and "F" in line for line in lines):
+        raise ImageError(
+            f"Cannot build {images} for linux/{architecture}: installing Debian packages requires QEMU user-mode "
+            f"emulation, but {handler} is missing, disabled or does not have the F flag.",
+            "Run `apt-get install qemu-user-static binfmt-support && update-binfmts --enable` as root, or build on a "
+            f"machine with an {architecture} CPU.",
+        )
 
 
 def require_program(program: str, purpose: str, step: StepReporter) -> str:
@@ -51,11 +72,7 @@ def _install_packages(name: str, purpose: str, step: StepReporter) -> None:
         )
     step.update(f"installing {name}")
     environment = {"DEBIAN_FRONTEND": "noninteractive"}
-    for command in (["apt-get", "update", "-q"], install_command.split()):
-        run_tool(
-            command,
-            timeout=INSTALL_TIMEOUT_SECONDS,
-            advice=f"Install it manually with `{install_command}`.",
-            env=environment,
-            on_tick=step.tick,
-        )
+    advice = f"Install it manually with `{install_command}`."
+    with _APT_LOCK:
+        for command in (["apt-get", "update", "-q"], install_command.split()):
+            run_tool(command, timeout=INSTALL_TIMEOUT_SECONDS, advice=advice, env=environment, on_tick=step.tick)

@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from collections.abc import Mapping
+from dataclasses import dataclass, field
 from pathlib import Path
 
 from fairlead_cli.builder.recipe import Recipe
+from fairlead_cli.images.archive import KEY_LABEL
 from fairlead_cli.images.progress import StepReporter
 
 
@@ -24,3 +26,9 @@ class BuildJob:
     out: Path
     scratch: Path
     step: StepReporter
+    extra_labels: Mapping[str, str] = field(default_factory=dict)
+
+    @property
+    def labels(self) -> dict[str, str]:
+        """The labels of the image."""
+        return {KEY_LABEL: self.key, **self.extra_labels}

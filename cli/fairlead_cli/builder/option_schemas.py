@@ -1,12 +1,16 @@
 """Generates the option schemas of a release by querying the programs in its images.
 
 A schema lists a component's flags, configuration fields and feature gates. The controller validates specs against it
-before changing anything. There is one generated file per release.
+before changing anything. The controller package ships one generated file per minor version:
+
+    python -m fairlead_cli.builder.option_schemas v1.37.2 > controller/fairlead_controller/spec/schemas/v1.37.2.json
 """
 
 from __future__ import annotations
 
 import json
+import sys
+import time
 from collections.abc import Mapping
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
@@ -15,27 +19,23 @@ from functools import partial
 from pathlib import Path
 from typing import Any
 
+from fairlead_cli.builder.builder import ImageBuilder
 from fairlead_cli.builder.go import build
 from fairlead_cli.builder.go.toolchain import GoToolchain
 from fairlead_cli.builder.help_text import parse_feature_gates, parse_flags, parse_logged_flags
-from fairlead_cli.builder.python_files import PYTHON_VERSION
 from fairlead_cli.builder.recipe import RecipeCatalog
 from fairlead_cli.builder.releases import KUBERNETES
 from fairlead_cli.images import archive
 from fairlead_cli.images.errors import ImageError
 from fairlead_cli.images.process import run_tool
-from fairlead_cli.images.progress import StepReporter
+from fairlead_cli.images.progress import StepReporter, ignore_progress
 
-FORMAT_VERSION = "1"  # increase this when the same programs produce a different schema
 QUERY_TIMEOUT_SECONDS = 60.0  # it takes 0.1 seconds on an idle machine
 COMPILE_TIMEOUT_SECONDS = 3600.0
 MAX_PARALLEL_PROBES = 4
 ADVICE = (
     "The build runs each component's binary to list its flags. Check the output above to see why the binary failed."
 )
-CACHE_SUBDIRECTORY = "vocabularies"
-DATA_SUBDIRECTORY = "vocabularies"  # read by a controller that does not run from its image
-PATH_IN_IMAGE = f"opt/fairlead/lib/python{PYTHON_VERSION}/site-packages/fairlead_controller/vocabularies"
 GO_MODULE, PRINTER = KUBERNETES, "vocabulary"
 
 
@@ -82,11 +82,14 @@ TYPE_PROBES = (
 """Flag types in the order to try them, each with a value that no later type accepts."""
 
 
-def list_cached_directories(cache: Path) -> list[Path]:
-    """Return the directories of option schemas in the cache, newest first."""
-    return sorted(
-        (cache / CACHE_SUBDIRECTORY).glob("[!.]*"), key=lambda directory: directory.stat().st_mtime, reverse=True
-    )
+def generate_release_schemas(builder: ImageBuilder, release: str) -> dict[str, Any]:
+    """Return the option schema of each component of a release, building the components if needed."""
+    components = map_recipes_to_components(builder.recipes, release)
+    images = {components[name]: (image.images[0], image.archive) for name, image in builder.build(components).items()}
+    step = StepReporter("option schemas", ignore_progress, time.monotonic)
+    configuration = query_fields_and_gates(builder.recipes, release, builder.ensure_toolchain(), step)
+    with builder.cache.create_scratch_dir() as scratch:
+        return generate_schemas(images, configuration, scratch, step)
 
 
 def map_recipes_to_components(recipes: RecipeCatalog, release: str) -> Mapping[str, str]:
@@ -192,3 +195,7 @@ def _collect_logged_flags(program: Path, failing_flag: str) -> set[str]:
     with suppress(ImageError):  # the failure is intended
         run_tool([str(program), "--v=1", failing_flag], timeout=QUERY_TIMEOUT_SECONDS, advice="", on_line=lines.append)
     return parse_logged_flags("\n".join(lines))
+
+
+if __name__ == "__main__":
+    sys.stdout.write(json.dumps(generate_release_schemas(ImageBuilder(), sys.argv[1]), indent=1, sort_keys=True) + "\n")

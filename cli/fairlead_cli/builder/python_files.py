@@ -19,8 +19,10 @@ from fairlead_cli.builder.cache import BuildCache, compute_key, compute_tree_dig
 from fairlead_cli.images.process import run_tool
 from fairlead_cli.images.progress import StepReporter
 from fairlead_cli.shipped_files import WHEEL_DATA_DIR
+from fairlead_wire.images.platforms import KERNEL_ARCHITECTURES
 
 PYTHON_VERSION = "3.13"  # of Debian 13
+GLIBC_MINOR = 41  # Debian 13 has glibc 2.41
 FETCH_TIMEOUT_SECONDS = 900.0
 REQUIREMENT_NAME = re.compile(r"\s*([A-Za-z0-9][\w.-]*)")
 CA_DISTRIBUTION = "certifi"  # the distribution with Mozilla's CA bundle
@@ -136,12 +138,18 @@ def fetch_ca_bundle(root: Path, cache: BuildCache, step: StepReporter) -> bytes:
     return ca_bundle or (fetch_dependencies(root, cache, step) / CA_DISTRIBUTION / "cacert.pem").read_bytes()
 
 
-def fetch_dependencies(root: Path, cache: BuildCache, step: StepReporter) -> Path:
+def list_wheel_platforms(architecture: str) -> list[str]:
+    """Return the platform tags of the wheels that run in the images, in order of preference."""
+    machine = KERNEL_ARCHITECTURES[f"linux/{architecture}"]
+    return [*(f"manylinux_2_{minor}_{machine}" for minor in range(GLIBC_MINOR, 4, -1)), f"manylinux2014_{machine}"]
+
+
+def fetch_dependencies(root: Path, cache: BuildCache, step: StepReporter, foreign_architecture: str = "") -> Path:
     """Download the runtime dependencies for Debian's Python unless they are cached, and return their directory.
 
     Raises ImageError if pip fails, for example because a hash does not match.
     """
-    directory = cache.get_directory("python", compute_dependencies_key(root))
+    directory = cache.get_directory("python", compute_dependencies_key(root) + foreign_architecture)
     if directory.is_dir():
         return directory
     step.update("downloading Python packages")
@@ -159,6 +167,8 @@ def fetch_dependencies(root: Path, cache: BuildCache, step: StepReporter) -> Pat
             PYTHON_VERSION,
         ]
         command += ["--implementation", "cp", "--only-binary=:all:", "--no-deps", "--no-compile", "--progress-bar=off"]
+        if foreign_architecture:
+            command += [f"--platform={tag}" for tag in list_wheel_platforms(foreign_architecture)]
         run_tool(
             [*command, "--require-hashes", "-r", str(lock)],
             timeout=FETCH_TIMEOUT_SECONDS,

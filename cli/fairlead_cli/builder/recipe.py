@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import tomllib
 from collections.abc import Iterator, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Annotated, Any, Literal, TypeVar
 
@@ -108,7 +108,6 @@ class Recipe(RecipeModel):
     module_files: tuple[ModuleFiles, ...] = ()
     files: dict[AbsolutePath, str] = {}  # path in the image → file in the recipe's directory
     links: dict[AbsolutePath, AbsolutePath] = {}
-    vocabulary: bool = False  # dockerfile: the context has the option schemas in vocabularies/
     authorities: bool = False  # static: add Mozilla's CA bundle to /etc/ssl/certs
     user: str = ""
     entrypoint: tuple[str, ...] = ()
@@ -174,13 +173,34 @@ class GoModule(RecipeModel):
     binaries: dict[str, str] = Field(min_length=1)
 
 
+class Download(RecipeModel):
+    """A file that upstream releases, with the programs of a Go module that it contains.
+
+    `url` may contain `{release}` and `{architecture}`. `needs_glibc` marks dynamically linked programs.
+    """
+
+    module: str
+    programs: tuple[str, ...] = Field(min_length=1)
+    url: Annotated[str, Field(pattern="^https://")]
+    needs_glibc: bool = False
+
+
+class UpstreamPins(RecipeModel):
+    """The content of an upstream-*.toml file: image digests by full reference, and released files."""
+
+    digests: dict[str, Annotated[str, Field(pattern="^sha256:[0-9a-f]{64}$")]] = {}
+    downloads: tuple[Download, ...] = ()
+
+
 @dataclass(frozen=True)
 class RecipeCatalog:
-    """All recipes and Go modules under deploy/images/, by directory name."""
+    """All recipes and Go modules under deploy/images/ by directory name, and the pins of upstream's artifacts."""
 
     directory: Path
     recipes: Mapping[str, Recipe]
     modules: Mapping[str, GoModule]
+    digests: Mapping[str, str] = field(default_factory=dict)
+    downloads: tuple[Download, ...] = ()
 
     @property
     def release(self) -> str:
@@ -236,7 +256,10 @@ def load_recipes(root: Path) -> RecipeCatalog:
     if not recipes and not problems:
         raise Invalid(f"No image recipes found in {directory}.", "Reinstall Fairlead, which includes the recipes.")
     recipes = {name: _expand_version(recipe, root) for name, recipe in recipes.items()}
-    catalog = _add_release_variants(RecipeCatalog(directory, recipes, modules))
+    pins = [pin for _, pin in _parse_toml_files(sorted(directory.glob("upstream-*.toml")), UpstreamPins, problems)]
+    digests = {reference: digest for pin in pins for reference, digest in pin.digests.items()}
+    downloads = tuple(download for pin in pins for download in pin.downloads)
+    catalog = _add_release_variants(RecipeCatalog(directory, recipes, modules, digests, downloads))
     problems += list(_find_dangling_references(catalog))
     if problems:
         raise Invalid("The image recipes are invalid.", "Fix these errors and try again.", problems)
@@ -253,7 +276,7 @@ def _add_release_variants(catalog: RecipeCatalog) -> RecipeCatalog:
         module = releases.derive_module(catalog.modules[releases.KUBERNETES], catalog.release, release)
         modules[releases.add_release_suffix(releases.KUBERNETES, release)] = module
         recipes |= releases.derive_recipes(catalog.recipes, catalog.release, release)
-    return RecipeCatalog(catalog.directory, recipes, modules)
+    return replace(catalog, recipes=recipes, modules=modules)
 
 
 def _parse_toml_files(paths: list[Path], model: type[T], problems: list[Problem]) -> Iterator[tuple[str, T]]:

@@ -88,14 +88,9 @@ def _validate_spec(
                 raise
             print_err(f"{error.message} Validating the spec locally.")
     # Imported late, because most commands do not need these modules.
-    from fairlead_cli.builder import cache, option_schemas
-    from fairlead_controller.spec import option_schemas as spec_schemas
-    from fairlead_controller.spec import source
+    from fairlead_controller.spec import option_schemas, source
 
-    local_schemas = option_schemas.list_cached_directories(cache.get_default_cache_root(os.environ, Path.home()))
-    return source.validate_cluster(
-        request, spec_schemas.create_schema_lookup(spec_schemas.IMAGE_SCHEMA_DIRECTORY, *local_schemas)
-    )
+    return source.validate_cluster(request, option_schemas.load_option_schemas)
 
 
 @app.command(epilog=format_examples("fairlead cluster schema > cluster.schema.json"))

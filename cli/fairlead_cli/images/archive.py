@@ -131,6 +131,12 @@ def build_manifest(image: Image) -> dict[str, Any]:
     }
 
 
+def list_possible_ids(image: Image) -> tuple[str, str]:
+    """Return the IDs of a loaded image in Docker's classic image store and in the containerd image store."""
+    manifest_digest = hashlib.sha256(encode_canonical_json(build_manifest(image))).hexdigest()
+    return f"sha256:{image.config.digest}", f"sha256:{manifest_digest}"
+
+
 def read_image_ids(archive: Path) -> dict[str, str]:
     """Return the ID ("sha256:…", the digest of the configuration) of every image in an archive, by image name."""
     ids = {}

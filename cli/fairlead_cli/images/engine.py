@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import os
+import re
 from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
 
@@ -16,6 +17,7 @@ QUICK_TIMEOUT_SECONDS = 30.0
 LOAD_TIMEOUT_SECONDS = 600.0
 PULL_TIMEOUT_SECONDS = 900.0
 BUILD_TIMEOUT_SECONDS = 1800.0
+DIGEST_LINE = re.compile(r"^Digest: (sha256:[0-9a-f]{64})$", re.MULTILINE)
 KEY_FORMAT = f'{{{{index .Config.Labels "{KEY_LABEL}"}}}}'
 
 
@@ -52,10 +54,21 @@ class EngineImages:
         """Load every image of an archive."""
         self._run_docker("load", "--quiet", "--input", str(archive), timeout=LOAD_TIMEOUT_SECONDS)
 
-    def pull(self, image: str) -> None:
-        """Pull an image from its registry."""
-        advice = "Try again, or build the image with `fairlead images build --from source`."
-        self._run_docker("pull", "--quiet", image, timeout=PULL_TIMEOUT_SECONDS, advice=advice)
+    def pull(self, image: str, platform: str, on_tick: Callable[[], None]) -> str:
+        """Pull one platform of an image from its registry, and return the digest that the registry reported."""
+        output = self._run_docker("pull", "--platform", platform, image, timeout=PULL_TIMEOUT_SECONDS, on_tick=on_tick)
+        match = DIGEST_LINE.search(output)
+        return match[1] if match else ""
+
+    def restore_name(self, name: str, previous_id: str | None) -> None:
+        """Undo a pull: point a name back to the image that it had before, or remove it if there was none."""
+        current_id = self.get_image_id(name)
+        if current_id in (None, previous_id):
+            return
+        with contextlib.suppress(ImageError):  # a leftover image is harmless
+            self._run_docker("image", "rm", name, timeout=QUICK_TIMEOUT_SECONDS)
+        if previous_id and "@" not in name:
+            self._run_docker("tag", previous_id, name, timeout=QUICK_TIMEOUT_SECONDS)
 
     def save(self, images: Sequence[str], out: Path) -> None:
         """Write images to an archive with `docker save`."""
@@ -80,7 +93,7 @@ class EngineImages:
         """Build an untagged image from the Dockerfile in `context` and return its ID, which is also written to
         `id_file`.
         """
-        command = ["build", "--iidfile", str(id_file)]
+        command = ["build", "--no-cache", "--force-rm", "--iidfile", str(id_file)]
         command += [argument for pair in labels.items() for argument in ("--label", "=".join(pair))]
         command += [argument for pair in build_args.items() for argument in ("--build-arg", "=".join(pair))]
         advice = (

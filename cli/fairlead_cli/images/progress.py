@@ -11,7 +11,8 @@ class BuildProgress:
     """A progress update of one build step.
 
     `done` and `total` count the step's own units, such as packages or Dockerfile instructions. `total` is 0 if unknown.
-    `seconds` is the time since the step started. `finished` marks the last update.
+    `seconds` is the time since the step started. `finished` marks the last update. `seconds_left` is the estimate
+    for all steps of the build, if there is one.
     """
 
     step: str
@@ -20,6 +21,7 @@ class BuildProgress:
     total: int = 0
     seconds: float = 0.0
     finished: bool = False
+    seconds_left: float | None = None
 
 
 ProgressCallback = Callable[[BuildProgress], None]

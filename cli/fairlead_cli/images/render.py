@@ -78,10 +78,16 @@ def format_progress_line(progress: BuildProgress) -> str:
 
 
 def format_time_left(progress: BuildProgress) -> str:
-    """Estimate the remaining time of a step from its counts, or return an empty string if there is too little data."""
+    """Return the remaining time of the build or else of the step, or an empty string if there is too little data."""
+    if progress.seconds_left is not None:
+        return format_estimate(progress.seconds_left) + " in total" if progress.seconds_left >= LINE_INTERVAL_SECONDS else ""
     if progress.total < MIN_UNITS_FOR_ESTIMATE or progress.seconds < LINE_INTERVAL_SECONDS:
         return ""
     if not 0 < progress.done < progress.total:
         return ""
-    seconds = progress.seconds * (progress.total - progress.done) / progress.done
+    return format_estimate(progress.seconds * (progress.total - progress.done) / progress.done)
+
+
+def format_estimate(seconds: float) -> str:
+    """Format a remaining time, such as "about 3 min left"."""
     return f"about {seconds / 60:.0f} min left" if seconds >= 90 else f"about {seconds:.0f} s left"

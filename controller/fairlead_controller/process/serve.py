@@ -25,7 +25,7 @@ from fairlead_controller.process.change_backups import back_up_changes
 from fairlead_controller.process.daily import run_maintenance_forever
 from fairlead_controller.process.listeners import Listeners, open_listeners
 from fairlead_controller.process.setup import read_fleet_and_ca
-from fairlead_controller.spec.option_schemas import DATA_SCHEMA_DIRECTORY, IMAGE_SCHEMA_DIRECTORY, create_schema_lookup
+from fairlead_controller.spec.option_schemas import load_option_schemas
 from fairlead_controller.store.key_sources import KeySource
 from fairlead_controller.store.sqlite.backup import DiskUsageMonitor
 from fairlead_controller.store.sqlite.filesystem_check import detect_network_filesystem
@@ -77,7 +77,7 @@ async def run_controller(config: ServeConfig, key: KeySource | None, clock: Cloc
             store,
             clock,
             images,
-            create_schema_lookup(IMAGE_SCHEMA_DIRECTORY, config.data_dir / DATA_SCHEMA_DIRECTORY),
+            load_option_schemas,
             DiskUsageMonitor(config.data_dir).read,
         )
         stack.push_async_callback(subsystems.close)

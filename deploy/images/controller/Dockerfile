@@ -2,7 +2,6 @@ FROM fairlead/python-base:1
 # The controller runs this registry to serve images to nodes. The registry image has the same program.
 COPY bin/registry /usr/local/bin/
 COPY python/ /opt/fairlead/lib/python3.13/site-packages/
-COPY vocabularies/ /opt/fairlead/lib/python3.13/site-packages/fairlead_controller/vocabularies/
 RUN /opt/fairlead/bin/python -m compileall -q --invalidation-mode unchecked-hash \
       /opt/fairlead/lib/python3.13/site-packages/fairlead*
 COPY fairlead-controller /usr/local/bin/

@@ -90,20 +90,13 @@ def test_cluster_with_an_accepted_invalid_zone_can_be_changed(
     fairlead("apply", "-f", "cluster.yaml").expect_error("spec.dns.zones.example.internal", "CNAME")
 
 
-def test_offline_validation_uses_locally_cached_option_schemas(
+def test_offline_validation_checks_options_without_a_build(
     fairlead: Run, spec: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setenv("FAIRLEAD_CONFIG", str(tmp_path / "nobody"))
     monkeypatch.setenv("FAIRLEAD_CACHE", str(tmp_path / "cache"))
     spec.write_text(MISTYPED_SPEC, encoding="utf-8")
-    unchecked = fairlead("cluster", "validate", "-f", "cluster.yaml")
-    assert (unchecked.code, "kubelet were not validated" in unchecked.err) == (0, True)
-    for age, (key, field) in enumerate({"new": "maxPods", "old": "maxpods"}.items()):
-        directory = tmp_path / "cache" / "vocabularies" / key
-        directory.mkdir(parents=True)
-        table = {"kubelet": {"image": KUBELET.image, "fields": {field: "int32"}}}
-        (directory / f"{RELEASE.version}.json").write_text(json.dumps(table), encoding="utf-8")
-        os.utime(directory, (1_000_000 - age, 1_000_000 - age))
     refused = fairlead("cluster", "validate", "-f", "cluster.yaml")
     assert refused.code == 1
     assert "did you mean maxPods?" in refused.err
+    assert not (tmp_path / "cache").exists()

@@ -6,15 +6,16 @@ import http.server
 import threading
 import time
 from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import pytest
 
+from fairlead_cli.builder import host_tools
 from fairlead_cli.builder.builder import ImageBuilder
 from fairlead_cli.builder.cache import BuildCache
-from fairlead_cli.builder.cache_keys import detect_architecture
+from fairlead_cli.builder.variant import detect_architecture, require_linux
 from fairlead_cli.builder.go import build, toolchain
-from fairlead_cli.builder.upstream import RegistryProbe
 from fairlead_cli.images import archive
 from fairlead_cli.images.engine import EngineImages
 from fairlead_cli.images.errors import ImageError
@@ -30,7 +31,7 @@ build)
     echo errors; echo example.com/tool/part; echo example.com/tool/v3
     while [ $# -gt 1 ]; do [ "$1" = -o ] && out=$2; shift; done
     [ -e broken ] && { echo "tool.go:1: no such thing"; exit 1; }
-    echo run >> builds; echo program > "$out/tool" ;;
+    echo run >> builds; echo program $GOARCH > "$out/tool" ;;
 esac
 """
 MODULE = 'cgo = false\n[binaries]\nthing = "example.com/tool/v3"\n'
@@ -76,22 +77,6 @@ def test_an_image_is_built_once_and_then_found(checkout: Path) -> None:
     assert (checkout / "deploy/images/go/tool/builds").read_text(encoding="utf-8") == "run\n"
 
 
-def test_older_cached_image_is_renamed_without_rebuild(checkout: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    recipe = checkout / "deploy" / "images" / "thing" / "recipe.toml"
-    own_recipe = RECIPE.replace("example.com/thing:1", "fairlead/thing:1").replace("upstream = true", "")
-    recipe.write_text(own_recipe, encoding="utf-8")
-    with monkeypatch.context() as older:
-        older.setattr(archive, "normalize_reference", str)
-        before = make_builder(checkout).build()["thing"]
-        assert b'"io.containerd.image.name":"fairlead/thing:1"' in before.archive.read_bytes()
-    [after] = make_builder(checkout).find().values()
-    assert (after.origin, after.image_id, after.archive) == ("cached", before.image_id, before.archive)
-    repaired = after.archive.read_bytes()
-    assert b'"io.containerd.image.name":"docker.io/fairlead/thing:1"' in repaired
-    after.archive.unlink()
-    assert make_builder(checkout).build()["thing"].archive.read_bytes() == repaired
-
-
 def test_progress_reports_compiled_packages_and_completion(checkout: Path) -> None:
     updates: list[BuildProgress] = []
     make_builder(checkout, updates).build()
@@ -124,7 +109,7 @@ def test_changed_recipe_source_or_toolchain_triggers_rebuild(checkout: Path, mon
 
 
 def test_single_binary_can_be_built(checkout: Path) -> None:
-    assert make_builder(checkout).build_binary("thing").read_text(encoding="utf-8") == "program\n"
+    assert make_builder(checkout).build_binary("thing").read_text(encoding="utf-8") == f"program {detect_architecture()}\n"
     with pytest.raises(Invalid, match="builds `kubectl`"):
         make_builder(checkout).build_binary("kubectl")
 
@@ -134,7 +119,7 @@ def test_failed_build_shows_compiler_output_and_leaves_no_files(checkout: Path) 
     with pytest.raises(ImageError, match="no such thing") as caught:
         make_builder(checkout).build()
     assert caught.value.next_step
-    leftovers = [path for path in (checkout.parent / "cache").rglob("*") if path.is_file()]
+    leftovers = [path for path in (checkout.parent / "cache").rglob("*") if path.is_file() and path.stat().st_size]
     assert leftovers == []
 
 
@@ -150,17 +135,6 @@ def test_outdated_go_is_skipped_for_newer_one(tmp_path: Path, checkout: Path) ->
     recent_go = str(tmp_path / "bin" / "go")
     selected = toolchain.ensure_toolchain(BuildCache(tmp_path / "cache"), make_step(), str(old), [recent_go])
     assert selected == toolchain.GoToolchain(recent_go, "go1.26.4", "amd64")
-
-
-def test_looking_for_images_fetches_no_compiler(checkout: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    make_builder(checkout).build()
-    assert list(make_builder(checkout).find()) == ["thing"]
-    monkeypatch.setenv("PATH", "/nowhere")
-    monkeypatch.setattr(toolchain, "DEFAULT_LOCATIONS", ())
-    updates: list[BuildProgress] = []
-    assert make_builder(checkout, updates).find() == {}
-    assert updates == []
-    assert not (checkout.parent / "cache" / "toolchain").exists()
 
 
 def test_missing_go_and_pip_error_says_what_to_install(tmp_path: Path) -> None:
@@ -211,44 +185,6 @@ def test_unknown_architecture_is_rejected() -> None:
         detect_architecture("riscv64")
 
 
-@pytest.fixture
-def registry() -> Iterator[tuple[http.server.HTTPServer, list[int]]]:
-    """A server on the loopback interface that responds with the first status code in the list."""
-    codes: list[int] = []
-
-    class Handler(http.server.BaseHTTPRequestHandler):
-        def do_GET(self) -> None:
-            self.send_response(codes[0])
-            self.end_headers()
-
-        def log_message(self, format: str, *args: object) -> None:
-            """Suppress request logging."""
-
-    server = http.server.HTTPServer(("127.0.0.1", 0), Handler)
-    thread = threading.Thread(target=server.serve_forever)
-    thread.start()
-    yield server, codes
-    server.shutdown()
-    thread.join()
-    server.server_close()
-
-
-@pytest.mark.parametrize(("code", "answers"), [(200, True), (401, True), (403, False), (502, False)])
-def test_registry_reachability_is_checked_once(
-    registry: tuple[http.server.HTTPServer, list[int]], code: int, answers: bool
-) -> None:
-    server, codes = registry
-    codes.append(code)
-    probe = RegistryProbe(f"http://127.0.0.1:{server.server_port}/v2/", timeout=5)
-    assert probe.is_reachable() is answers
-    codes[0] = 500 if code == 200 else 200
-    assert probe.is_reachable() is answers
-
-
-def test_registry_on_closed_port_is_unreachable() -> None:
-    assert RegistryProbe("http://127.0.0.1:1/v2/").is_reachable() is False
-
-
 def test_module_files_are_copied_and_missing_ones_reported(checkout: Path, tmp_path: Path) -> None:
     module_files = (
         '[[module_files]]\nmodule = "tool"\npackage = "example.com/tool"\nsource = "*.yaml"\npath = "/kinds"\n'
@@ -260,3 +196,58 @@ def test_module_files_are_copied_and_missing_ones_reported(checkout: Path, tmp_p
     [image] = archive.read_images_in_place(make_builder(checkout).build()["thing"].archive)
     assert archive.extract_file(image, "kinds/a.yaml", tmp_path / "taken")
     assert (tmp_path / "taken").read_bytes() == b"kind: A"
+
+
+def test_each_platform_gets_its_own_programs_and_archive(checkout: Path, tmp_path: Path) -> None:
+    cache = BuildCache(tmp_path / "cache")
+    for platform, architecture in (("linux/amd64", "amd64"), ("aarch64", "arm64")):
+        built = ImageBuilder(checkout, cache=cache, source="source", platform=platform).build()["thing"]
+        [image] = archive.read_images_in_place(built.archive)
+        assert archive.extract_file(image, "thing", tmp_path / "program")
+        assert (built.origin, (tmp_path / "program").read_bytes()) == ("build", f"program {architecture}\n".encode())
+        assert f'"architecture":"{architecture}"'.encode() in built.archive.read_bytes()
+    with pytest.raises(Invalid, match="riscv64"):
+        ImageBuilder(checkout, cache=cache, platform="linux/riscv64")
+
+
+def test_concurrent_builders_compile_once(checkout: Path) -> None:
+    with ThreadPoolExecutor(4) as pool:
+        ids = set(pool.map(lambda _: make_builder(checkout).build()["thing"].image_id, range(4)))
+    assert len(ids) == 1
+    assert (checkout / "deploy/images/go/tool/builds").read_text(encoding="utf-8") == "run\n"
+
+
+def test_estimate_counts_only_uncached_work_and_falls_to_zero(checkout: Path) -> None:
+    updates: list[BuildProgress] = []
+    assert make_builder(checkout).estimate_seconds() > 0
+    make_builder(checkout, updates).build()
+    assert (updates[0].seconds_left > 0, updates[-1].seconds_left) == (True, 0)
+    assert make_builder(checkout).estimate_seconds() == 0
+
+
+def test_refresh_expires_debian_packages_and_moving_tags_only(tmp_path: Path) -> None:
+    def compute_keys(source, refresh):
+        builder = ImageBuilder(cache=BuildCache(tmp_path), source=source, refresh=refresh)
+        return {name: builder.get_cache_key(name) for name in ("api-proxy", "kubelet", "nginx", "etcd", "registry")}
+
+    for source in ("source", "upstream"):
+        before, refreshed, later = (compute_keys(source, refresh) for refresh in (False, True, False))
+        assert {name for name in before if before[name] != refreshed[name]} == {"api-proxy", "kubelet", "nginx"}
+        assert later == refreshed
+
+
+@pytest.mark.parametrize("status", [None, "disabled\nflags: POCF\n", "enabled\nflags: OC\n"])
+def test_cross_build_requires_an_emulator_that_works_in_containers(tmp_path: Path, status: str | None) -> None:
+    if status:
+        (tmp_path / "qemu-aarch64").write_text(status, encoding="utf-8")
+    with pytest.raises(ImageError) as caught:
+        host_tools.require_emulation("arm64", "agent", tmp_path)
+    assert "qemu-user-static" in caught.value.next_step
+    (tmp_path / "qemu-aarch64").write_text("enabled\nflags: POCF\n", encoding="utf-8")
+    host_tools.require_emulation("arm64", "agent", tmp_path)
+
+
+@pytest.mark.parametrize("system", ["darwin", "win32"])
+def test_builds_require_linux(system: str) -> None:
+    with pytest.raises(ImageError, match="Linux"):
+        require_linux(system)

@@ -34,9 +34,9 @@ def test_a_context_has_programs_files_and_python_but_no_recipe(tmp_path: Path) -
 
 
 def test_debian_comes_from_its_own_mirrors_unless_another_is_named() -> None:
-    default_command = debian_base.build_mmdebstrap_command("trixie", Path("/o.tar"), "")
+    default_command = debian_base.build_mmdebstrap_command("trixie", Path("/o.tar"), "", "amd64")
     assert default_command[-2:] == ["trixie", "/o.tar"]
-    assert debian_base.build_mmdebstrap_command("trixie", Path("/o.tar"), "http://m/debian") == [
+    assert debian_base.build_mmdebstrap_command("trixie", Path("/o.tar"), "http://m/debian", "amd64") == [
         *default_command,
         "http://m/debian",
     ]

@@ -53,7 +53,7 @@ def test_missing_excluded_path_is_reported(place: Path) -> None:
 
 
 def test_changed_override_changes_module_key(place: Path) -> None:
-    arguments = make_module_without("cloud"), place / "ours", GoToolchain("go", "go1.26.8", "amd64")
+    arguments = make_module_without("cloud"), place / "ours", "go1.26.8", "amd64"
     before = build.compute_module_key(*arguments)
     (place / OVERRIDE_FILE).write_bytes(b"package cloud")
     assert build.compute_module_key(*arguments) != before

@@ -19,10 +19,10 @@ from fairlead_cli.images.progress import StepReporter, ignore_progress
 from fairlead_cli.lab.controller import option_schemas as lab_schemas
 from fairlead_cli.lab.names import Lab
 from fairlead_cli.shipped_files import ROOT, find_package_dirs
-from fairlead_controller.plan.catalog import RELEASES
+from fairlead_controller.plan.catalog import RELEASES, list_patch_versions
 from fairlead_controller.plan.desired.components.registry import COMPONENTS
 from fairlead_controller.plan.validation.component_options import OptionSchema
-from fairlead_controller.spec.option_schemas import DATA_SCHEMA_DIRECTORY, IMAGE_SCHEMA_DIRECTORY, create_schema_lookup
+from fairlead_controller.spec.option_schemas import load_option_schemas
 
 HELP_LINES = {
     # kube-apiserver, with pflag
@@ -128,18 +128,15 @@ def test_every_configurable_component_is_queried_in_its_release_image() -> None:
     }
 
 
-def test_controller_finds_installed_schemas(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setenv("XDG_STATE_HOME", str(tmp_path))
-    generated_dir = tmp_path / "made"
-    generated_dir.mkdir()
-    (generated_dir / "v1.2.3.json").write_text('{"etcd": {"image": "etcd:1"}}', encoding="utf-8")
-    lab = Lab("spare")
-    assert not lab_schemas.are_schemas_installed(generated_dir, lab)
-    lab_schemas.install_schemas(generated_dir, lab)
-    assert lab_schemas.are_schemas_installed(generated_dir, lab)
-    assert create_schema_lookup(lab.controller_data / DATA_SCHEMA_DIRECTORY)("v1.2.3")
+@pytest.mark.parametrize("version", RELEASES)
+def test_shipped_schemas_cover_every_component_of_every_release(version: str) -> None:
+    schemas = load_option_schemas(version)
+    assert schemas.keys() == option_schemas.PROGRAMS.keys()
+    for component, schema in schemas.items():
+        assert schema.flags
+        assert schema.image in {RELEASES[patch].get_image(component) for patch in list_patch_versions(version)}
 
-    relative_path = IMAGE_SCHEMA_DIRECTORY.relative_to(find_package_dirs()["fairlead_controller"].parent)
-    assert option_schemas.PATH_IN_IMAGE.endswith(f"/site-packages/{relative_path}")
-    dockerfile = (load_recipes(ROOT).get_recipe_dir("controller") / "Dockerfile").read_text(encoding="utf-8")
-    assert f"COPY vocabularies/ /{option_schemas.PATH_IN_IMAGE}/\n" in dockerfile
+
+@pytest.mark.parametrize("version", ["v1.2.3", "../v1.37.2", ""])
+def test_unsupported_version_has_no_schemas(version: str) -> None:
+    assert load_option_schemas(version) == {}

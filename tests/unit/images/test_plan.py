@@ -1,62 +1,55 @@
-"""The build plan puts base images and quick images first, and builds nothing that is cached or can be pulled."""
+"""The build plan includes base images, and builds nothing that is cached or that upstream provides."""
 
 from __future__ import annotations
 
-from fairlead_cli.builder.plan import group_binaries_by_module, plan_builds
-from fairlead_cli.builder.recipe import GoBinary, Recipe
+import pytest
 
+from fairlead_cli.builder.go.pins import read_requirements
+from fairlead_cli.builder.plan import list_needed_binaries, plan_builds
+from fairlead_cli.builder.recipe import load_recipes
+from fairlead_cli.builder.variant import BuildVariant
+from fairlead_cli.bundle.release import list_release_recipes
+from fairlead_cli.shipped_files import ROOT
+from fairlead_wire.images.references import normalize_reference
 
-def make_recipe(name: str, base: str = "", module: str = "") -> Recipe:
-    binaries = (GoBinary(module=module, name=name, path="/x"),) if module else ()
-    if base:
-        return Recipe(images=(f"{name}:1",), kind="dockerfile", base=base, binaries=binaries)
-    return Recipe(images=(f"{name}:1",), kind="static", entrypoint=("/x",), binaries=binaries)
-
-
-RECIPES = {
-    "kubelet": make_recipe("kubelet", base="network", module="kubernetes"),
-    "proxy": make_recipe("proxy", base="network", module="kubernetes"),
-    "etcd": make_recipe("etcd", module="etcd"),
-    "network": make_recipe("network", base="debian"),
-    "debian": make_recipe("debian"),
-}
-
-
-def never(_: str) -> bool:
-    return False
+RECIPES = load_recipes(ROOT)
+SOURCE, UPSTREAM = BuildVariant(RECIPES, "source", "amd64"), BuildVariant(RECIPES, "upstream", "arm64")
 
 
 def test_base_images_are_planned_before_dependents() -> None:
-    planned = plan_builds(RECIPES, ["kubelet"], never, never)
+    planned = plan_builds(SOURCE, ["kubelet"], set().__contains__)
     assert [(image.name, image.requested) for image in planned] == [
         ("debian", False),
-        ("network", False),
+        ("network-base", False),
         ("kubelet", True),
     ]
 
 
-def test_a_base_of_a_cached_image_is_not_needed() -> None:
-    planned = plan_builds(RECIPES, ["kubelet"], {"kubelet"}.__contains__, never)
-    assert [(image.name, image.origin) for image in planned] == [("kubelet", "cached")]
+def test_base_of_a_cached_or_pulled_image_is_not_needed() -> None:
+    planned = plan_builds(UPSTREAM, ["kubelet", "kube-proxy"], {"kubelet"}.__contains__)
+    assert [(image.name, image.origin) for image in planned] == [("kubelet", "cached"), ("kube-proxy", "pull")]
 
 
-def test_upstream_image_is_pulled_unless_cached() -> None:
-    planned = plan_builds(RECIPES, ["etcd", "debian"], {"etcd"}.__contains__, {"etcd", "debian"}.__contains__)
-    assert {image.name: image.origin for image in planned} == {"etcd": "cached", "debian": "pull"}
+def test_source_build_uses_nothing_from_upstream() -> None:
+    assert not any(map(SOURCE.has_upstream_parts, RECIPES.recipes))
 
 
-def test_registry_is_not_queried_for_cached_images() -> None:
-    def refuse(name: str) -> bool:
-        raise AssertionError(name)
-
-    plan_builds(RECIPES, list(RECIPES), lambda _: True, refuse)
-
-
-def test_quick_images_are_planned_before_compiled_ones() -> None:
-    planned = [image.name for image in plan_builds(RECIPES, list(RECIPES), never, never)]
-    assert planned.index("network") < planned.index("etcd") < planned.index("kubelet")
+@pytest.mark.parametrize("release", RECIPES.releases)
+def test_upstream_build_compiles_only_what_upstream_does_not_release(release: str) -> None:
+    planned = plan_builds(UPSTREAM, list_release_recipes(release, RECIPES, for_lab=True), set().__contains__)
+    compiled = {binary.name for binary in list_needed_binaries(UPSTREAM, planned) if not UPSTREAM.find_download(binary)}
+    assert compiled == {"cri-dockerd", "network-policies", "registry"}
+    [kubelet] = UPSTREAM.list_downloads(RECIPES.resolve_for_release("kubelet", release))
+    assert kubelet.url == f"https://dl.k8s.io/release/{release}/bin/linux/arm64/kubelet"
 
 
-def test_the_programs_of_a_module_are_compiled_together() -> None:
-    planned = plan_builds(RECIPES, ["kubelet", "proxy", "etcd"], {"etcd"}.__contains__, never)
-    assert group_binaries_by_module(RECIPES, planned) == {"kubernetes": {"kubelet", "proxy"}}
+def test_downloaded_cni_plugins_have_the_compiled_version() -> None:
+    version = read_requirements(RECIPES.get_module_dir("cni"))["github.com/containernetworking/plugins"]
+    [download] = UPSTREAM.list_downloads("cri-dockerd")
+    assert download.url.endswith(f"/{version}/cni-plugins-linux-arm64-{version}.tgz")
+
+
+def test_every_pinned_digest_belongs_to_an_upstream_image() -> None:
+    references = {normalize_reference(recipe.images[0]) for recipe in RECIPES.recipes.values() if recipe.upstream}
+    assert RECIPES.digests
+    assert RECIPES.digests.keys() <= references

@@ -10,7 +10,7 @@ import pytest
 
 from fairlead_controller.plan.catalog import RELEASES
 from fairlead_controller.plan.validation.component_options import OptionSchema, OptionSchemas
-from fairlead_controller.spec.option_schemas import create_schema_lookup
+from fairlead_controller.spec.option_schemas import load_option_schemas
 from fairlead_controller.spec.parse import parse_spec
 from fairlead_wire.errors import Invalid
 
@@ -168,19 +168,8 @@ def test_reserved_flags_are_rejected_with_underscores_too() -> None:
     assert "--tls_cert_file is managed" in problem
 
 
-def test_schemas_load_by_release_and_broken_ones_are_ignored(tmp_path: Path) -> None:
-    (tmp_path / "v1.2.3.json").write_text('{"etcd": {"image": "etcd:1", "flags": {"name": "text"}}}', "utf-8")
-    (tmp_path / "v1.2.4.json").write_text('{"etcd": {"flags"', "utf-8")
-    (tmp_path / "v1.2.5.json").write_text('{"etcd": {"of a later release": 1}}', "utf-8")
-    load_schemas = create_schema_lookup(tmp_path / "nowhere", tmp_path)
-    assert load_schemas("v1.2.3") == {"etcd": OptionSchema("etcd:1", {"name": "text"})}
-    assert [load_schemas(version) for version in ("v1.2.4", "v1.2.5", "v9.9.9")] == [{}, {}, {}]
-
-
-def test_patch_releases_share_a_schema(tmp_path: Path) -> None:
-    image = RELEASE.get_image("kubelet")
-    (tmp_path / "v1.37.2.json").write_text(json.dumps({"kubelet": {"image": image, "flags": {"v": "int"}}}), "utf-8")
+def test_patch_releases_share_a_schema() -> None:
     options = f"{SPEC_HEADER.replace('v1.37.2', 'v1.37.3')}  components: {{kubelet: {{args: {{max-pots: 1}}}}}}\n"
     with pytest.raises(Invalid) as caught:
-        parse_spec(options, {}, "c.yaml", create_schema_lookup(tmp_path))
+        parse_spec(options, {}, "c.yaml", load_option_schemas)
     assert "unknown flag for kubelet (Kubernetes v1.37.3)" in str(caught.value.problems)

@@ -30,13 +30,13 @@ GC_ENVIRONMENT = {"GOGC": "600", "GOMEMLIMIT": "3GiB"}
 MAJOR_VERSION = re.compile(r"v\d+")
 
 
-def compute_module_key(module: GoModule, module_dir: Path, toolchain: GoToolchain) -> str:
-    """Return the cache key of the programs that a toolchain builds from a module."""
+def compute_module_key(module: GoModule, module_dir: Path, go_version: str, architecture: str) -> str:
+    """Return the cache key of the programs that a Go version builds from a module for an architecture."""
     pins = module_dir / module.pins
     paths = [pins, pins.with_suffix(".sum"), module_dir / "module.toml", *sorted(module_dir.glob(LOCAL_SOURCES_GLOB))]
     files = [path.read_bytes() for path in paths]
     replacements = [compute_tree_digest(module_dir / overrides.REPLACEMENTS_DIRECTORY)] if module.trimmed else []
-    return compute_key(*files, *replacements, *SHARED_FLAGS, toolchain.version, toolchain.architecture)
+    return compute_key(*files, *replacements, *SHARED_FLAGS, go_version, architecture)
 
 
 def build_binaries(
@@ -52,7 +52,7 @@ def build_binaries(
 
     Raises ImageError if that fails.
     """
-    key = compute_module_key(module, module_dir, toolchain)
+    key = compute_module_key(module, module_dir, toolchain.version, toolchain.architecture)
     paths = {program: cache.get_binary_path(name, key, program) for program in programs}
     missing = {program: module.binaries[program] for program in paths if not paths[program].exists()}
     if missing:
@@ -159,7 +159,7 @@ def _compile_packages(
         timeout=BUILD_TIMEOUT_SECONDS,
         advice=ADVICE,
         cwd=module_dir,
-        env=build_environment(module),
+        env=build_environment(module) | {"GOARCH": toolchain.architecture},
         on_line=report_line,
         on_tick=step.tick,
     )
@@ -174,7 +174,7 @@ def _count_packages(
         timeout=LIST_TIMEOUT_SECONDS,
         advice=ADVICE,
         cwd=module_dir,
-        env=build_environment(module),
+        env=build_environment(module) | {"GOARCH": toolchain.architecture},
         on_line=lambda line: step.update(line.removeprefix("go: ")) if line.startswith("go: ") else None,
         on_tick=step.tick,
     )

@@ -8,7 +8,7 @@ from typing import Annotated, Literal
 import typer
 from rich.table import Table
 
-from fairlead_cli.builder.builder import BuiltImage, ImageBuilder
+from fairlead_cli.builder.builder import BuildSource, BuiltImage, ImageBuilder
 from fairlead_cli.commands.images import registry
 from fairlead_cli.commands.images.prefetch import EXAMPLES, prefetch
 from fairlead_cli.framework.options import create_group_app, format_examples
@@ -46,6 +46,7 @@ ImageNames = Annotated[
     epilog=format_examples(
         "fairlead images build",
         "fairlead images build etcd kubelet --from source",
+        "fairlead images build agent --platform linux/arm64",
         "fairlead images build pause --engine unix:///var/run/docker.sock",
     )
 )
@@ -55,25 +56,35 @@ def build(
         str | None, typer.Option(metavar="HOST", help="Also load the images into the Docker Engine at this address.")
     ] = None,
     source: Annotated[
-        Literal["auto", "source"],
+        BuildSource,
         typer.Option(
             "--from",
-            help="Where to get images: `auto` pulls each image, or builds it if the pull fails. `source` always "
-            "builds from source code.",
+            help="Where to get images. `upstream` pulls upstream's images and downloads its released binaries. "
+            "`source` compiles everything. `auto` uses upstream if it is reachable, and source otherwise.",
         ),
     ] = "auto",
+    platform: Annotated[
+        str,
+        typer.Option(
+            help="Platform to build for: linux/amd64 or linux/arm64. Default: this machine's.", show_default=False
+        ),
+    ] = "",
+    refresh: Annotated[
+        bool,
+        typer.Option("--refresh", help="Rebuild images with current Debian packages, and pull unpinned tags again."),
+    ] = False,
     output: OutputOption = OutputFormat.TABLE,
 ) -> None:
     """Build or pull images into the local cache.
 
-    Pulls each image if its registry is reachable, and otherwise builds it from source. Cached images are skipped.
+    All images come from one source: a failed pull or download is an error. Cached images are skipped.
 
     Images that have a Dockerfile are built on the Docker Engine at DOCKER_HOST, or on the local Docker Engine.
     """
     console = EscapingConsole(stderr=True)
     start_time = time.monotonic()
     with show_progress(console) as report:
-        builder = ImageBuilder(report=report, source=source)
+        builder = ImageBuilder(report=report, source=source, platform=platform, refresh=refresh)
         built = builder.load(names or [], EngineImages(engine)) if engine else builder.build(names or [])
     if output is not OutputFormat.TABLE:
         print_out(format_document(output, [built_image_to_plain(image) for image in built.values()]))
@@ -102,13 +113,13 @@ def recipes(output: OutputOption = OutputFormat.TABLE) -> None:
     if output is not OutputFormat.TABLE:
         print_out(format_document(output, [built_image_to_plain(image) for image in cached.values()]))
         return
-    table = Table("image", "recipe", "cached", "id", "MB", box=None, header_style="bold")
+    table = Table("image", "recipe", "cached", "origin", "id", "MB", box=None, header_style="bold")
     for name, recipe in builder.recipes.recipes.items():
         cached_image = cached.get(name)
         cells = (
-            ("yes", cached_image.image_id[7:19], f"{get_archive_megabytes(cached_image):.0f}")
+            ("yes", cached_image.provenance.origin, cached_image.image_id[7:19], f"{get_archive_megabytes(cached_image):.0f}")
             if cached_image
-            else ("no", "", "")
+            else ("no", "", "", "")
         )
         table.add_row(recipe.images[0], name, *cells)
     EscapingConsole().print(table)
@@ -127,6 +138,7 @@ def built_image_to_plain(built: BuiltImage) -> dict[str, object]:
         "id": built.image_id,
         "archive": str(built.archive),
         "how": built.origin,
+        "origin": built.provenance.origin,
         "seconds": round(built.seconds, 2),
     }
 

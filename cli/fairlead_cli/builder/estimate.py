@@ -1,0 +1,68 @@
+"""Estimates how long a build takes from the typical cost of its steps. No I/O."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping
+
+from fairlead_cli.builder.plan import PlannedImage
+from fairlead_cli.builder.releases import strip_release_suffix
+from fairlead_cli.builder.variant import BuildVariant
+from fairlead_cli.images.progress import BuildProgress
+
+MODULE_CPU_SECONDS = {
+    "kubernetes": 1100.0,
+    "docker-engine": 400.0,
+    "traefik": 250.0,
+    "cri-dockerd": 120.0,
+    "etcd": 100.0,
+    "registry": 70.0,
+}
+"""The cost of compiling a Go module with an empty Go cache, on the machine of the published benchmarks."""
+DEFAULT_MODULE_CPU_SECONDS = 50.0
+KIND_CPU_SECONDS = {"static": 2.0, "dockerfile": 15.0, "debian": 40.0}
+PULL_CPU_SECONDS = 6.0
+MAX_USEFUL_CPUS = 8  # linking and package installation do not scale further
+MIN_FRACTION_FOR_MEASUREMENT = 0.2
+
+
+def get_compile_step_name(module: str) -> str:
+    """Return the name of the progress step that compiles a Go module."""
+    return f"{module} (Go)"
+
+
+def list_step_costs(variant: BuildVariant, planned: Iterable[PlannedImage], modules: Iterable[str]) -> dict[str, float]:
+    """Return the CPU seconds of each step by name. `modules` are the Go modules that must be compiled."""
+    costs = {
+        get_compile_step_name(module): MODULE_CPU_SECONDS.get(strip_release_suffix(module), DEFAULT_MODULE_CPU_SECONDS)
+        for module in modules
+    }
+    for image in planned:
+        if image.origin != "cached":
+            kind = variant.recipes.recipes[image.name].kind
+            costs[image.name] = PULL_CPU_SECONDS if image.origin == "pull" else KIND_CPU_SECONDS[kind]
+    return costs
+
+
+class RemainingWork:
+    """Tracks the steps of one build, and estimates the time until all of them finish."""
+
+    def __init__(self, costs: Mapping[str, float], cpus: int) -> None:
+        self._total = sum(costs.values())
+        self._costs = costs
+        self._remaining = dict(costs)
+        self._cpus = min(cpus, MAX_USEFUL_CPUS)
+
+    def record_progress(self, progress: BuildProgress) -> None:
+        """Reduce the remaining cost of a step."""
+        if progress.step in self._costs:
+            fraction = 1.0 if progress.finished else progress.done / progress.total if progress.total else 0.0
+            remaining = self._costs[progress.step] * (1 - fraction)
+            self._remaining[progress.step] = min(self._remaining[progress.step], remaining)
+
+    def estimate_seconds(self, elapsed_seconds: float = 0.0) -> float:
+        """Return the remaining seconds. The speed so far replaces the typical speed once enough work is done."""
+        remaining = sum(self._remaining.values())
+        done = self._total - remaining
+        if done and done >= MIN_FRACTION_FOR_MEASUREMENT * self._total:
+            return remaining * elapsed_seconds / done
+        return remaining / self._cpus

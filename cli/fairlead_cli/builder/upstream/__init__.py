@@ -1,0 +1,1 @@
+"""Pulls upstream's images and downloads upstream's released binaries."""

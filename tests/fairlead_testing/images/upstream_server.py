@@ -1,0 +1,120 @@
+"""A local stand-in for upstream's registries and download sites, with the same URL layout and file formats."""
+
+from __future__ import annotations
+
+import gzip
+import hashlib
+import http.server
+import shutil
+import threading
+from collections.abc import Iterator, Mapping
+from contextlib import contextmanager
+from dataclasses import dataclass, field
+from pathlib import Path
+
+from fairlead_cli.builder.upstream.locations import DOWNLOAD_MIRROR_VARIABLE, REGISTRY_MIRROR_VARIABLE
+from fairlead_cli.images import archive
+from fairlead_wire.images.references import normalize_reference
+
+
+@dataclass
+class UpstreamServer:
+    """The content of the stand-in. `statuses` overrides the response to paths that start with a prefix."""
+
+    directory: Path
+    url: str = ""
+    files: dict[str, tuple[Path, str]] = field(default_factory=dict)
+    statuses: dict[str, int] = field(default_factory=dict)
+    requests: list[str] = field(default_factory=list)
+
+    @property
+    def environment(self) -> dict[str, str]:
+        """The variables that direct the image builder to this server."""
+        return {REGISTRY_MIRROR_VARIABLE: self.url, DOWNLOAD_MIRROR_VARIABLE: self.url}
+
+    def publish_file(self, url: str, content: bytes) -> str:
+        """Serve a released file and its checksum, and return its digest."""
+        blob = self.serve(url.partition(":/")[2], content)
+        # Kubernetes publishes only the digest, and the CNI project publishes the output of `sha256sum`.
+        checksum = f"{blob.digest}  {url.rpartition('/')[2]}\n" if url.endswith(".tgz") else blob.digest
+        self.serve(f"{url.partition(':/')[2]}.sha256", checksum.encode())
+        return f"sha256:{blob.digest}"
+
+    def publish_image(self, reference: str, images: Mapping[str, archive.Image]) -> str:
+        """Serve images by architecture as one multi-platform index with gzip layers, and return its digest."""
+        repository, _, tag = normalize_reference(reference).rpartition(":")
+        manifests = []
+        for architecture, image in images.items():
+            config = self._serve_blob(repository, _read_blob(image.config), archive.CONFIG_TYPE)
+            layers = [
+                self._serve_blob(repository, gzip.compress(_read_blob(layer), 1, mtime=0), f"{archive.LAYER_TYPE}+gzip")
+                for layer in image.layers
+            ]
+            manifest = {"mediaType": archive.MANIFEST_TYPE, "config": config, "layers": layers}
+            platform = {"os": "linux", "architecture": architecture}
+            manifests.append(self._serve_manifest(repository, manifest) | {"platform": platform})
+        digest = self._serve_manifest(repository, {"mediaType": archive.INDEX_TYPE, "manifests": manifests})["digest"]
+        self.files[f"/v2/{repository}/manifests/{tag}"] = self.files[f"/v2/{repository}/manifests/{digest}"]
+        return digest
+
+    def serve(self, path: str, content: bytes, media_type: str = "application/octet-stream") -> archive.Blob:
+        """Serve content at a path."""
+        blob = archive.add_blob(self.directory, content)
+        self.files[path] = blob.path, media_type
+        return blob
+
+    def _serve_blob(self, repository: str, content: bytes, media_type: str) -> dict:
+        path = f"/v2/{repository}/blobs/sha256:{hashlib.sha256(content).hexdigest()}"
+        return self.serve(path, content).to_descriptor(media_type)
+
+    def _serve_manifest(self, repository: str, document: dict) -> dict:
+        content = archive.encode_canonical_json({"schemaVersion": 2, **document})
+        path = f"/v2/{repository}/manifests/sha256:{hashlib.sha256(content).hexdigest()}"
+        return self.serve(path, content, document["mediaType"]).to_descriptor(document["mediaType"])
+
+
+def _read_blob(blob: archive.Blob) -> bytes:
+    with blob.path.open("rb") as stream:
+        stream.seek(blob.offset)
+        return stream.read(blob.size)
+
+
+@contextmanager
+def run_upstream_server(directory: Path) -> Iterator[UpstreamServer]:
+    """Serve on the loopback interface, where Docker accepts a registry without TLS."""
+    directory.mkdir(parents=True, exist_ok=True)
+    upstream = UpstreamServer(directory)
+    upstream.serve("/v2/", b"{}", "application/json")
+
+    class Handler(http.server.BaseHTTPRequestHandler):
+        def do_GET(self) -> None:
+            if path := self.do_HEAD():
+                with path.open("rb") as stream:
+                    shutil.copyfileobj(stream, self.wfile, archive.CHUNK_BYTES)
+
+        def do_HEAD(self) -> Path | None:
+            upstream.requests.append(self.path)
+            status = next((code for prefix, code in upstream.statuses.items() if self.path.startswith(prefix)), None)
+            if status or self.path not in upstream.files:
+                self.send_error(status or 404)
+                return None
+            path, media_type = upstream.files[self.path]
+            self.send_response(200)
+            self.send_header("Content-Type", media_type)
+            self.send_header("Content-Length", str(path.stat().st_size))
+            self.send_header("Docker-Content-Digest", f"sha256:{path.name}")
+            self.end_headers()
+            return path
+
+        def log_message(self, format: str, *args: object) -> None:
+            """Suppress request logging."""
+
+    with http.server.ThreadingHTTPServer(("127.0.0.1", 0), Handler) as server:
+        upstream.url = f"http://127.0.0.1:{server.server_port}"
+        thread = threading.Thread(target=server.serve_forever, args=(0.01,))
+        thread.start()
+        try:
+            yield upstream
+        finally:
+            server.shutdown()
+            thread.join()

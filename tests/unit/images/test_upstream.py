@@ -1,0 +1,176 @@
+"""Pulls and downloads from a stand-in for upstream: verification, provenance, and the choice of one source."""
+
+from __future__ import annotations
+
+import io
+import json
+import tarfile
+from pathlib import Path
+
+import pytest
+
+from fairlead_cli.builder import layers
+from fairlead_cli.builder.builder import ImageBuilder
+from fairlead_cli.builder.cache import BuildCache
+from fairlead_cli.builder.provenance import Provenance, Source
+from fairlead_cli.builder.upstream.locations import REGISTRY_MIRROR_VARIABLE, is_registry_reachable, read_locations
+from fairlead_cli.builder.variant import detect_architecture
+from fairlead_cli.images import archive
+from fairlead_cli.images.engine import EngineImages
+from fairlead_cli.images.errors import ImageError
+from fairlead_testing.images.upstream_server import run_upstream_server
+from fairlead_wire.errors import Invalid
+
+KUBECTL = f"https://dl.k8s.io/release/v1.37.2/bin/linux/{detect_architecture()}/kubectl"
+KUBECTL_PATH = KUBECTL.removeprefix("https:/")
+NGINX, ETCD = "docker.io/library/nginx:latest", "registry.k8s.io/etcd:3.7.3-0"
+
+
+@pytest.fixture
+def upstream(tmp_path, monkeypatch):
+    with run_upstream_server(tmp_path / "upstream") as server:
+        for name, value in server.environment.items():
+            monkeypatch.setenv(name, value)
+        yield server
+
+
+@pytest.fixture
+def make_builder(tmp_path, upstream):
+    return lambda **options: ImageBuilder(cache=BuildCache(tmp_path / "cache"), **options)
+
+
+def make_image(directory: Path, architecture: str, content: bytes = b"") -> archive.Image:
+    layers.write_layer({"/program": layers.LayerFile(architecture.encode() + content)}, directory / "layer")
+    layer = archive.adopt_blob(directory, directory / "layer")
+    config = archive.build_image_config({"Cmd": ["/program"]}, [layer], architecture, "upstream")
+    return archive.Image(archive.add_blob(directory, json.dumps(config).encode()), (layer,), ())
+
+
+def make_tgz(members: dict[str, bytes]) -> bytes:
+    buffer = io.BytesIO()
+    with tarfile.open(fileobj=buffer, mode="w:gz") as tar:
+        for name, content in members.items():
+            member = tarfile.TarInfo(name)
+            member.size = len(content)
+            tar.addfile(member, io.BytesIO(content))
+    return buffer.getvalue()
+
+
+def test_released_binary_is_verified_recorded_and_cached(upstream, make_builder):
+    digest = upstream.publish_file(KUBECTL, b"released kubectl")
+    path = make_builder().build_binary("kubectl")
+    assert (path.read_bytes(), path.stat().st_mode & 0o777) == (b"released kubectl", 0o755)
+    upstream.requests.clear()
+    assert make_builder().build_binary("kubectl") == path
+    assert make_builder().get_program_provenance("kubectl") == Provenance("downloaded", (Source(KUBECTL, digest),))
+    assert upstream.requests == []
+
+
+@pytest.mark.parametrize(
+    ("path", "content", "cause"),
+    [
+        (KUBECTL_PATH, b"tampered", "Checksum mismatch"),
+        (f"{KUBECTL_PATH}.sha256", b"<html>Sign in</html>", "not a SHA-256 checksum"),
+        (f"{KUBECTL_PATH}.sha256", b"0" * 5000, "larger than"),
+        (f"{KUBECTL_PATH}.sha256", None, "404"),
+        (KUBECTL_PATH, None, "404"),
+    ],
+    ids=["tampered", "error page", "oversized checksum", "no checksum", "no file"],
+)
+def test_unverified_download_fails_and_is_neither_cached_nor_compiled(
+    upstream, make_builder, tmp_path, path, content, cause
+):
+    upstream.publish_file(KUBECTL, b"released kubectl")
+    del upstream.files[path]
+    if content:
+        upstream.serve(path, content)
+    with pytest.raises(ImageError, match=cause):
+        make_builder().build_binary("kubectl")
+    assert list((tmp_path / "cache").rglob("kubectl")) == []
+
+
+def test_only_the_named_programs_are_unpacked_from_an_archive(upstream, make_builder, tmp_path):
+    [download] = [download for download in make_builder().recipes.downloads if download.module == "cni"]
+    url = download.url.format(architecture=detect_architecture())
+    upstream.publish_file(url, make_tgz({"./bridge": b"bridge"}))
+    with pytest.raises(ImageError, match="does not contain bandwidth"):
+        make_builder().build_binary("bridge")
+    members = {f"./{name}": name.encode() for name in (*download.programs, "dhcp", "../outside")}
+    upstream.publish_file(url, make_tgz(members))
+    path = make_builder().build_binary("bridge")
+    assert {file.name: file.read_text(encoding="ascii") for file in path.parent.iterdir()} == {
+        name: name for name in download.programs
+    }
+    assert list(tmp_path.rglob("outside")) == []
+
+
+@pytest.mark.parametrize(("status", "source"), [(0, "upstream"), (401, "upstream"), (429, "upstream"), (403, "source")])
+def test_auto_chooses_one_source_for_all_images(upstream, make_builder, status, source):
+    upstream.statuses["/v2/"] = status
+    builder = make_builder()
+    assert builder.choose_source(["etcd"]) == source
+    upstream.statuses["/v2/"] = 502 if source == "upstream" else 0
+    assert [image.origin for image in builder.plan(["coredns"])] == ["pull" if source == "upstream" else "build"]
+
+
+def test_source_build_never_contacts_upstream(upstream, make_builder):
+    assert {image.origin for image in make_builder(source="source").plan()} == {"build"}
+    assert upstream.requests == []
+
+
+def test_cached_source_build_hides_upstream_only_if_preferred(make_builder):
+    builder = make_builder(source="source")
+    path = builder.cache.get_image_path("etcd", builder.get_cache_key("etcd"))
+    path.parent.mkdir(parents=True)
+    path.touch()
+    assert make_builder().choose_source(["etcd"]) == "source"
+    assert make_builder(prefer_cached=False).choose_source(["etcd"]) == "upstream"
+
+
+def test_registry_on_closed_port_is_unreachable():
+    assert not is_registry_reachable("http://127.0.0.1:1")
+
+
+def test_mirror_keeps_the_upstream_host_in_the_path():
+    locations = read_locations({REGISTRY_MIRROR_VARIABLE: " mirror.example.com:5000/proxy/ "})
+    assert locations.registry_url == "https://mirror.example.com:5000"
+    assert locations.locate_image("nginx:latest") == f"mirror.example.com:5000/proxy/{NGINX}"
+    assert (locations.locate_file(KUBECTL), read_locations({}).locate_image(ETCD)) == (KUBECTL, ETCD)
+
+
+@pytest.mark.parametrize("value", ["file:///etc", "https://user:hunter2@mirror.example.com", "https://a b"])
+def test_invalid_mirror_is_refused_without_repeating_it(value):
+    with pytest.raises(Invalid, match=REGISTRY_MIRROR_VARIABLE) as caught:
+        read_locations({REGISTRY_MIRROR_VARIABLE: value})
+    assert value not in caught.value.message
+
+
+@pytest.mark.engine
+@pytest.mark.parametrize("architecture", ["amd64", "arm64"])
+def test_pull_selects_the_platform_and_records_the_digest(upstream, make_builder, tmp_path, architecture):
+    images = {name: make_image(tmp_path, name) for name in ("amd64", "arm64")}
+    digest = upstream.publish_image(NGINX, images)
+    built = make_builder(platform=architecture).build(["nginx"])["nginx"]
+    assert (built.origin, built.image_id) == ("pull", f"sha256:{images[architecture].config.digest}")
+    assert built.provenance == Provenance("pulled", (Source(NGINX, digest),))
+    assert [image.names for image in archive.read_images_in_place(built.archive)] == [(NGINX,)]
+    assert EngineImages().get_image_id(read_locations(upstream.environment).locate_image(NGINX)) is None
+
+
+@pytest.mark.engine
+def test_moving_tag_is_pulled_again_only_on_refresh(upstream, make_builder, tmp_path):
+    def publish_and_build(content, **options):
+        upstream.publish_image(NGINX, {detect_architecture(): make_image(tmp_path, detect_architecture(), content)})
+        return make_builder(**options).build(["nginx"])["nginx"].image_id
+
+    assert publish_and_build(b"old") == publish_and_build(b"fixed") != publish_and_build(b"fixed", refresh=True)
+
+
+@pytest.mark.engine
+def test_pinned_image_is_not_replaced_by_its_tag_or_by_a_source_build(upstream, make_builder, tmp_path):
+    upstream.publish_image(ETCD, {detect_architecture(): make_image(tmp_path, detect_architecture())})
+    with pytest.raises(ImageError, match="Cannot pull") as caught:
+        make_builder().build(["etcd"])
+    assert "--from source" in caught.value.next_step
+    assert f"/v2/registry.k8s.io/etcd/manifests/{make_builder().recipes.digests[ETCD]}" in upstream.requests
+    assert make_builder().find(["etcd"]) == {}
