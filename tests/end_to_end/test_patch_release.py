@@ -15,14 +15,14 @@ import pytest
 
 from fairlead_cli.builder.builder import ImageBuilder
 from fairlead_cli.builder.option_schemas import generate_release_schemas
-from fairlead_controller.plan.validation.component_options import OptionSchema
-from fairlead_controller.spec.option_schemas import load_option_schemas
 from fairlead_cli.lab.host import docker
 from fairlead_cli.lab.host.processes import CommandResult
 from fairlead_cli.lab.host.wait import wait_until
 from fairlead_cli.lab.names import Lab
 from fairlead_cli.lab.spec import prepare_spec
 from fairlead_controller.plan import catalog
+from fairlead_controller.plan.validation.component_options import OptionSchema
+from fairlead_controller.spec.option_schemas import load_option_schemas
 
 from .conftest import RunningLab, lab_command, push_images
 
@@ -132,7 +132,9 @@ def address(fleet: RunningLab) -> Iterator[str]:
 def test_shipped_option_schemas_match_the_binaries(release: str) -> None:
     shipped = load_option_schemas(release)
     generated = generate_release_schemas(ImageBuilder(), release)
-    assert {name: OptionSchema(**schema | {"image": shipped[name].image}) for name, schema in generated.items()} == shipped
+    assert {
+        name: OptionSchema(**schema | {"image": shipped[name].image}) for name, schema in generated.items()
+    } == shipped
 
 
 def test_upgrade_without_images_replaces_nothing(fleet: RunningLab) -> None:

@@ -70,7 +70,9 @@ class ImageAssembler:
         step = run.start_step(name)
         with self._cache.write_atomically(path) as out, self._cache.create_scratch_dir() as scratch:
             recipe, directory = self._recipes.recipes[name], self._recipes.get_recipe_dir(name)
-            job = BuildJob(recipe, directory, self.keys.get_image_key(name), self.variant.architecture, out, scratch, step)
+            job = BuildJob(
+                recipe, directory, self.keys.get_image_key(name), self.variant.architecture, out, scratch, step
+            )
             if self.variant.is_pulled(name):
                 provenance = pull_image(job, self.variant.get_pinned_digest(name), self._locations, self._engine)
             else:

@@ -1,7 +1,8 @@
 """The content-addressed build cache, which is stored outside the checkout.
 
-A key is a digest of every input of an artifact: recipe files, sources and toolchain. Debian packages and image tags change
-upstream without a new key, until `expire_moving_inputs` is called. The cache can be copied to other machines or deleted at any time.
+A key is a digest of every input of an artifact: recipe files, sources and toolchain. Debian packages and image tags
+change upstream without a new key, until `expire_moving_inputs` is called. The cache can be copied to other machines or
+deleted at any time.
 """
 
 from __future__ import annotations

@@ -80,7 +80,11 @@ def format_progress_line(progress: BuildProgress) -> str:
 def format_time_left(progress: BuildProgress) -> str:
     """Return the remaining time of the build or else of the step, or an empty string if there is too little data."""
     if progress.seconds_left is not None:
-        return format_estimate(progress.seconds_left) + " in total" if progress.seconds_left >= LINE_INTERVAL_SECONDS else ""
+        return (
+            format_estimate(progress.seconds_left) + " in total"
+            if progress.seconds_left >= LINE_INTERVAL_SECONDS
+            else ""
+        )
     if progress.total < MIN_UNITS_FOR_ESTIMATE or progress.seconds < LINE_INTERVAL_SECONDS:
         return ""
     if not 0 < progress.done < progress.total:

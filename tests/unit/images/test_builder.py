@@ -2,10 +2,7 @@
 
 from __future__ import annotations
 
-import http.server
-import threading
 import time
-from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
@@ -14,8 +11,8 @@ import pytest
 from fairlead_cli.builder import host_tools
 from fairlead_cli.builder.builder import ImageBuilder
 from fairlead_cli.builder.cache import BuildCache
-from fairlead_cli.builder.variant import detect_architecture, require_linux
 from fairlead_cli.builder.go import build, toolchain
+from fairlead_cli.builder.variant import detect_architecture, require_linux
 from fairlead_cli.images import archive
 from fairlead_cli.images.engine import EngineImages
 from fairlead_cli.images.errors import ImageError
@@ -109,7 +106,9 @@ def test_changed_recipe_source_or_toolchain_triggers_rebuild(checkout: Path, mon
 
 
 def test_single_binary_can_be_built(checkout: Path) -> None:
-    assert make_builder(checkout).build_binary("thing").read_text(encoding="utf-8") == f"program {detect_architecture()}\n"
+    assert (
+        make_builder(checkout).build_binary("thing").read_text(encoding="utf-8") == f"program {detect_architecture()}\n"
+    )
     with pytest.raises(Invalid, match="builds `kubectl`"):
         make_builder(checkout).build_binary("kubectl")
 

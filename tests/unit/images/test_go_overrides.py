@@ -8,7 +8,6 @@ import pytest
 
 from fairlead_cli.builder.cache import walk_files
 from fairlead_cli.builder.go import build, overrides
-from fairlead_cli.builder.go.toolchain import GoToolchain
 from fairlead_cli.builder.recipe import GoModule, TrimmedModule
 from fairlead_cli.images.errors import ImageError
 

@@ -16,9 +16,7 @@ from fairlead_cli.builder.recipe import load_recipes
 from fairlead_cli.images import archive
 from fairlead_cli.images.errors import ImageError
 from fairlead_cli.images.progress import StepReporter, ignore_progress
-from fairlead_cli.lab.controller import option_schemas as lab_schemas
-from fairlead_cli.lab.names import Lab
-from fairlead_cli.shipped_files import ROOT, find_package_dirs
+from fairlead_cli.shipped_files import ROOT
 from fairlead_controller.plan.catalog import RELEASES, list_patch_versions
 from fairlead_controller.plan.desired.components.registry import COMPONENTS
 from fairlead_controller.plan.validation.component_options import OptionSchema

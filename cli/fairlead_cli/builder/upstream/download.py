@@ -78,10 +78,11 @@ def _read_chunks(url: str, max_bytes: int) -> Iterator[tuple[bytes, int]]:
                 yield chunk, total
             if received < total:
                 raise ConnectionError(f"the connection closed after {received} of {total} bytes")
+    except urllib.error.HTTPError as error:
+        error.close()
+        raise ImageError(f"Cannot download {url}: {error}.", ADVICE) from error
     except (OSError, ValueError, http.client.HTTPException) as error:
-        is_connection_error = isinstance(error, urllib.error.URLError) and not isinstance(error, urllib.error.HTTPError)
-        reason = getattr(error, "reason", error) if is_connection_error else error
-        raise ImageError(f"Cannot download {url}: {reason}.", ADVICE) from error
+        raise ImageError(f"Cannot download {url}: {getattr(error, 'reason', error)}.", ADVICE) from error
 
 
 def _extract_programs(path: Path, programs: Sequence[str], directory: Path) -> None:

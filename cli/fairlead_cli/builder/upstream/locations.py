@@ -72,6 +72,7 @@ def is_registry_reachable(registry_url: str, timeout: float = PROBE_TIMEOUT_SECO
         with urllib.request.urlopen(f"{registry_url}/v2/", timeout=timeout) as reply:  # noqa: S310
             return int(reply.status) == http.HTTPStatus.OK
     except urllib.error.HTTPError as error:
+        error.close()
         # A token request and a rate limit both come from a registry. A proxy that blocks the host returns 403 or 5xx.
         return error.code in (http.HTTPStatus.UNAUTHORIZED, http.HTTPStatus.TOO_MANY_REQUESTS)
     except (OSError, ValueError, http.client.HTTPException):

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import time
-from typing import Annotated, Literal
+from typing import Annotated
 
 import typer
 from rich.table import Table
@@ -117,7 +117,12 @@ def recipes(output: OutputOption = OutputFormat.TABLE) -> None:
     for name, recipe in builder.recipes.recipes.items():
         cached_image = cached.get(name)
         cells = (
-            ("yes", cached_image.provenance.origin, cached_image.image_id[7:19], f"{get_archive_megabytes(cached_image):.0f}")
+            (
+                "yes",
+                cached_image.provenance.origin,
+                cached_image.image_id[7:19],
+                f"{get_archive_megabytes(cached_image):.0f}",
+            )
             if cached_image
             else ("no", "", "", "")
         )
