@@ -111,13 +111,13 @@ class NodeDrainer:
         """Evict the pods of a Node, wait briefly for them to terminate, and return those that remain."""
         pods = await self._list_pods_to_evict(node, ready)
         refusals = await asyncio.gather(*(self._evict_pod(pod) for pod in pods))
-        blocked = {_format_pod_name(pod): reason for pod, reason in zip(pods, refusals, strict=True) if reason}
+        blocked = {pod["metadata"]["uid"]: reason for pod, reason in zip(pods, refusals, strict=True)}
         loop = asyncio.get_running_loop()
         deadline = loop.time() + self._eviction_wait
         while pods and loop.time() < deadline:
             await asyncio.sleep(min(POLL_INTERVAL_SECONDS, self._eviction_wait))
             pods = await self._list_pods_to_evict(node, ready)
-        return tuple(summarize_remaining_pod(pod, blocked.get(_format_pod_name(pod), "")) for pod in pods)
+        return tuple(summarize_remaining_pod(pod, blocked.get(pod["metadata"]["uid"], "")) for pod in pods)
 
     async def _list_pods_to_evict(self, node: str, ready: bool) -> list[Pod]:
         selector = quote(f"spec.nodeName={node}")
@@ -125,12 +125,17 @@ class NodeDrainer:
         return [pod for pod in response.get("items", ()) if must_be_evicted(pod, ready)]
 
     async def _evict_pod(self, pod: Pod) -> str:
-        """Request the eviction of a pod, and return why it was refused, or "" on success."""
+        """Request the eviction of a pod, and return why it was refused, or "" on success.
+
+        A StatefulSet may have recreated the pod on another node under the same name. The UID precondition protects that
+        pod. The resulting conflict (HTTP 409) blocks nothing, because no pod with the old UID remains.
+        """
         metadata = pod["metadata"]
         if "deletionTimestamp" in metadata:
             return ""
         name = {"name": metadata["name"], "namespace": metadata["namespace"]}
-        content = {"apiVersion": "policy/v1", "kind": "Eviction", "metadata": name}
+        options = {"preconditions": {"uid": metadata["uid"]}}
+        content = {"apiVersion": "policy/v1", "kind": "Eviction", "metadata": name, "deleteOptions": options}
         path = f"/api/v1/namespaces/{name['namespace']}/pods/{name['name']}/eviction"
         status, response_body = await self._calls.request("POST", path, json.dumps(content).encode(), JSON)
         return "" if 200 <= status < 300 or status == 404 else parse_eviction_refusal(response_body)

@@ -54,6 +54,7 @@ def build_pod(name: str, owners: list[dict[str, Any]] | None = None, **extra_met
     metadata = {
         "name": name,
         "namespace": "shop",
+        "uid": f"uid-{name}",
         "ownerReferences": REPLICA_SET_OWNERS if owners is None else owners,
         **extra_metadata,
     }
@@ -93,6 +94,24 @@ async def test_blocking_disruption_budget_is_named(drains: NodeDrainer, apiserve
     assert (result.applied, result.retry, result.in_progress) == (False, True, True)
     assert "shop/db-0" in result.message
     assert result.message.endswith(": the disruption budget db needs 1 healthy pods and has 1 currently")
+
+
+async def test_pod_recreated_under_same_name_is_protected(drains: NodeDrainer, apiserver: StubHttpServer) -> None:
+    class RecreatingAnswers(dict[str, Any]):
+        """Replaces the pod between the list request and the eviction."""
+
+        def get(self, path: str, default: Any = None, /) -> Any:
+            if path.endswith("/eviction"):
+                set_pods(apiserver, build_pod("db-0", uid="recreated"))
+            return super().get(path, default)
+
+    apiserver.answers = RecreatingAnswers(apiserver.answers)
+    set_pods(apiserver, build_pod("db-0"))
+    conflict = {"message": "the UID in the precondition does not match the UID in record"}
+    apiserver.answers["/api/v1/namespaces/shop/pods/db-0/eviction"] = (409, json.dumps(conflict))
+    assert await drains.drain("web-2") == (PodLeft("shop/db-0"),), "the conflict does not block the new pod"
+    [eviction] = [json.loads(request.body) for request in apiserver.requests if request.method == "POST"]
+    assert eviction["deleteOptions"] == {"preconditions": {"uid": "uid-db-0"}}
 
 
 async def test_unmanaged_pods_and_empty_dirs_are_reported(drains: NodeDrainer, apiserver: StubHttpServer) -> None:
