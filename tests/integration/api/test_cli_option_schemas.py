@@ -8,6 +8,7 @@ from pathlib import Path
 import pytest
 
 from fairlead_controller.plan.catalog import RELEASES
+from fairlead_controller.plan.validation import component_options
 from fairlead_controller.plan.validation.component_options import OptionSchema
 from fairlead_controller.spec import parse
 from fairlead_testing.controller.api_server import ThreadedServer, run_threaded_server
@@ -69,6 +70,22 @@ def test_cluster_with_an_accepted_unknown_setting_can_be_changed(
     assert fairlead("apply", "-f", "cluster.yaml").code == 0
     spec.write_text(MISTYPED_SPEC.replace("maxpods", "maxpod"), encoding="utf-8")
     assert fairlead("apply", "-f", "cluster.yaml").code == 1
+
+
+def test_ineffective_setting_is_refused_only_if_new_or_changed(
+    fairlead: Run, cluster: str, spec: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    text = SPEC + "  components: {kubelet: {config: {memoryThrottlingFactor: 0.8, maxPods: 90}}}\n"
+    spec.write_text(text, encoding="utf-8")
+    fairlead("apply", "-f", "cluster.yaml").expect_error("config.memoryThrottlingFactor", "cri-dockerd")
+    with monkeypatch.context() as older:
+        older.setattr(component_options, "find_ineffective_options", lambda spec: ())
+        assert fairlead("apply", "-f", "cluster.yaml").code == 0
+    spec.write_text(text.replace("maxPods: 90", "maxPods: 80"), encoding="utf-8")
+    unchanged = fairlead("apply", "-f", "cluster.yaml")
+    assert (unchanged.code, "config.memoryThrottlingFactor" in unchanged.err) == (0, True)
+    spec.write_text(text.replace("0.8", "0.7"), encoding="utf-8")
+    fairlead("apply", "-f", "cluster.yaml").expect_error("config.memoryThrottlingFactor", "cri-dockerd")
 
 
 def test_cluster_with_an_accepted_invalid_zone_can_be_changed(

@@ -143,7 +143,7 @@ def test_setting_must_match_schema_name_and_type(config: dict[str, Any], where: 
         ("kube-apiserver", {"args": {"max-requests-inflight": "0777", "audit-log-maxage": "1_000"}}),
         ("kube-apiserver", {"args": {"service-node-port-range": "30000-32767", "tls-min-version": "VersionTLS13"}}),
         ("kube-apiserver", {"args": {"feature-gates": "InPlaceResize=false, kube:SidecarContainers=true"}}),
-        ("kubelet", {"config": {"maxPods": 200, "memoryThrottlingFactor": 1, "syncFrequency": "1m0s"}}),
+        ("kubelet", {"config": {"maxPods": 200, "syncFrequency": "1m0s"}}),
         ("kubelet", {"config": {"systemReserved": {"cpu": "1", "memory": "1Gi"}, "logging": {"flushFrequency": 5}}}),
         ("kubelet", {"config": {"featureGates": {"InPlaceResize": False, "OldWay": False}, "maxPods": None}}),
     ],
@@ -155,6 +155,34 @@ def test_supported_options_are_accepted(component: str, options: dict[str, Any])
 @pytest.mark.parametrize("component", ["flannel", "kube-scheduler"])
 def test_options_are_accepted_without_schema_for_image(component: str) -> None:
     assert list_problems(component, {"args": {"brand-new": "x"}}) == []
+
+
+@pytest.mark.parametrize(
+    ("options", "path"),
+    [
+        ({"config": {"memorySwap": {"swapBehavior": "LimitedSwap"}}}, "config.memorySwap.swapBehavior"),
+        ({"config": {"memoryThrottlingFactor": 0.8}}, "config.memoryThrottlingFactor"),
+        ({"config": {"singleProcessOOMKill": False}}, "config.singleProcessOOMKill"),
+        ({"config": {"featureGates": {"EventedPLEG": True}}}, "config.featureGates.EventedPLEG"),
+        ({"args": {"feature-gates": "MemoryQoS=true, ContainerStopSignals=1"}}, "args.feature-gates"),
+        ({"args": {"feature_gates": "EventedPLEG=true"}}, "args.feature_gates"),
+    ],
+)
+def test_options_that_cri_dockerd_ignores_are_rejected_without_schema(options: dict[str, Any], path: str) -> None:
+    [problem] = list_problems("kubelet", options, {})
+    assert problem.startswith(f"{path}: ")
+    assert "cri-dockerd" in problem
+
+
+def test_options_that_match_cri_dockerd_are_accepted() -> None:
+    config = {
+        "memorySwap": {"swapBehavior": "NoSwap"},
+        "memoryThrottlingFactor": None,
+        "memoryReservationPolicy": "TieredReservation",
+        "singleProcessOOMKill": True,
+        "featureGates": {"EventedPLEG": False, "MemoryQoS": True},
+    }
+    assert list_problems("kubelet", {"config": config, "args": {"feature-gates": "EventedPLEG=false"}}, {}) == []
 
 
 def test_cluster_breaking_setting_is_reported_once_with_reason() -> None:

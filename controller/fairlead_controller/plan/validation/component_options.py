@@ -15,6 +15,7 @@ from fairlead_controller.plan import catalog
 from fairlead_controller.plan.desired.components.registry import COMPONENTS
 from fairlead_controller.plan.desired.rendering import split_flag_list
 from fairlead_controller.plan.validation.go_types import BOOLEANS, check_config_value, check_flag_value
+from fairlead_controller.plan.validation.ineffective_options import find_ineffective_options
 from fairlead_wire.errors import Problem
 
 ANY_KEY = "*"
@@ -52,7 +53,8 @@ def get_no_schemas(version: str) -> OptionSchemas:
 
 
 def find_problems(spec: ClusterSpec, schemas: OptionSchemas) -> Iterator[Problem]:
-    """Yield a problem for each flag or setting that a component would reject, located by its path in the spec."""
+    """Yield a problem for each flag or setting that would be rejected or ignored, located by its path in the spec."""
+    yield from find_ineffective_options(spec)
     for name, options in spec.spec.components.items():
         schema = _find_matching_schema(spec, name, schemas)
         if name not in COMPONENTS or schema is None:
