@@ -75,3 +75,11 @@ def test_no_secret_is_in_a_unit(name: str) -> None:
     assert "FLT1" not in text
     assert "-e " not in text
     assert "--env" not in text
+
+
+def test_containers_with_host_directories_are_not_confined_by_selinux() -> None:
+    texts = (path.read_text(encoding="utf-8") for path in (*UNITS.glob("*.service"), *(ROOT / "docs").rglob("*.md")))
+    lines = (line for text in texts for line in text.replace("\\\n", " ").splitlines())
+    commands = [line for line in lines if re.search(r"(?<!fairlead )docker run .* -v [/~]", line)]
+    assert commands
+    assert [line for line in commands if not re.search("--privileged|--security-opt label=disable", line)] == []
