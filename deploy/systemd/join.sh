@@ -38,6 +38,13 @@ join() {
 }
 
 last_reason=
-until join; do sleep 10; done
+until join; do
+  # The join command exits with 78 (EX_CONFIG) after it reports a problem that waiting cannot fix.
+  if [ $? -eq 78 ]; then
+    echo "This server cannot join. Fix the problem above, then run a new command from 'fairlead token create'." >&2
+    exit 78
+  fi
+  sleep 10
+done
 rm -f /etc/fairlead/join.sh
 echo "The Fairlead agent is running. Run 'docker logs fairlead-agent' to see its log."

@@ -57,11 +57,19 @@ def _render_ignition(script: str, unit: str) -> str:
     """Render an Ignition 3.0.0 config. See coreos.github.io/ignition/configuration-v3_0.
 
     It enables docker.service because Flatcar starts Docker only on demand, and the agent must run after every boot.
+    Since Flatcar 3761, Docker is a system extension that is not present when units are enabled, so that also requires
+    the link.
     """
     content = base64.b64encode(script.encode()).decode()
     file = {"path": JOIN_SCRIPT_PATH, "mode": 0o600, "contents": {"source": f"data:;base64,{content}"}}
     units = [{"name": "docker.service", "enabled": True}, {"name": JOIN_UNIT, "enabled": True, "contents": unit}]
-    config = {"ignition": {"version": "3.0.0"}, "storage": {"files": [file]}, "systemd": {"units": units}}
+    link = {
+        "path": "/etc/systemd/system/multi-user.target.wants/docker.service",
+        "target": "/usr/lib/systemd/system/docker.service",
+        "overwrite": True,
+    }
+    storage = {"files": [file], "links": [link]}
+    config = {"ignition": {"version": "3.0.0"}, "storage": storage, "systemd": {"units": units}}
     return f"{format_json(config)}\n"
 
 

@@ -115,6 +115,23 @@ def test_created_but_unstarted_container_is_recreated(tmp_path: Path) -> None:
     assert (server.root / "agent").read_text() == "running\n"
 
 
+def test_permanent_failure_is_not_retried(tmp_path: Path) -> None:
+    server = FirstBoot(tmp_path / "server")
+    result = server.run(render_first_boot_config(ProvisioningFormat.SCRIPT, "(echo unsupported >&2; exit 78) && true"))
+    assert (result.returncode, server.calls("sleep")) == (78, [])
+    assert result.stderr.startswith("unsupported\n")
+    assert server.file(JOIN_SCRIPT_PATH).exists(), "the next boot tries again"
+
+
+def test_ignition_links_docker_into_boot_target() -> None:
+    [link] = json.loads(render_first_boot_config(ProvisioningFormat.IGNITION, JOIN_COMMAND))["storage"]["links"]
+    assert link == {
+        "path": "/etc/systemd/system/multi-user.target.wants/docker.service",
+        "target": "/usr/lib/systemd/system/docker.service",
+        "overwrite": True,
+    }
+
+
 def test_script_delegates_waiting_to_systemd_unit(tmp_path: Path) -> None:
     server = FirstBoot(tmp_path / "server", has=("systemd",))
     assert server.run(SHELL_SCRIPT).returncode == 0

@@ -100,6 +100,8 @@ def test_ignition_writes_join_script_and_unit(tmp_path: Path) -> None:
     assert JOIN in script.read_text()
     assert script.stat().st_mode & 0o777 == 0o600
     assert f"ExecStart=/bin/sh {JOIN_SCRIPT_PATH}" in unit.read_text()
+    docker_link = etc / "systemd/system/multi-user.target.wants/docker.service"
+    assert docker_link.readlink() == Path("/usr/lib/systemd/system/docker.service")
     [preset] = (etc / "systemd/system-preset").iterdir()
     assert sorted(preset.read_text().splitlines()) == ["enable docker.service", "enable fairlead-join.service"]
 
