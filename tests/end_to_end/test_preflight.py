@@ -11,8 +11,8 @@ from fairlead_cli.lab import product_cli
 from .conftest import RunningLab
 
 # A node in a container has no cgroup v2, kernel or disk of its own. Also, Debian's Docker does not limit log size by
-# default.
-EXPECTED_CHECKS = {"cgroups", "etcd-disk", "inotify", "logging-driver"}
+# default. The limit of open files is inherited from this machine's Docker.
+EXPECTED_CHECKS = {"cgroups", "etcd-disk", "inotify", "logging-driver", "open-files"}
 
 
 def run_node_check(lab: RunningLab, *args: str) -> tuple[int, list[dict[str, Any]]]:

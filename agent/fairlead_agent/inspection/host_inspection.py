@@ -18,7 +18,7 @@ from fairlead_agent.effects import HostFailure
 from fairlead_agent.host.facts import can_resolve
 from fairlead_agent.host.mounts import HostMounts
 from fairlead_agent.host.paths import HostPaths
-from fairlead_agent.inspection import disks, leftovers
+from fairlead_agent.inspection import boot, disks, leftovers
 from fairlead_agent.inspection.arp_probe import find_address_holders
 from fairlead_agent.inspection.kubelet_directories import KubeletLayerScanner, find_layers
 from fairlead_agent.inspection.network import HostNetwork
@@ -55,7 +55,7 @@ TIMEOUT_SECONDS = 5.0
 """The deadline for the whole inspection, even if a disk or Docker hangs."""
 FACTS_SECONDS, PROCESSES_SECONDS, SYNC_SECONDS = 2.5, 2.5, 2.0
 DIRECTORIES_SECONDS = 2.5
-_DEFAULT_SETTINGS = HostSettings(False, CGROUP_CONTROLLERS, 0, True, 0, False)
+_DEFAULT_SETTINGS = HostSettings(False, CGROUP_CONTROLLERS, 0, True, 0, False, False, 0)
 KUBELET = "kubelet"
 T = TypeVar("T")
 
@@ -117,12 +117,14 @@ class HostInspection:
             (routes, missing_features, holders),
             (programs, directories),
             (files, has_etcd_data),
+            (init_without_docker, uncoordinated_reboots),
         ) = await asyncio.gather(
             self._read_host(steps, request.packets),
             steps.run_step("processes and ports", self._inspect_processes(), ((), ())),
             self._inspect_network(steps, request.addresses),
             self._inspect_volumes(steps),
             steps.run_step("leftover Kubernetes files", asyncio.to_thread(self._find_leftovers), ((), False)),
+            steps.run_step("boot settings", asyncio.to_thread(self._inspect_boot), ("", False)),
         )
         return replace(
             host,
@@ -137,6 +139,8 @@ class HostInspection:
             kubelet_folders=directories or (),
             kubelet_folders_known=directories is not None,
             holders=holders,
+            init_without_docker=init_without_docker,
+            uncoordinated_reboots=uncoordinated_reboots,
         )
 
     async def _find_wildcard_domains(self, domains: tuple[str, ...]) -> tuple[str, ...]:
@@ -172,6 +176,8 @@ class HostInspection:
             ip_forward=host_settings.ip_forward,
             inotify_instances=host_settings.inotify_instances,
             unbounded_logs=host_settings.unbounded_logs,
+            selinux_enforcing=host_settings.selinux_enforcing,
+            inherited_open_files=host_settings.inherited_open_files,
             stopped=stopped,
             etcd_sync=latency,
             disks=disk_usage,
@@ -274,6 +280,10 @@ class HostInspection:
         """Return the Kubernetes files that Fairlead does not manage, and whether etcd data exists."""
         managed_files = leftovers.list_managed_files(self.state)
         return leftovers.find_foreign_files(self.paths, managed_files), leftovers.has_etcd_data(self.paths)
+
+    def _inspect_boot(self) -> tuple[str, bool]:
+        """Return the init system if it does not start Docker, and whether the host reboots without coordination."""
+        return boot.find_init_without_docker(self.paths), boot.has_uncoordinated_reboots(self.paths)
 
     def _measure_etcd_latency(self) -> SyncLatency:
         """Measure the sync latency of the disk that etcd would use."""

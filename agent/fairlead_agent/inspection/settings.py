@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import resource
 from dataclasses import dataclass
 from itertools import pairwise
 from pathlib import Path
@@ -10,6 +11,7 @@ from pathlib import Path
 from fairlead_agent.effects import HostFailure
 from fairlead_agent.host.mounts import find_containing_mount, parse_mountinfo
 from fairlead_agent.host.paths import HostPaths
+from fairlead_agent.inspection.boot import SYSTEMD_DIRECTORY
 from fairlead_agent.runtime.port import EngineInfo
 from fairlead_wire.errors import Invalid
 from fairlead_wire.protocol.inspection import KUBELET_DIRECTORY, EngineDetails
@@ -18,8 +20,7 @@ from fairlead_wire.util.text_files import read_text
 PROC = Path("/proc")
 DOCKER_PID_FILE = "/run/docker.pid"
 DAEMON_CONFIG_FILE = "/etc/docker/daemon.json"
-SYSTEMD_DIRECTORY = "/run/systemd/system"
-"""Exists if systemd is the init system (sd_booted(3))."""
+SELINUX_ENFORCE_FILE = "/sys/fs/selinux/enforce"
 CGROUP_CONTROLLERS_FILE = "/sys/fs/cgroup/cgroup.controllers"
 
 
@@ -37,6 +38,8 @@ class HostSettings:
     ip_forward: bool
     inotify_instances: int
     unbounded_logs: bool
+    selinux_enforcing: bool
+    inherited_open_files: int
 
 
 def read_host_settings(paths: HostPaths, proc: Path = PROC) -> HostSettings:
@@ -48,6 +51,8 @@ def read_host_settings(paths: HostPaths, proc: Path = PROC) -> HostSettings:
         (proc / "sys/net/ipv4/ip_forward").read_text().strip() == "1",
         read_inotify_limit(proc),
         has_unbounded_logs(paths, proc),
+        is_selinux_enforcing(paths),
+        read_inherited_open_files(paths, proc),
     )
 
 
@@ -59,14 +64,35 @@ def read_inotify_limit(proc: Path) -> int:
         return 0
 
 
+def is_selinux_enforcing(paths: HostPaths) -> bool:
+    """Return whether the host's SELinux is in enforcing mode."""
+    mode = paths.resolve(SELINUX_ENFORCE_FILE)
+    return mode.exists() and mode.read_text().strip() == "1"
+
+
+def read_inherited_open_files(paths: HostPaths, proc: Path) -> int:
+    """Return the limit of open files that new containers inherit, or 0 if Docker's `default-ulimits` override it.
+
+    The agent is a container too, so it has inherited the same limit.
+    """
+    if _may_have_docker_option(paths, proc, "default-ulimit", "nofile"):
+        return 0
+    return resource.getrlimit(resource.RLIMIT_NOFILE)[0]
+
+
 def has_unbounded_logs(paths: HostPaths, proc: Path) -> bool:
     """Return whether Docker has no size limit for container logs.
 
     The json-file driver keeps everything unless `max-size` is set, and cri-dockerd leaves log rotation to Docker.
     """
+    return not _may_have_docker_option(paths, proc, "log-opt", "max-size")
+
+
+def _may_have_docker_option(paths: HostPaths, proc: Path, flag: str, key: str) -> bool:
+    """Return whether dockerd has `--FLAG KEY=VALUE` or its equivalent in daemon.json, or that file is unreadable."""
     arguments = _read_dockerd_arguments(paths, proc)
-    if any(argument.removeprefix("--log-opt=").startswith("max-size=") for argument in arguments):
-        return False
+    if any(argument.removeprefix(f"--{flag}=").startswith(f"{key}=") for argument in arguments):
+        return True
     config_file = next(
         (argument for previous, argument in pairwise(("", *arguments)) if previous == "--config-file"),
         DAEMON_CONFIG_FILE,
@@ -74,11 +100,11 @@ def has_unbounded_logs(paths: HostPaths, proc: Path) -> bool:
     try:
         config = json.loads(read_text(paths.resolve(config_file)) or "{}")
     except FileNotFoundError:
-        return True
-    except (OSError, ValueError, HostFailure, Invalid):
         return False
-    options = config.get("log-opts") if isinstance(config, dict) else None
-    return "max-size" not in (options or ())
+    except (OSError, ValueError, HostFailure, Invalid):
+        return True
+    options = config.get(f"{flag}s") if isinstance(config, dict) else None
+    return isinstance(options, dict) and key in options
 
 
 def _read_dockerd_arguments(paths: HostPaths, proc: Path) -> list[str]:
@@ -113,6 +139,7 @@ def build_engine_details(info: EngineInfo, private_mounts: bool) -> EngineDetail
         userns_remap="name=userns" in security,
         rootless="name=rootless" in security,
         private_mounts=private_mounts,
+        selinux="name=selinux" in security,
     )
 
 

@@ -17,6 +17,8 @@ NFQUEUE = "xt_NFQUEUE"
 """The kernel feature that is required to enforce NetworkPolicies."""
 VRRP = "vrrp"
 """The protocol that control plane nodes use to elect the owner of the virtual IP. It has no ports."""
+SYSTEMD, OPENRC = "systemd", "openrc"
+"""The init systems whose configuration the agent can inspect."""
 CGROUP_CONTROLLERS = ("cpu", "cpuset", "memory", "pids")
 """The controllers that the kubelet requires in cgroup v1 and v2 (kubeadm's list).
 
@@ -36,6 +38,7 @@ class EngineDetails:
     userns_remap: bool = False
     rootless: bool = False
     private_mounts: bool = False
+    selinux: bool = False
 
 
 @dataclass(frozen=True)
@@ -165,3 +168,7 @@ class Inspection:
     kubelet_folders_known: bool = False
     stopped: tuple[Stopped, ...] = ()
     holders: tuple[Holder, ...] = ()
+    init_without_docker: str = ""
+    uncoordinated_reboots: bool = False
+    selinux_enforcing: bool = False
+    inherited_open_files: int = 0

@@ -25,8 +25,10 @@ from fairlead_agent.inspection.settings import (
     build_engine_details,
     has_private_mounts,
     has_unbounded_logs,
+    is_selinux_enforcing,
     parse_enabled_controllers,
     parse_swap_bytes,
+    read_inherited_open_files,
     read_inotify_limit,
 )
 from fairlead_agent.inspection.sockets import (
@@ -230,11 +232,40 @@ def test_engine_details_are_read_from_docker_info() -> None:
         False,
         False,
     )
-    security = ("name=seccomp,profile=builtin", "name=userns", "name=rootless")
+    security = ("name=seccomp,profile=builtin", "name=userns", "name=rootless", "name=selinux")
     details = build_engine_details(
         EngineInfo("29.0", "1.52", "/", "systemd", 2, True, security=security), private_mounts=True
     )
     assert (details.userns_remap, details.rootless, details.private_mounts) == (True, True, True)
+    assert (default_details.selinux, details.selinux) == (False, True)
+
+
+@pytest.mark.parametrize(("mode", "enforcing"), [(None, False), ("0", False), ("1", True)])
+def test_selinux_mode_is_read(tmp_path: Path, mode: str | None, enforcing: bool) -> None:
+    if mode is not None:
+        (tmp_path / "sys/fs/selinux").mkdir(parents=True)
+        (tmp_path / "sys/fs/selinux/enforce").write_text(mode)
+    assert is_selinux_enforcing(HostPaths(str(tmp_path))) is enforcing
+
+
+@pytest.mark.parametrize(
+    ("settings", "options", "is_inherited"),
+    [
+        ("{}", "", True),
+        ('{"default-ulimits": {"nproc": {}}}', "", True),
+        ('{"default-ulimits": {"nofile": {"Name": "nofile", "Soft": 1024, "Hard": 1024}}}', "", False),
+        ("{}", "--default-ulimit\0nofile=1024:1024", False),
+    ],
+)
+def test_open_files_limit_is_inherited_unless_docker_sets_it(
+    tmp_path: Path, settings: str, options: str, is_inherited: bool
+) -> None:
+    files = {"run/docker.pid": "77", "proc/77/cmdline": f"dockerd\0{options}\0", "etc/docker/daemon.json": settings}
+    for name, content in files.items():
+        (tmp_path / name).parent.mkdir(parents=True)
+        (tmp_path / name).write_text(content)
+    limit = read_inherited_open_files(HostPaths(str(tmp_path)), tmp_path / "proc")
+    assert limit == (os.sysconf("SC_OPEN_MAX") if is_inherited else 0)
 
 
 @pytest.mark.parametrize(

@@ -85,6 +85,14 @@ FAULTS: list[FaultCase] = [
     ("user-namespaces", ERROR, {"rootless": True}, "rootless", "rootful"),
     ("live-restore", WARNING, {"live_restore": False}, "stops every pod", '"live-restore": true'),
     ("mount-propagation", ERROR, {"private_mounts": True}, "mount namespace", "MountFlags"),
+    ("selinux", ERROR, {"selinux": True, "selinux_enforcing": True}, "enforcing", '"selinux-enabled"'),
+    ("open-files", WARNING, {"inherited_open_files": 1073741816}, "1073741816", '"Soft": 1048576, "Hard": 1048576}}'),
+    ("docker-at-boot", WARNING, {"init_without_docker": "systemd"}, "reboot", "systemctl enable docker.service"),
+    ("docker-at-boot", WARNING, {"init_without_docker": "openrc"}, "reboot", "rc-update add docker"),
+    ("automatic-reboots", WARNING, {"uncoordinated_reboots": True}, "quorum", "mask --now locksmithd.service"),
+    ("libc", WARNING, {"libc": "musl"}, "musl", "--from source"),
+    ("libc", WARNING, {"libc": "none"}, "no glibc", "--from source"),
+    ("resolvers", WARNING, {"resolvers": ("fe80::1%eth0",)}, "fe80::1%eth0", "spec.dns.forward"),
     ("memory", ERROR, {"memory_bytes": 1600 * MIB}, "1.6 GiB ... 1.7 GiB", "worker"),
     ("processors", ERROR, {"cpus": 1}, "1 CPU", "worker"),
     ("cgroups", ERROR, {"cgroup_controllers": ("cpu", "cpuset", "pids")}, "memory", "cgroup_disable"),
@@ -291,6 +299,9 @@ def test_healthy_server_has_no_findings() -> None:
         "the same server under an earlier name"
     )
     assert run_checks(build_case(containerd_store=True, storage_driver="overlayfs")) == ()
+    assert run_checks(build_case(selinux=True, libc="glibc", inherited_open_files=1048576)) == ()
+    assert run_checks(build_case(selinux_enforcing=True)) == ()
+    assert run_checks(build_case(resolvers=("fe80::1%2",), stub_resolvers=("127.0.0.53",))) == ()
 
 
 @pytest.mark.parametrize(("check", "severity", "different", "reason", "remedy"), FAULTS)

@@ -33,6 +33,7 @@ class EngineDetails(_message.Message):
     USERNS_REMAP_FIELD_NUMBER: _builtins.int
     ROOTLESS_FIELD_NUMBER: _builtins.int
     PRIVATE_MOUNTS_FIELD_NUMBER: _builtins.int
+    SELINUX_FIELD_NUMBER: _builtins.int
     answers: _builtins.bool
     """Whether the Docker Engine is responding."""
     oldest_api: _builtins.str
@@ -49,6 +50,8 @@ class EngineDetails(_message.Message):
     """Whether Docker runs in rootless mode."""
     private_mounts: _builtins.bool
     """Whether Docker's mounts are hidden from the host, which prevents containers from sharing mounts with the host."""
+    selinux: _builtins.bool
+    """Whether Docker confines containers with SELinux (`selinux-enabled`)."""
     def __init__(
         self,
         *,
@@ -60,10 +63,11 @@ class EngineDetails(_message.Message):
         userns_remap: _builtins.bool = ...,
         rootless: _builtins.bool = ...,
         private_mounts: _builtins.bool = ...,
+        selinux: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["answers", b"answers", "containerd_store", b"containerd_store", "logging_driver", b"logging_driver", "oldest_api", b"oldest_api", "private_mounts", b"private_mounts", "rootless", b"rootless", "storage_driver", b"storage_driver", "userns_remap", b"userns_remap"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["answers", b"answers", "containerd_store", b"containerd_store", "logging_driver", b"logging_driver", "oldest_api", b"oldest_api", "private_mounts", b"private_mounts", "rootless", b"rootless", "selinux", b"selinux", "storage_driver", b"storage_driver", "userns_remap", b"userns_remap"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -353,6 +357,10 @@ class Inspection(_message.Message):
     KUBELET_FOLDERS_KNOWN_FIELD_NUMBER: _builtins.int
     STOPPED_FIELD_NUMBER: _builtins.int
     HOLDERS_FIELD_NUMBER: _builtins.int
+    INIT_WITHOUT_DOCKER_FIELD_NUMBER: _builtins.int
+    UNCOORDINATED_REBOOTS_FIELD_NUMBER: _builtins.int
+    SELINUX_ENFORCING_FIELD_NUMBER: _builtins.int
+    INHERITED_OPEN_FILES_FIELD_NUMBER: _builtins.int
     systemd: _builtins.bool
     """Whether PID 1 on the host is systemd."""
     swap_bytes: _builtins.int
@@ -369,6 +377,14 @@ class Inspection(_message.Message):
     """Whether `kubelet_folders` was checked. False for older agents and for Docker storage drivers that do not support
     the check.
     """
+    init_without_docker: _builtins.str
+    """The init system, `systemd` or `openrc`, if it does not start Docker at boot. Otherwise empty."""
+    uncoordinated_reboots: _builtins.bool
+    """Whether the host reboots after operating system updates without coordinating with other hosts."""
+    selinux_enforcing: _builtins.bool
+    """Whether SELinux is in enforcing mode."""
+    inherited_open_files: _builtins.int
+    """The limit of open files that containers inherit from the container runtime. 0 if Docker's settings override it."""
     @_builtins.property
     def facts(self) -> _enrollment_pb2.Facts:
         """Current information about the host."""
@@ -468,10 +484,14 @@ class Inspection(_message.Message):
         kubelet_folders_known: _builtins.bool = ...,
         stopped: _abc.Iterable[Global___Stopped] | None = ...,
         holders: _abc.Iterable[Global___Holder] | None = ...,
+        init_without_docker: _builtins.str = ...,
+        uncoordinated_reboots: _builtins.bool = ...,
+        selinux_enforcing: _builtins.bool = ...,
+        inherited_open_files: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["engine", b"engine", "etcd_sync", b"etcd_sync", "facts", b"facts"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["cgroup_controllers", b"cgroup_controllers", "disks", b"disks", "dropping_chains", b"dropping_chains", "engine", b"engine", "etcd_data", b"etcd_data", "etcd_sync", b"etcd_sync", "facts", b"facts", "foreign_files", b"foreign_files", "foreign_processes", b"foreign_processes", "gaps", b"gaps", "holders", b"holders", "inotify_instances", b"inotify_instances", "ip_forward", b"ip_forward", "kubelet_folders", b"kubelet_folders", "kubelet_folders_known", b"kubelet_folders_known", "listeners", b"listeners", "missing_features", b"missing_features", "missing_programs", b"missing_programs", "routes", b"routes", "stopped", b"stopped", "swap_bytes", b"swap_bytes", "systemd", b"systemd", "unbounded_logs", b"unbounded_logs", "wildcard_domains", b"wildcard_domains"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["cgroup_controllers", b"cgroup_controllers", "disks", b"disks", "dropping_chains", b"dropping_chains", "engine", b"engine", "etcd_data", b"etcd_data", "etcd_sync", b"etcd_sync", "facts", b"facts", "foreign_files", b"foreign_files", "foreign_processes", b"foreign_processes", "gaps", b"gaps", "holders", b"holders", "inherited_open_files", b"inherited_open_files", "init_without_docker", b"init_without_docker", "inotify_instances", b"inotify_instances", "ip_forward", b"ip_forward", "kubelet_folders", b"kubelet_folders", "kubelet_folders_known", b"kubelet_folders_known", "listeners", b"listeners", "missing_features", b"missing_features", "missing_programs", b"missing_programs", "routes", b"routes", "selinux_enforcing", b"selinux_enforcing", "stopped", b"stopped", "swap_bytes", b"swap_bytes", "systemd", b"systemd", "unbounded_logs", b"unbounded_logs", "uncoordinated_reboots", b"uncoordinated_reboots", "wildcard_domains", b"wildcard_domains"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

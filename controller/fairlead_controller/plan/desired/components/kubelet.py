@@ -40,7 +40,10 @@ OWNED_CONFIG = split_names(
 CONFIG_PATH = f"{paths.get_config_dir(KUBELET)}/config.yaml"
 RESOLV_CONF = f"{paths.get_config_dir(KUBELET)}/resolv.conf"
 ENTRYPOINT = ("/usr/bin/nsenter", "--target=1", "--mount", "--wd=.", "--", "./usr/local/bin/kubelet")
-"""The working directory stays the image's root, where the binary is opened. The binary must be statically linked."""
+"""The working directory stays the image's root, where the binary is opened.
+
+A dynamically linked binary, such as upstream's, loads the host's glibc.
+"""
 LOGIND_CONFIG_PATH = "/etc/systemd/logind.conf.d/99-kubelet.conf"
 """The kubelet writes this file for graceful node shutdown, so that systemd waits for pods to stop."""
 START_TIMEOUT_SECONDS = 300

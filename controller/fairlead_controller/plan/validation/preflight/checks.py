@@ -6,7 +6,16 @@ from collections.abc import Collection, Iterable, Iterator, Mapping
 from dataclasses import replace
 
 from fairlead_controller.model.preflight import Finding, Severity
-from fairlead_controller.plan.validation.preflight import engine, firewall, names, network, storage, system, volumes
+from fairlead_controller.plan.validation.preflight import (
+    boot,
+    engine,
+    firewall,
+    names,
+    network,
+    storage,
+    system,
+    volumes,
+)
 from fairlead_controller.plan.validation.preflight.context import (
     PreflightCheck,
     PreflightContext,
@@ -37,15 +46,20 @@ CHECKS: Mapping[str, PreflightCheck] = {
     "user-namespaces": engine.check_user_namespaces,
     "live-restore": engine.check_live_restore,
     "mount-propagation": engine.check_mount_propagation,
+    "selinux": engine.check_selinux,
+    "open-files": engine.check_open_files,
+    "docker-at-boot": boot.check_docker_at_boot,
     "memory": system.check_memory,
     "processors": system.check_cpus,
     "cgroups": system.check_cgroups,
     "kernel": system.check_kernel,
+    "libc": system.check_libc,
     "network-policies": system.check_network_policies,
     "swap": system.check_swap,
     "inotify": system.check_inotify,
     "clock": system.check_clock,
     "machine-id": system.check_machine_id,
+    "automatic-reboots": boot.check_automatic_reboots,
     "host-name": names.check_hostname,
     "address": names.check_address,
     "resolvers": names.check_resolvers,

@@ -16,6 +16,8 @@ from fairlead_wire.protocol.inspection import CONTAINERD_DIRECTORY
 
 DAEMON_CONFIG = "/etc/docker/daemon.json"
 RESTART_HINT = f"in {DAEMON_CONFIG} and restart Docker"
+MAX_OPEN_FILES = 2**20
+"""The kernel's default for `fs.nr_open`. Where systemd raises that, `LimitNOFILE=infinity` means about 2**30."""
 
 
 def check_docker(context: PreflightContext) -> Iterator[PreflightIssue]:
@@ -118,6 +120,31 @@ def check_mount_propagation(context: PreflightContext) -> Iterator[PreflightIssu
             "Docker runs in its own mount namespace, so pods cannot see volumes that the kubelet mounts.",
             "Remove MountFlags= and PrivateMounts= from docker.service, run `systemctl daemon-reload`, and restart "
             "Docker. If Docker is a snap, replace it with a standard package.",
+        )
+
+
+def check_selinux(context: PreflightContext) -> Iterator[PreflightIssue]:
+    """Check that SELinux does not confine pods.
+
+    cri-dockerd relabels a pod's volumes only if the pod has `seLinuxOptions`, so other pods cannot access theirs.
+    """
+    if context.inspection.engine.selinux and context.inspection.selinux_enforcing:
+        yield build_error(
+            "SELinux is enforcing and Docker has SELinux support enabled, so pods cannot access their ConfigMap, "
+            "Secret and emptyDir volumes.",
+            f'Remove "selinux-enabled" from {DAEMON_CONFIG}, or `--selinux-enabled` from the options that `systemctl '
+            "cat docker.service` shows, and restart Docker. The server can stay in enforcing mode.",
+        )
+
+
+def check_open_files(context: PreflightContext) -> Iterator[PreflightIssue]:
+    """Warn if containers inherit a practically unlimited number of open files."""
+    if (limit := context.inspection.inherited_open_files) > MAX_OPEN_FILES:
+        yield build_warning(
+            f"Containers inherit a limit of {limit} open files (nofile). Programs that allocate memory for every "
+            "possible file descriptor can run out of memory or start slowly.",
+            f'Set "default-ulimits": {{"nofile": {{"Name": "nofile", "Soft": {MAX_OPEN_FILES}, "Hard": '
+            f"{MAX_OPEN_FILES}}}}} {RESTART_HINT}. Running containers keep their limit.",
         )
 
 

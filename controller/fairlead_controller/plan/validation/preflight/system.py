@@ -14,7 +14,7 @@ from fairlead_controller.plan.validation.preflight.context import (
     build_warning,
     format_size,
 )
-from fairlead_wire.protocol.facts import parse_version
+from fairlead_wire.protocol.facts import MUSL, NO_LIBC, parse_version
 from fairlead_wire.protocol.inspection import CGROUP_CONTROLLERS, NFQUEUE
 
 CONTROL_PLANE_MEMORY, CONTROL_PLANE_CPUS = 1700 * MIB, 2
@@ -109,6 +109,16 @@ def check_kernel(context: PreflightContext) -> Iterator[PreflightIssue]:
         yield build_error(
             f"The kernel does not support {feature}, which is required for {purpose}.",
             f"Run `modprobe {feature}`. If the module does not exist, install your distribution's standard kernel.",
+        )
+
+
+def check_libc(context: PreflightContext) -> Iterator[PreflightIssue]:
+    """Warn if the server has no glibc, which upstream's kubelet loads from the server's file system."""
+    if context.facts.libc in (MUSL, NO_LIBC):
+        state = "uses musl instead of glibc" if context.facts.libc == MUSL else "has no glibc at the standard path"
+        yield build_warning(
+            f"The server {state}, so it can run only a kubelet that was built from source.",
+            "Create every image bundle for this fleet with `fairlead bundle create --from source`.",
         )
 
 
