@@ -1,7 +1,7 @@
 """Measures every budget for `make bench` and writes the tables to docs/reference/benchmarks.md. Takes about 40 minutes.
 
-`python -m benchmarks planning commands` runs only the named benchmarks and writes nothing. `kind` runs only when it is
-named.
+`python -m benchmarks planning commands` runs only the named benchmarks and writes nothing. Those in `OPT_IN` run only
+when they are named.
 """
 
 from __future__ import annotations
@@ -17,6 +17,7 @@ from benchmarks import (
     connectivity_checks,
     dashboard,
     docker_calls,
+    first_run,
     idle_usage,
     image_distribution,
     kind_comparison,
@@ -34,15 +35,19 @@ from fairlead_wire.errors import FairleadError
 STANDALONE: Mapping[str, Callable[[], list[Measurement]]] = {
     "planning": planning.measure,
     "commands": lambda: [cli_latency.measure_help()],
-    "again": lambda: [cached_lab.measure()],
+    "again": cached_lab.measure,
     "cloud": addons.measure,
     "distribution": image_distribution.measure,
     "five": bring_up.measure_five_nodes,
     "agents": many_agents.measure,
     "dashboard": dashboard.measure,
 }
-OPT_IN: Mapping[str, Callable[[], list[Measurement]]] = {"kind": kind_comparison.measure}
-"""Benchmarks that need uncommon tools, so `make bench` omits them."""
+OPT_IN: Mapping[str, Callable[[], list[Measurement]]] = {
+    "kind": kind_comparison.measure,
+    "first-run-upstream": first_run.measure_with_upstream,
+    "first-run-source": first_run.measure_from_source,
+}
+"""Benchmarks that need uncommon tools or take long, so `make bench` omits them."""
 ON_SHARED_LAB: Mapping[str, Callable[[Lab], list[Measurement]]] = {
     "bring-up": bring_up.measure,
     "commands": lambda lab: [cli_latency.measure_status(lab)],
@@ -53,7 +58,9 @@ ON_SHARED_LAB: Mapping[str, Callable[[Lab], list[Measurement]]] = {
 }
 """Benchmarks that share a lab. The order matters, because `bring-up` creates the cluster that the others need."""
 TABLES: Mapping[str, Sequence[str]] = {
-    "figures": ("planning", "again", "distribution", "five", *ON_SHARED_LAB),
+    "figures": ("planning", "distribution", "five", *ON_SHARED_LAB),
+    "first-run": ("first-run-upstream", "first-run-source"),
+    "cached-lab": ("again",),
     "add-ons": ("cloud",),
     "agents": ("agents",),
     "dashboard": ("dashboard",),

@@ -45,9 +45,9 @@ class UpstreamServer:
         repository, _, tag = normalize_reference(reference).rpartition(":")
         manifests = []
         for architecture, image in images.items():
-            config = self._serve_blob(repository, _read_blob(image.config), archive.CONFIG_TYPE)
+            config = self._serve_blob(repository, read_blob(image.config), archive.CONFIG_TYPE)
             layers = [
-                self._serve_blob(repository, gzip.compress(_read_blob(layer), 1, mtime=0), f"{archive.LAYER_TYPE}+gzip")
+                self._serve_blob(repository, gzip.compress(read_blob(layer), 1, mtime=0), f"{archive.LAYER_TYPE}+gzip")
                 for layer in image.layers
             ]
             manifest = {"mediaType": archive.MANIFEST_TYPE, "config": config, "layers": layers}
@@ -73,7 +73,8 @@ class UpstreamServer:
         return self.serve(path, content, document["mediaType"]).to_descriptor(document["mediaType"])
 
 
-def _read_blob(blob: archive.Blob) -> bytes:
+def read_blob(blob: archive.Blob) -> bytes:
+    """Return the content of a blob."""
     with blob.path.open("rb") as stream:
         stream.seek(blob.offset)
         return stream.read(blob.size)

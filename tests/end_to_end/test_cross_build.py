@@ -1,0 +1,79 @@
+"""Images for the other architecture are cross-built, and run under QEMU's user-mode emulation."""
+
+from __future__ import annotations
+
+import subprocess
+
+import pytest
+
+from fairlead_cli.builder.builder import ImageBuilder
+from fairlead_cli.builder.host_tools import BINFMT_DIRECTORY
+from fairlead_cli.builder.variant import detect_architecture
+from fairlead_cli.images import archive
+from fairlead_cli.lab import install
+from fairlead_cli.lab.host import docker
+from fairlead_cli.lab.names import Lab
+from fairlead_testing.lab.fault_lab import FaultLab, get_container_ids, run_lab_command
+from fairlead_wire.images.platforms import KERNEL_ARCHITECTURES
+
+NAME = "emulated"
+PLATFORM = "linux/arm64" if detect_architecture() == "amd64" else "linux/amd64"
+TIMEOUT_SECONDS = 1500.0
+COMMANDS = {
+    "pause": ("/pause -v", "pause.c"),
+    "busybox": ("uname -m", KERNEL_ARCHITECTURES[PLATFORM]),
+    "api-proxy": ("haproxy -v", KERNEL_ARCHITECTURES[PLATFORM]),
+    "keepalived": ("keepalived --version", "Keepalived v"),
+    "registry": ("registry --version", "distribution"),
+    "agent": ("uname -m", KERNEL_ARCHITECTURES[PLATFORM]),
+}
+"""A command for each image, and text that it must print."""
+pytestmark = pytest.mark.timeout(TIMEOUT_SECONDS)
+
+
+@pytest.fixture(scope="module")
+def images():
+    if not (BINFMT_DIRECTORY / f"qemu-{KERNEL_ARCHITECTURES[PLATFORM]}").exists():
+        # The fix that the builder's error message gives.
+        script = "apt-get install -y -qq qemu-user-static binfmt-support && update-binfmts --enable"
+        subprocess.run(["sh", "-c", f"apt-get update -qq && {script}"], check=True, timeout=TIMEOUT_SECONDS)
+    return ImageBuilder(platform=PLATFORM).build(COMMANDS)
+
+
+@pytest.fixture(scope="module")
+def lab(images, tmp_path_factory):
+    """A one-node lab whose server has the cross-built images as emulated/NAME:1."""
+    try:
+        result = run_lab_command("up", "--name", NAME, "--servers", "1", "--addons", "basic", timeout=TIMEOUT_SECONDS)
+        assert result.returncode == 0, result.stdout + result.stderr
+        renamed = [
+            archive.Image(image.config, image.layers, (f"emulated/{name}:1",))
+            for name, built in images.items()
+            for image in archive.read_images_in_place(built.archive)
+        ]
+        path, running = tmp_path_factory.mktemp("emulated") / "images.tar", FaultLab(Lab(NAME, 1))
+        archive.write_archive(renamed, path)
+        docker.load_archive(running.node, path, TIMEOUT_SECONDS)
+        yield running
+    finally:
+        run_lab_command("down", "--name", NAME, timeout=TIMEOUT_SECONDS)
+
+
+@pytest.mark.parametrize("name", COMMANDS)
+def test_image_has_the_platform_and_its_program_runs(lab, name):
+    command, expected = COMMANDS[name]
+    program, argument = command.split()
+    image = f"emulated/{name}:1"
+    assert lab.on_server(f"docker inspect --format '{{{{.Os}}}}/{{{{.Architecture}}}}' {image}").strip() == PLATFORM
+    assert expected in lab.on_server(f"docker run --rm --network none --entrypoint {program} {image} {argument} 2>&1")
+
+
+def test_emulated_agent_connects_and_repairs_a_component(lab):
+    before = get_container_ids(lab.wait_for_health())
+    lab.on_server(f"docker rm --force {install.AGENT_CONTAINER} fairlead-coredns")
+    lab.until(lambda: lab.node_state() == "unreachable", "the controller notices that the agent is gone")
+    install.start_agent(lab.lab, lab.node, "emulated/agent:1", set())
+    lab.until(lambda: lab.node_state() == "reachable", "the emulated agent connects", timeout=300)
+    after = get_container_ids(lab.wait_for_health())
+    assert {component for component in before if before[component] != after[component]} == {"coredns"}
+    assert lab.on_server(f"docker exec {install.AGENT_CONTAINER} uname -m").strip() == KERNEL_ARCHITECTURES[PLATFORM]

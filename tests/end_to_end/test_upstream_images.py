@@ -1,0 +1,73 @@
+"""A cluster from upstream's images and released binaries, served by a local stand-in for upstream."""
+
+from __future__ import annotations
+
+import json
+import os
+
+import pytest
+
+from fairlead_cli.builder.builder import ImageBuilder
+from fairlead_cli.lab.names import Lab
+from fairlead_cli.shipped_files import ROOT
+from fairlead_testing.images.upstream_release import copy_checkout, publish_release
+from fairlead_testing.images.upstream_server import run_upstream_server
+from fairlead_testing.lab.fault_lab import FaultLab, run_lab_command
+from fairlead_wire.images.labels import NEEDS_GLIBC_LABEL
+
+NAME = "upstream"
+UP_TIMEOUT_SECONDS, DOWN_TIMEOUT_SECONDS = 1500.0, 200.0
+pytestmark = pytest.mark.timeout(UP_TIMEOUT_SECONDS + DOWN_TIMEOUT_SECONDS)
+
+
+@pytest.fixture(scope="module")
+def cache(tmp_path_factory):
+    """An empty build cache, except for the Go toolchain."""
+    directory = tmp_path_factory.mktemp("cache")
+    if (toolchains := ImageBuilder().cache.root / "toolchain").is_dir():
+        (directory / "toolchain").symlink_to(toolchains)
+    return directory
+
+
+@pytest.fixture(scope="module")
+def lab(tmp_path_factory, cache):
+    """A one-node lab with all add-ons, created by a copy of this checkout that pins the stand-in's digests."""
+    directory = tmp_path_factory.mktemp("upstream")
+    with run_upstream_server(directory / "served") as upstream, pytest.MonkeyPatch.context() as patch:
+        clone = copy_checkout(directory / "clone", publish_release(upstream))
+        packages = os.pathsep.join(str(clone / name) for name in ("proto", "controller", "agent", "cli"))
+        for name, value in {**upstream.environment, "FAIRLEAD_CACHE": str(cache), "PYTHONPATH": packages}.items():
+            patch.setenv(name, value)
+        try:
+            result = run_lab_command("up", "--name", NAME, "--servers", "1", timeout=UP_TIMEOUT_SECONDS)
+            assert result.returncode == 0, result.stdout + result.stderr
+            yield FaultLab(Lab(NAME, 1))
+        finally:
+            run_lab_command("down", "--name", NAME, timeout=DOWN_TIMEOUT_SECONDS)
+
+
+def test_cluster_with_all_addons_runs_the_test_pod(lab):
+    lab.wait_for_health()
+    lab.kubectl("apply", "-f", str(ROOT / "nginx-test-pod.yaml"))
+    lab.kubectl("wait", "--for=condition=Ready", "-f", str(ROOT / "nginx-test-pod.yaml"), "--timeout=120s", timeout=130)
+    lab.kubectl("wait", "--for=condition=Available", "deployment", "--all", "-A", "--timeout=120s", timeout=130)
+
+
+def test_only_programs_without_an_upstream_release_were_compiled(lab, cache):
+    assert {path.name for path in cache.glob("go/*/*")} == {"cri-dockerd", "network-policies", "registry"}
+
+
+def test_components_run_upstream_artifacts(lab):
+    def inspect(component, template):
+        return json.loads(lab.on_server(f"docker inspect --format '{{{{json {template}}}}}' fairlead-{component}"))
+
+    assert inspect("kubelet", ".Config.Labels")[NEEDS_GLIBC_LABEL] == "true"
+    image = inspect("kube-apiserver", ".Image")
+    assert "/go-runner" in lab.on_server(f"docker image inspect --format '{{{{.Config.Entrypoint}}}}' {image}")
+
+
+def test_bundle_records_the_origin_of_each_image(lab, tmp_path):
+    created = lab.fairlead("bundle", "create", str(tmp_path / "bundle.tar"), "-o", "json", timeout=UP_TIMEOUT_SECONDS)
+    origins = {image["name"]: image["origin"] for image in json.loads(created)["images"]}
+    assert [origins[name] for name in ("kube-proxy", "kubelet", "api-proxy")] == ["pulled", "downloaded", "built"]
+    lab.fairlead("bundle", "verify", str(tmp_path / "bundle.tar"), timeout=UP_TIMEOUT_SECONDS)

@@ -1,0 +1,109 @@
+"""Fills the upstream stand-in with a whole release: source-built programs in the shape of upstream's artifacts."""
+
+from __future__ import annotations
+
+import io
+import json
+import shutil
+import subprocess
+import tarfile
+from pathlib import Path
+
+from fairlead_cli.builder import layers
+from fairlead_cli.builder.builder import BuiltImage, ImageBuilder
+from fairlead_cli.builder.recipe import Download
+from fairlead_cli.images import archive
+from fairlead_cli.shipped_files import ROOT
+from fairlead_testing.images.upstream_server import UpstreamServer, read_blob
+
+GO_RUNNER = {"Entrypoint": ["/go-runner"], "Cmd": None, "User": "0"}
+UPSTREAM_CONFIGS = {
+    "kube-apiserver": GO_RUNNER,
+    "kube-controller-manager": GO_RUNNER,
+    "kube-scheduler": GO_RUNNER,
+    "kube-proxy": {"Entrypoint": None, "Cmd": None},
+    "etcd": {"Entrypoint": None, "Cmd": ["/usr/local/bin/etcd"], "User": "0"},
+    "coredns": {"Entrypoint": ["/coredns"], "User": "65532:65532"},
+    "traefik": {"Entrypoint": ["/entrypoint.sh"], "Cmd": ["traefik"]},
+    "local-path-provisioner": {"Entrypoint": None, "Cmd": ["local-path-provisioner"]},
+}
+"""How upstream's image configurations differ from ours. The wrappers are absent, so a task that relies on one fails."""
+UPSTREAM_PATHS = {"coredns": {"/coredns": "usr/local/bin/coredns"}}
+"""The only files of images whose layout differs from ours, each with its path in our image."""
+# Linking the kubelet against glibc would recompile most of Kubernetes. This launcher needs glibc in the same way.
+DYNAMIC_LAUNCHER = r"""
+#define _GNU_SOURCE
+#include <sys/mman.h>
+#include <unistd.h>
+__asm__(".section .rodata\nprogram: .incbin \"program\"\nprogram_end:\n.text");
+extern const char program[], program_end[];
+int main(int argc, char **argv, char **envp) {
+    int file = memfd_create("program", MFD_CLOEXEC);
+    if (write(file, program, program_end - program) == program_end - program) fexecve(file, argv, envp);
+    return 126;
+}
+"""
+
+
+def publish_release(upstream: UpstreamServer) -> dict[str, str]:
+    """Serve every upstream image and released file of the default release, and return the digests by reference."""
+    builder = ImageBuilder(source="source")
+    names = [name for name, recipe in builder.recipes.recipes.items() if recipe.upstream and not recipe.on_demand]
+    digests = {
+        built.images[0]: upstream.publish_image(
+            built.images[0], {builder.architecture: _reshape_image(built, upstream.directory)}
+        )
+        for built in builder.build(names).values()
+    }
+    for download in builder.recipes.downloads:
+        url = download.url.format(release=builder.recipes.release, architecture=builder.architecture)
+        upstream.publish_file(url, _package_programs(download, builder, upstream.directory))
+    return digests
+
+
+def copy_checkout(target: Path, digests: dict[str, str] | None = None) -> Path:
+    """Copy the files of this checkout that Git does not ignore. `digests` replace the pins of upstream's images."""
+    command = ["git", "ls-files", "-z", "--cached", "--others", "--exclude-standard"]
+    listed = subprocess.run(command, cwd=ROOT, capture_output=True, text=True, check=True, timeout=60).stdout
+    for name in listed.split("\0"):
+        if (ROOT / name).is_file():
+            (target / name).parent.mkdir(parents=True, exist_ok=True)
+            shutil.copy(ROOT / name, target / name)
+    if digests:
+        pinned = ImageBuilder().recipes.digests
+        lines = [f'"{reference}" = "{digest}"' for reference, digest in digests.items() if reference in pinned]
+        (target / "deploy/images/upstream-digests.toml").write_text("\n".join(["[digests]", *lines]), encoding="utf-8")
+    return target
+
+
+def _reshape_image(built: BuiltImage, scratch: Path) -> archive.Image:
+    """Return a source-built image with upstream's entry point, user and paths, and without Fairlead's labels."""
+    [image] = archive.read_images_in_place(built.archive)
+    original, blobs = json.loads(read_blob(image.config)), image.layers
+    if paths := UPSTREAM_PATHS.get(built.name):
+        for source in paths.values():
+            assert archive.extract_file(image, source, scratch / Path(source).name)
+        entries = {path: layers.LayerFile(scratch / Path(source).name, 0o755) for path, source in paths.items()}
+        layers.write_layer(entries, scratch / "layer")
+        blobs = (archive.adopt_blob(scratch, scratch / "layer"),)
+    settings = original["config"] | {"Labels": None} | UPSTREAM_CONFIGS.get(built.name, {})
+    config = archive.build_image_config(settings, blobs, original["architecture"], "upstream")
+    return archive.Image(archive.add_blob(scratch, archive.encode_canonical_json(config)), blobs, ())
+
+
+def _package_programs(download: Download, builder: ImageBuilder, scratch: Path) -> bytes:
+    """Return the content of a released file: a .tgz archive, or one program."""
+    programs = {name: builder.build_binary(name) for name in download.programs}
+    if download.url.endswith(".tgz"):
+        buffer = io.BytesIO()
+        with tarfile.open(fileobj=buffer, mode="w:gz", compresslevel=1) as tar:
+            for name, path in programs.items():
+                tar.add(path, f"./{name}")
+        return buffer.getvalue()
+    [path] = programs.values()
+    if not download.needs_glibc:
+        return path.read_bytes()
+    shutil.copy(path, scratch / "program")
+    command = ["gcc", "-x", "c", "-o", "launcher", "-"]
+    subprocess.run(command, input=DYNAMIC_LAUNCHER, text=True, cwd=scratch, check=True, timeout=300)
+    return (scratch / "launcher").read_bytes()
