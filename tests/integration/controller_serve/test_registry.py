@@ -180,7 +180,8 @@ async def test_join_command_pulls_the_agent_from_the_fleet_registry(running: Con
         await push_image(running, agent, AGENT_IMAGE)
         after = await tokens.CreateToken(nodes_pb2.CreateTokenRequest(), timeout=20)
     assert after.image_source == f"{running.registry}/docker.io/fairlead/agent@{agent.digest}"
-    assert f"docker pull {after.image_source} " in after.command
+    repository, _, digest = after.image_source.partition("@")
+    assert all(part in after.command for part in (f"m={digest} ", f"docker pull {repository}@$m "))
     assert not after.image_advice
 
 
