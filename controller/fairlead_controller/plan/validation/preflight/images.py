@@ -78,9 +78,8 @@ def list_role_images(role: NodeRole, version: str, inventory: ImageInventory) ->
 
     An empty `version` means the newest Kubernetes version whose kubelet the fleet has.
     """
-    components = (*catalog.NODE_COMPONENTS, catalog.PAUSE)
-    if role is NodeRole.CONTROL_PLANE:
-        components += catalog.CONTROL_PLANE
+    control_plane = catalog.CONTROL_PLANE if role is NodeRole.CONTROL_PLANE else ()
+    components = (*catalog.NODE_COMPONENTS, catalog.PAUSE, *control_plane)
     for release in reversed(list(catalog.RELEASES.values())):
         if release.version == version or (
             not version and inventory.get_platform_images(release.get_image(catalog.KUBELET))
