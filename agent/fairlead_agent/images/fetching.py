@@ -2,7 +2,7 @@
 
 Docker does the pulling, so it keeps the layers of an interrupted pull and downloads only missing ones. A pull from the
 fleet uses the manifest digest, so a fleet registry cannot substitute another image. Afterward, the image has only its
-upstream name. Fairlead's own images come only from the fleet.
+upstream name. Fairlead's own images and build tags come only from the fleet.
 """
 
 from __future__ import annotations
@@ -21,6 +21,7 @@ from fairlead_agent.images.sources import FleetImage, ImageSourcesCache
 from fairlead_agent.machine.view import PersistentState
 from fairlead_agent.runtime.errors import UNTRUSTED_CA, UNTRUSTED_CA_FIX, build_pull_failure
 from fairlead_agent.runtime.port import EngineUnavailable, Login, NoSuchImage, Runtime, RuntimeFailure
+from fairlead_wire.images.build_tags import has_build_tag, strip_build_tag
 from fairlead_wire.images.own_images import is_own_image
 from fairlead_wire.images.references import get_registry_host, get_repository, normalize_reference
 from fairlead_wire.protocol.task import TaskSpec
@@ -124,14 +125,39 @@ class ImageFetcher:
         Raises NoSuchImage with every failed attempt, or EngineUnavailable.
         """
         async with self._lock_image(reference):
-            if await self._restore_if_missing(reference):
-                return
+            if not await self._restore_if_missing(reference):
+                await self._fetch_missing(reference)
+
+    async def _fetch_missing(self, reference: str) -> None:
+        """Get an image that the node does not have under this name from the first source that provides it."""
+        if not await self._tag_loaded_build(reference):
             attempts = await self._pull_from_fleet(reference)
             if attempts is not None:
-                if is_own_image(reference):
+                if is_own_image(reference) or (has_build_tag(reference) and self._sources.allowed):
                     raise NoSuchImage(_describe_missing_own_image(reference, attempts, self._sources))
-                await self._pull_from_outside(reference, attempts)
-            await self._on_fetched(reference)
+                await self._pull_plain_tag(reference, attempts)
+        await self._on_fetched(reference)
+
+    async def _tag_loaded_build(self, reference: str) -> bool:
+        """Add a build tag to the node's image with the plain tag, and return True, if that image is the same build."""
+        docker_id = await self._runtime.image_id(strip_build_tag(reference)) if has_build_tag(reference) else ""
+        if not docker_id or not self._sources.is_same_build(reference, docker_id):
+            return False
+        await self._runtime.tag(strip_build_tag(reference), reference)
+        return True
+
+    async def _pull_plain_tag(self, reference: str, attempts: Sequence[FailedPull]) -> None:
+        """Pull an image from outside the fleet, where no build tags exist.
+
+        If the node policy forbids the fleet's registries, the upstream image takes the place of the fleet's build.
+        """
+        plain_tag = strip_build_tag(reference)
+        is_temporary = plain_tag != reference and not await self._runtime.has_image(plain_tag)
+        await self._pull_from_outside(plain_tag, attempts)
+        if plain_tag != reference:
+            await self._runtime.tag(plain_tag, reference)
+        if is_temporary:
+            await self._remove_temporary_name(plain_tag)
 
     async def fetch_auxiliary_images(self, task: TaskSpec) -> None:
         """Fetch a task's auxiliary images, such as the pause image, from a backup or the fleet.
@@ -149,8 +175,14 @@ class ImageFetcher:
                         await self._fetch_and_back_up(reference)
 
     async def _fetch_and_back_up(self, reference: str) -> None:
-        """Make sure that an image and its backup exist, without contacting the upstream registry."""
-        if not await self._restore_if_missing(reference):
+        """Make sure that an image and its backup exist.
+
+        A plain tag is not pulled from upstream, because the program that needs it can do that itself.
+        """
+        is_present = await self._restore_if_missing(reference)
+        if not is_present and has_build_tag(reference):
+            await self._fetch_missing(reference)
+        elif not is_present:
             if (
                 self._sources.current.find_fleet_image(reference) is None
                 or await self._pull_from_fleet(reference) is not None
@@ -302,7 +334,7 @@ def describe_failed_pulls(
 
 
 def _describe_missing_own_image(reference: str, attempts: Sequence[FailedPull], sources: ImageSourcesCache) -> str:
-    """Return why one of Fairlead's own images is not available on this node, and the next step."""
+    """Return why a build tag or one of Fairlead's own images is not available on this node, and the next step."""
     bundle = "the bundle on this node with `fairlead bundle load FILE --to ssh://root@SERVER`"
     if not sources.allowed:
         cause, fix = (
@@ -320,7 +352,8 @@ def _describe_missing_own_image(reference: str, attempts: Sequence[FailedPull], 
             "Start the controller and its registry, then run `fairlead bundle import FILE`. Alternatively, load "
             f"{bundle}"
         )
-    return f"cannot pull image {reference}: {cause}. Fairlead images are never pulled from a public registry. {fix}"
+    subject = "Fairlead images" if is_own_image(reference) else "Pinned builds"
+    return f"cannot pull image {reference}: {cause}. {subject} are never pulled from a public registry. {fix}"
 
 
 def _suggest_remedy(attempts: Sequence[FailedPull], upstream_error: str) -> str:

@@ -14,6 +14,7 @@ from typing import Protocol
 
 from fairlead.agent.v1 import images_pb2
 from fairlead_agent.runtime.port import Login
+from fairlead_wire.images.build_tags import add_build_tag
 from fairlead_wire.images.references import get_registry_host, normalize_reference
 
 # A registry address becomes a directory name and part of an image name, so it is validated strictly.
@@ -113,13 +114,24 @@ class ImageSourcesCache:
     def __init__(self, allowed: bool = True) -> None:
         self.allowed = allowed
         self.current = ImageSources()
+        self._announced = self.current
         self._is_loaded = not allowed
 
     def update_sources(self, message: images_pb2.ImageSources) -> None:
         """Replace the stored sources, unless the node policy forbids the fleet's registries."""
+        self._announced = parse_image_sources(message)
         if self.allowed:
-            self.current = parse_image_sources(message)
+            self.current = self._announced
             self._is_loaded = True
+
+    def is_same_build(self, reference: str, docker_id: str) -> bool:
+        """Return whether a Docker image ID is the build that a build tag names.
+
+        This needs no registry, so it also uses the announced image IDs if the node policy forbids the fleet's.
+        """
+        if fleet_image := self._announced.find_fleet_image(reference):
+            return fleet_image.matches_id(docker_id)
+        return add_build_tag(reference, [docker_id]) == reference
 
     def get_pod_logins(self) -> Mapping[str, Login] | None:
         """Return the credentials for pods, or None until the controller has sent them.

@@ -47,6 +47,7 @@ def format_plan(
     return "\n".join(
         [
             *lines,
+            *_format_image_changes(plan.image_changes),
             "",
             format_plan_summary(plan.moves, plan.waves),
             *format_impacts(plan.impacts),
@@ -83,6 +84,19 @@ def format_plan_summary(moves: Iterable[clusters_pb2.Move], waves: int = 0) -> s
 def format_apply_command(file: str, pin: str, program: str = "fairlead") -> str:
     """Return the `fairlead apply` command line whose `--pin` restricts it to the plan that the user reviewed."""
     return f"{program} apply -f {shlex.quote(file)} --pin {pin}"
+
+
+def _format_image_changes(changes: Iterable[clusters_pb2.ImageChange]) -> list[str]:
+    """Return the section that lists each replaced image with its reason, or no lines if no image changes."""
+    lines = [
+        line
+        for change in changes
+        for line in (
+            f"    {colorize(f'~ {change.old_image} → {change.new_image}', 'yellow')}",
+            f"        {colorize(change.message, 'dim')}",
+        )
+    ]
+    return ["", colorize("Changed images:", "bold"), *lines] if lines else []
 
 
 def _format_preflight(plan: clusters_pb2.PlanClusterResponse) -> Iterator[str]:

@@ -13,6 +13,9 @@ from fairlead_controller.model.node import Fleet
 from fairlead_controller.model.node_images import NodeImages
 from fairlead_wire.protocol.assignment import Assignment, Observation, Subject
 
+ImagePins = Mapping[str, Mapping[str, str]]
+"""The image IDs that a revision runs, by the catalog's image reference and by platform."""
+
 
 class ClusterPhase(StrEnum):
     """Whether a cluster is active or being deleted."""
@@ -39,7 +42,8 @@ class Cluster:
     """A cluster at its latest accepted revision.
 
     `files` maps the paths in the spec (zone files, manifests) to their content. While `paused` is set, no component is
-    replaced. `born_with_addons` is set if the default add-ons apply to the cluster.
+    replaced. `born_with_addons` is set if the default add-ons apply to the cluster. `image_pins` has the builds
+    that the fleet had when the revision was accepted.
     """
 
     name: str
@@ -51,6 +55,7 @@ class Cluster:
     edition: Edition = LATEST_EDITION
     paused: bool = False
     born_with_addons: bool = False
+    image_pins: ImagePins = field(default_factory=dict, repr=False)
 
 
 NodeObservations = Mapping[tuple[Subject, str], Observation]

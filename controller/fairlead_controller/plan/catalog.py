@@ -5,6 +5,8 @@ from __future__ import annotations
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 
+from fairlead_controller.model.edition import LATEST_EDITION, Edition
+
 ETCD = "etcd"
 APISERVER = "kube-apiserver"
 CONTROLLER_MANAGER = "kube-controller-manager"
@@ -112,13 +114,28 @@ RELEASES: Mapping[str, Release] = {
 """The supported releases by version, oldest first. To add one, see deploy/images/README.md."""
 
 
-def get_release(version: str) -> Release:
-    """Return the release of a Kubernetes version. Raise `UnknownRelease` if it is not supported."""
+_IMAGES_BEFORE_EDITION: Mapping[Edition, Mapping[str, str]] = {
+    Edition.REAL_HOSTS: {"traefik": "docker.io/library/traefik:v3.7.13"},
+}
+"""The images that an edition replaced. Older revisions keep them, so that a controller upgrade changes no image."""
+
+
+def get_release(version: str, edition: Edition = LATEST_EDITION) -> Release:
+    """Return a Kubernetes version with the images of an edition. Raise `UnknownRelease` if it is not supported."""
     if version not in RELEASES:
         raise UnknownRelease(
             f"Kubernetes version {version} is not supported (supported versions: {', '.join(RELEASES)})"
         )
-    return RELEASES[version]
+    images = dict(RELEASES[version].images)
+    for replaced_in in sorted(_IMAGES_BEFORE_EDITION, reverse=True):
+        if edition < replaced_in:
+            images |= _IMAGES_BEFORE_EDITION[replaced_in]
+    return Release(version, images)
+
+
+def is_addon_image(name: str) -> bool:
+    """Return whether an image of a release runs in add-on pods, which name the same tag on every node."""
+    return name != PAUSE and name not in REPLACEMENT_ORDER
 
 
 def get_minor_version(version: str) -> str:

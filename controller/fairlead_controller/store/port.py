@@ -11,7 +11,7 @@ from dataclasses import dataclass, field
 from typing import Protocol, TypeVar
 
 from fairlead_controller.model.cluster_spec import ClusterSpec
-from fairlead_controller.model.cluster_state import Cluster, ClusterPhase
+from fairlead_controller.model.cluster_state import Cluster, ClusterPhase, ImagePins
 from fairlead_controller.model.event import ALL_EVENTS, Event, EventFilter
 from fairlead_controller.model.fleet import CaRecord, FleetRecord, TokenRecord
 from fairlead_controller.model.move import Move
@@ -124,7 +124,13 @@ class ClusterRepository(Protocol):
         ...
 
     def add_revision(
-        self, spec: ClusterSpec, spec_yaml: str, files: Mapping[str, str], at: float, principal: str = ""
+        self,
+        spec: ClusterSpec,
+        spec_yaml: str,
+        files: Mapping[str, str],
+        at: float,
+        principal: str = "",
+        image_pins: ImagePins | None = None,
     ) -> Cluster:
         """Store the spec as the cluster's next revision and return the cluster. A new cluster starts at revision 1."""
         ...

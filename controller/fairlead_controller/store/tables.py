@@ -151,6 +151,7 @@ class RevisionRow(Row, table=True):
     accepted_at: float
     edition: int
     principal: str = ""
+    image_pins_json: str = "{}"
 
 
 class ClaimRow(Row, table=True):

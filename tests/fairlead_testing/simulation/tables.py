@@ -6,7 +6,7 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field, replace
 
 from fairlead_controller.model.cluster_spec import ClusterSpec
-from fairlead_controller.model.cluster_state import Cluster, ClusterPhase
+from fairlead_controller.model.cluster_state import Cluster, ClusterPhase, ImagePins
 from fairlead_controller.model.event import ALL_EVENTS, Event, EventFilter
 from fairlead_controller.model.fleet import CaRecord, FleetRecord, TokenRecord
 from fairlead_controller.model.move import Move
@@ -175,11 +175,19 @@ class TableClusters:
         return self.tables.revisions.get((name, number or cluster.revision)) if cluster else None
 
     def add_revision(
-        self, spec: ClusterSpec, spec_yaml: str, files: Mapping[str, str], at: float, principal: str = ""
+        self,
+        spec: ClusterSpec,
+        spec_yaml: str,
+        files: Mapping[str, str],
+        at: float,
+        principal: str = "",
+        image_pins: ImagePins | None = None,
     ) -> Cluster:
         before = self.tables.clusters.get(spec.name) or Cluster(spec.name, 0, spec)
         first = self.tables.revisions.get((spec.name, 1))
-        cluster = replace(before, revision=before.revision + 1, spec=spec, files=dict(files))
+        cluster = replace(
+            before, revision=before.revision + 1, spec=spec, files=dict(files), image_pins=image_pins or {}
+        )
         revision = Revision(
             spec.name, cluster.revision, spec_yaml, at, first.accepted_at if first else at, cluster.files, principal
         )

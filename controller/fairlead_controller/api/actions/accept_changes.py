@@ -62,7 +62,7 @@ class ChangeAcceptor:
         at = self.clock.now()
         source = plan.source
         cluster = repositories.clusters.add_revision(
-            source.spec, source.spec_yaml, source.files, at, self.call.principal.name
+            source.spec, source.spec_yaml, source.files, at, self.call.principal.name, plan.state.cluster.image_pins
         )
         ensure_cluster_pki(repositories, cluster.name, self.clock)
         message = f"Accepted revision {cluster.revision} of cluster {cluster.name} ({_format_move_count(plan)})."

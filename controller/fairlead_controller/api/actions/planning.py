@@ -9,16 +9,19 @@ from itertools import takewhile
 from fairlead_controller.api.dependencies import ApiDependencies
 from fairlead_controller.model.addons import get_enabled_addons, has_always_pull_images
 from fairlead_controller.model.cluster_spec import ClusterSpec
-from fairlead_controller.model.cluster_state import Cluster, ClusterPhase, ClusterState
+from fairlead_controller.model.cluster_state import Cluster, ClusterPhase, ClusterState, ImagePins
 from fairlead_controller.model.edition import LATEST_EDITION, Edition
 from fairlead_controller.model.move import Move
 from fairlead_controller.model.operation import OperationKind, OperationState
+from fairlead_controller.plan import catalog
 from fairlead_controller.plan.desired.addons.custom_resources import inherit_definitions
+from fairlead_controller.plan.desired.image_pins import choose_pins
 from fairlead_controller.plan.placement import nodes
 from fairlead_controller.plan.rollout import moves as move_planner
 from fairlead_controller.plan.rollout import pin, schedule
 from fairlead_controller.plan.validation import address_conflicts, immutable_fields
 from fairlead_controller.plan.validation.object_conflicts import find_object_conflicts
+from fairlead_controller.ports import FleetImages
 from fairlead_controller.spec.parse import NEXT_STEP, add_line_numbers
 from fairlead_controller.spec.source import SpecSource
 from fairlead_controller.store.port import Repositories
@@ -31,7 +34,7 @@ class Plan:
     """The changes on nodes that applying a cluster spec would make, and the state they were computed from.
 
     - `base_revision`: the newest accepted revision, or 0 for a new cluster.
-    - `unchanged`: whether the spec and files equal those of the base revision.
+    - `unchanged`: whether the spec, files and image pins equal those of the base revision.
     - `base_edition`: the edition that the base revision was accepted with.
     - `new_addons`, `new_addresses`: those that the base revision does not have.
     """
@@ -64,7 +67,7 @@ async def compute_plan(deps: ApiDependencies, source: SpecSource) -> Plan:
     )
     if newest is not None:
         check_not_deleting(newest)
-    candidate, unchanged = _build_candidate(source, newest)
+    candidate, unchanged = _build_candidate(source, newest, _choose_image_pins(deps.images, source.spec, newest))
     source = replace(source, files=candidate.files)
     state = await deps.reconciler.read_state(candidate)
     if last_applied is not None:
@@ -78,7 +81,7 @@ async def compute_plan(deps: ApiDependencies, source: SpecSource) -> Plan:
     base_edition = newest.edition if newest else LATEST_EDITION
     addons = get_enabled_addons(candidate) - (get_enabled_addons(newest) if newest else frozenset())
     addresses = address_conflicts.find_new_addresses(source.spec, newest.spec if newest else None)
-    plan_pin = pin.compute_pin(base_revision, source.spec, source.files, moves)
+    plan_pin = pin.compute_pin(base_revision, source.spec, source.files, moves, candidate.image_pins)
     return Plan(source, state, base_revision, unchanged, moves, plan_pin, base_edition, addons, addresses, newest)
 
 
@@ -151,11 +154,19 @@ def _check_object_conflicts(source: SpecSource, state: ClusterState) -> None:
         )
 
 
-def _build_candidate(source: SpecSource, newest: Cluster | None) -> tuple[Cluster, bool]:
+def _choose_image_pins(images: FleetImages, spec: ClusterSpec, newest: Cluster | None) -> ImagePins:
+    """Return the image builds for a spec's revision. While the registry is not running, the pins do not change."""
+    if not images.registry:
+        return newest.image_pins if newest else {}
+    return choose_pins(catalog.get_release(spec.spec.kubernetes), newest, images.get_platform_images)
+
+
+def _build_candidate(source: SpecSource, newest: Cluster | None, image_pins: ImagePins) -> tuple[Cluster, bool]:
     """Return the cluster revision that applying a submitted spec would create, and whether it equals the newest one."""
     candidate = Cluster(source.spec.name, (newest.revision if newest else 0) + 1, source.spec, source.files)
     candidate = replace(
         candidate,
+        image_pins=image_pins,
         paused=newest.paused if newest else False,
         born_with_addons=newest.born_with_addons if newest else not has_always_pull_images(source.spec.spec),
     )
@@ -166,9 +177,9 @@ def _build_candidate(source: SpecSource, newest: Cluster | None) -> tuple[Cluste
     return candidate, False
 
 
-def _get_revision_content(cluster: Cluster) -> tuple[ClusterSpec, Mapping[str, str], Edition]:
+def _get_revision_content(cluster: Cluster) -> tuple[ClusterSpec, Mapping[str, str], Edition, ImagePins]:
     """Return the values that decide whether two revisions are equal."""
-    return cluster.spec, dict(cluster.files), cluster.edition
+    return cluster.spec, dict(cluster.files), cluster.edition, cluster.image_pins
 
 
 def _check_placement(candidate: Cluster, state: ClusterState) -> None:

@@ -36,6 +36,7 @@ from fairlead_controller.pki.cluster import issue_kubeconfig_certificate
 from fairlead_controller.pki.signing import IssueStamp, read_expiry
 from fairlead_controller.plan.desired import assignments
 from fairlead_controller.plan.impact.data_loss import list_data_deletions
+from fairlead_controller.plan.impact.images import list_image_changes
 from fairlead_controller.plan.placement import etcd_members
 from fairlead_controller.plan.rollout.waves import count_waves
 from fairlead_controller.plan.status.api_endpoints import list_api_endpoints
@@ -79,6 +80,12 @@ class ClusterService(clusters_pb2_grpc.ClusterServiceServicer):
             ],
             pin=plan.pin,
             data_deletions=_list_data_deletions(plan),
+            image_changes=[
+                clusters_pb2.ImageChange(
+                    old_image=change.old, new_image=change.new, kind=change.kind, message=change.message
+                )
+                for change in list_image_changes(plan.state)
+            ],
             waves=count_waves(plan.state, plan.moves),
             findings=map(preflight.build_finding_message, findings),
             notes=plan.source.notes,

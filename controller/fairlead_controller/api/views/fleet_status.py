@@ -11,12 +11,14 @@ from fairlead_controller.api.views.cluster_status import compute_node_healths, l
 from fairlead_controller.api.views.messages import build_concern_message, build_node_message, build_operation_message
 from fairlead_controller.api.views.pending_nodes import list_waiting_servers
 from fairlead_controller.api.views.shared_cache import SharedCache
+from fairlead_controller.model.cluster_state import ClusterState
 from fairlead_controller.model.concern import Concern
 from fairlead_controller.model.node import Claim, Node
 from fairlead_controller.model.operation import Operation, OperationState
 from fairlead_controller.plan.memo import Memo
 from fairlead_controller.plan.status import fleet_concerns
 from fairlead_controller.plan.status.cordons import find_cordoned, list_cordon_warnings
+from fairlead_controller.plan.status.image_builds import list_image_warnings
 from fairlead_wire.display.fleet_summary import FleetSummary
 from fairlead_wire.protocol.usage import Usage
 
@@ -86,7 +88,7 @@ class FleetStatusCollector:
         cluster_concerns += [
             (name, concern)
             for name, assessment in assessments.items()
-            for concern in list_cordon_warnings(assessment.state)
+            for concern in self._list_cluster_warnings(assessment.state)
         ]
         cluster_concerns += [item for _, warnings in node_statuses.values() for item in warnings]
         unreachable_free = [node for node in nodes if node.id in unreachable and node.id not in claims_by_node]
@@ -103,6 +105,12 @@ class FleetStatusCollector:
             ],
             [await self._summarize_operation(item) for item in operations if item.state is OperationState.RUNNING],
         )
+
+    def _list_cluster_warnings(self, state: ClusterState) -> Iterable[Concern]:
+        """Return the concerns that leave a cluster ready: cordoned nodes, and new or missing image builds."""
+        images = self._deps.images
+        image_warnings = list_image_warnings(state, images.get_platform_images) if images.registry else ()
+        return (*list_cordon_warnings(state), *image_warnings)
 
     async def _list_fleet_concerns(
         self, unreachable: Sequence[Node], last_seen: Mapping[str, float]

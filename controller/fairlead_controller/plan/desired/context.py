@@ -13,6 +13,8 @@ from fairlead_controller.model.cluster_state import Cluster, ClusterPki
 from fairlead_controller.model.edition import Edition
 from fairlead_controller.model.node import NO_ETCD_MEMBER, Claim, EtcdBootstrap, Node, NodeRole
 from fairlead_controller.plan import addresses, catalog
+from fairlead_controller.plan.desired.image_pins import resolve_addon_image, resolve_node_image
+from fairlead_wire.images.platforms import normalize_platform
 from fairlead_wire.protocol.facts import Facts
 from fairlead_wire.protocol.task import compute_digest, to_canonical_json
 
@@ -39,6 +41,7 @@ class ClusterContext:
     release: catalog.Release = field(compare=False)
     control_planes: tuple[ControlPlaneNode, ...] = field(compare=False)
     has_workers: bool = field(compare=False)
+    addon_images: Mapping[str, str] = field(compare=False)
 
     @property
     def spec(self) -> ClusterSpec:
@@ -48,6 +51,10 @@ class ClusterContext:
     def addons(self) -> frozenset[str]:
         """The names of the enabled add-ons."""
         return get_enabled_addons(self.cluster)
+
+    def get_addon_image(self, name: str) -> str:
+        """Return the image reference of an add-on workload, with a build tag if the revision pins the image."""
+        return self.addon_images[name]
 
     def get_options(self, component: str) -> ComponentOptions:
         """Return the user's overrides for a component."""
@@ -93,6 +100,11 @@ class NodeContext:
         schedulable = not self.cluster.has_workers if setting == "auto" else setting
         return self.is_control_plane and not schedulable
 
+    def get_image(self, component: str) -> str:
+        """Return a component's image reference, with a build tag if the revision pins it for this node's platform."""
+        reference, pins = self.cluster.release.get_image(component), self.cluster.cluster.image_pins
+        return resolve_node_image(reference, pins, normalize_platform(self.facts.architecture))
+
 
 def build_cluster_context(
     cluster: Cluster, pki: ClusterPki, nodes: Mapping[str, Node], claims: tuple[Claim, ...]
@@ -112,9 +124,15 @@ def build_cluster_context(
         )
     )
     has_workers = any(claim.role is NodeRole.WORKER for claim in claims)
-    release = catalog.get_release(cluster.spec.spec.kubernetes)
-    key = _compute_cache_key(cluster, pki, control_planes, has_workers)
-    return ClusterContext(key, cluster, pki, release, control_planes, has_workers)
+    release = catalog.get_release(cluster.spec.spec.kubernetes, cluster.edition)
+    platforms = set(map(normalize_platform, {nodes[claim.node_id].facts.architecture for claim in claims}))
+    addon_images = {
+        name: resolve_addon_image(reference, cluster.image_pins, platforms)
+        for name, reference in release.images.items()
+        if catalog.is_addon_image(name)
+    }
+    key = _compute_cache_key(cluster, pki, control_planes, has_workers, addon_images)
+    return ClusterContext(key, cluster, pki, release, control_planes, has_workers, addon_images)
 
 
 def build_node_context(cluster: ClusterContext, node: Node, claim: Claim) -> NodeContext:
@@ -123,7 +141,11 @@ def build_node_context(cluster: ClusterContext, node: Node, claim: Claim) -> Nod
 
 
 def _compute_cache_key(
-    cluster: Cluster, pki: ClusterPki, control_planes: tuple[ControlPlaneNode, ...], has_workers: bool
+    cluster: Cluster,
+    pki: ClusterPki,
+    control_planes: tuple[ControlPlaneNode, ...],
+    has_workers: bool,
+    addon_images: Mapping[str, str],
 ) -> str:
     """Return a digest of all inputs of a `ClusterContext`."""
     inputs = [
@@ -134,5 +156,7 @@ def _compute_cache_key(
         has_workers,
         cluster.edition,
         cluster.born_with_addons,
+        cluster.image_pins,
+        addon_images,
     ]
     return compute_digest(to_canonical_json(inputs).encode())

@@ -6,17 +6,20 @@ from collections.abc import Iterator, Mapping
 
 from fairlead_controller.model.cluster_state import Cluster
 
+IMAGES = "images"
+
 
 def list_changed_paths(before: Cluster, after: Cluster) -> tuple[str, ...]:
     """Return the paths of the changed spec fields, followed by the changed files that the spec refers to.
 
-    A field path looks like "spec.components.kubelet.config.maxPods".
+    A field path looks like "spec.components.kubelet.config.maxPods". `IMAGES` comes last if the revisions pin different
+    image builds.
     """
     old, new = (
         cluster.spec.model_dump(mode="json", by_alias=True, exclude_defaults=True) for cluster in (before, after)
     )
     files = sorted(path for path, content in after.files.items() if before.files.get(path) != content)
-    return (*_diff_values(old, new), *files)
+    return (*_diff_values(old, new), *files, *([IMAGES] if before.image_pins != after.image_pins else []))
 
 
 def _diff_values(old: object, new: object, path: str = "") -> Iterator[str]:

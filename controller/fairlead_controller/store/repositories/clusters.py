@@ -9,7 +9,7 @@ from sqlmodel import Session, col, delete, select
 
 from fairlead_controller.model.addons import has_always_pull_images
 from fairlead_controller.model.cluster_spec import ClusterSpec
-from fairlead_controller.model.cluster_state import Cluster, ClusterPhase
+from fairlead_controller.model.cluster_state import Cluster, ClusterPhase, ImagePins
 from fairlead_controller.model.edition import LATEST_EDITION, Edition
 from fairlead_controller.store.encryption import ValueCipher
 from fairlead_controller.store.port import Revision
@@ -54,7 +54,13 @@ class SqlClusters(Repository):
         )
 
     def add_revision(
-        self, spec: ClusterSpec, spec_yaml: str, files: Mapping[str, str], at: float, principal: str = ""
+        self,
+        spec: ClusterSpec,
+        spec_yaml: str,
+        files: Mapping[str, str],
+        at: float,
+        principal: str = "",
+        image_pins: ImagePins | None = None,
     ) -> Cluster:
         row = self._session.get(ClusterRow, spec.name) or ClusterRow(
             name=spec.name,
@@ -75,6 +81,7 @@ class SqlClusters(Repository):
             accepted_at=at,
             edition=LATEST_EDITION,
             principal=principal,
+            image_pins_json=to_canonical_json(image_pins or {}),
         )
         if spec.spec.manifests:  # manifests may contain Secrets
             revision_row.sealed_files, revision_row.files_json = (
@@ -125,6 +132,7 @@ class SqlClusters(Repository):
             edition,
             row.paused,
             row.born_with_addons,
+            json.loads(revision_row.image_pins_json),
         )
 
     def _decode_files(self, revision_row: RevisionRow) -> dict[str, str]:

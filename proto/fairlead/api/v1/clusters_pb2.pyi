@@ -504,6 +504,7 @@ class PlanClusterResponse(_message.Message):
     WAVES_FIELD_NUMBER: _builtins.int
     DATA_DELETIONS_FIELD_NUMBER: _builtins.int
     IMPACTS_FIELD_NUMBER: _builtins.int
+    IMAGE_CHANGES_FIELD_NUMBER: _builtins.int
     cluster: _builtins.str
     """The resource name of the cluster, in the format `clusters/NAME`."""
     base_revision: _builtins.int
@@ -534,6 +535,10 @@ class PlanClusterResponse(_message.Message):
     def impacts(self) -> _containers.RepeatedCompositeFieldContainer[Global___Impact]:
         """The effects on existing objects in the cluster, outages first."""
 
+    @_builtins.property
+    def image_changes(self) -> _containers.RepeatedCompositeFieldContainer[Global___ImageChange]:
+        """The component and add-on images that the plan replaces."""
+
     def __init__(
         self,
         *,
@@ -546,14 +551,52 @@ class PlanClusterResponse(_message.Message):
         waves: _builtins.int = ...,
         data_deletions: _abc.Iterable[Global___DataDeletion] | None = ...,
         impacts: _abc.Iterable[Global___Impact] | None = ...,
+        image_changes: _abc.Iterable[Global___ImageChange] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["base_revision", b"base_revision", "cluster", b"cluster", "data_deletions", b"data_deletions", "findings", b"findings", "impacts", b"impacts", "moves", b"moves", "notes", b"notes", "pin", b"pin", "waves", b"waves"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["base_revision", b"base_revision", "cluster", b"cluster", "data_deletions", b"data_deletions", "findings", b"findings", "image_changes", b"image_changes", "impacts", b"impacts", "moves", b"moves", "notes", b"notes", "pin", b"pin", "waves", b"waves"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___PlanClusterResponse: _TypeAlias = PlanClusterResponse  # noqa: Y015
+
+@_typing.final
+class ImageChange(_message.Message):
+    """The replacement of a container image on the nodes of a cluster."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    OLD_IMAGE_FIELD_NUMBER: _builtins.int
+    NEW_IMAGE_FIELD_NUMBER: _builtins.int
+    KIND_FIELD_NUMBER: _builtins.int
+    MESSAGE_FIELD_NUMBER: _builtins.int
+    old_image: _builtins.str
+    """The image reference that the nodes use now."""
+    new_image: _builtins.str
+    """The image reference that replaces it."""
+    kind: _builtins.str
+    """The reason for the change: `version` (another version), `rebuilt` (another build of the same version),
+    `platform-added` (the same build, for more platforms), `pinned` (from a plain tag to the fleet's build) or
+    `unpinned` (back to the plain tag). Later versions can add kinds.
+    """
+    message: _builtins.str
+    """A human-readable description of the reason."""
+    def __init__(
+        self,
+        *,
+        old_image: _builtins.str = ...,
+        new_image: _builtins.str = ...,
+        kind: _builtins.str = ...,
+        message: _builtins.str = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["kind", b"kind", "message", b"message", "new_image", b"new_image", "old_image", b"old_image"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___ImageChange: _TypeAlias = ImageChange  # noqa: Y015
 
 @_typing.final
 class Impact(_message.Message):
@@ -1102,7 +1145,9 @@ class Revision(_message.Message):
 
     @_builtins.property
     def changes(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
-        """The spec fields (as paths) and files that differ from the previous revision."""
+        """The spec fields (as paths) and files that differ from the previous revision, and `images` if the revision pins
+        different image builds.
+        """
 
     def __init__(
         self,

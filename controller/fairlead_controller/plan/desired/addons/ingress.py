@@ -74,7 +74,7 @@ _GATEWAY_RESOURCES = (
 def build(cluster: ClusterContext, nodes: Sequence[NodeContext]) -> Iterator[Document]:
     """Yield the Kubernetes objects of the ingress add-on."""
     settings = cluster.spec.spec.addons.ingress or Ingress()
-    traefik = Workload(NAMESPACE, TRAEFIK, cluster.release.get_image(TRAEFIK), _CONTAINER, _POD)
+    traefik = Workload(NAMESPACE, TRAEFIK, cluster.get_addon_image(TRAEFIK), _CONTAINER, _POD)
     yield build_namespace(NAMESPACE)
     if cluster.cluster.edition >= Edition.STRICTER_ADDONS:
         yield from ingress_annotations.build_policies()
@@ -151,7 +151,7 @@ def _build_gateway_objects(cluster: ClusterContext) -> Iterator[Document]:
     The CRDs are never removed, because that would delete the users' routes.
     """
     container = {"args": ["apply", "--server-side", "--field-manager=fairlead", "--filename=/definitions"]}
-    installer = Workload(NAMESPACE, GATEWAY_CRDS, cluster.release.get_image(GATEWAY_CRDS), container)
+    installer = Workload(NAMESPACE, GATEWAY_CRDS, cluster.get_addon_image(GATEWAY_CRDS), container)
     crd_rule = build_rule("get create patch", "customresourcedefinitions", "apiextensions.k8s.io")
     policy_rule = build_rule(
         "get create patch", "validatingadmissionpolicies validatingadmissionpolicybindings", admission.GROUP

@@ -92,7 +92,7 @@ def _build_controller_objects(cluster: ClusterContext) -> Iterator[Document]:
         "env": build_field_ref_env(METALLB_POD_NAME="metadata.name"),
         **build_http_probes(ports.METALLB_HEALTH, "/readyz", "/healthz"),
     }
-    controller = Workload(NAMESPACE, CONTROLLER, cluster.release.get_image(CONTROLLER), container)
+    controller = Workload(NAMESPACE, CONTROLLER, cluster.get_addon_image(CONTROLLER), container)
     yield from controller.build_rbac(
         cluster_rules=(*_CLUSTER_RULES, build_rule("update", "services/status")),
         namespace_rules=_NAMESPACE_RULES,
@@ -124,7 +124,7 @@ def _build_speaker_objects(cluster: ClusterContext) -> Iterator[Document]:
         {"name": "cards", "configMap": {"name": "cards"}},
     ]
     speaker = Workload(
-        NAMESPACE, SPEAKER, cluster.release.get_image(SPEAKER), container, {"hostNetwork": True, "volumes": volumes}
+        NAMESPACE, SPEAKER, cluster.get_addon_image(SPEAKER), container, {"hostNetwork": True, "volumes": volumes}
     )
     # MetalLB could generate this key, but speakers that wait for it retry with a growing backoff.
     key = hmac.digest(cluster.pki.secrets.get("sa.key", b""), b"memberlist", "sha256").hex()

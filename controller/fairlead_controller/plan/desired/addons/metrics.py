@@ -37,7 +37,7 @@ _CONTAINER = {
 def build(cluster: ClusterContext, nodes: Sequence[NodeContext]) -> Iterator[Document]:
     """Yield the Kubernetes objects of the metrics-server add-on."""
     pod = {"volumes": [{"name": "certificates", "emptyDir": {}}]}
-    server = Workload(NAMESPACE, SERVER, cluster.release.get_image(SERVER), _CONTAINER, pod)
+    server = Workload(NAMESPACE, SERVER, cluster.get_addon_image(SERVER), _CONTAINER, pod)
     yield build_namespace(NAMESPACE)
     yield from server.build_rbac((build_rule("get", "nodes/metrics"), build_rule(READ_VERBS, "pods nodes")))
     yield build_binding(f"fairlead:{SERVER}:delegator", "system:auth-delegator", server.service_account)

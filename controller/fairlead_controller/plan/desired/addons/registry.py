@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from functools import lru_cache
 
@@ -85,9 +85,13 @@ def _build_addon_documents(
     return map(memory.reduce_memory_use, documents) if reduces_memory else documents
 
 
+def list_addon_image_names(enabled: Collection[str]) -> list[str]:
+    """Return the sorted catalog names of the images that these add-ons run."""
+    return sorted({image for name, addon in ADDONS.items() if name in enabled for image in addon.images})
+
+
 @lru_cache(maxsize=64)
 def build_image_list_file(cluster: ClusterContext) -> tuple[FileSpec, ...]:
     """Build the file that lists the add-on images that each node must have. Return no file if there are none."""
-    names = {image for name, addon in ADDONS.items() if name in cluster.addons for image in addon.images}
-    lines = "".join(f"{cluster.release.get_image(name)}\n" for name in sorted(names))
+    lines = "".join(f"{cluster.get_addon_image(name)}\n" for name in list_addon_image_names(cluster.addons))
     return (FileSpec.from_content(ADDON_IMAGES_PATH, lines),) if lines else ()

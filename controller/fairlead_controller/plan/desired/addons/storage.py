@@ -77,7 +77,7 @@ def _build_mount_watcher(cluster: ClusterContext, path: str) -> Workload:
         "volumeMounts": [{"name": "shared", "mountPath": "/shared", "readOnly": True}],
     }
     pod = {"volumes": [{"name": "shared", "hostPath": {"path": path, "type": "DirectoryOrCreate"}}]}
-    return Workload(SHARED_NAMESPACE, "shared-mount", cluster.release.get_image(SHELL), container, pod)
+    return Workload(SHARED_NAMESPACE, "shared-mount", cluster.get_addon_image(SHELL), container, pod)
 
 
 def _build_storage_class(name: str, provisioner: str, reclaim_policy: str) -> Document:
@@ -95,7 +95,7 @@ def _build_provisioner_objects(
     cluster: ClusterContext, namespace: str, name: str, path_config: Document, check: str = ""
 ) -> Iterator[Document]:
     """Yield the objects of one local-path-provisioner. `check` is a shell prefix that guards its scripts."""
-    shell = {"name": "helper-pod", "image": cluster.release.get_image(SHELL), "imagePullPolicy": "IfNotPresent"}
+    shell = {"name": "helper-pod", "image": cluster.get_addon_image(SHELL), "imagePullPolicy": "IfNotPresent"}
     helper = {
         "priorityClassName": "system-node-critical",
         "tolerations": [{"operator": "Exists"}],
@@ -122,7 +122,7 @@ def _build_provisioner_objects(
         **build_http_probes(8080, "/ready", "/health"),
     }
     pod = {"volumes": [{"name": "settings", "configMap": {"name": settings}}]}
-    provisioner = Workload(namespace, name, cluster.release.get_image(PROVISIONER), container, pod)
+    provisioner = Workload(namespace, name, cluster.get_addon_image(PROVISIONER), container, pod)
     yield build_namespace(namespace, "privileged")
     yield build_document("v1", "ConfigMap", f"{namespace}/{settings}", data=files)
     yield from provisioner.build_rbac(

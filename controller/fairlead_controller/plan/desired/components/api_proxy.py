@@ -118,7 +118,7 @@ def build(node: NodeContext) -> ComponentSpec:
     configuration = _build_haproxy_config(node.cluster.control_planes, node.edition, etcd)
     task = TaskSpec(
         API_PROXY,
-        node.cluster.release.get_image(API_PROXY),
+        node.get_image(API_PROXY),
         entrypoint=("/usr/sbin/haproxy",),
         args=("-W", "-db", "-f", CONFIG_PATH),
         mounts=mount_read_only(paths.get_config_dir(API_PROXY), paths.CA_DIRECTORY),

@@ -37,7 +37,7 @@ def build(node: NodeContext) -> ComponentSpec:
     directories = (paths.get_config_dir(COREDNS), paths.get_cert_dir(COREDNS), paths.CA_DIRECTORY)
     task = TaskSpec(
         COREDNS,
-        node.cluster.release.get_image(COREDNS),
+        node.get_image(COREDNS),
         entrypoint=("/coredns",),
         args=("-conf", COREFILE),
         mounts=(*mount_read_only(*directories), *_build_resolver_mounts(node)),

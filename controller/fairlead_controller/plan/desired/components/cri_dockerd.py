@@ -49,7 +49,7 @@ def build(node: NodeContext) -> ComponentSpec:
     conflist = FileSpec.from_content(CONFLIST, _render_cni_config(node))
     task = TaskSpec(
         CRI_DOCKERD,
-        node.cluster.release.get_image(CRI_DOCKERD),
+        node.get_image(CRI_DOCKERD),
         entrypoint=("/usr/local/bin/cri-dockerd",),
         args=render_flags(_build_default_flags(node), node.cluster.get_options(CRI_DOCKERD).args),
         env=(Variable("DOCKER_API_VERSION", choose_docker_api_version(node.facts.docker_api)),),
@@ -97,7 +97,7 @@ def _build_default_flags(node: NodeContext) -> dict[str, str]:
         "cni-conf-dir": CNI_CONFIG_DIRECTORY,
         "cni-bin-dir": f"{IMAGE_PLUGINS},{CNI_PLUGINS}",
         "cni-cache-dir": f"{CNI_STATE}/cache",
-        "pod-infra-container-image": node.cluster.release.get_image(catalog.PAUSE),
+        "pod-infra-container-image": node.get_image(catalog.PAUSE),
         # The default listens on all addresses, without TLS.
         "streaming-bind-addr": "127.0.0.1:0",
     }

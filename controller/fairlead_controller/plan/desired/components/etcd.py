@@ -41,7 +41,7 @@ def build(node: NodeContext) -> ComponentSpec:
     certs = certificates.build_etcd_certs(node)
     task = TaskSpec(
         ETCD,
-        node.cluster.release.get_image(ETCD),
+        node.get_image(ETCD),
         entrypoint=("/usr/local/bin/etcd",),
         args=render_flags(
             _build_default_flags(node), get_user_flags(node, ETCD, {"feature-gates": CORRUPTION_CHECK_GATE})

@@ -40,7 +40,7 @@ def build(node: NodeContext) -> ComponentSpec:
     directories = (paths.get_config_dir(FLANNEL), paths.get_cert_dir(FLANNEL), paths.CA_DIRECTORY)
     task = TaskSpec(
         FLANNEL,
-        node.cluster.release.get_image(FLANNEL),
+        node.get_image(FLANNEL),
         entrypoint=("/opt/bin/flanneld",),
         args=render_flags(_build_default_flags(node), node.cluster.get_options(FLANNEL).args),
         env=(Variable("NODE_NAME", node.name),),

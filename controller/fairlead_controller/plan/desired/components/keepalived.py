@@ -110,7 +110,7 @@ def build(node: NodeContext) -> ComponentSpec:
     configuration = _build_config(node)
     task = TaskSpec(
         KEEPALIVED,
-        node.cluster.release.get_image(KEEPALIVED),
+        node.get_image(KEEPALIVED),
         entrypoint=("/usr/local/bin/keep-address",),
         args=(node.address, CONFIG_PATH),
         mounts=mount_read_only(paths.get_config_dir(KEEPALIVED), paths.CA_DIRECTORY),

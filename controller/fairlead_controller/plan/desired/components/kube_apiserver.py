@@ -70,7 +70,7 @@ def build(node: NodeContext) -> ComponentSpec:
     directories = (paths.get_cert_dir(APISERVER), *([paths.get_config_dir(APISERVER)] if configuration else []))
     task = TaskSpec(
         APISERVER,
-        node.cluster.release.get_image(APISERVER),
+        node.get_image(APISERVER),
         entrypoint=("/usr/local/bin/kube-apiserver",),
         args=render_flags(_build_default_flags(node), user_flags),
         mounts=mount_read_only(*directories, paths.SERVICE_ACCOUNT, paths.CA_DIRECTORY),

@@ -58,7 +58,7 @@ def build(node: NodeContext) -> ComponentSpec:
     directories = (paths.get_config_dir(CONTROLLER_MANAGER), paths.get_cert_dir(CONTROLLER_MANAGER))
     task = TaskSpec(
         CONTROLLER_MANAGER,
-        node.cluster.release.get_image(CONTROLLER_MANAGER),
+        node.get_image(CONTROLLER_MANAGER),
         entrypoint=("/usr/local/bin/kube-controller-manager",),
         args=render_flags(_build_default_flags(node), get_user_flags(node, CONTROLLER_MANAGER, HEALTH_PATHS)),
         mounts=mount_read_only(*directories, paths.SERVICE_ACCOUNT, paths.CA_DIRECTORY),

@@ -68,7 +68,7 @@ def build(node: NodeContext) -> ComponentSpec:
     directories = (paths.get_config_dir(KUBE_PROXY), paths.get_cert_dir(KUBE_PROXY), paths.CA_DIRECTORY)
     task = TaskSpec(
         KUBE_PROXY,
-        node.cluster.release.get_image(KUBE_PROXY),
+        node.get_image(KUBE_PROXY),
         entrypoint=("/usr/local/bin/kube-proxy",),
         args=(f"--config={CONFIG_PATH}", f"--hostname-override={node.name}"),
         # Mount all of /run, because the iptables lock file in it may not exist yet.

@@ -38,7 +38,7 @@ def build(node: NodeContext) -> ComponentSpec:
     directories = (paths.get_config_dir(SCHEDULER), paths.get_cert_dir(SCHEDULER))
     task = TaskSpec(
         SCHEDULER,
-        node.cluster.release.get_image(SCHEDULER),
+        node.get_image(SCHEDULER),
         entrypoint=("/usr/local/bin/kube-scheduler",),
         args=render_flags(_build_default_flags(), get_user_flags(node, SCHEDULER, HEALTH_PATHS)),
         mounts=mount_read_only(*directories, paths.CA_DIRECTORY),

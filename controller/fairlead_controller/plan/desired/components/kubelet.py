@@ -63,7 +63,7 @@ def build(node: NodeContext) -> ComponentSpec:
     certs = certificates.build_kubelet_certs(node)
     task = TaskSpec(
         KUBELET,
-        node.cluster.release.get_image(KUBELET),
+        node.get_image(KUBELET),
         entrypoint=ENTRYPOINT,
         args=render_flags(_build_default_flags(node), node.cluster.get_options(KUBELET).args),
         inputs=(

@@ -39,7 +39,7 @@ def build(node: NodeContext) -> ComponentSpec:
     directories = (paths.get_config_dir(NETWORK_POLICIES), paths.get_cert_dir(NETWORK_POLICIES), paths.CA_DIRECTORY)
     task = TaskSpec(
         NETWORK_POLICIES,
-        node.cluster.release.get_image(NETWORK_POLICIES),
+        node.get_image(NETWORK_POLICIES),
         entrypoint=("/usr/local/bin/network-policies",),
         args=render_flags(_build_default_flags(node), {}),
         # Mount nothing under /run, which is empty after a reboot, so that Docker can start this as early as the

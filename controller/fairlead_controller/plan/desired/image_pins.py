@@ -1,0 +1,89 @@
+"""Chooses the image builds that a revision pins, and resolves the catalog's tags to those builds.
+
+A rebuilt image keeps its tag. A revision therefore stores the image IDs that the fleet had when it was accepted, and
+its tasks and add-ons name build tags. An import changes no revision, so it changes no cluster.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Collection, Iterator, Mapping
+
+from fairlead_controller.model.cluster_state import Cluster, ImagePins
+from fairlead_controller.model.fleet_image import FleetImage
+from fairlead_controller.plan import catalog
+from fairlead_wire.images.build_tags import add_build_tag
+
+ImageLookup = Callable[[str], Mapping[str, FleetImage]]
+"""Returns the fleet's images for a tag or build tag, by platform."""
+
+
+def resolve_node_image(reference: str, pins: ImagePins, platform: str) -> str:
+    """Return the build tag of an image for a node's platform, or the plain tag if that platform has no pin."""
+    image_id = pins.get(reference, {}).get(platform)
+    return add_build_tag(reference, [image_id]) if image_id else reference
+
+
+def resolve_addon_image(reference: str, pins: ImagePins, platforms: Collection[str]) -> str:
+    """Return the build tag that covers all pinned platforms of an image.
+
+    An add-on's pods can run on any node. They keep the plain tag unless all of the cluster's `platforms` have a pin.
+    """
+    image_ids = pins.get(reference, {})
+    is_pinned = image_ids and all(platform in image_ids for platform in platforms)
+    return add_build_tag(reference, image_ids.values()) if is_pinned else reference
+
+
+def iter_pinned_builds(pins: ImagePins) -> Iterator[str]:
+    """Yield every build tag that the pins can resolve to."""
+    for reference, image_ids in pins.items():
+        yield add_build_tag(reference, image_ids.values())
+        yield from (add_build_tag(reference, [image_id]) for image_id in image_ids.values())
+
+
+def is_build_served(reference: str, image_ids: Mapping[str, str], lookup: ImageLookup) -> bool:
+    """Return whether the fleet's registry serves the build tag for these image IDs, which are keyed by platform."""
+    served = _find_image_ids(add_build_tag(reference, image_ids.values()), lookup)
+    return image_ids.items() <= served.items()
+
+
+def choose_pins(release: catalog.Release, previous: Cluster | None, lookup: ImageLookup) -> ImagePins:
+    """Return the pins for a new revision: the builds of the release's images that the fleet has now.
+
+    If the fleet no longer has a tag, the previous revision's pin is kept as long as its build is served.
+    """
+    previous_pins = previous.image_pins if previous else {}
+    lost_platforms = _find_lost_platforms(previous, lookup) if previous else frozenset()
+    pins = {}
+    for name, reference in release.images.items():
+        current, pinned = _find_image_ids(reference, lookup), previous_pins.get(reference, {})
+        kept = {
+            platform: image_id
+            for platform, image_id in pinned.items()
+            if platform in lost_platforms or is_build_served(reference, {platform: image_id}, lookup)
+        }
+        image_ids = kept | current
+        # No build tag may exist for a mix of kept and current builds, and an add-on needs one tag for all platforms.
+        if catalog.is_addon_image(name) and image_ids != current and not is_build_served(reference, image_ids, lookup):
+            image_ids = dict(pinned) if lost_platforms & pinned.keys() else current
+        if image_ids:
+            pins[reference] = image_ids
+    return pins
+
+
+def _find_lost_platforms(cluster: Cluster, lookup: ImageLookup) -> frozenset[str]:
+    """Return the platforms whose bundle the fleet has lost, for example because the controller was restored.
+
+    Their pins are kept although nothing serves them. The nodes still have those builds, and could not pull the plain
+    tags of Fairlead's own images from anywhere. The kubelet stands for the bundle, because every node needs it.
+    """
+    kubelet = catalog.get_release(cluster.spec.spec.kubernetes, cluster.edition).get_image(catalog.KUBELET)
+    return frozenset(
+        platform
+        for platform, image_id in cluster.image_pins.get(kubelet, {}).items()
+        if platform not in lookup(kubelet) and not is_build_served(kubelet, {platform: image_id}, lookup)
+    )
+
+
+def _find_image_ids(reference: str, lookup: ImageLookup) -> dict[str, str]:
+    """Return the IDs of the fleet's images for a reference, by platform."""
+    return {platform: image.image_id for platform, image in lookup(reference).items()}

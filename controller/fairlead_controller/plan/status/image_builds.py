@@ -1,0 +1,86 @@
+"""Warns if the image builds that a cluster uses differ from those in the fleet's registry."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from fairlead_controller.model.addons import get_enabled_addons
+from fairlead_controller.model.cluster_state import ClusterPhase, ClusterState, ImagePins
+from fairlead_controller.model.concern import Concern
+from fairlead_controller.plan import catalog
+from fairlead_controller.plan.desired.addons.registry import list_addon_image_names
+from fairlead_controller.plan.desired.image_pins import (
+    ImageLookup,
+    choose_pins,
+    is_build_served,
+    resolve_addon_image,
+    resolve_node_image,
+)
+from fairlead_controller.plan.formatting import join_names
+from fairlead_wire.images.build_tags import has_build_tag
+from fairlead_wire.images.platforms import normalize_platform
+
+NEW_IMAGES, MISSING_IMAGES = "new-images", "missing-images"
+"""The subjects of the warnings."""
+_APPLY_REMEDY = "Run `fairlead plan -f FILE` to review the images, then `fairlead apply -f FILE` to roll them out."
+
+ImageUse = tuple[str, str]
+"""The catalog name of an image, and the platform of a node that needs it."""
+
+
+def list_image_warnings(state: ClusterState, lookup: ImageLookup) -> Iterator[Concern]:
+    """Yield a warning about builds that the next apply would roll out, and one about builds that the fleet has lost."""
+    cluster = state.cluster
+    if cluster.phase is ClusterPhase.DELETING or cluster.spec.spec.kubernetes not in catalog.RELEASES:
+        return
+    release, pins = catalog.get_release(cluster.spec.spec.kubernetes, cluster.edition), cluster.image_pins
+    next_pins = choose_pins(release, cluster, lookup)
+    unserved = {
+        (name, platform)
+        for name, reference in release.images.items()
+        for platform, image_id in pins.get(reference, {}).items()
+        if not is_build_served(reference, {platform: image_id}, lookup)
+    }
+    if next_pins == pins and not unserved:  # the usual case, which needs no look at the nodes
+        return
+    uses = {use for use in _iter_image_uses(state) if use[0] in release.images}
+    current, upcoming = (_resolve_images(release, candidate, uses) for candidate in (pins, next_pins))
+    changed = {use for use in uses if upcoming[use] != current[use] and has_build_tag(upcoming[use])}
+    if changed:
+        reason = f"The fleet has image builds that cluster {cluster.name} has not applied: {_join_images(changed)}."
+        yield Concern((), NEW_IMAGES, reason, cure=_APPLY_REMEDY, warning=True)
+    if missing := {use for use in (uses & unserved) - changed if has_build_tag(current[use])}:
+        platforms = join_names(sorted({platform for _, platform in missing}))
+        yield Concern(
+            (),
+            MISSING_IMAGES,
+            f"The fleet's registry is missing image builds that cluster {cluster.name} uses: {_join_images(missing)}.",
+            "Running nodes are not affected, but new nodes cannot pull these images.",
+            f"Run `fairlead bundle import FILE` with the bundle of Kubernetes {release.version} for {platforms}.",
+            warning=True,
+        )
+
+
+def _iter_image_uses(state: ClusterState) -> Iterator[ImageUse]:
+    """Yield the images that the cluster's nodes need, with repetitions."""
+    shared = (catalog.PAUSE, *list_addon_image_names(get_enabled_addons(state.cluster)))
+    for node in state.fleet.nodes:
+        assignment = state.assignments.get(node.id)
+        if assignment is not None and assignment.cluster == state.cluster.name and assignment.tasks:
+            platform = normalize_platform(node.facts.architecture)
+            yield from ((name, platform) for name in (*shared, *(task.component for task in assignment.tasks)))
+
+
+def _resolve_images(release: catalog.Release, pins: ImagePins, uses: set[ImageUse]) -> dict[ImageUse, str]:
+    """Return the reference that each use of an image resolves to."""
+    platforms = {platform for _, platform in uses}
+    return {
+        (name, platform): resolve_addon_image(release.get_image(name), pins, platforms)
+        if catalog.is_addon_image(name)
+        else resolve_node_image(release.get_image(name), pins, platform)
+        for name, platform in uses
+    }
+
+
+def _join_images(uses: set[ImageUse]) -> str:
+    return join_names(sorted({name for name, _ in uses}))
