@@ -39,8 +39,8 @@ def push_images(lab: RunningLab, images: Mapping[str, str]) -> None:
 
 
 def list_pull_sources(agent_log: str, image: str) -> list[str]:
-    """Return the address of the fleet registry or seed for each pull of an image in an agent's log."""
-    return re.findall(rf"pulled {re.escape(image)} from fleet registry (\S+)", agent_log)
+    """Return the address of the fleet registry or seed for each pull of an image or its builds in an agent's log."""
+    return re.findall(rf"pulled {re.escape(image)}(?:-build\.\w+)? from fleet registry (\S+)", agent_log)
 
 
 def lab_command(*args: str, timeout: float = UP_TIMEOUT_SECONDS) -> subprocess.CompletedProcess[str]:

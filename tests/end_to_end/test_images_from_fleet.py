@@ -12,6 +12,7 @@ from fairlead_cli.lab.host import docker
 from fairlead_cli.lab.host.wait import wait_until
 from fairlead_cli.lab.names import Lab
 from fairlead_cli.lab.spec import prepare_spec
+from fairlead_wire.images.build_tags import strip_build_tag
 
 from .conftest import RunningLab, lab_command, list_pull_sources, push_images
 
@@ -89,14 +90,16 @@ def test_missing_image_is_listed_by_plan_and_prefetched(cut_off: RunningLab) -> 
     spec = current_spec.with_name("changed.yaml")
     spec.write_text(current_spec.read_text("utf-8").replace("{count: 1}", f"{{count: 1, address: {address}}}"), "utf-8")
     planned = cut_off.fairlead("plan", "-f", str(spec), "-o", "json")
-    [missing] = json.loads(planned.output)["missing_images"]["images"]
-    assert (missing["node"], missing["reference"], missing["in_fleet"]) == (cut_off.node, KEEPALIVED, True)
+    images = json.loads(planned.output)["missing_images"]["images"]  # the next revision also pins the CoreDNS build
+    [missing] = (image for image in images if strip_build_tag(image["reference"]) == KEEPALIVED)
+    assert (missing["node"], missing["in_fleet"]) == (cut_off.node, True)
     assert 1_000_000 < missing["size_bytes"] < 500_000_000
     prefetch = ("images", "prefetch", "-f", str(spec), "-o", "json")
     prefetched = cut_off.fairlead(*prefetch, timeout=PREFETCH_TIMEOUT_SECONDS)
     assert (prefetched.ok, prefetched.errors) == (True, "")
-    assert [(pull["reference"], pull["state"]) for pull in json.loads(prefetched.output)] == [(KEEPALIVED, "done")]
-    assert get_image_id(cut_off, KEEPALIVED) == image_id
+    pulls = {pull["reference"]: pull["state"] for pull in json.loads(prefetched.output)}
+    assert pulls == {image["reference"]: "done" for image in images}
+    assert get_image_id(cut_off, missing["reference"]) == image_id
     repeated = cut_off.fairlead(*prefetch)
     assert (repeated.ok, json.loads(repeated.output)) == (True, [])
 

@@ -171,9 +171,10 @@ def test_upgrade_and_downgrade_lose_no_writes_or_requests(fleet: RunningLab, add
 def test_broken_kubelet_stops_the_rollout_and_is_rolled_back(fleet: RunningLab) -> None:
     """On the first worker, the new kubelet tag points to an image without a kubelet."""
     _, worker, last = fleet.lab.nodes
-    fleet.on_server(
-        f"docker tag {NEW_KUBELET_IMAGE} kept:1; docker tag fairlead/cri-dockerd:0.4.0 {NEW_KUBELET_IMAGE}", node=worker
-    )
+    plan = json.loads(fleet.fairlead("plan", "-f", str(write_release_spec(fleet, NEW)), "-o", "json").output)
+    new_images = (change["new_image"] for change in plan["image_changes"])
+    [kubelet] = (image for image in new_images if image.startswith(NEW_KUBELET_IMAGE))
+    fleet.on_server(f"docker tag {kubelet} kept:1; docker tag fairlead/cri-dockerd:0.4.0 {kubelet}", node=worker)
     before = get_component_ids(fleet)
     try:
         failed = apply_release(fleet, NEW)
@@ -189,7 +190,7 @@ def test_broken_kubelet_stops_the_rollout_and_is_rolled_back(fleet: RunningLab) 
         assert after[worker]["kubelet"] == before[worker]["kubelet"]
         assert after[last] == before[last], "the rollout must stop before the next node"
     finally:
-        fleet.on_server(f"docker tag kept:1 {NEW_KUBELET_IMAGE} && docker rmi kept:1", node=worker)
+        fleet.on_server(f"docker tag kept:1 {kubelet} && docker rmi kept:1", node=worker)
     assert apply_release(fleet, NEW).ok
     assert set(get_kubelet_versions(fleet).values()) == {NEW}
 

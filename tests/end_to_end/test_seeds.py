@@ -16,7 +16,7 @@ from fairlead_cli.lab.spec import prepare_spec
 from .conftest import RunningLab, lab_command, list_pull_sources, push_images
 
 REGISTRY_IMAGE, PAUSE_IMAGE = "fairlead/registry:3.1.2", "registry.k8s.io/pause:3.10.2"
-WAIT_TIMEOUT_SECONDS, PREFETCH_TIMEOUT_SECONDS = 120.0, 180.0
+WAIT_TIMEOUT_SECONDS, PREFETCH_TIMEOUT_SECONDS, APPLY_TIMEOUT_SECONDS = 120.0, 180.0, 300.0
 
 
 @pytest.fixture(scope="module")
@@ -25,6 +25,8 @@ def zone() -> Iterator[RunningLab]:
     result = lab_command("up", "--name", "zone", "--servers", "3", "--zones", "1", "--addons", "none")
     assert result.returncode == 0, result.stdout + result.stderr
     push_images(running_lab, {"registry": REGISTRY_IMAGE, "pause": PAUSE_IMAGE})
+    pinned = running_lab.fairlead("apply", "-f", str(prepare_spec(running_lab.lab)), timeout=APPLY_TIMEOUT_SECONDS)
+    assert pinned.ok, pinned.errors
     yield running_lab
     lab_command("down", "--name", "zone")
 
@@ -56,10 +58,11 @@ def wait_for_seed(zone: RunningLab, other_than: str = "") -> str:
 def pull_pause_again(zone: RunningLab) -> dict[str, str]:
     """Remove the pause image from all nodes and prefetch it. Return the registry that each node pulled from."""
     start_times = {node: zone.on_server("date -u +%Y-%m-%dT%H:%M:%S.%N", node=node).strip() for node in zone.lab.nodes}
+    tags = "$(docker images --format '{{.Repository}}:{{.Tag}}' registry.k8s.io/pause)"  # plain tag and build tag
     for node in zone.lab.nodes:
         # The agent keeps a copy.
         list_containers = f"rm -rf /var/lib/fairlead/images; docker ps -aq --filter ancestor={PAUSE_IMAGE}"
-        zone.on_server(f"{list_containers} | xargs -r docker rm -f; docker rmi -f {PAUSE_IMAGE}; true", node=node)
+        zone.on_server(f"{list_containers} | xargs -r docker rm -f; docker rmi -f {tags}; true", node=node)
     prefetched = zone.fairlead(
         "images", "prefetch", "-f", str(prepare_spec(zone.lab)), timeout=PREFETCH_TIMEOUT_SECONDS
     )

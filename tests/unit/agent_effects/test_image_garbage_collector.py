@@ -23,6 +23,7 @@ from fairlead_agent.images.gc_policy import (
 from fairlead_agent.machine.view import Fallback, PersistentState
 from fairlead_agent.runtime.port import RuntimeFailure
 from fairlead_testing.agent.tasks import build_assignment, build_service
+from fairlead_wire.images.build_tags import add_build_tag
 
 DAY = 86_400.0
 OLD, NEW, ROLLBACK_TASK = (
@@ -154,3 +155,11 @@ def test_needed_or_recent_images_are_never_removed(
     assert not needed & set(expired)
     assert all(now - ages[name] > DISK_PRESSURE_RETENTION_SECONDS for name in expired)
     assert share >= DISK_PRESSURE_THRESHOLD or all(now - ages[name] > RETENTION_SECONDS for name in expired)
+
+
+async def test_superseded_build_of_a_tag_is_removed(node: Node) -> None:
+    old, new = (add_build_tag("docker.io/x/etcd:1", [digit * 64]) for digit in "ab")
+    await node.fetch(old, new)
+    node.state = PersistentState(build_assignment(build_service("etcd", image=new)))
+    node.now += RETENTION_SECONDS + 1
+    assert (await node.collector.collect(), node.store.images) == ((old,), {new})

@@ -155,3 +155,16 @@ async def test_audit_log_hashes_are_still_valid(release: Release) -> None:
     assert [line.hash for line in lines] == [hash_line(line) for line in lines]
     assert end.number == len(lines)
     await store.close()
+
+
+async def test_revisions_pin_no_images_until_the_next_one_does(release: Release) -> None:
+    store, pins = release.open_store(), {"fairlead/api-proxy:3.0": {"linux/amd64": f"sha256:{'a' * 64}"}}
+
+    def check(repositories: Repositories) -> None:
+        [cluster] = repositories.clusters.all()
+        repositories.clusters.add_revision(cluster.spec, "", cluster.files, 1.0, image_pins=pins)
+        stored = [repositories.clusters.get(cluster.name, number).image_pins for number in (1, 2, 3)]
+        assert stored == [{}, {}, pins]
+
+    store.now(check)
+    await store.close()

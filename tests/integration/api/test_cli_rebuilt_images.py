@@ -1,0 +1,101 @@
+"""`plan`, `apply` and `status` after the fleet got new builds of a cluster's images."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+
+from fairlead_controller.plan import catalog
+from fairlead_controller.reconcile.pinned_images import list_pinned_images
+from fairlead_testing.controller.api_server import ThreadedServer, run_threaded_server
+from fairlead_testing.controller.cli_runner import Run
+from fairlead_testing.controller.fleet_server import FleetServer
+from fairlead_testing.images.fake_fleet_images import FakeFleetImages, build_fleet_image
+from fairlead_wire.images.build_tags import add_build_tag
+from fairlead_wire.images.references import normalize_reference
+
+RELEASE = catalog.get_release("v1.37.2")
+API_PROXY, METRICS = RELEASE.get_image(catalog.API_PROXY), RELEASE.get_image("metrics-server")
+PLAN, APPLY = ("plan", "-f", "cluster.yaml"), ("apply", "-f", "cluster.yaml")
+
+
+@pytest.fixture
+def beside(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[ThreadedServer]:
+    """A controller whose registry has all images of the release."""
+    monkeypatch.setenv("FAIRLEAD_CONFIG", str(tmp_path / "config"))
+    monkeypatch.delenv("FAIRLEAD_CONTEXT", raising=False)
+    images = FakeFleetImages()
+    images.open("192.0.2.1:7072")
+    images.add_images(*map(build_fleet_image, RELEASE.images.values()))
+    with run_threaded_server(tmp_path / "config", lambda: FleetServer(fake_images=images)) as controller:
+        yield controller
+
+
+def import_image(beside: ThreadedServer, reference: str, build: str) -> str:
+    """Add a build of an image to the fleet, and return its build tag."""
+    image = build_fleet_image(reference, build=build)
+
+    async def add_image() -> None:
+        beside.server.fake_images.add_images(image)
+
+    beside.do(add_image())
+    return add_build_tag(reference, [image.image_id])
+
+
+def read_json(fairlead: Run, *arguments: str):
+    return json.loads(fairlead(*arguments, "-o", "json").out)
+
+
+def list_warnings(fairlead: Run) -> list[str]:
+    return [concern["subject"] for concern in read_json(fairlead, "status")["concerns"] if concern["cluster"]]
+
+
+def list_running_images(fairlead: Run) -> set[str]:
+    return {component["image"] for component in read_json(fairlead, "cluster", "show", "lab")["components"]}
+
+
+def test_a_rebuilt_image_reaches_the_node_through_plan_and_apply(beside, fairlead: Run, cluster: str) -> None:
+    old = import_image(beside, API_PROXY, "")
+    assert (fairlead(*PLAN).code, list_warnings(fairlead)) == (0, [])
+    new = import_image(beside, API_PROXY, "2")
+    assert (list_warnings(fairlead), old in list_running_images(fairlead)) == (["new-images"], True)
+    assert read_json(fairlead, "cluster", "show", "lab")["state"] == "ready"
+
+    text, plan = fairlead(*PLAN), read_json(fairlead, *PLAN)
+    assert (text.code, f"{old} → {new}" in text.out.partition("Changed images:")[2]) == (2, True)
+    [change] = plan["image_changes"]
+    assert (change["old_image"], change["new_image"], change["kind"]) == (old, new, "rebuilt")
+
+    assert fairlead(*APPLY, "--pin", plan["pin"]).code == 0
+    assert (new in list_running_images(fairlead), fairlead(*PLAN).code, list_warnings(fairlead)) == (True, 0, [])
+
+
+def test_an_import_between_plan_and_apply_invalidates_the_plan(beside, fairlead: Run, spec: Path) -> None:
+    """The moves of both plans are the same, because only an add-on image changes."""
+    spec.write_text(f"{spec.read_text()}  addons: {{metricsServer: true}}\n")
+    beside.agent("lab-1")
+    assert fairlead(*APPLY).code == 0
+    import_image(beside, METRICS, "2")
+    pin = read_json(fairlead, *PLAN)["pin"]
+    import_image(beside, METRICS, "3")
+    fairlead(*APPLY, "--pin", pin).expect_error(pin, "fairlead plan")
+
+
+def test_a_paused_rollout_keeps_the_old_and_the_new_build_pinned(beside, fairlead: Run, cluster: str) -> None:
+    old, new = (normalize_reference(import_image(beside, API_PROXY, build)) for build in ("", "2"))
+    assert beside.store(list_pinned_images) & {old, new} == {old}
+    assert fairlead("rollout", "pause", cluster).code == 0
+    assert fairlead(*APPLY, "--no-wait").code == 0
+    assert beside.store(list_pinned_images) & {old, new} == {old, new}
+    assert fairlead("rollout", "resume", cluster).code == 0
+    assert fairlead(*APPLY).code == 0
+    assert beside.store(list_pinned_images) & {old, new} == {new}
+
+
+def test_a_stopped_registry_changes_no_pin(beside, fairlead: Run, cluster: str) -> None:
+    import_image(beside, API_PROXY, "2")
+    beside.server.fake_images.registry = ""
+    assert fairlead(*PLAN).code == 0
