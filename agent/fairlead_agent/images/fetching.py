@@ -17,6 +17,7 @@ from typing import Protocol
 from fairlead.agent.v1 import images_pb2
 from fairlead_agent.effects import HostFailure
 from fairlead_agent.images.local_backups import ImageBackups, list_images_to_back_up
+from fairlead_agent.images.platform_check import NODE_PLATFORM
 from fairlead_agent.images.sources import FleetImage, ImageSourcesCache
 from fairlead_agent.machine.view import PersistentState
 from fairlead_agent.runtime.errors import UNTRUSTED_CA, UNTRUSTED_CA_FIX, build_pull_failure
@@ -134,7 +135,7 @@ class ImageFetcher:
             attempts = await self._pull_from_fleet(reference)
             if attempts is not None:
                 if is_own_image(reference) or (has_build_tag(reference) and self._sources.allowed):
-                    raise NoSuchImage(_describe_missing_own_image(reference, attempts, self._sources))
+                    raise NoSuchImage(_describe_missing_fleet_image(reference, attempts, self._sources))
                 await self._pull_plain_tag(reference, attempts)
         await self._on_fetched(reference)
 
@@ -333,7 +334,7 @@ def describe_failed_pulls(
     )
 
 
-def _describe_missing_own_image(reference: str, attempts: Sequence[FailedPull], sources: ImageSourcesCache) -> str:
+def _describe_missing_fleet_image(reference: str, attempts: Sequence[FailedPull], sources: ImageSourcesCache) -> str:
     """Return why a build tag or one of Fairlead's own images is not available on this node, and the next step."""
     bundle = "the bundle on this node with `fairlead bundle load FILE --to ssh://root@SERVER`"
     if not sources.allowed:
@@ -345,7 +346,11 @@ def _describe_missing_own_image(reference: str, attempts: Sequence[FailedPull], 
         cause = "; ".join(f"fleet registry {attempt.registry}: {attempt.reason}" for attempt in attempts)
         fix = f"{_suggest_remedy(attempts, '')}, or load {bundle}"
     elif sources.current.registries:
-        cause, fix = "not found in the fleet registry", "Import the bundle with `fairlead bundle import FILE`"
+        cause = "not found in the fleet registry"
+        fix = (
+            f"Run `fairlead bundle import FILE` with a bundle from `fairlead bundle create --platform {NODE_PLATFORM}`,"
+            " then run `fairlead apply`"
+        )
     else:
         cause = "the controller is unreachable or its registry is not running"
         fix = (

@@ -25,6 +25,7 @@ from fairlead_controller.process.change_backups import back_up_changes
 from fairlead_controller.process.daily import run_maintenance_forever
 from fairlead_controller.process.listeners import Listeners, open_listeners
 from fairlead_controller.process.setup import read_fleet_and_ca
+from fairlead_controller.reconcile.pinned_images import list_pinned_images
 from fairlead_controller.spec.option_schemas import load_option_schemas
 from fairlead_controller.store.key_sources import KeySource
 from fairlead_controller.store.sqlite.backup import DiskUsageMonitor
@@ -70,7 +71,11 @@ async def run_controller(config: ServeConfig, key: KeySource | None, clock: Cloc
         stack.push_async_callback(store.close)
         fleet, ca = await store.read(lambda repositories: read_fleet_and_ca(repositories, config.data_dir))
         # The path must be absolute, because the registry process has another working directory.
-        images = StoredImages((config.data_dir / IMAGES_DIR).absolute(), clock.now)
+        images = StoredImages(
+            (config.data_dir / IMAGES_DIR).absolute(),
+            clock.now,
+            read_pinned_builds=lambda: store.read(list_pinned_images),
+        )
         stack.push_async_callback(images.close)
         await images.open()
         subsystems = build_subsystems(

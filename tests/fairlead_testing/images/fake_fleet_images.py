@@ -13,6 +13,7 @@ from fairlead_controller.model.fleet_image import (
     ImageInventory,
     PlatformImages,
 )
+from fairlead_wire.images.build_tags import add_build_tag
 from fairlead_wire.images.platforms import AMD64
 from fairlead_wire.images.references import normalize_reference
 
@@ -91,6 +92,11 @@ def build_fleet_image(reference: str, *, platform: str = AMD64, build: str = "",
     image_id = compute_blob_digest(f"config of {identity}")
     sizes = {image_id: 100, **{compute_blob_digest(name): size for name, size in layers.items()}}
     return FleetImage(full, compute_blob_digest(f"manifest of {identity}"), image_id, sizes, 0.0, platform)
+
+
+def get_build_reference(reference: str) -> str:
+    """Return the build tag under which a cluster runs the default image of `build_fleet_image`."""
+    return add_build_tag(reference, [build_fleet_image(reference).image_id])
 
 
 def compute_blob_digest(content: str) -> str:

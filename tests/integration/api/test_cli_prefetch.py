@@ -19,9 +19,10 @@ from fairlead_testing.controller.api_server import ThreadedServer, run_responsiv
 from fairlead_testing.controller.cli_runner import Run
 from fairlead_testing.controller.fake_agent import FakeAgent
 from fairlead_testing.controller.fleet_server import FleetServer
-from fairlead_testing.images.fake_fleet_images import FakeFleetImages, build_fleet_image
+from fairlead_testing.images.fake_fleet_images import FakeFleetImages, build_fleet_image, get_build_reference
 
-KUBELET, PROXY = "docker.io/fairlead/kubelet:v1.37.2", "registry.k8s.io/kube-proxy:v1.37.2"
+KUBELET_TAG, PROXY_TAG = "docker.io/fairlead/kubelet:v1.37.2", "registry.k8s.io/kube-proxy:v1.37.2"
+KUBELET, PROXY = map(get_build_reference, (KUBELET_TAG, PROXY_TAG))
 MIB = 2**20
 HEADING = "Images to pull:"
 
@@ -44,8 +45,8 @@ def agent(beside: ThreadedServer, spec: Path) -> FakeAgent:
         assert images is not None
         images.open("192.0.2.1:7072")
         images.add_images(
-            build_fleet_image(KUBELET, base=100 * MIB, kubelet=50 * MIB),
-            build_fleet_image(PROXY, base=100 * MIB, proxy=20 * MIB),
+            build_fleet_image(KUBELET_TAG, base=100 * MIB, kubelet=50 * MIB),
+            build_fleet_image(PROXY_TAG, base=100 * MIB, proxy=20 * MIB),
         )
 
     beside.do(add_fleet_images())

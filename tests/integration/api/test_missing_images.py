@@ -15,7 +15,7 @@ from fairlead_testing.controller import cluster_client
 from fairlead_testing.controller.api_server import open_user_channel, run_api_server, run_responsive_agent
 from fairlead_testing.controller.fake_agent import FakeAgent, report_all_healthy
 from fairlead_testing.controller.fleet_server import FleetServer
-from fairlead_testing.images.fake_fleet_images import FakeFleetImages, build_fleet_image
+from fairlead_testing.images.fake_fleet_images import FakeFleetImages, build_fleet_image, get_build_reference
 from fairlead_wire.protocol.inspection import InspectHost
 from fairlead_wire.security.identity import Role
 
@@ -71,17 +71,18 @@ async def test_missing_images_and_sizes_are_reported_per_node(server: FleetServe
     get_fake_images(server).add_images(
         build_fleet_image(KUBELET, base=1000, kubelet=50), build_fleet_image(PROXY, base=1000, proxy=70)
     )
-    async with run_control_plane_agent(server, images=set()), run_worker_agent(server, images={PROXY}):
+    kubelet, proxy = map(get_build_reference, (KUBELET, PROXY))
+    async with run_control_plane_agent(server, images=set()), run_worker_agent(server, images={proxy}):
         response = await find_missing_images(admin)
     assert not response.unreachable_nodes
     by_node: dict[str, dict[str, images_pb2.MissingImage]] = {"lab-1": {}, "lab-2": {}}
     for image in response.images:
         by_node[image.node][image.reference] = image
     assert len(by_node["lab-1"]) > len(by_node["lab-2"]) > 1
-    assert PROXY not in by_node["lab-2"]
-    assert (by_node["lab-1"][KUBELET].size_bytes, by_node["lab-1"][PROXY].size_bytes) == (1150, 170), "base counts once"
-    assert by_node["lab-2"][KUBELET].size_bytes == 150, "layers that the node has do not count"
-    assert {name for name, image in by_node["lab-1"].items() if image.in_fleet} == {KUBELET, PROXY}
+    assert proxy not in by_node["lab-2"]
+    assert (by_node["lab-1"][kubelet].size_bytes, by_node["lab-1"][proxy].size_bytes) == (1150, 170), "base counts once"
+    assert by_node["lab-2"][kubelet].size_bytes == 150, "layers that the node has do not count"
+    assert {name for name, image in by_node["lab-1"].items() if image.in_fleet} == {kubelet, proxy}
     assert {image.size_bytes for image in response.images if not image.in_fleet} == {0}
 
 

@@ -14,7 +14,6 @@ from fairlead_controller.model.edition import Edition
 from fairlead_controller.model.node import NO_ETCD_MEMBER, Claim, EtcdBootstrap, Node, NodeRole
 from fairlead_controller.plan import addresses, catalog
 from fairlead_controller.plan.desired.image_pins import resolve_addon_image, resolve_node_image
-from fairlead_wire.images.platforms import normalize_platform
 from fairlead_wire.protocol.facts import Facts
 from fairlead_wire.protocol.task import compute_digest, to_canonical_json
 
@@ -68,6 +67,7 @@ class NodeContext:
     cluster: ClusterContext
     name: str
     facts: Facts
+    platform: str
     role: NodeRole
     range_index: int
     birth: EtcdBootstrap = NO_ETCD_MEMBER
@@ -102,8 +102,8 @@ class NodeContext:
 
     def get_image(self, component: str) -> str:
         """Return a component's image reference, with a build tag if the revision pins it for this node's platform."""
-        reference, pins = self.cluster.release.get_image(component), self.cluster.cluster.image_pins
-        return resolve_node_image(reference, pins, normalize_platform(self.facts.architecture))
+        reference = self.cluster.release.get_image(component)
+        return resolve_node_image(reference, self.cluster.cluster.image_pins, self.platform)
 
 
 def build_cluster_context(
@@ -125,7 +125,7 @@ def build_cluster_context(
     )
     has_workers = any(claim.role is NodeRole.WORKER for claim in claims)
     release = catalog.get_release(cluster.spec.spec.kubernetes, cluster.edition)
-    platforms = set(map(normalize_platform, {nodes[claim.node_id].facts.architecture for claim in claims}))
+    platforms = {nodes[claim.node_id].platform for claim in claims}
     addon_images = {
         name: resolve_addon_image(reference, cluster.image_pins, platforms)
         for name, reference in release.images.items()
@@ -137,7 +137,7 @@ def build_cluster_context(
 
 def build_node_context(cluster: ClusterContext, node: Node, claim: Claim) -> NodeContext:
     """Build the inputs for one node's component specs."""
-    return NodeContext(cluster, node.name, node.facts, claim.role, claim.range_index, claim.birth)
+    return NodeContext(cluster, node.name, node.facts, node.platform, claim.role, claim.range_index, claim.birth)
 
 
 def _compute_cache_key(

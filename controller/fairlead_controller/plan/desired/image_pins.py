@@ -56,12 +56,12 @@ def choose_pins(release: catalog.Release, previous: Cluster | None, lookup: Imag
     pins = {}
     for name, reference in release.images.items():
         current, pinned = _find_image_ids(reference, lookup), previous_pins.get(reference, {})
-        kept = {
+        retained_ids = {
             platform: image_id
             for platform, image_id in pinned.items()
             if platform in lost_platforms or is_build_served(reference, {platform: image_id}, lookup)
         }
-        image_ids = kept | current
+        image_ids = retained_ids | current
         # No build tag may exist for a mix of kept and current builds, and an add-on needs one tag for all platforms.
         if catalog.is_addon_image(name) and image_ids != current and not is_build_served(reference, image_ids, lookup):
             image_ids = dict(pinned) if lost_platforms & pinned.keys() else current

@@ -18,7 +18,6 @@ from fairlead_controller.plan.desired.image_pins import (
 )
 from fairlead_controller.plan.formatting import join_names
 from fairlead_wire.images.build_tags import has_build_tag
-from fairlead_wire.images.platforms import normalize_platform
 
 NEW_IMAGES, MISSING_IMAGES = "new-images", "missing-images"
 """The subjects of the warnings."""
@@ -67,7 +66,7 @@ def _iter_image_uses(state: ClusterState) -> Iterator[ImageUse]:
     for node in state.fleet.nodes:
         assignment = state.assignments.get(node.id)
         if assignment is not None and assignment.cluster == state.cluster.name and assignment.tasks:
-            platform = normalize_platform(node.facts.architecture)
+            platform = node.platform
             yield from ((name, platform) for name in (*shared, *(task.component for task in assignment.tasks)))
 
 
