@@ -189,6 +189,22 @@ def serve(
         Path | None,
         typer.Option(metavar="FILE", help="Private key for --web-certificate, if it is in a separate file."),
     ] = None,
+    init_address: Annotated[
+        str,
+        typer.Option(
+            metavar="HOST",
+            help="Create a fleet first, like `init --address HOST`, if the data directory has no database. Intended "
+            "for test environments: if a data volume is missing, the controller starts with an empty fleet.",
+        ),
+    ] = "",
+    init_context_file: Annotated[
+        Path | None,
+        typer.Option(
+            metavar="FILE",
+            help="File to write the admin's context to if --init-address creates a fleet. Default: a file in your "
+            "contexts directory.",
+        ),
+    ] = None,
     log_format: Annotated[LogFormatChoice, typer.Option(help="Format of log lines.")] = LogFormatChoice.CONSOLE,
     key_file: KeyFileOption = None,
     passphrase_file: PassphraseFileOption = None,
@@ -218,6 +234,12 @@ def serve(
         registry_port,
         WebConfig(web_port, web_host, web_certificate, web_key),
     )
+    if init_address and not setup.has_database(data):
+        endpoints = setup.FleetEndpoints(init_address, enrol_port or ENROLL_PORT, fleet_port or FLEET_PORT)
+        context_path = init_context_file or get_default_context_path(init_address)
+        admin = setup.ContextRequest(setup.make_user_principal("admin", UserRole.ADMIN), context_path)
+        new_key = key or setup.get_default_key_source(data)
+        asyncio.run(setup.init_fleet(data, endpoints, new_key, admin, create_system_clock()))
     asyncio.run(serve_until_signal(config, key, create_system_clock()))
 
 

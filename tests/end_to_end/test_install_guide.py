@@ -54,9 +54,7 @@ DATA_DIRECTORIES = (
 LAB = Lab("own", servers=1)
 NODE = LAB.nodes[0]
 SKIPPED_STEPS = {
-    "fleet",
     "controller",
-    "vocabulary",
     f"agent image {NODE}",
     f"agent {NODE}",
     "kubectl",

@@ -37,7 +37,7 @@ from fairlead_wire.protocol.assignment import Removal
 # Objects are reapplied at this interval, which reverts changes that others made to Fairlead's fields.
 REAPPLY_INTERVAL_SECONDS = 60.0
 # Intervals for objects whose status shows whether an add-on works: once it is ready, and while waiting for it.
-READY_INTERVAL_SECONDS, _UNREADY_INTERVAL_SECONDS = 10.0, 1.0
+READY_INTERVAL_SECONDS, _UNREADY_INTERVAL_SECONDS = 10.0, 0.5
 # The same as the start timeout of components, because images may still be downloading.
 READY_TIMEOUT_SECONDS = 300.0
 _RETRY_SECONDS: tuple[float, ...] = (0.3, 0.5, 1.0, 2.0, 5.0, 10.0)

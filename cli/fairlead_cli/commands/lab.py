@@ -10,21 +10,22 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from fairlead_cli import contexts, shipped_files
+from fairlead_cli import shipped_files
 from fairlead_cli.builder.recipe import load_recipes
 from fairlead_cli.bundle.release import ADDONS
 from fairlead_cli.framework.options import create_group_app, format_examples
 from fairlead_cli.framework.output import OutputFormat, OutputOption, format_document
 from fairlead_cli.images.progress import StepReporter
-from fairlead_cli.lab import bringup, kubectl, product_cli, settings, walkthrough
+from fairlead_cli.lab import bringup, messages, product_cli, settings, walkthrough
 from fairlead_cli.lab import down as teardown
 from fairlead_cli.lab import status as lab_status
-from fairlead_cli.lab.host import engine
+from fairlead_cli.lab.host import engine, machine
 from fairlead_cli.lab.host.processes import LabError
 from fairlead_cli.lab.images import cached_bundle
 from fairlead_cli.lab.images.image_source import ImageSource
+from fairlead_cli.lab.images.preparation import prepare_images
 from fairlead_cli.lab.lock import lock_lab
-from fairlead_cli.lab.names import AddonSet, DockerVersion, Lab
+from fairlead_cli.lab.names import AddonSet, DockerVersion, ImageOrigin, Lab
 from fairlead_cli.lab.progress import build_summary_table, create_display
 from fairlead_cli.lab.steps import LabStep, StepOutcome, run_steps
 from fairlead_cli.render.console import colorize, print_out
@@ -99,6 +100,16 @@ AddonsOption = Annotated[
         show_default=False,
     ),
 ]
+FromOption = Annotated[
+    ImageOrigin | None,
+    typer.Option(
+        "--from",
+        help="Where to get images. `upstream` pulls upstream's images and downloads its released binaries. `source` "
+        "compiles everything. `auto` uses cached images, then upstream if it is reachable, and source otherwise. "
+        "Default: unchanged for an existing lab, auto for a new lab.",
+        show_default=False,
+    ),
+]
 BundleOption = Annotated[
     Path | None,
     typer.Option(
@@ -119,6 +130,7 @@ BundleOption = Annotated[
         "fairlead lab up --servers 2 --name newest --docker 29",
         "fairlead lab up --kubernetes v1.37.3",
         "fairlead lab up --addons none",
+        "fairlead lab up --from source",
         "fairlead lab up --bundle lab.tar",
     )
 )
@@ -130,29 +142,42 @@ def up(
     docker: DockerOption = None,
     kubernetes: KubernetesOption = "",
     addons: AddonsOption = None,
+    origin: FromOption = None,
     bundle: BundleOption = None,
 ) -> None:
     """Create or update a local lab cluster.
 
     Starts a controller and a Kubernetes cluster on this machine. Each server is a Docker container. It is safe to run
     this command again: it creates only the parts of the lab that are missing.
+
+    Requires Linux, and root or membership in the `docker` group. The first run builds or pulls images. It starts the
+    cluster first and installs the add-ons afterward.
     """
-    bundle_source = open_bundle_source(bundle) if bundle else None
-    lab = settings.resolve_lab(name, servers, control_planes, zones, docker, resolve_release(kubernetes, bundle_source))
-    image_source = bundle_source or create_default_source(lab.kubernetes)
-    if addons or settings.load_server_count(name) is None:
-        has_images = bundle_source is None or all(
-            map(bundle_source.has_image, ADDONS)
-        )  # older bundles have no add-on images
-        settings.save_addons(lab, addons or (AddonSet.ALL if has_images else AddonSet.NONE))
-    settings.save_settings(lab)
-    outcomes, seconds = run_with_progress(lab, bringup.build_steps(lab, image_source))
+    machine.require_linux()
+    if origin and bundle:
+        raise Invalid("--from cannot be used with a bundle.", "Omit --from, or omit --bundle and FAIRLEAD_BUNDLE.")
     console = EscapingConsole()
+    with lock_lab(Lab(name)):
+        bundle_source = open_bundle_source(bundle) if bundle else None
+        release = resolve_release(kubernetes, bundle_source)
+        lab = settings.resolve_lab(name, servers, control_planes, zones, docker, release)
+        image_source = bundle_source or create_default_source(
+            lab.kubernetes, origin or settings.load_image_origin(name)
+        )
+        if addons or settings.load_server_count(name) is None:
+            # Older bundles have no add-on images.
+            has_images = bundle_source is None or all(map(bundle_source.has_image, ADDONS))
+            settings.save_addons(lab, addons or (AddonSet.ALL if has_images else AddonSet.NONE))
+        settings.save_settings(lab)
+        selection, estimate = prepare_images(lab, image_source)
+        print_lines(console, messages.format_estimate_notice(image_source.origin, estimate))
+        steps = bringup.build_steps(
+            lab, image_source, selection, lambda: print_lines(console, messages.format_usable_notice(lab))
+        )
+        outcomes, seconds = run_with_progress(console, lab, steps)
     console.print()
     console.print(build_summary_table(outcomes, seconds))
-    console.print()
-    for line in format_next_commands(lab):
-        console.print(line, markup=False, highlight=False, soft_wrap=True)
+    print_lines(console, ["", *messages.format_notes(lab, selection), *messages.format_next_commands(lab)])
 
 
 @app.command(epilog=format_examples("fairlead lab walk", "fairlead lab walk --name spare"))
@@ -161,9 +186,11 @@ def walk(name: NameOption = "lab") -> None:
 
     Creates an nginx pod with kubectl, edits the nginx configuration with `kubectl exec`, and deletes the pod.
     """
+    machine.require_linux()
     lab = Lab(name)
     steps = [LabStep("walk", "Test pod", lambda: None, lambda report: walkthrough.run_walkthrough(lab, report))]
-    run_with_progress(lab, steps, "walk")
+    with lock_lab(lab):
+        run_with_progress(EscapingConsole(), lab, steps, "walk")
 
 
 @app.command(epilog=format_examples("fairlead lab down", "fairlead lab down --name spare"))
@@ -172,6 +199,7 @@ def down(name: NameOption = "lab") -> None:
 
     Removes the lab's containers, network, volumes, controller and saved state. Cached images are kept.
     """
+    machine.require_linux()
     lab = Lab(name)
     if engine.get_version() is None:
         raise LabError("cannot remove the lab's containers: Docker is not responding", "Start Docker and try again")
@@ -186,6 +214,7 @@ def status(name: NameOption = "lab", output: OutputOption = OutputFormat.TABLE) 
 
     Exits with code 1 if any part of the lab is unhealthy.
     """
+    machine.require_linux()
     if engine.get_version() is None:
         raise LabError(
             "Docker is not responding", f"Run `{Lab(name).format_command('up')}` to start Docker and the lab"
@@ -200,15 +229,22 @@ def status(name: NameOption = "lab", output: OutputOption = OutputFormat.TABLE) 
     raise typer.Exit(0 if all(line.well for line in lines) else 1)
 
 
-def run_with_progress(lab: Lab, steps: Sequence[LabStep], verb: str = "up") -> tuple[list[StepOutcome], float]:
-    """Run setup or teardown steps of the local lab cluster with a progress display, holding the lab's lock.
+def print_lines(console: EscapingConsole, lines: Sequence[str]) -> None:
+    """Print lines without wrapping, so that the commands in them can be copied."""
+    for line in lines:
+        console.print(line, markup=False, highlight=False, soft_wrap=True)
+
+
+def run_with_progress(
+    console: EscapingConsole, lab: Lab, steps: Sequence[LabStep], verb: str = "up"
+) -> tuple[list[StepOutcome], float]:
+    """Run steps with a progress display. The caller holds the lab's lock.
 
     Returns their outcomes and the total seconds. On Ctrl-C, it prints how to continue and exits with code 130.
     """
-    console = EscapingConsole()
     start_time = time.monotonic()
     try:
-        with lock_lab(lab), create_display(console, steps) as display:
+        with create_display(console, steps) as display:
             return run_steps(steps, display), time.monotonic() - start_time
     except KeyboardInterrupt:
         retry_command = product_cli.format_command_line(lab.format_command(verb))
@@ -243,14 +279,14 @@ def open_bundle_source(bundle: Path) -> BundleImageSource:
     return BundleImageSource(verify_with_progress(bundle, ""))
 
 
-def create_default_source(release: str = "") -> ImageSource:
+def create_default_source(release: str, origin: ImageOrigin) -> ImageSource:
     """Return the local lab's default source of images: the image cache, backed by the newest cached bundle.
 
-    The bundle is verified on first use.
+    The bundle is verified on first use. It is ignored unless `origin` is `AUTO`, because it may have another origin.
     """
     bundle = cached_bundle.find_newest_bundle()
-    if bundle is None:
-        return ImageSource(release)
+    if bundle is None or origin is not ImageOrigin.AUTO:
+        return ImageSource(release, origin)
     return cached_bundle.CacheFirstImageSource(lambda: open_bundle_source_quietly(bundle), release=release)
 
 
@@ -261,20 +297,3 @@ def open_bundle_source_quietly(bundle: Path) -> BundleImageSource:
 
     silent = StepReporter("verify", lambda _: None, time.monotonic)
     return BundleImageSource(open_verified_bundle(bundle, "", silent))
-
-
-def format_next_commands(lab: Lab) -> list[str]:
-    """Return the lines that suggest commands to try after `lab up`."""
-    fairlead = product_cli.format_executable("fairlead")
-    context_option = "" if contexts.current_name() == lab.name else f" --context {lab.name}"
-    program = kubectl.require_kubectl(lab)
-    kubectl_command = program.name if program != kubectl.LOCAL_KUBECTL else str(product_cli.shorten_path(program))
-    return [
-        "Try next:",
-        f"  {fairlead}{context_option} status --watch",
-        f"  KUBECONFIG={product_cli.shorten_path(lab.kubeconfig)} {kubectl_command} get pods --all-namespaces",
-        f"  KUBECONFIG={product_cli.shorten_path(lab.kubeconfig)} {kubectl_command} create -f "
-        f"{product_cli.shorten_path(shipped_files.POD)}",
-        f"To open the dashboard, run `{fairlead}{context_option} web`.",
-        f"To delete the lab, run `{product_cli.format_command_line(lab.format_command('down'))}`.",
-    ]

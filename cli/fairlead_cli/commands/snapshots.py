@@ -128,7 +128,7 @@ async def _download_snapshot(client: Client, name: str, out: Path) -> snapshots_
                 f"{digest}. The download was discarded.",
                 "Try again. If the error persists, create a new snapshot.",
             )
-        temporary.rename(out)
+        temporary.replace(out)
     finally:
         temporary.unlink(missing_ok=True)
     return snapshot
@@ -137,7 +137,7 @@ async def _download_snapshot(client: Client, name: str, out: Path) -> snapshots_
 async def _write_chunks(chunks: AsyncIterator[Any], path: Path) -> str:
     """Write the chunks to a new file with mode 0600 and return its SHA-256."""
     digest = hashlib.sha256()
-    descriptor = os.open(path, os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_NOFOLLOW, 0o600)
+    descriptor = os.open(path, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600)  # O_EXCL also refuses a symlink
     with os.fdopen(descriptor, "wb") as file:
         async for chunk in chunks:
             digest.update(chunk.data)

@@ -20,7 +20,10 @@ from fairlead_wire.errors import Unreachable
 from fairlead_wire.protocol.docker_frames import OutputDecoder
 
 Target = docker_pb2.AttachTarget | docker_pb2.ExecTarget
-_TERMINATION_SIGNALS = (signal.SIGINT, signal.SIGTERM, signal.SIGQUIT, signal.SIGHUP)
+_HANDLED_SIGNALS = tuple(
+    signum for signum in signal.Signals if signum.name in ("SIGINT", "SIGTERM", "SIGQUIT", "SIGHUP", "SIGWINCH")
+)
+"""The termination signals and the window size signal. Windows has only the first two."""
 
 
 @dataclass(frozen=True)
@@ -75,7 +78,7 @@ class AttachSession:
         with ExitStack() as stack:
             if terminal and self._target.stdin and os.isatty(STDIN):
                 stack.enter_context(use_raw_mode())
-            stack.enter_context(handle_signals(self._signals.put_nowait, *_TERMINATION_SIGNALS, signal.SIGWINCH))
+            stack.enter_context(handle_signals(self._signals.put_nowait, *_HANDLED_SIGNALS))
             coroutines = [self._forward_output(output), self._forward_input(terminal), self._handle_signals()]
             return await _wait_for_first_result([asyncio.create_task(coroutine) for coroutine in coroutines])
 
@@ -107,9 +110,9 @@ class AttachSession:
         already_interrupted = False
         while True:
             signum = await self._signals.get()
-            if signum is signal.SIGWINCH:
+            if signum.name == "SIGWINCH":
                 await self._send(size=get_window_size())
-            elif self._on_interrupt is None or already_interrupted or signum is signal.SIGHUP:
+            elif self._on_interrupt is None or already_interrupted or signum.name == "SIGHUP":
                 return AttachResult(128 + signum)
             else:
                 already_interrupted = True

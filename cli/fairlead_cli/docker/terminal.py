@@ -5,12 +5,13 @@ from __future__ import annotations
 import asyncio
 import os
 import signal
-import termios
-import tty
 from collections.abc import AsyncIterator, Callable, Iterator
+from concurrent.futures import Future
 from contextlib import contextmanager, suppress
+from threading import Thread
 
 from fairlead.api.v1.docker_pb2 import TerminalSize
+from fairlead_wire.errors import Refused
 from fairlead_wire.protocol.docker_calls import BLOCK_BYTES
 
 STDIN, STDOUT = 0, 1
@@ -27,7 +28,17 @@ def get_window_size() -> TerminalSize | None:
 
 @contextmanager
 def use_raw_mode(descriptor: int = STDIN) -> Iterator[None]:
-    """Put the terminal into raw mode, which passes on every key including Ctrl-C, until the block exits."""
+    """Put the terminal into raw mode, which passes on every key including Ctrl-C, until the block exits.
+
+    Raises Refused on Windows, which has no termios.
+    """
+    try:
+        import termios
+        import tty
+    except ImportError:
+        raise Refused(
+            "Interactive terminals (-it) are not supported on Windows.", "Omit -t, or run the command in WSL."
+        ) from None
     saved_settings = termios.tcgetattr(descriptor)
     try:
         tty.setraw(descriptor, termios.TCSANOW)
@@ -43,12 +54,16 @@ def handle_signals(handler: Callable[[signal.Signals], None], *signums: signal.S
     loop = asyncio.get_running_loop()
     previous_handlers = {signum: signal.getsignal(signum) for signum in signums}
     for signum in signums:
-        loop.add_signal_handler(signum, handler, signum)
+        try:
+            loop.add_signal_handler(signum, handler, signum)
+        except NotImplementedError:  # Windows
+            signal.signal(signum, lambda number, _: loop.call_soon_threadsafe(handler, signal.Signals(number)))
     try:
         yield
     finally:
         for signum in signums:
-            loop.remove_signal_handler(signum)
+            with suppress(NotImplementedError):
+                loop.remove_signal_handler(signum)
             signal.signal(signum, previous_handlers[signum])
 
 
@@ -63,8 +78,8 @@ async def _read_block(descriptor: int) -> bytes:
     loop, ready = asyncio.get_running_loop(), asyncio.Event()
     try:
         loop.add_reader(descriptor, ready.set)
-    except PermissionError:  # a regular file cannot be polled, and never blocks
-        return await asyncio.to_thread(os.read, descriptor, BLOCK_BYTES)
+    except (OSError, NotImplementedError):  # a regular file cannot be polled, nor can any input on Windows
+        return await _read_in_thread(descriptor)
     try:
         await ready.wait()
         return os.read(descriptor, BLOCK_BYTES)
@@ -73,3 +88,18 @@ async def _read_block(descriptor: int) -> bytes:
     finally:
         # Stop polling while the block is being sent. Otherwise a slow receiver would make the loop spin.
         loop.remove_reader(descriptor)
+
+
+async def _read_in_thread(descriptor: int) -> bytes:
+    """Read the next block in a daemon thread, so that a blocked read does not keep the program from exiting."""
+    future: Future[bytes] = Future()
+    future.set_running_or_notify_cancel()
+
+    def read() -> None:
+        try:
+            future.set_result(os.read(descriptor, BLOCK_BYTES))
+        except OSError as error:
+            future.set_exception(error)
+
+    Thread(target=read, daemon=True, name="read-input").start()
+    return await asyncio.wrap_future(future)

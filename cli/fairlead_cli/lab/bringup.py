@@ -5,92 +5,106 @@ Each `check_` function returns a short status if its step is already done, and N
 
 from __future__ import annotations
 
+from collections.abc import Callable, Sequence
 from functools import partial
+from pathlib import Path
 
-from fairlead_cli.images.errors import ImageError
 from fairlead_cli.lab import cluster, first_pod, install, kubectl, network, product_cli, servers
-from fairlead_cli.lab.controller import option_schemas, process, registry_binary
-from fairlead_cli.lab.host import engine
+from fairlead_cli.lab.controller import process, registry_binary
+from fairlead_cli.lab.host import docker, engine, machine
 from fairlead_cli.lab.images import image_source as image_sources
 from fairlead_cli.lab.images import mirror, unpacked
+from fairlead_cli.lab.images.image_source import AGENT_IMAGES, ImageSource
+from fairlead_cli.lab.images.selection import ImageSelection
 from fairlead_cli.lab.names import Lab
 from fairlead_cli.lab.spec import prepare_spec
 from fairlead_cli.lab.steps import LabStep, ReportStatus, StepAction, StepCheck
 
+NOT_SHARED = "each server loads its own copy, because sharing requires root and a local Docker Engine"
 
-def build_steps(lab: Lab, image_source: image_sources.ImageSource | None = None) -> list[LabStep]:
-    """Build the steps of `lab up` with their dependencies. `image_source` provides the images."""
-    image_source = image_source or image_sources.ImageSource()
-    start = partial(start_controller, lab)
-    check_schemas = partial(check_option_schemas, lab, image_source)
-    check_own_images, check_unpacked = (
-        partial(check_lab_images, lab, image_source),
-        partial(check_unpacked_images, lab, image_source),
-    )
-    shared = [
+
+def build_steps(
+    lab: Lab,
+    image_source: ImageSource | None = None,
+    selection: ImageSelection | None = None,
+    on_usable: Callable[[], None] = lambda: None,
+) -> list[LabStep]:
+    """Build the steps of `lab up` with their dependencies.
+
+    `image_source` provides the images in `selection`, by default all of them. If images are deferred, `on_usable` is
+    called between the first pod and their build.
+    """
+    source, selection = image_source or ImageSource(), selection or ImageSelection()
+    return [
+        *build_host_steps(lab, source, selection.initial),
+        *(step for node in lab.nodes for step in build_server_steps(lab, node, source, selection.initial)),
+        *build_cluster_steps(lab, source),
+        *(build_addon_steps(lab, source, selection.deferred, on_usable) if selection.deferred else ()),
+    ]
+
+
+def build_host_steps(lab: Lab, source: ImageSource, images: Sequence[str]) -> list[LabStep]:
+    """Build the steps that prepare this machine. The three image builds start together, to use all CPUs."""
+    return [
         LabStep("engine", "Docker Engine", check_engine, lambda report: str(engine.ensure_engine())),
+        LabStep("network", "Network", partial(check_network, lab), lambda report: create_network(lab), ("engine",)),
+        LabStep("images", "Component images", *create_image_build_callbacks(source, *images), ("engine",)),
         LabStep(
             "lab images",
             "Lab images",
-            check_own_images,
-            create_lab_images_action(lab, image_source),
+            partial(check_lab_images, lab, source),
+            create_lab_images_action(lab, source),
             ("engine",),
         ),
-        LabStep("network", "Network", partial(check_network, lab), lambda report: create_network(lab), ("engine",)),
+        LabStep("agent image", "Agent image", *create_image_build_callbacks(source, *AGENT_IMAGES), ("engine",)),
         LabStep(
-            "images",
-            "Component images",
-            *create_image_build_callbacks(image_source, *image_sources.PRELOADED_IMAGES),
-            ("lab images",),
+            "registry program",
+            "Fleet registry",
+            *create_registry_binary_callbacks(lab, source),
+            ("lab images", "network"),
         ),
         LabStep(
-            "agent image",
-            "Agent image",
-            *create_image_build_callbacks(image_source, image_sources.AGENT),
-            ("images",),
+            "controller",
+            "Controller",
+            partial(check_controller, lab),
+            partial(start_controller, lab),
+            ("registry program",),
         ),
         LabStep(
             "unpacked",
             "Unpacked images",
-            check_unpacked,
-            partial(unpack_server_images, lab, image_source),
-            AFTER_IMAGES,
+            partial(check_unpacked_images, lab, source, images),
+            partial(unpack_server_images, lab, source, images),
+            ("images", "lab images", "agent image", "network"),
         ),
+        # kubectl shares most Go packages with the components, so a parallel build would compile them twice.
         LabStep(
-            "registry",
-            "Docker Hub mirror",
-            partial(check_mirror, lab, image_source),
-            partial(start_mirror, lab, image_source),
-            AFTER_LAB_IMAGES,
-        ),
-        LabStep("fleet", "Fleet", partial(check_fleet, lab), partial(create_fleet, lab), ("network",)),
-        LabStep(
-            "registry program",
-            "Fleet registry",
-            *create_registry_binary_callbacks(lab, image_source),
-            AFTER_LAB_IMAGES,
-        ),
-        LabStep("controller", "Controller", partial(check_controller, lab), start, ("fleet", "registry program")),
-        LabStep(
-            "vocabulary",
-            "Component flag schemas",
-            check_schemas,
-            partial(install_option_schemas, lab, image_source),
-            ("images", "fleet"),
+            "kubectl", "kubectl", check_kubectl, partial(kubectl.ensure_kubectl, lab, source.get_program), ("images",)
         ),
     ]
+
+
+def build_server_steps(lab: Lab, node: str, source: ImageSource, images: Sequence[str]) -> list[LabStep]:
+    """Build the steps that create one server, load its images and install its agent."""
+    server, load, agent_image, agent = (f"{kind} {node}" for kind in ("server", "images", "agent image", "agent"))
+    start = partial(start_server, lab, node, source, images)
+    agent_callbacks = partial(check_agent, lab, node, source), partial(install_agent, lab, node, source)
+    return [
+        LabStep(server, f"Server {node}", partial(check_server, node), start, ("unpacked",)),
+        LabStep(agent_image, f"Agent image on {node}", *create_agent_image_callbacks(node, source), (server,)),
+        LabStep(agent, f"Agent on {node}", *agent_callbacks, (agent_image, "controller")),
+        LabStep(load, f"Images on {node}", *create_image_load_callbacks(node, source, images), (server,)),
+    ]
+
+
+def build_cluster_steps(lab: Lab, source: ImageSource) -> list[LabStep]:
+    """Build the steps that create the cluster and run its first pod, which does not need the Docker Hub mirror."""
     prepared = tuple(f"{kind} {node}" for node in lab.nodes for kind in ("agent", "images"))
-    final = [
-        LabStep(
-            "kubectl",
-            "kubectl",
-            check_kubectl,
-            partial(kubectl.ensure_kubectl, lab, image_source.get_program),
-            ("images",),
-        ),
+    return [
         LabStep(
             "cluster", "Cluster", partial(check_cluster, lab), partial(create_cluster, lab), (*prepared, "kubectl")
         ),
+        LabStep("pod", "Test pod", partial(check_first_pod, lab), partial(run_first_pod, lab, source), ("cluster",)),
         LabStep(
             "components",
             "Cluster components",
@@ -99,60 +113,64 @@ def build_steps(lab: Lab, image_source: image_sources.ImageSource | None = None)
             ("cluster",),
         ),
         LabStep(
-            "pod", "Test pod", partial(check_first_pod, lab), partial(run_first_pod, lab, image_source), ("cluster",)
+            "registry",
+            "Docker Hub mirror",
+            partial(check_mirror, lab, source),
+            partial(start_mirror, lab, source),
+            ("lab images", "network"),
+            # The pods of an existing cluster may need the mirror to restart.
+            yields_to=() if lab.kubeconfig.exists() else ("cluster",),
         ),
     ]
-    return shared + [step for node in lab.nodes for step in build_server_steps(lab, node, image_source)] + final
 
 
-AFTER_LAB_IMAGES = ("lab images", "network")
-AFTER_IMAGES = ("images", "network")
+def build_addon_steps(
+    lab: Lab, source: ImageSource, images: Sequence[str], on_usable: Callable[[], None]
+) -> list[LabStep]:
+    """Build the steps that add the deferred images and their add-ons to a cluster that already runs pods."""
+    check, build = create_image_build_callbacks(source, *images)
 
+    def announce_and_build(report: ReportStatus) -> str:
+        on_usable()
+        return build(report)
 
-def build_server_steps(lab: Lab, node: str, image_source: image_sources.ImageSource) -> list[LabStep]:
-    """Build the steps that create one server, load its images and install its agent."""
-    server, load, agent_image, agent = (f"{kind} {node}" for kind in ("server", "images", "agent image", "agent"))
-    server_check, server_action = partial(check_server, node), partial(start_server, lab, node, image_source)
-    images_check, images_action = (
-        partial(check_component_images, node, image_source),
-        partial(load_component_images, node, image_source),
-    )
-    agent_check, agent_action = (
-        partial(check_agent, lab, node, image_source),
-        partial(install_agent, lab, node, image_source),
-    )
-    return [
-        LabStep(server, f"Server {node}", server_check, server_action, ("unpacked",)),
+    loads = [
         LabStep(
-            agent_image,
-            f"Agent image on {node}",
-            *create_agent_image_callbacks(node, image_source),
-            (server, "agent image"),
-        ),
-        LabStep(agent, f"Agent on {node}", agent_check, agent_action, (agent_image, "controller")),
-        LabStep(load, f"Images on {node}", images_check, images_action, (server,)),
+            f"add-on images {node}",
+            f"Add-on images on {node}",
+            *create_image_load_callbacks(node, source, images),
+            ("add-on images",),
+        )
+        for node in lab.nodes
+    ]
+    enable = partial(cluster.enable_addons, lab)
+    return [
+        LabStep("add-on images", "Add-on images", check, announce_and_build, ("pod", "components", "registry")),
+        *loads,
+        LabStep("add-ons", "Add-ons", lambda: None, enable, tuple(step.name for step in loads)),
     ]
 
 
 def check_engine() -> str | None:
     """Return the version of the host's Docker Engine, or None if it does not respond."""
-    return str(engine.ensure_engine()) if engine.get_version() else None
+    running = engine.find_engine()
+    return str(running) if running else None
 
 
-def check_lab_images(lab: Lab, image_source: image_sources.ImageSource) -> str | None:
+def check_lab_images(lab: Lab, image_source: ImageSource) -> str | None:
     """Return a status if the host's Docker Engine has the lab's own images, otherwise None."""
     images = image_source.find(image_sources.list_host_images(lab))
     return None if images is None or image_sources.list_missing_on_host(images) else f"{len(images)} images"
 
 
-def create_lab_images_action(lab: Lab, image_source: image_sources.ImageSource) -> StepAction:
+def create_lab_images_action(lab: Lab, image_source: ImageSource) -> StepAction:
     """Return the step action that builds the lab's own images and loads them into the host's Docker Engine."""
     return lambda report: image_sources.format_image_origins(
         image_source.load(image_sources.list_host_images(lab), report)
     )
 
 
-def create_image_build_callbacks(image_source: image_sources.ImageSource, *names: str) -> tuple[StepCheck, StepAction]:
+def create_image_build_callbacks(image_source: ImageSource, *names: str) -> tuple[StepCheck, StepAction]:
     """Return the check and the action of a step that builds or pulls images into the cache."""
 
     def check() -> str | None:
@@ -162,21 +180,26 @@ def create_image_build_callbacks(image_source: image_sources.ImageSource, *names
     return check, lambda report: image_sources.format_image_origins(image_source.build(names, report))
 
 
-def check_unpacked_images(lab: Lab, image_source: image_sources.ImageSource) -> str | None:
-    """Return a status if the cache has the servers' images in unpacked form, otherwise None."""
-    server, *rest = image_source.get(image_sources.SERVER_IMAGES[lab.docker], *image_sources.PRELOADED_IMAGES)
-    return "cached" if unpacked.find_cached(server, rest) else None
+def find_unpacked_images(lab: Lab, source: ImageSource, images: Sequence[str]) -> Path | None:
+    """Return the cached image store for a new server, or None if there is none."""
+    server, *rest = source.get(image_sources.SERVER_IMAGES[lab.docker], *images, *AGENT_IMAGES)
+    return unpacked.find_cached(server, rest)
 
 
-def unpack_server_images(lab: Lab, image_source: image_sources.ImageSource, report: ReportStatus) -> str:
+def check_unpacked_images(lab: Lab, source: ImageSource, images: Sequence[str]) -> str | None:
+    """Return a status if the servers' images are cached in unpacked form or no new server can use them, else None."""
+    if not machine.is_root():
+        return NOT_SHARED
+    if find_unpacked_images(lab, source, images):
+        return "cached"
+    return "not needed" if set(lab.nodes) <= set(docker.list_names("container", lab.label)) else None
+
+
+def unpack_server_images(lab: Lab, source: ImageSource, images: Sequence[str], report: ReportStatus) -> str:
     """Unpack the servers' images once for all servers, if this machine allows it."""
-    server, *rest = image_source.get(image_sources.SERVER_IMAGES[lab.docker], *image_sources.PRELOADED_IMAGES)
+    server, *rest = source.get(image_sources.SERVER_IMAGES[lab.docker], *images, *AGENT_IMAGES)
     is_unpacked = unpacked.unpack_into_cache(lab, network.require_addresses(lab), server, rest, report)
-    return (
-        "unpacked once for all servers"
-        if is_unpacked
-        else "this machine cannot share unpacked images between lab servers, so each server loads its own copy"
-    )
+    return "unpacked once for all servers" if is_unpacked else NOT_SHARED
 
 
 def check_network(lab: Lab) -> str | None:
@@ -197,60 +220,36 @@ def check_server(node: str) -> str | None:
     return f"Docker {version}" if version else None
 
 
-def start_server(lab: Lab, node: str, image_source: image_sources.ImageSource, report: ReportStatus) -> str:
+def start_server(lab: Lab, node: str, source: ImageSource, images: Sequence[str], report: ReportStatus) -> str:
     """Start a server, creating it first if needed."""
     report("starting Docker Engine")
-    server, *rest = image_source.get(image_sources.SERVER_IMAGES[lab.docker], *image_sources.PRELOADED_IMAGES)
-    unpacked_dir = unpacked.find_cached(server, rest)
+    [server] = source.get(image_sources.SERVER_IMAGES[lab.docker])
 
     def populate_volumes(name: str) -> None:
-        if unpacked_dir is not None:
+        if unpacked_dir := find_unpacked_images(lab, source, images):
             unpacked.populate_volumes(unpacked_dir, name)
 
-    return (
-        f"Docker {servers.ensure_server(lab, node, network.require_addresses(lab), server.images[0], populate_volumes)}"
-    )
+    version = servers.ensure_server(lab, node, network.require_addresses(lab), server.images[0], populate_volumes)
+    return f"Docker {version}"
 
 
-def check_component_images(node: str, image_source: image_sources.ImageSource) -> str | None:
-    """Return a status if a server's Docker Engine has the current component images, otherwise None."""
-    images = image_source.get(*image_sources.COMPONENTS)
-    return None if image_sources.list_missing_on_node(node, images) else f"{len(images)} images"
+def create_image_load_callbacks(node: str, source: ImageSource, names: Sequence[str]) -> tuple[StepCheck, StepAction]:
+    """Return the check and the action of a step that loads the missing images into a server's Docker Engine."""
+
+    def check() -> str | None:
+        images = source.get(*names)
+        return None if image_sources.list_missing_on_node(node, images) else f"{len(images)} images"
+
+    return check, lambda report: image_sources.load_missing_images(node, source.get(*names), report)
 
 
-def load_component_images(node: str, image_source: image_sources.ImageSource, report: ReportStatus) -> str:
-    """Load the missing component images into a server's Docker Engine."""
-    return image_sources.load_missing_images(node, image_source.get(*image_sources.COMPONENTS), report)
-
-
-def check_option_schemas(lab: Lab, image_source: image_sources.ImageSource) -> str | None:
-    """Return a status if the lab's controller has the current option schemas, otherwise None."""
-    directory = image_source.find_option_schemas()
-    return "installed" if directory and option_schemas.are_schemas_installed(directory, lab) else None
-
-
-def install_option_schemas(lab: Lab, image_source: image_sources.ImageSource, report: ReportStatus) -> str:
-    """Generate the components' option schemas and install them, so that the controller can reject a mistyped flag.
-
-    A failure is only reported, because a lab works without them.
-    """
-    try:
-        directory = image_source.get_option_schemas(report)
-    except ImageError as error:
-        return f"unavailable: {error.message}"
-    if directory is None:
-        return "unavailable: not included in the bundle"
-    option_schemas.install_schemas(directory, lab)
-    return "installed"
-
-
-def check_mirror(lab: Lab, image_source: image_sources.ImageSource) -> str | None:
+def check_mirror(lab: Lab, image_source: ImageSource) -> str | None:
     """Return a status if the Docker Hub mirror is running and has the nginx image, otherwise None."""
     [content] = image_source.get(image_sources.NGINX)
     return f"serving {content.images[0]}" if mirror.is_serving(lab, content) else None
 
 
-def start_mirror(lab: Lab, image_source: image_sources.ImageSource, report: ReportStatus) -> str:
+def start_mirror(lab: Lab, image_source: ImageSource, report: ReportStatus) -> str:
     """Start the Docker Hub mirror and push the nginx image to it."""
     report("pushing nginx")
     image, content = image_source.get(image_sources.REGISTRY, image_sources.NGINX)
@@ -263,26 +262,14 @@ def check_controller(lab: Lab) -> str | None:
     return f"listening on {addresses.host}" if process.is_up(lab, addresses) else None
 
 
-def check_fleet(lab: Lab) -> str | None:
-    """Return a status if the controller's data and the admin context exist, otherwise None."""
-    return "initialized" if process.is_initialized(lab) else None
-
-
-def create_fleet(lab: Lab, report: ReportStatus) -> str:
-    """Create the controller's data directory and the admin context."""
-    report("fairlead-controller init")
-    process.initialize_fleet(lab, network.require_addresses(lab))
-    return f"initialized with context {lab.name}"
-
-
-def create_registry_binary_callbacks(lab: Lab, image_source: image_sources.ImageSource) -> tuple[StepCheck, StepAction]:
+def create_registry_binary_callbacks(lab: Lab, image_source: ImageSource) -> tuple[StepCheck, StepAction]:
     """Return the check and the action of the step that extracts the registry binary, which is optional for the
     controller.
     """
 
     def extract(report: ReportStatus) -> str:
         [image] = image_source.get(image_sources.REGISTRY)
-        failure = registry_binary.extract_binary(lab, image.images[0])
+        failure = registry_binary.install_binary(lab, image)
         return f"unavailable: {failure}" if failure else "binary extracted from the registry image"
 
     return lambda: "installed" if registry_binary.find_binary(lab) else None, extract
@@ -294,7 +281,7 @@ def start_controller(lab: Lab, report: ReportStatus) -> str:
     return process.ensure_controller(lab, network.require_addresses(lab))
 
 
-def create_agent_image_callbacks(node: str, image_source: image_sources.ImageSource) -> tuple[StepCheck, StepAction]:
+def create_agent_image_callbacks(node: str, image_source: ImageSource) -> tuple[StepCheck, StepAction]:
     """Return the check and the action of the step that loads the agent's image with `docker load`."""
 
     def check() -> str | None:
@@ -307,13 +294,13 @@ def create_agent_image_callbacks(node: str, image_source: image_sources.ImageSou
     return check, load
 
 
-def check_agent(lab: Lab, node: str, image_source: image_sources.ImageSource) -> str | None:
+def check_agent(lab: Lab, node: str, image_source: ImageSource) -> str | None:
     """Return a status if a server's agent runs the current image and is connected, otherwise None."""
     [agent] = image_source.get(image_sources.AGENT)
     return "connected" if install.is_installed(lab, node, agent.ids) else None
 
 
-def install_agent(lab: Lab, node: str, image_source: image_sources.ImageSource, report: ReportStatus) -> str:
+def install_agent(lab: Lab, node: str, image_source: ImageSource, report: ReportStatus) -> str:
     """Install the agent by running the join command from `fairlead token create` on a server."""
     [agent] = image_source.get(image_sources.AGENT)
     report("running the join command from `fairlead token create`")
@@ -327,8 +314,9 @@ def check_kubectl() -> str | None:
 
 
 def check_cluster(lab: Lab) -> str | None:
-    """Return a status if every server is a Ready node, otherwise None."""
-    return f"{len(lab.nodes)} of {len(lab.nodes)} nodes Ready" if cluster.is_ready(lab) else None
+    """Return a status if the spec is applied and every server is a Ready node, otherwise None."""
+    is_done = not lab.spec_changed_marker.exists() and cluster.is_ready(lab)
+    return f"{len(lab.nodes)} of {len(lab.nodes)} nodes Ready" if is_done else None
 
 
 def create_cluster(lab: Lab, report: ReportStatus) -> str:
@@ -348,7 +336,7 @@ def check_first_pod(lab: Lab) -> str | None:
     return "ran successfully" if lab.first_pod_marker.exists() else None
 
 
-def run_first_pod(lab: Lab, image_source: image_sources.ImageSource, report: ReportStatus) -> str:
+def run_first_pod(lab: Lab, image_source: ImageSource, report: ReportStatus) -> str:
     """Run an idle pod from an image that the servers already have, and record that it ran."""
     [image] = image_source.get(image_sources.PAUSE)
     status = first_pod.run_pod(lab, image.images[0], report)

@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 from typing import TYPE_CHECKING
 
-from fairlead_cli.lab import kubectl, product_cli
+from fairlead_cli.lab import kubectl, product_cli, settings
 from fairlead_cli.lab.host.processes import try_command
 from fairlead_cli.lab.host.wait import wait_until
 from fairlead_cli.lab.names import Lab
@@ -74,6 +74,7 @@ def ensure_cluster(lab: Lab, report: ReportStatus) -> str:
     from fairlead_cli.lab.controller import api
 
     api.apply_spec(lab, prepare_spec(lab), report, can_run_pods)
+    lab.spec_changed_marker.unlink(missing_ok=True)
     wait_until(
         lambda: is_ready(lab),
         description=f"every server is a Ready node ({', '.join(lab.nodes)})",
@@ -84,6 +85,16 @@ def ensure_cluster(lab: Lab, report: ReportStatus) -> str:
         period=0.5,
     )
     return f"{len(lab.nodes)} of {len(lab.nodes)} nodes Ready"
+
+
+def enable_addons(lab: Lab, report: ReportStatus) -> str:
+    """Apply the lab's spec with the add-ons that were deferred, and wait until they are healthy."""
+    from fairlead_cli.lab.controller import api
+
+    settings.save_addons_deferred(lab, False)
+    api.apply_spec(lab, prepare_spec(lab), report, lambda operation: False)
+    lab.spec_changed_marker.unlink(missing_ok=True)
+    return "healthy"
 
 
 def is_settled(lab: Lab) -> bool:

@@ -22,7 +22,7 @@ def run_pod(lab: Lab, image: str, report: ReportStatus) -> str:
         description="the API server accepts the test pod",
         timeout=CREATE_TIMEOUT_SECONDS,
         advice=lambda: f"Run `{lab.format_command('status')}` to see what is unhealthy",
-        period=0.5,
+        period=0.25,
     )
     ready = kubectl.try_run(
         "wait",

@@ -22,7 +22,7 @@ ENROLL_TIMEOUT_SECONDS = 60.0
 
 def is_installed(lab: Lab, node: str, image_ids: Set[str]) -> bool:
     """Return whether a server's agent runs one of the given images and is connected to the controller."""
-    return is_agent_running(node, image_ids) and node in list_connected_nodes(lab)
+    return node in list_connected_nodes(lab) and is_agent_running(node, image_ids)
 
 
 def is_agent_running(node: str, image_ids: Set[str]) -> bool:
@@ -89,16 +89,15 @@ def start_agent(lab: Lab, node: str, image: str, image_ids: Set[str]) -> None:
     """
     if is_agent_running(node, image_ids):
         return
-    docker.run_on_node(node, f"docker rm --force {AGENT_CONTAINER}")
-    run_script(node, WRITE_POLICY_COMMAND)
+    preparation = f"docker rm --force {AGENT_CONTAINER} >/dev/null 2>&1 || true\n{WRITE_POLICY_COMMAND}\n"
     saved_command = lab.directory / "servers" / f"{node}.agent"
     if saved_command.exists() and node in list_enrolled_nodes(lab):
-        run_script(node, replace_agent_image(saved_command.read_text(encoding="utf-8"), image))
+        run_script(node, preparation + replace_agent_image(saved_command.read_text(encoding="utf-8"), image))
         return
     from fairlead_cli.lab.controller import api
 
     join_command = replace_agent_image(api.create_join_command(lab, lab.get_node_labels(node)), image)
-    run_script(node, join_command)
+    run_script(node, preparation + join_command)
     saved_command.write_text(strip_token(join_command), encoding="utf-8")
 
 
@@ -132,6 +131,7 @@ def ensure_agent(lab: Lab, node: str, image: str, image_ids: Set[str]) -> str:
         description=f"the agent on {node} connects to the controller",
         timeout=ENROLL_TIMEOUT_SECONDS,
         advice=lambda: f"Last lines of the agent's log:\n{read_agent_log(node)}",
+        period=0.1,
     )
     return "installed and connected"
 

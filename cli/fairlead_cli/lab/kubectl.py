@@ -7,6 +7,7 @@ that is built with Fairlead's images.
 from __future__ import annotations
 
 import json
+import os
 import shutil
 import sys
 from collections.abc import Callable
@@ -14,6 +15,7 @@ from functools import cache
 from pathlib import Path
 
 from fairlead_cli.lab import product_cli
+from fairlead_cli.lab.host import machine
 from fairlead_cli.lab.host.processes import LabError, try_command
 from fairlead_cli.lab.names import Lab
 from fairlead_cli.lab.spec import parse_kubernetes_minor
@@ -26,7 +28,13 @@ MAX_MINOR_SKEW = 1  # between kubectl and the API server, according to the Kuber
 
 def find_kubectl() -> Path | None:
     """Return the path of the kubectl for the lab, or None if there is none yet."""
-    return LOCAL_KUBECTL if LOCAL_KUBECTL.exists() else accept_if_compatible(shutil.which("kubectl"))
+    installed = next((path for path in (LOCAL_KUBECTL, get_user_kubectl()) if path.exists()), None)
+    return installed or accept_if_compatible(shutil.which("kubectl"))
+
+
+def get_user_kubectl() -> Path:
+    """Return where kubectl is installed for a user who cannot write to the directory of `fairlead`."""
+    return machine.get_state_home() / "bin" / "kubectl"
 
 
 @cache
@@ -53,7 +61,7 @@ def require_kubectl(lab: Lab) -> Path:
     if path is None:
         raise LabError(
             "no compatible kubectl found",
-            f"Run `{lab.format_command('up')}` to install kubectl in the same directory as `fairlead`",
+            f"Run `{lab.format_command('up')}` to install kubectl",
         )
     return path
 
@@ -61,8 +69,10 @@ def require_kubectl(lab: Lab) -> Path:
 def ensure_kubectl(lab: Lab, source: Callable[[str, ReportStatus], Path], report: ReportStatus) -> str:
     """Install kubectl from `source` if the machine has no compatible one, and return its path."""
     if find_kubectl() is None:
-        temporary = LOCAL_KUBECTL.with_suffix(".new")
+        target = LOCAL_KUBECTL if os.access(LOCAL_KUBECTL.parent, os.W_OK) else get_user_kubectl()
+        target.parent.mkdir(parents=True, exist_ok=True)
+        temporary = target.with_suffix(".new")
         shutil.copy(source("kubectl", report), temporary)
         temporary.chmod(0o755)
-        temporary.replace(LOCAL_KUBECTL)
+        temporary.replace(target)
     return product_cli.shorten_path(require_kubectl(lab))

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import fcntl
 from collections.abc import Iterator
 from contextlib import contextmanager
 
@@ -17,6 +16,8 @@ def lock_lab(lab: Lab) -> Iterator[None]:
 
     The lock file is outside the lab's directory, so that removing the directory does not remove a lock in use.
     """
+    import fcntl  # missing on Windows, where `fairlead lab --help` must still work
+
     path = machine.get_state_home() / "labs" / f".{lab.name}.lock"
     path.parent.mkdir(parents=True, exist_ok=True, mode=0o700)
     with path.open("w") as file:

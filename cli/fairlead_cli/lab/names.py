@@ -47,6 +47,14 @@ class AddonSet(StrEnum):
     NONE = "none"
 
 
+class ImageOrigin(StrEnum):
+    """Where a lab gets the images that are not cached. `AUTO` is upstream if it is reachable, and otherwise source."""
+
+    AUTO = "auto"
+    UPSTREAM = "upstream"
+    SOURCE = "source"
+
+
 @dataclass(frozen=True)
 class Lab:
     """The settings of a lab, a local Kubernetes cluster whose servers are Docker containers on this machine.
@@ -160,6 +168,21 @@ class Lab:
     def addons_file(self) -> Path:
         """The file that records the requested add-ons."""
         return self.directory / "addons"
+
+    @property
+    def image_origin_file(self) -> Path:
+        """The file that records whether the lab's images come from upstream or from source."""
+        return self.directory / "from"
+
+    @property
+    def addons_deferred_marker(self) -> Path:
+        """The file that marks that the cluster runs without add-ons until their images are built."""
+        return self.directory / "addons-deferred"
+
+    @property
+    def spec_changed_marker(self) -> Path:
+        """The file that marks that the spec must be applied again, even if all nodes are Ready."""
+        return self.directory / "spec-changed"
 
     @property
     def kubeconfig(self) -> Path:

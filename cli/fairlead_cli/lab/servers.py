@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import os
 import shutil
 from collections.abc import Callable
 from ipaddress import IPv4Address
@@ -22,6 +23,9 @@ RUNTIME_PATH = "/usr/local/bin/fairlead-lab-runtime"
 SETTINGS_PATH = "/etc/docker/daemon.json"
 RESOLVERS_PATH = "/usr/local/etc/resolv.conf"  # the server copies this to its resolv.conf at each boot
 START_TIMEOUT_SECONDS = 60.0
+VERSION_COMMAND = "docker version --format '{{.Server.Version}}'"
+AWAIT_SOCKET_COMMAND = "for _ in $(seq 100); do [ -S /var/run/docker.sock ] && break; sleep 0.05; done"
+"""Waits up to 5 seconds on the server, because each `docker exec` takes CPU time from the starting Engine."""
 
 
 def build_daemon_config(registry: IPv4Address) -> dict[str, Any]:
@@ -47,6 +51,8 @@ def write_server_files(lab: Lab, node: str, registry: IPv4Address) -> Path:
         runtime.parent.mkdir(parents=True, exist_ok=True)
         shutil.copy(shipped_files.RUNTIME, runtime)
         runtime.chmod(0o755)
+    for path in (root, *root.rglob("*")):  # `docker cp` would apply the user's umask to the server's /etc and /usr
+        path.chmod(0o755 if path.is_dir() or os.access(path, os.X_OK) else 0o644)
     return root
 
 
@@ -77,7 +83,7 @@ def build_create_arguments(lab: Lab, node: str, address: IPv4Address, image: str
     ]
     arguments += ["--network", lab.network, "--ip", str(address), "--tmpfs", "/run", "--tmpfs", "/tmp:exec"]  # noqa: S108
     for volume, path in lab.get_volumes(node).items():
-        arguments += ["--volume", f"{volume}:{path}"]
+        arguments += ["--mount", f"type=volume,source={volume},target={path},volume-label={lab.label}"]
     if Path("/lib/modules").is_dir():
         arguments += ["--volume", "/lib/modules:/lib/modules:ro"]
     return [*arguments, image]
@@ -89,11 +95,9 @@ def create_server(
     """Create a server's volumes, container and files without starting it. `populate_volumes` adds the images."""
     docker.try_run("container", "rm", "--force", get_temporary_name(node))
     root = write_server_files(lab, node, addresses.registry)
-    for volume in lab.get_volumes(node):
-        docker.run("volume", "create", "--label", lab.label, volume)
-    populate_volumes(node)
     address = addresses.get_server_address(lab.nodes.index(node))
     docker.run(*build_create_arguments(lab, node, address, image))
+    populate_volumes(node)
     if second := network.find_second_addresses(lab):
         connect_arguments = [
             "--ip",
@@ -108,7 +112,7 @@ def create_server(
 
 def get_engine_version(node: str) -> str | None:
     """Return the version of a server's Docker Engine, or None if it does not respond."""
-    result = docker.run_on_node(node, "docker version --format '{{.Server.Version}}'", timeout=15)
+    result = docker.run_on_node(node, VERSION_COMMAND, timeout=15)
     return result.output.strip() if result.ok and result.output.strip() else None
 
 
@@ -128,11 +132,14 @@ def poll_engine_version(node: str) -> str | None:
 
     Raises LabError if the server has exited, because waiting longer is pointless.
     """
+    result = docker.run_on_node(node, f"{AWAIT_SOCKET_COMMAND}; {VERSION_COMMAND}", timeout=20)
+    if result.ok:
+        return result.output.strip()
     if not docker.is_running(node):
         raise LabError(
             f"server {node} exited during startup", f"Last lines of the server's log:\n{docker.read_logs(node)}"
         )
-    return get_engine_version(node)
+    return None
 
 
 def is_up(node: str) -> bool:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from pathlib import Path
 
 from fairlead_cli.lab.host.processes import LabError
-from fairlead_cli.lab.names import DEFAULT_SERVERS, AddonSet, DockerVersion, Lab
+from fairlead_cli.lab.names import DEFAULT_SERVERS, AddonSet, DockerVersion, ImageOrigin, Lab
 
 
 def resolve_lab(
@@ -90,8 +90,34 @@ def load_addons(name: str) -> AddonSet:
 def save_addons(lab: Lab, addons: AddonSet) -> None:
     """Save the add-on set, and make `up` apply the spec again if the set has changed."""
     if addons is not load_addons(lab.name):
-        lab.kubeconfig.unlink(missing_ok=True)  # without it `up` applies the spec again
+        _write_setting(lab.spec_changed_marker, "")
     _write_setting(lab.addons_file, addons)
+
+
+def can_defer_addons(lab: Lab) -> bool:
+    """Return whether the cluster has no add-ons yet, so that a spec without add-ons removes nothing."""
+    return lab.addons_deferred_marker.exists() or not lab.controller_data.exists()
+
+
+def save_addons_deferred(lab: Lab, is_deferred: bool) -> None:
+    """Record whether the cluster must run without add-ons. When that ends, `up` applies the spec again."""
+    if is_deferred:
+        _write_setting(lab.addons_deferred_marker, "")
+    elif lab.addons_deferred_marker.exists():
+        lab.addons_deferred_marker.replace(lab.spec_changed_marker)
+
+
+def load_image_origin(name: str) -> ImageOrigin:
+    """Return the saved origin of the lab's images, or `AUTO` by default."""
+    try:
+        return ImageOrigin(Lab(name).image_origin_file.read_text(encoding="ascii").strip())
+    except (OSError, ValueError):
+        return ImageOrigin.AUTO
+
+
+def save_image_origin(lab: Lab, origin: ImageOrigin) -> None:
+    """Save the origin of the lab's images, so that a later run does not replace them when the network changes."""
+    _write_setting(lab.image_origin_file, origin)
 
 
 def _write_setting(path: Path, value: object) -> None:

@@ -23,7 +23,7 @@ def prepare_spec(lab: Lab) -> Path:
     if lab.kubernetes:
         customized = RELEASE_LINE.sub(rf"\g<1>{lab.kubernetes}", customized)
     customized += _format_addons(lab)
-    if customized == text:
+    if customized == text and not (lab.directory / "spec").exists():  # never leave an outdated copy
         return SPEC
     directory = lab.directory / "spec"
     zones = directory / "zones"
@@ -36,8 +36,8 @@ def prepare_spec(lab: Lab) -> Path:
 
 
 def _format_addons(lab: Lab) -> str:
-    """Return the YAML `addons` section of the lab's cluster spec, for the add-ons that the user requested."""
-    addon_set = settings.load_addons(lab.name)
+    """Return the YAML `addons` section of the lab's spec, with the requested add-ons unless they are deferred."""
+    addon_set = AddonSet.NONE if lab.addons_deferred_marker.exists() else settings.load_addons(lab.name)
     if addon_set is AddonSet.ALL:
         addresses = network.require_addresses(lab).load_balancer_range
         return f"  addons:\n    loadBalancer: {{addresses: [{addresses}]}}\n    ingress: true\n"

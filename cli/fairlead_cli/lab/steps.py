@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import time
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from concurrent.futures import FIRST_COMPLETED, Future, ThreadPoolExecutor, wait
 from contextlib import contextmanager
 from dataclasses import dataclass
@@ -23,7 +23,8 @@ class LabStep:
     """One idempotent step of a lab command, which starts after the steps named in `after`.
 
     `check` returns within a second, with a status if the step is already done and None otherwise. `action` does the
-    work, reports its progress, and returns the result.
+    work, reports its progress, and returns the result. A step also waits for the steps in `yields_to` if they are part
+    of the run, only to leave them the CPU.
     """
 
     name: str
@@ -31,6 +32,7 @@ class LabStep:
     check: StepCheck
     action: StepAction
     after: tuple[str, ...] = ()
+    yields_to: tuple[str, ...] = ()
 
 
 @dataclass(frozen=True)
@@ -59,9 +61,14 @@ class StepDisplay(Protocol):
         """Show that a step has failed. The caller reports the error itself."""
 
 
-def list_startable_steps(steps: Iterable[LabStep], started: set[str], finished: set[str]) -> list[LabStep]:
+def list_startable_steps(steps: Sequence[LabStep], started: set[str], finished: set[str]) -> list[LabStep]:
     """Return the steps that have not started and whose dependencies have finished, in their original order."""
-    return [step for step in steps if step.name not in started and finished.issuperset(step.after)]
+    unfinished = {step.name for step in steps} - finished
+    return [
+        step
+        for step in steps
+        if step.name not in started and finished.issuperset(step.after) and unfinished.isdisjoint(step.yields_to)
+    ]
 
 
 def run_step(step: LabStep, display: StepDisplay, clock: Callable[[], float]) -> StepOutcome:

@@ -39,6 +39,7 @@ EDITION_CHANGES: Mapping[Edition, Mapping[str, str]] = {
         "flannel": "also uses nftables on kernels older than 5.13, and no longer requires the br_netfilter module",
     },
     Edition.REAL_HOSTS: {
+        "kube-controller-manager": "allows a larger burst of API requests, so that a new leader starts sooner",
         "coredns": "queries upstream DNS servers in order instead of at random, and uses systemd-resolved if the host "
         "does",
     },

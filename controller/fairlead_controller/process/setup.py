@@ -71,6 +71,11 @@ def make_user_principal(name: str, role: str) -> Principal:
     return Principal(name, Role(role))
 
 
+def has_database(data_dir: Path) -> bool:
+    """Return whether a data directory contains a database file."""
+    return (data_dir / DATABASE_FILE).exists()
+
+
 async def init_fleet(
     data_dir: Path, endpoints: FleetEndpoints, key: KeySource, admin: ContextRequest, clock: Clock
 ) -> FleetRecord:
@@ -81,7 +86,7 @@ async def init_fleet(
     """
     fleet = _build_fleet_record(endpoints, clock)
     create_data_dir(data_dir)
-    if key.kind is KeyKind.FILE and not (data_dir / DATABASE_FILE).exists():
+    if key.kind is KeyKind.FILE and not has_database(data_dir):
         _write_key_file(Path(key.path), clock)
     store = SqliteStore.create(data_dir, key, clock.random_bytes)
     try:

@@ -80,7 +80,7 @@ class RenewedFile:
         # Keep the owner when running under sudo, and keep the group if it can read the file.
         owner = (
             (file_stat.st_uid, file_stat.st_gid)
-            if file_stat.st_uid != os.geteuid() or file_stat.st_mode & stat.S_IRGRP
+            if hasattr(os, "fchown") and (file_stat.st_uid != os.geteuid() or file_stat.st_mode & stat.S_IRGRP)
             else None
         )
         replace_file(self._path, text.encode(), file_stat.st_mode & 0o660, owner)

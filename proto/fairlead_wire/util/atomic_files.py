@@ -52,6 +52,7 @@ class _StagedFile:
         self.error: OSError | None = None
         self._temporary_path = target.path.with_name(f".{target.path.name}.{secrets.token_hex(4)}.fairlead")
         self._fd = -1
+        self._is_created = False
 
     def run_step(self, step: Callable[[_StagedFile], None]) -> None:
         """Run one stage of the atomic file write unless an earlier one failed, and record its `OSError`."""
@@ -63,28 +64,36 @@ class _StagedFile:
 
     def write(self) -> None:
         """Create the temporary file with the target's content, owner and mode."""
-        flags = os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_CLOEXEC | os.O_NOFOLLOW
-        self._fd = os.open(self._temporary_path, flags, 0o600)
+        # O_EXCL also refuses a symlink.
+        self._fd = os.open(self._temporary_path, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600)
+        self._is_created = True
         with os.fdopen(self._fd, "wb", closefd=False) as sink:
             sink.write(self.target.content)
         if self.target.owner is not None:
             os.fchown(self._fd, *self.target.owner)
-        os.fchmod(self._fd, self.target.mode)
+        if hasattr(os, "fchmod"):  # on Windows, a file inherits the permissions of its directory
+            os.fchmod(self._fd, self.target.mode)
 
     def sync(self) -> None:
         """Flush the temporary file to disk."""
         os.fsync(self._fd)
 
     def move_into_place(self) -> None:
-        """Rename the temporary file to the target path."""
+        """Rename the temporary file to the target path. Windows cannot rename an open file."""
+        self._close()
         self._temporary_path.replace(self.target.path)
 
     def clean_up(self) -> None:
         """Close the temporary file, and delete it if it was not renamed."""
-        if self._fd >= 0:
-            os.close(self._fd)
-            self._fd = -1
+        self._close()
+        if self._is_created:
             self._temporary_path.unlink(missing_ok=True)
+
+    def _close(self) -> None:
+        """Close the temporary file if it is open."""
+        fd, self._fd = self._fd, -1
+        if fd >= 0:
+            os.close(fd)
 
 
 def write_private(path: Path, content: bytes) -> None:
@@ -113,13 +122,14 @@ def sync_file(path: Path) -> None:
 
 
 def sync_directory(path: Path) -> None:
-    """Flush the entries of a directory to disk."""
-    _fsync_path(path, os.O_RDONLY | os.O_DIRECTORY)
+    """Flush the entries of a directory to disk, except on Windows, which cannot open a directory."""
+    if hasattr(os, "O_DIRECTORY"):
+        _fsync_path(path, os.O_RDONLY | os.O_DIRECTORY)
 
 
 def _fsync_path(path: Path, flags: int) -> None:
     """Open a file or directory with `flags` and flush it to disk."""
-    fd = os.open(path, flags | os.O_CLOEXEC)
+    fd = os.open(path, flags)
     try:
         os.fsync(fd)
     finally:

@@ -14,7 +14,7 @@ from fairlead_cli.lab.names import Lab
 from fairlead_testing.lab.fault_lab import run_lab_command
 
 NAME = "killed"
-SEQUENTIAL_STEPS = {"fleet", "controller", f"agent {NAME}-1", "cluster", "pod"}
+SEQUENTIAL_STEPS = {"controller", f"agent {NAME}-1", "cluster", "pod"}
 STEPS = SEQUENTIAL_STEPS | {"registry", f"server {NAME}-1"}  # These two can finish while another step is killed.
 
 

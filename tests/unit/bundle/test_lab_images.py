@@ -3,15 +3,12 @@
 from __future__ import annotations
 
 import os
-from collections.abc import Mapping
 from pathlib import Path
 
 import pytest
 
-from fairlead_cli.builder import option_schemas
 from fairlead_cli.builder.builder import ImageBuilder
 from fairlead_cli.builder.cache import BuildCache
-from fairlead_cli.builder.recipe import load_recipes
 from fairlead_cli.bundle import create
 from fairlead_cli.bundle.reader import Bundle, open_bundle
 from fairlead_cli.bundle.release import ADDONS
@@ -20,11 +17,10 @@ from fairlead_cli.images import archive
 from fairlead_cli.lab.images import cached_bundle, image_source
 from fairlead_cli.lab.images.from_bundle import BundleImageSource
 from fairlead_cli.lab.names import DockerVersion
-from fairlead_cli.shipped_files import ROOT
 from fairlead_testing.images import small_bundle
 from fairlead_wire.errors import Invalid
 
-LAB_IMAGES = (*image_source.PRELOADED_IMAGES, *image_source.HOST_IMAGES, image_source.AGENT)
+LAB_IMAGES = (*image_source.COMPONENTS, *image_source.HOST_IMAGES, *image_source.AGENT_IMAGES)
 
 
 @pytest.fixture
@@ -33,18 +29,13 @@ def bundle(tmp_path: Path) -> Bundle:
     return write_lab_bundle(tmp_path)
 
 
-def write_lab_bundle(tmp_path: Path, agent_key: str = "", controller: Mapping[str, bytes] | None = None) -> Bundle:
-    """Write and open a bundle with all lab images and kubectl.
-
-    `controller` holds the files of a controller image. Without it, the bundle has no such image.
-    """
+def write_lab_bundle(tmp_path: Path, agent_key: str = "") -> Bundle:
+    """Write and open a bundle with all lab images and kubectl."""
     keys = {image_source.AGENT: agent_key}
     inputs = [
         small_bundle.build_image(tmp_path / "blobs", name, {f"/{name}": b""}, key=keys.get(name, ""))
         for name in LAB_IMAGES
     ]
-    if controller is not None:
-        inputs.append(small_bundle.build_image(tmp_path / "blobs", "controller", controller, {"/above": b""}))
     (tmp_path / "kubectl").write_bytes(b"#!kubectl")
     contents = small_bundle.build_bundle_contents(inputs, {"kubectl": tmp_path / "kubectl"})
     create.write_bundle(contents, tmp_path / "b.tar", small_bundle.build_silent_step())
@@ -101,26 +92,6 @@ def test_kubectl_is_extracted_as_executable(bundle: Bundle, cache: BuildCache) -
     assert program.stat().st_mode & 0o777 == 0o755
     with pytest.raises(Invalid, match="helm"):
         BundleImageSource(bundle, cache).get_program("helm", lambda _: None)
-
-
-def test_option_schemas_are_extracted_from_controller_image(tmp_path: Path, cache: BuildCache) -> None:
-    schema_file = f"{load_recipes(ROOT).release}.json"
-    source = BundleImageSource(
-        write_lab_bundle(tmp_path, controller={f"/{option_schemas.PATH_IN_IMAGE}/{schema_file}": b"{}"}), cache
-    )
-    assert source.find_option_schemas() is None
-    directory = source.get_option_schemas(pytest.fail)
-    assert directory is not None
-    assert [(path.name, path.read_bytes()) for path in directory.iterdir()] == [(schema_file, b"{}")]
-    assert source.find_option_schemas() == directory
-
-
-@pytest.mark.parametrize("controller", [None, {"/etc/motd": b"an older release"}])
-def test_bundle_without_option_schemas_is_accepted(
-    tmp_path: Path, cache: BuildCache, controller: Mapping[str, bytes] | None
-) -> None:
-    source = BundleImageSource(write_lab_bundle(tmp_path, controller=controller), cache)
-    assert (source.get_option_schemas(pytest.fail), source.find_option_schemas()) == (None, None)
 
 
 def test_a_bundle_that_was_not_made_for_a_lab_is_refused(tmp_path: Path, cache: BuildCache) -> None:
@@ -214,7 +185,7 @@ def test_bundle_without_addons_provides_remaining_images(tmp_path: Path, cache: 
         small_bundle.build_bundle_contents(inputs, {}), tmp_path / "old.tar", small_bundle.build_silent_step()
     )
     source = BundleImageSource(open_bundle(tmp_path / "old.tar"), cache)
-    assert source.find(image_source.PRELOADED_IMAGES) is None
-    built = source.build(image_source.PRELOADED_IMAGES, lambda _: None)
-    assert {image.name for image in built} == {*image_source.PRELOADED_IMAGES} - {*ADDONS}
-    assert source.find(image_source.PRELOADED_IMAGES) == source.get(*image_source.PRELOADED_IMAGES) == built
+    assert source.find(image_source.COMPONENTS) is None
+    built = source.build(image_source.COMPONENTS, lambda _: None)
+    assert {image.name for image in built} == {*image_source.COMPONENTS} - {*ADDONS}
+    assert source.find(image_source.COMPONENTS) == source.get(*image_source.COMPONENTS) == built

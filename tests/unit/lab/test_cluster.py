@@ -72,7 +72,8 @@ def test_lab_spec_uses_requested_release(tmp_path: Path, monkeypatch: pytest.Mon
     monkeypatch.setenv("XDG_STATE_HOME", str(tmp_path))
     spec = yaml.safe_load(prepare_spec(Lab(kubernetes="v1.37.3")).read_text())
     assert (spec["metadata"]["name"], spec["spec"]["kubernetes"]) == ("lab", "v1.37.3")
-    assert prepare_spec(Lab(kubernetes="v1.37.2")) == shipped_files.SPEC
+    rewritten = prepare_spec(Lab(kubernetes="v1.37.2"))
+    assert rewritten.read_text() == shipped_files.SPEC.read_text()
 
 
 def test_the_lab_itself_uses_the_spec_that_comes_with_fairlead() -> None:

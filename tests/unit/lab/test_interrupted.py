@@ -32,7 +32,7 @@ def _alone(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("XDG_STATE_HOME", str(tmp_path / "state"))
     monkeypatch.setenv("FAIRLEAD_CONFIG", str(tmp_path / "config"))
     monkeypatch.setenv("FAIRLEAD_CACHE", str(tmp_path / "cache"))
-    for method in ("build", "load", "build_binary", "build_option_schemas"):
+    for method in ("build", "load", "build_binary"):
         monkeypatch.setattr(ImageBuilder, method, lambda *args: pytest.fail("unexpected image build"))
 
 
@@ -114,9 +114,6 @@ class FakeImageSource(image_source.ImageSource):
 
     def get_program(self, name: str, report: object) -> Path:
         return self._archive.parent / "bin" / name
-
-    def get_option_schemas(self, report: object) -> None:
-        return None
 
 
 @pytest.fixture

@@ -69,10 +69,10 @@ def test_missing_log_yields_placeholder(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize(
-    ("effective", "has"), [("000001fffeffffff", False), ("000001ffffffffff", True), ("0000000001000000", True)]
+    ("bounding", "has"), [("000001fffeffffff", False), ("000001ffffffffff", True), ("0000000001000000", True)]
 )
-def test_capability_is_read_from_process_status(effective: str, has: bool) -> None:
-    assert has_capability(f"Name:\tx\nCapEff:\t{effective}\nCapBnd:\t0\n", CAP_SYS_RESOURCE) is has
+def test_capability_is_read_from_process_status(bounding: str, has: bool) -> None:
+    assert has_capability(f"Name:\tx\nCapEff:\t0\nCapBnd:\t{bounding}\n", CAP_SYS_RESOURCE) is has
 
 
 def test_output_lines_are_streamed() -> None:

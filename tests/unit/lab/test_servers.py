@@ -37,7 +37,7 @@ def test_server_has_lab_label_and_own_volumes() -> None:
     command = " ".join(arguments)
     assert "--label fairlead.lab=lab" in command
     assert "--hostname lab-2" in command
-    assert "--volume lab-2-etcd:/var/lib/etcd" in command
+    assert "source=lab-2-etcd,target=/var/lib/etcd,volume-label=fairlead.lab=lab" in command
     assert arguments[-1] == "fairlead/lab-node:2"
 
 

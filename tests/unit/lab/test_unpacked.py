@@ -11,6 +11,7 @@ from fairlead_cli.lab.images.unpacked import (
     STORE_LAYOUTS,
     ImageStoreLayout,
     clone_image_store,
+    find_predecessor,
     prune_old_versions,
     save_to_cache,
 )
@@ -100,9 +101,17 @@ def test_unsupported_storage_driver_is_not_cached(tmp_path: Path, monkeypatch: p
 def test_old_cache_entries_are_evicted(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("FAIRLEAD_CACHE", str(tmp_path / "cache"))
     volumes = {"docker": create_image_store(tmp_path / "docker", OVERLAY2), "containerd": tmp_path / "containerd"}
-    entries = [tmp_path / "cache" / "servers" / key for key in ("one", "two", "three")]
+    entries = [tmp_path / "cache" / "servers" / key for key in ("one", "two", "three", "four", "five")]
     for mtime, entry in enumerate(entries):
         assert save_to_cache(volumes, entry)
         os.utime(entry, (mtime, mtime))
     prune_old_versions(entries[-1])
-    assert [entry.is_dir() for entry in entries] == [False, True, True]
+    assert [entry.is_dir() for entry in entries] == [False, True, True, True, True]
+
+
+def test_new_store_starts_from_the_newest_store_of_the_same_server_image(tmp_path: Path) -> None:
+    for mtime, name in enumerate(("docker26-old", "docker26-new", "docker29-newest")):
+        (tmp_path / name).mkdir()
+        os.utime(tmp_path / name, (mtime, mtime))
+    assert find_predecessor(tmp_path / "docker26-wanted") == tmp_path / "docker26-new"
+    assert find_predecessor(tmp_path / "docker30-wanted") is None

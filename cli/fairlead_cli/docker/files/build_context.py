@@ -175,12 +175,12 @@ def _encode_regular_file(path: Path, info: tarfile.TarInfo) -> Iterator[bytes]:
     """Yield the tar header, content and padding of a regular file."""
     try:
         # The file may just have been replaced. Never follow a symlink or block on a named pipe.
-        descriptor = os.open(path, os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK | os.O_CLOEXEC)
+        descriptor = os.open(path, os.O_RDONLY | getattr(os, "O_NOFOLLOW", 0) | getattr(os, "O_NONBLOCK", 0))
     except OSError as error:
         raise _build_read_error(path, error) from None
     with os.fdopen(descriptor, "rb", buffering=0) as source:
         status = os.fstat(descriptor)
-        with suppress(OSError):
+        with suppress(OSError, AttributeError):  # only Linux has getxattr
             value = os.fsdecode(os.getxattr(descriptor, _CAPABILITY))
             info.pax_headers = {f"SCHILY.xattr.{_CAPABILITY}": value}
         yield _encode_header(info, stat.S_IMODE(status.st_mode), status.st_size)

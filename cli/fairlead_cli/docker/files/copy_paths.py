@@ -146,7 +146,7 @@ class ArchiveExtractor:
         for path in (entry.name, entry.linkname if entry.islnk() else ""):
             if not (directory / path).resolve().is_relative_to(directory.resolve()):
                 raise tarfile.ExtractError(f"{path!r} points outside {directory}")
-        if not self._keep_owners:
+        if not self._keep_owners and hasattr(os, "getuid"):  # Windows has no user IDs
             entry.uid, entry.gid, entry.uname, entry.gname = os.getuid(), os.getgid(), "", ""
         return entry
 

@@ -20,6 +20,7 @@ FLEET_PORT = 7071
 REGISTRY_PORT = 7072  # the fleet's image registry
 START_TIMEOUT_SECONDS = 120.0  # it takes 2 seconds on an idle machine and has taken over 30 on a busy one
 STOP_TIMEOUT_SECONDS = 15.0
+POLL_INTERVAL_SECONDS = 0.05  # a check starts no process
 
 
 def get_log_path(lab: Lab) -> Path:
@@ -130,13 +131,18 @@ def run_controller_command(lab: Lab, *arguments: str) -> CommandResult:
 
 
 def start_controller(lab: Lab, addresses: LabAddresses) -> None:
-    """Start the controller unless it is running, and wait until it is listening."""
+    """Start the controller unless it is running, and wait until it is listening.
+
+    The controller of a new lab also creates the fleet, which saves loading the program a second time.
+    """
     if find_pid(lab) is None:
         check_ports_free(addresses)
         program = product_cli.find_executable("fairlead-controller")
         arguments = [str(program), "serve", "--data", str(lab.controller_data), "--listen", str(addresses.host)]
         if (registry := registry_binary.find_binary(lab)) is not None:
             arguments += ["--registry", str(registry), "--registry-port", str(REGISTRY_PORT)]
+        if not lab.controller_data.exists():
+            arguments += ["--init-address", str(addresses.host), "--init-context-file", str(lab.context)]
         pid = start_detached(arguments, get_log_path(lab))
         get_pidfile_path(lab).write_text(f"{pid}\n", encoding="ascii")
     wait_until(
@@ -144,6 +150,7 @@ def start_controller(lab: Lab, addresses: LabAddresses) -> None:
         description=f"the controller is listening on {addresses.host}",
         timeout=START_TIMEOUT_SECONDS,
         advice=lambda: f"Last lines of {get_log_path(lab)}:\n{read_log_tail(get_log_path(lab))}",
+        period=POLL_INTERVAL_SECONDS,
     )
 
 
@@ -173,7 +180,10 @@ def check_ports_free(addresses: LabAddresses) -> None:
 
 def ensure_controller(lab: Lab, addresses: LabAddresses) -> str:
     """Initialize and start the controller as needed, and return a status with its address."""
-    initialize_fleet(lab, addresses)
+    claim_context(lab)
+    is_starting = find_pid(lab) is not None and not is_listening(addresses.host, FLEET_PORT)
+    if lab.controller_data.exists() and not is_starting:
+        initialize_fleet(lab, addresses)  # completes an interrupted first start
     start_controller(lab, addresses)
     images = f", registry on port {REGISTRY_PORT}" if registry_binary.find_binary(lab) else ""
     return f"listening on {addresses.host}:{FLEET_PORT}{images}"

@@ -16,7 +16,8 @@ from fairlead_cli.lab.host import machine
 from fairlead_cli.lab.host.processes import LabError, read_log_tail, run_checked, start_detached, try_command
 from fairlead_cli.lab.host.wait import wait_until
 
-SOCKET = "unix:///var/run/docker.sock"
+SOCKET_PATH = Path("/var/run/docker.sock")
+SOCKET = f"unix://{SOCKET_PATH}"
 RUNTIME = "fairlead-eased"  # the name of Fairlead's OCI runtime wrapper in dockerd's configuration
 PIDFILE = Path("/var/run/docker.pid")
 START_TIMEOUT_SECONDS = 60.0
@@ -50,19 +51,31 @@ def get_version() -> str | None:
     return result.output.strip() if result.ok and result.output.strip() else None
 
 
+def find_engine() -> HostEngine | None:
+    """Return the host's Docker Engine, or None if none responds. Raises LabError if it cannot run a lab server."""
+    version = get_version()
+    if version is None:
+        return None
+    check_default_runtime()
+    return HostEngine(version)
+
+
 def ensure_engine() -> HostEngine:
     """Return the host's Docker Engine, installing and starting it if none responds.
 
     Raises LabError if that needs root or a package manager that is not available.
     """
-    running_version = get_version()
-    if running_version:
-        check_default_runtime()
-        return HostEngine(running_version)
+    if running := find_engine():
+        return running
     host = os.environ.get("DOCKER_HOST")
     if host:
         raise LabError(
             f"cannot connect to Docker Engine at DOCKER_HOST={host}", "Start Docker on that host, or unset DOCKER_HOST"
+        )
+    if SOCKET_PATH.exists() and not os.access(SOCKET_PATH, os.W_OK):
+        raise LabError(
+            f"cannot connect to Docker Engine at {SOCKET}: permission denied",
+            "Run `sudo usermod -aG docker $USER` and log in again, or run the command as root",
         )
     if not machine.is_root():
         raise LabError(f"cannot connect to Docker Engine at {SOCKET}", "Start Docker, or run the command again as root")
@@ -79,8 +92,8 @@ def check_default_runtime() -> None:
         raise LabError(
             "Docker Engine cannot run privileged containers with runc because this machine does not have "
             "CAP_SYS_RESOURCE",
-            f"Stop Docker and run the command again. Fairlead then starts Docker with {shipped_files.RUNTIME} as the "
-            "default runtime",
+            f"Stop Docker and run the command again as root. Fairlead then starts Docker with {shipped_files.RUNTIME} "
+            "as the default runtime",
         )
 
 

@@ -3,26 +3,43 @@
 from __future__ import annotations
 
 import os
+import platform
 import shutil
 from contextlib import suppress
 from pathlib import Path
 
+from fairlead_cli.lab.host.processes import LabError
+
 CAP_SYS_RESOURCE = 24  # the bit's number, from linux/capability.h
 INOTIFY_LIMIT_FILE = Path("/proc/sys/fs/inotify/max_user_instances")
 MIN_INOTIFY_INSTANCES = 8192
+INOTIFY_INSTANCES_PER_SERVER = 24  # twice what a server without user pods needs
+
+
+def require_linux() -> None:
+    """Raise LabError on any other operating system, before a step fails for a reason that is harder to understand."""
+    if platform.system() != "Linux":
+        system = {"Darwin": "macOS"}.get(platform.system(), platform.system())
+        raise LabError(
+            f"the lab requires Linux, and this machine runs {system}", "Run the lab in a Linux virtual machine"
+        )
 
 
 def has_capability(status: str, number: int) -> bool:
-    """Return whether the text of /proc/self/status lists a capability as effective."""
+    """Return whether the text of /proc/self/status lists a capability in the bounding set.
+
+    The bounding set is the limit for every process on the machine, including dockerd. The effective set is empty for
+    users other than root.
+    """
     for line in status.splitlines():
-        if line.startswith("CapEff:"):
+        if line.startswith("CapBnd:"):
             return bool(int(line.split()[1], 16) >> number & 1)
     return True
 
 
 def needs_runtime_wrapper() -> bool:
     """Return whether CAP_SYS_RESOURCE is missing, in which case plain runc cannot start privileged containers."""
-    return not has_capability(Path("/proc/self/status").read_text(encoding="ascii"), CAP_SYS_RESOURCE)
+    return not has_capability(Path("/proc/self/status").read_text(encoding="utf-8"), CAP_SYS_RESOURCE)
 
 
 def has_systemd() -> bool:
@@ -49,6 +66,14 @@ def raise_inotify_limit() -> None:
     with suppress(OSError, ValueError):  # not root, or a different kernel: small labs still work
         if int(INOTIFY_LIMIT_FILE.read_text(encoding="ascii")) < MIN_INOTIFY_INSTANCES:
             INOTIFY_LIMIT_FILE.write_text(f"{MIN_INOTIFY_INSTANCES}\n", encoding="ascii")
+
+
+def has_enough_inotify_instances(servers: int) -> bool:
+    """Return whether the limit on inotify instances is enough for this number of servers, or cannot be read."""
+    try:
+        return int(INOTIFY_LIMIT_FILE.read_text(encoding="ascii")) >= servers * INOTIFY_INSTANCES_PER_SERVER
+    except (OSError, ValueError):
+        return True
 
 
 def get_state_home() -> Path:

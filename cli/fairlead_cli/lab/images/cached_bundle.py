@@ -9,13 +9,13 @@ from __future__ import annotations
 
 import os
 from collections.abc import Callable, Sequence
-from functools import cached_property
+from functools import cache
 from pathlib import Path
+from threading import Lock
 from typing import TYPE_CHECKING
 
 from fairlead_cli.builder.builder import BuiltImage, ImageBuilder
 from fairlead_cli.builder.cache import get_default_cache_root
-from fairlead_cli.builder.option_schemas import PROGRAMS
 from fairlead_cli.builder.releases import strip_release_suffix
 from fairlead_cli.lab.images import image_source
 from fairlead_cli.lab.steps import ReportStatus
@@ -44,12 +44,24 @@ class CacheFirstImageSource(image_source.ImageSource):
         self, open_bundle: Callable[[], BundleImageSource], builder: ImageBuilder | None = None, release: str = ""
     ) -> None:
         super().__init__(release)
-        self._open, self._builder = open_bundle, builder or ImageBuilder()
+        self._open, self._open_lock, self._builder = cache(open_bundle), Lock(), builder or ImageBuilder()
 
-    @cached_property
+    @property
     def _bundle(self) -> BundleImageSource:
-        """The bundle as an image source, which is opened and verified on first use."""
-        return self._open()
+        """The bundle as an image source, which is opened and verified by the first step that uses it."""
+        with self._open_lock:
+            return self._open()
+
+    def resolve_origin(self, names: Sequence[str]) -> None:
+        """Decide nothing, because the images come from the bundle."""
+
+    def estimate_seconds(self, names: Sequence[str]) -> float:
+        """Return 0, because extracting images from the bundle is fast."""
+        return 0.0
+
+    def list_available(self, names: Sequence[str]) -> list[str]:
+        """Return all names without verifying the bundle, because a bundle for a lab contains the optional images."""
+        return list(names)
 
     def build(self, names: Sequence[str], report: ReportStatus) -> list[BuiltImage]:
         """Return the images, building only those that neither the cache nor the bundle has."""
@@ -73,14 +85,6 @@ class CacheFirstImageSource(image_source.ImageSource):
     def get_program(self, name: str, report: ReportStatus) -> Path:
         """Return a program such as kubectl from the bundle, because requesting it from the cache would compile it."""
         return self._bundle.get_program(name, report)
-
-    def get_option_schemas(self, report: ReportStatus) -> Path | None:
-        """Return the directory of the schemas that list each Kubernetes component's valid options.
-
-        Use the bundle's if generating them would require compiling a component.
-        """
-        is_cached = self.find_option_schemas() or len(self._find_cached(list(PROGRAMS))) == len(PROGRAMS)
-        return super().get_option_schemas(report) if is_cached else self._bundle.get_option_schemas(report)
 
     def _list_needed_from_bundle(self, names: Sequence[str]) -> list[str]:
         """Record the images that are cached, and return the names of the others that the bundle can provide."""

@@ -8,15 +8,12 @@ from __future__ import annotations
 
 import json
 import os
-import shutil
 import time
 from collections.abc import Sequence
 from pathlib import Path
 
-from fairlead_cli.builder import option_schemas
-from fairlead_cli.builder.builder import BuiltImage, upgrade_short_names
+from fairlead_cli.builder.builder import BuiltImage
 from fairlead_cli.builder.cache import BuildCache, compute_key, get_default_cache_root
-from fairlead_cli.builder.recipe import load_recipes
 from fairlead_cli.bundle import docker_archive
 from fairlead_cli.bundle import load as bundle_load
 from fairlead_cli.bundle.document import ImageEntry
@@ -27,10 +24,8 @@ from fairlead_cli.images.engine import EngineImages
 from fairlead_cli.images.progress import StepReporter
 from fairlead_cli.lab.images import image_source
 from fairlead_cli.lab.steps import ReportStatus
-from fairlead_cli.shipped_files import ROOT
 from fairlead_wire.errors import Invalid
-
-CONTROLLER = "controller"
+from fairlead_wire.images.references import normalize_reference
 
 
 class BundleImageSource(image_source.ImageSource):
@@ -44,7 +39,7 @@ class BundleImageSource(image_source.ImageSource):
         super().__init__()
         self._bundle = bundle
         self._cache = cache or BuildCache(get_default_cache_root(os.environ, Path.home()))
-        required = {*image_source.PRELOADED_IMAGES, *image_source.HOST_IMAGES, image_source.AGENT} - {*ADDONS}
+        required = {*image_source.COMPONENTS, *image_source.HOST_IMAGES, *image_source.AGENT_IMAGES} - {*ADDONS}
         missing = sorted(required - {entry.name for entry in bundle.document.images})
         if missing:
             message = f"Bundle {bundle.path} is missing images that a lab requires: {', '.join(missing)}."
@@ -55,12 +50,21 @@ class BundleImageSource(image_source.ImageSource):
         names = self._drop_missing_addons(names)
         images = {name: self._to_built_image(name) for name in names}
         archived = {name for name, image in images.items() if image.archive.exists()}
-        for name in archived:
-            upgrade_short_names(images[name].archive, self._cache)
         self._built |= {
             name: image for name, image in images.items() if name in image_source.HOST_IMAGES or name in archived
         }
         return self.get(*names) if all(name in self._built for name in names) else None
+
+    def resolve_origin(self, names: Sequence[str]) -> None:
+        """Decide nothing, because the images come from the bundle."""
+
+    def estimate_seconds(self, names: Sequence[str]) -> float:
+        """Return 0, because extracting images from the bundle is fast."""
+        return 0.0
+
+    def list_available(self, names: Sequence[str]) -> list[str]:
+        """Return all names, because nothing is built for a lab that uses a bundle."""
+        return list(names)
 
     def build(self, names: Sequence[str], report: ReportStatus) -> list[BuiltImage]:
         """Return the images after writing their missing archives from the bundle."""
@@ -100,34 +104,6 @@ class BundleImageSource(image_source.ImageSource):
             with self._cache.write_atomically(path) as temporary:
                 _extract_executable(self._bundle.get_blob(entry.digest), temporary)
         return path
-
-    def find_option_schemas(self) -> Path | None:
-        """Return the directory of option schemas if it was already extracted from this bundle, otherwise None."""
-        path = self._option_schemas_path
-        return path if path and path.is_dir() else None
-
-    def get_option_schemas(self, report: ReportStatus) -> Path | None:
-        """Extract the option schemas from the bundle's controller image and return their directory, or None if it has
-        none.
-        """
-        path = self._option_schemas_path
-        if path is None:
-            return None
-        if not path.is_dir():
-            image, table = self._bundle.get_image(self._get_entry(CONTROLLER)), f"{load_recipes(ROOT).release}.json"
-            with self._cache.create_scratch_dir() as scratch:
-                if not archive.extract_file(image, f"{option_schemas.PATH_IN_IMAGE}/{table}", scratch / table):
-                    return None
-                with self._cache.write_atomically(path) as temporary:
-                    shutil.copytree(scratch, temporary)
-        return path
-
-    @property
-    def _option_schemas_path(self) -> Path | None:
-        """The cache directory for the bundle's option schemas, or None if the bundle has no controller image."""
-        if not self.has_image(CONTROLLER):
-            return None
-        return self._cache.get_directory(option_schemas.CACHE_SUBDIRECTORY, compute_key(self._get_entry(CONTROLLER).id))
 
     @property
     def release(self) -> str:
@@ -173,11 +149,18 @@ class BundleImageSource(image_source.ImageSource):
 
         That path is derived from the image ID, so it never refers to a different image.
         """
-        default_path = self._cache.get_image_path(f"{entry.name}-bundled", compute_key(entry.id))
+        default_path = self._cache.get_image_path(f"{entry.name}-bundled", compute_key(entry.id, *entry.references))
         for path in sorted(default_path.parent.glob(f"{entry.name}[-@]*.tar")):
-            if path != default_path and set(archive.read_image_ids(path).values()) == {entry.id}:
+            if path != default_path and _is_archive_of(path, entry):
                 return path
         return default_path
+
+
+def _is_archive_of(path: Path, entry: ImageEntry) -> bool:
+    """Return whether an archive contains only this image, under fully qualified names, which Docker 29 requires."""
+    return set(archive.read_image_ids(path).values()) == {entry.id} and all(
+        name == normalize_reference(name) for name in archive.read_manifest_digests(path) if name
+    )
 
 
 def _extract_executable(blob: archive.Blob, out: Path) -> None:

@@ -12,17 +12,19 @@ from fairlead_cli.builder.releases import strip_release_suffix
 from fairlead_cli.bundle.release import ADDONS
 from fairlead_cli.images import archive
 from fairlead_cli.images.progress import BuildProgress
+from fairlead_cli.images.render import format_estimate
 from fairlead_cli.lab.host import docker
 from fairlead_cli.lab.host.processes import CommandResult, LabError
-from fairlead_cli.lab.names import DockerVersion, Lab
+from fairlead_cli.lab.names import DockerVersion, ImageOrigin, Lab
 from fairlead_cli.lab.steps import ReportStatus
 from fairlead_cli.render.missing_images import format_image_count
 
 REGISTRY, NGINX, AGENT, AGENT_BASE, PAUSE = "registry", "nginx", "agent", "python-base", "pause"
 SERVER_IMAGES = {DockerVersion.DEBIAN: "lab-node", DockerVersion.NEWEST: "lab-node-docker29"}
 HOST_IMAGES = (SERVER_IMAGES[DockerVersion.DEBIAN], REGISTRY, NGINX)
-# The images that a cluster runs. Shared layers come with the first image, because an Engine that loads two images with
-# the same layers at once unpacks them twice.
+OPTIONAL_IMAGES = ("keepalived", *ADDONS)
+# The images that a cluster can run. Shared layers come with the first image, because an Engine that loads two images
+# with the same layers at once unpacks them twice.
 COMPONENTS = (
     "kubelet",
     "kube-apiserver",
@@ -34,15 +36,13 @@ COMPONENTS = (
     "kube-proxy",
     "flannel",
     "api-proxy",
-    "keepalived",
     PAUSE,
-    *ADDONS,
+    *OPTIONAL_IMAGES,
 )
-# The images that every server has before its agent is installed. The agent's base image is included because it rarely
-# changes.
-PRELOADED_IMAGES = (*COMPONENTS, AGENT_BASE)
+AGENT_IMAGES = (AGENT_BASE, AGENT)
 MAX_PARALLEL_LOADS = 3
 LOAD_TIMEOUT_SECONDS = 300.0
+MIN_ESTIMATE_SECONDS = 30.0  # shorter estimates are not shown
 
 
 def list_host_images(lab: Lab) -> tuple[str, ...]:
@@ -53,48 +53,61 @@ def list_host_images(lab: Lab) -> tuple[str, ...]:
 class ImageSource:
     """Finds or builds each image once per run, so that all steps use the same images.
 
-    `release` is the Kubernetes release, or empty for the default one.
+    `release` is the Kubernetes release, or empty for the default one. `origin` applies to all images.
     """
 
-    def __init__(self, release: str = "") -> None:
-        self._release = release
+    def __init__(self, release: str = "", origin: ImageOrigin = ImageOrigin.AUTO) -> None:
+        self._release, self.origin = release, origin
         self._built: dict[str, BuiltImage] = {}
+
+    def resolve_origin(self, names: Sequence[str]) -> None:
+        """Decide between upstream and source for the named images, so that parallel builds cannot disagree."""
+        image_builder = self._create_builder()
+        self.origin = ImageOrigin(image_builder.choose_source(self._resolve_recipe_names(image_builder, names)))
+
+    def estimate_seconds(self, names: Sequence[str]) -> float:
+        """Estimate how long it takes to build or pull those of the named images that are not cached."""
+        if self.find(names) is not None:
+            return 0.0
+        image_builder = self._create_builder()
+        return image_builder.estimate_seconds(self._resolve_recipe_names(image_builder, names))
 
     def find(self, names: Sequence[str]) -> list[BuiltImage] | None:
         """Return the named container images from the build cache, or None if any is missing."""
         missing = [name for name in names if name not in self._built]
         if missing:
-            image_builder = ImageBuilder()
+            image_builder = self._create_builder()
             self._record_images(image_builder.find(self._resolve_recipe_names(image_builder, missing)))
         return self.get(*names) if all(name in self._built for name in names) else None
 
+    def list_available(self, names: Sequence[str]) -> list[str]:
+        """Return the names of those images that need no build or download."""
+        self.find(names)
+        return [name for name in names if name in self._built]
+
     def build(self, names: Sequence[str], report: ReportStatus) -> list[BuiltImage]:
         """Return the images, building or pulling those that are not cached."""
-        image_builder = create_builder(report)
+        image_builder = self._create_builder(report)
         self._record_images(image_builder.build(self._resolve_recipe_names(image_builder, names)))
         return self.get(*names)
 
     def load(self, names: Sequence[str], report: ReportStatus) -> list[BuiltImage]:
         """Return the images after building them as needed and loading them into the host's Docker Engine."""
-        image_builder = create_builder(report)
+        image_builder = self._create_builder(report)
         self._record_images(image_builder.load(self._resolve_recipe_names(image_builder, names)))
         return self.get(*names)
 
     def get_program(self, name: str, report: ReportStatus) -> Path:
         """Return the path of a program such as kubectl, compiling it if it is not cached."""
-        return create_builder(report).build_binary(name, self._release)
-
-    def find_option_schemas(self) -> Path | None:
-        """Return the cached directory of the components' option schemas, or None if they were not generated yet."""
-        return ImageBuilder().find_option_schemas(self._release)
-
-    def get_option_schemas(self, report: ReportStatus) -> Path | None:
-        """Return the directory of the components' option schemas, generating them if needed, or None if unavailable."""
-        return create_builder(report).build_option_schemas(self._release)
+        return self._create_builder(report).build_binary(name, self._release)
 
     def get(self, *names: str) -> list[BuiltImage]:
         """Return the named container images, which `find`, `build` or `load` must already have provided."""
         return [self._built[name] for name in names]
+
+    def _create_builder(self, report: ReportStatus = lambda text: None) -> ImageBuilder:
+        """Create an image builder that reports its progress as the status of a lab step."""
+        return ImageBuilder(report=lambda progress: report(format_build_progress(progress)), source=self.origin.value)
 
     def _resolve_recipe_names(self, image_builder: ImageBuilder, names: Sequence[str]) -> list[str]:
         """Return the recipe names of these images for the release."""
@@ -105,15 +118,12 @@ class ImageSource:
         self._built |= {strip_release_suffix(name): image for name, image in built.items()}
 
 
-def create_builder(report: ReportStatus) -> ImageBuilder:
-    """Create an image builder that reports its progress as the status of a lab step."""
-    return ImageBuilder(report=lambda progress: report(format_build_progress(progress)))
-
-
 def format_build_progress(progress: BuildProgress) -> str:
     """Format a builder's progress update as one line."""
     percent = f" {100 * progress.done // progress.total}%" if progress.total else ""
-    return f"{progress.step}: {progress.detail}{percent} ({progress.seconds:.0f} s)"
+    seconds_left = progress.seconds_left or 0.0
+    left = f", {format_estimate(seconds_left)}" if seconds_left >= MIN_ESTIMATE_SECONDS else ""
+    return f"{progress.step}: {progress.detail}{percent} ({progress.seconds:.0f} s){left}"
 
 
 def format_image_origins(images: Iterable[BuiltImage]) -> str:
@@ -165,6 +175,14 @@ def load_missing_images(
             loaded += size
             report(f"loaded {count} of {len(missing)} images")
     return f"{format_image_count(len(missing))}, {loaded / 1e6:.0f} MB"
+
+
+def remove_other_images(node: str, images: Sequence[BuiltImage]) -> None:
+    """Remove all images from a server's Docker Engine that have none of the given images' tags."""
+    inspected = docker.try_run("exec", node, "docker", "image", "inspect", *list_tags(images))
+    kept_ids = {entry["Id"] for entry in json.loads(inspected.output or "[]")}
+    if others := set(docker.run("exec", node, "docker", "images", "--quiet", "--no-trunc").split()) - kept_ids:
+        docker.run("exec", node, "docker", "rmi", "--force", *sorted(others))
 
 
 def load_upper_layers(node: str, image: BuiltImage, base: BuiltImage) -> int:

@@ -27,7 +27,7 @@ from fairlead_cli.lab.names import VOLUMES, Lab
 from fairlead_cli.lab.network import LabAddresses
 from fairlead_cli.lab.steps import ReportStatus
 
-MAX_CACHED_VERSIONS = 2
+MAX_CACHED_VERSIONS = 4  # versions share the files of their common layers
 COPY_TIMEOUT_SECONDS = 120.0
 LINK_SCRIPT = 'mount --bind / "$1" && cp --archive --link "$1$2" "$1$3"'
 STOP_TIMEOUT_SECONDS = 60
@@ -58,7 +58,13 @@ STORE_LAYOUTS = (
 def get_cache_directory(server: BuiltImage, images: Sequence[BuiltImage]) -> Path:
     """Return the directory that caches a lab server's Docker image store with these images loaded. It may not exist."""
     ids = sorted(image.image_id for image in images)
-    return ImageBuilder().cache.get_directory("servers", compute_key(server.image_id, *ids))
+    return ImageBuilder().cache.get_directory("servers", f"{compute_key(server.image_id)}-{compute_key(*ids)}")
+
+
+def find_predecessor(directory: Path) -> Path | None:
+    """Return the newest cached image store that was created by the same server image as `directory`, or None."""
+    candidates = directory.parent.glob(f"{directory.name.partition('-')[0]}-*")
+    return max(candidates, key=lambda path: path.stat().st_mtime, default=None)
 
 
 def find_cached(server: BuiltImage, images: Sequence[BuiltImage]) -> Path | None:
@@ -70,18 +76,22 @@ def find_cached(server: BuiltImage, images: Sequence[BuiltImage]) -> Path | None
 def unpack_into_cache(
     lab: Lab, addresses: LabAddresses, server: BuiltImage, images: Sequence[BuiltImage], report: ReportStatus
 ) -> bool:
-    """Load images on a temporary lab server, cache its Docker image store, and return whether that was possible."""
+    """Load images on a temporary lab server, cache its Docker image store, and return whether that was possible.
+
+    The server starts with the newest cached store, so that only changed images are loaded.
+    """
+    directory = get_cache_directory(server, images)
     with create_temporary_server(lab, addresses, server) as name:
-        if not can_write_volumes(name):
+        if (volumes := find_writable_volumes(name)) is None:
             return False
+        if predecessor := find_predecessor(directory):
+            populate_volumes(predecessor, name)
         report("starting a temporary Docker Engine to unpack the images")
         servers.start_server(name)
         image_source.load_missing_images(name, images, report)
+        image_source.remove_other_images(name, images)
         docker.run("stop", "--time", str(STOP_TIMEOUT_SECONDS), name, timeout=STOP_TIMEOUT_SECONDS + 10)
-        return save_to_cache(
-            {store.volume: get_mountpoint(f"{name}-{store.volume}") for store in STORE_LAYOUTS},
-            get_cache_directory(server, images),
-        )
+        return save_to_cache(volumes, directory)
 
 
 @contextmanager
@@ -118,14 +128,14 @@ def remove_temporary_server(name: str) -> None:
     docker.try_run("volume", "rm", "--force", *(f"{name}-{store.volume}" for store in STORE_LAYOUTS))
 
 
-def get_mountpoint(volume: str) -> Path:
-    """Return the path of a Docker volume. It exists on this machine only if the Engine is local."""
-    return Path(docker.run("volume", "inspect", "--format", "{{.Mountpoint}}", volume))
-
-
-def can_write_volumes(server: str) -> bool:
-    """Return whether this process can write to a server's volumes directly."""
-    return machine.is_root() and all(get_mountpoint(f"{server}-{store.volume}").is_dir() for store in STORE_LAYOUTS)
+def find_writable_volumes(server: str) -> dict[str, Path] | None:
+    """Return the paths of a server's image store volumes, or None if this user is not root or the Engine is remote."""
+    if not machine.is_root():
+        return None
+    kinds = [store.volume for store in STORE_LAYOUTS]
+    output = docker.run("volume", "inspect", "--format", "{{.Mountpoint}}", *(f"{server}-{kind}" for kind in kinds))
+    paths = dict(zip(kinds, map(Path, output.splitlines()), strict=True))
+    return paths if all(path.is_dir() for path in paths.values()) else None
 
 
 def save_to_cache(volumes: Mapping[str, Path], cache_dir: Path) -> bool:
@@ -150,11 +160,11 @@ def prune_old_versions(newest: Path) -> None:
 
 def populate_volumes(cache_dir: Path, server: str) -> bool:
     """Link unpacked images into the volumes of a server that has never run, and return whether that was possible."""
-    if not can_write_volumes(server):
+    if (volumes := find_writable_volumes(server)) is None:
         return False
     for store in STORE_LAYOUTS:
         if (cache_dir / store.volume).is_dir():
-            clone_image_store(store, cache_dir / store.volume, get_mountpoint(f"{server}-{store.volume}"))
+            clone_image_store(store, cache_dir / store.volume, volumes[store.volume])
     return True
 
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from fairlead_controller.model.cluster_spec import ComponentOptions
+from fairlead_controller.model.edition import Edition
 from fairlead_controller.plan import paths, ports
 from fairlead_controller.plan.catalog import CONTROLLER_MANAGER
 from fairlead_controller.plan.desired import certificates, kubeconfig
@@ -32,6 +33,11 @@ OWNED_FLAGS = split_names(
     use-service-account-credentials master"""
 )
 START_TIMEOUT_SECONDS = 180
+API_BURST = 200
+"""Before its controllers run, the leader sends about 130 requests to set up their ServiceAccounts.
+
+With the default burst of 30, it waits 5 seconds for its own rate limiter. The sustained rate stays at the default.
+"""
 SIGNER_KEY = f"{paths.get_cert_dir(CONTROLLER_MANAGER)}/ca.key"
 """The cluster CA key, in a directory that only this component mounts."""
 
@@ -92,4 +98,5 @@ def _build_default_flags(node: NodeContext) -> dict[str, str]:
         "tls-cert-file": serving,
         "tls-private-key-file": paths.get_key_path(serving),
         "profiling": "false",
+        **({"kube-api-burst": str(API_BURST)} if node.cluster.cluster.edition >= Edition.REAL_HOSTS else {}),
     }

@@ -21,6 +21,7 @@ args:
 - --tls-cert-file=/etc/kubernetes/pki/kube-controller-manager/serving.crt
 - --tls-private-key-file=/etc/kubernetes/pki/kube-controller-manager/serving.key
 - --profiling=false
+- --kube-api-burst=200
 mounts:
 - source: /etc/kubernetes/kube-controller-manager
   target: /etc/kubernetes/kube-controller-manager

@@ -1,0 +1,80 @@
+"""Formats what `lab up` prints in addition to its steps."""
+
+from __future__ import annotations
+
+import shutil
+
+from fairlead_cli import contexts, shipped_files
+from fairlead_cli.images.render import format_estimate
+from fairlead_cli.lab import kubectl, product_cli, settings
+from fairlead_cli.lab.host import machine
+from fairlead_cli.lab.images.image_source import MIN_ESTIMATE_SECONDS
+from fairlead_cli.lab.images.preparation import BuildEstimate
+from fairlead_cli.lab.images.selection import ImageSelection
+from fairlead_cli.lab.names import ImageOrigin, Lab
+
+
+def format_estimate_notice(origin: ImageOrigin, estimate: BuildEstimate) -> list[str]:
+    """Return the lines that announce a long build, or no lines if the images are ready soon."""
+    verb = "Building images from source" if origin is ImageOrigin.SOURCE else "Pulling and assembling images"
+    phases = {
+        "before the cluster starts": estimate.initial,
+        "for the add-ons while the cluster runs": estimate.deferred,
+    }
+    parts = [
+        f"{format_estimate(seconds).removesuffix(' left')} {phase}"
+        for phase, seconds in phases.items()
+        if seconds >= MIN_ESTIMATE_SECONDS
+    ]
+    return [f"{verb} takes {', and '.join(parts)}. Later runs use the cache."] if parts else []
+
+
+def format_usable_notice(lab: Lab) -> list[str]:
+    """Return the lines that report that the cluster runs pods, while the add-on images are still missing."""
+    return [
+        "",
+        "The cluster is ready and has run its first pod. You can use it now from another terminal:",
+        f"  {_format_kubectl(lab)} get nodes",
+        "The add-ons are installed next. If you press Ctrl-C, the cluster keeps running.",
+        "",
+    ]
+
+
+def format_notes(lab: Lab, selection: ImageSelection) -> list[str]:
+    """Return a line for each limit of a finished lab, with the command that removes the limit."""
+    notes = []
+    if selection.omitted:
+        options = f"--from {settings.load_image_origin(lab.name)} {' '.join(selection.omitted)}"
+        build = product_cli.format_command_line(f"fairlead images build {options}")
+        notes.append(
+            f"Optional images that the lab's spec does not use were skipped. If your own spec needs them, run "
+            f"`{build}` and then `{product_cli.format_command_line(lab.format_command('up'))}`."
+        )
+    if not machine.has_enough_inotify_instances(lab.servers):
+        notes.append(
+            f"The limit on inotify instances may be too low for {lab.servers} servers. "
+            f"Run `sudo sysctl fs.inotify.max_user_instances={machine.MIN_INOTIFY_INSTANCES}`."
+        )
+    return notes
+
+
+def format_next_commands(lab: Lab) -> list[str]:
+    """Return the lines that suggest commands to try after `lab up`."""
+    fairlead = product_cli.format_executable("fairlead")
+    context_option = "" if contexts.current_name() == lab.name else f" --context {lab.name}"
+    return [
+        "Try next:",
+        f"  {fairlead}{context_option} status --watch",
+        f"  {_format_kubectl(lab)} get pods --all-namespaces",
+        f"  {_format_kubectl(lab)} create -f {product_cli.shorten_path(shipped_files.POD)}",
+        f"To open the dashboard, run `{fairlead}{context_option} web`.",
+        f"To delete the lab, run `{product_cli.format_command_line(lab.format_command('down'))}`.",
+    ]
+
+
+def _format_kubectl(lab: Lab) -> str:
+    """Return what a user must type to run kubectl against the lab's cluster."""
+    program = kubectl.require_kubectl(lab)
+    is_on_path = program != kubectl.LOCAL_KUBECTL and shutil.which("kubectl") == str(program)
+    command = program.name if is_on_path else product_cli.shorten_path(program)
+    return f"KUBECONFIG={product_cli.shorten_path(lab.kubeconfig)} {command}"
