@@ -11,7 +11,11 @@ from fairlead_controller.model.preflight import Finding
 from fairlead_controller.plan.desired.assignments import build_desired_assignments
 from fairlead_controller.plan.placement.etcd_members import plan_membership
 from fairlead_controller.plan.rollout.required_images import list_required_images
-from fairlead_controller.plan.validation.preflight.images import list_role_images, run_image_checks
+from fairlead_controller.plan.validation.preflight.images import (
+    choose_default_version,
+    list_role_images,
+    run_image_checks,
+)
 from fairlead_wire.protocol.assignment import Assignment
 
 
@@ -20,16 +24,17 @@ def check_planned_images(state: ClusterState, inventory: ImageInventory) -> Iter
 
     Images that a node already uses are not checked, because it may have loaded them from elsewhere.
     """
+    version = state.cluster.spec.spec.kubernetes
     for node_id, desired in build_desired_assignments(state, plan_membership(state)).items():
         current = list_required_images(state.assignments[node_id]) if node_id in state.assignments else ()
         if added := [reference for reference in list_required_images(desired) if reference not in current]:
-            yield from run_image_checks(state.fleet.get_node(node_id), added, inventory)
+            yield from run_image_checks(state.fleet.get_node(node_id), version, added, inventory)
 
 
 def check_node_images(
     node: Node, role: NodeRole, cluster: Cluster | None, assignment: Assignment, inventory: ImageInventory
 ) -> tuple[Finding, ...]:
     """Check the images that are assigned to a node or, if there are none, the images that its role would need."""
-    version = cluster.spec.spec.kubernetes if cluster else ""
-    references = list_required_images(assignment) or list_role_images(role, version, inventory)
-    return run_image_checks(node, references, inventory)
+    version = cluster.spec.spec.kubernetes if cluster else choose_default_version(inventory)
+    references = list_required_images(assignment) or list_role_images(role, version)
+    return run_image_checks(node, version, references, inventory)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Mapping, Sequence
+from dataclasses import dataclass
 
 from fairlead_controller.model.fleet_image import ImageInventory, PlatformImages
 from fairlead_controller.model.node import Node, NodeRole
@@ -16,13 +17,23 @@ from fairlead_wire.images.platforms import SUPPORTED_PLATFORMS
 from fairlead_wire.images.references import to_familiar_name
 from fairlead_wire.protocol.facts import MUSL, NO_LIBC
 
-NeededImages = Mapping[str, PlatformImages]
-"""The fleet's images for each reference that a node needs. References that the fleet does not have are omitted."""
+
+@dataclass(frozen=True)
+class ImageContext:
+    """A node, its Kubernetes version, and the fleet's images for each reference that the node needs.
+
+    `images` omits the references that the fleet does not have.
+    """
+
+    node: Node
+    version: str
+    images: Mapping[str, PlatformImages]
+    inventory: ImageInventory
 
 
-def check_platform(node: Node, images: NeededImages, inventory: ImageInventory) -> Iterator[PreflightIssue]:
+def check_platform(context: ImageContext) -> Iterator[PreflightIssue]:
     """Check that the node's platform is supported, and that no image exists only for other platforms."""
-    platform = node.platform
+    platform, images, inventory = context.node.platform, context.images, context.inventory
     missing = [reference for reference in images if platform not in images[reference]]
     if platform not in SUPPORTED_PLATFORMS:
         yield build_error(
@@ -34,8 +45,7 @@ def check_platform(node: Node, images: NeededImages, inventory: ImageInventory) 
         yield build_error(
             f"The node's platform is {platform}, but the fleet's registry has {_format_images(absent)} only for "
             f"{join_names(others)}.",
-            f"Run `fairlead bundle create --platform {platform}`, then `fairlead bundle import FILE`, then apply the "
-            "cluster's spec.",
+            _format_bundle_remedy(context),
         )
     elif missing:
         yield build_error(
@@ -44,48 +54,61 @@ def check_platform(node: Node, images: NeededImages, inventory: ImageInventory) 
         )
 
 
-def check_glibc(node: Node, images: NeededImages, inventory: ImageInventory) -> Iterator[PreflightIssue]:
+def check_glibc(context: ImageContext) -> Iterator[PreflightIssue]:
     """Check that the server has glibc if an image needs it, as the kubelet that Kubernetes releases does."""
+    node, images = context.node, context.images
     own_images = (by_platform[node.platform] for by_platform in images.values() if node.platform in by_platform)
     references = [image.reference for image in own_images if image.labels.get(NEEDS_GLIBC_LABEL) == "true"]
     if references and node.facts.libc in (MUSL, NO_LIBC):
         yield build_error(
             f"The fleet's image {_format_images(references)} requires glibc on the server, but the server has "
             f"{'musl' if node.facts.libc == MUSL else 'no C library'}.",
-            f"Run `fairlead bundle create --from source --platform {node.platform}` to build a static kubelet, then "
-            "`fairlead bundle import FILE`, then apply the cluster's spec.",
+            _format_bundle_remedy(context, "--from source"),
         )
 
 
-IMAGE_CHECKS: Mapping[str, Callable[[Node, NeededImages, ImageInventory], Iterator[PreflightIssue]]] = {
+IMAGE_CHECKS: Mapping[str, Callable[[ImageContext], Iterator[PreflightIssue]]] = {
     "platform": check_platform,
     "kubelet-glibc": check_glibc,
 }
 
 
-def run_image_checks(node: Node, references: Sequence[str], inventory: ImageInventory) -> tuple[Finding, ...]:
+def run_image_checks(
+    node: Node, version: str, references: Sequence[str], inventory: ImageInventory
+) -> tuple[Finding, ...]:
     """Check the images that a node needs. An image that the fleet does not have at all may come from elsewhere."""
     images = {name: by_platform for name in references if (by_platform := inventory.get_platform_images(name))}
     return tuple(
         Finding(name, issue.severity, node.name, issue.reason, issue.remedy)
         for name, check in IMAGE_CHECKS.items()
-        for issue in check(node, images, inventory)
+        for issue in check(ImageContext(node, version, images, inventory))
     )
 
 
-def list_role_images(role: NodeRole, version: str, inventory: ImageInventory) -> tuple[str, ...]:
-    """Return the images that every node of a role needs, for a node that is not in a cluster yet.
+def choose_default_version(inventory: ImageInventory) -> str:
+    """Return the newest Kubernetes version whose kubelet the fleet has, or else the newest supported version."""
+    imported = [
+        version
+        for version, release in catalog.RELEASES.items()
+        if inventory.get_platform_images(release.get_image(catalog.KUBELET))
+    ]
+    return (imported or list(catalog.RELEASES))[-1]
 
-    An empty `version` means the newest Kubernetes version whose kubelet the fleet has.
-    """
+
+def list_role_images(role: NodeRole, version: str) -> tuple[str, ...]:
+    """Return the images that every node of a role needs, or nothing for an unsupported Kubernetes version."""
     control_plane = catalog.CONTROL_PLANE if role is NodeRole.CONTROL_PLANE else ()
-    components = (*catalog.NODE_COMPONENTS, catalog.PAUSE, *control_plane)
-    for release in reversed(list(catalog.RELEASES.values())):
-        if release.version == version or (
-            not version and inventory.get_platform_images(release.get_image(catalog.KUBELET))
-        ):
-            return tuple(map(release.get_image, components))
-    return ()
+    release = catalog.RELEASES.get(version)
+    return tuple(map(release.get_image, (*catalog.NODE_COMPONENTS, catalog.PAUSE, *control_plane))) if release else ()
+
+
+def _format_bundle_remedy(context: ImageContext, *options: str) -> str:
+    """Return the commands that add the images for the node's platform to the fleet."""
+    arguments = " ".join((f"--platform {context.node.platform}", f"--kubernetes {context.version}", *options))
+    return (
+        f"Run `fairlead bundle create {arguments} -o bundle.tar`, then `fairlead bundle import bundle.tar`, then apply "
+        "the cluster's spec."
+    )
 
 
 def _format_images(references: Sequence[str]) -> str:
