@@ -20,7 +20,7 @@ def open_atomically(out: Path, total_bytes: int) -> Iterator[IO[bytes]]:
 
     `total_bytes` is the expected size. Raises Refused if the disk has too little space or fills up.
     """
-    _check_destination(out, total_bytes)
+    check_destination(out, total_bytes)
     descriptor, name = tempfile.mkstemp(prefix=f".{out.name}.", suffix=".part", dir=out.parent)
     temporary = Path(name)
     try:
@@ -39,7 +39,7 @@ def open_atomically(out: Path, total_bytes: int) -> Iterator[IO[bytes]]:
         temporary.unlink(missing_ok=True)
 
 
-def _check_destination(out: Path, total_bytes: int) -> None:
+def check_destination(out: Path, total_bytes: int = 0) -> None:
     """Raise Refused unless `out` can be a file in an existing directory with enough free space."""
     if not out.parent.is_dir():
         raise Refused(f"Directory {out.parent} does not exist.", "Create the directory, or choose another path.")

@@ -3,26 +3,37 @@
 from __future__ import annotations
 
 import hashlib
-from collections.abc import Iterable
+import re
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 from importlib.metadata import version
 from pathlib import Path
 from typing import IO
 
 from fairlead_cli.builder.builder import BuiltImage, ImageBuilder
+from fairlead_cli.builder.provenance import Provenance
 from fairlead_cli.builder.releases import strip_release_suffix
 from fairlead_cli.bundle import atomic_output, release, tarball
-from fairlead_cli.bundle.contents import BundleContents, InputImage, MemberContent, assemble_bundle, get_content_size
-from fairlead_cli.bundle.document import BundleDocument
+from fairlead_cli.bundle.contents import (
+    BundleContents,
+    InputImage,
+    InputProgram,
+    MemberContent,
+    assemble_bundle,
+    get_content_size,
+)
+from fairlead_cli.bundle.document import BundleDocument, UpstreamSource
 from fairlead_cli.bundle.layout import parse_blob_digest
 from fairlead_cli.bundle.licenses import go_table
 from fairlead_cli.bundle.licenses.parts import LicenseScanner
 from fairlead_cli.images import archive
 from fairlead_cli.images.archive import CHUNK_BYTES, Image
+from fairlead_cli.images.errors import ImageError
 from fairlead_cli.images.progress import StepReporter
 from fairlead_wire.errors import Invalid
 
 MEGABYTE = 1_000_000
+URL_CREDENTIALS = re.compile(r"(?<=://)[^/]*@")
 
 
 @dataclass(frozen=True)
@@ -35,18 +46,23 @@ class CreatedBundle:
 
 
 def create_bundle(
-    builder: ImageBuilder, kubernetes: str, out: Path, step: StepReporter, *, for_lab: bool = False
+    builders: Mapping[str, ImageBuilder], kubernetes: str, out: Path, step: StepReporter, *, for_lab: bool = False
 ) -> CreatedBundle:
-    """Build the images of a Kubernetes release and write them to a bundle at `out`.
+    """Build the images of a Kubernetes release with one builder for each platform, and write a bundle to `out`.
 
     Raises Invalid for an unsupported release, ImageError if an image cannot be built or pulled, and Refused if the disk
     is full. After an error or Ctrl-C, `out` is unchanged.
     """
-    names = release.list_release_recipes(kubernetes, builder.recipes, for_lab=for_lab)
-    built = builder.build(names)
-    programs = {name: builder.build_binary(name, kubernetes) for name in (release.LAB_PROGRAMS if for_lab else ())}
-    with builder.cache.create_scratch_dir() as scratch:
-        inputs = list(read_input_images(built.values(), scratch))
+    inputs: list[InputImage] = []
+    programs: list[InputProgram] = []
+    with next(iter(builders.values())).cache.create_scratch_dir() as scratch:
+        for platform, builder in builders.items():
+            built = builder.build(release.list_release_recipes(kubernetes, builder.recipes, for_lab=for_lab))
+            inputs += [_require_platform(image, platform) for image in read_input_images(built.values(), scratch)]
+            for name in release.LAB_PROGRAMS if for_lab else ():
+                path = builder.build_binary(name, kubernetes)
+                provenance = builder.get_program_provenance(name, kubernetes)
+                programs.append(InputProgram(name, platform, path, provenance.origin, _list_sources(provenance)))
         bundle_contents = assemble_bundle(
             kubernetes, version("fairlead"), inputs, programs, LicenseScanner(go_table.load_license_table()), step
         )
@@ -63,7 +79,30 @@ def read_input_images(built: Iterable[BuiltImage], scratch: Path) -> Iterable[In
         [image] = archive.read_images_in_place(built_image.archive) or archive.unpack_images(
             built_image.archive, scratch
         )
-        yield InputImage(strip_release_suffix(built_image.name), Image(image.config, image.layers, built_image.images))
+        yield InputImage(
+            strip_release_suffix(built_image.name),
+            Image(image.config, image.layers, built_image.images),
+            built_image.provenance.origin,
+            _list_sources(built_image.provenance),
+        )
+
+
+def _list_sources(provenance: Provenance) -> tuple[UpstreamSource, ...]:
+    """Return the upstream sources of an image or program, without the credentials that a mirror's URL can contain."""
+    return tuple(
+        UpstreamSource(location=URL_CREDENTIALS.sub("", source.location), digest=source.digest)
+        for source in provenance.sources
+    )
+
+
+def _require_platform(image: InputImage, platform: str) -> InputImage:
+    """Return the image, or raise ImageError if it is for another platform, as a single-platform upstream image is."""
+    if image.platform != platform:
+        raise ImageError(
+            f"Image {image.image.names[0]} is for {image.platform}, but {platform} was requested.",
+            "Build the images with --from source.",
+        )
+    return image
 
 
 def write_bundle(bundle_contents: BundleContents, out: Path, step: StepReporter) -> None:

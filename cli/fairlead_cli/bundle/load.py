@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import os
+import re
 import subprocess
 import sys
 import tempfile
@@ -12,12 +13,16 @@ from collections.abc import Callable, Sequence
 from pathlib import Path
 from typing import IO
 
-from fairlead_cli.bundle import atomic_output, docker_archive
-from fairlead_cli.bundle.document import ImageEntry
+from fairlead_cli.bundle import atomic_output, docker_archive, selection
+from fairlead_cli.bundle.document import BundleDocument, ImageEntry
 from fairlead_cli.bundle.reader import Bundle
-from fairlead_cli.images.engine import EngineImages
+from fairlead_cli.images.engine import QUICK_TIMEOUT_SECONDS, EngineImages
 from fairlead_cli.images.errors import ImageError
+from fairlead_cli.images.process import run_tool
 from fairlead_cli.images.progress import StepReporter
+from fairlead_wire.errors import Invalid
+from fairlead_wire.images.build_tags import add_build_tag
+from fairlead_wire.images.platforms import normalize_platform
 
 ARCHIVE_PREFIX = "docker-archive:"
 LOAD_TIMEOUT_SECONDS = 1800.0  # a gigabyte on a slow disk takes minutes
@@ -26,6 +31,52 @@ MEGABYTE = 1_000_000
 METADATA_BYTES = 1_000_000  # an upper bound for the manifests and headers of an archive
 
 InputWriter = Callable[[IO[bytes]], object]
+
+
+def choose_platform(document: BundleDocument, requested: Sequence[str], engine: EngineImages | None) -> str:
+    """Return the platform to load: the requested one, the Engine's, or the bundle's only one for an archive.
+
+    Raises Missing if the bundle does not have the Engine's platform, and Invalid if the choice is ambiguous.
+    """
+    if engine and not requested:
+        platform = query_engine_platform(engine)
+        selection.require_platform(document, platform, f"the Docker Engine at {engine.host}")
+        return platform
+    first, *others = requested or document.platforms
+    if others:
+        raise Invalid(
+            f"Docker loads one platform for each image name, so choose between {' and '.join([first, *others])}.",
+            f"Specify the platform of the destination, such as --platform {first}.",
+        )
+    return first
+
+
+def query_engine_platform(engine: EngineImages) -> str:
+    """Return the platform of a Docker Engine. Raises ImageError if the Engine does not report it."""
+    advice = f"Run `docker -H {engine.host} info` to check that Docker Engine is running."
+    output = run_tool(
+        ["docker", "version", "--format", "platform={{.Server.Os}}/{{.Server.Arch}}"],
+        timeout=QUICK_TIMEOUT_SECONDS,
+        advice=advice,
+        env={"DOCKER_HOST": engine.host},
+    )
+    match = re.search(r"^platform=(\w+/\w+)$", output, re.MULTILINE)  # the output can include warnings
+    if not match:
+        raise ImageError(f"The Docker Engine at {engine.host} did not report its platform.", advice)
+    return normalize_platform(match[1])
+
+
+def add_build_references(document: BundleDocument, entries: Sequence[ImageEntry]) -> list[ImageEntry]:
+    """Return the images with the additional names that clusters run them by after `fairlead bundle import`.
+
+    Components use the build tag of their platform's image. Add-ons use the build tag of all platforms together.
+    """
+    tagged = []
+    for entry in entries:
+        all_ids = [image.id for image in document.images if image.name == entry.name]
+        names = [add_build_tag(reference, ids) for reference in entry.references for ids in ([entry.id], all_ids)]
+        tagged.append(entry.model_copy(update={"references": tuple(dict.fromkeys([*entry.references, *names]))}))
+    return tagged
 
 
 def load_into_engine(
@@ -89,21 +140,37 @@ def run_docker_load(write_input: InputWriter, host: str, timeout: float = LOAD_T
         except FileNotFoundError as error:
             advice = f"Install the Docker CLI, or write an archive with --to {ARCHIVE_PREFIX}FILE."
             raise ImageError("`docker` is not installed.", advice) from error
-        _feed_process(process, write_input, timeout)
+        is_overdue = _feed_process(process, write_input, timeout)
         if process.returncode != 0:
             output.seek(0)
             lines = output.read().decode("utf-8", "replace").strip().splitlines()
-            reason = lines[-1] if lines else f"timed out after {timeout:.0f} s"
+            reason = f"timed out after {timeout:.0f} s" if is_overdue else _describe_exit(process.returncode, lines)
             raise ImageError(
                 f"`docker load` on {host} failed: {reason}",
                 f"Run `docker -H {host} info` to check that Docker is running, and check that host for a full disk.",
             )
 
 
-def _feed_process(process: subprocess.Popen[bytes], write_input: InputWriter, timeout: float) -> None:
-    """Write a process's standard input and wait for it to exit. Kill it after `timeout` seconds or on an exception."""
+def _describe_exit(code: int, lines: Sequence[str]) -> str:
+    """Return the reason for a process's failure: the signal that killed it, its last output line, or its exit code."""
+    if code < 0:
+        return f"killed by signal {-code}"
+    return lines[-1] if lines else f"exited with code {code} and no error message"
+
+
+def _feed_process(process: subprocess.Popen[bytes], write_input: InputWriter, timeout: float) -> bool:
+    """Write a process's standard input, wait for it to exit, and return whether it timed out.
+
+    The process is killed after `timeout` seconds or on an exception.
+    """
     assert process.stdin is not None
-    alarm = threading.Timer(timeout, process.kill)
+    overdue = threading.Event()
+
+    def kill_overdue_process() -> None:
+        overdue.set()
+        process.kill()
+
+    alarm = threading.Timer(timeout, kill_overdue_process)
     alarm.start()
     try:
         with contextlib.suppress(BrokenPipeError):  # it exited early, and its output has the reason
@@ -118,6 +185,7 @@ def _feed_process(process: subprocess.Popen[bytes], write_input: InputWriter, ti
         with contextlib.suppress(BrokenPipeError):
             process.stdin.close()
         process.wait(EXIT_TIMEOUT_SECONDS)
+    return overdue.is_set()
 
 
 def _create_progress_callback(step: StepReporter, entries: Sequence[ImageEntry]) -> Callable[[int], None]:

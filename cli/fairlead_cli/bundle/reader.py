@@ -12,12 +12,13 @@ from typing import Any
 
 from pydantic import ValidationError
 
-from fairlead_cli.bundle import layout, tarball
-from fairlead_cli.bundle.document import BUNDLE_TYPE, BundleDocument, ImageEntry
+from fairlead_cli.bundle import layout, selection, tarball
+from fairlead_cli.bundle.document import BUNDLE_TYPE, BUNDLE_TYPE_PREFIX, BUNDLE_TYPE_V1, BundleDocument, ImageEntry
 from fairlead_cli.images import archive
 from fairlead_wire.errors import Invalid, Missing
 
-MAX_DOCUMENT_BYTES = 64 << 20  # 100 times the size of a real document, and safe to hold in memory
+MAX_DOCUMENT_BYTES = 64 << 20  # many times the size of a real document, and safe to hold in memory
+READABLE_TYPES = (BUNDLE_TYPE_V1, BUNDLE_TYPE)
 
 
 class UnreadableDocument(ValueError):
@@ -74,10 +75,14 @@ class Bundle:
     @cached_property
     def digest(self) -> str:
         """The digest of the artifact manifest, which identifies the bundle. Raises UnreadableDocument."""
-        descriptors = self.read_json(layout.INDEX).get("manifests")
-        for descriptor in descriptors if isinstance(descriptors, list) else ():
-            if isinstance(descriptor, dict) and descriptor.get("artifactType") == BUNDLE_TYPE:
+        for descriptor in _filter_dicts(self.read_json(layout.INDEX).get("manifests")):
+            artifact_type = str(descriptor.get("artifactType"))
+            if artifact_type in READABLE_TYPES:
                 return _require_digest(descriptor, layout.INDEX)
+            if artifact_type.startswith(BUNDLE_TYPE_PREFIX):
+                raise UnreadableDocument(
+                    f"The bundle's format ({artifact_type}) requires a newer version of the Fairlead CLI."
+                )
         raise UnreadableDocument(f"The bundle's {layout.INDEX} has no entry with media type {BUNDLE_TYPE}.")
 
     @cached_property
@@ -85,7 +90,7 @@ class Bundle:
         """The digest of the bundle document. Raises UnreadableDocument."""
         name = layout.get_blob_path(self.digest)
         for descriptor in _filter_dicts(self.read_json(name).get("layers")):
-            if descriptor.get("mediaType") == BUNDLE_TYPE:
+            if descriptor.get("mediaType") in READABLE_TYPES:
                 return _require_digest(descriptor, name)
         raise UnreadableDocument(f"Manifest {name} has no layer with media type {BUNDLE_TYPE}.")
 
@@ -97,7 +102,7 @@ class Bundle:
         try:
             return BundleDocument.model_validate_json(content)
         except (ValidationError, RecursionError) as error:
-            raise UnreadableDocument(f"{name} is not a valid bundle manifest ({BUNDLE_TYPE}).") from error
+            raise UnreadableDocument(f"{name} is not a valid bundle manifest.") from error
 
     def read_manifest(self, entry: ImageEntry) -> ManifestDescriptors:
         """Return the descriptors in an image's manifest. Raises UnreadableDocument."""
@@ -164,15 +169,10 @@ def open_bundle(path: Path) -> Bundle:
 
 
 def select_images(bundle: Bundle, queries: Sequence[str]) -> list[ImageEntry]:
-    """Return the images with these recipe names or references, or all images if none are given. Raises Missing."""
-    selected = []
-    for query in queries:
-        entry = bundle.document.find_image(query)
-        if entry is None:
-            names = ", ".join(image.name for image in bundle.document.images)
-            raise Missing(f"Image `{query}` not found in the bundle.", f"Choose from: {names}.")
-        selected.append(entry)
-    return selected or list(bundle.document.images)
+    """Return this machine's images with these recipe names or references, or all if none are given. Raises Missing."""
+    platform = selection.get_local_platform()
+    selection.require_platform(bundle.document, platform, "this machine")
+    return selection.filter_images(bundle.document, queries, [platform])
 
 
 def _filter_dicts(value: Any) -> list[dict[str, Any]]:

@@ -10,9 +10,9 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
-from fairlead_cli.bundle import document as documents
-from fairlead_cli.bundle import layout
-from fairlead_cli.bundle.document import EMPTY_DIGEST, ImageEntry
+from fairlead_cli.bundle import layout, oci_documents
+from fairlead_cli.bundle.document import ImageEntry
+from fairlead_cli.bundle.oci_documents import EMPTY_DIGEST, compute_digest
 from fairlead_cli.bundle.reader import Bundle, ManifestDescriptors, UnreadableDocument
 from fairlead_cli.images.archive import CHUNK_BYTES, CONFIG_TYPE, LAYER_TYPE, Blob
 from fairlead_cli.images.progress import StepReporter
@@ -69,6 +69,7 @@ class _ReferenceChecker:
         self._problems: list[str] = []
         self._document_digests: set[str] = set()
         self._payload_digests: set[str] = set()
+        self._image_blob_sizes: dict[str, int] = {}  # of configurations and layers, by digest
 
     def find_problems(self) -> list[str]:
         """Run all checks and return the problems."""
@@ -97,6 +98,11 @@ class _ReferenceChecker:
             self._check_reference(program.digest, f"program {program.name}", self._payload_digests, program.size)
         for entry in document.images:
             self._check_image(entry)
+        for owner in document.entries:
+            if owner.sbom:
+                self._check_reference(
+                    owner.sbom.digest, f"the SBOM of {owner.name}", self._document_digests, owner.sbom.size
+                )
         self._check_derived_documents()
 
     def _check_reference(self, digest: str, referrer: str, digests: set[str], size: int | None = None) -> None:
@@ -124,12 +130,13 @@ class _ReferenceChecker:
         self._check_reference(manifest.config.digest, referrer, self._document_digests, manifest.config.size)
         for layer in manifest.layers:
             self._check_reference(layer.digest, referrer, self._payload_digests, layer.size)
+        self._image_blob_sizes |= {blob.digest: blob.size for blob in (manifest.config, *manifest.layers)}
         self._problems += _compare_entry_with_manifest(entry, manifest)
         if layout.get_blob_path(manifest.config.digest) in self._bundle.members:
             self._check_image_config(entry, manifest)
 
     def _check_image_config(self, entry: ImageEntry, manifest: ManifestDescriptors) -> None:
-        """Check that an image's configuration matches the bundle's platform and the manifest's layers."""
+        """Check that an image's configuration matches its entry's platform and the manifest's layers."""
         name = layout.get_blob_path(manifest.config.digest)
         try:
             config = self._bundle.read_json(name)
@@ -137,10 +144,9 @@ class _ReferenceChecker:
             self._problems.append(str(error))
             return
         platform = f"{config.get('os')}/{config.get('architecture')}"
-        if platform != self._bundle.document.platform:
-            expected = self._bundle.document.platform
+        if platform != entry.platform:
             self._problems.append(
-                f"Image {entry.name} is built for {platform}, but the bundle manifest specifies {expected}."
+                f"Image {entry.name} is built for {platform}, but the bundle manifest specifies {entry.platform}."
             )
         if _get_diff_ids(config) != [layer.digest for layer in manifest.layers]:
             self._problems.append(f"The layers of image {entry.name} do not match its configuration.")
@@ -149,36 +155,27 @@ class _ReferenceChecker:
         """Check that the artifact manifest, index.json and the total size match the bundle document."""
         bundle, document = self._bundle, self._bundle.document
         members = bundle.members
-        manifests = [members.get(layout.get_blob_path(entry.manifest)) for entry in document.images]
+        manifests = {entry.manifest: members.get(layout.get_blob_path(entry.manifest)) for entry in document.images}
         document_member = members[layout.get_blob_path(bundle.document_digest)]
-        artifact = documents.encode_artifact_manifest(document, bundle.document_digest, document_member.size)
+        artifact = oci_documents.encode_artifact_manifest(document, bundle.document_digest, document_member.size)
         if bundle.read_member(layout.get_blob_path(bundle.digest)) != artifact:
             self._problems.append(
                 "The bundle's OCI artifact manifest does not match the bundle manifest (the list of its images)."
             )
-        sizes = [member.size for member in manifests if member]
+        sizes = {digest: member.size for digest, member in manifests.items() if member}
         if len(sizes) == len(manifests):
-            index = documents.encode_index(
+            for content in oci_documents.encode_image_indexes(document, sizes).values():
+                self._check_reference(compute_digest(content), layout.INDEX, self._document_digests)
+            index = oci_documents.encode_index(
                 document, bundle.digest, members[layout.get_blob_path(bundle.digest)].size, sizes
             )
             if bundle.read_member(layout.INDEX) != index:
                 self._problems.append(f"{layout.INDEX} does not match the bundle manifest.")
-        size = sum(
-            members[name].size for name in map(layout.get_blob_path, self._list_image_blob_digests()) if name in members
-        )
+        size = sum(self._image_blob_sizes.values())
         if self._is_intact and not self._problems and size != document.size:
             self._problems.append(
                 f"The bundle manifest specifies {document.size} bytes, but the images total {size} bytes."
             )
-
-    def _list_image_blob_digests(self) -> set[str]:
-        """Return the digests of the image configurations and layers that the bundle refers to."""
-        bundle = self._bundle
-        not_images = {bundle.digest, bundle.document_digest, EMPTY_DIGEST}
-        not_images |= {entry.manifest for entry in bundle.document.images}
-        return (self._document_digests - not_images) | (
-            self._payload_digests - {program.digest for program in bundle.document.programs}
-        )
 
     def _check_member_list(self) -> None:
         """Check the list of the bundle's members.

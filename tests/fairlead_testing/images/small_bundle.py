@@ -8,7 +8,7 @@ from pathlib import Path
 
 from fairlead_cli.builder import layers
 from fairlead_cli.bundle import create
-from fairlead_cli.bundle.contents import BundleContents, InputImage, assemble_bundle
+from fairlead_cli.bundle.contents import BundleContents, InputImage, InputProgram, assemble_bundle
 from fairlead_cli.bundle.licenses.parts import LicenseScanner
 from fairlead_cli.images import archive
 from fairlead_cli.images.progress import StepReporter, ignore_progress
@@ -42,21 +42,27 @@ def build_layer(directory: Path, files: Mapping[str, bytes]) -> archive.Blob:
     return archive.adopt_blob(directory, out)
 
 
-def build_two_images(directory: Path) -> list[InputImage]:
+def build_two_images(directory: Path, architecture: str = "amd64") -> list[InputImage]:
     """Build two images that share a base layer."""
     return [
-        build_image(directory, "one", BASE, {"/one": b"1" * 700}),
-        build_image(directory, "two", BASE, {"/two": b"2" * 512}),
+        build_image(directory, "one", BASE, {"/one": b"1" * 700}, architecture=architecture),
+        build_image(directory, "two", BASE, {"/two": b"2" * 512}, architecture=architecture),
     ]
 
 
 def build_bundle_contents(images: Sequence[InputImage], programs: Mapping[str, Path] | None = None) -> BundleContents:
     """Build the contents of a bundle without writing it."""
-    return assemble_bundle("v0.0.1", "0.1.0", images, programs or {}, LicenseScanner(GO_LICENSES), build_silent_step())
+    files = [InputProgram(name, images[0].platform, path) for name, path in (programs or {}).items()]
+    return assemble_bundle("v0.0.1", "0.1.0", images, files, LicenseScanner(GO_LICENSES), build_silent_step())
 
 
-def write_bundle(directory: Path, name: str = "bundle.tar") -> Path:
-    """Write a bundle of the two sample images and return its path."""
-    out = directory / name
-    create.write_bundle(build_bundle_contents(build_two_images(directory / "blobs")), out, build_silent_step())
+def write_bundle(directory: Path, name: str = "bundle.tar", architectures: Sequence[str] = ("amd64",)) -> Path:
+    """Write a bundle of the two sample images for each architecture and return its path."""
+    images = [image for architecture in architectures for image in build_two_images(directory / "blobs", architecture)]
+    return write_images(images, directory / name)
+
+
+def write_images(images: Sequence[InputImage], out: Path) -> Path:
+    """Write a bundle of these images and return its path."""
+    create.write_bundle(build_bundle_contents(images), out, build_silent_step())
     return out

@@ -12,6 +12,7 @@ from fairlead_cli import main
 from fairlead_cli.bundle.reader import open_bundle
 from fairlead_cli.images import archive
 from fairlead_testing.images import small_bundle
+from fairlead_wire.images.build_tags import add_build_tag
 
 
 def test_verify_accepts_valid_bundle(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
@@ -36,7 +37,7 @@ def test_invalid_bundle_exits_1_and_lists_each_problem(tmp_path: Path, capsys: p
 
 
 def test_missing_file_is_reported(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
-    for command in ("verify", "show", "load"):
+    for command in ("verify", "show", "sbom", "load"):
         assert main.main(["bundle", command, str(tmp_path / "none.tar")]) == 1
         assert "none.tar not found" in capsys.readouterr().err
 
@@ -45,7 +46,7 @@ def test_show_lists_images_with_digests_sizes_and_licenses(tmp_path: Path, capsy
     path = small_bundle.write_bundle(tmp_path)
     assert main.main(["bundle", "show", str(path)]) == 0
     header, *lines = capsys.readouterr().out.splitlines()
-    assert header.split() == ["IMAGE", "MANIFEST", "ID", "MB", "LICENSE", "PACKAGES"]
+    assert header.split() == ["IMAGE", "MANIFEST", "ID", "MB", "PLATFORM", "ORIGIN", "LICENSE", "PACKAGES"]
     assert [line.split()[0] for line in lines] == ["example.com/one:1", "example.com/two:1"]
     assert main.main(["bundle", "show", str(path), "two", "-o", "json"]) == 0
     document = json.loads(capsys.readouterr().out)
@@ -57,7 +58,8 @@ def test_show_lists_images_with_digests_sizes_and_licenses(tmp_path: Path, capsy
 def test_load_writes_an_archive_for_docker(tmp_path: Path, capsysbinary: pytest.CaptureFixture[bytes]) -> None:
     path, archive_path = small_bundle.write_bundle(tmp_path), tmp_path / "two.tar"
     assert main.main(["bundle", "load", str(path), "two", "--to", f"docker-archive:{archive_path}"]) == 0
-    assert list(archive.read_image_ids(archive_path)) == ["example.com/two:1"]
+    ids = archive.read_image_ids(archive_path)
+    assert list(ids) == ["example.com/two:1", add_build_tag("example.com/two:1", ids.values())]
     capsysbinary.readouterr()
 
 
@@ -80,6 +82,6 @@ def test_create_rejects_unsupported_release(tmp_path: Path, capsys: pytest.Captu
 
 
 def test_each_command_has_help_with_examples(capsys: pytest.CaptureFixture[str]) -> None:
-    for command in ("create", "verify", "show", "load"):
+    for command in ("create", "verify", "show", "sbom", "load"):
         assert main.main(["bundle", command, "--help"]) == 0
         assert f"fairlead bundle {command}" in capsys.readouterr().out.partition("Examples:")[2]

@@ -55,16 +55,29 @@ def test_bundle_is_oci_layout_indexing_artifact_and_images(tmp_path: Path) -> No
     assert json.loads(members["oci-layout"]) == {"imageLayoutVersion": "1.0.0"}
     bundle, *images = json.loads(members["index.json"])["manifests"]
     artifact = load_json_blob(members, bundle)
-    assert artifact["artifactType"] == bundle["artifactType"] == "application/vnd.fairlead.bundle.v1+json"
+    assert artifact["artifactType"] == bundle["artifactType"] == "application/vnd.fairlead.bundle.v2+json"
     assert artifact["config"]["mediaType"] == "application/vnd.oci.empty.v1+json"
     document = load_json_blob(members, artifact["layers"][0])
-    assert (document["release"], document["platform"]) == ("v0.0.1", "linux/amd64")
+    assert (document["release"], document["platforms"]) == ("v0.0.1", ["linux/amd64"])
     assert [item["manifest"] for item in document["images"]] == [item["digest"] for item in images]
     for entry, descriptor in zip(document["images"], images, strict=True):
         assert descriptor["annotations"]["io.containerd.image.name"] == entry["references"][0]
         manifest = load_json_blob(members, descriptor)
         assert manifest["config"]["digest"] == entry["id"]
         assert entry["size"] == manifest["config"]["size"] + sum(item["size"] for item in manifest["layers"])
+
+
+def test_multi_platform_bundle_has_one_oci_index_for_each_image(tmp_path: Path) -> None:
+    members = read_members(small_bundle.write_bundle(tmp_path, architectures=("arm64", "amd64")))
+    _, *images = json.loads(members["index.json"])["manifests"]
+    names = [descriptor["annotations"]["io.containerd.image.name"] for descriptor in images]
+    assert names == ["example.com/one:1", "example.com/two:1"]
+    for descriptor in images:
+        manifests = load_json_blob(members, descriptor)["manifests"]
+        configs = [load_json_blob(members, load_json_blob(members, item)["config"]) for item in manifests]
+        assert [item["platform"]["architecture"] for item in manifests] == ["amd64", "arm64"]
+        assert [config["architecture"] for config in configs] == ["amd64", "arm64"]
+    assert members == read_members(small_bundle.write_bundle(tmp_path, "other.tar", ("amd64", "arm64")))
 
 
 def test_shared_layer_is_stored_once(tmp_path: Path) -> None:
@@ -123,7 +136,7 @@ def test_images_are_read_in_place_from_archives(tmp_path: Path) -> None:
     assert small_bundle.build_bundle_contents(in_place).digest == small_bundle.build_bundle_contents(inputs).digest
 
 
-def test_images_of_two_platforms_are_refused(tmp_path: Path) -> None:
+def test_image_that_is_missing_for_one_platform_is_refused(tmp_path: Path) -> None:
     amd64_image = small_bundle.build_image(tmp_path, "here", small_bundle.BASE)
     arm64_image = small_bundle.build_image(tmp_path, "there", small_bundle.BASE, architecture="arm64")
     with pytest.raises(Invalid, match=r"linux/amd64, linux/arm64"):

@@ -10,6 +10,7 @@ from pathlib import Path
 
 import pytest
 
+from fairlead_cli import main
 from fairlead_cli.bundle import create, docker_archive, load
 from fairlead_cli.bundle.contents import InputImage
 from fairlead_cli.bundle.reader import Bundle, open_bundle
@@ -18,6 +19,7 @@ from fairlead_cli.images.engine import EngineImages
 from fairlead_cli.images.errors import ImageError
 from fairlead_testing.images import small_bundle
 from fairlead_testing.images.engine_image import build_rootfs
+from fairlead_wire.images.build_tags import add_build_tag
 
 pytestmark = pytest.mark.engine
 IMAGE_NAMES = ("one", "two")
@@ -57,6 +59,16 @@ def test_loaded_images_have_manifest_ids_and_run(bundle: Bundle) -> None:
         assert run_docker("image", "inspect", "--format", "{{.Id}}", entry.references[0]) in (entry.id, entry.manifest)
         assert run_docker("run", "--rm", "--network", "none", entry.references[0]) == f"layer of {entry.name}"
     assert load.load_into_engine(bundle, entries, EngineImages(), small_bundle.build_silent_step()) == []
+
+
+def test_command_loads_the_engines_platform_with_build_tags(bundle: Bundle) -> None:
+    entry = bundle.document.images[0]
+    build = add_build_tag(entry.references[0], [entry.id])
+    try:
+        assert main.main(["bundle", "load", str(bundle.path), entry.name]) == 0
+        assert run_docker("run", "--rm", "--network", "none", "--pull", "never", build) == f"layer of {entry.name}"
+    finally:
+        subprocess.run(["docker", "image", "rm", build], check=False, capture_output=True, timeout=60)
 
 
 def test_docker_save_returns_layers_of_bundle(bundle: Bundle, tmp_path: Path) -> None:

@@ -17,8 +17,8 @@ import pytest
 from fairlead_cli.builder.cache import BuildCache, get_default_cache_root
 from fairlead_cli.builder.go import toolchain
 from fairlead_cli.builder.python_files import read_runtime_lock
-from fairlead_cli.bundle.document import UNKNOWN_LICENSE, BundledPackage
-from fairlead_cli.bundle.licenses import debian, go_info, go_table, python_dists, spdx
+from fairlead_cli.bundle.document import UNKNOWN_LICENSE, BundledPackage, Distribution
+from fairlead_cli.bundle.licenses import alpine, debian, go_info, go_table, python_dists, spdx
 from fairlead_cli.images.progress import StepReporter, ignore_progress
 from fairlead_testing.doc_pages import ROOT
 from fairlead_testing.images import small_bundle
@@ -136,7 +136,9 @@ def test_debian_license_expression_is_split_into_terms() -> None:
 
 
 def test_only_installed_packages_count() -> None:
-    assert list(debian.parse_installed_packages(STATUS)) == [("tool", "1.0-2")]
+    assert [(package.name, package.version) for package in debian.parse_installed_packages(STATUS)] == [
+        ("tool", "1.0-2")
+    ]
 
 
 @pytest.mark.parametrize(
@@ -166,6 +168,51 @@ def test_image_lists_packages_of_all_layers(tmp_path: Path) -> None:
         ("go", "example.com/tool", "MIT"),
         ("go", "std", "BSD-3-Clause"),
     ]
+
+
+@pytest.mark.parametrize("path", ["/lib/apk/db/installed", "/usr/lib/apk/db/installed"])
+def test_alpine_packages_are_listed(tmp_path: Path, path: str) -> None:
+    database = (
+        b"C:Q1abc=\nP:libssl3\nV:3.5.1-r0\nA:x86_64\nL:Apache-2.0\no:openssl\nF:usr/lib\nR:libssl.so.3\n\n"
+        b"P:strongswan\nV:6.0.1-r0\nL:GPL-2.0-only WITH OpenSSL-Exception\np:cmd:ipsec\n\n"
+    )
+    files = {path: database, "/etc/os-release": b'NAME="Alpine Linux"\nID=alpine\nVERSION_ID=3.24.4\n'}
+    [entry] = small_bundle.build_bundle_contents([small_bundle.build_image(tmp_path, "tool", files)]).document.images
+    assert [(part.kind, part.name, part.version, part.source, part.licence) for part in entry.parts] == [
+        ("alpine", "libssl3", "3.5.1-r0", "openssl", "Apache-2.0"),
+        ("alpine", "strongswan", "6.0.1-r0", "strongswan", "GPL-2.0-only WITH OpenSSL-Exception"),
+    ]
+    assert entry.distribution == Distribution(id="alpine", version="3.24.4")
+
+
+@pytest.mark.parametrize(
+    ("field", "expression"),
+    [
+        ("MPL-2.0 AND (MIT or ISC)", "MPL-2.0 AND (MIT OR ISC)"),
+        ("MIT BSD-2-Clause", "BSD-2-Clause AND MIT"),
+        ("Public-Domain", "LicenseRef-Public-Domain"),
+        ("custom:odd", "LicenseRef-custom-odd"),
+        ("", UNKNOWN_LICENSE),
+    ],
+)
+def test_alpine_license_field_maps_to_spdx(field: str, expression: str) -> None:
+    assert alpine.parse_license(field) == expression
+
+
+def test_distroless_packages_are_listed_from_all_layers(tmp_path: Path) -> None:
+    base = {
+        "/var/lib/dpkg/status.d/libc6": b"Package: libc6\nSource: glibc (2.41-12)\nVersion: 2.41-12+b1\n",
+        "/var/lib/dpkg/status.d/libc6.md5sums": b"Package: not a package\n",
+        "/usr/lib/os-release": b'ID="debian"\nVERSION_ID="13"\n',
+    }
+    upper = {"/var/lib/dpkg/status.d/tool": STATUS.encode(), "/usr/share/doc/tool/copyright": MIT.encode()}
+    image = small_bundle.build_image(tmp_path, "tool", base, upper)
+    [entry] = small_bundle.build_bundle_contents([image]).document.images
+    assert [(part.name, part.source, part.source_version, part.licence) for part in entry.parts] == [
+        ("libc6", "glibc", "2.41-12", UNKNOWN_LICENSE),
+        ("tool", "tool", "1.0-2", "MIT"),
+    ]
+    assert entry.distribution == Distribution(id="debian", version="13")
 
 
 def test_files_deleted_by_upper_layer_are_not_listed(tmp_path: Path) -> None:

@@ -10,13 +10,16 @@ from typing import IO
 
 import pytest
 
+from fairlead_cli import main
 from fairlead_cli.bundle import docker_archive, load
 from fairlead_cli.bundle.reader import open_bundle, select_images
 from fairlead_cli.images import archive
+from fairlead_cli.images.engine import EngineImages
 from fairlead_cli.images.errors import ImageError
 from fairlead_cli.lab.host.wait import wait_until
 from fairlead_testing.images import small_bundle
 from fairlead_wire.errors import Missing
+from fairlead_wire.images.build_tags import add_build_tag
 
 
 def test_exported_archive_matches_builder_archive(tmp_path: Path) -> None:
@@ -63,8 +66,47 @@ def test_early_docker_exit_is_reported_with_its_error_output(tmp_path: Path, mon
         load.run_docker_load(overfill_pipe, "unix:///nowhere")
 
 
+@pytest.mark.parametrize(("script", "reason"), [("exit 3", "exited with code 3"), ("kill -9 $$", "killed by signal 9")])
+def test_silent_docker_failure_is_not_reported_as_timeout(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, script: str, reason: str
+) -> None:
+    install_fake_docker(tmp_path, monkeypatch, script)
+    with pytest.raises(ImageError, match=f"failed: {reason}"):
+        load.run_docker_load(overfill_pipe, "unix:///nowhere")
+
+
+def test_platform_of_the_engine_is_loaded(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    install_fake_docker(tmp_path, monkeypatch, "echo 'WARNING: a/b' >&2; echo platform=linux/arm64")
+    engine = EngineImages("unix:///nowhere")
+    both = open_bundle(small_bundle.write_bundle(tmp_path, "both.tar", ("amd64", "arm64"))).document
+    assert load.choose_platform(both, [], engine) == "linux/arm64"
+    assert load.choose_platform(both, ["linux/amd64"], engine) == "linux/amd64"
+    with pytest.raises(Missing, match=r"linux/arm64.*unix:///nowhere") as caught:
+        load.choose_platform(open_bundle(small_bundle.write_bundle(tmp_path)).document, [], engine)
+    assert "--platform arm64" in caught.value.next_step
+
+
+def test_archive_of_multi_platform_bundle_has_one_platform_and_its_build_tags(tmp_path: Path) -> None:
+    path, out = small_bundle.write_bundle(tmp_path, architectures=("amd64", "arm64")), tmp_path / "out.tar"
+    command = ["bundle", "load", str(path), "one", "--to", f"docker-archive:{out}"]
+    assert (main.main(command), out.exists()) == (1, False)
+    assert main.main([*command, "--platform", "aarch64"]) == 0
+    amd64_id, arm64_id = (entry.id for entry in open_bundle(path).document.images if entry.name == "one")
+    name = "example.com/one:1"
+    names = [name, add_build_tag(name, [arm64_id]), add_build_tag(name, [amd64_id, arm64_id])]
+    assert archive.read_image_ids(out) == dict.fromkeys(names, arm64_id)
+
+
+def test_reader_selects_the_images_of_this_machine(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("platform.machine", lambda: "aarch64")
+    both = open_bundle(small_bundle.write_bundle(tmp_path, "both.tar", ("amd64", "arm64")))
+    assert [entry.platform for entry in select_images(both, [])] == ["linux/arm64"] * 2
+    with pytest.raises(Missing, match="linux/arm64"):
+        select_images(open_bundle(small_bundle.write_bundle(tmp_path)), ["one"])
+
+
 def test_hung_docker_client_is_killed_at_deadline(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    install_fake_docker(tmp_path, monkeypatch, "exec sleep 60")
+    install_fake_docker(tmp_path, monkeypatch, "echo loading; exec sleep 60")
     with pytest.raises(ImageError, match="timed out"):
         load.run_docker_load(overfill_pipe, "unix:///nowhere", 0.2)
 

@@ -16,20 +16,23 @@ from hypothesis import strategies as st
 from pydantic import ValidationError
 
 from fairlead_cli.bundle import layout, tarball
-from fairlead_cli.bundle.contents import BundleContents, compute_digest
-from fairlead_cli.bundle.document import BUNDLE_TYPE, BundleDocument, encode_artifact_manifest, encode_index
+from fairlead_cli.bundle.contents import BundleContents
+from fairlead_cli.bundle.document import BUNDLE_TYPE, BundleDocument
+from fairlead_cli.bundle.oci_documents import compute_digest, encode_artifact_manifest, encode_index
 from fairlead_cli.bundle.open_verified import open_verified_bundle
 from fairlead_cli.bundle.reader import open_bundle
 from fairlead_cli.bundle.verify import find_problems
 from fairlead_testing.images import small_bundle
 from fairlead_wire.errors import Invalid, Missing
 
+ARCHITECTURES = ("amd64", "arm64")
+
 
 @cache
 def build_valid_bundle() -> bytes:
     """Return the bytes of a valid bundle."""
     with tempfile.TemporaryDirectory() as directory:
-        return small_bundle.write_bundle(Path(directory)).read_bytes()
+        return small_bundle.write_bundle(Path(directory), architectures=ARCHITECTURES).read_bytes()
 
 
 def find_problems_in_bytes(content: bytes) -> list[str]:
@@ -51,7 +54,7 @@ def pack_members(members: Mapping[str, bytes]) -> bytes:
 @pytest.fixture
 def members(tmp_path: Path) -> dict[str, bytes]:
     """The members of a valid bundle."""
-    bundle = open_bundle(small_bundle.write_bundle(tmp_path))
+    bundle = open_bundle(small_bundle.write_bundle(tmp_path, architectures=ARCHITECTURES))
     return {name: bundle.read_member(name) for name in bundle.members}
 
 
@@ -127,6 +130,28 @@ def test_missing_layer_is_named_with_its_image(members: dict[str, bytes], conten
         assert all(re.search(f"{name} .*missing.*image (one|two)", problem) for problem in problems)
 
 
+def test_every_missing_or_changed_document_is_named(members: dict[str, bytes]) -> None:
+    """This covers the SBOMs and the multi-platform indexes."""
+    assert sum(b"CycloneDX" in content for content in members.values()) == 4
+    for name in filter(layout.parse_blob_digest, members):
+        remaining = {other: content for other, content in members.items() if other != name}
+        for changed in (remaining, {**members, name: members[name] + b" "}):
+            assert any(name in problem for problem in find_problems_in_bytes(pack_members(changed)))
+
+
+def test_newer_format_requires_newer_cli(members: dict[str, bytes]) -> None:
+    index = members[layout.INDEX].replace(b"bundle.v2", b"bundle.v3")
+    [problem] = find_problems_in_bytes(pack_members({**members, layout.INDEX: index}))
+    assert "newer version" in problem
+
+
+def test_image_without_one_of_the_platforms_is_rejected(members: dict[str, bytes]) -> None:
+    document = json.loads(members[find_document_path(members)])
+    del document["images"][0]
+    with pytest.raises(ValidationError):
+        BundleDocument.model_validate(document)
+
+
 def test_unreferenced_file_is_named(members: dict[str, bytes]) -> None:
     for name in (layout.get_blob_path(compute_digest(b"from elsewhere")), "../../etc/passwd"):
         [problem] = find_problems_in_bytes(pack_members({**members, name: b"from elsewhere"}))
@@ -153,7 +178,7 @@ def pack_with_changed_document(members: dict[str, bytes], change: Callable[[dict
     document = BundleDocument.model_validate(changed)
     content = document.to_bytes()
     artifact = encode_artifact_manifest(document, compute_digest(content), len(content))
-    sizes = [len(members[layout.get_blob_path(entry.manifest)]) for entry in document.images]
+    sizes = {entry.manifest: len(members[layout.get_blob_path(entry.manifest)]) for entry in document.images}
     remaining = {name: blob for name, blob in members.items() if name not in (old_path, find_artifact_path(members))}
     remaining[layout.INDEX] = encode_index(document, compute_digest(artifact), len(artifact), sizes)
     added = {layout.get_blob_path(compute_digest(blob)): blob for blob in (content, artifact)}
@@ -182,7 +207,7 @@ def test_unsafe_names_are_rejected(members: dict[str, bytes], field: str, value:
 
 
 def swap_ids(document: dict[str, Any]) -> None:
-    first, second = document["images"]
+    first, second, *_ = document["images"]
     first["id"], second["id"] = second["id"], first["id"]
 
 
@@ -191,7 +216,8 @@ def change_size(document: dict[str, Any]) -> None:
 
 
 def change_platform(document: dict[str, Any]) -> None:
-    document["platform"] = "linux/arm64"
+    first, second, *_ = document["images"]
+    first["platform"], second["platform"] = second["platform"], first["platform"]
 
 
 @pytest.mark.parametrize(

@@ -9,7 +9,7 @@ from __future__ import annotations
 import re
 from collections.abc import Iterator, Mapping
 
-from fairlead_cli.bundle.document import UNKNOWN_LICENSE
+from fairlead_cli.bundle.document import UNKNOWN_LICENSE, BundledPackage
 from fairlead_cli.bundle.licenses import spdx
 
 MACHINE_READABLE = re.compile(r"^Format:\s*https?://\S+/copyright-format/", re.IGNORECASE | re.MULTILINE)
@@ -63,12 +63,25 @@ IDENTICAL_IDENTIFIERS = (
 IDENTICAL_BY_LOWERCASE = {name.lower(): name for name in (*IDENTICAL_IDENTIFIERS, "TCP-wrappers", "X11", "curl")}
 
 
-def parse_installed_packages(status: str) -> Iterator[tuple[str, str]]:
-    """Yield the name and version of every installed package in dpkg's status file."""
+def parse_installed_packages(status: str) -> Iterator[BundledPackage]:
+    """Yield every installed package in a dpkg status file, with an unknown license.
+
+    The files in a distroless image's status.d directory can omit the Status field.
+    """
     for paragraph in status.split("\n\n"):
         fields = dict(line.split(": ", 1) for line in paragraph.splitlines() if ": " in line and line[:1] != " ")
-        if fields.get("Status", "").endswith(" installed"):
-            yield fields["Package"], fields.get("Version", "")
+        if "Package" in fields and fields.get("Status", " installed").endswith(" installed"):
+            name, version = fields["Package"], fields.get("Version", "")
+            source, _, source_version = fields.get("Source", name).partition(" ")  # "NAME" or "NAME (VERSION)"
+            yield BundledPackage(
+                kind="debian",
+                name=name,
+                version=version,
+                licence=UNKNOWN_LICENSE,
+                architecture=fields.get("Architecture", ""),
+                source=source,
+                source_version=source_version.strip("() ") or version,
+            )
 
 
 def parse_copyright_file(copyright_file: str) -> str:

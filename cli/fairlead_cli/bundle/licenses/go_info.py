@@ -51,7 +51,7 @@ def read_build_info(stream: IO[bytes]) -> GoBuildInfo | None:
             if toolchain.startswith(b"go"):
                 return GoBuildInfo(
                     toolchain.decode("ascii", "replace"),
-                    tuple(parse_modules(text[SENTINEL_BYTES:-SENTINEL_BYTES].decode())),
+                    tuple(parse_modules(text[SENTINEL_BYTES:-SENTINEL_BYTES].decode(errors="replace"))),
                 )
     return None
 

@@ -1,4 +1,4 @@
-"""Scans an image layer for license sources: Go programs, dpkg's status, copyright files and Python METADATA files."""
+"""Scans an image layer for Go programs, package databases, os-release, copyright files and Python METADATA files."""
 
 from __future__ import annotations
 
@@ -13,6 +13,9 @@ from fairlead_cli.bundle.licenses import go_info
 from fairlead_cli.images.archive import Blob
 
 DPKG_STATUS = "var/lib/dpkg/status"
+DISTROLESS_STATUS = re.compile(r"var/lib/dpkg/status\.d/[^/]+(?<!\.md5sums)")  # one file for each package
+APK_DATABASE = re.compile(r"(usr/)?lib/apk/db/installed")
+OS_RELEASE_PATHS = ("etc/os-release", "usr/lib/os-release")  # in order of precedence
 COPYRIGHT = re.compile(r"usr/share/doc/([^/]+)/copyright")
 DOC_DIRECTORY = re.compile(r"usr/share/doc/([^/]+)")
 METADATA = re.compile(r".*\.dist-info/METADATA")
@@ -27,8 +30,8 @@ T = TypeVar("T")
 class LayerScan:
     """The files in an image layer that identify its packages and their licenses, by path in the image.
 
-    `go` has the build info of Go programs, `texts` has Debian and Python metadata, and `links` has the symlinks between
-    doc directories. `whiteouts` has the paths that the layer deletes.
+    `go` has the build info of Go programs, `texts` has the other metadata, and `links` has the symlinks between doc
+    directories. `whiteouts` has the paths that the layer deletes.
     """
 
     go: dict[str, go_info.GoBuildInfo] = field(default_factory=dict)
@@ -109,12 +112,18 @@ def _scan_member(tar: tarfile.TarFile, member: tarfile.TarInfo, scan: LayerScan)
         scan.whiteouts.add(hidden.lstrip("/"))
     elif member.issym() and DOC_DIRECTORY.fullmatch(path):
         scan.links[path] = member.linkname.rpartition("/")[2]
-    elif member.isreg() and (path == DPKG_STATUS or COPYRIGHT.fullmatch(path) or METADATA.fullmatch(path)):
+    elif member.isreg() and _is_metadata_file(path):
         scan.texts[path] = _open_member(tar, member).read(MAX_TEXT_BYTES).decode("utf-8", "replace")
     elif member.isreg() and member.mode & 0o111 and member.size > MIN_GO_PROGRAM_BYTES:
         info = go_info.read_build_info(_open_member(tar, member))
         if info:
             scan.go[path] = info
+
+
+def _is_metadata_file(path: str) -> bool:
+    """Return whether a text file describes the image's distribution, packages or licenses."""
+    patterns = (DISTROLESS_STATUS, APK_DATABASE, COPYRIGHT, METADATA)
+    return path in (DPKG_STATUS, *OS_RELEASE_PATHS) or any(pattern.fullmatch(path) for pattern in patterns)
 
 
 def _open_member(tar: tarfile.TarFile, member: tarfile.TarInfo) -> IO[bytes]:

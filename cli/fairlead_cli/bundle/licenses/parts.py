@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from functools import reduce
 
-from fairlead_cli.bundle.document import UNKNOWN_LICENSE, BundledPackage
-from fairlead_cli.bundle.licenses import debian, layer, python_dists
+from fairlead_cli.bundle.document import UNKNOWN_LICENSE, BundledPackage, Distribution
+from fairlead_cli.bundle.licenses import alpine, debian, layer, python_dists
 from fairlead_cli.bundle.licenses.go_info import GoBuildInfo
 from fairlead_cli.images.archive import Blob
 
@@ -25,20 +26,37 @@ class LicenseScanner:
 
     def list_image_packages(self, layers: Sequence[Blob]) -> tuple[BundledPackage, ...]:
         """Return the sorted packages of an image, given its layers from lowest to highest."""
-        scan = reduce(
-            lambda lower, upper: upper.overlay_on(lower), map(self._get_layer_scan, layers), layer.LayerScan()
+        scan = self._scan_image(layers)
+        return sort_packages(
+            [
+                *self.list_go_packages(scan.go.values()),
+                *_list_debian_packages(scan),
+                *_list_alpine_packages(scan),
+                *_list_python_packages(scan),
+            ]
         )
-        parts = {*self.list_go_packages(scan.go.values()), *_list_debian_packages(scan), *_list_python_packages(scan)}
-        return tuple(sorted(parts, key=lambda package: (package.kind, package.name, package.version)))
+
+    def find_distribution(self, layers: Sequence[Blob]) -> Distribution | None:
+        """Return the Linux distribution in an image's os-release file, or None if it names no release."""
+        texts = self._scan_image(layers).texts
+        text = next((texts[path] for path in layer.OS_RELEASE_PATHS if path in texts), "")
+        fields = dict(re.findall(r"""^(ID|VERSION_ID)=["']?([\w.-]+)""", text, re.MULTILINE))
+        return Distribution(id=fields["ID"], version=fields["VERSION_ID"]) if len(fields) == 2 else None
 
     def list_go_packages(self, programs: Iterable[GoBuildInfo]) -> Iterator[BundledPackage]:
         """Yield the Go standard library and the modules of each Go program."""
         for program in programs:
-            version = program.toolchain.split()[0].removeprefix("go")
+            version = re.split(r"[ -]", program.toolchain)[0].removeprefix("go")  # experiments follow the version
             yield BundledPackage(kind="go", name="std", version=version, licence=GO_LICENSE)
             for module in program.modules:
                 expression = self._go_licenses.get(module.path, UNKNOWN_LICENSE)
                 yield BundledPackage(kind="go", name=module.path, version=module.version, licence=expression)
+
+    def _scan_image(self, layers: Sequence[Blob]) -> layer.LayerScan:
+        """Return the combined scan of an image's layers."""
+        return reduce(
+            lambda lower, upper: upper.overlay_on(lower), map(self._get_layer_scan, layers), layer.LayerScan()
+        )
 
     def _get_layer_scan(self, blob: Blob) -> layer.LayerScan:
         """Return the package and license data of an image layer, scanning the layer on first use."""
@@ -47,14 +65,27 @@ class LicenseScanner:
         return self._layers[blob.digest]
 
 
+def sort_packages(packages: Iterable[BundledPackage]) -> tuple[BundledPackage, ...]:
+    """Return the distinct packages, sorted by all their fields so that the order is reproducible."""
+    return tuple(sorted(set(packages), key=lambda package: tuple(package.model_dump().values())))
+
+
 def _list_debian_packages(scan: layer.LayerScan) -> Iterator[BundledPackage]:
     """Yield the Debian packages that are installed in a scanned image, with their licenses."""
     texts = {match[1]: text for path, text in scan.texts.items() if (match := layer.COPYRIGHT.fullmatch(path))}
     links = {path.rpartition("/")[2]: target for path, target in scan.links.items()}
     licenses = {package: debian.parse_copyright_file(text) for package, text in texts.items()}
-    for name, version in debian.parse_installed_packages(scan.texts.get(layer.DPKG_STATUS, "")):
-        expression = debian.get_package_license(name, licenses, links)
-        yield BundledPackage(kind="debian", name=name, version=version, licence=expression)
+    for path, text in scan.texts.items():
+        if path == layer.DPKG_STATUS or layer.DISTROLESS_STATUS.fullmatch(path):
+            for package in debian.parse_installed_packages(text):
+                yield package.model_copy(update={"licence": debian.get_package_license(package.name, licenses, links)})
+
+
+def _list_alpine_packages(scan: layer.LayerScan) -> Iterator[BundledPackage]:
+    """Yield the Alpine packages that are installed in a scanned image, with their licenses."""
+    for path, text in scan.texts.items():
+        if layer.APK_DATABASE.fullmatch(path):
+            yield from alpine.parse_installed_packages(text)
 
 
 def _list_python_packages(scan: layer.LayerScan) -> Iterator[BundledPackage]:

@@ -19,6 +19,7 @@ from fairlead_cli.bundle import load as bundle_load
 from fairlead_cli.bundle.document import ImageEntry
 from fairlead_cli.bundle.reader import Bundle, select_images
 from fairlead_cli.bundle.release import ADDONS
+from fairlead_cli.bundle.selection import find_local_program
 from fairlead_cli.images import archive
 from fairlead_cli.images.engine import EngineImages
 from fairlead_cli.images.progress import StepReporter
@@ -93,7 +94,7 @@ class BundleImageSource(image_source.ImageSource):
 
     def get_program(self, name: str, report: ReportStatus) -> Path:
         """Extract a program from the bundle and return its path. Raises Invalid if the bundle does not have it."""
-        entry = next((candidate for candidate in self._bundle.document.programs if candidate.name == name), None)
+        entry = find_local_program(self._bundle.document, name)
         if entry is None:
             raise Invalid(
                 f"Bundle {self._bundle.path} does not contain {name}.", f"Install {name} in a directory on your PATH."
