@@ -32,8 +32,9 @@ the default mapping.
 `docker` sets which Docker commands users may run: off, read or full.
 
 `fleet_images` allows pulling from the fleet's own registries, under the names that `images` allows. Their certificates
-are then installed in /etc/docker/certs.d. Otherwise images come only from the registries in their names, and Fairlead's
-own images need `fairlead bundle load`.
+and the fleet's private CAs are then installed in /etc/docker/certs.d, and its HTTP proxy in a drop-in for
+docker.service. Otherwise images come only from the registries in their names, and Fairlead's own images need
+`fairlead bundle load`.
 """
 
 from __future__ import annotations

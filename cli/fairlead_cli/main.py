@@ -51,7 +51,10 @@ SECTIONS = {
     "Images": {
         "images": LazyCommand("fairlead_cli.commands.images.app:app", "Build images and manage the fleet's registry."),
         "bundle": LazyCommand("fairlead_cli.commands.bundle:app", "Manage image bundles for air-gapped installation."),
-        "registry": LazyCommand("fairlead_cli.commands.registries:app", "Manage registry mirrors and credentials."),
+        "registry": LazyCommand(
+            "fairlead_cli.commands.registries:app", "Manage registry mirrors, credentials and private CAs."
+        ),
+        "proxy": LazyCommand("fairlead_cli.commands.proxy:app", "Manage the HTTP proxy for image pulls."),
     },
     "Monitoring and troubleshooting": {
         "why": LazyCommand("fairlead_cli.commands.why:app", "Diagnose problems and suggest fixes."),

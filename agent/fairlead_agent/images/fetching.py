@@ -18,7 +18,7 @@ from fairlead.agent.v1 import images_pb2
 from fairlead_agent.effects import HostFailure
 from fairlead_agent.images.local_backups import ImageBackups, list_images_to_back_up
 from fairlead_agent.images.platform_check import NODE_PLATFORM
-from fairlead_agent.images.sources import FleetImage, ImageSourcesCache
+from fairlead_agent.images.sources import FleetImage, ImageSources, ImageSourcesCache
 from fairlead_agent.machine.view import PersistentState
 from fairlead_agent.runtime.errors import UNTRUSTED_CA, UNTRUSTED_CA_FIX, build_pull_failure
 from fairlead_agent.runtime.port import EngineUnavailable, Login, NoSuchImage, Runtime, RuntimeFailure
@@ -37,6 +37,15 @@ AUXILIARY_INTERVAL_SECONDS = 30.0
 REGISTRY_BACKOFF_SECONDS = 60.0
 DISK_FULL_TEXT = "no space left"
 """The text of ENOSPC, as it appears in Docker's error messages."""
+PROXY_ERROR_TEXTS = (
+    "proxyconnect",
+    '": Forbidden',
+    '": Proxy Auth',
+    '": Bad Gateway',
+    '": Service Unavailable',
+    '": Gateway Time',
+)
+"""Go's errors for a proxy that is unreachable, or that responds to CONNECT with an error status."""
 _log = logging.getLogger(__name__)
 
 
@@ -49,6 +58,10 @@ class TrustStore(Protocol):
 
     async def remove_others(self, registries: Sequence[str]) -> None:
         """Remove Docker's TLS certificates for every fleet registry that is not in `registries`. Raises HostFailure."""
+        ...
+
+    async def sync_external(self, sources: ImageSources) -> None:
+        """Install the private CAs and the proxy in `sources`, and remove all former ones. Raises HostFailure."""
         ...
 
 
@@ -96,11 +109,21 @@ class ImageFetcher:
         self._sources.update_sources(message)
 
     async def sync_registry_trust(self) -> None:
-        """Make Docker trust the current fleet registries and, after a delay, no former ones. Raises HostFailure."""
+        """Install the current registry settings, and remove former fleet registries later. Raises HostFailure."""
         if self._trust is not None:
-            await self._trust.install(self._sources.current.registries)
+            try:
+                await self._trust.sync_external(self._sources.current)
+            finally:
+                await self._trust.install(self._sources.current.registries)
             await asyncio.sleep(self._cleanup_delay_seconds if self._sources.allowed else 0.0)
             await self._trust.remove_others(self._sources.current.registries)
+
+    async def remove_registry_settings(self) -> None:
+        """Forget the image sources, and remove the certificates and proxy installed for them. Raises HostFailure."""
+        self._sources.update_sources(images_pb2.ImageSources())
+        if self._trust is not None:
+            await self._trust.sync_external(self._sources.current)
+            await self._trust.remove_others(())
 
     async def filter_present(self, references: Sequence[str]) -> tuple[str, ...]:
         """Return the references whose images are on the node, in their original order."""
@@ -365,7 +388,10 @@ def _suggest_remedy(attempts: Sequence[FailedPull], upstream_error: str) -> str:
     """Return the fix for failed pulls: free disk space, or check the connection to the fleet's registries."""
     if any(DISK_FULL_TEXT in reason for reason in (upstream_error, *(attempt.reason for attempt in attempts))):
         return "Free up space on this node's Docker disk (the one that holds Docker's data directory)"
-    return f"Check that this node can reach {', '.join(attempt.registry for attempt in attempts)}"
+    registries = ", ".join(attempt.registry for attempt in attempts)
+    if any(text in attempt.reason for attempt in attempts for text in PROXY_ERROR_TEXTS):
+        return f"If Docker uses an HTTP proxy, add {registries} to its NO_PROXY. `fairlead node check` shows the steps"
+    return f"Check that this node can reach {registries}"
 
 
 def _extract_reason(failure: Exception) -> str:

@@ -1,6 +1,11 @@
-"""Installs the fleet CA and the node's client certificate in /etc/docker/certs.d/HOST:PORT for each fleet registry.
+"""Installs the files that Docker needs to connect to registries.
 
-Docker reads them on each pull (https://docs.docker.com/engine/security/certificates/), so it needs no restart.
+- For each fleet registry: the fleet CA and the node's client certificate, in /etc/docker/certs.d/HOST:PORT.
+- For each external registry with a private CA: that CA, in a file of its own next to any files of the user.
+- For the fleet's HTTP proxy: a systemd drop-in for docker.service and its environment file.
+
+Docker reads certificates on each pull (https://docs.docker.com/engine/security/certificates/). It reads the proxy only
+at startup. The agent never restarts Docker, because that can stop every container.
 
 Each registry has its own ledger, so its original files can be restored exactly when it is dropped, even after an agent
 restart. The parent directory has a separate ledger, which is undone when no registry remains.
@@ -11,10 +16,12 @@ from __future__ import annotations
 import asyncio
 import hashlib
 import logging
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 
 from fairlead_agent.effects import Host, HostFailure
 from fairlead_agent.identity.store import Identity
+from fairlead_agent.images.sources import ImageSources
+from fairlead_wire.images.proxy import DROP_IN, DROP_IN_FILE, ENVIRONMENT_FILE, ProxySettings, render_environment_file
 from fairlead_wire.protocol.assignment import FileSpec
 
 CERTS_DIRECTORY = "/etc/docker/certs.d"
@@ -22,11 +29,13 @@ CERTS_DIRECTORY = "/etc/docker/certs.d"
 LEDGER_PREFIX = "registries."
 DIRECTORY_LEDGER = f"{LEDGER_PREFIX}folder"
 CA_FILE, CERTIFICATE_FILE, KEY_FILE = "ca.crt", "client.cert", "client.key"
+PRIVATE_CA_LEDGER_PREFIX, PRIVATE_CA_FILE = "registry-ca.", "fairlead-ca.crt"
+PROXY_LEDGER = "docker.proxy"
 _log = logging.getLogger(__name__)
 
 
 class RegistryTrust:
-    """Manages the certificates with which Docker and the fleet's registries authenticate each other.
+    """Manages Docker's registry certificates and proxy settings on the host.
 
     `identity` reads the node's current identity from disk, and returns None if there is none.
     """
@@ -51,17 +60,55 @@ class RegistryTrust:
 
     async def remove_others(self, registries: Sequence[str]) -> None:
         """Undo the certificate files of all other fleet registries. Raises HostFailure."""
-        desired = {DIRECTORY_LEDGER, *map(get_ledger_name, registries)} if registries else set()
         async with self._lock:
-            obsolete = [
-                name
-                for name in await self._host.list_ledgers()
-                if name.startswith(LEDGER_PREFIX) and name not in desired
-            ]
+            await self._undo_other_ledgers(LEDGER_PREFIX, {DIRECTORY_LEDGER, *map(get_ledger_name, registries)})
             # The parent directory goes last, because it must be empty.
-            for name in sorted(obsolete, key=lambda name: name == DIRECTORY_LEDGER):
+            ledgers = set(await self._host.list_ledgers())
+            in_use = any(
+                name.startswith((LEDGER_PREFIX, PRIVATE_CA_LEDGER_PREFIX)) for name in ledgers - {DIRECTORY_LEDGER}
+            )
+            if DIRECTORY_LEDGER in ledgers and not in_use:
+                await self._host.undo_ledger(DIRECTORY_LEDGER)
+
+    async def sync_external(self, sources: ImageSources) -> None:
+        """Install the private CAs and the proxy in `sources`, and remove all former ones.
+
+        A failure in one part does not block the other. Raises HostFailure.
+        """
+        async with self._lock:
+            try:
+                await self._sync_private_cas(sources.ca_bundles)
+            finally:
+                await self._sync_proxy(sources.proxy)
+
+    async def _sync_private_cas(self, bundles: Mapping[str, str]) -> None:
+        ledgers = {registry: get_ledger_name(registry, PRIVATE_CA_LEDGER_PREFIX) for registry in bundles}
+        await self._undo_other_ledgers(PRIVATE_CA_LEDGER_PREFIX, set(ledgers.values()))
+        for registry, bundle in bundles.items():
+            file = FileSpec.from_content(f"{CERTS_DIRECTORY}/{registry}/{PRIVATE_CA_FILE}", bundle)
+            if not await self._is_up_to_date(file):
+                await self._host.make_directory(CERTS_DIRECTORY, DIRECTORY_LEDGER)
+                await self._host.write_file(file, ledgers[registry])
+                _log.info("installed the CA certificates of registry %s", registry)
+
+    async def _sync_proxy(self, proxy: ProxySettings | None) -> None:
+        if proxy is None:
+            await self._undo_other_ledgers(PROXY_LEDGER, set())
+            return
+        for file in (
+            FileSpec.from_content(ENVIRONMENT_FILE, render_environment_file(proxy), secret=True),
+            FileSpec.from_content(DROP_IN_FILE, DROP_IN),
+        ):
+            if not await self._is_up_to_date(file):
+                await self._host.write_file(file, PROXY_LEDGER)
+                _log.info("wrote %s. Docker uses the HTTP proxy %s after its next restart", file.path, proxy.url)
+
+    async def _undo_other_ledgers(self, prefix: str, desired: set[str]) -> None:
+        """Undo the changes in each ledger whose name starts with `prefix` and is not in `desired`."""
+        for name in await self._host.list_ledgers():
+            if name.startswith(prefix) and name not in desired:
                 await self._host.undo_ledger(name)
-                _log.info("removed the TLS certificates that Docker used for a former fleet registry")
+                _log.info("removed registry settings that Docker no longer needs (%s)", name)
 
     async def _install_certificates(self, registry: str, identity: Identity) -> None:
         changed = [file for file in _build_certificate_files(registry, identity) if not await self._is_up_to_date(file)]
@@ -79,9 +126,9 @@ class RegistryTrust:
         return content == file.content and await self._host.read_file_mode(file.path) == file.mode
 
 
-def get_ledger_name(registry: str) -> str:
+def get_ledger_name(registry: str, prefix: str = LEDGER_PREFIX) -> str:
     """Return the name of the ledger for a registry's certificate files."""
-    return f"{LEDGER_PREFIX}{hashlib.sha256(registry.encode()).hexdigest()[:24]}"
+    return f"{prefix}{hashlib.sha256(registry.encode()).hexdigest()[:24]}"
 
 
 def _build_certificate_files(registry: str, identity: Identity) -> tuple[FileSpec, ...]:

@@ -15,10 +15,13 @@ from typing import Protocol
 from fairlead.agent.v1 import images_pb2
 from fairlead_agent.runtime.port import Login
 from fairlead_wire.images.build_tags import add_build_tag
+from fairlead_wire.images.proxy import ProxySettings, list_proxy_problems
 from fairlead_wire.images.references import get_registry_host, normalize_reference
+from fairlead_wire.protocol.codec import from_message
 
 # A registry address becomes a directory name and part of an image name, so it is validated strictly.
 _REGISTRY_PATTERN = re.compile(r"(?:[A-Za-z0-9](?:[A-Za-z0-9.-]*[A-Za-z0-9])?|\[[0-9a-fA-F:]+\]):[0-9]{1,5}")
+_HOST_PATTERN = re.compile(r"[A-Za-z0-9](?:[A-Za-z0-9.-]*[A-Za-z0-9])?(?::[0-9]{1,5})?")
 _MIRROR_PATTERN = re.compile(r"[A-Za-z0-9][A-Za-z0-9.:-]*(/[a-z0-9._-]+)*")
 _DIGEST_PATTERN = re.compile(r"sha256:[0-9a-f]{64}")
 _log = logging.getLogger(__name__)
@@ -47,12 +50,13 @@ class ExternalRegistry:
     """The mirrors and credentials for a registry outside the fleet.
 
     `mirrors` are "HOST[:PORT][/PATH]" and are tried in order before the registry. `pods` is whether pods also get the
-    login.
+    login. `ca_bundle` has the PEM certificates that Docker must trust for the registry.
     """
 
     mirrors: tuple[str, ...] = ()
     login: Login | None = None
     pods: bool = False
+    ca_bundle: str = ""
 
 
 @dataclass(frozen=True)
@@ -60,12 +64,13 @@ class ImageSources:
     """The registries from which the node can pull images.
 
     `registries` are the fleet's, as "HOST:PORT" and nearest first. Each serves all of `images`, which is keyed by full
-    reference. `accesses` has the settings of external registries by host.
+    reference. `accesses` has the settings of external registries by host. `proxy` is the HTTP proxy for those.
     """
 
     registries: tuple[str, ...] = ()
     images: Mapping[str, FleetImage] = field(default_factory=dict)
     accesses: Mapping[str, ExternalRegistry] = field(default_factory=dict)
+    proxy: ProxySettings | None = None
 
     def find_fleet_image(self, reference: str) -> FleetImage | None:
         """Return the fleet's image for a reference, or None if the fleet does not have it."""
@@ -87,6 +92,11 @@ class ImageSources:
         return {host: access.login for host, access in self.accesses.items() if access.login}
 
     @property
+    def ca_bundles(self) -> Mapping[str, str]:
+        """The PEM certificates of private CAs, by registry host."""
+        return {host: access.ca_bundle for host, access in self.accesses.items() if access.ca_bundle}
+
+    @property
     def pod_logins(self) -> Mapping[str, Login]:
         """The credentials that pods also get, by registry host."""
         return {host: login for host, login in self.logins.items() if self.accesses[host].pods}
@@ -102,6 +112,10 @@ class ImageSourcesReceiver(Protocol):
 
         This takes minutes and is cancelled when a newer announcement arrives.
         """
+        ...
+
+    async def remove_registry_settings(self) -> None:
+        """Remove the certificates and proxy settings that were installed for Docker. Raises HostFailure."""
         ...
 
 
@@ -158,14 +172,24 @@ def parse_image_sources(message: images_pb2.ImageSources) -> ImageSources:
             if _is_valid_image(image)
         },
         {access.registry: _parse_external_registry(access) for access in message.accesses if access.registry},
+        _parse_proxy(message.proxy) if message.HasField("proxy") else None,
     )
+
+
+def _parse_proxy(message: images_pb2.HttpProxy) -> ProxySettings | None:
+    """Return the proxy, or None if it is invalid. A line break in a value could set any variable for Docker."""
+    proxy = from_message(message, ProxySettings)
+    if (problem := next(list_proxy_problems(proxy), None)) is not None:
+        _log.warning("ignoring an invalid HTTP proxy from the controller: %s", problem)
+        return None
+    return proxy
 
 
 def _parse_external_registry(message: images_pb2.RegistryAccess) -> ExternalRegistry:
     login = Login(message.username, message.password) if message.username else None
-    return ExternalRegistry(
-        tuple(mirror for mirror in message.mirrors if _MIRROR_PATTERN.fullmatch(mirror)), login, message.pods
-    )
+    mirrors = tuple(mirror for mirror in message.mirrors if _MIRROR_PATTERN.fullmatch(mirror))
+    ca_bundle = message.ca_bundle if _HOST_PATTERN.fullmatch(message.registry) else ""
+    return ExternalRegistry(mirrors, login, message.pods, ca_bundle)
 
 
 def _is_valid_image(image: images_pb2.FleetImage) -> bool:

@@ -24,6 +24,7 @@ from fairlead_agent.inspection.kubelet_directories import KubeletLayerScanner, f
 from fairlead_agent.inspection.network import HostNetwork
 from fairlead_agent.inspection.packets import FirewallTester
 from fairlead_agent.inspection.programs import find_missing_programs
+from fairlead_agent.inspection.proxy import add_proxy_details
 from fairlead_agent.inspection.settings import (
     HostSettings,
     build_engine_details,
@@ -221,7 +222,8 @@ class HostInspection:
     async def _inspect_engine(self) -> EngineDetails:
         """Return Docker's configuration."""
         info = await self.runtime.engine()
-        return build_engine_details(info, await asyncio.to_thread(has_private_mounts, self.paths))
+        details = build_engine_details(info, await asyncio.to_thread(has_private_mounts, self.paths))
+        return await asyncio.to_thread(add_proxy_details, details, info, self.paths)
 
     async def _inspect_processes(self) -> tuple[tuple[Listener, ...], tuple[str, ...]]:
         """Return the listening sockets and the processes of other Kubernetes installations."""

@@ -45,6 +45,7 @@ from fairlead_agent.runtime.port import (
     RuntimeFailure,
 )
 from fairlead_agent.runtime.streams import ThreadedStream
+from fairlead_wire.images.proxy import remove_credentials
 from fairlead_wire.protocol.task import TaskSpec
 
 SOCKET = "unix:///var/run/docker.sock"
@@ -92,6 +93,8 @@ class DockerEngine:
             containerd_store=CONTAINERD_STORE in (info.get("DriverStatus") or []),
             logging_driver=info["LoggingDriver"],
             security=tuple(info.get("SecurityOptions") or []),
+            https_proxy=remove_credentials(info.get("HttpsProxy") or ""),
+            no_proxy=info.get("NoProxy") or "",
             further_runtimes=tuple(
                 sorted({*(info.get("Runtimes") or ())} - {*BUILT_IN_RUNTIMES, info.get("DefaultRuntime")})
             ),

@@ -93,6 +93,8 @@ class EngineInfo:
     logging_driver: str = "json-file"
     security: tuple[str, ...] = ()
     further_runtimes: tuple[str, ...] = ()
+    https_proxy: str = ""
+    no_proxy: str = ""
 
 
 @dataclass(frozen=True)

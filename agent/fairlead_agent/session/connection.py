@@ -31,6 +31,7 @@ from fairlead_agent.session.session import (
 from fairlead_wire.errors import Denied, FairleadError, Unidentified, Unreachable
 from fairlead_wire.protocol.assignment import RevisionGapError
 from fairlead_wire.protocol.grpc_status import from_rpc_error
+from fairlead_wire.reasons import Reason
 from fairlead_wire.security.channels import Credentials, open_channel
 from fairlead_wire.util.backoff import ReconnectBackoff
 from fairlead_wire.util.cancellation import is_cancelled
@@ -150,7 +151,10 @@ class ControllerConnection:
                 session = Session(control, bulk, agent_loop, self._outbox, self._services, *welcome_options)
                 identity = await self._run_with_renewal(session, hello_info, identity, control)
         except grpc.RpcError as error:
-            self._record_failure(from_rpc_error(error), endpoint, session)
+            failure = from_rpc_error(error)
+            self._record_failure(failure, endpoint, session)
+            if failure.reason == Reason.NODE_REMOVED:
+                await self._remove_registry_settings()
         except (FairleadError, RevisionGapError, HostFailure, RuntimeFailure, OSError) as error:
             self._record_failure(error, endpoint, session)
         except asyncio.CancelledError:
@@ -179,6 +183,17 @@ class ControllerConnection:
             session_task.cancel()
             renewal_task.cancel()
             await asyncio.gather(session_task, renewal_task, return_exceptions=True)
+
+    async def _remove_registry_settings(self) -> None:
+        """Remove what was installed for Docker's pulls, because the controller reported this node's removal.
+
+        A rejected identity is not enough, because a restored database also rejects the nodes that it does not know.
+        """
+        try:
+            if self._services.images is not None:
+                await self._services.images.remove_registry_settings()
+        except HostFailure as failure:
+            _log.warning("cannot remove Docker's registry certificates and proxy settings: %s", failure)
 
     def _choose_endpoint(self, identity: Identity, attempt: int) -> str:
         """Return the controller address for a connection attempt, alternating the stored and enrollment hosts.

@@ -65,4 +65,4 @@ class ImageSourcesHandler:
         try:
             await images.sync_registry_trust()
         except HostFailure as failure:
-            self._emit_event("registry-not-trusted", f"Cannot configure Docker to trust the fleet registry: {failure}.")
+            self._emit_event("registry-not-trusted", f"Cannot install Docker's registry settings: {failure}.")

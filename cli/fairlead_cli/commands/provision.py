@@ -8,7 +8,7 @@ from typing import Annotated
 
 import typer
 
-from fairlead.api.v1 import nodes_pb2
+from fairlead.api.v1 import nodes_pb2, registries_pb2
 from fairlead_cli.commands.access.tokens import (
     ApproveOption,
     ClusterOption,
@@ -18,11 +18,12 @@ from fairlead_cli.commands.access.tokens import (
     get_image_advice,
     request_join_token,
 )
-from fairlead_cli.framework.options import create_command_app, format_examples
+from fairlead_cli.framework.options import create_command_app, format_examples, run_with_client
 from fairlead_cli.render.console import print_err, write_out
 from fairlead_cli.render.provisioning import ProvisioningFormat, render_first_boot_config
 from fairlead_wire.display.formatting import format_duration, format_local_time, get_short_name, to_epoch_seconds
-from fairlead_wire.errors import Invalid
+from fairlead_wire.errors import FairleadError, Invalid, Unreachable
+from fairlead_wire.images.proxy import ProxySettings
 from fairlead_wire.util.atomic_files import write_private
 
 app = create_command_app()
@@ -56,13 +57,15 @@ def provision(
     Choose the format for your operating system. `cloud-init` is for Debian 13 and Ubuntu 22.04 or later, and also
     installs Docker. `ignition` is for Flatcar Container Linux. `script` is a shell script to run as root on any other
     system that has Docker. The server waits until it has a network, Docker and a hostname, then joins the fleet once.
+    If the fleet has an HTTP proxy without a password, the user data also configures the proxy for apt and Docker.
 
     The user data contains a join token. Until the token expires, anyone who can read the user data can add a node. This
     includes users of your cloud provider account. Often, every process and pod on the server can also read the user
     data from the instance metadata service.
     """
+    proxy = read_first_boot_proxy(context)
     response = request_join_token(context, cluster, label or [], ttl, count, approve)
-    text = render_first_boot_config(form, response.command)
+    text = render_first_boot_config(form, response.command, proxy)
     if out == "-":
         write_out(text)
     else:
@@ -70,6 +73,27 @@ def provision(
         print_err(f"Wrote {out}. {describe_token_limits(response, time.time())}")
     if missing := get_image_advice(response):
         print_err(f"Servers cannot join until they have the agent image. {missing}")
+
+
+def read_first_boot_proxy(context: typer.Context) -> ProxySettings | None:
+    """Return the fleet's HTTP proxy if user data can contain it. A password never goes into user data."""
+    request = registries_pb2.GetProxyRequest()
+    try:
+        proxy = run_with_client(context, lambda client: client.call(client.registries.GetProxy, request)).proxy
+    except Unreachable:
+        raise
+    except FairleadError:  # The controller is too old, or the user's role is limited to some clusters.
+        return None
+    if proxy.has_password:
+        print_err(
+            "The user data omits the fleet's HTTP proxy, because the proxy requires a password. After a server joins, "
+            "restart its Docker as `fairlead node check` shows."
+        )
+    return (
+        ProxySettings(proxy.url, no_proxy=tuple(proxy.effective_no_proxy))
+        if proxy.url and not proxy.has_password
+        else None
+    )
 
 
 def describe_token_limits(response: nodes_pb2.CreateTokenResponse, now: float) -> str:

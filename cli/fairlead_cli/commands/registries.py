@@ -12,21 +12,28 @@ import typer
 from fairlead.api.v1 import registries_pb2
 from fairlead_cli.client import Client
 from fairlead_cli.framework.options import create_group_app, format_examples, run_with_client
-from fairlead_cli.framework.output import ListFormat, ListOutputOption, print_list
+from fairlead_cli.framework.output import (
+    ListFormat,
+    ListOutputOption,
+    OutputFormat,
+    OutputOption,
+    print_list,
+    print_result,
+)
 from fairlead_cli.render.console import print_out
 from fairlead_cli.render.plain_values import to_plain
 from fairlead_cli.render.tables import format_table
 from fairlead_wire.display.formatting import format_time_ago, get_short_name
-from fairlead_wire.errors import Invalid, Missing
+from fairlead_wire.errors import Invalid, Missing, Refused
 from fairlead_wire.util.text_files import decode_text, read_text
 
 STDIN = "-"
 NO_REGISTRIES_MESSAGE = (
     "No registries are configured. Nodes pull directly, without credentials. Run `fairlead registry set --help` to "
-    "learn how to add mirrors or credentials."
+    "learn how to add mirrors, credentials or a private CA."
 )
 
-app = create_group_app("registry", "Manage registry mirrors and credentials.")
+app = create_group_app("registry", "Manage registry mirrors, credentials and private CAs.")
 
 Host = Annotated[
     str, typer.Argument(metavar="HOST", help="Registry host, as written in image names. Use docker.io for Docker Hub.")
@@ -52,6 +59,7 @@ def ls(context: typer.Context, output: ListOutputOption = ListFormat.TABLE) -> N
         "fairlead registry set registry.k8s.io --mirror mirror.example.com/k8s",
         "fairlead registry set registry.example.com --username robot --password-file secret",
         "pass show robot | fairlead registry set registry.example.com --username robot --password-file - --pods",
+        "fairlead registry set registry.example.com:5000 --ca-file ca.crt",
     ),
 )
 def set_registry(
@@ -82,11 +90,27 @@ def set_registry(
             "file on each node.",
         ),
     ] = False,
+    ca_file: Annotated[
+        str,
+        typer.Option(
+            "--ca-file",
+            metavar="FILE",
+            help="Trust the CA certificates in FILE (PEM or DER) for this host on all nodes. Default: keep the current "
+            "certificates.",
+        ),
+    ] = "",
+    remove_ca: Annotated[
+        bool, typer.Option("--remove-ca", help="Remove this host's CA certificates from all nodes.")
+    ] = False,
+    output: OutputOption = OutputFormat.TABLE,
 ) -> None:
-    """Set the mirrors and credentials for a registry.
+    """Set the mirrors, credentials and CA for a registry.
 
-    Use this command to pull from a private registry or through a mirror (pull-through cache). The new settings replace
-    all previous settings for the registry.
+    Use this command to pull from a private registry or through a mirror (pull-through cache). The new mirrors and
+    credentials replace the previous ones. If you pass only --ca-file or --remove-ca, they stay unchanged.
+
+    Agents install the CA certificates in /etc/docker/certs.d, where they apply to all pulls without a Docker restart.
+    For a mirror with a private CA, set the CA for the mirror's own host.
 
     Agents receive the credentials from the controller, keep them in memory and pass them to Docker with each pull. The
     credentials are used to pull the images of cluster components, and by `fairlead docker pull`, `run` and `build`.
@@ -94,17 +118,41 @@ def set_registry(
     request = registries_pb2.SetRegistryRequest(
         registry=registries_pb2.Registry(name=f"registries/{host}", mirrors=mirror or [], username=username, pods=pods),
         password=read_password(password_file),
+        ca_file=read_ca_file(ca_file),
+        remove_ca=remove_ca,
     )
-    response = run_with_client(context, lambda client: client.call(client.registries.SetRegistry, request))
-    print_out(format_registries_table([response.registry]))
+    only_ca = bool(ca_file or remove_ca) and not (mirror or username or password_file or pods)
+    registry = run_with_client(context, lambda client: _set_registry(client, request, only_ca))
+    if ca_file and not registry.ca_certificates:
+        raise Refused("The controller is too old to store CA certificates.", "Upgrade the controller and try again.")
+    print_result(output, to_plain(registry), lambda: format_registries_table([registry]))
 
 
 @app.command("rm", epilog=format_examples("fairlead registry rm registry.example.com"))
 def rm(context: typer.Context, host: Host) -> None:
-    """Delete the mirrors and credentials for a registry."""
+    """Delete the mirrors, credentials and CA for a registry."""
     request = registries_pb2.DeleteRegistryRequest(name=f"registries/{host}")
     run_with_client(context, lambda client: client.call(client.registries.DeleteRegistry, request))
-    print_out(f"Deleted the mirrors and credentials for {host}.")
+    print_out(f"Deleted the settings for {host}.")
+
+
+def read_ca_file(file: str) -> bytes:
+    """Return the certificates in a file as PEM, or b"" if `file` is empty. Raises `Missing` or `Invalid`.
+
+    The file is validated here, so that a private key in it never leaves this machine.
+    """
+    if not file:
+        return b""
+    # Imported late to keep the startup of the other commands fast.
+    from fairlead_wire.security.ca_bundle import MAX_CA_FILE_BYTES, normalize_ca_file
+
+    try:
+        with Path(file).open("rb") as stream:
+            return normalize_ca_file(stream.read(MAX_CA_FILE_BYTES + 1), file).encode()
+    except FileNotFoundError:
+        raise Missing(f"CA file {file} not found.", "Check the path and try again.") from None
+    except OSError as error:
+        raise Invalid(f"Cannot read {file}: {error.strerror}.", "Pass a readable certificate file.") from None
 
 
 def read_password(file: str) -> str:
@@ -130,7 +178,7 @@ def read_password(file: str) -> str:
 
 
 def format_registries_table(registries: list[registries_pb2.Registry]) -> str:
-    """Format registries with their mirrors and logins as a table."""
+    """Format registries with their mirrors and logins as a table, followed by a table of their CA certificates."""
     if not registries:
         return NO_REGISTRIES_MESSAGE
     rows = [
@@ -142,7 +190,29 @@ def format_registries_table(registries: list[registries_pb2.Registry]) -> str:
         )
         for registry in registries
     ]
-    return format_table(("REGISTRY", "MIRRORS", "USERNAME", "UPDATED"), rows)
+    table = format_table(("REGISTRY", "MIRRORS", "USERNAME", "UPDATED"), rows)
+    ca_rows = [
+        (get_short_name(registry.name), certificate.subject, _format_expiry(certificate))
+        for registry in registries
+        for certificate in registry.ca_certificates
+    ]
+    return f"{table}\n\n{format_table(('REGISTRY', 'TRUSTED CA', 'EXPIRES'), ca_rows)}" if ca_rows else table
+
+
+def _format_expiry(certificate: registries_pb2.RegistryCaCertificate) -> str:
+    date = f"{certificate.expire_time.ToDatetime():%Y-%m-%d}"
+    return f"{date} (expired)" if certificate.expire_time.seconds < time.time() else date
+
+
+async def _set_registry(
+    client: Client, request: registries_pb2.SetRegistryRequest, only_ca: bool
+) -> registries_pb2.Registry:
+    """Store a registry's settings and return them. With `only_ca`, its mirrors and credentials stay unchanged."""
+    for stored in await _list_registries(client) if only_ca else ():
+        if stored.name == request.registry.name:
+            request.registry.CopyFrom(stored)
+    response: registries_pb2.SetRegistryResponse = await client.call(client.registries.SetRegistry, request)
+    return response.registry
 
 
 async def _list_registries(client: Client) -> list[registries_pb2.Registry]:

@@ -7,7 +7,7 @@ from collections.abc import Collection, Sequence
 _VERB_SYNONYMS = (
     ("ls", "list", "ps", "get-contexts", "view"),
     ("show", "describe", "inspect", "get", "info", "current-context"),
-    ("rm", "remove", "delete", "revoke", "down", "delete-context"),
+    ("rm", "remove", "delete", "revoke", "down", "delete-context", "unset"),
     ("up", "create", "start"),
     ("use", "use-context"),
 )

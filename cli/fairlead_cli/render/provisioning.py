@@ -11,7 +11,9 @@ from collections.abc import Mapping
 from enum import StrEnum
 
 from fairlead_cli import shipped_files
+from fairlead_cli.render.first_boot_proxy import HAND_OVER_COMMAND, add_proxy_setup
 from fairlead_cli.render.plain_values import format_json, format_yaml
+from fairlead_wire.images.proxy import ProxySettings
 
 JOIN_SCRIPT_PATH = "/etc/fairlead/join.sh"
 JOIN_UNIT = "fairlead-join.service"
@@ -25,9 +27,12 @@ class ProvisioningFormat(StrEnum):
     SCRIPT = "script"
 
 
-def render_first_boot_config(config_format: ProvisioningFormat, join: str) -> str:
+def render_first_boot_config(config_format: ProvisioningFormat, join: str, proxy: ProxySettings | None = None) -> str:
     """Render the first-boot configuration that runs `join`, the command that `fairlead token create` prints."""
-    script = fill_template(shipped_files.JOIN.read_text("utf-8"), {"JOIN": join})
+    script = fill_template(
+        shipped_files.JOIN.read_text("utf-8"), {"JOIN": f"{HAND_OVER_COMMAND} && {join}" if proxy else join}
+    )
+    script = add_proxy_setup(script, proxy) if proxy else script
     unit = (shipped_files.UNITS / JOIN_UNIT).read_text("utf-8")
     return {
         ProvisioningFormat.CLOUD_INIT: _render_cloud_init,

@@ -20,6 +20,7 @@ DESTRUCTIVE_COMMANDS = frozenset(
         "rm",
         "rmi",
         "stop",
+        "unset",
     )
 )
 _FORCING_OPTIONS = frozenset(("--force", "--yes"))

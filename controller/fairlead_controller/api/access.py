@@ -129,6 +129,9 @@ _RULES_BY_SERVICE: Mapping[str, Mapping[str, AccessRule]] = {
         "ListRegistries": AccessRule(VIEWERS),
         "SetRegistry": AccessRule(ADMINS, event="registry-set"),
         "DeleteRegistry": AccessRule(ADMINS, event="registry-forgotten"),
+        "GetProxy": AccessRule(VIEWERS),
+        "SetProxy": AccessRule(ADMINS, event="proxy-set"),
+        "DeleteProxy": AccessRule(ADMINS, event="proxy-removed"),
     },
     "fairlead.api.v1.PeopleService": {
         "InvitePerson": AccessRule(ADMINS, event="person-invited"),

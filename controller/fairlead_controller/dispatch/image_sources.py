@@ -44,4 +44,5 @@ def _build_registry_access(registry: UpstreamRegistry) -> images_pb2.RegistryAcc
         username=registry.username,
         password=registry.password,
         pods=registry.pods,
+        ca_bundle=registry.ca_bundle,
     )

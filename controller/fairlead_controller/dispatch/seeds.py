@@ -20,6 +20,7 @@ from fairlead_controller.plan.placement.seeds import choose_seeds, get_zone, ran
 from fairlead_controller.ports import Clock, FleetImages
 from fairlead_controller.store.port import Store
 from fairlead_wire.images.build_tags import add_build_tag
+from fairlead_wire.protocol.codec import to_message
 
 SEED_PORT = 7073
 _log = structlog.get_logger(__name__)
@@ -121,7 +122,9 @@ class SeedRegistry:
 
         Nodes with identical sources share one message.
         """
-        registries = await self._store.read(lambda repositories: repositories.registries.all())
+        registries, proxy = await self._store.read(
+            lambda repositories: (repositories.registries.all(), repositories.registries.get_node_proxy())
+        )
         messages: dict[tuple[Seed, bool, bool, str], images_pb2.ImageSources] = {}
 
         def get_message(node: Node) -> images_pb2.ImageSources:
@@ -130,6 +133,8 @@ class SeedRegistry:
             if key not in messages:
                 seeding = self._build_seeding(node, seed)
                 messages[key] = build_image_sources(self._images, node.platform, registries, seed.at, seeding)
+                if proxy is not None:
+                    messages[key].proxy.CopyFrom(to_message(proxy, images_pb2.HttpProxy))
             return messages[key]
 
         return [get_message(node) for node in nodes]

@@ -126,10 +126,10 @@ class Session:
         finally:
             self._pending_results.pop(instruction.id, None)
 
-    def end(self, message: str, next_step: str) -> None:
-        """End the session with an `Unreachable` error that has this message and next step."""
+    def end(self, message: str, next_step: str, reason: str = "") -> None:
+        """End the session with an `Unreachable` error that has this message, next step and reason code."""
         if not self._ended.done():
-            self._ended.set_exception(Unreachable(message, next_step))
+            self._ended.set_exception(Unreachable(message, next_step, reason=reason))
 
     async def run(self, context: Any) -> None:
         """Serve the stream until the agent closes it. If the session ends for another reason, raise that error."""

@@ -33,6 +33,7 @@ from fairlead_controller.store.port import Repositories, Store
 from fairlead_wire.protocol.assignment import Assignment, Observation
 from fairlead_wire.protocol.facts import Facts
 from fairlead_wire.protocol.usage import Usage
+from fairlead_wire.reasons import Reason
 
 
 @dataclass(frozen=True)
@@ -105,7 +106,7 @@ class SessionRegistry:
     def forget(self, node_id: str) -> None:
         """End the session of a deleted node, and discard its presence, resource usage and observations."""
         if (session := self._sessions.get(node_id)) is not None:
-            session.end("This node was deleted from the fleet.", ENROLL_AGAIN_HINT)
+            session.end("This node was deleted from the fleet.", ENROLL_AGAIN_HINT, Reason.NODE_REMOVED)
         self._presence.forget(node_id)
         self._usage.forget(node_id)
         self._observed_only.discard(node_id)

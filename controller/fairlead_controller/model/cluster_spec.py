@@ -100,6 +100,13 @@ class Dns(_Part):
     forward: tuple[str, ...] = ("/etc/resolv.conf",)
 
 
+class Proxy(_Part):
+    """The spec section for the HTTP proxy through which the API server calls webhooks and OIDC providers."""
+
+    url: str
+    no_proxy: tuple[str, ...] = ()
+
+
 class ComponentOptions(_Part):
     """User overrides for one component's flags and configuration file.
 
@@ -227,6 +234,8 @@ class ClusterConfig(_Part):
     endpoint: str = ""
     network: Network = Field(default_factory=Network)
     dns: Dns = Field(default_factory=Dns)
+    # Omitted if unset, so that stored specs and their pins do not change.
+    proxy: Proxy | None = Field(default=None, exclude_if=lambda value: value is None)
     components: dict[str, ComponentOptions] = Field(default_factory=dict)
     addons: Addons = Field(default_factory=Addons)
     tenants: dict[Annotated[str, Field(pattern=NAME_PATTERN)], Tenant] = Field(default_factory=dict)

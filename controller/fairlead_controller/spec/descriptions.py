@@ -37,6 +37,10 @@ DESCRIPTIONS: Mapping[str, Mapping[str, str]] = {
             "can grow."
         ),
         "dns": "Custom DNS zones and upstream DNS servers for CoreDNS, which runs on every node.",
+        "proxy": (
+            "HTTP proxy for the API server's outbound requests, such as to OIDC providers and to webhooks outside the "
+            "cluster. A change causes a rolling update of the API servers. For image pulls, use `fairlead proxy set`."
+        ),
         "components": (
             "Extra flags and configuration overrides, by component name, such as `kube-apiserver`, `etcd` or "
             "`kubelet`. A change causes a rolling update of the component."
@@ -94,6 +98,16 @@ DESCRIPTIONS: Mapping[str, Mapping[str, str]] = {
             "Maximum number of workers that can be unavailable at once during a rolling update or upgrade, as a "
             "number or a percentage, such as `2` or `10%`. Unhealthy workers count toward the limit. If they use it "
             "up, the update continues with 1 worker at a time."
+        ),
+    },
+    "Proxy": {
+        "url": (
+            "URL of the proxy, such as `http://proxy.example.com:3128`. Credentials are not supported, because the "
+            "URL is visible in the container's environment."
+        ),
+        "noProxy": (
+            "Additional hostnames and domains that bypass the proxy (`NO_PROXY`), such as `.example.com`. URLs with an "
+            "IPv4 address, `.svc` and the cluster domain always bypass it."
         ),
     },
     "Network": {

@@ -17,6 +17,7 @@ from fairlead_controller.plan.validation import zone_file
 from fairlead_controller.plan.validation.resolvers import Resolver, parse_resolver
 from fairlead_controller.spec import addon_rules
 from fairlead_wire.errors import Problem
+from fairlead_wire.images.proxy import ProxySettings, list_proxy_problems
 from fairlead_wire.util.hosts import is_host
 
 MIN_SERVICE_PREFIX, MAX_SERVICE_PREFIX = 12, 28
@@ -101,6 +102,12 @@ def _check_label_selectors(spec: ClusterSpec, files: Mapping[str, str]) -> Itera
     if control_plane.spread and not is_valid_label(control_plane.spread):
         message = f"{control_plane.spread} is not a valid label key. Use a key such as zone."
         yield Problem("spec.controlPlane.spread", message)
+
+
+def _check_proxy(spec: ClusterSpec, files: Mapping[str, str]) -> Iterator[Problem]:
+    if (proxy := spec.spec.proxy) is not None:
+        for problem in list_proxy_problems(ProxySettings(proxy.url, no_proxy=proxy.no_proxy)):
+            yield Problem(f"spec.proxy.{'url' if problem.where == 'url' else 'noProxy'}", f"{problem.what}.")
 
 
 def _check_network(spec: ClusterSpec, files: Mapping[str, str]) -> Iterator[Problem]:
@@ -289,6 +296,7 @@ _RULES: tuple[Callable[[ClusterSpec, Mapping[str, str]], Iterator[Problem]], ...
     _check_control_plane,
     _check_label_selectors,
     _check_network,
+    _check_proxy,
     _check_endpoint,
     _check_virtual_ip,
     _check_dns_zones,

@@ -18,8 +18,9 @@ from fairlead_controller.model.move import Move
 from fairlead_controller.model.node import Claim, Node
 from fairlead_controller.model.operation import Operation
 from fairlead_controller.model.pending_node import WaitingServer
-from fairlead_controller.model.registry import UpstreamRegistry
+from fairlead_controller.model.registry import FleetProxy, UpstreamRegistry
 from fairlead_controller.model.user import User, WebSession
+from fairlead_wire.images.proxy import ProxySettings
 from fairlead_wire.protocol.assignment import Assignment, Observation
 from fairlead_wire.security.audit_chain import AuditLine
 
@@ -245,7 +246,7 @@ class EventRepository(Protocol):
 
 
 class RegistryRepository(Protocol):
-    """Stores the mirrors and credentials of external image registries."""
+    """Stores the settings of external image registries, and the HTTP proxy through which nodes reach them."""
 
     def get(self, host: str) -> UpstreamRegistry | None: ...
     def all(self) -> tuple[UpstreamRegistry, ...]:
@@ -255,6 +256,16 @@ class RegistryRepository(Protocol):
     def put(self, registry: UpstreamRegistry) -> None: ...
     def remove(self, host: str) -> bool:
         """Delete a registry and return whether it existed."""
+        ...
+
+    def get_proxy(self) -> FleetProxy | None: ...
+    def get_node_proxy(self) -> ProxySettings | None:
+        """Return the proxy as nodes receive it, with the complete bypass list."""
+        ...
+
+    def put_proxy(self, proxy: FleetProxy) -> None: ...
+    def remove_proxy(self) -> bool:
+        """Delete the proxy and return whether it existed."""
         ...
 
 

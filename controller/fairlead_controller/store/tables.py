@@ -239,6 +239,19 @@ class RegistryRow(Row, table=True):
     sealed_password: bytes = Field(sa_type=LargeBinary)
     updated_at: float
     pods: bool = False
+    ca_bundle: str = ""
+
+
+class ProxyRow(Row, table=True):
+    """The single row with the fleet's HTTP proxy, if the fleet has one."""
+
+    __tablename__ = "proxy"
+    row: int = Field(primary_key=True)
+    url: str
+    username: str
+    sealed_password: bytes = Field(sa_type=LargeBinary)
+    no_proxy_json: str
+    updated_at: float
 
 
 class EventRow(Row, table=True):

@@ -305,7 +305,7 @@ class PeopleService(Service[Way]):
 
 
 class RegistryService(Service[Way]):
-    """Manages mirrors and credentials for upstream registries."""
+    """Manages mirrors, credentials, CA certificates and the HTTP proxy for upstream registries."""
 
     DESCRIPTOR = registries_pb2.DESCRIPTOR.services_by_name["RegistryService"]
 
@@ -318,7 +318,13 @@ class RegistryService(Service[Way]):
     delete_registry = Call(
         "DeleteRegistry", registries_pb2.DeleteRegistryRequest, registries_pb2.DeleteRegistryResponse
     )
-    """Deletes the mirrors and credentials of a registry."""
+    """Deletes the mirrors, credentials and CA certificates of a registry."""
+    get_proxy = Call("GetProxy", registries_pb2.GetProxyRequest, registries_pb2.GetProxyResponse)
+    """Returns the fleet's HTTP proxy."""
+    set_proxy = Call("SetProxy", registries_pb2.SetProxyRequest, registries_pb2.SetProxyResponse)
+    """Creates or replaces the fleet's HTTP proxy. The change applies to a node when its Docker Engine restarts."""
+    delete_proxy = Call("DeleteProxy", registries_pb2.DeleteProxyRequest, registries_pb2.DeleteProxyResponse)
+    """Deletes the fleet's HTTP proxy, if any. The change applies to a node when its Docker Engine restarts."""
 
 
 class RelayService(Service[Way]):

@@ -39,6 +39,10 @@ class EngineDetails:
     rootless: bool = False
     private_mounts: bool = False
     selinux: bool = False
+    https_proxy: str = ""
+    no_proxy: str = ""
+    proxy_installed: bool = False
+    proxy_restart_pending: bool = False
 
 
 @dataclass(frozen=True)

@@ -75,6 +75,7 @@ def build_case(role: NodeRole = NodeRole.CONTROL_PLANE, **overrides: Any) -> Pre
         "shared_address",
         "addons",
         "balancer",
+        "proxy",
     )
     values = {name: overrides.pop(name) for name in names if name in overrides}
     values["connected"] = frozenset(peer.id for peer in values.get("others", ()) if peer.id != "id-away")

@@ -12,7 +12,7 @@ from fairlead_controller.model.fleet import CaRecord, FleetRecord, TokenRecord
 from fairlead_controller.model.move import Move
 from fairlead_controller.model.node import Claim, Node
 from fairlead_controller.model.operation import Operation, OperationState
-from fairlead_controller.model.registry import UpstreamRegistry
+from fairlead_controller.model.registry import FleetProxy, UpstreamRegistry
 from fairlead_controller.model.user import User
 from fairlead_controller.store import port
 from fairlead_controller.store.port import Revision
@@ -151,6 +151,18 @@ class EmptyRegistries:
         raise NotImplementedError
 
     def remove(self, host: str) -> bool:
+        return False
+
+    def get_proxy(self) -> FleetProxy | None:
+        return None
+
+    def get_node_proxy(self) -> None:
+        return None
+
+    def put_proxy(self, proxy: FleetProxy) -> None:
+        raise NotImplementedError
+
+    def remove_proxy(self) -> bool:
         return False
 
 

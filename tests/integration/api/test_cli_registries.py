@@ -5,11 +5,13 @@ from __future__ import annotations
 import io
 import json
 import sys
+import time
 from pathlib import Path
 
 import pytest
 
 from fairlead_controller.model.registry import UpstreamRegistry
+from fairlead_testing.certificates import FleetCa
 from fairlead_testing.controller.api_server import ThreadedServer
 from fairlead_testing.controller.cli_runner import Run
 
@@ -108,3 +110,49 @@ def test_invalid_registry_arguments_change_nothing(
     result.expect_error(term, "→ ")
     assert not beside.store(lambda repositories: repositories.registries.all())
     assert SECRET not in result.err
+
+
+def test_ca_and_other_settings_do_not_overwrite_each_other(
+    beside: ThreadedServer, fairlead: Run, secret: str, tmp_path: Path
+) -> None:
+    pem, file = FleetCa(time.time()).record.certificate.decode(), tmp_path / "ca.crt"
+    file.write_text(pem, encoding="utf-16", newline="\r\n")
+    login = ("registry", "set", "r.example.com", "-u", "robot", "--password-file", secret, "--pods")
+    for command in (login, ("registry", "set", "r.example.com", "--ca-file", str(file)), login):
+        result = fairlead(*command)
+        assert result.code == 0, result.err
+        stored = get_stored_registry(beside, "r.example.com")
+        assert stored is not None
+        assert (stored.password, stored.pods) == (SECRET, True)
+    assert stored.ca_bundle == pem
+    [registry] = json.loads(fairlead("registry", "ls", "-o", "json").out)
+    [certificate] = registry["ca_certificates"]
+    assert certificate["subject"] in result.out
+    assert certificate["expire_time"][:10] in result.out
+    removed = json.loads(fairlead("registry", "set", "r.example.com", "--remove-ca", "-o", "json").out)
+    assert (removed["ca_certificates"], removed["username"]) == ([], "robot")
+
+
+@pytest.mark.parametrize(
+    ("words", "term"),
+    [
+        (("r.example.com", "--ca-file", "{0}/key"), "private key"),
+        (("r.example.com", "--ca-file", "{0}/expired"), "expired on"),
+        (("r.example.com", "--ca-file", "{0}/missing"), "not found"),
+        (("r.example.com", "--ca-file", "{0}"), "directory"),
+        (("r.example.com", "--ca-file", "{0}/ca", "--remove-ca"), "either"),
+        (("docker.io", "--ca-file", "{0}/ca"), "Docker Hub"),
+    ],
+)
+def test_unusable_ca_changes_nothing(
+    beside: ThreadedServer, fairlead: Run, tmp_path: Path, words: tuple[str, ...], term: str
+) -> None:
+    ca = FleetCa(time.time())
+    for name, content in (
+        ("ca", ca.record.certificate),
+        ("key", ca.node("n").key),
+        ("expired", FleetCa(4e8).record.certificate),
+    ):
+        (tmp_path / name).write_bytes(content)
+    fairlead("registry", "set", *(word.format(tmp_path) for word in words)).expect_error(term, "→ ")
+    assert not beside.store(lambda repositories: repositories.registries.all())

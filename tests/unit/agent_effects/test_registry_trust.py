@@ -11,13 +11,19 @@ from pathlib import Path
 import pytest
 from cryptography import x509
 
+from fairlead.agent.v1 import images_pb2
 from fairlead_agent.effects import HostFailure
 from fairlead_agent.host.facts import FactsReader
 from fairlead_agent.host.linux_host import LinuxHost
 from fairlead_agent.host.paths import HostPaths
 from fairlead_agent.identity.store import Identity
 from fairlead_agent.images.registry_trust import RegistryTrust
+from fairlead_agent.images.sources import ImageSources, parse_image_sources
+from fairlead_agent.inspection.proxy import add_proxy_details
+from fairlead_agent.runtime.port import EngineInfo
 from fairlead_testing.certificates import FleetCa
+from fairlead_wire.images.proxy import DROP_IN_FILE, ENVIRONMENT_FILE, ProxySettings
+from fairlead_wire.protocol.inspection import EngineDetails
 from fairlead_wire.security.identity import load_key
 
 CONTROLLER, SEED = "192.0.2.1:7072", "seed.example:7072"
@@ -144,3 +150,65 @@ async def test_concurrent_calls_are_serialized(server: Server) -> None:
     assert {path.name for path in server.certs_directory.iterdir()} == {SEED}
     assert server.identity is not None
     assert server.read_files()[f"{SEED}/client.cert"] == server.identity.chain.encode()
+
+
+def build_ca_sources(bundles: dict[str, str]) -> ImageSources:
+    accesses = [images_pb2.RegistryAccess(registry=host, ca_bundle=bundle) for host, bundle in bundles.items()]
+    return parse_image_sources(images_pb2.ImageSources(accesses=accesses))
+
+
+async def test_private_ca_is_installed_next_to_the_users_files_and_removed_alone(server: Server) -> None:
+    (server.certs_directory / "r.example.com").mkdir(parents=True)
+    (server.certs_directory / "r.example.com/ca.crt").write_text("theirs")
+    await server.create_trust().sync_external(build_ca_sources({"r.example.com": "old", "m:5000": "mirror"}))
+    await server.create_trust().sync_external(build_ca_sources({"r.example.com": "new"}))
+    await server.create_trust().remove_others(())
+    assert server.read_files() == {"r.example.com/ca.crt": b"theirs", "r.example.com/fairlead-ca.crt": b"new"}
+    await server.create_trust().sync_external(ImageSources())
+    assert server.read_files() == {"r.example.com/ca.crt": b"theirs"}
+
+
+async def test_certificates_directory_stays_until_the_last_private_ca_is_removed(server: Server) -> None:
+    trust = server.create_trust()
+    await trust.sync_external(build_ca_sources({"r.example.com": "ca"}))
+    await trust.remove_others(())
+    await trust.sync_external(ImageSources())
+    await trust.remove_others(())
+    assert list((server.directory / "root/etc").iterdir()) == []
+
+
+def test_invalid_hosts_and_proxies_from_the_controller_are_ignored() -> None:
+    assert build_ca_sources({"..": "ca", "a/b": "ca"}).ca_bundles == {}
+    proxy = images_pb2.HttpProxy(url="http://proxy:3128", no_proxy=["a\nOTHER=1"])
+    assert parse_image_sources(images_pb2.ImageSources(proxy=proxy)).proxy is None
+
+
+async def test_every_proxy_change_is_pending_until_docker_restarts(server: Server) -> None:
+    paths, proc = HostPaths(str(server.directory / "root")), server.directory / "proc"
+    environment, drop_in = paths.locate(ENVIRONMENT_FILE), paths.locate(DROP_IN_FILE)
+    (proc / "7").mkdir(parents=True)
+    paths.locate("/run").mkdir()
+    paths.locate("/run/docker.pid").write_text("7")
+
+    def restart_docker() -> None:
+        variables = environment.read_text().splitlines() if environment.exists() else []
+        (proc / "7/environ").write_text("\0".join(["PATH=/bin", *variables]))
+
+    def read_state() -> tuple[bool, bool]:
+        details = add_proxy_details(EngineDetails(), EngineInfo("", "", "", "", 2, True), paths, proc)
+        return details.proxy_installed, details.proxy_restart_pending
+
+    restart_docker()
+    assert read_state() == (False, False)
+    for password in ("first", "second"):
+        proxy = ProxySettings("http://proxy:3128", "ann", password)
+        await server.create_trust().sync_external(ImageSources(proxy=proxy))
+        assert read_state() == (True, True)
+        assert (stat.S_IMODE(environment.stat().st_mode), password in drop_in.read_text()) == (0o600, False)
+        restart_docker()
+        assert read_state() == (True, False)
+    await server.create_trust().sync_external(ImageSources())
+    assert read_state() == (False, True)
+    assert list(paths.locate("/etc").iterdir()) == []
+    restart_docker()
+    assert read_state() == (False, False)

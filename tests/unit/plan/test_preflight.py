@@ -78,6 +78,7 @@ FAULTS: list[FaultCase] = [
         "images in /var/lib/containerd",
         "docker image prune",
     ),
+    ("proxy", WARNING, {"https_proxy": "http://proxy:3128"}, "http://proxy:3128", "0.0.0.0/0"),
     ("image-store", WARNING, {"storage_driver": "vfs"}, "vfs", "overlay2"),
     ("logging-driver", ERROR, {"logging_driver": "journald"}, "journald", '"log-driver": "json-file"'),
     ("logging-driver", WARNING, {"unbounded_logs": True}, "container logs", '"log-opts": {"max-size": "50m"'),

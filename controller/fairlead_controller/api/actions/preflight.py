@@ -42,6 +42,7 @@ from fairlead_controller.plan.validation.preflight.checks import (
 from fairlead_controller.plan.validation.preflight.context import ClusterPeer, PreflightContext
 from fairlead_controller.plan.validation.preflight.firewall import list_required_packets
 from fairlead_wire.errors import FairleadError, Invalid, Problem, Refused, Unreachable
+from fairlead_wire.images.proxy import ProxySettings
 from fairlead_wire.protocol.inspection import InspectHost
 from fairlead_wire.reasons import Reason
 
@@ -105,10 +106,11 @@ async def run_preflight(
     semaphore = asyncio.Semaphore(MAX_CONCURRENT_NODES)
     record = await deps.store.read(lambda repositories: repositories.fleets.get())
     controller = parse_endpoint_host(record.fleet_endpoint) if record is not None else ""
+    proxy = await deps.store.read(lambda repositories: repositories.registries.get_node_proxy())
 
     async def run_limited(target: PreflightTarget) -> PreflightResult:
         async with semaphore:
-            return await _check_target(deps, target, fleet, controller)
+            return await _check_target(deps, target, fleet, controller, proxy)
 
     return tuple(await asyncio.gather(*map(run_limited, targets)))
 
@@ -214,7 +216,7 @@ def build_node_check_message(result: PreflightResult) -> nodes_pb2.NodeCheck:
 
 
 async def _check_target(
-    deps: ApiDependencies, target: PreflightTarget, fleet: Fleet, controller: str
+    deps: ApiDependencies, target: PreflightTarget, fleet: Fleet, controller: str, proxy: ProxySettings | None
 ) -> PreflightResult:
     """Inspect one node's host and run all preflight checks on the result."""
     node, neighbors = target.node, target.neighbors
@@ -241,6 +243,7 @@ async def _check_target(
         controller=controller,
         shared_address=virtual_ip,
         addons=addons,
+        proxy=proxy,
     )
     if (cluster := target.cluster) is not None:
         spec = cluster.spec.spec

@@ -61,6 +61,7 @@ class RegistryAccess(_message.Message):
     USERNAME_FIELD_NUMBER: _builtins.int
     PASSWORD_FIELD_NUMBER: _builtins.int
     PODS_FIELD_NUMBER: _builtins.int
+    CA_BUNDLE_FIELD_NUMBER: _builtins.int
     registry: _builtins.str
     """The registry host as written in image references, in the format `HOST[:PORT]`. Docker Hub is `docker.io`."""
     username: _builtins.str
@@ -69,6 +70,8 @@ class RegistryAccess(_message.Message):
     """The password for the registry."""
     pods: _builtins.bool
     """Whether the kubelet receives the credentials, for all pods on the node."""
+    ca_bundle: _builtins.str
+    """The PEM certificates of the CAs that Docker must trust for the registry, in addition to the system's CAs."""
     @_builtins.property
     def mirrors(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """The mirrors to try in order before the registry, in the format `HOST[:PORT][/PATH]`."""
@@ -81,14 +84,51 @@ class RegistryAccess(_message.Message):
         username: _builtins.str = ...,
         password: _builtins.str = ...,
         pods: _builtins.bool = ...,
+        ca_bundle: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["mirrors", b"mirrors", "password", b"password", "pods", b"pods", "registry", b"registry", "username", b"username"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["ca_bundle", b"ca_bundle", "mirrors", b"mirrors", "password", b"password", "pods", b"pods", "registry", b"registry", "username", b"username"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___RegistryAccess: _TypeAlias = RegistryAccess  # noqa: Y015
+
+@_typing.final
+class HttpProxy(_message.Message):
+    """The HTTP proxy for image pulls. The agent writes it to a file that Docker reads at its next start."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    URL_FIELD_NUMBER: _builtins.int
+    USERNAME_FIELD_NUMBER: _builtins.int
+    PASSWORD_FIELD_NUMBER: _builtins.int
+    NO_PROXY_FIELD_NUMBER: _builtins.int
+    url: _builtins.str
+    """The URL of the proxy, without credentials."""
+    username: _builtins.str
+    """The username for the proxy. Empty if the proxy requires no authentication."""
+    password: _builtins.str
+    """The password for the proxy."""
+    @_builtins.property
+    def no_proxy(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """The complete list of hosts, domains and CIDRs that bypass the proxy."""
+
+    def __init__(
+        self,
+        *,
+        url: _builtins.str = ...,
+        username: _builtins.str = ...,
+        password: _builtins.str = ...,
+        no_proxy: _abc.Iterable[_builtins.str] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["no_proxy", b"no_proxy", "password", b"password", "url", b"url", "username", b"username"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___HttpProxy: _TypeAlias = HttpProxy  # noqa: Y015
 
 @_typing.final
 class ImageSources(_message.Message):
@@ -102,6 +142,7 @@ class ImageSources(_message.Message):
     IMAGES_FIELD_NUMBER: _builtins.int
     ACCESSES_FIELD_NUMBER: _builtins.int
     SEEDING_FIELD_NUMBER: _builtins.int
+    PROXY_FIELD_NUMBER: _builtins.int
     @_builtins.property
     def registries(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """The fleet's registry endpoints, nearest first, in the format `HOST:PORT`. Each endpoint serves all of `images`."""
@@ -118,6 +159,10 @@ class ImageSources(_message.Message):
     def seeding(self) -> Global___Seeding:
         """The seed configuration of the node. If unset, the node keeps its current seed configuration."""
 
+    @_builtins.property
+    def proxy(self) -> Global___HttpProxy:
+        """The HTTP proxy for image pulls. If unset, the agent removes the proxy settings that it installed."""
+
     def __init__(
         self,
         *,
@@ -125,10 +170,11 @@ class ImageSources(_message.Message):
         images: _abc.Iterable[Global___FleetImage] | None = ...,
         accesses: _abc.Iterable[Global___RegistryAccess] | None = ...,
         seeding: Global___Seeding | None = ...,
+        proxy: Global___HttpProxy | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["seeding", b"seeding"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["proxy", b"proxy", "seeding", b"seeding"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["accesses", b"accesses", "images", b"images", "registries", b"registries", "seeding", b"seeding"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["accesses", b"accesses", "images", b"images", "proxy", b"proxy", "registries", b"registries", "seeding", b"seeding"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

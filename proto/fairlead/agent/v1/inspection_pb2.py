@@ -25,7 +25,7 @@ _sym_db = _symbol_database.Default()
 from fairlead.agent.v1 import enrollment_pb2 as fairlead_dot_agent_dot_v1_dot_enrollment__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\"fairlead/agent/v1/inspection.proto\x12\x11\x66\x61irlead.agent.v1\x1a\"fairlead/agent/v1/enrollment.proto\"\xcf\x01\n\rEngineDetails\x12\x0f\n\x07\x61nswers\x18\x01 \x01(\x08\x12\x12\n\noldest_api\x18\x02 \x01(\t\x12\x16\n\x0estorage_driver\x18\x03 \x01(\t\x12\x18\n\x10\x63ontainerd_store\x18\x04 \x01(\x08\x12\x16\n\x0elogging_driver\x18\x05 \x01(\t\x12\x14\n\x0cuserns_remap\x18\x06 \x01(\x08\x12\x10\n\x08rootless\x18\x07 \x01(\x08\x12\x16\n\x0eprivate_mounts\x18\x08 \x01(\x08\x12\x0f\n\x07selinux\x18\t \x01(\x08\"Z\n\x08Listener\x12\x10\n\x08protocol\x18\x01 \x01(\t\x12\x0f\n\x07\x61\x64\x64ress\x18\x02 \x01(\t\x12\x0c\n\x04port\x18\x03 \x01(\x05\x12\x0f\n\x07process\x18\x04 \x01(\t\x12\x0c\n\x04ours\x18\x05 \x01(\x08\",\n\x05Route\x12\x13\n\x0b\x64\x65stination\x18\x01 \x01(\t\x12\x0e\n\x06\x64\x65vice\x18\x02 \x01(\t\"h\n\x04\x44isk\x12\x0c\n\x04path\x18\x01 \x01(\t\x12\x13\n\x0btotal_bytes\x18\x02 \x01(\x03\x12\x12\n\nfree_bytes\x18\x03 \x01(\x03\x12\x14\n\x0ctotal_inodes\x18\x04 \x01(\x03\x12\x13\n\x0b\x66ree_inodes\x18\x05 \x01(\x03\"A\n\x0bSyncLatency\x12\x0f\n\x07samples\x18\x01 \x01(\x05\x12\x11\n\tmedian_us\x18\x02 \x01(\x03\x12\x0e\n\x06p99_us\x18\x03 \x01(\x03\"<\n\rKubeletFolder\x12\x0c\n\x04path\x18\x01 \x01(\t\x12\x0f\n\x07unsaved\x18\x02 \x01(\x08\x12\x0c\n\x04pods\x18\x03 \x03(\t\"8\n\x06Packet\x12\x0e\n\x06source\x18\x01 \x01(\t\x12\x10\n\x08protocol\x18\x02 \x01(\t\x12\x0c\n\x04port\x18\x03 \x01(\x05\"S\n\x07Stopped\x12)\n\x06packet\x18\x01 \x01(\x0b\x32\x19.fairlead.agent.v1.Packet\x12\x0e\n\x06\x61uthor\x18\x02 \x01(\t\x12\r\n\x05\x63hain\x18\x03 \x01(\t\"+\n\x06Holder\x12\x0f\n\x07\x61\x64\x64ress\x18\x01 \x01(\t\x12\x10\n\x08hardware\x18\x02 \x01(\t\"\x86\x07\n\nInspection\x12\'\n\x05\x66\x61\x63ts\x18\x01 \x01(\x0b\x32\x18.fairlead.agent.v1.Facts\x12\x30\n\x06\x65ngine\x18\x02 \x01(\x0b\x32 .fairlead.agent.v1.EngineDetails\x12\x0f\n\x07systemd\x18\x03 \x01(\x08\x12\x1a\n\x12\x63group_controllers\x18\x04 \x03(\t\x12\x18\n\x10missing_features\x18\x05 \x03(\t\x12\x12\n\nswap_bytes\x18\x06 \x01(\x03\x12\x12\n\nip_forward\x18\x07 \x01(\x08\x12\x17\n\x0f\x64ropping_chains\x18\x08 \x03(\t\x12.\n\tlisteners\x18\t \x03(\x0b\x32\x1b.fairlead.agent.v1.Listener\x12(\n\x06routes\x18\n \x03(\x0b\x32\x18.fairlead.agent.v1.Route\x12&\n\x05\x64isks\x18\x0b \x03(\x0b\x32\x17.fairlead.agent.v1.Disk\x12\x31\n\tetcd_sync\x18\x0c \x01(\x0b\x32\x1e.fairlead.agent.v1.SyncLatency\x12\x15\n\rforeign_files\x18\r \x03(\t\x12\x19\n\x11\x66oreign_processes\x18\x0e \x03(\t\x12\x11\n\tetcd_data\x18\x0f \x01(\x08\x12\x0c\n\x04gaps\x18\x10 \x03(\t\x12\x19\n\x11inotify_instances\x18\x11 \x01(\x03\x12\x18\n\x10wildcard_domains\x18\x1e \x03(\t\x12\x16\n\x0eunbounded_logs\x18\x1f \x01(\x08\x12\x18\n\x10missing_programs\x18( \x03(\t\x12\x39\n\x0fkubelet_folders\x18) \x03(\x0b\x32 .fairlead.agent.v1.KubeletFolder\x12\x1d\n\x15kubelet_folders_known\x18* \x01(\x08\x12+\n\x07stopped\x18\x14 \x03(\x0b\x32\x1a.fairlead.agent.v1.Stopped\x12*\n\x07holders\x18\x15 \x03(\x0b\x32\x19.fairlead.agent.v1.Holder\x12\x1b\n\x13init_without_docker\x18+ \x01(\t\x12\x1d\n\x15uncoordinated_reboots\x18, \x01(\x08\x12\x19\n\x11selinux_enforcing\x18- \x01(\x08\x12\x1c\n\x14inherited_open_files\x18. \x01(\x03\"L\n\x0bInspectHost\x12*\n\x07packets\x18\x14 \x03(\x0b\x32\x19.fairlead.agent.v1.Packet\x12\x11\n\taddresses\x18\x15 \x03(\t\"k\n\x10InspectionReport\x12\x13\n\x0breceived_ms\x18\x01 \x01(\x03\x12\x0f\n\x07sent_ms\x18\x02 \x01(\x03\x12\x31\n\ninspection\x18\x03 \x01(\x0b\x32\x1d.fairlead.agent.v1.Inspectionb\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\"fairlead/agent/v1/inspection.proto\x12\x11\x66\x61irlead.agent.v1\x1a\"fairlead/agent/v1/enrollment.proto\"\xae\x02\n\rEngineDetails\x12\x0f\n\x07\x61nswers\x18\x01 \x01(\x08\x12\x12\n\noldest_api\x18\x02 \x01(\t\x12\x16\n\x0estorage_driver\x18\x03 \x01(\t\x12\x18\n\x10\x63ontainerd_store\x18\x04 \x01(\x08\x12\x16\n\x0elogging_driver\x18\x05 \x01(\t\x12\x14\n\x0cuserns_remap\x18\x06 \x01(\x08\x12\x10\n\x08rootless\x18\x07 \x01(\x08\x12\x16\n\x0eprivate_mounts\x18\x08 \x01(\x08\x12\x0f\n\x07selinux\x18\t \x01(\x08\x12\x13\n\x0bhttps_proxy\x18\x14 \x01(\t\x12\x10\n\x08no_proxy\x18\x15 \x01(\t\x12\x17\n\x0fproxy_installed\x18\x16 \x01(\x08\x12\x1d\n\x15proxy_restart_pending\x18\x17 \x01(\x08\"Z\n\x08Listener\x12\x10\n\x08protocol\x18\x01 \x01(\t\x12\x0f\n\x07\x61\x64\x64ress\x18\x02 \x01(\t\x12\x0c\n\x04port\x18\x03 \x01(\x05\x12\x0f\n\x07process\x18\x04 \x01(\t\x12\x0c\n\x04ours\x18\x05 \x01(\x08\",\n\x05Route\x12\x13\n\x0b\x64\x65stination\x18\x01 \x01(\t\x12\x0e\n\x06\x64\x65vice\x18\x02 \x01(\t\"h\n\x04\x44isk\x12\x0c\n\x04path\x18\x01 \x01(\t\x12\x13\n\x0btotal_bytes\x18\x02 \x01(\x03\x12\x12\n\nfree_bytes\x18\x03 \x01(\x03\x12\x14\n\x0ctotal_inodes\x18\x04 \x01(\x03\x12\x13\n\x0b\x66ree_inodes\x18\x05 \x01(\x03\"A\n\x0bSyncLatency\x12\x0f\n\x07samples\x18\x01 \x01(\x05\x12\x11\n\tmedian_us\x18\x02 \x01(\x03\x12\x0e\n\x06p99_us\x18\x03 \x01(\x03\"<\n\rKubeletFolder\x12\x0c\n\x04path\x18\x01 \x01(\t\x12\x0f\n\x07unsaved\x18\x02 \x01(\x08\x12\x0c\n\x04pods\x18\x03 \x03(\t\"8\n\x06Packet\x12\x0e\n\x06source\x18\x01 \x01(\t\x12\x10\n\x08protocol\x18\x02 \x01(\t\x12\x0c\n\x04port\x18\x03 \x01(\x05\"S\n\x07Stopped\x12)\n\x06packet\x18\x01 \x01(\x0b\x32\x19.fairlead.agent.v1.Packet\x12\x0e\n\x06\x61uthor\x18\x02 \x01(\t\x12\r\n\x05\x63hain\x18\x03 \x01(\t\"+\n\x06Holder\x12\x0f\n\x07\x61\x64\x64ress\x18\x01 \x01(\t\x12\x10\n\x08hardware\x18\x02 \x01(\t\"\x86\x07\n\nInspection\x12\'\n\x05\x66\x61\x63ts\x18\x01 \x01(\x0b\x32\x18.fairlead.agent.v1.Facts\x12\x30\n\x06\x65ngine\x18\x02 \x01(\x0b\x32 .fairlead.agent.v1.EngineDetails\x12\x0f\n\x07systemd\x18\x03 \x01(\x08\x12\x1a\n\x12\x63group_controllers\x18\x04 \x03(\t\x12\x18\n\x10missing_features\x18\x05 \x03(\t\x12\x12\n\nswap_bytes\x18\x06 \x01(\x03\x12\x12\n\nip_forward\x18\x07 \x01(\x08\x12\x17\n\x0f\x64ropping_chains\x18\x08 \x03(\t\x12.\n\tlisteners\x18\t \x03(\x0b\x32\x1b.fairlead.agent.v1.Listener\x12(\n\x06routes\x18\n \x03(\x0b\x32\x18.fairlead.agent.v1.Route\x12&\n\x05\x64isks\x18\x0b \x03(\x0b\x32\x17.fairlead.agent.v1.Disk\x12\x31\n\tetcd_sync\x18\x0c \x01(\x0b\x32\x1e.fairlead.agent.v1.SyncLatency\x12\x15\n\rforeign_files\x18\r \x03(\t\x12\x19\n\x11\x66oreign_processes\x18\x0e \x03(\t\x12\x11\n\tetcd_data\x18\x0f \x01(\x08\x12\x0c\n\x04gaps\x18\x10 \x03(\t\x12\x19\n\x11inotify_instances\x18\x11 \x01(\x03\x12\x18\n\x10wildcard_domains\x18\x1e \x03(\t\x12\x16\n\x0eunbounded_logs\x18\x1f \x01(\x08\x12\x18\n\x10missing_programs\x18( \x03(\t\x12\x39\n\x0fkubelet_folders\x18) \x03(\x0b\x32 .fairlead.agent.v1.KubeletFolder\x12\x1d\n\x15kubelet_folders_known\x18* \x01(\x08\x12+\n\x07stopped\x18\x14 \x03(\x0b\x32\x1a.fairlead.agent.v1.Stopped\x12*\n\x07holders\x18\x15 \x03(\x0b\x32\x19.fairlead.agent.v1.Holder\x12\x1b\n\x13init_without_docker\x18+ \x01(\t\x12\x1d\n\x15uncoordinated_reboots\x18, \x01(\x08\x12\x19\n\x11selinux_enforcing\x18- \x01(\x08\x12\x1c\n\x14inherited_open_files\x18. \x01(\x03\"L\n\x0bInspectHost\x12*\n\x07packets\x18\x14 \x03(\x0b\x32\x19.fairlead.agent.v1.Packet\x12\x11\n\taddresses\x18\x15 \x03(\t\"k\n\x10InspectionReport\x12\x13\n\x0breceived_ms\x18\x01 \x01(\x03\x12\x0f\n\x07sent_ms\x18\x02 \x01(\x03\x12\x31\n\ninspection\x18\x03 \x01(\x0b\x32\x1d.fairlead.agent.v1.Inspectionb\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -33,27 +33,27 @@ _builder.BuildTopDescriptorsAndMessages(DESCRIPTOR, 'fairlead.agent.v1.inspectio
 if not _descriptor._USE_C_DESCRIPTORS:
   DESCRIPTOR._loaded_options = None
   _globals['_ENGINEDETAILS']._serialized_start=94
-  _globals['_ENGINEDETAILS']._serialized_end=301
-  _globals['_LISTENER']._serialized_start=303
-  _globals['_LISTENER']._serialized_end=393
-  _globals['_ROUTE']._serialized_start=395
-  _globals['_ROUTE']._serialized_end=439
-  _globals['_DISK']._serialized_start=441
-  _globals['_DISK']._serialized_end=545
-  _globals['_SYNCLATENCY']._serialized_start=547
-  _globals['_SYNCLATENCY']._serialized_end=612
-  _globals['_KUBELETFOLDER']._serialized_start=614
-  _globals['_KUBELETFOLDER']._serialized_end=674
-  _globals['_PACKET']._serialized_start=676
-  _globals['_PACKET']._serialized_end=732
-  _globals['_STOPPED']._serialized_start=734
-  _globals['_STOPPED']._serialized_end=817
-  _globals['_HOLDER']._serialized_start=819
-  _globals['_HOLDER']._serialized_end=862
-  _globals['_INSPECTION']._serialized_start=865
-  _globals['_INSPECTION']._serialized_end=1767
-  _globals['_INSPECTHOST']._serialized_start=1769
-  _globals['_INSPECTHOST']._serialized_end=1845
-  _globals['_INSPECTIONREPORT']._serialized_start=1847
-  _globals['_INSPECTIONREPORT']._serialized_end=1954
+  _globals['_ENGINEDETAILS']._serialized_end=396
+  _globals['_LISTENER']._serialized_start=398
+  _globals['_LISTENER']._serialized_end=488
+  _globals['_ROUTE']._serialized_start=490
+  _globals['_ROUTE']._serialized_end=534
+  _globals['_DISK']._serialized_start=536
+  _globals['_DISK']._serialized_end=640
+  _globals['_SYNCLATENCY']._serialized_start=642
+  _globals['_SYNCLATENCY']._serialized_end=707
+  _globals['_KUBELETFOLDER']._serialized_start=709
+  _globals['_KUBELETFOLDER']._serialized_end=769
+  _globals['_PACKET']._serialized_start=771
+  _globals['_PACKET']._serialized_end=827
+  _globals['_STOPPED']._serialized_start=829
+  _globals['_STOPPED']._serialized_end=912
+  _globals['_HOLDER']._serialized_start=914
+  _globals['_HOLDER']._serialized_end=957
+  _globals['_INSPECTION']._serialized_start=960
+  _globals['_INSPECTION']._serialized_end=1862
+  _globals['_INSPECTHOST']._serialized_start=1864
+  _globals['_INSPECTHOST']._serialized_end=1940
+  _globals['_INSPECTIONREPORT']._serialized_start=1942
+  _globals['_INSPECTIONREPORT']._serialized_end=2049
 # @@protoc_insertion_point(module_scope)

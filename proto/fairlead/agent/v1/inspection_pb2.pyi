@@ -34,6 +34,10 @@ class EngineDetails(_message.Message):
     ROOTLESS_FIELD_NUMBER: _builtins.int
     PRIVATE_MOUNTS_FIELD_NUMBER: _builtins.int
     SELINUX_FIELD_NUMBER: _builtins.int
+    HTTPS_PROXY_FIELD_NUMBER: _builtins.int
+    NO_PROXY_FIELD_NUMBER: _builtins.int
+    PROXY_INSTALLED_FIELD_NUMBER: _builtins.int
+    PROXY_RESTART_PENDING_FIELD_NUMBER: _builtins.int
     answers: _builtins.bool
     """Whether the Docker Engine is responding."""
     oldest_api: _builtins.str
@@ -52,6 +56,14 @@ class EngineDetails(_message.Message):
     """Whether Docker's mounts are hidden from the host, which prevents containers from sharing mounts with the host."""
     selinux: _builtins.bool
     """Whether Docker confines containers with SELinux (`selinux-enabled`)."""
+    https_proxy: _builtins.str
+    """The URL of the proxy that Docker uses for HTTPS, without credentials. Empty if Docker uses no proxy."""
+    no_proxy: _builtins.str
+    """Docker's comma-separated list of hosts that bypass the proxy."""
+    proxy_installed: _builtins.bool
+    """Whether the agent has installed the fleet's proxy settings on the host."""
+    proxy_restart_pending: _builtins.bool
+    """Whether the running Docker has not loaded the last change to, or removal of, the fleet's proxy settings."""
     def __init__(
         self,
         *,
@@ -64,10 +76,14 @@ class EngineDetails(_message.Message):
         rootless: _builtins.bool = ...,
         private_mounts: _builtins.bool = ...,
         selinux: _builtins.bool = ...,
+        https_proxy: _builtins.str = ...,
+        no_proxy: _builtins.str = ...,
+        proxy_installed: _builtins.bool = ...,
+        proxy_restart_pending: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["answers", b"answers", "containerd_store", b"containerd_store", "logging_driver", b"logging_driver", "oldest_api", b"oldest_api", "private_mounts", b"private_mounts", "rootless", b"rootless", "selinux", b"selinux", "storage_driver", b"storage_driver", "userns_remap", b"userns_remap"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["answers", b"answers", "containerd_store", b"containerd_store", "https_proxy", b"https_proxy", "logging_driver", b"logging_driver", "no_proxy", b"no_proxy", "oldest_api", b"oldest_api", "private_mounts", b"private_mounts", "proxy_installed", b"proxy_installed", "proxy_restart_pending", b"proxy_restart_pending", "rootless", b"rootless", "selinux", b"selinux", "storage_driver", b"storage_driver", "userns_remap", b"userns_remap"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

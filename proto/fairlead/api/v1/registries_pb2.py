@@ -25,7 +25,7 @@ _sym_db = _symbol_database.Default()
 from google.protobuf import timestamp_pb2 as google_dot_protobuf_dot_timestamp__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n fairlead/api/v1/registries.proto\x12\x0f\x66\x61irlead.api.v1\x1a\x1fgoogle/protobuf/timestamp.proto\"\x90\x01\n\x08Registry\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x0f\n\x07mirrors\x18\x02 \x03(\t\x12\x10\n\x08username\x18\x03 \x01(\t\x12\x14\n\x0chas_password\x18\x04 \x01(\x08\x12/\n\x0bupdate_time\x18\x05 \x01(\x0b\x32\x1a.google.protobuf.Timestamp\x12\x0c\n\x04pods\x18\x06 \x01(\x08\"\x17\n\x15ListRegistriesRequest\"G\n\x16ListRegistriesResponse\x12-\n\nregistries\x18\x01 \x03(\x0b\x32\x19.fairlead.api.v1.Registry\"S\n\x12SetRegistryRequest\x12+\n\x08registry\x18\x01 \x01(\x0b\x32\x19.fairlead.api.v1.Registry\x12\x10\n\x08password\x18\x02 \x01(\t\"B\n\x13SetRegistryResponse\x12+\n\x08registry\x18\x01 \x01(\x0b\x32\x19.fairlead.api.v1.Registry\"%\n\x15\x44\x65leteRegistryRequest\x12\x0c\n\x04name\x18\x01 \x01(\t\"\x18\n\x16\x44\x65leteRegistryResponse2\xb1\x02\n\x0fRegistryService\x12\x61\n\x0eListRegistries\x12&.fairlead.api.v1.ListRegistriesRequest\x1a\'.fairlead.api.v1.ListRegistriesResponse\x12X\n\x0bSetRegistry\x12#.fairlead.api.v1.SetRegistryRequest\x1a$.fairlead.api.v1.SetRegistryResponse\x12\x61\n\x0e\x44\x65leteRegistry\x12&.fairlead.api.v1.DeleteRegistryRequest\x1a\'.fairlead.api.v1.DeleteRegistryResponseb\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n fairlead/api/v1/registries.proto\x12\x0f\x66\x61irlead.api.v1\x1a\x1fgoogle/protobuf/timestamp.proto\"\xd1\x01\n\x08Registry\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x0f\n\x07mirrors\x18\x02 \x03(\t\x12\x10\n\x08username\x18\x03 \x01(\t\x12\x14\n\x0chas_password\x18\x04 \x01(\x08\x12/\n\x0bupdate_time\x18\x05 \x01(\x0b\x32\x1a.google.protobuf.Timestamp\x12\x0c\n\x04pods\x18\x06 \x01(\x08\x12?\n\x0f\x63\x61_certificates\x18\x07 \x03(\x0b\x32&.fairlead.api.v1.RegistryCaCertificate\"n\n\x15RegistryCaCertificate\x12\x0f\n\x07subject\x18\x01 \x01(\t\x12/\n\x0b\x65xpire_time\x18\x02 \x01(\x0b\x32\x1a.google.protobuf.Timestamp\x12\x13\n\x0b\x66ingerprint\x18\x03 \x01(\t\"\x9b\x01\n\x05Proxy\x12\x0b\n\x03url\x18\x01 \x01(\t\x12\x10\n\x08username\x18\x02 \x01(\t\x12\x14\n\x0chas_password\x18\x03 \x01(\x08\x12\x10\n\x08no_proxy\x18\x04 \x03(\t\x12\x1a\n\x12\x65\x66\x66\x65\x63tive_no_proxy\x18\x05 \x03(\t\x12/\n\x0bupdate_time\x18\x06 \x01(\x0b\x32\x1a.google.protobuf.Timestamp\"\x17\n\x15ListRegistriesRequest\"G\n\x16ListRegistriesResponse\x12-\n\nregistries\x18\x01 \x03(\x0b\x32\x19.fairlead.api.v1.Registry\"w\n\x12SetRegistryRequest\x12+\n\x08registry\x18\x01 \x01(\x0b\x32\x19.fairlead.api.v1.Registry\x12\x10\n\x08password\x18\x02 \x01(\t\x12\x0f\n\x07\x63\x61_file\x18\x03 \x01(\x0c\x12\x11\n\tremove_ca\x18\x04 \x01(\x08\"B\n\x13SetRegistryResponse\x12+\n\x08registry\x18\x01 \x01(\x0b\x32\x19.fairlead.api.v1.Registry\"%\n\x15\x44\x65leteRegistryRequest\x12\x0c\n\x04name\x18\x01 \x01(\t\"\x18\n\x16\x44\x65leteRegistryResponse\"\x11\n\x0fGetProxyRequest\"9\n\x10GetProxyResponse\x12%\n\x05proxy\x18\x01 \x01(\x0b\x32\x16.fairlead.api.v1.Proxy\"J\n\x0fSetProxyRequest\x12%\n\x05proxy\x18\x01 \x01(\x0b\x32\x16.fairlead.api.v1.Proxy\x12\x10\n\x08password\x18\x02 \x01(\t\"9\n\x10SetProxyResponse\x12%\n\x05proxy\x18\x01 \x01(\x0b\x32\x16.fairlead.api.v1.Proxy\"\x14\n\x12\x44\x65leteProxyRequest\"&\n\x13\x44\x65leteProxyResponse\x12\x0f\n\x07\x64\x65leted\x18\x01 \x01(\x08\x32\xad\x04\n\x0fRegistryService\x12\x61\n\x0eListRegistries\x12&.fairlead.api.v1.ListRegistriesRequest\x1a\'.fairlead.api.v1.ListRegistriesResponse\x12X\n\x0bSetRegistry\x12#.fairlead.api.v1.SetRegistryRequest\x1a$.fairlead.api.v1.SetRegistryResponse\x12\x61\n\x0e\x44\x65leteRegistry\x12&.fairlead.api.v1.DeleteRegistryRequest\x1a\'.fairlead.api.v1.DeleteRegistryResponse\x12O\n\x08GetProxy\x12 .fairlead.api.v1.GetProxyRequest\x1a!.fairlead.api.v1.GetProxyResponse\x12O\n\x08SetProxy\x12 .fairlead.api.v1.SetProxyRequest\x1a!.fairlead.api.v1.SetProxyResponse\x12X\n\x0b\x44\x65leteProxy\x12#.fairlead.api.v1.DeleteProxyRequest\x1a$.fairlead.api.v1.DeleteProxyResponseb\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -33,19 +33,35 @@ _builder.BuildTopDescriptorsAndMessages(DESCRIPTOR, 'fairlead.api.v1.registries_
 if not _descriptor._USE_C_DESCRIPTORS:
   DESCRIPTOR._loaded_options = None
   _globals['_REGISTRY']._serialized_start=87
-  _globals['_REGISTRY']._serialized_end=231
-  _globals['_LISTREGISTRIESREQUEST']._serialized_start=233
-  _globals['_LISTREGISTRIESREQUEST']._serialized_end=256
-  _globals['_LISTREGISTRIESRESPONSE']._serialized_start=258
-  _globals['_LISTREGISTRIESRESPONSE']._serialized_end=329
-  _globals['_SETREGISTRYREQUEST']._serialized_start=331
-  _globals['_SETREGISTRYREQUEST']._serialized_end=414
-  _globals['_SETREGISTRYRESPONSE']._serialized_start=416
-  _globals['_SETREGISTRYRESPONSE']._serialized_end=482
-  _globals['_DELETEREGISTRYREQUEST']._serialized_start=484
-  _globals['_DELETEREGISTRYREQUEST']._serialized_end=521
-  _globals['_DELETEREGISTRYRESPONSE']._serialized_start=523
-  _globals['_DELETEREGISTRYRESPONSE']._serialized_end=547
-  _globals['_REGISTRYSERVICE']._serialized_start=550
-  _globals['_REGISTRYSERVICE']._serialized_end=855
+  _globals['_REGISTRY']._serialized_end=296
+  _globals['_REGISTRYCACERTIFICATE']._serialized_start=298
+  _globals['_REGISTRYCACERTIFICATE']._serialized_end=408
+  _globals['_PROXY']._serialized_start=411
+  _globals['_PROXY']._serialized_end=566
+  _globals['_LISTREGISTRIESREQUEST']._serialized_start=568
+  _globals['_LISTREGISTRIESREQUEST']._serialized_end=591
+  _globals['_LISTREGISTRIESRESPONSE']._serialized_start=593
+  _globals['_LISTREGISTRIESRESPONSE']._serialized_end=664
+  _globals['_SETREGISTRYREQUEST']._serialized_start=666
+  _globals['_SETREGISTRYREQUEST']._serialized_end=785
+  _globals['_SETREGISTRYRESPONSE']._serialized_start=787
+  _globals['_SETREGISTRYRESPONSE']._serialized_end=853
+  _globals['_DELETEREGISTRYREQUEST']._serialized_start=855
+  _globals['_DELETEREGISTRYREQUEST']._serialized_end=892
+  _globals['_DELETEREGISTRYRESPONSE']._serialized_start=894
+  _globals['_DELETEREGISTRYRESPONSE']._serialized_end=918
+  _globals['_GETPROXYREQUEST']._serialized_start=920
+  _globals['_GETPROXYREQUEST']._serialized_end=937
+  _globals['_GETPROXYRESPONSE']._serialized_start=939
+  _globals['_GETPROXYRESPONSE']._serialized_end=996
+  _globals['_SETPROXYREQUEST']._serialized_start=998
+  _globals['_SETPROXYREQUEST']._serialized_end=1072
+  _globals['_SETPROXYRESPONSE']._serialized_start=1074
+  _globals['_SETPROXYRESPONSE']._serialized_end=1131
+  _globals['_DELETEPROXYREQUEST']._serialized_start=1133
+  _globals['_DELETEPROXYREQUEST']._serialized_end=1153
+  _globals['_DELETEPROXYRESPONSE']._serialized_start=1155
+  _globals['_DELETEPROXYRESPONSE']._serialized_end=1193
+  _globals['_REGISTRYSERVICE']._serialized_start=1196
+  _globals['_REGISTRYSERVICE']._serialized_end=1753
 # @@protoc_insertion_point(module_scope)

@@ -26,7 +26,7 @@ if _version_not_supported:
 
 
 class RegistryServiceStub:
-    """Manages mirrors and credentials for upstream registries.
+    """Manages mirrors, credentials, CA certificates and the HTTP proxy for upstream registries.
     """
 
     def __init__(self, channel):
@@ -50,10 +50,25 @@ class RegistryServiceStub:
                 request_serializer=fairlead_dot_api_dot_v1_dot_registries__pb2.DeleteRegistryRequest.SerializeToString,
                 response_deserializer=fairlead_dot_api_dot_v1_dot_registries__pb2.DeleteRegistryResponse.FromString,
                 _registered_method=True)
+        self.GetProxy = channel.unary_unary(
+                '/fairlead.api.v1.RegistryService/GetProxy',
+                request_serializer=fairlead_dot_api_dot_v1_dot_registries__pb2.GetProxyRequest.SerializeToString,
+                response_deserializer=fairlead_dot_api_dot_v1_dot_registries__pb2.GetProxyResponse.FromString,
+                _registered_method=True)
+        self.SetProxy = channel.unary_unary(
+                '/fairlead.api.v1.RegistryService/SetProxy',
+                request_serializer=fairlead_dot_api_dot_v1_dot_registries__pb2.SetProxyRequest.SerializeToString,
+                response_deserializer=fairlead_dot_api_dot_v1_dot_registries__pb2.SetProxyResponse.FromString,
+                _registered_method=True)
+        self.DeleteProxy = channel.unary_unary(
+                '/fairlead.api.v1.RegistryService/DeleteProxy',
+                request_serializer=fairlead_dot_api_dot_v1_dot_registries__pb2.DeleteProxyRequest.SerializeToString,
+                response_deserializer=fairlead_dot_api_dot_v1_dot_registries__pb2.DeleteProxyResponse.FromString,
+                _registered_method=True)
 
 
 class RegistryServiceServicer:
-    """Manages mirrors and credentials for upstream registries.
+    """Manages mirrors, credentials, CA certificates and the HTTP proxy for upstream registries.
     """
 
     def ListRegistries(self, request, context):
@@ -71,7 +86,28 @@ class RegistryServiceServicer:
         raise NotImplementedError('Method not implemented!')
 
     def DeleteRegistry(self, request, context):
-        """Deletes the mirrors and credentials of a registry.
+        """Deletes the mirrors, credentials and CA certificates of a registry.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def GetProxy(self, request, context):
+        """Returns the fleet's HTTP proxy.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def SetProxy(self, request, context):
+        """Creates or replaces the fleet's HTTP proxy. The change applies to a node when its Docker Engine restarts.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def DeleteProxy(self, request, context):
+        """Deletes the fleet's HTTP proxy, if any. The change applies to a node when its Docker Engine restarts.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -95,6 +131,21 @@ def add_RegistryServiceServicer_to_server(servicer, server):
                     request_deserializer=fairlead_dot_api_dot_v1_dot_registries__pb2.DeleteRegistryRequest.FromString,
                     response_serializer=fairlead_dot_api_dot_v1_dot_registries__pb2.DeleteRegistryResponse.SerializeToString,
             ),
+            'GetProxy': grpc.unary_unary_rpc_method_handler(
+                    servicer.GetProxy,
+                    request_deserializer=fairlead_dot_api_dot_v1_dot_registries__pb2.GetProxyRequest.FromString,
+                    response_serializer=fairlead_dot_api_dot_v1_dot_registries__pb2.GetProxyResponse.SerializeToString,
+            ),
+            'SetProxy': grpc.unary_unary_rpc_method_handler(
+                    servicer.SetProxy,
+                    request_deserializer=fairlead_dot_api_dot_v1_dot_registries__pb2.SetProxyRequest.FromString,
+                    response_serializer=fairlead_dot_api_dot_v1_dot_registries__pb2.SetProxyResponse.SerializeToString,
+            ),
+            'DeleteProxy': grpc.unary_unary_rpc_method_handler(
+                    servicer.DeleteProxy,
+                    request_deserializer=fairlead_dot_api_dot_v1_dot_registries__pb2.DeleteProxyRequest.FromString,
+                    response_serializer=fairlead_dot_api_dot_v1_dot_registries__pb2.DeleteProxyResponse.SerializeToString,
+            ),
     }
     generic_handler = grpc.method_handlers_generic_handler(
             'fairlead.api.v1.RegistryService', rpc_method_handlers)
@@ -104,7 +155,7 @@ def add_RegistryServiceServicer_to_server(servicer, server):
 
  # This class is part of an EXPERIMENTAL API.
 class RegistryService:
-    """Manages mirrors and credentials for upstream registries.
+    """Manages mirrors, credentials, CA certificates and the HTTP proxy for upstream registries.
     """
 
     @staticmethod
@@ -178,6 +229,87 @@ class RegistryService:
             '/fairlead.api.v1.RegistryService/DeleteRegistry',
             fairlead_dot_api_dot_v1_dot_registries__pb2.DeleteRegistryRequest.SerializeToString,
             fairlead_dot_api_dot_v1_dot_registries__pb2.DeleteRegistryResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def GetProxy(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/fairlead.api.v1.RegistryService/GetProxy',
+            fairlead_dot_api_dot_v1_dot_registries__pb2.GetProxyRequest.SerializeToString,
+            fairlead_dot_api_dot_v1_dot_registries__pb2.GetProxyResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def SetProxy(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/fairlead.api.v1.RegistryService/SetProxy',
+            fairlead_dot_api_dot_v1_dot_registries__pb2.SetProxyRequest.SerializeToString,
+            fairlead_dot_api_dot_v1_dot_registries__pb2.SetProxyResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def DeleteProxy(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/fairlead.api.v1.RegistryService/DeleteProxy',
+            fairlead_dot_api_dot_v1_dot_registries__pb2.DeleteProxyRequest.SerializeToString,
+            fairlead_dot_api_dot_v1_dot_registries__pb2.DeleteProxyResponse.FromString,
             options,
             channel_credentials,
             insecure,

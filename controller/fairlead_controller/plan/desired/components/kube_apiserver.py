@@ -20,8 +20,9 @@ from fairlead_controller.plan.desired.components.component_spec import (
 )
 from fairlead_controller.plan.desired.context import NodeContext
 from fairlead_controller.plan.desired.rendering import render_config, render_flags, split_flag_list
+from fairlead_wire.images.proxy import ProxySettings, build_no_proxy, build_proxy_environment
 from fairlead_wire.protocol.assignment import FileSpec
-from fairlead_wire.protocol.task import Limits, TaskSpec
+from fairlead_wire.protocol.task import Limits, TaskSpec, Variable
 
 OWNED_FLAGS = split_names(
     """advertise-address secure-port bind-address client-ca-file etcd-servers etcd-cafile etcd-certfile etcd-keyfile
@@ -73,6 +74,7 @@ def build(node: NodeContext) -> ComponentSpec:
         node.get_image(APISERVER),
         entrypoint=("/usr/local/bin/kube-apiserver",),
         args=render_flags(_build_default_flags(node), user_flags),
+        env=_build_proxy_variables(node),
         mounts=mount_read_only(*directories, paths.SERVICE_ACCOUNT, paths.CA_DIRECTORY),
         inputs=(*map(replace_on_change, configuration), *reread_on_change((*files, *certs))),
         probe=build_https_probe(ports.APISERVER, "/readyz", START_TIMEOUT_SECONDS),
@@ -111,6 +113,15 @@ def _translate_user_flags(node: NodeContext) -> dict[str, str]:
         enabled = split_flag_list(user_flags.get(apiserver_flags.ENABLE_PLUGINS, ""))
         user_flags[apiserver_flags.ENABLE_PLUGINS] = ",".join(name for name in enabled if name not in disabled)
     return user_flags
+
+
+def _build_proxy_variables(node: NodeContext) -> tuple[Variable, ...]:
+    """Return the environment for the spec's HTTP proxy. Kubelets, etcd and webhooks in the cluster bypass the proxy."""
+    spec = node.cluster.spec.spec
+    if spec.proxy is None:
+        return ()
+    proxy = ProxySettings(spec.proxy.url, no_proxy=build_no_proxy(spec.proxy.no_proxy, spec.network.domain))
+    return tuple(Variable(name, value) for name, value in build_proxy_environment(proxy).items())
 
 
 def _get_issuer_url(node: NodeContext) -> str:

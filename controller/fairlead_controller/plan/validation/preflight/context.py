@@ -10,6 +10,7 @@ from fairlead_controller.model.cluster_spec import Dns, Network
 from fairlead_controller.model.node import Node, NodeRole
 from fairlead_controller.model.preflight import InspectionResult, Severity
 from fairlead_controller.plan.addresses import AddressRange
+from fairlead_wire.images.proxy import ProxySettings
 from fairlead_wire.protocol.facts import Facts
 from fairlead_wire.protocol.inspection import Inspection
 
@@ -38,6 +39,7 @@ class PreflightContext:
       The next apply replaces it with one that uses the server's.
     - `shared_address`: the virtual IP of the control plane.
     - `balancer`: the addresses for LoadBalancer Services.
+    - `proxy`: the fleet's HTTP proxy, as nodes receive it.
     """
 
     node: Node
@@ -55,6 +57,7 @@ class PreflightContext:
     shared_address: IPv4Address | None = None
     addons: frozenset[str] = frozenset()
     balancer: tuple[AddressRange, ...] = ()
+    proxy: ProxySettings | None = None
 
     @property
     def inspection(self) -> Inspection:
