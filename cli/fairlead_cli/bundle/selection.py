@@ -74,7 +74,7 @@ def _filter(
     for platform in platforms:
         require_platform(document, platform)
     candidates = [entry for entry in entries if not platforms or entry.platform in platforms]
-    selected = {}
+    selected: dict[tuple[str, str], ImageEntry | ProgramEntry] = {}
     for query in queries:
         matches = [entry for entry in candidates if entry.has_name(query)]
         if not matches:
