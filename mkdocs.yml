@@ -50,6 +50,7 @@ nav:
       - guides/tenants.md
       - guides/air-gapped-install.md
       - guides/registries.md
+      - guides/http-proxy.md
       - guides/docker.md
       - guides/upgrades.md
       - guides/backup-and-restore.md
