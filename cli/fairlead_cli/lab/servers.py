@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 import json
-import os
-import shutil
+import tarfile
 from collections.abc import Callable
+from io import BytesIO
 from ipaddress import IPv4Address
 from pathlib import Path
 from typing import Any
@@ -41,26 +41,25 @@ def parse_nameservers(text: str) -> list[str]:
 
 
 def write_server_files(lab: Lab, node: str, registry: IPv4Address) -> Path:
-    """Write the files that a server needs before its first start, and return the directory to copy to its root."""
-    root = lab.directory / "servers" / node
+    """Write a tar archive of the files that a server needs before its first start, and return its path.
+
+    `docker cp` of a directory would apply this user's ID and umask to the server's /etc and /usr.
+    """
     resolvers = parse_nameservers(Path("/etc/resolv.conf").read_text(encoding="utf-8"))
-    write_server_file(root, SETTINGS_PATH, json.dumps(build_daemon_config(registry), indent=2) + "\n")
-    write_server_file(root, RESOLVERS_PATH, "".join(f"nameserver {address}\n" for address in resolvers))
+    files = {
+        SETTINGS_PATH: (json.dumps(build_daemon_config(registry), indent=2) + "\n").encode(),
+        RESOLVERS_PATH: "".join(f"nameserver {address}\n" for address in resolvers).encode(),
+    }
     if machine.needs_runtime_wrapper():
-        runtime = root / RUNTIME_PATH.lstrip("/")
-        runtime.parent.mkdir(parents=True, exist_ok=True)
-        shutil.copy(shipped_files.RUNTIME, runtime)
-        runtime.chmod(0o755)
-    for path in (root, *root.rglob("*")):  # `docker cp` would apply the user's umask to the server's /etc and /usr
-        path.chmod(0o755 if path.is_dir() or os.access(path, os.X_OK) else 0o644)
-    return root
-
-
-def write_server_file(root: Path, path: str, text: str) -> None:
-    """Write one file below the directory that is copied to a server's root."""
-    target = root / path.lstrip("/")
-    target.parent.mkdir(parents=True, exist_ok=True)
-    target.write_text(text, encoding="utf-8")
+        files[RUNTIME_PATH] = shipped_files.RUNTIME.read_bytes()
+    archive = lab.directory / "servers" / f"{node}.tar"
+    archive.parent.mkdir(parents=True, exist_ok=True)
+    with tarfile.open(archive, "w") as tar:
+        for path, content in files.items():
+            member = tarfile.TarInfo(path.lstrip("/"))
+            member.size, member.mode = len(content), 0o755 if path == RUNTIME_PATH else 0o644
+            tar.addfile(member, BytesIO(content))
+    return archive
 
 
 def get_temporary_name(node: str) -> str:
@@ -94,7 +93,6 @@ def create_server(
 ) -> None:
     """Create a server's volumes, container and files without starting it. `populate_volumes` adds the images."""
     docker.try_run("container", "rm", "--force", get_temporary_name(node))
-    root = write_server_files(lab, node, addresses.registry)
     address = addresses.get_server_address(lab.nodes.index(node))
     docker.run(*build_create_arguments(lab, node, address, image))
     populate_volumes(node)
@@ -106,7 +104,7 @@ def create_server(
             get_temporary_name(node),
         ]
         docker.run("network", "connect", *connect_arguments)
-    docker.run("cp", f"{root}/.", f"{get_temporary_name(node)}:/")
+    docker.extract_archive(get_temporary_name(node), write_server_files(lab, node, addresses.registry))
     docker.run("rename", get_temporary_name(node), node)
 
 

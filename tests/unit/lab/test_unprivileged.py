@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import platform
+import tarfile
 from ipaddress import IPv4Address
 from pathlib import Path
 
@@ -53,13 +54,10 @@ def test_kubectl_is_installed_for_the_user_if_the_installation_is_read_only(
     assert "state/fairlead/bin/kubectl get nodes" in "".join(messages.format_usable_notice(Lab()))
 
 
-def test_umask_does_not_reach_the_servers_directories() -> None:
-    umask = os.umask(0o077)
-    try:
-        root = servers.write_server_files(Lab(), "lab-1", IPv4Address("172.30.0.2"))
-    finally:
-        os.umask(umask)
-    assert {path.stat().st_mode & 0o777 for path in (root, *root.rglob("*"))} == {0o755, 0o644}
+def test_server_files_belong_to_root_and_change_no_directory() -> None:
+    with tarfile.open(servers.write_server_files(Lab(), "lab-1", IPv4Address("172.30.0.2"))) as tar:
+        assert {(member.isfile(), member.uid, member.gid) for member in tar} == {(True, 0, 0)}
+        assert tar.getmember("etc/docker/daemon.json").mode == 0o644
 
 
 @pytest.mark.parametrize(("count", "notes"), [(3, 0), (10, 1)])

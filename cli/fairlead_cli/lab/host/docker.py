@@ -49,6 +49,13 @@ def list_names(kind: str, label: str) -> list[str]:
     return run(kind, "ls", *all_flag, "--filter", f"label={label}", "--format", field).split()
 
 
+def extract_archive(container: str, archive: Path) -> None:
+    """Extract a tar archive into the root directory of a container."""
+    run_checked(
+        ["docker", "cp", "-", f"{container}:/"], timeout=CALL_TIMEOUT_SECONDS, advice=ADVICE, stdin_file=archive
+    )
+
+
 def load_archive(node: str, archive: Path, timeout: float) -> None:
     """Load an image archive into a server's Docker Engine."""
     arguments = ["docker", "exec", "-i", node, "docker", "load", "--quiet"]

@@ -116,7 +116,7 @@ def create_temporary_server(lab: Lab, addresses: LabAddresses, server: BuiltImag
             docker.run("volume", "create", "--label", lab.label, f"{name}-{store.volume}")
             arguments += ["--volume", f"{name}-{store.volume}:{VOLUMES[store.volume]}"]
         docker.run(*arguments, server.images[0])
-        docker.run("cp", f"{servers.write_server_files(lab, name, addresses.registry)}/.", f"{name}:/")
+        docker.extract_archive(name, servers.write_server_files(lab, name, addresses.registry))
         yield name
     finally:
         remove_temporary_server(name)
