@@ -105,11 +105,13 @@ class ImageAssembler:
         programs = {str(binary.path): self.programs.get_path(binary) for binary in job.recipe.binaries}
         for program in job.recipe.c_programs:
             programs[program.path] = job.scratch / program.name
-            directory, go = self._recipes.get_module_dir(program.module), self.programs.ensure_toolchain(run)
+            directory = self._recipes.get_module_dir(program.module)
+            go = self.programs.ensure_toolchain(program.module, run)
             c_build.compile_c_program(program, directory, go, programs[program.path], job.step)
         files: dict[str, Path] = {}
         for file_set in job.recipe.module_files:
-            directory, go = self._recipes.get_module_dir(file_set.module), self.programs.ensure_toolchain(run)
+            directory = self._recipes.get_module_dir(file_set.module)
+            go = self.programs.ensure_toolchain(file_set.module, run)
             files |= build.fetch_module_files(file_set, directory, go, job.step)
         ca_bundle = python_files.fetch_ca_bundle(self._root, self._cache, job.step) if job.recipe.authorities else None
         job.step.update("writing the archive")

@@ -14,7 +14,7 @@ import os
 import time
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass, field
-from functools import cached_property, partial
+from functools import partial
 from pathlib import Path
 from typing import Literal
 
@@ -28,6 +28,7 @@ from fairlead_cli.builder.parallel import BuildRun
 from fairlead_cli.builder.plan import ImageOrigin, PlannedImage, list_needed_binaries, plan_builds
 from fairlead_cli.builder.provenance import Provenance, read_provenance
 from fairlead_cli.builder.recipe import GoBinary, load_recipes
+from fairlead_cli.builder.releases import KUBERNETES
 from fairlead_cli.builder.upstream.locations import is_registry_reachable, read_locations
 from fairlead_cli.builder.variant import (
     BuildVariant,
@@ -169,16 +170,12 @@ class ImageBuilder:
         return self._assemblers[self._decide_source((), [binary])].programs.get_provenance(binary)
 
     def ensure_toolchain(self) -> toolchain.GoToolchain:
-        """Return the Go toolchain, installing it if needed."""
-        return self._assemblers["source"].programs.ensure_toolchain(BuildRun(self._report, self._clock))
-
-    @cached_property
-    def _go_version(self) -> str:
-        return self.ensure_toolchain().version
+        """Return the Go toolchain of Kubernetes, installing it if needed."""
+        return self._assemblers["source"].programs.ensure_toolchain(KUBERNETES, BuildRun(self._report, self._clock))
 
     def _create_assembler(self, source: ImageSource) -> ImageAssembler:
         variant = BuildVariant(self.recipes, source, self.architecture)
-        keys = CacheKeys(variant, self.root, self.cache, lambda: self._go_version)
+        keys = CacheKeys(variant, self.root, self.cache)
         return ImageAssembler(keys, self.root, self.cache, self.engine, self._locations)
 
     def _resolve_names(self, names: Iterable[str]) -> list[str]:

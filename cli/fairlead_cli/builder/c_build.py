@@ -9,20 +9,11 @@ from fairlead_cli.builder.go import build as go_build
 from fairlead_cli.builder.go.toolchain import GoToolchain
 from fairlead_cli.builder.recipe import CProgram
 from fairlead_cli.builder.variant import detect_architecture
-from fairlead_cli.images.errors import ImageError
 from fairlead_cli.images.process import run_tool
 from fairlead_cli.images.progress import StepReporter
 
 COMPILE_TIMEOUT_SECONDS = 120.0
 CROSS_COMPILERS = {"amd64": "x86_64-linux-gnu-gcc", "arm64": "aarch64-linux-gnu-gcc"}
-
-
-def get_compiler_version() -> str:
-    """Return the version of gcc, which is part of the cache key, or an empty string if gcc is not installed."""
-    try:
-        return run_tool(["gcc", "-dumpfullversion"], timeout=COMPILE_TIMEOUT_SECONDS, advice="").strip()
-    except ImageError:
-        return ""
 
 
 def compile_c_program(

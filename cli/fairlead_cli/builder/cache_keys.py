@@ -2,10 +2,9 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
 from pathlib import Path
 
-from fairlead_cli.builder import c_build, python_files
+from fairlead_cli.builder import python_files
 from fairlead_cli.builder.cache import BuildCache, compute_key, compute_tree_digest
 from fairlead_cli.builder.go import build
 from fairlead_cli.builder.recipe import Recipe
@@ -18,12 +17,11 @@ FORMAT_VERSION = "1"  # increase this when a change to the builder changes its o
 class CacheKeys:
     """Computes and memoizes the cache keys and archive paths of one variant's images, by recipe name."""
 
-    def __init__(self, variant: BuildVariant, root: Path, cache: BuildCache, go_version: Callable[[], str]) -> None:
+    def __init__(self, variant: BuildVariant, root: Path, cache: BuildCache) -> None:
         self.variant = variant
         self._recipes = variant.recipes
         self._root = root
         self._cache = cache
-        self._go_version = go_version
         self._keys: dict[str, str] = {}
 
     def get_image_key(self, name: str) -> str:
@@ -50,7 +48,7 @@ class CacheKeys:
     def get_module_key(self, name: str) -> str:
         """Return the cache key of a Go module's programs."""
         module, directory = self._recipes.modules[name], self._recipes.get_module_dir(name)
-        return build.compute_module_key(module, directory, self._go_version(), self.variant.architecture)
+        return build.compute_module_key(module, directory, self.variant.architecture)
 
     def _list_pull_inputs(self, name: str, recipe: Recipe) -> list[str | bytes]:
         """Return what identifies an upstream image. A tag without a pinned digest is pulled again after a refresh."""
@@ -71,8 +69,6 @@ class CacheKeys:
         parts += [download.url for download in self.variant.list_downloads(name)]
         if recipe.kind == "debian" and (stamp := self._cache.read_refresh_stamp()):
             parts.append(stamp)
-        if recipe.c_programs:
-            parts.append(c_build.get_compiler_version())
         if recipe.authorities:
             parts.append(python_files.find_ca_bundle(self._root, self._cache) or b"")
         if recipe.python == "dependencies":

@@ -12,7 +12,7 @@ from fairlead_cli.images.progress import BuildProgress
 MODULE_CPU_SECONDS = {
     "kubernetes": 1100.0,
     "docker-engine": 400.0,
-    "traefik": 250.0,
+    "traefik": 500.0,  # its Go release differs, so it shares no compiled packages
     "cri-dockerd": 120.0,
     "etcd": 100.0,
     "registry": 70.0,

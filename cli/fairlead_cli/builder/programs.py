@@ -64,12 +64,13 @@ class ProgramProvider:
             self._compile(binary.module, [binary, *also_needed], run)
         return path
 
-    def ensure_toolchain(self, run: BuildRun) -> toolchain.GoToolchain:
-        """Return the Go toolchain for the variant's architecture, installing it if needed."""
-        with lock_entry(self._cache, "go", run.check_canceled):
-            step = run.start_step("go")
+    def ensure_toolchain(self, module: str, run: BuildRun) -> toolchain.GoToolchain:
+        """Return a Go module's toolchain for the variant's architecture, installing it if needed."""
+        version = self._recipes.modules[module].go
+        with lock_entry(self._cache, version, run.check_canceled):
+            step = run.start_step(version)
             found = toolchain.ensure_toolchain(
-                self._cache, step, os.environ.get("PATH", ""), toolchain.DEFAULT_LOCATIONS
+                self._cache, step, os.environ.get("PATH", ""), toolchain.DEFAULT_LOCATIONS, version
             )
             if step.has_reported:
                 step.finish("installed")
@@ -97,11 +98,11 @@ class ProgramProvider:
 
     def _compile(self, module: str, binaries: list[GoBinary], run: BuildRun) -> None:
         """Compile the missing programs of a Go module with one `go build`."""
-        go, directory = self.ensure_toolchain(run), self._recipes.get_module_dir(module)
+        go, directory = self.ensure_toolchain(module, run), self._recipes.get_module_dir(module)
         # Two `go build` processes would both compile the libraries that they share, which takes minutes for Kubernetes.
         # Modules with different libraries compile in parallel, and use the CPU time that the other one leaves idle.
         libraries = pins.read_requirements(directory).get("k8s.io/api", "other")
-        with lock_entry(self._cache, f"go-libraries-{libraries}", run.check_canceled):
+        with lock_entry(self._cache, f"{go.version}-libraries-{libraries}", run.check_canceled):
             run.check_canceled()
             if names := self.group_uncompiled(binaries).get(module):
                 step = run.start_step(get_compile_step_name(module))

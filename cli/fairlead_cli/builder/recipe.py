@@ -11,6 +11,7 @@ from typing import Annotated, Any, Literal, TypeVar
 from pydantic import AfterValidator, BaseModel, ConfigDict, Field, ValidationError, model_validator
 
 from fairlead_cli.builder import python_files, releases
+from fairlead_cli.builder.go.toolchain import GO_VERSION
 from fairlead_cli.shipped_files import RECIPES
 from fairlead_wire.errors import Invalid, Problem
 from fairlead_wire.images.own_images import is_own_image
@@ -145,17 +146,27 @@ class Recipe(RecipeModel):
         return self
 
 
+class Substitution(RecipeModel):
+    """A change to one source file of a Go dependency. The text `old` must occur exactly once in the file."""
+
+    file: str
+    old: str = Field(min_length=1)
+    new: str
+
+
 class TrimmedModule(RecipeModel):
-    """A Go dependency that is compiled without the files and directories in `without`."""
+    """A Go dependency that is compiled without the paths in `without`, and with the changes in `substitutions`."""
 
     package: str
-    without: tuple[str, ...] = Field(min_length=1)
+    without: tuple[str, ...] = ()
+    substitutions: tuple[Substitution, ...] = ()
 
 
 class GoModule(RecipeModel):
     """The build settings of a Go module, from the module.toml next to its go.mod.
 
     - `binaries`: the Go package of each program, by program name
+    - `go`: the Go release that compiles the module
     - `libraries`: the pkg-config names of the required C libraries
     - `flags`: additional arguments for `go build`
     - `pins`: the file with the dependency versions, whose checksums are in the .sum file of the same name
@@ -164,6 +175,7 @@ class GoModule(RecipeModel):
     """
 
     cgo: bool
+    go: str = GO_VERSION
     pins: str = "go.mod"
     libraries: tuple[str, ...] = ()
     flags: tuple[str, ...] = ()

@@ -98,8 +98,8 @@ def _build_release(version: str, etcd: str, coredns: str, pause: str) -> Release
             "metrics-server": "registry.k8s.io/metrics-server/metrics-server:v0.9.0",
             "metallb-controller": "quay.io/metallb/controller:v0.16.2",
             "metallb-speaker": "quay.io/metallb/speaker:v0.16.2",
-            "traefik": "docker.io/library/traefik:v3.7.13",
-            "gateway-api": "fairlead/gateway-api:v1.6.1",
+            "traefik": "docker.io/library/traefik:v3.8.0",
+            "gateway-api": "fairlead/gateway-api:v1.7.0",
         },
     )
 
@@ -115,7 +115,7 @@ RELEASES: Mapping[str, Release] = {
 
 
 _IMAGES_BEFORE_EDITION: Mapping[Edition, Mapping[str, str]] = {
-    Edition.REAL_HOSTS: {"traefik": "docker.io/library/traefik:v3.7.13"},
+    Edition.REAL_HOSTS: {"traefik": "docker.io/library/traefik:v3.7.13", "gateway-api": "fairlead/gateway-api:v1.6.1"},
 }
 """The images that an edition replaced. Older revisions keep them, so that a controller upgrade changes no image."""
 

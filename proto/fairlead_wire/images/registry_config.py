@@ -18,7 +18,7 @@ UPSTREAM_KEY_ENV = "FAIRLEAD_UPSTREAM_KEY"
 """
 OPEN_REPOSITORY_ENV = "FAIRLEAD_OPEN_REPOSITORY"
 """Environment variable that names the one repository that is served without a client certificate, by digest only
-(deploy/images/go/registry/newcomers.go).
+(deploy/images/go/registry/anonymous_pulls.go).
 
 An unmodified registry ignores it and serves nothing to such clients.
 """

@@ -21,7 +21,7 @@ from fairlead_wire.errors import Invalid
 
 FAKE_GO_SCRIPT = """#!/bin/sh
 case $1 in
-env) echo ${FAKE_GO_VERSION:-go1.26.4}; echo amd64 ;;
+env) echo $FAKE_GO_VERSION; echo amd64 ;;
 list) [ "$2" = -m ] && exec pwd; echo errors; echo example.com/tool/part; echo example.com/tool/v3 ;;
 build)
     echo "go: downloading example.com/tool v3.0.0"
@@ -57,6 +57,8 @@ def checkout(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     go.write_text(FAKE_GO_SCRIPT, encoding="utf-8")
     go.chmod(0o755)
     monkeypatch.setenv("PATH", f"{go.parent}:/usr/bin:/bin")
+    monkeypatch.setenv("FAKE_GO_VERSION", toolchain.GO_VERSION)
+    monkeypatch.setenv("GOPROXY", "off")
     return directory
 
 
@@ -101,7 +103,8 @@ def test_changed_recipe_source_or_toolchain_triggers_rebuild(checkout: Path, mon
     assert make_builder(checkout).build()["thing"].origin == "build"
     (directory / "thing/recipe.toml").write_text(RECIPE.replace("/thing:1", "/thing:2"), encoding="utf-8")
     assert make_builder(checkout).build()["thing"].origin == "build"
-    monkeypatch.setenv("FAKE_GO_VERSION", "go1.27.0")
+    (directory / "go/tool/module.toml").write_text(f'go = "go1.99.0"\n{MODULE}', encoding="utf-8")
+    monkeypatch.setenv("FAKE_GO_VERSION", "go1.99.0")
     assert make_builder(checkout).build()["thing"].origin == "build"
 
 
@@ -126,32 +129,10 @@ def make_step() -> StepReporter:
     return StepReporter("go", ignore_progress, time.monotonic)
 
 
-def test_outdated_go_is_skipped_for_newer_one(tmp_path: Path, checkout: Path) -> None:
-    old = tmp_path / "old"
-    old.mkdir()
-    (old / "go").write_text("#!/bin/sh\necho go1.19.8 amd64\n", encoding="utf-8")
-    (old / "go").chmod(0o755)
-    recent_go = str(tmp_path / "bin" / "go")
-    selected = toolchain.ensure_toolchain(BuildCache(tmp_path / "cache"), make_step(), str(old), [recent_go])
-    assert selected == toolchain.GoToolchain(recent_go, "go1.26.4", "amd64")
-
-
-def test_missing_go_and_pip_error_says_what_to_install(tmp_path: Path) -> None:
-    python = tmp_path / "python"
-    python.write_text("#!/bin/sh\necho No module named pip; exit 1\n", encoding="utf-8")
-    python.chmod(0o755)
-    with pytest.raises(ImageError, match=r"Go 1\.26\.4 .*pip") as caught:
-        toolchain.ensure_toolchain(BuildCache(tmp_path / "cache"), make_step(), str(tmp_path), [], str(python))
-    assert "Install Go 1.26.4 or newer" in caught.value.next_step
-    assert [path for path in (tmp_path / "cache").rglob("*") if path.is_file()] == []
-
-
-@pytest.mark.parametrize(
-    ("version", "enough"),
-    [("go1.26.8", True), ("go1.27rc1", True), ("go2.0", True), ("go1.26.3", False), ("devel", False)],
-)
-def test_minimum_go_version_is_enforced(version: str, enough: bool) -> None:
-    assert toolchain.is_recent_enough(version) is enough
+def test_cached_image_is_found_without_go(checkout: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    make_builder(checkout).build()
+    monkeypatch.setenv("FAKE_GO_VERSION", "go1.19.8")
+    assert make_builder(checkout).build()["thing"].origin == "cached"
 
 
 @pytest.mark.parametrize(

@@ -8,7 +8,7 @@ import pytest
 
 from fairlead_cli.builder.cache import walk_files
 from fairlead_cli.builder.go import build, overrides
-from fairlead_cli.builder.recipe import GoModule, TrimmedModule
+from fairlead_cli.builder.recipe import GoModule, Substitution, TrimmedModule
 from fairlead_cli.images.errors import ImageError
 
 OVERRIDE_FILE = "ours/_instead/tool/cloud/absent.go"
@@ -51,8 +51,27 @@ def test_missing_excluded_path_is_reported(place: Path) -> None:
         )
 
 
+def stage_with_substitution(place: Path, source: str, file: str = "main.go") -> str:
+    (place / "theirs/main.go").write_text(source, encoding="utf-8")
+    trimmed = TrimmedModule(package="example.com/tool", substitutions=(Substitution(file=file, old="old", new="new"),))
+    module = GoModule(cgo=False, binaries={"tool": "example.com/tool"}, trimmed={"tool": trimmed})
+    overrides.stage_trimmed_module(module, place / "ours", lambda _: place / "theirs", place / "out")
+    return (place / "out/_instead/tool/main.go").read_text(encoding="utf-8")
+
+
+def test_substitution_changes_only_the_copy(place: Path) -> None:
+    assert stage_with_substitution(place, "the old line") == "the new line"
+    assert (place / "theirs/main.go").read_bytes() == b"the old line"
+
+
+@pytest.mark.parametrize(("source", "file"), [("other", "main.go"), ("old old", "main.go"), ("old", "moved.go")])
+def test_substitution_must_match_exactly_once(place: Path, source: str, file: str) -> None:
+    with pytest.raises(ImageError, match=file):
+        stage_with_substitution(place, source, file)
+
+
 def test_changed_override_changes_module_key(place: Path) -> None:
-    arguments = make_module_without("cloud"), place / "ours", "go1.26.8", "amd64"
+    arguments = make_module_without("cloud"), place / "ours", "amd64"
     before = build.compute_module_key(*arguments)
     (place / OVERRIDE_FILE).write_bytes(b"package cloud")
     assert build.compute_module_key(*arguments) != before

@@ -19,17 +19,33 @@ CATALOG = load_recipes(ROOT)
 DEFAULT_MODULES = sorted(
     {name for recipe in CATALOG.recipes.values() if not recipe.on_demand for name in recipe.modules}
 )
-EXEMPT_MODULES = {KUBERNETES, "cri-dockerd"}  # cri-dockerd uses internal packages of Kubernetes 1.29.
 CLIENTS = [
     name
     for name in DEFAULT_MODULES
-    if strip_release_suffix(name) not in EXEMPT_MODULES
+    if name != KUBERNETES
+    and go_pins.get_shared_versions(CATALOG, name)
     and "k8s.io/client-go" in go_pins.read_requirements(CATALOG.get_module_dir(name))
 ]
+MIN_VERSIONS = {
+    "github.com/moby/spdystream": "v0.5.1",  # CVE-2026-35469
+    "github.com/traefik/traefik/v3": "v3.7.20",
+    "go.etcd.io/etcd/client/pkg/v3": "v3.7.1",  # GO-2026-6107
+    "golang.org/x/crypto": "v0.56.0",  # CVE-2026-56855
+    "golang.org/x/net": "v0.61.0",
+    "google.golang.org/grpc": "v1.83.2",  # CVE-2026-84304 and CVE-2026-84445
+}
+"""The oldest versions with known security fixes. `make vulncheck` looks for newer advisories."""
+NODE_MODULES = sorted(
+    {*DEFAULT_MODULES, *(name for name in CATALOG.modules if strip_release_suffix(name) == KUBERNETES)}
+)
+
+
+def parse_version(version: str) -> tuple[int, ...]:
+    return tuple(map(int, re.findall(r"\d+", version)[:3]))
 
 
 def test_kubernetes_client_modules_are_found() -> None:
-    assert {"coredns", "flannel", "metallb", "traefik"} <= set(CLIENTS)
+    assert {"coredns", "flannel", "metallb", "metrics-server"} <= set(CLIENTS)
 
 
 @pytest.mark.parametrize("name", CLIENTS)
@@ -45,11 +61,24 @@ def test_only_required_modules_count_as_drift(tmp_path: Path) -> None:
     assert go_pins.find_version_drift(tmp_path, dict.fromkeys("abcd", "v1")) == {"a": "v2", "c": "v3"}
 
 
-@pytest.mark.parametrize("name", DEFAULT_MODULES)
-def test_minimum_go_version_satisfies_every_module(name: str) -> None:
-    pins = (CATALOG.get_module_dir(name) / "go.mod").read_text(encoding="utf-8")
+@pytest.mark.parametrize("name", CATALOG.modules)
+def test_go_release_of_a_module_is_recent_enough_and_can_be_downloaded(name: str) -> None:
+    module = CATALOG.modules[name]
+    pins = (CATALOG.get_module_dir(name) / module.pins).read_text(encoding="utf-8")
     [required_version] = re.findall(r"^go (\S+)", pins, re.MULTILINE)
-    assert tuple(map(int, required_version.split("."))) <= toolchain.MIN_GO_VERSION
+    assert parse_version(module.go) >= max(parse_version(required_version), (1, 26, 12))
+    assert {(module.go, architecture) for architecture in toolchain.ARCHITECTURES.values()} <= set(toolchain.CHECKSUMS)
+
+
+@pytest.mark.parametrize("name", NODE_MODULES)
+def test_libraries_have_known_security_fixes(name: str) -> None:
+    versions = go_pins.read_requirements(CATALOG.get_module_dir(name), CATALOG.modules[name].pins)
+    outdated = {
+        path: versions[path]
+        for path, minimum in MIN_VERSIONS.items()
+        if parse_version(versions.get(path, minimum)) < parse_version(minimum)
+    }
+    assert not outdated
 
 
 @pytest.mark.parametrize(

@@ -219,12 +219,12 @@ def test_an_addon_never_names_a_mix_of_builds_that_the_fleet_does_not_serve(flee
     assert get_task_image(world, "lab-2", KUBELET) == get_build(KUBELET, ARM64)
 
 
-def test_older_editions_keep_their_traefik_until_a_plan_shows_the_change(monkeypatch: pytest.MonkeyPatch) -> None:
-    old, new = "docker.io/library/traefik:v3.7.13", "docker.io/library/traefik:v99"
-    monkeypatch.setitem(catalog.RELEASES[RELEASE.version].images, "traefik", new)
-    cluster = build_cluster(99, addons={"ingress": {}})  # the revision keeps the patched image out of other tests
+def test_older_editions_keep_their_traefik_until_a_plan_shows_the_change() -> None:
+    old, new = "docker.io/library/traefik:v3.7.13", RELEASE.get_image("traefik")
+    old_crds, new_crds = "fairlead/gateway-api:v1.6.1", RELEASE.get_image("gateway-api")
+    cluster = build_cluster(99, addons={"ingress": {}})
     world = World((build_node(),), replace(cluster, edition=Edition.STRICTER_ADDONS))
     world.run()
-    assert old in list_addon_images(world.assignments["id-lab-1"])
+    assert {old, old_crds} <= set(list_addon_images(world.assignments["id-lab-1"]))
     world.cluster = replace(cluster, revision=100)
-    assert list_changes(world) == {(old, new, ImageChangeKind.VERSION)}
+    assert list_changes(world) == {(old, new, ImageChangeKind.VERSION), (old_crds, new_crds, ImageChangeKind.VERSION)}

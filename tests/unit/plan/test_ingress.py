@@ -40,6 +40,12 @@ def test_a_changed_allow_list_replaces_the_pods():
     assert get_pod_template(before) != get_pod_template(after)
 
 
+@pytest.mark.parametrize("resource", ["listenersets/status", "clustertrustbundles"])
+def test_permissions_for_traefik_3_8_are_granted_with_its_edition(resource):
+    assert resource in json.dumps(build_objects(True))
+    assert resource not in json.dumps(build_objects(True, Edition.STRICTER_ADDONS))
+
+
 def test_a_controller_upgrade_alone_changes_neither_the_pods_nor_admission():
     text = json.dumps(build_objects(True, Edition.LIGHT_ADDONS))
     assert "respondingtimeouts" not in text

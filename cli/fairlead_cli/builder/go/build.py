@@ -30,13 +30,13 @@ GC_ENVIRONMENT = {"GOGC": "600", "GOMEMLIMIT": "3GiB"}
 MAJOR_VERSION = re.compile(r"v\d+")
 
 
-def compute_module_key(module: GoModule, module_dir: Path, go_version: str, architecture: str) -> str:
-    """Return the cache key of the programs that a Go version builds from a module for an architecture."""
+def compute_module_key(module: GoModule, module_dir: Path, architecture: str) -> str:
+    """Return the cache key of the programs that a module builds for an architecture."""
     pins = module_dir / module.pins
     paths = [pins, pins.with_suffix(".sum"), module_dir / "module.toml", *sorted(module_dir.glob(LOCAL_SOURCES_GLOB))]
     files = [path.read_bytes() for path in paths]
     replacements = [compute_tree_digest(module_dir / overrides.REPLACEMENTS_DIRECTORY)] if module.trimmed else []
-    return compute_key(*files, *replacements, *SHARED_FLAGS, go_version, architecture)
+    return compute_key(*files, *replacements, *SHARED_FLAGS, module.go, architecture)
 
 
 def build_binaries(
@@ -52,7 +52,7 @@ def build_binaries(
 
     Raises ImageError if that fails.
     """
-    key = compute_module_key(module, module_dir, toolchain.version, toolchain.architecture)
+    key = compute_module_key(module, module_dir, toolchain.architecture)
     paths = {program: cache.get_binary_path(name, key, program) for program in programs}
     missing = {program: module.binaries[program] for program in paths if not paths[program].exists()}
     if missing:

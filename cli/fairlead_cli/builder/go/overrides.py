@@ -1,4 +1,4 @@
-"""Replaces dependencies of a Go module with trimmed copies, which omit code that Fairlead does not use.
+"""Replaces dependencies of a Go module with trimmed copies, which omit unused code or contain small fixes.
 
 Go's `-overlay` flag cannot do this, because it refuses to change files in the module cache.
 """
@@ -10,7 +10,7 @@ import shutil
 from collections.abc import Callable, Sequence
 from pathlib import Path
 
-from fairlead_cli.builder.recipe import GoModule
+from fairlead_cli.builder.recipe import GoModule, Substitution
 from fairlead_cli.images.errors import ImageError
 
 REPLACEMENTS_DIRECTORY = "_instead"  # Go ignores directories that start with an underscore
@@ -23,9 +23,24 @@ def stage_trimmed_module(module: GoModule, module_dir: Path, fetch_source: Calla
     """
     shutil.copytree(module_dir, out, copy_function=shutil.copyfile)
     for name, dependency in module.trimmed.items():
-        _copy_trimmed_sources(fetch_source(dependency.package), dependency.without, out / REPLACEMENTS_DIRECTORY / name)
+        copy = out / REPLACEMENTS_DIRECTORY / name
+        _copy_trimmed_sources(fetch_source(dependency.package), dependency.without, copy)
+        for substitution in dependency.substitutions:
+            _apply_substitution(substitution, dependency.package, copy)
         with (out / module.pins).open("a", encoding="utf-8") as pins:
             pins.write(f"\nreplace {dependency.package} => ./{REPLACEMENTS_DIRECTORY}/{name}\n")
+
+
+def _apply_substitution(substitution: Substitution, package: str, directory: Path) -> None:
+    """Change a file in the copy of a dependency. Raises ImageError unless the old text occurs exactly once."""
+    path = directory / substitution.file
+    text = path.read_text(encoding="utf-8") if path.is_file() else ""
+    if (count := text.count(substitution.old)) != 1:
+        raise ImageError(
+            f"Cannot change {substitution.file} in Go module {package}: `{substitution.old}` occurs {count} times.",
+            "Fix the `substitutions` in module.toml, so that the old text occurs once.",
+        )
+    path.write_text(text.replace(substitution.old, substitution.new), encoding="utf-8")
 
 
 def _copy_trimmed_sources(source: Path, without: Sequence[str], out: Path) -> None:

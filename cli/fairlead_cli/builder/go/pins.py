@@ -32,18 +32,26 @@ REQUIRE = re.compile(r"^require (?:\((.*?)^\)|([^\n]*))", re.MULTILINE | re.DOTA
 PIN = re.compile(r"^\s*(\S+) (v\S+)", re.MULTILINE)
 STAGING_VERSION = "v0.0.0"  # the placeholder that Kubernetes requires for its staging modules
 MAX_ROUNDS = 10
+INDEPENDENT_MODULES = frozenset({"cri-dockerd", "etcd", "registry"})  # these keep their own library versions
 
 
-def read_requirements(module_dir: Path) -> dict[str, str]:
+def read_requirements(module_dir: Path, file: str = "go.mod") -> dict[str, str]:
     """Return the required version of each module in a directory's go.mod, by module path."""
-    text = (module_dir / "go.mod").read_text(encoding="utf-8")
+    text = (module_dir / file).read_text(encoding="utf-8")
     return {path: version for block, line in REQUIRE.findall(text) for path, version in PIN.findall(block or line)}
 
 
 def get_shared_versions(recipes: RecipeCatalog, name: str) -> dict[str, str]:
-    """Return Kubernetes' dependency versions that a module must match, by module path."""
+    """Return Kubernetes' dependency versions that a module must match, by module path.
+
+    The result is empty for a module that cannot share compiled packages, because it uses another release of Go or of
+    the Kubernetes libraries.
+    """
+    module = recipes.modules[name]
+    if module.go != recipes.modules[KUBERNETES].go or name in INDEPENDENT_MODULES:
+        return {}
     pins = read_requirements(recipes.get_module_dir(KUBERNETES))
-    exempt = {"k8s.io/kubernetes", *recipes.modules[name].newer}
+    exempt = {"k8s.io/kubernetes", *module.newer}
     return {
         path: pins["k8s.io/api"] if pin == STAGING_VERSION else pin for path, pin in pins.items() if path not in exempt
     }
@@ -63,8 +71,9 @@ def align_module(recipes: RecipeCatalog, name: str, cache: BuildCache, step: Ste
 
     Raises ImageError if Go rejects them.
     """
-    toolchain = go_toolchain.ensure_toolchain(cache, step, os.environ.get("PATH", ""), go_toolchain.DEFAULT_LOCATIONS)
     module, module_dir = recipes.modules[name], recipes.get_module_dir(name)
+    search_path = os.environ.get("PATH", "")
+    toolchain = go_toolchain.ensure_toolchain(cache, step, search_path, go_toolchain.DEFAULT_LOCATIONS, module.go)
 
     def run_go_mod(cwd: Path, *arguments: str) -> None:
         command, env = [toolchain.program, "mod", *arguments], build.build_environment(module)
@@ -82,7 +91,7 @@ def align_module(recipes: RecipeCatalog, name: str, cache: BuildCache, step: Ste
 def _tidy_until_stable(module_dir: Path, desired: Mapping[str, str], run_go_mod: Callable[..., None]) -> None:
     """Repeat `go mod tidy`, excluding each version that Go upgrades to, until the desired versions remain."""
     for _ in range(MAX_ROUNDS):
-        run_go_mod("edit", *(f"-require={path}@{version}" for path, version in desired.items()))
+        run_go_mod("edit", "-fmt", *(f"-require={path}@{version}" for path, version in desired.items()))
         run_go_mod("tidy")
         later = find_version_drift(module_dir, desired)
         if not later:

@@ -1,4 +1,4 @@
-// The reference CNI plugins that a node needs: the planner writes a ptp + host-local + portmap configuration.
+// The reference CNI plugins. The network configuration of a node uses ptp, host-local and portmap.
 module fairlead.invalid/images/cni
 
 go 1.26.0
@@ -14,7 +14,7 @@ require (
 	github.com/safchain/ethtool v0.6.2 // indirect
 	github.com/vishvananda/netlink v1.3.1 // indirect
 	github.com/vishvananda/netns v0.0.5 // indirect
-	golang.org/x/sys v0.35.0 // indirect
+	golang.org/x/sys v0.51.0 // indirect
 	sigs.k8s.io/knftables v0.0.18 // indirect
 )
 

@@ -1,11 +1,9 @@
-// CoreDNS with a main program of ours, which names the plugins.
+// CoreDNS with a custom main package, which selects the plugins.
 module fairlead.invalid/images/coredns
 
 go 1.26.0
 
 require github.com/coredns/coredns v1.14.7
-
-require go.opentelemetry.io/otel/sdk/metric v1.44.0 // indirect
 
 require (
 	github.com/apparentlymart/go-cidr v1.1.1 // indirect
@@ -64,19 +62,19 @@ require (
 	go.uber.org/mock v0.6.0 // indirect
 	go.yaml.in/yaml/v2 v2.4.4 // indirect
 	go.yaml.in/yaml/v3 v3.0.4 // indirect
-	golang.org/x/crypto v0.54.0 // indirect
-	golang.org/x/mod v0.37.0 // indirect
-	golang.org/x/net v0.57.0 // indirect
+	golang.org/x/crypto v0.62.0 // indirect
+	golang.org/x/mod v0.44.0 // indirect
+	golang.org/x/net v0.65.0 // indirect
 	golang.org/x/oauth2 v0.36.0 // indirect
-	golang.org/x/sync v0.22.0 // indirect
-	golang.org/x/sys v0.47.0 // indirect
-	golang.org/x/term v0.45.0 // indirect
-	golang.org/x/text v0.40.0 // indirect
+	golang.org/x/sync v0.25.0 // indirect
+	golang.org/x/sys v0.51.0 // indirect
+	golang.org/x/term v0.49.0 // indirect
+	golang.org/x/text v0.45.0 // indirect
 	golang.org/x/time v0.15.0 // indirect
-	golang.org/x/tools v0.47.0 // indirect
-	google.golang.org/genproto/googleapis/rpc v0.0.0-20260526163538-3dc84a4a5aaa // indirect
-	google.golang.org/grpc v1.82.1 // indirect
-	google.golang.org/protobuf v1.36.12-0.20260120151049-f2248ac996af // indirect
+	golang.org/x/tools v0.53.0 // indirect
+	google.golang.org/genproto/googleapis/rpc v0.0.0-20260803160001-6ac0973c030d // indirect
+	google.golang.org/grpc v1.84.1 // indirect
+	google.golang.org/protobuf v1.36.12 // indirect
 	gopkg.in/evanphx/json-patch.v4 v4.13.0 // indirect
 	gopkg.in/inf.v0 v0.9.1 // indirect
 	k8s.io/api v0.37.2 // indirect
@@ -92,12 +90,8 @@ require (
 	sigs.k8s.io/yaml v1.6.0 // indirect
 )
 
-// Later than what Kubernetes is compiled with.
-exclude (
-	github.com/go-logr/logr v1.4.4
-	github.com/prometheus/client_golang v1.24.1
-	github.com/prometheus/common v0.70.1
-	google.golang.org/genproto/googleapis/rpc v0.0.0-20260622175928-b703f567277d
-	google.golang.org/genproto/googleapis/rpc v0.0.0-20260803160001-6ac0973c030d
-	google.golang.org/grpc v1.83.0
-)
+exclude github.com/go-logr/logr v1.4.4
+
+exclude github.com/prometheus/client_golang v1.24.1
+
+exclude github.com/prometheus/common v0.70.1

@@ -1,4 +1,4 @@
-// Docker's client with what its own vendor.mod pins. Replaced are versions that are not served.
+// The Docker CLI with the versions in its vendor.mod. Versions that the module proxy does not serve are replaced.
 module fairlead.invalid/images/docker-cli
 
 go 1.26.0

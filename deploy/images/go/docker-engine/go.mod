@@ -1,4 +1,4 @@
-// Docker Engine with what its own go.mod pins. Replaced are versions that are not served.
+// Docker Engine with the versions in its go.mod. Versions that the module proxy does not serve are replaced.
 module fairlead.invalid/images/docker-engine
 
 go 1.26.8

@@ -1,4 +1,4 @@
-// etcd's server and its two tools; the server's binary is called "server" and is renamed.
+// etcd, etcdctl and etcdutl.
 module fairlead.invalid/images/etcd
 
 go 1.26.0

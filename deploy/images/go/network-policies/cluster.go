@@ -26,16 +26,16 @@ import (
 // cluster is the cached state of pods and policies. `changed` signals that this node's rules may need an update.
 type cluster struct {
 	node
-	record      *sandboxes
-	own, others api.PodInfoProvider
-	evaluator   api.PolicyEvaluator
-	policies    networkinglisters.NetworkPolicyLister
-	namespaces  corelisters.NamespaceLister
-	changed     chan struct{}
+	sandboxIndex          *sandboxes
+	localPods, remotePods api.PodInfoProvider
+	evaluator             api.PolicyEvaluator
+	policies              networkinglisters.NetworkPolicyLister
+	namespaces            corelisters.NamespaceLister
+	changed               chan struct{}
 }
 
 // watchCluster starts the informers and returns once they have synced. Until then it passes errors to `report`.
-func watchCluster(ctx context.Context, kubeconfig string, localNode node, record *sandboxes, report func(error)) (*cluster, error) {
+func watchCluster(ctx context.Context, kubeconfig string, localNode node, sandboxIndex *sandboxes, report func(error)) (*cluster, error) {
 	client, err := connect(ctx, kubeconfig, report)
 	if err != nil {
 		return nil, err
@@ -45,14 +45,14 @@ func watchCluster(ctx context.Context, kubeconfig string, localNode node, record
 	policies := factory.Networking().V1().NetworkPolicies()
 	published, err := podinfo.NewInformerResolver(pods.Informer())
 	watched := &cluster{
-		node:       localNode,
-		record:     record,
-		own:        podinfo.NewInformerProvider(pods, namespaces, nil, []podinfo.IPResolver{record}),
-		others:     podinfo.NewInformerProvider(pods, namespaces, nil, []podinfo.IPResolver{published}),
-		evaluator:  networkpolicy.NewStandardNetworkPolicy(localNode.name, namespaces, pods, policies),
-		policies:   policies.Lister(),
-		namespaces: namespaces.Lister(),
-		changed:    make(chan struct{}, 1),
+		node:         localNode,
+		sandboxIndex: sandboxIndex,
+		localPods:    podinfo.NewInformerProvider(pods, namespaces, nil, []podinfo.IPResolver{sandboxIndex}),
+		remotePods:   podinfo.NewInformerProvider(pods, namespaces, nil, []podinfo.IPResolver{published}),
+		evaluator:    networkpolicy.NewStandardNetworkPolicy(localNode.name, namespaces, pods, policies),
+		policies:     policies.Lister(),
+		namespaces:   namespaces.Lister(),
+		changed:      make(chan struct{}, 1),
 	}
 	handler := cache.ResourceEventHandlerFuncs{
 		AddFunc: watched.signalChange, UpdateFunc: func(_, now any) { watched.signalChange(now) }, DeleteFunc: watched.signalChange,
@@ -81,7 +81,7 @@ func connect(ctx context.Context, kubeconfig string, report func(error)) (kubern
 		if err == nil {
 			return client, nil
 		}
-		report(fmt.Errorf("the policies can't be read: %w", err))
+		report(fmt.Errorf("cannot read the NetworkPolicies: %w", err))
 		time.Sleep(300 * time.Millisecond)
 	}
 }
@@ -129,8 +129,8 @@ func (c *cluster) hasPolicies() bool {
 // unselectedAddresses returns the IP addresses of this node's pods that no policy selects. It omits pods that are not
 // in the cache yet.
 func (c *cluster) unselectedAddresses() []netip.Addr {
-	return slices.DeleteFunc(c.record.addresses(), func(address netip.Addr) bool {
-		pod, isKnown := c.own.GetPodInfoByIP(address.String())
+	return slices.DeleteFunc(c.sandboxIndex.addresses(), func(address netip.Addr) bool {
+		pod, isKnown := c.localPods.GetPodInfoByIP(address.String())
 		return !isKnown || c.isSelected(pod)
 	})
 }

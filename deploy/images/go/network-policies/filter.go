@@ -24,15 +24,15 @@ const (
 `
 )
 
-// packetFilter maintains the rules that queue the first packet of each connection for a verdict. It uses the NFQUEUE
+// firewall maintains the rules that queue the first packet of each connection for a verdict. It uses the NFQUEUE
 // target of iptables, which exists even in kernels without the `queue` statement of nftables.
-type packetFilter struct {
+type firewall struct {
 	node
 	written, listed string
 }
 
 // sync updates the rules if they differ from the desired ones. No packet is queued unless `enforce` is true.
-func (f *packetFilter) sync(enforce bool, unselected []netip.Addr) error {
+func (f *firewall) sync(enforce bool, unselected []netip.Addr) error {
 	desired := f.renderChains(enforce, unselected)
 	listed, err := listRules()
 	if err != nil || (desired == f.written && listed == f.listed) {
@@ -45,30 +45,30 @@ func (f *packetFilter) sync(enforce bool, unselected []netip.Addr) error {
 		}
 	}
 	if _, err := run(script+"COMMIT\n", "iptables-nft-restore", "--noflush"); err != nil {
-		return fmt.Errorf("no policy holds: the kernel refuses the rules (is there a module xt_NFQUEUE?): %w", err)
+		return fmt.Errorf("cannot enforce NetworkPolicies: the kernel rejected the rules (check the xt_NFQUEUE module): %w", err)
 	}
-	senders := removeAntiSpoofing
+	antiSpoofing := removeAntiSpoofing
 	if enforce {
-		senders = addAntiSpoofing
+		antiSpoofing = addAntiSpoofing
 	}
-	if _, err := run(senders, "nft", "--file", "-"); err != nil {
-		return fmt.Errorf("pods can pass for others: the kernel refuses the rules (is there a module nft_fib_inet?): %w", err)
+	if _, err := run(antiSpoofing, "nft", "--file", "-"); err != nil {
+		return fmt.Errorf("cannot prevent IP spoofing: the kernel rejected the rules (check the nft_fib_inet module): %w", err)
 	}
 	f.written = desired
 	f.listed, err = listRules()
 	return err
 }
 
-func (f *packetFilter) renderChains(enforce bool, unselected []netip.Addr) string {
+func (f *firewall) renderChains(enforce bool, unselected []netip.Addr) string {
 	var rules strings.Builder
 	fmt.Fprintf(&rules, ":%[1]s -\n:%[1]s-FROM -\n:%[1]s-TO -\n", chainName)
 	if enforce {
 		fmt.Fprintf(&rules, "-A %s -m conntrack --ctstate ESTABLISHED,RELATED -j RETURN\n", chainName)
 	}
-	first := f.ownPods.Addr()
+	first := f.nodeCIDR.Addr()
 	for _, side := range []struct{ chain, match string }{{chainName + "-FROM", "-s"}, {chainName + "-TO", "-d"}} {
 		if enforce {
-			fmt.Fprintf(&rules, "-A %s %s %s -j %s\n", chainName, side.match, f.ownPods, side.chain)
+			fmt.Fprintf(&rules, "-A %s %s %s -j %s\n", chainName, side.match, f.nodeCIDR, side.chain)
 			for _, address := range append([]netip.Addr{first, first.Next(), f.agentAddress}, unselected...) {
 				fmt.Fprintf(&rules, "-A %s %s %s -j RETURN\n", side.chain, side.match, address)
 			}

@@ -1,8 +1,8 @@
 // This program enforces NetworkPolicies on one node. SIG Network's kube-network-policies evaluates the policies.
 //
-// The upstream program is not suitable. It learns of new pods through NRI, which Docker lacks, so their first packets
-// are not filtered. It does not support a CoreDNS that is not a pod. If the kernel rejects its rules, it allows all
-// traffic and still reports that it is ready.
+// The upstream program is not suitable. It learns of new pods through NRI, which Docker does not support, so their first
+// packets are not filtered. It does not support a CoreDNS that is not a pod. If the kernel rejects its rules, it allows
+// all traffic and still reports that it is ready.
 package main
 
 import (
@@ -22,40 +22,40 @@ import (
 // resyncInterval is how soon rules are restored after another program removes them, as a firewall reload does.
 const resyncInterval = 5 * time.Second
 
-// node holds this node's name, IP addresses and pod CIDRs.
+// node stores this node's name, IP addresses and pod CIDRs.
 type node struct {
 	name                  string
 	address, agentAddress netip.Addr
-	ownPods, allPods      netip.Prefix
+	nodeCIDR, clusterCIDR netip.Prefix
 }
 
 func main() {
 	var localNode node
-	record := &sandboxes{}
+	sandboxIndex := &sandboxes{}
 	flag.StringVar(&localNode.name, "node", "", "this node's name")
-	flag.TextVar(&localNode.address, "address", netip.Addr{}, "this node's address, at which CoreDNS answers")
-	flag.TextVar(&localNode.agentAddress, "asker", netip.Addr{}, "the agent's address among the pods")
-	flag.TextVar(&localNode.ownPods, "own-pods", netip.Prefix{}, "this node's range for pods")
-	flag.TextVar(&localNode.allPods, "all-pods", netip.Prefix{}, "the cluster's range for pods")
-	flag.StringVar(&record.directory, "results", "", "where cri-dockerd keeps what CNI plugins answered")
-	kubeconfig := flag.String("kubeconfig", "", "the way to the apiserver")
-	listen := flag.String("health", "", "where /readyz is served")
+	flag.TextVar(&localNode.address, "address", netip.Addr{}, "this node's IP address, on which CoreDNS listens")
+	flag.TextVar(&localNode.agentAddress, "asker", netip.Addr{}, "the agent's IP address in the pod network")
+	flag.TextVar(&localNode.nodeCIDR, "own-pods", netip.Prefix{}, "this node's pod CIDR")
+	flag.TextVar(&localNode.clusterCIDR, "all-pods", netip.Prefix{}, "the cluster's pod CIDR")
+	flag.StringVar(&sandboxIndex.directory, "results", "", "the directory in which cri-dockerd caches CNI results")
+	kubeconfig := flag.String("kubeconfig", "", "the path of the kubeconfig file")
+	listen := flag.String("health", "", "the listen address for /readyz")
 	flag.Parse()
 	log.SetFlags(0)
 
 	go exitOnSignal()
 	var state health
-	state.set(errors.New("the policies are not read yet"))
-	filter := packetFilter{node: localNode}
-	if len(record.addresses()) == 0 {
+	state.set(errors.New("waiting for the NetworkPolicies to load"))
+	filter := firewall{node: localNode}
+	if len(sandboxIndex.addresses()) == 0 {
 		// After a boot, no pod may send traffic before its policy is enforced. If pods are already running, skip this
 		// so that they keep their connectivity.
 		must(filter.sync(true, nil))
 	}
 	go func() { log.Fatal(http.ListenAndServe(*listen, &state)) }()
-	watched, err := watchCluster(context.Background(), *kubeconfig, localNode, record, state.set)
+	watched, err := watchCluster(context.Background(), *kubeconfig, localNode, sandboxIndex, state.set)
 	must(err)
-	must(serveQueue(context.Background(), watched.judge))
+	must(serveQueue(context.Background(), watched.decide))
 	for {
 		state.set(filter.sync(watched.hasPolicies(), watched.unselectedAddresses()))
 		select {
@@ -81,12 +81,12 @@ func must(err error) {
 }
 
 // health serves the readiness check, with the reason if policies are not enforced.
-type health struct{ fault atomic.Pointer[error] }
+type health struct{ problem atomic.Pointer[error] }
 
-func (h *health) set(fault error) { h.fault.Store(&fault) }
+func (h *health) set(problem error) { h.problem.Store(&problem) }
 
 func (h *health) ServeHTTP(response http.ResponseWriter, _ *http.Request) {
-	if fault := *h.fault.Load(); fault != nil {
-		http.Error(response, fault.Error(), http.StatusServiceUnavailable)
+	if problem := *h.problem.Load(); problem != nil {
+		http.Error(response, problem.Error(), http.StatusServiceUnavailable)
 	}
 }

@@ -20,7 +20,7 @@ const (
 )
 
 // serveQueue starts issuing a verdict for each packet that the kernel queues.
-func serveQueue(ctx context.Context, judge func(network.Packet) verdict) error {
+func serveQueue(ctx context.Context, decide func(network.Packet) verdict) error {
 	queue, err := nfqueue.Open(&nfqueue.Config{
 		NfQueue: queueNumber, MaxPacketLen: headerBytes, MaxQueueLen: 4096,
 		Copymode: nfqueue.NfQnlCopyPacket, Flags: nfqueue.NfQaCfgFlagGSO, WriteTimeout: time.Second,
@@ -34,11 +34,11 @@ func serveQueue(ctx context.Context, judge func(network.Packet) verdict) error {
 	}
 	sendVerdict := func(id uint32, decision verdict) {
 		kernelVerdict := nfqueue.NfDrop
-		if decision == admit {
+		if decision == allow {
 			kernelVerdict = nfqueue.NfAccept
 		}
 		if err := queue.SetVerdict(id, kernelVerdict); err != nil {
-			log.Print("a verdict was lost: ", err)
+			log.Print("cannot send a verdict: ", err)
 		}
 	}
 	pending := make(chan struct{}, maxPending)
@@ -49,9 +49,9 @@ func serveQueue(ctx context.Context, judge func(network.Packet) verdict) error {
 		var headers [headerBytes]byte // the parser reads past the end of a truncated packet
 		copy(headers[:], *attribute.Payload)
 		packet, err := network.ParsePacket(headers[:])
-		decision := refuse
+		decision := deny
 		if err == nil {
-			decision = judge(packet)
+			decision = decide(packet)
 		}
 		if decision != postpone || len(pending) == maxPending {
 			sendVerdict(*attribute.PacketID, decision)
@@ -59,24 +59,24 @@ func serveQueue(ctx context.Context, judge func(network.Packet) verdict) error {
 		}
 		pending <- struct{}{}
 		go func() {
-			sendVerdict(*attribute.PacketID, awaitVerdict(packet, judge))
+			sendVerdict(*attribute.PacketID, awaitVerdict(packet, decide))
 			<-pending
 		}()
 		return 0
 	}
 	logError := func(err error) int {
-		log.Print("the kernel's queue: ", err)
+		log.Print("cannot read from the netfilter queue: ", err)
 		return 0
 	}
 	if err := queue.RegisterWithErrorFunc(ctx, handlePacket, logError); err != nil {
-		return fmt.Errorf("the kernel hands over no packets (is there a module nfnetlink_queue?): %w", err)
+		return fmt.Errorf("cannot receive packets from the kernel (check the nfnetlink_queue module): %w", err)
 	}
 	return nil
 }
 
-func awaitVerdict(packet network.Packet, judge func(network.Packet) verdict) verdict {
+func awaitVerdict(packet network.Packet, decide func(network.Packet) verdict) verdict {
 	decision := postpone
-	for deadline := time.Now().Add(maxDelay); decision == postpone && time.Now().Before(deadline); decision = judge(packet) {
+	for deadline := time.Now().Add(maxDelay); decision == postpone && time.Now().Before(deadline); decision = decide(packet) {
 		time.Sleep(retryInterval)
 	}
 	return decision

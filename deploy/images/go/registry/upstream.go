@@ -8,10 +8,10 @@ import (
 	"os"
 )
 
-// These environment variables hold the paths of PEM files, never their content. If the first is not set, the transport
+// These environment variables contain the paths of PEM files, never their content. If the first is not set, the transport
 // is unchanged.
 const (
-	upstreamAuthority   = "FAIRLEAD_UPSTREAM_AUTHORITY"
+	upstreamCA          = "FAIRLEAD_UPSTREAM_AUTHORITY"
 	upstreamCertificate = "FAIRLEAD_UPSTREAM_CERTIFICATE"
 	upstreamKey         = "FAIRLEAD_UPSTREAM_KEY"
 )
@@ -22,7 +22,7 @@ const (
 //
 // The certificate is read at each handshake, so a renewed certificate takes effect without a restart.
 func configureUpstreamTLS() error {
-	name := os.Getenv(upstreamAuthority)
+	name := os.Getenv(upstreamCA)
 	if name == "" {
 		return nil
 	}
@@ -30,9 +30,9 @@ func configureUpstreamTLS() error {
 	if err != nil {
 		return err
 	}
-	authorities := x509.NewCertPool()
-	if !authorities.AppendCertsFromPEM(content) {
-		return errors.New(name + " holds no certificate")
+	roots := x509.NewCertPool()
+	if !roots.AppendCertsFromPEM(content) {
+		return errors.New(name + " does not contain a certificate")
 	}
 	transport := http.DefaultTransport.(*http.Transport).Clone()
 	transport.Proxy = nil // the fleet's registry is never behind a proxy
@@ -40,7 +40,7 @@ func configureUpstreamTLS() error {
 	transport.ForceAttemptHTTP2 = false
 	transport.TLSClientConfig = &tls.Config{
 		MinVersion: tls.VersionTLS12,
-		RootCAs:    authorities,
+		RootCAs:    roots,
 		GetClientCertificate: func(*tls.CertificateRequestInfo) (*tls.Certificate, error) {
 			pair, err := tls.LoadX509KeyPair(os.Getenv(upstreamCertificate), os.Getenv(upstreamKey))
 			return &pair, err

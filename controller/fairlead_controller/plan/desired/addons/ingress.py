@@ -69,6 +69,10 @@ _GATEWAY_RESOURCES = (
     "tcproutes",
     "backendtlspolicies",
 )
+_TRAEFIK_3_8_RULES = (
+    build_rule("update", "listenersets/status", GATEWAY_GROUP),
+    build_rule("list watch", "clustertrustbundles", "certificates.k8s.io"),
+)
 
 
 def build(cluster: ClusterContext, nodes: Sequence[NodeContext]) -> Iterator[Document]:
@@ -93,6 +97,7 @@ def build(cluster: ClusterContext, nodes: Sequence[NodeContext]) -> Iterator[Doc
             build_rule("update", "ingresses/status", "networking.k8s.io"),
             build_rule(READ_VERBS, "*", GATEWAY_GROUP),
             build_rule("update", " ".join(f"{resource}/status" for resource in _GATEWAY_RESOURCES), GATEWAY_GROUP),
+            *(_TRAEFIK_3_8_RULES if cluster.cluster.edition >= Edition.REAL_HOSTS else ()),
         )
     )
     yield traefik.build_deployment(replicas=min(2, len(nodes)))

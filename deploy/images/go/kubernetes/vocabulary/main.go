@@ -1,8 +1,13 @@
-// Prints what this release of Kubernetes knows in configuration files: the fields of each file with the types of their
-// values, and all feature gates. Flags are not here, since programs tell those themselves.
+// This program prints the configuration file fields, with their types, and the feature gates of a Kubernetes release.
+// It omits flags, which the components list in their help text.
 //
-// A type is a word ("bool", "float", "text", "duration", "any", or Go's own for whole numbers), [T] for a list, {"*": T} for a map with keys of
-// people's choice, and {"name": T, …} for fields. The value of a gate is what it is locked to, null if it is free.
+// A type is one of the following:
+//   - "bool", "float", "text", "duration", "any", or the name of a Go integer type
+//   - [T] for a list
+//   - {"*": T} for a map with arbitrary keys
+//   - {"name": T, ...} for an object with fields
+//
+// The value of a feature gate is the value that it is locked to, or null if it is not locked.
 package main
 
 import (
@@ -23,33 +28,33 @@ import (
 )
 
 func main() {
-	// What the programs add in their own packages.
+	// The components register these feature gates in their own packages.
 	runtime.Must(logs.AddFeatureGates(utilfeature.DefaultMutableFeatureGate))
 	runtime.Must(metrics.AddFeatureGates(utilfeature.DefaultMutableFeatureGate))
 	runtime.Must(json.NewEncoder(os.Stdout).Encode(map[string]any{
 		"fields": map[string]any{
-			"kubelet":    typeOf(reflect.TypeFor[kubelet.KubeletConfiguration]()),
-			"kube-proxy": typeOf(reflect.TypeFor[kubeproxy.KubeProxyConfiguration]()),
+			"kubelet":    describeType(reflect.TypeFor[kubelet.KubeletConfiguration]()),
+			"kube-proxy": describeType(reflect.TypeFor[kubeproxy.KubeProxyConfiguration]()),
 		},
-		"gates": gates(),
+		"gates": listGates(),
 	}))
 }
 
-func gates() map[string]*bool {
-	found := map[string]*bool{}
+func listGates() map[string]*bool {
+	gates := map[string]*bool{}
 	for name, gate := range utilfeature.DefaultMutableFeatureGate.GetAll() {
-		found[string(name)] = nil
+		gates[string(name)] = nil
 		if gate.LockToDefault {
-			found[string(name)] = &gate.Default
+			gates[string(name)] = &gate.Default
 		}
 	}
-	return found
+	return gates
 }
 
-func typeOf(kind reflect.Type) any {
+func describeType(kind reflect.Type) any {
 	switch {
 	case kind.Kind() == reflect.Pointer:
-		return typeOf(kind.Elem())
+		return describeType(kind.Elem())
 	case kind == reflect.TypeFor[metav1.Duration]():
 		return "duration"
 	case reflect.PointerTo(kind).Implements(reflect.TypeFor[json.Unmarshaler]()):
@@ -57,11 +62,11 @@ func typeOf(kind reflect.Type) any {
 	}
 	switch kind.Kind() {
 	case reflect.Struct:
-		return fieldsOf(kind)
+		return describeFields(kind)
 	case reflect.Slice:
-		return []any{typeOf(kind.Elem())}
+		return []any{describeType(kind.Elem())}
 	case reflect.Map:
-		return map[string]any{"*": typeOf(kind.Elem())}
+		return map[string]any{"*": describeType(kind.Elem())}
 	case reflect.Bool:
 		return "bool"
 	case reflect.Int, reflect.Int8, reflect.Int16, reflect.Int32, reflect.Int64,
@@ -75,13 +80,13 @@ func typeOf(kind reflect.Type) any {
 	return "any"
 }
 
-func fieldsOf(kind reflect.Type) map[string]any {
-	found := map[string]any{}
+func describeFields(kind reflect.Type) map[string]any {
+	fields := map[string]any{}
 	for _, field := range reflect.VisibleFields(kind) {
 		name, _, _ := strings.Cut(field.Tag.Get("json"), ",")
 		if name != "" && name != "-" {
-			found[name] = typeOf(field.Type)
+			fields[name] = describeType(field.Type)
 		}
 	}
-	return found
+	return fields
 }

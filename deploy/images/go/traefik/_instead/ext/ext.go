@@ -1,4 +1,4 @@
-// Package ext is where products built on Traefik add fields. Traefik's own adds none, and is in no published module.
+// Package ext lets products that are based on Traefik add fields. The upstream package is empty and is not published.
 package ext
 
 type HTTP struct{}

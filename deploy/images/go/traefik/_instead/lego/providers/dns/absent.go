@@ -1,4 +1,4 @@
-// Package dns stands in for lego's DNS providers, most of which bring the library of a cloud.
+// Package dns is a stub without the DNS providers of lego, most of which import a cloud SDK.
 package dns
 
 import (
@@ -8,5 +8,5 @@ import (
 )
 
 func NewDNSChallengeProviderByName(name string) (challenge.Provider, error) {
-	return nil, fmt.Errorf("Fairlead's build of Traefik has no DNS provider %q: use Traefik's own image", name)
+	return nil, fmt.Errorf("Fairlead's build of Traefik has no DNS provider %q: use the upstream Traefik image", name)
 }

@@ -8,14 +8,14 @@ import (
 	"github.com/traefik/traefik/v3/pkg/config/dynamic"
 )
 
-// Traefik's fork of go-http-auth is not served in the version that it wants, and passwords are not for an older one.
-// A route with either middleware serves nobody.
-var errLeftOut = errors.New("Fairlead's build of Traefik has no BasicAuth or DigestAuth: use Traefik's own image")
+// The Go module proxy does not serve the required version of Traefik's go-http-auth fork, and an older version is not
+// safe for checking passwords. A route with either middleware serves no requests.
+var errOmitted = errors.New("Fairlead's build of Traefik has no BasicAuth or DigestAuth: use the upstream Traefik image")
 
 func NewBasic(context.Context, http.Handler, dynamic.BasicAuth, string) (http.Handler, error) {
-	return nil, errLeftOut
+	return nil, errOmitted
 }
 
 func NewDigest(context.Context, http.Handler, dynamic.DigestAuth, string) (http.Handler, error) {
-	return nil, errLeftOut
+	return nil, errOmitted
 }

@@ -1,4 +1,4 @@
-// Package absent is what the providers that were left out have become: each says so when it is configured.
+// Package absent is the stub for all omitted providers. It returns an error if such a provider is configured.
 package absent
 
 import (
@@ -8,12 +8,12 @@ import (
 	"github.com/traefik/traefik/v3/pkg/safe"
 )
 
-var errLeftOut = errors.New("Fairlead's build of Traefik lacks this provider: use Traefik's own image")
+var errOmitted = errors.New("Fairlead's build of Traefik does not include this provider: use the upstream Traefik image")
 
 type Provider struct{}
 
-func (p *Provider) Init() error { return errLeftOut }
+func (p *Provider) Init() error { return errOmitted }
 
-func (p *Provider) Provide(chan<- dynamic.Message, *safe.Pool) error { return errLeftOut }
+func (p *Provider) Provide(chan<- dynamic.Message, *safe.Pool) error { return errOmitted }
 
 func (p *Provider) BuildProviders() []*Provider { return []*Provider{p} }

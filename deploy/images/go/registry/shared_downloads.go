@@ -52,23 +52,23 @@ type blobKey struct {
 	blob       digest.Digest
 }
 
-// flights tracks the blob downloads in progress.
-type flights struct {
+// downloadTracker tracks the blob downloads in progress.
+type downloadTracker struct {
 	mutex sync.Mutex
-	// Each channel is closed when its download ends.
+	// Each channel is closed when its download finishes.
 	active map[blobKey]chan struct{}
 	// Completed blobs are on disk, so no request waits for them again. After the cache expires a blob, requests for it
 	// get distribution's default behavior.
 	completed map[blobKey]struct{}
 }
 
-var downloads = flights{active: map[blobKey]chan struct{}{}, completed: map[blobKey]struct{}{}}
+var downloads = downloadTracker{active: map[blobKey]chan struct{}{}, completed: map[blobKey]struct{}{}}
 
 // acquire returns when the blob is on disk or the caller must download it. The caller must then call release. If the
 // download was incomplete, one of the waiting requests tries next.
-func (f *flights) acquire(ctx context.Context, key blobKey) error {
+func (t *downloadTracker) acquire(ctx context.Context, key blobKey) error {
 	for {
-		done := f.findOrStart(key)
+		done := t.findOrStart(key)
 		if done == nil {
 			return nil
 		}
@@ -81,27 +81,27 @@ func (f *flights) acquire(ctx context.Context, key blobKey) error {
 }
 
 // findOrStart returns the channel of a download in progress, or nil if the caller does not need to wait.
-func (f *flights) findOrStart(key blobKey) <-chan struct{} {
-	f.mutex.Lock()
-	defer f.mutex.Unlock()
-	if _, ok := f.completed[key]; ok {
+func (t *downloadTracker) findOrStart(key blobKey) <-chan struct{} {
+	t.mutex.Lock()
+	defer t.mutex.Unlock()
+	if _, ok := t.completed[key]; ok {
 		return nil
 	}
-	if done, ok := f.active[key]; ok {
+	if done, ok := t.active[key]; ok {
 		return done
 	}
-	f.active[key] = make(chan struct{})
+	t.active[key] = make(chan struct{})
 	return nil
 }
 
-func (f *flights) release(key blobKey, complete bool) {
-	f.mutex.Lock()
-	defer f.mutex.Unlock()
+func (t *downloadTracker) release(key blobKey, complete bool) {
+	t.mutex.Lock()
+	defer t.mutex.Unlock()
 	if complete {
-		f.completed[key] = struct{}{}
+		t.completed[key] = struct{}{}
 	}
-	if done, ok := f.active[key]; ok {
-		delete(f.active, key)
+	if done, ok := t.active[key]; ok {
+		delete(t.active, key)
 		close(done)
 	}
 }

@@ -13,6 +13,8 @@ import (
 // not set, every client needs a certificate.
 const openRepository = "FAIRLEAD_OPEN_REPOSITORY"
 
+const accessControllerName = "anonymous-pulls"
+
 // byDigest matches manifests and blobs by digest. Tags, tag lists and the catalog would reveal the registry's content.
 var byDigest = regexp.MustCompile(`^/v2/.+/(manifests|blobs)/sha256:[0-9a-f]{64}$`)
 
@@ -25,24 +27,24 @@ func allowAnonymousPulls() error {
 	if repository == "" {
 		return nil
 	}
-	err := auth.Register("newcomers", func(map[string]any) (auth.AccessController, error) {
-		return newcomers{repository}, nil
+	err := auth.Register(accessControllerName, func(map[string]any) (auth.AccessController, error) {
+		return anonymousPulls{repository}, nil
 	})
 	if err != nil {
 		return err
 	}
 	// Distribution overrides single settings with environment variables (docs/content/about/configuration.md, v3.1.2).
 	return errors.Join(
-		os.Setenv("REGISTRY_AUTH", "newcomers"),
+		os.Setenv("REGISTRY_AUTH", accessControllerName),
 		os.Setenv("REGISTRY_HTTP_TLS_CLIENTAUTH", "verify-client-cert-if-given"),
 	)
 }
 
-type newcomers struct{ repository string }
+type anonymousPulls struct{ repository string }
 
 // Authorized allows everything for a client with a verified certificate. Other clients can only pull from the open
 // repository.
-func (n newcomers) Authorized(r *http.Request, requested ...auth.Access) (*auth.Grant, error) {
+func (a anonymousPulls) Authorized(r *http.Request, requested ...auth.Access) (*auth.Grant, error) {
 	if r.TLS != nil && len(r.TLS.VerifiedChains) > 0 {
 		return &auth.Grant{}, nil
 	}
@@ -53,7 +55,7 @@ func (n newcomers) Authorized(r *http.Request, requested ...auth.Access) (*auth.
 		return nil, noCertificate{}
 	}
 	for _, access := range requested {
-		if access.Type != "repository" || access.Name != n.repository || access.Action != "pull" {
+		if access.Type != "repository" || access.Name != a.repository || access.Action != "pull" {
 			return nil, noCertificate{}
 		}
 	}
@@ -63,6 +65,6 @@ func (n newcomers) Authorized(r *http.Request, requested ...auth.Access) (*auth.
 // noCertificate results in a 401 response without a challenge, because a certificate is the only way to authenticate.
 type noCertificate struct{}
 
-func (noCertificate) Error() string { return "this needs a certificate of the fleet" }
+func (noCertificate) Error() string { return "a client certificate from the fleet's CA is required" }
 
 func (noCertificate) SetHeaders(*http.Request, http.ResponseWriter) {}

@@ -12,45 +12,45 @@ import (
 type verdict int
 
 const (
-	refuse verdict = iota
-	admit
+	deny verdict = iota
+	allow
 	postpone // one endpoint is a pod that is not in this node's cache yet
 )
 
 const dnsPort = 53
 
-// endpoint is one side of a connection. `isPod` means that its address is a pod address, and `isOwn` that the address
+// endpoint is one side of a connection. `isPod` means that its address is a pod address, and `isLocal` that the address
 // is in this node's pod CIDR.
 type endpoint struct {
-	pod                  *api.PodInfo
-	isPod, isOwn, isNode bool
+	pod                    *api.PodInfo
+	isPod, isLocal, isNode bool
 }
 
 func (e endpoint) isUnknown() bool { return e.isPod && e.pod == nil }
 
-// judge returns the verdict for the first packet of a connection. Each node enforces policies only for its own pods.
-func (c *cluster) judge(packet network.Packet) verdict {
+// decide returns the verdict for the first packet of a connection. Each node enforces policies only for its own pods.
+func (c *cluster) decide(packet network.Packet) verdict {
 	from, to := c.findEndpoint(packet.SrcIP), c.findEndpoint(packet.DstIP)
 	if packet.DstPort == dnsPort && packet.DstIP.Equal(c.address.AsSlice()) {
 		to.pod = c.describeDNS()
 	}
 	switch {
-	case from.isOwn && from.isUnknown(), to.isOwn && to.isUnknown():
+	case from.isLocal && from.isUnknown(), to.isLocal && to.isUnknown():
 		return postpone
-	case packet.SrcIP.Equal(packet.DstIP), c.mayLeave(packet, from, to) && c.mayArrive(packet, from, to):
-		return admit
+	case packet.SrcIP.Equal(packet.DstIP), c.isEgressAllowed(packet, from, to) && c.isIngressAllowed(packet, from, to):
+		return allow
 	case from.isUnknown(), to.isUnknown():
 		return postpone
 	}
-	return refuse
+	return deny
 }
 
-func (c *cluster) mayLeave(packet network.Packet, from, to endpoint) bool {
-	return !from.isOwn || isAllowed(c.evaluator.EvaluateEgress(context.Background(), &packet, from.pod, to.pod))
+func (c *cluster) isEgressAllowed(packet network.Packet, from, to endpoint) bool {
+	return !from.isLocal || isAllowed(c.evaluator.EvaluateEgress(context.Background(), &packet, from.pod, to.pod))
 }
 
-func (c *cluster) mayArrive(packet network.Packet, from, to endpoint) bool {
-	if !to.isOwn || isAllowed(c.evaluator.EvaluateIngress(context.Background(), &packet, from.pod, to.pod)) {
+func (c *cluster) isIngressAllowed(packet network.Packet, from, to endpoint) bool {
+	if !to.isLocal || isAllowed(c.evaluator.EvaluateIngress(context.Background(), &packet, from.pod, to.pod)) {
 		return true
 	}
 	// LoadBalancer traffic that another node forwards has that node's address in the pod network as its source. A
@@ -65,17 +65,17 @@ func isAllowed(decision api.Verdict, err error) bool {
 
 func (c *cluster) findEndpoint(ip net.IP) endpoint {
 	address, _ := netip.AddrFromSlice(ip.To4())
-	first := netip.PrefixFrom(address, c.ownPods.Bits()).Masked().Addr()
+	first := netip.PrefixFrom(address, c.nodeCIDR.Bits()).Masked().Addr()
 	switch {
-	case !c.allPods.Contains(address), address == c.agentAddress:
+	case !c.clusterCIDR.Contains(address), address == c.agentAddress:
 		return endpoint{}
 	case address == first, address == first.Next(): // flannel's interface and the pods' gateway
 		return endpoint{isNode: true}
-	case c.ownPods.Contains(address):
-		pod, _ := c.own.GetPodInfoByIP(address.String())
-		return endpoint{pod: pod, isPod: true, isOwn: true}
+	case c.nodeCIDR.Contains(address):
+		pod, _ := c.localPods.GetPodInfoByIP(address.String())
+		return endpoint{pod: pod, isPod: true, isLocal: true}
 	}
-	pod, _ := c.others.GetPodInfoByIP(address.String())
+	pod, _ := c.remotePods.GetPodInfoByIP(address.String())
 	return endpoint{pod: pod, isPod: true}
 }
 
