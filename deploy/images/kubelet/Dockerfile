@@ -1,6 +1,6 @@
 FROM fairlead/network-base:1
 ARG SOURCE_DATE_EPOCH
-# mount, losetup and nsenter are in Debian's base; these make and mount what volumes are made of.
+# These packages format and mount volumes. The base image already has losetup and nsenter.
 RUN apt-get update \
  && apt-get install -y --no-install-recommends e2fsprogs mount nfs-common xfsprogs \
  && find /var/log -type f -delete \

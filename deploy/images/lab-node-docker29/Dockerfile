@@ -1,4 +1,4 @@
-# A lab node with Docker 29. containerd is Debian's; runc is not, since Docker 29 asks for more than Debian 13's can do.
+# A lab node with Docker 29. It uses Debian's containerd, but Docker 29 requires a newer runc than Debian 13 has.
 FROM fairlead/lab-node:2
-# First on every PATH.
+# This directory precedes Debian's programs in PATH.
 COPY bin/ /usr/local/bin/

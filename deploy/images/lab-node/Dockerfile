@@ -1,6 +1,6 @@
 FROM debian:trixie-slim
 ARG SOURCE_DATE_EPOCH
-# No machine-id: each lab node makes its own.
+# The machine ID is empty, so that each lab node generates its own.
 RUN apt-get update \
  && apt-get install -y --no-install-recommends \
       ca-certificates docker-cli docker.io iproute2 iptables kmod procps \

@@ -1,34 +1,42 @@
 #!/bin/sh
-# A lab node: a plain Debian with Docker, as its packages install it, in a privileged container. All that is done here is
-# what the kernel and systemd do at a server's boot, or what a container needs to pass for a server.
+# Boots a lab node: Debian with its default Docker packages, in a privileged container. This script does only what the
+# kernel and systemd do when a server boots, and what a container needs to behave like a server.
 #
-# What may be put in before the start (bind mount, or `docker cp` into the created container):
-#   /etc/docker/daemon.json              dockerd's own configuration
-#   /usr/local/etc/resolv.conf           the resolvers that the server gets at each boot, as from DHCP
-#   /usr/local/bin/fairlead-lab-runtime  an OCI runtime that becomes dockerd's default
-# `pkill dockerd` inside is a restart of Docker, `docker restart` of the node a reboot.
-# What it wants mounted: /var/lib/docker and /var/lib/containerd (volumes: overlay on overlay does not work), /run and
-# /tmp as tmpfs. Arguments are handed on to dockerd. The container's time to stop is dockerd's: give `docker stop` 20 s.
+# These files can be added before the start, with a bind mount or `docker cp`:
+#   /etc/docker/daemon.json              the configuration of dockerd
+#   /usr/local/etc/resolv.conf           the DNS servers that the node receives at each boot, as if from DHCP
+#   /usr/local/bin/fairlead-lab-runtime  an OCI runtime that becomes the default of dockerd
+#
+# Mount volumes at /var/lib/docker and /var/lib/containerd, because overlayfs cannot be nested. Mount a tmpfs at /run
+# and /tmp. Arguments are passed to dockerd.
+#
+# To restart Docker, terminate dockerd in the node. To reboot the node, run `docker restart`. The node stops when
+# dockerd has stopped, so allow 20 seconds for `docker stop`.
 set -eu
 
-# Pods' mounts reach other containers of this node only if its root is shared, as systemd has it on a server.
+# Mounts propagate between the node's containers only if the root mount is shared. On a server, systemd does this.
 mount --make-rshared /
 
 [ -s /etc/machine-id ] || tr -d - < /proc/sys/kernel/random/uuid > /etc/machine-id
 
-# The kernel's default, and what the server's owner has set. A container's network begins with this machine's settings
-# instead. Of the owner's, those of the network alone: all others are shared with this machine.
+# A container inherits the host's network settings, so restore the kernel's default. Then apply the node's sysctl
+# files, but only the network settings, because all others are shared with the host.
 echo 0 > /proc/sys/net/ipv4/ip_forward
-sysctl --system --pattern '^net\.' > /dev/null || true # as at a boot, a wrong line stops nothing
+sysctl --system --pattern '^net\.' > /dev/null || true # as on a server, an invalid line does not stop the boot
 
-# The outer Docker gives a resolver on the loopback interface, which containers of this node could not reach.
+# Pods inherit this limit. If the host's containerd has LimitNOFILE=infinity, it is about one billion, and programs
+# that size their tables by it run out of memory.
+max_open_files=1048576
+[ "$(ulimit -Hn)" -le "$max_open_files" ] || ulimit -n "$max_open_files"
+
+# The host's Docker provides a DNS server on the loopback interface, which the node's containers cannot reach.
 resolvers=/usr/local/etc/resolv.conf
 [ ! -s "$resolvers" ] || cat "$resolvers" > /etc/resolv.conf
 
-# A killed container leaves this behind; dockerd refuses to start beside it.
+# A killed node leaves this file behind, and dockerd does not start while it exists.
 rm -f /var/run/docker.pid
 
-# On cgroup v2 a group with processes of its own can't hand controllers on to its children.
+# On cgroup v2, a cgroup that contains processes cannot enable controllers for its children.
 if [ -f /sys/fs/cgroup/cgroup.controllers ]; then
     mkdir -p /sys/fs/cgroup/node
     while read -r process; do
@@ -39,24 +47,24 @@ if [ -f /sys/fs/cgroup/cgroup.controllers ]; then
     done
 fi
 
-# As docker.service has it: containerd is a service of its own.
+# containerd runs as a separate service, as it does with docker.service.
 arguments="--containerd /run/containerd/containerd.sock"
 
-# Where the machine withholds capabilities, runc refuses privileged containers, and the lab puts in a runtime that asks
-# for less. dockerd refuses a setting that is both in its file and on its command line: the file has its way.
+# If the host is missing capabilities, runc cannot start privileged containers. The lab then adds a runtime that requests
+# fewer. dockerd rejects a setting that is both in its file and on its command line, so the file takes precedence.
 runtime=/usr/local/bin/fairlead-lab-runtime
 if [ -x "$runtime" ] && ! grep -qs '"default-runtime"' /etc/docker/daemon.json; then
     arguments="$arguments --add-runtime fairlead=$runtime --default-runtime fairlead"
 fi
 
-# What systemd does for a server's services: they come back when they end, and SIGTERM is the server's shutdown.
-# A dockerd that gives up by itself (a bad setting, say: its code is neither 0 nor a signal's) ends the server too.
+# Restart the services when they exit, as systemd does. SIGTERM shuts down the node. The node also stops if dockerd
+# fails with an error that is not a signal, for example because of an invalid setting.
 while true; do containerd --log-level warn || sleep 1; done &
 daemon=
 stopping=
 trap 'stopping=yes; kill -TERM "$daemon" 2>/dev/null || true' TERM INT
 while true; do
-    # Split on purpose: no setting of ours has a blank in it.
+    # Word splitting is intended. No argument contains a space.
     # shellcheck disable=SC2086
     dockerd $arguments "$@" &
     daemon=$!
@@ -64,10 +72,10 @@ while true; do
     code=0
     while kill -0 "$daemon" 2>/dev/null; do
         code=0
-        wait "$daemon" || code=$? # a signal ends the waiting, not dockerd
+        wait "$daemon" || code=$? # a signal interrupts `wait` while dockerd is still running
     done
     if [ -n "$stopping" ] || { [ "$code" -ne 0 ] && [ "$code" -le 128 ]; }; then
         exit "$code"
     fi
-    rm -f /var/run/docker.pid # a killed dockerd's; containerd and the containers may live on
+    rm -f /var/run/docker.pid # left by a killed dockerd, whose containers may still be running
 done
