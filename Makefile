@@ -17,7 +17,7 @@ MINIMUM_COVERAGE = 80
 COMPILE_LOCK = build/uv/bin/uv pip compile --quiet --universal --python-version 3.11 --generate-hashes \
   --no-emit-index-url --no-header --upgrade
 
-.PHONY: help lab lab-down lab-engine images test fast-tests test-all suites coverage check bench proto reference docs constraints clean FORCE
+.PHONY: help lab lab-down lab-engine images test fast-tests test-all suites coverage check vulncheck bench proto reference docs constraints clean FORCE
 
 help:            ## List the targets
 	@grep -hE '^[a-z%-]+:.*##' $(MAKEFILE_LIST) | sed -E 's/%:/NAME:/; s/:[^#]*##/\t/' | expand -t 20
@@ -68,6 +68,9 @@ check: $(VENV)/ready      ## Check style, names, wording, types, import layers, 
 	python deploy/check_wire.py
 	python deploy/check_generated.py
 	python deploy/check_constraints.py
+
+vulncheck: $(VENV)/ready  ## Check the Go programs in the images for known vulnerabilities (needs vuln.go.dev)
+	python deploy/check_vulnerabilities.py $(ARGS)
 
 bench: lab-engine        ## Run the benchmarks on a separate lab and update docs/reference/benchmarks.md
 	deploy/test-packages.sh

@@ -29,3 +29,13 @@ jobs:
     uses: ./.github/workflows/suites.yaml
     with:
       suites: ${{ needs.list.outputs.suites }}
+
+  vulncheck:
+    name: make vulncheck
+    runs-on: ubuntu-24.04
+    timeout-minutes: 30
+    steps:
+      - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
+        with:
+          persist-credentials: false
+      - run: make vulncheck
