@@ -11,6 +11,7 @@ from __future__ import annotations
 import argparse
 import json
 import os
+import shutil
 import subprocess
 import sys
 import time
@@ -60,9 +61,9 @@ def find_imported(output: str) -> set[Finding]:
 
 
 def is_excepted(finding: Finding, name: str, exceptions: Sequence[Mapping[str, Any]]) -> bool:
-    """Return whether an exception covers this advisory in the module directory `name`."""
+    """Return whether an exception covers this finding in the module directory `name`."""
     return any(
-        finding.advisory in entry["advisories"] and strip_release_suffix(name) in entry["modules"]
+        {finding.advisory, finding.dependency} & set(entry["ignore"]) and strip_release_suffix(name) in entry["modules"]
         for entry in exceptions
     )
 
@@ -84,11 +85,18 @@ class Scanner:
         """Return the advisories that affect the programs of a module."""
         module, module_dir = self._recipes.modules[name], self._recipes.get_module_dir(name)
         go = self._get_toolchain(module.go)
-        env = {**build.build_environment(module), "PATH": f"{Path(go.program).parent}:{os.environ['PATH']}"}
+        env = {**build.build_environment(module), "GOFLAGS": "", "PATH": f"{Path(go.program).parent}:{os.environ['PATH']}"}
         tags = [flag for flag in module.flags if flag.startswith("-tags=")]
-        with build.prepare_sources(module, module_dir, go, self._cache, self._step) as directory:
+        with (
+            self._cache.create_scratch_dir() as scratch,
+            build.prepare_sources(module, module_dir, go, self._cache, self._step) as directory,
+        ):
+            is_default = module.pins == build.DEFAULT_PINS
+            if not is_default:  # govulncheck does not support -modfile
+                for suffix in (".mod", ".sum"):
+                    shutil.copyfile((directory / module.pins).with_suffix(suffix), scratch / f"go{suffix}")
             command = [*self._command, "-scan=package", *tags, *module.binaries.values()]
-            findings = find_imported(_run(command, directory, env))
+            findings = find_imported(_run(command, directory if is_default else scratch, env))
         # The scan skips trimmed dependencies, because a local copy has no version.
         versions = pins.read_requirements(module_dir, module.pins)
         for path in (dependency.package for dependency in module.trimmed.values()):
