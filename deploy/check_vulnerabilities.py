@@ -85,7 +85,11 @@ class Scanner:
         """Return the advisories that affect the programs of a module."""
         module, module_dir = self._recipes.modules[name], self._recipes.get_module_dir(name)
         go = self._get_toolchain(module.go)
-        env = {**build.build_environment(module), "GOFLAGS": "", "PATH": f"{Path(go.program).parent}:{os.environ['PATH']}"}
+        env = {
+            **build.build_environment(module),
+            "GOFLAGS": "",
+            "PATH": f"{Path(go.program).parent}:{os.environ['PATH']}",
+        }
         tags = [flag for flag in module.flags if flag.startswith("-tags=")]
         with (
             self._cache.create_scratch_dir() as scratch,
