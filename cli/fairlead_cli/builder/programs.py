@@ -69,12 +69,12 @@ class ProgramProvider:
         version = self._recipes.modules[module].go
         with lock_entry(self._cache, version, run.check_canceled):
             step = run.start_step(version)
-            found = toolchain.ensure_toolchain(
+            go = toolchain.ensure_toolchain(
                 self._cache, step, os.environ.get("PATH", ""), toolchain.DEFAULT_LOCATIONS, version
             )
             if step.has_reported:
                 step.finish("installed")
-        return replace(found, architecture=self._variant.architecture)
+        return replace(go, architecture=self._variant.architecture)
 
     def _get_download_dir(self, download: Download) -> Path:
         """Return the cache directory for the programs of a released file."""
