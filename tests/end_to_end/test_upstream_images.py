@@ -67,7 +67,17 @@ def test_components_run_upstream_artifacts(lab):
 
 
 def test_bundle_records_the_origin_of_each_image(lab, tmp_path):
-    created = lab.fairlead("bundle", "create", str(tmp_path / "bundle.tar"), "-o", "json", timeout=UP_TIMEOUT_SECONDS)
+    created = lab.fairlead(
+        "bundle",
+        "create",
+        "--kubernetes",
+        ImageBuilder().recipes.release,
+        "--out",
+        str(tmp_path / "bundle.tar"),
+        "--output",
+        "json",
+        timeout=UP_TIMEOUT_SECONDS,
+    )
     origins = {image["name"]: image["origin"] for image in json.loads(created)["images"]}
     assert [origins[name] for name in ("kube-proxy", "kubelet", "api-proxy")] == ["pulled", "downloaded", "built"]
     lab.fairlead("bundle", "verify", str(tmp_path / "bundle.tar"), timeout=UP_TIMEOUT_SECONDS)
