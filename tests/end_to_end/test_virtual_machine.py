@@ -21,6 +21,7 @@ from fairlead_cli.render.provisioning import JOIN_SCRIPT_PATH, JOIN_UNIT
 from fairlead_testing.lab.bare_servers import NGINX_GREETING, BareServers, run_bare_servers
 from fairlead_testing.lab.virtual_machine import (
     VirtualMachine,
+    get_machine_address,
     prepare_cloud_init_boot,
     prepare_ignition_boot,
     run_virtual_machine,
@@ -29,7 +30,6 @@ from fairlead_testing.lab.virtual_machine import (
 pytestmark = pytest.mark.timeout(5400)
 
 NAME = "metal"
-ADDRESS_INDEX = 100  # In the lab's subnet, after all servers.
 JOIN_TIMEOUT_SECONDS, REBOOT_TIMEOUT_SECONDS = 1800.0, 900.0
 NODE_RECIPES = ("api-proxy", "coredns", "cri-dockerd", "flannel", "kube-proxy", "kubelet", "pause", image_source.AGENT)
 ADDON_RECIPES = ("network-policies", "local-path-provisioner", "busybox")
@@ -93,19 +93,13 @@ def wait_until_joined(fleet: BareServers, machine: VirtualMachine) -> None:
     )
 
 
-def get_machine_address(fleet: BareServers) -> str:
-    """Return the virtual machine's IP address with its prefix length."""
-    subnet = network.require_addresses(fleet.lab).subnet
-    return f"{subnet[ADDRESS_INDEX]}/{subnet.prefixlen}"
-
-
 def build_cloud_init_seed(fleet: BareServers, user_data: str) -> dict[str, str]:
     """Build a provider's cloud-init files: the hostname, the IP address and a registry that replaces Docker Hub."""
     addresses = network.require_addresses(fleet.lab)
     settings = json.dumps(servers.build_daemon_config(addresses.registry))
     write = f"mkdir -p /etc/docker && echo '{settings}' > /etc/docker/daemon.json"
     interface = {
-        "addresses": [get_machine_address(fleet)],
+        "addresses": [str(get_machine_address(fleet.lab))],
         "routes": [{"to": "default", "via": str(addresses.host)}],
         "nameservers": {"addresses": servers.parse_nameservers(Path("/etc/resolv.conf").read_text(encoding="utf-8"))},
     }
@@ -144,7 +138,7 @@ def test_vm_joins_at_first_boot_with_ignition(tmp_path_factory: pytest.TempPathF
         push_images(fleet, image_source.AGENT)
         provisioning = fleet.fairlead("provision", "ignition", "--cluster", fleet.lab.name)
         assert provisioning.ok, provisioning.errors
-        boot_config = prepare_ignition_boot(directory, provisioning.output, NAME, get_machine_address(fleet))
+        boot_config = prepare_ignition_boot(directory, provisioning.output, NAME, str(get_machine_address(fleet.lab)))
         with run_virtual_machine(directory, fleet.lab.bridge, boot_config) as machine:
             wait_until_joined(fleet, machine)
             assert machine.shell(f"find /etc -path {JOIN_SCRIPT_PATH}") == "", (

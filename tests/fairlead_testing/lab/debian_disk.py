@@ -1,10 +1,10 @@
-"""Builds and caches a Debian 13 virtual machine disk with a kernel, Docker, and cloud-init or Ignition."""
+"""Builds and caches the root disks of virtual machines: Debian 12 or 13 with a kernel, systemd and Docker."""
 
 from __future__ import annotations
 
 import os
 import shutil
-from dataclasses import astuple, dataclass
+from dataclasses import dataclass
 from pathlib import Path
 
 from fairlead_cli.builder import debian_base
@@ -13,24 +13,33 @@ from fairlead_cli.builder.cache import compute_key
 from fairlead_cli.lab.host import engine
 from fairlead_cli.lab.host.processes import run_checked
 
-SUITE = "trixie"
 SIZE = "12G"  # the file is sparse
 BUILD_TIMEOUT_SECONDS = 1200.0
 PACKAGES = (
-    "ca-certificates,dbus,docker-cli,docker.io,e2fsprogs,iproute2,kmod,linux-image-cloud-amd64,procps,"
+    "ca-certificates,dbus,{docker},e2fsprogs,iproute2,kmod,linux-image-cloud-amd64,procps,"
     "qemu-guest-agent,systemd-resolved,systemd-sysv,udev"
 )
+DOCKER_PACKAGES = {"bookworm": "docker.io", "trixie": "docker-cli,docker.io"}
 REQUIRED_PROGRAMS = {"mmdebstrap": "mmdebstrap", "qemu-system-x86_64": "qemu-system-x86"}
 ADVICE = f"Check access to the Debian package repositories, or set {debian_base.MIRROR_VARIABLE} to a mirror"
 
 
 @dataclass(frozen=True)
 class GuestSystem:
-    """Extra packages for a disk, and scripts that run in its root `before` and `after` the packages are installed."""
+    """Extra packages for a disk, and scripts that run in its root `before` and `after` the packages are installed.
+
+    `suite` is the code name of the Debian release.
+    """
 
     packages: str
     before: str = ""
     after: str = ""
+    suite: str = "trixie"
+
+    @property
+    def base_packages(self) -> str:
+        """The packages that every disk of this Debian release has."""
+        return PACKAGES.format(docker=DOCKER_PACKAGES[self.suite])
 
 
 # Includes the parts of Debian's cloud images that affect Fairlead: AppArmor, nftables, resolved and netplan.
@@ -52,6 +61,15 @@ printf '%s\n' 'enable docker.socket' 'enable systemd-network*' 'disable *' > etc
 rm etc/systemd/system/multi-user.target.wants/docker.service
 """,
 )
+# Installed servers without first-boot provisioning, by Debian version. The package timers would compete for the CPUs.
+DEBIAN_SERVERS = {
+    version: GuestSystem(
+        "apparmor,libnss-resolve,libpam-systemd,nftables",
+        after="chroot . systemctl enable systemd-networkd; rm etc/systemd/system/timers.target.wants/*",
+        suite=suite,
+    )
+    for version, suite in (("12", "bookworm"), ("13", "trixie"))
+}
 
 
 @dataclass(frozen=True)
@@ -76,7 +94,8 @@ class DiskImage:
 def ensure_debian_disk(system: GuestSystem) -> DiskImage:
     """Return the cached disk for a system, building it if necessary."""
     cache, mirror = ImageBuilder().cache, os.environ.get(debian_base.MIRROR_VARIABLE, "")
-    final = cache.get_directory("virtual-machine", compute_key(SUITE, SIZE, PACKAGES, *astuple(system), mirror))
+    key = compute_key(system.suite, SIZE, system.base_packages, system.packages, system.before, system.after, mirror)
+    final = cache.get_directory("virtual-machine", key)
     install_programs()
     if not final.exists():
         with cache.write_atomically(final) as directory:
@@ -95,10 +114,11 @@ def install_programs() -> None:
 
 
 def _build_disk(system: GuestSystem, disk: DiskImage, root: Path, mirror: str) -> None:
-    args = ["mmdebstrap", "--variant=minbase", f"--include={PACKAGES},{system.packages}", *debian_base.SLIM_OPTIONS]
+    packages = f"{system.base_packages},{system.packages}"
+    args = ["mmdebstrap", "--variant=minbase", f"--include={packages}", *debian_base.SLIM_OPTIONS]
     for hook, script in (("essential", system.before), ("customize", system.after)):
         args.append(f'--{hook}-hook=set -e; cd "$1"; {script}')
-    args += [SUITE, str(root)]
+    args += [system.suite, str(root)]
     run_checked([*args, mirror] if mirror else args, timeout=BUILD_TIMEOUT_SECONDS, advice=ADVICE)
     for pattern, destination in (("vmlinuz-*", disk.kernel), ("initrd.img-*", disk.initrd)):
         [file] = (root / "boot").glob(pattern)
@@ -107,5 +127,13 @@ def _build_disk(system: GuestSystem, disk: DiskImage, root: Path, mirror: str) -
     stub = root / "etc/resolv.conf"
     stub.unlink(missing_ok=True)
     stub.symlink_to("/run/systemd/resolve/stub-resolv.conf")
-    args = ["mke2fs", "-q", "-t", "ext4", "-d", str(root), str(disk.root), SIZE]
+    write_file_system(root, disk.root)
+
+
+def write_file_system(directory: Path, disk: Path) -> None:
+    """Write a disk with an ext4 file system that contains the files of a directory.
+
+    The inode tables count as initialized, so that the guest does not spend its first minutes on zeroing them.
+    """
+    args = ["mke2fs", "-q", "-t", "ext4", "-E", "lazy_itable_init=0", "-d", str(directory), str(disk), SIZE]
     run_checked(args, timeout=BUILD_TIMEOUT_SECONDS, advice="Run `df -h` to check for a full disk")

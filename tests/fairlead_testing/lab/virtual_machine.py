@@ -14,17 +14,26 @@ import subprocess
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass
+from ipaddress import IPv4Interface
 from pathlib import Path
 from typing import Any
 
+from fairlead_cli.lab import network
 from fairlead_cli.lab.host.processes import LabError, read_log_tail, run_checked
 from fairlead_cli.lab.host.wait import wait_until
+from fairlead_cli.lab.names import Lab
 from fairlead_testing.lab.debian_disk import CLOUD_INIT, IGNITION, DiskImage, GuestSystem, ensure_debian_disk
 
 MEMORY = "3072"
 BOOT_TIMEOUT_SECONDS = 900.0  # about 20 seconds with KVM
 GUEST_AGENT_TIMEOUT_SECONDS = 10.0
 TAP_INTERFACE = "virtual-card"
+ADDRESS_INDEX = 100  # In the lab's subnet, after all servers.
+# These kernel options save an emulated machine work. Page table isolation flushes QEMU's TLB at each system call, and
+# QEMU translates a shared library again for each address at which it is mapped.
+FAST_KERNEL_OPTIONS = "mitigations=off norandmaps init_on_alloc=0 nowatchdog no_timer_check tsc=reliable"
+# Westmere has AES instructions but not AVX, whose emulation is slower than the code that programs use without it.
+EMULATION_ARGS = ("-accel", "tcg,thread=multi,tb-size=1536", "-cpu", "Westmere")
 
 
 class VirtualMachine:
@@ -120,7 +129,7 @@ def prepare_cloud_init_boot(directory: Path, seed: Mapping[str, str]) -> BootCon
     for name, text in seed.items():
         (seed_directory / name).write_text(text, encoding="utf-8")
     drive = f"file.driver=vvfat,file.dir={seed_directory},file.label=CIDATA,format=raw,if=virtio,readonly=on"
-    return BootConfig(CLOUD_INIT, ("-drive", drive))
+    return BootConfig(CLOUD_INIT, ("-drive", drive), "ds=nocloud")
 
 
 def prepare_ignition_boot(directory: Path, config: str, name: str, address: str) -> BootConfig:
@@ -141,6 +150,21 @@ def prepare_ignition_boot(directory: Path, config: str, name: str, address: str)
     return BootConfig(IGNITION, tuple(args), f"ignition.firstboot ignition.platform.id=qemu {systemd}", cpus=1)
 
 
+def prepare_server_boot(system: GuestSystem, *disks: Path) -> BootConfig:
+    """Return the boot configuration of an installed server with data disks, which become /dev/vdb and so on.
+
+    The server has no user data, so the test configures its hostname and network.
+    """
+    args = [arg for disk in disks for arg in ("-drive", _format_drive(disk))]
+    return BootConfig(system, tuple(args))
+
+
+def get_machine_address(lab: Lab) -> IPv4Interface:
+    """Return the IP address and prefix length of a virtual machine on a lab's network."""
+    subnet = network.require_addresses(lab).subnet
+    return IPv4Interface((subnet[ADDRESS_INDEX], subnet.prefixlen))
+
+
 @contextmanager
 def run_virtual_machine(directory: Path, bridge: str, boot_config: BootConfig) -> Iterator[VirtualMachine]:
     """Run a virtual machine that is attached to a local bridge for the duration of the block."""
@@ -159,11 +183,11 @@ def run_virtual_machine(directory: Path, bridge: str, boot_config: BootConfig) -
 def _build_qemu_command(directory: Path, disk: DiskImage, boot_config: BootConfig) -> list[str]:
     """Build the QEMU command line. Disk writes survive reboots but not the QEMU process."""
     return [
-        *("qemu-system-x86_64", "-nodefaults", "-display", "none", "-cpu", "max", "-accel", _select_accelerator()),
+        *("qemu-system-x86_64", "-nodefaults", "-display", "none", *_select_accelerator()),
         *("-m", MEMORY, "-smp", str(boot_config.cpus), "-kernel", str(disk.kernel), "-initrd", str(disk.initrd)),
-        *("-append", f"root=/dev/vda rw console=ttyS0 net.ifnames=0 {boot_config.kernel}"),
+        *("-append", f"root=/dev/vda rw console=ttyS0 net.ifnames=0 {FAST_KERNEL_OPTIONS} {boot_config.kernel}"),
         *("-serial", f"file:{directory / 'console.log'}"),
-        *("-drive", f"file={disk.root},format=raw,if=virtio,snapshot=on,discard=unmap"),
+        *("-drive", _format_drive(disk.root)),
         *boot_config.qemu_args,
         *(
             "-netdev",
@@ -177,13 +201,18 @@ def _build_qemu_command(directory: Path, disk: DiskImage, boot_config: BootConfi
     ]
 
 
-def _select_accelerator() -> str:
-    """Return KVM if it is usable, or else emulation, which is ten times slower.
+def _format_drive(disk: Path) -> str:
+    """Return QEMU's options for a disk whose writes go to a temporary file and are never flushed."""
+    return f"file={disk},format=raw,if=virtio,snapshot=on,cache=unsafe,discard=unmap"
+
+
+def _select_accelerator() -> tuple[str, ...]:
+    """Return QEMU's arguments for KVM if it is usable, or else emulation, which is ten times slower.
 
     /dev/kvm alone is not enough: PVM runs only kernels that were built for it.
     """
     has_kvm = any(Path("/sys/module", module).exists() for module in ("kvm_amd", "kvm_intel"))
-    return "kvm" if has_kvm and Path("/dev/kvm").exists() else "tcg,thread=multi,tb-size=512"
+    return ("-accel", "kvm", "-cpu", "max") if has_kvm and Path("/dev/kvm").exists() else EMULATION_ARGS
 
 
 @contextmanager

@@ -1,0 +1,210 @@
+"""A virtual machine with systemd, cgroup v2 and systemd-resolved is the control plane of a single-node cluster.
+
+FAIRLEAD_VM_DEBIAN selects Debian 12 or 13. Debian 12's Docker is too old, so that machine is upgraded to Docker 29.
+The tests share one machine and run from the least to the most disruptive.
+"""
+
+from __future__ import annotations
+
+import json
+import os
+from collections.abc import Callable, Iterator
+from typing import Any
+
+import pytest
+
+from fairlead_cli.lab.host.wait import wait_until
+from fairlead_testing.lab.bare_servers import run_bare_servers
+from fairlead_testing.lab.control_plane_machine import (
+    PRIVATE_ADDRESS,
+    PRIVATE_NAME,
+    PUBLIC_ADDRESS,
+    PUBLIC_NAME,
+    STEP_TIMEOUT_SECONDS,
+    ControlPlaneMachine,
+    run_control_plane_machine,
+)
+
+DEBIAN = os.environ.get("FAIRLEAD_VM_DEBIAN", "13")
+HAS_OLD_DOCKER = DEBIAN == "12"
+RECOVERY_TIMEOUT_SECONDS = 600.0
+API_SERVICE_NAME, API_SERVICE_ADDRESS = "kubernetes.default.svc.cluster.local", "10.96.0.1"
+POD, VOLUME_DATA = "keeper", "written before the restarts"
+# These checks measure the speed of the machine that runs the tests, so their findings can be true there.
+SPEED_CHECKS = {"etcd-disk"}
+
+
+@pytest.fixture(scope="module")
+def server(tmp_path_factory: pytest.TempPathFactory) -> Iterator[ControlPlaneMachine]:
+    """A joined server with Debian's Docker in its default configuration."""
+    directory = tmp_path_factory.mktemp("machine")  # A socket path must be short.
+    with (
+        run_bare_servers(f"debian{DEBIAN}", count=1) as fleet,
+        run_control_plane_machine(fleet, DEBIAN, directory) as server,
+    ):
+        server.join()
+        yield server
+
+
+@pytest.fixture(scope="module")
+def prepared_server(server: ControlPlaneMachine) -> ControlPlaneMachine:
+    """The server after the remedies of its preflight findings."""
+    server.apply_remedies(upgrade_docker=HAS_OLD_DOCKER)
+    return server
+
+
+@pytest.fixture(scope="module")
+def cluster(prepared_server: ControlPlaneMachine) -> ControlPlaneMachine:
+    """The server as a single-node cluster."""
+    prepared_server.create_cluster()
+    return prepared_server
+
+
+@pytest.fixture(scope="module")
+def workload(cluster: ControlPlaneMachine) -> ControlPlaneMachine:
+    """The cluster with a running pod that has written to its PersistentVolume."""
+    claim = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Mi"}}}
+    create_object(cluster, "PersistentVolumeClaim", POD, claim)
+    container = {
+        "name": "main",
+        "image": "nginx",  # It has glibc's resolver, as most images do.
+        "imagePullPolicy": "Never",
+        "command": ["sleep", "infinity"],
+        "volumeMounts": [{"name": "data", "mountPath": "/data"}],
+    }
+    volume = {"name": "data", "persistentVolumeClaim": {"claimName": POD}}
+    create_object(
+        cluster, "Pod", POD, {"containers": [container], "volumes": [volume], "terminationGracePeriodSeconds": 1}
+    )
+    write = f"echo {VOLUME_DATA} > /data/file && cat /data/file"
+    wait_for(cluster, "the pod writes to its volume", lambda: run_in_pod(cluster, write) == VOLUME_DATA)
+    return cluster
+
+
+def wait_for(
+    server: ControlPlaneMachine, description: str, check: Callable[[], object], timeout: float = STEP_TIMEOUT_SECONDS
+) -> None:
+    wait_until(check, description=description, timeout=timeout, advice=server.describe, period=5)
+
+
+def create_object(server: ControlPlaneMachine, kind: str, name: str, spec: dict[str, Any]) -> None:
+    """Create a Kubernetes object, with retries because a new cluster rejects pods for a moment."""
+    text = json.dumps({"apiVersion": "v1", "kind": kind, "metadata": {"name": name}, "spec": spec})
+    # Validation downloads the OpenAPI schema, which an emulated API server takes long to generate.
+    args = ("apply", "--server-side", "--validate=false", "--filename=-")
+    wait_for(
+        server, f"{kind} {name} is created", lambda: server.fleet.kubectl.try_run(*args, stdin=text, timeout=60).ok
+    )
+
+
+def run_in_pod(server: ControlPlaneMachine, script: str) -> str:
+    """Run a script in the pod and return its output, which is empty if the pod is not running."""
+    return server.fleet.kubectl.try_run("exec", POD, "--", "sh", "-c", script, timeout=60).output.strip()
+
+
+def resolve_in_pod(server: ControlPlaneMachine, name: str) -> str:
+    """Return the IPv4 address of a name in the pod, or an empty string."""
+    return run_in_pod(server, f"getent ahostsv4 {name}").partition(" ")[0]
+
+
+def read_pod_field(server: ControlPlaneMachine, pod: str, path: str) -> str:
+    return server.fleet.kubectl.try_run("get", "pod", pod, f"--output=jsonpath={{{path}}}", timeout=60).output
+
+
+def run_new_pod(server: ControlPlaneMachine, name: str, script: str, memory: str = "64Mi") -> str:
+    """Run a script in a new pod with a memory limit, and return the reason for which its container terminated."""
+    container = {
+        "name": "main",
+        "image": "nginx",
+        "imagePullPolicy": "Never",
+        "command": ["sh", "-c", script],
+        "resources": {"limits": {"memory": memory}},
+    }
+    create_object(server, "Pod", name, {"containers": [container], "restartPolicy": "Never"})
+    path = ".status.containerStatuses[0].state.terminated.reason"
+    wait_for(server, f"pod {name} terminates", lambda: read_pod_field(server, name, path))
+    return read_pod_field(server, name, path)
+
+
+def wait_for_recovery(server: ControlPlaneMachine) -> None:
+    """Wait until the pod resolves cluster names and the cluster is ready."""
+    wait_for(
+        server,
+        "the cluster has recovered",
+        lambda: resolve_in_pod(server, API_SERVICE_NAME) == API_SERVICE_ADDRESS and server.is_cluster_ready(),
+        RECOVERY_TIMEOUT_SECONDS,
+    )
+
+
+def list_findings(server: ControlPlaneMachine) -> dict[str, Any]:
+    return {check: finding for check, finding in server.check_node().items() if check not in SPEED_CHECKS}
+
+
+def test_server_has_systemd_cgroup_v2_and_resolved(server: ControlPlaneMachine) -> None:
+    shell = server.machine.shell
+    assert shell(". /etc/os-release; echo $VERSION_ID").strip() == DEBIAN
+    assert shell("docker info --format '{{.CgroupDriver}} {{.CgroupVersion}}'").strip() == "systemd 2"
+    assert shell("grep ^nameserver /etc/resolv.conf").split() == ["nameserver", "127.0.0.53"]
+    assert shell(f"getent ahostsv4 {PRIVATE_NAME}").split()[0] == PRIVATE_ADDRESS
+
+
+def test_preflight_reports_only_what_a_default_installation_is_missing(server: ControlPlaneMachine) -> None:
+    findings = list_findings(server)
+    expected = {"inotify", "live-restore", "logging-driver", *(["docker"] if HAS_OLD_DOCKER else [])}
+    assert set(findings) == expected, findings
+    assert ("20.10" in json.dumps(findings)) == HAS_OLD_DOCKER
+
+
+def test_preflight_has_no_findings_after_the_remedies(prepared_server: ControlPlaneMachine) -> None:
+    assert list_findings(prepared_server) == {}
+
+
+def test_cluster_becomes_ready(cluster: ControlPlaneMachine) -> None:
+    wait_for(cluster, "the cluster is ready", cluster.is_cluster_ready)
+
+
+def test_pod_writes_to_a_volume_on_the_server(workload: ControlPlaneMachine) -> None:
+    assert workload.machine.shell("cat /opt/local-path-provisioner/*/file").strip() == VOLUME_DATA
+
+
+@pytest.mark.parametrize(
+    ("name", "address"),
+    [("kubernetes", API_SERVICE_ADDRESS), (PUBLIC_NAME, PUBLIC_ADDRESS), (PRIVATE_NAME, PRIVATE_ADDRESS)],
+    ids=["cluster", "global-server", "per-link-domain"],
+)
+def test_pod_resolves_names(workload: ControlPlaneMachine, name: str, address: str) -> None:
+    wait_for(workload, f"the pod resolves {name}", lambda: resolve_in_pod(workload, name) == address, timeout=60)
+
+
+def test_pod_that_exceeds_its_memory_limit_is_oom_killed(cluster: ControlPlaneMachine) -> None:
+    # `tail` buffers its input until the first newline, which never comes.
+    assert run_new_pod(cluster, "hungry", "exec tail /dev/zero", memory="32Mi") == "OOMKilled"
+
+
+def test_nft_of_the_server_works_next_to_kube_proxy(cluster: ControlPlaneMachine) -> None:
+    """Sets that nft 1.1.2 or newer has written crash older versions, such as Debian 12's."""
+    assert "table ip kube-proxy" in cluster.machine.shell("nft list ruleset")
+    cluster.machine.shell("echo 'table inet own { set blocked { type ipv4_addr; }; }' | nft -f -")
+    cluster.machine.shell("nft add element inet own blocked '{ 192.0.2.9 }'; nft delete table inet own")
+
+
+def test_preflight_has_no_findings_on_a_running_node(workload: ControlPlaneMachine) -> None:
+    assert list_findings(workload) == {}
+
+
+def test_docker_restart_keeps_the_pod_running(workload: ControlPlaneMachine) -> None:
+    list_processes = "pgrep --full '^sleep infinity'; pgrep --exact etcd; pgrep --exact kube-apiserver"
+    before = workload.machine.shell(list_processes)
+    workload.machine.shell("systemctl restart docker.service", STEP_TIMEOUT_SECONDS)
+    wait_for_recovery(workload)
+    assert run_new_pod(workload, "after-restart", "getent hosts kubernetes") == "Completed"
+    assert workload.machine.shell(list_processes) == before
+
+
+def test_cluster_and_volume_survive_a_reboot(workload: ControlPlaneMachine) -> None:
+    uid = read_pod_field(workload, POD, ".metadata.uid")
+    workload.machine.reboot()
+    wait_for_recovery(workload)
+    assert read_pod_field(workload, POD, ".metadata.uid") == uid
+    assert run_in_pod(workload, "cat /data/file") == VOLUME_DATA
+    assert run_new_pod(workload, "after-reboot", f"getent hosts {PUBLIC_NAME}") == "Completed"

@@ -1,0 +1,73 @@
+"""Builds and caches the data disks of virtual machines: Docker's image store, and the Docker 29 programs.
+
+An emulated machine needs many minutes to unpack a cluster's images, so this machine does that. The disks are separate
+from the root disk, so that a rebuilt image does not install Debian again.
+"""
+
+from __future__ import annotations
+
+import secrets
+import shutil
+from collections.abc import Callable, Sequence
+from pathlib import Path
+
+from fairlead_cli.builder.builder import BuiltImage, ImageBuilder
+from fairlead_cli.builder.cache import compute_key
+from fairlead_cli.lab import servers
+from fairlead_cli.lab.host import docker
+from fairlead_cli.lab.images import unpacked
+from fairlead_testing.lab.debian_disk import write_file_system
+
+LOAD_TIMEOUT_SECONDS = 300.0
+IMAGE_STORE_DIRECTORIES = ("image", "overlay2")  # Docker 20.10 to 29 share this format
+
+
+def ensure_image_disk(recipes: Sequence[str]) -> Path:
+    """Return a disk for /var/lib/docker that has the recipes' images, as if `docker load` had loaded them."""
+    images = list(ImageBuilder().build(recipes).values())
+    ids = sorted(f"{image.image_id} {image.images}" for image in images)
+    return _ensure_disk("virtual-machine-images", compute_key(*ids), lambda root: _unpack_images(images, root))
+
+
+def ensure_docker29_disk() -> Path:
+    """Return a disk with dockerd, docker-proxy, docker and runc of Docker 29, which are statically linked."""
+    builder = ImageBuilder()
+    programs = [builder.build_binary(binary.name) for binary in builder.recipes.recipes["lab-node-docker29"].binaries]
+
+    def copy_programs(root: Path) -> None:
+        (root / "bin").mkdir()
+        for program in programs:
+            shutil.copy(program, root / "bin")
+
+    return _ensure_disk("virtual-machine-docker", compute_key(*map(str, programs)), copy_programs)
+
+
+def _ensure_disk(name: str, key: str, populate: Callable[[Path], None]) -> Path:
+    """Return a cached disk. If it is missing, `populate` writes its files to a directory."""
+    cache = ImageBuilder().cache
+    final = cache.get_directory(name, key)
+    if not final.exists():
+        with cache.write_atomically(final) as directory, cache.create_scratch_dir() as root:
+            directory.mkdir()
+            populate(root)
+            write_file_system(root, directory / "disk.ext4")
+        unpacked.prune_old_versions(final)
+    return final / "disk.ext4"
+
+
+def _unpack_images(images: Sequence[BuiltImage], root: Path) -> None:
+    """Load images into a temporary Docker Engine whose data root is `root`, and keep only its image store."""
+    [server] = ImageBuilder().load(["lab-node"]).values()
+    name = f"fairlead-unpacking-{secrets.token_hex(4)}"
+    options = ("--pull=never", "--privileged", "--network=none", "--tmpfs=/run", f"--volume={root}:/var/lib/docker")
+    docker.run("create", "--name", name, *options, server.images[0], "--storage-driver=overlay2")
+    try:
+        servers.start_server(name)
+        for image in images:
+            docker.load_archive(name, image.archive, LOAD_TIMEOUT_SECONDS)
+        docker.run("stop", "--time=30", name)
+    finally:
+        docker.try_run("rm", "--force", "--volumes", name)
+    for path in root.iterdir():
+        if path.name not in IMAGE_STORE_DIRECTORIES:
+            shutil.rmtree(path) if path.is_dir() else path.unlink()
