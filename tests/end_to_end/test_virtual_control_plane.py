@@ -150,7 +150,7 @@ def test_server_has_systemd_cgroup_v2_and_resolved(server: ControlPlaneMachine) 
 
 def test_preflight_reports_only_what_a_default_installation_is_missing(server: ControlPlaneMachine) -> None:
     findings = list_findings(server)
-    expected = {"inotify", "live-restore", "logging-driver", *(["docker"] if HAS_OLD_DOCKER else [])}
+    expected = {"inotify", "live-restore", "logging-driver", "docker" if HAS_OLD_DOCKER else "open-files"}
     assert set(findings) == expected, findings
     assert ("20.10" in json.dumps(findings)) == HAS_OLD_DOCKER
 

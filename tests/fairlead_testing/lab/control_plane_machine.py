@@ -58,10 +58,11 @@ printf '%s\\n' '[Service]' ExecStart= \\
   > /etc/systemd/system/docker.service.d/version.conf
 systemctl daemon-reload
 """
-# The settings that the requirements page recommends, and the remedy of the `inotify` check.
+# The settings that the requirements page recommends, and the remedies of the `inotify` and `open-files` checks.
 RECOMMENDED_SETTINGS_SCRIPT = """
 mkdir -p /etc/docker /etc/sysctl.d
-echo '{"live-restore": true, "log-opts": {"max-size": "50m", "max-file": "3"}}' > /etc/docker/daemon.json
+echo '{"live-restore": true, "log-opts": {"max-size": "50m", "max-file": "3"},
+  "default-ulimits": {"nofile": {"Name": "nofile", "Soft": 1048576, "Hard": 1048576}}}' > /etc/docker/daemon.json
 echo fs.inotify.max_user_instances=8192 > /etc/sysctl.d/90-inotify.conf
 sysctl --quiet --load /etc/sysctl.d/90-inotify.conf
 systemctl restart docker.service
@@ -152,7 +153,8 @@ def run_control_plane_machine(fleet: BareServers, debian: str, directory: Path) 
     start_dns_server(fleet.lab, private, {PRIVATE_NAME: PRIVATE_ADDRESS})
     disks = [ensure_image_disk(RECIPES), *([ensure_docker29_disk()] if debian == "12" else [])]
     with run_virtual_machine(directory, fleet.lab.bridge, prepare_server_boot(DEBIAN_SERVERS[debian], *disks)) as vm:
-        vm.wait_for_boot()
+        vm.wait_for_guest_agent()  # Without a network, the boot would wait for two minutes.
         script = SETUP_SCRIPT.format(node=NODE, address=address, gateway=addresses.host, public=public, private=private)
         vm.shell(script, STEP_TIMEOUT_SECONDS)
+        vm.wait_for_boot()
         yield ControlPlaneMachine(fleet, vm)

@@ -18,6 +18,7 @@ from fairlead_cli.lab.host import docker
 from fairlead_cli.lab.images import unpacked
 from fairlead_testing.lab.debian_disk import write_file_system
 
+SIZE = "24G"  # The file is sparse. On a smaller disk, the `disk-space` check warns.
 LOAD_TIMEOUT_SECONDS = 300.0
 IMAGE_STORE_DIRECTORIES = ("image", "overlay2")  # Docker 20.10 to 29 share this format
 
@@ -45,12 +46,12 @@ def ensure_docker29_disk() -> Path:
 def _ensure_disk(name: str, key: str, populate: Callable[[Path], None]) -> Path:
     """Return a cached disk. If it is missing, `populate` writes its files to a directory."""
     cache = ImageBuilder().cache
-    final = cache.get_directory(name, key)
+    final = cache.get_directory(name, compute_key(key, SIZE))
     if not final.exists():
         with cache.write_atomically(final) as directory, cache.create_scratch_dir() as root:
             directory.mkdir()
             populate(root)
-            write_file_system(root, directory / "disk.ext4")
+            write_file_system(root, directory / "disk.ext4", SIZE)
         unpacked.prune_old_versions(final)
     return final / "disk.ext4"
 

@@ -130,10 +130,10 @@ def _build_disk(system: GuestSystem, disk: DiskImage, root: Path, mirror: str) -
     write_file_system(root, disk.root)
 
 
-def write_file_system(directory: Path, disk: Path) -> None:
+def write_file_system(directory: Path, disk: Path, size: str = SIZE) -> None:
     """Write a disk with an ext4 file system that contains the files of a directory.
 
     The inode tables count as initialized, so that the guest does not spend its first minutes on zeroing them.
     """
-    args = ["mke2fs", "-q", "-t", "ext4", "-E", "lazy_itable_init=0", "-d", str(directory), str(disk), SIZE]
+    args = ["mke2fs", "-q", "-t", "ext4", "-E", "lazy_itable_init=0", "-d", str(directory), str(disk), size]
     run_checked(args, timeout=BUILD_TIMEOUT_SECONDS, advice="Run `df -h` to check for a full disk")

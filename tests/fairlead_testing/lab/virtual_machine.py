@@ -63,7 +63,11 @@ class VirtualMachine:
             return status if status["exited"] else None
 
         result = wait_until(
-            get_exit_status, description=f"`{script[:60]}` exits", timeout=timeout, advice=lambda: self.console
+            get_exit_status,
+            description=f"`{script[:60]}` exits",
+            timeout=timeout,
+            advice=lambda: self.console,
+            period=1,  # the guest logs every request
         )
         return result.get("exitcode", -1), _decode_output(result, "out-data"), _decode_output(result, "err-data")
 
@@ -73,6 +77,23 @@ class VirtualMachine:
         with suppress(OSError, ValueError, LabError):  # it can go down before it responds
             self.attempt("systemctl reboot")
         self.wait_for_boot(after=before)
+
+    def wait_for_guest_agent(self) -> None:
+        """Wait until the machine can run scripts, which is before systemd has finished starting."""
+
+        def is_responding() -> bool:
+            assert "Kernel panic" not in self.console, self.console
+            with suppress(OSError, ValueError, LabError):
+                return self.attempt("true")[0] == 0
+            return False
+
+        wait_until(
+            is_responding,
+            description="the guest agent responds",
+            timeout=BOOT_TIMEOUT_SECONDS,
+            advice=lambda: self.console,
+            period=1,
+        )
 
     def wait_for_boot(self, after: str = "") -> str:
         """Wait until systemd has finished starting and return the boot ID. `after` is the previous boot ID."""
