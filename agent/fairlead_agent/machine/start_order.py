@@ -11,10 +11,13 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator, Mapping
 
 from fairlead_agent.machine.view import ContainerHealth, Moment, View
+from fairlead_agent.runtime.port import Container
 from fairlead_wire.protocol.task import TaskSpec
 
 # How long a running dependency may take to reach the awaited condition.
 GRACE_SECONDS = 30.0
+# On a slow server, components that start too early take the CPU from the API server until it misses its start timeout.
+APISERVER_GRACE_SECONDS = 120.0
 # How long after a new assignment dependencies are awaited. Pulling images takes minutes.
 MAX_WAIT_SECONDS = 300.0
 
@@ -82,7 +85,7 @@ def list_grace_deadlines(view: View) -> Iterator[float]:
     for container in view.containers.values():
         health = view.health.get(container.id)
         if health is not None and not health.confirmed:
-            yield health.first_seen + GRACE_SECONDS
+            yield health.first_seen + _get_grace_seconds(container)
 
 
 def _should_wait_for(view: View, task: TaskSpec, condition: Condition, now: Moment) -> bool:
@@ -91,7 +94,15 @@ def _should_wait_for(view: View, task: TaskSpec, condition: Condition, now: Mome
     if container is None:
         return _is_starting_soon(view, task)
     health = view.health.get(container.id)
-    return health is not None and not condition(health) and now.monotonic - health.first_seen < GRACE_SECONDS
+    if health is None or condition(health):
+        return False
+    return now.monotonic < health.first_seen + _get_grace_seconds(container)
+
+
+def _get_grace_seconds(container: Container) -> float:
+    """Return how long a dependency is awaited. An API server that has crashed is not merely slow."""
+    is_starting_apiserver = container.component == "kube-apiserver" and not container.restarts
+    return APISERVER_GRACE_SECONDS if is_starting_apiserver else GRACE_SECONDS
 
 
 def _is_starting_soon(view: View, task: TaskSpec) -> bool:

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import pytest
+
 from fairlead_agent.machine.outcomes import ProbeResult
 from fairlead_testing.agent.harness import run_agent
 from fairlead_testing.agent.tasks import build_assignment, build_service, with_file_input
@@ -71,13 +73,16 @@ def test_only_components_that_need_pod_cidr_wait_for_it() -> None:
     run_virtual(main())
 
 
-def test_unhealthy_dependency_blocks_start_only_until_timeout() -> None:
+@pytest.mark.parametrize(("port", "seconds"), [(1, 30), (6443, 120)], ids=["cri-dockerd", "slow API server"])
+def test_unhealthy_dependency_blocks_start_only_until_timeout(port: int, seconds: int) -> None:
     async def main() -> None:
         async with run_agent(*IMAGES) as agent:
-            agent.prober.unhealthy[6443] = "connection refused"
+            agent.prober.unhealthy[port] = "connection refused"
             await agent.assign(ASSIGNMENT)
+            await agent.advance_time(seconds - 1)
+            assert "waiting for" in agent.get_observation("kubelet").message
             await agent.until_healthy("kubelet", "flannel")
-            assert 30 < agent.steady() < 35
+            assert seconds < agent.steady() < seconds + 5
 
     run_virtual(main())
 
