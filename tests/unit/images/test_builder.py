@@ -24,6 +24,7 @@ case $1 in
 env) echo $FAKE_GO_VERSION; echo amd64 ;;
 list) [ "$2" = -m ] && exec pwd; echo errors; echo example.com/tool/part; echo example.com/tool/v3 ;;
 build)
+    [ "$7" = net/http ] && exit
     echo "go: downloading example.com/tool v3.0.0"
     echo errors; echo example.com/tool/part; echo example.com/tool/v3
     while [ $# -gt 1 ]; do [ "$1" = -o ] && out=$2; shift; done

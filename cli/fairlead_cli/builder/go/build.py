@@ -6,12 +6,14 @@ import re
 import shutil
 from collections.abc import Iterable, Iterator, Mapping
 from contextlib import contextmanager
+from functools import partial
 from pathlib import Path
 
 from fairlead_cli.builder import host_tools
 from fairlead_cli.builder.cache import BuildCache, compute_key, compute_tree_digest
 from fairlead_cli.builder.go import overrides
 from fairlead_cli.builder.go.toolchain import ENVIRONMENT, GoToolchain
+from fairlead_cli.builder.locks import lock_entry
 from fairlead_cli.builder.recipe import GoModule, ModuleFiles
 from fairlead_cli.images.errors import ImageError
 from fairlead_cli.images.process import run_tool
@@ -27,6 +29,7 @@ SHARED_FLAGS = ("-mod=readonly", "-trimpath", "-buildvcs=false", "-gcflags=all=-
 """All modules use the same flags so that they share Go's build cache. The linker would strip DWARF data anyway."""
 GC_ENVIRONMENT = {"GOGC": "600", "GOMEMLIMIT": "3GiB"}
 """Collect garbage less often, because the compiler exits before most of it matters."""
+COMMON_PACKAGES = ("net/http", "encoding/json", "html/template", "log/slog", "regexp")
 MAJOR_VERSION = re.compile(r"v\d+")
 
 
@@ -64,7 +67,7 @@ def build_binaries(
             cache.create_scratch_dir() as scratch,
             prepare_sources(module, module_dir, toolchain, cache, step) as source_dir,
         ):
-            _compile_packages(module, source_dir, missing, toolchain, scratch, step)
+            _compile_packages(module, source_dir, missing, toolchain, cache, scratch, step)
             _move_to_cache(missing, scratch, paths, cache)
     return paths
 
@@ -139,6 +142,7 @@ def _compile_packages(
     module_dir: Path,
     missing: Mapping[str, str],
     toolchain: GoToolchain,
+    cache: BuildCache,
     out: Path,
     step: StepReporter,
 ) -> None:
@@ -154,8 +158,8 @@ def _compile_packages(
             done = min(done + 1, total)
             step.update(f"{done} of {total} packages", done=done, total=total)
 
-    run_tool(
-        build_go_command(module, missing.values(), toolchain, out),
+    run_go = partial(
+        run_tool,
         timeout=BUILD_TIMEOUT_SECONDS,
         advice=ADVICE,
         cwd=module_dir,
@@ -163,6 +167,10 @@ def _compile_packages(
         on_line=report_line,
         on_tick=step.tick,
     )
+    # Go shares only finished packages, so modules that start together would each compile the standard library.
+    with lock_entry(cache, f"{toolchain.version}-{toolchain.architecture}-std", step.tick):
+        run_go([toolchain.program, "build", "-v", *SHARED_FLAGS, *COMMON_PACKAGES])
+    run_go(build_go_command(module, missing.values(), toolchain, out))
 
 
 def _count_packages(
