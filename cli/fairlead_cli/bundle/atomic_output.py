@@ -12,6 +12,7 @@ from pathlib import Path
 from typing import IO
 
 from fairlead_wire.errors import Refused
+from fairlead_wire.util.atomic_files import sync_directory
 
 
 @contextlib.contextmanager
@@ -30,7 +31,7 @@ def open_atomically(out: Path, total_bytes: int) -> Iterator[IO[bytes]]:
             os.fsync(descriptor)
         temporary.chmod(0o666 & ~_read_umask())
         temporary.replace(out)
-        _fsync_directory(out.parent)
+        sync_directory(out.parent)
     except OSError as error:
         if error.errno in (errno.ENOSPC, errno.EDQUOT):
             raise _build_disk_full_error(out, total_bytes) from error
@@ -62,12 +63,3 @@ def _read_umask() -> int:
     mask = os.umask(0o077)
     os.umask(mask)
     return mask
-
-
-def _fsync_directory(directory: Path) -> None:
-    """Flush the entries of a directory to disk."""
-    descriptor = os.open(directory, os.O_RDONLY)
-    try:
-        os.fsync(descriptor)
-    finally:
-        os.close(descriptor)
