@@ -29,6 +29,7 @@ SHARED_FLAGS = ("-mod=readonly", "-trimpath", "-buildvcs=false", "-gcflags=all=-
 """All modules use the same flags so that they share Go's build cache. The linker would strip DWARF data anyway."""
 GC_ENVIRONMENT = {"GOGC": "600", "GOMEMLIMIT": "3GiB"}
 """Collect garbage less often, because the compiler exits before most of it matters."""
+STALE_TEMPLATE = "{{if .Stale}}{{.ImportPath}}{{end}}"
 COMMON_PACKAGES = ("net/http", "encoding/json", "html/template", "log/slog", "regexp")
 MAJOR_VERSION = re.compile(r"v\d+")
 
@@ -176,9 +177,9 @@ def _compile_packages(
 def _count_packages(
     module: GoModule, module_dir: Path, packages: Iterable[str], toolchain: GoToolchain, step: StepReporter
 ) -> int:
-    """Count the packages that a build depends on, including those already in Go's build cache."""
+    """Count the packages that a build depends on and that are not in Go's build cache."""
     output = run_tool(
-        [toolchain.program, "list", "-mod=readonly", "-deps", *packages],
+        [toolchain.program, "list", *SHARED_FLAGS, *module.flags, "-deps", "-f", STALE_TEMPLATE, *packages],
         timeout=LIST_TIMEOUT_SECONDS,
         advice=ADVICE,
         cwd=module_dir,
