@@ -46,7 +46,7 @@ systemctl restart systemd-networkd systemd-resolved
 systemctl stop docker.socket docker.service
 echo '/dev/vdb /var/lib/docker ext4 defaults 0 0' >> /etc/fstab
 systemctl daemon-reload
-mount /var/lib/docker
+mkdir -p /var/lib/docker; mount /var/lib/docker
 systemctl start docker.service
 """
 # Installs the programs as docker.com's static binaries are installed. containerd remains Debian's.
