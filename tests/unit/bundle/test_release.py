@@ -38,7 +38,7 @@ def test_releases_share_every_image_but_those_of_kubernetes_itself() -> None:
 
 def test_lab_bundle_has_all_lab_images() -> None:
     names = release.list_release_recipes(VERSION, load_recipes(ROOT), for_lab=True)
-    assert {*lab.PRELOADED_IMAGES, *lab.HOST_IMAGES, lab.AGENT} <= set(names)
+    assert {*lab.COMPONENTS, *lab.HOST_IMAGES, *lab.AGENT_IMAGES} <= set(names)
 
 
 def test_unsupported_release_is_rejected_with_alternatives() -> None:
