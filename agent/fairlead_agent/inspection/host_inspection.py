@@ -32,6 +32,7 @@ from fairlead_agent.inspection.settings import (
     read_host_settings,
 )
 from fairlead_agent.inspection.sockets import ProcessScanner, build_listeners
+from fairlead_agent.inspection.timeouts import scale_timeout
 from fairlead_agent.runtime.port import EngineUnavailable, OverlayLayers, Runtime, RuntimeFailure
 from fairlead_wire.protocol.facts import Facts
 from fairlead_wire.protocol.inspection import (
@@ -65,7 +66,7 @@ class StepRunner:
     """Runs inspection steps under a shared deadline and collects a message for each step that fails."""
 
     def __init__(self, seconds: float) -> None:
-        self._deadline = asyncio.get_running_loop().time() + seconds
+        self._deadline = asyncio.get_running_loop().time() + scale_timeout(seconds)
         self._failures: list[str] = []
 
     async def run_step(self, label: str, step: Awaitable[T], default: T, max_seconds: float = math.inf) -> T:
@@ -73,8 +74,9 @@ class StepRunner:
 
         `max_seconds` limits this step further than the shared deadline.
         """
+        deadline = min(self._deadline, asyncio.get_running_loop().time() + scale_timeout(max_seconds))
         try:
-            async with asyncio.timeout_at(min(self._deadline, asyncio.get_running_loop().time() + max_seconds)):
+            async with asyncio.timeout_at(deadline):
                 return await step
         except TimeoutError as error:
             self._failures.append(f"{label}: {str(error) or 'timed out'}")
@@ -235,7 +237,7 @@ class HostInspection:
 
     def _scan_processes(self, fairlead_container_ids: frozenset[str]) -> tuple[tuple[Listener, ...], tuple[str, ...]]:
         """Scan /proc for listening sockets and the processes of other Kubernetes installations."""
-        processes = ProcessScanner(time.monotonic() + PROCESSES_SECONDS)
+        processes = ProcessScanner(time.monotonic() + scale_timeout(PROCESSES_SECONDS))
         sockets = processes.list_listening_sockets()
         owners = processes.find_socket_owners({socket.inode for socket in sockets})
         foreign_processes = tuple(
@@ -262,7 +264,9 @@ class HostInspection:
         mounts = self.mounts.list_host_mounts()
         layers = reported_layers or find_layers(mounts, container_id)
         return (
-            KubeletLayerScanner(self.paths, layers, time.monotonic() + DIRECTORIES_SECONDS).find_directories(mounts)
+            KubeletLayerScanner(
+                self.paths, layers, time.monotonic() + scale_timeout(DIRECTORIES_SECONDS)
+            ).find_directories(mounts)
             if layers
             else None
         )

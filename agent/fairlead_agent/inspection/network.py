@@ -10,6 +10,7 @@ from typing import Any
 
 from fairlead_agent.effects import HostFailure
 from fairlead_agent.host.commands import run_checked, run_command
+from fairlead_agent.inspection.timeouts import scale_timeout
 from fairlead_wire.protocol.inspection import NFQUEUE, Route
 
 COMMAND_TIMEOUT_SECONDS = 3.0
@@ -63,7 +64,7 @@ class HostNetwork:
 
     async def _test_feature(self, command: tuple[str, ...]) -> bool:
         """Run a feature's test command in a new network namespace and return whether the kernel supports it."""
-        result = await run_command(("unshare", "--net", "--", *command), seconds=COMMAND_TIMEOUT_SECONDS)
+        result = await run_command(("unshare", "--net", "--", *command), seconds=scale_timeout(COMMAND_TIMEOUT_SECONDS))
         if result.code == 0:
             return True
         if any(fragment in result.err.lower() for fragment in _UNSUPPORTED_MESSAGES):
@@ -72,7 +73,7 @@ class HostNetwork:
 
     async def _run_on_host(self, *argv: str) -> str:
         """Run a command in the host's network namespace and return its stdout. Raises HostFailure."""
-        return await run_checked((*self._prefix, *argv), seconds=COMMAND_TIMEOUT_SECONDS)
+        return await run_checked((*self._prefix, *argv), seconds=scale_timeout(COMMAND_TIMEOUT_SECONDS))
 
 
 def _iter_table_routes(entries: list[dict[str, Any]]) -> Iterator[Route]:

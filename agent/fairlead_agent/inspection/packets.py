@@ -19,6 +19,7 @@ from fairlead_agent.effects import HostFailure
 from fairlead_agent.host.commands import run_checked
 from fairlead_agent.inspection.raw_packets import build_packet
 from fairlead_agent.inspection.rules import FirewallRuleSet, read_host_rule_sets
+from fairlead_agent.inspection.timeouts import scale_timeout
 from fairlead_agent.pod_network.namespace import create_namespace
 from fairlead_wire.protocol.inspection import Packet, Stopped
 
@@ -117,10 +118,12 @@ async def _test_rule_set(
     namespace = await create_namespace()
     nsenter = ("nsenter", f"--net={namespace.path}")
     try:
-        await run_checked((*nsenter, "ip", "-batch", "-"), _build_link_commands(topology), STEP_TIMEOUT_SECONDS)
+        await run_checked(
+            (*nsenter, "ip", "-batch", "-"), _build_link_commands(topology), scale_timeout(STEP_TIMEOUT_SECONDS)
+        )
         await namespace.run(lambda: IP_FORWARD_FILE.write_text("1"))
         for program, text in (*rules.loads, (("nft", "-f", "-"), _RECORDING_TABLE)):
-            await run_checked((*nsenter, *program), text, STEP_TIMEOUT_SECONDS)
+            await run_checked((*nsenter, *program), text, scale_timeout(STEP_TIMEOUT_SECONDS))
         await namespace.run(lambda: _inject_packets(topology, test_packets))
         passed = await _read_passed_marks(nsenter, len(test_packets))
     finally:
@@ -170,7 +173,7 @@ def _inject_packets(topology: NodeTopology, test_packets: Iterable[tuple[Packet,
 
 async def _read_passed_marks(nsenter: tuple[str, ...], count: int) -> frozenset[int]:
     """Wait until all test packets have entered the firewall, and return the marks of those that passed."""
-    async with asyncio.timeout(STEP_TIMEOUT_SECONDS):
+    async with asyncio.timeout(scale_timeout(STEP_TIMEOUT_SECONDS)):
         while True:
             output = json.loads(await run_checked((*nsenter, "nft", "-j", "list", "table", "inet", "fairlead-trial")))
             sets = (entry["set"] for entry in output["nftables"] if "set" in entry)

@@ -7,6 +7,7 @@ from collections.abc import Awaitable, Callable
 from dataclasses import dataclass, field
 
 from fairlead.agent.v1 import inspection_pb2
+from fairlead_agent.inspection.timeouts import extend_timeouts
 from fairlead_wire.protocol.codec import from_message, to_message
 from fairlead_wire.protocol.inspection import InspectHost, Inspection
 
@@ -27,7 +28,9 @@ class InspectionResponder:
         """Inspect the host and return the report with the times at which the request arrived and completed."""
         received_ms = self._read_clock_ms()
         async with self._lock:
-            inspection = to_message(await self.inspect(from_message(request, InspectHost)), inspection_pb2.Inspection)
+            with extend_timeouts(request.timeout_factor):
+                result = await self.inspect(from_message(request, InspectHost))
+        inspection = to_message(result, inspection_pb2.Inspection)
         return inspection_pb2.InspectionReport(
             received_ms=received_ms, sent_ms=self._read_clock_ms(), inspection=inspection
         )

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
+
 from fairlead.agent.v1 import inspection_pb2
 from fairlead.agent.v1 import session_pb2 as pb
 from fairlead_controller.dispatch.instructions import InstructionExecutor
@@ -9,6 +11,9 @@ from fairlead_controller.model.preflight import InspectionResult
 from fairlead_controller.ports import Clock, SessionOver
 from fairlead_wire.protocol.codec import from_message, to_message
 from fairlead_wire.protocol.inspection import InspectHost, Inspection
+
+RETRY_TIMEOUT_FACTOR = 4
+"""How much longer the second inspection may take. Both must fit in the 60 seconds that the CLI waits for a plan."""
 
 
 class HostInspector:
@@ -18,10 +23,11 @@ class HostInspector:
         self._instructions, self._clock = instructions, clock
 
     async def inspect(self, node_id: str, timeout: float, request: InspectHost) -> InspectionResult:
-        """Inspect the node's host and return the result, with `timeout` seconds per attempt.
+        """Inspect the node's host and return the result, with `timeout` seconds for the first attempt.
 
         The inspection is retried once if the session ends or the result is incomplete, as on a server that is busy
-        after booting. Inspecting twice is harmless. The more complete result is returned.
+        after booting. An incomplete inspection is retried with longer timeouts, because a slow server would miss the
+        same ones again. Inspecting twice is harmless. The more complete result is returned.
 
         Raises `Unreachable`, or `Refused` with the agent's reason.
         """
@@ -31,7 +37,8 @@ class HostInspector:
             return await self._inspect_once(node_id, timeout, request)
         if first.has_facts and not first.inspection.gaps:
             return first
-        second = await self._inspect_once(node_id, timeout, request)
+        extended = replace(request, timeout_factor=RETRY_TIMEOUT_FACTOR)
+        second = await self._inspect_once(node_id, timeout * RETRY_TIMEOUT_FACTOR, extended)
         return min(second, first, key=lambda result: (not result.has_facts, len(result.inspection.gaps)))
 
     async def _inspect_once(self, node_id: str, timeout: float, request: InspectHost) -> InspectionResult:

@@ -115,10 +115,14 @@ class Packet:
 
 @dataclass(frozen=True)
 class InspectHost:
-    """A request to inspect a host, test `packets` against its firewall, and check whether `addresses` are in use."""
+    """A request to inspect a host, test `packets` against its firewall, and check whether `addresses` are in use.
+
+    `timeout_factor` extends the timeouts of the inspection. 0 means 1.
+    """
 
     packets: tuple[Packet, ...] = ()
     addresses: tuple[str, ...] = ()
+    timeout_factor: int = 0
 
 
 @dataclass(frozen=True)

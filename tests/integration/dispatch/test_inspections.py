@@ -8,6 +8,7 @@ from pathlib import Path
 import pytest
 
 from fairlead.agent.v1 import inspection_pb2, session_pb2
+from fairlead_agent.inspection.host_inspection import StepRunner
 from fairlead_controller.dispatch.inspections import parse_inspection_report
 from fairlead_testing.agent.connected_agent import ConnectedAgent, run_connected_agent
 from fairlead_testing.controller.api_server import run_idle_agent
@@ -83,6 +84,25 @@ async def test_incomplete_inspection_is_retried_and_the_fuller_one_is_used(tmp_p
     ):
         result = await server.dispatch.inspections.inspect(await _wait_for_node_id(server), 10, InspectHost())
     assert (len(result.inspection.gaps), gaps) == (left, [])
+
+
+async def test_slow_server_is_inspected_again_with_longer_timeouts(tmp_path, monkeypatch) -> None:
+    """The step needs twice its timeout. The event loop runs timers in order, so load cannot change the outcome."""
+
+    async def inspect_slowly(agent: ConnectedAgent, request: InspectHost) -> Inspection:
+        loop, steps = asyncio.get_running_loop(), StepRunner(60)
+        facts = loop.create_future()
+        loop.call_later(0.5, lambda: facts.done() or facts.set_result(Facts("web-1")))
+        result = await steps.run_step("system information", facts, Facts(""), max_seconds=0.25)
+        return Inspection(result, gaps=steps.list_failures())
+
+    monkeypatch.setattr(ConnectedAgent, "inspect", inspect_slowly)
+    async with (
+        run_fleet_server() as server,
+        run_connected_agent(server.enrollment_endpoint, tmp_path, token=server.token()),
+    ):
+        result = await server.dispatch.inspections.inspect(await _wait_for_node_id(server), 10, InspectHost())
+    assert (result.inspection.facts.hostname, result.inspection.gaps) == ("web-1", ())
 
 
 async def test_inspection_waits_for_a_reconnecting_agent() -> None:

@@ -521,6 +521,9 @@ class InspectHost(_message.Message):
 
     PACKETS_FIELD_NUMBER: _builtins.int
     ADDRESSES_FIELD_NUMBER: _builtins.int
+    TIMEOUT_FACTOR_FIELD_NUMBER: _builtins.int
+    timeout_factor: _builtins.int
+    """The factor by which the agent extends the timeouts of this inspection, for a slow server. 0 means 1."""
     @_builtins.property
     def packets(self) -> _containers.RepeatedCompositeFieldContainer[Global___Packet]:
         """The traffic to test against the firewall."""
@@ -534,10 +537,11 @@ class InspectHost(_message.Message):
         *,
         packets: _abc.Iterable[Global___Packet] | None = ...,
         addresses: _abc.Iterable[_builtins.str] | None = ...,
+        timeout_factor: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["addresses", b"addresses", "packets", b"packets"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["addresses", b"addresses", "packets", b"packets", "timeout_factor", b"timeout_factor"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
