@@ -38,6 +38,7 @@ class Case:
     fault: str = ""
     change: SpecOptions | None = None
     names: tuple[str, ...] = ()
+    change_at: float = CHANGE_AT
 
 
 PROXY, SCHEDULER = SpecOptions(proxy=2), SpecOptions(scheduler=FAILING_VERBOSITY)
@@ -76,12 +77,14 @@ CASES = {
     ),
     "a change while Docker is down": Case(
         (
-            "cri-dockerd on lab-2 is unhealthy: Docker",
+            NOT_YET,
+            "because cri-dockerd on lab-2 is unhealthy: Docker",
             "because Docker on lab-2",
             "→ ... `systemctl status docker` ... lab-2",
         ),
         "docker_away",
         PROXY,
+        change_at=FAULT_AT + 20,  # An earlier change would race with the probes that detect the fault.
     ),
     "a change while a disk is full": Case(
         (
@@ -122,7 +125,7 @@ def test_why_explains_each_ongoing_fault(name: str) -> None:
 
 async def _run_why(case: Case) -> str:
     faults = (Fault(FAULT_AT, case.fault, 1, FAULT_SECONDS, component="kube-proxy"),) if case.fault else ()
-    intents = [SpecOptions().to_intent(0.2), *([case.change.to_intent(CHANGE_AT)] if case.change else [])]
+    intents = [SpecOptions().to_intent(0.2), *([case.change.to_intent(case.change_at)] if case.change else [])]
     fleet = SimulatedFleet(Schedule(0, (0.0, 0.0), tuple(intents), faults), TableStore())
     loop = asyncio.get_running_loop()
     loop.set_task_factory(create_process_task)

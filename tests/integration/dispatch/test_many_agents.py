@@ -34,7 +34,7 @@ async def test_connecting_agent_triggers_no_node_query_or_seed_selection(monkeyp
             with record_sql() as statements:
                 async with connect_swarm(members[ZONES:]):
                     assert not choose.called
-    assert set(_list_queried_tables(statements)) <= {"presence", "fleet", "cluster", "registry"}
+    assert set(_list_queried_tables(statements)) <= {"presence", "fleet", "cluster", "registry", "proxy"}
 
 
 async def test_fleet_wide_change_queries_the_database_once() -> None:
@@ -45,7 +45,7 @@ async def test_fleet_wide_change_queries_the_database_once() -> None:
             with record_sql() as statements:
                 server.dispatch.sessions.push_image_sources()
                 await until_all(members, lambda member: member.sources_at > start)
-    assert _list_queried_tables(statements) == ["registry"]
+    assert _list_queried_tables(statements) == ["registry", "proxy"]
 
 
 async def test_reading_cluster_state_makes_no_per_node_queries() -> None:
