@@ -19,8 +19,8 @@ def build_node(name: str = "web-1", address: str = OLD, *resolvers: str) -> Node
 
 
 ADDRESSES = [
-    ("a free node takes what is told", None, Facts("web-1", address=NEW), NEW),
-    ("nothing is told", None, Facts("web-1"), OLD),
+    ("a free node uses the reported address", None, Facts("web-1", address=NEW), NEW),
+    ("no address is reported", None, Facts("web-1"), OLD),
     ("a new lease, worker", WORKER, Facts("web-1", address=NEW, addresses=(NEW,)), NEW),
     ("a VPN came up, worker", WORKER, Facts("web-1", address=TUNNEL, addresses=(OLD, TUNNEL)), OLD),
     ("--address, worker", WORKER, Facts("web-1", address=NEW, addresses=(OLD, NEW), address_given=True), NEW),
@@ -29,9 +29,11 @@ ADDRESSES = [
 ]
 
 
-@pytest.mark.parametrize(("role", "told", "address"), [row[1:] for row in ADDRESSES], ids=[row[0] for row in ADDRESSES])
-def test_address_update_depends_on_node_role(role: NodeRole | None, told: Facts, address: str) -> None:
-    assert merge_facts(build_node(), told, role, dict).address == address
+@pytest.mark.parametrize(
+    ("role", "facts", "address"), [row[1:] for row in ADDRESSES], ids=[row[0] for row in ADDRESSES]
+)
+def test_address_update_depends_on_node_role(role: NodeRole | None, facts: Facts, address: str) -> None:
+    assert merge_facts(build_node(), facts, role, dict).address == address
 
 
 def test_address_change_is_logged_once() -> None:
@@ -66,14 +68,20 @@ RESOLVERS = [
 ]
 
 
-@pytest.mark.parametrize(("others", "told", "known"), [row[1:] for row in RESOLVERS], ids=[row[0] for row in RESOLVERS])
-def test_coredns_never_forwards_to_itself(others: list[Node], told: tuple[str, ...], known: tuple[str, ...]) -> None:
+@pytest.mark.parametrize(
+    ("others", "reported_resolvers", "known"), [row[1:] for row in RESOLVERS], ids=[row[0] for row in RESOLVERS]
+)
+def test_coredns_never_forwards_to_itself(
+    others: list[Node], reported_resolvers: tuple[str, ...], known: tuple[str, ...]
+) -> None:
     node = build_node("web-1", OLD, "203.0.113.53")
     resolvers_by_address = {other.address: other.facts.resolvers for other in (node, *others)}
-    reported = Facts("web-1", address=OLD, resolvers=told, stub_resolvers=("127.0.0.53",))
+    reported = Facts("web-1", address=OLD, resolvers=reported_resolvers, stub_resolvers=("127.0.0.53",))
     facts = merge_facts(node, reported, WORKER, lambda: resolvers_by_address)
     assert facts.resolvers == known
-    assert bool(facts.stub_resolvers) == (known == told), "the stub is used only if all its servers can be"
+    assert bool(facts.stub_resolvers) == (known == reported_resolvers), (
+        "the stub is used only if all its servers are usable"
+    )
 
 
 def test_two_nodes_do_not_forward_dns_in_a_loop() -> None:
