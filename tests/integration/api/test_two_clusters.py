@@ -112,10 +112,15 @@ async def test_concurrent_clusters_never_claim_the_same_node(
 
 
 async def test_waiting_cluster_gets_nodes_that_another_releases(
-    server: FleetServer, anna: OperationClient, agents: AsyncExitStack
+    server: FleetServer, anna: OperationClient, agents: AsyncExitStack, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     await add_agents(agents, server, 1)
-    started = dict(zip(NAMES, await asyncio.gather(*(anna.apply(build_spec(name)) for name in NAMES)), strict=True))
+    # The second spec is accepted only if no reconcile round has claimed the node yet.
+    with monkeypatch.context() as paused:
+        paused.setattr(server.reconciler, "wake", lambda *_: None)
+        started = {name: await anna.apply(build_spec(name)) for name in NAMES}
+    for name in NAMES:
+        server.reconciler.wake(name)
     settled = {name: await anna.wait_until_settled(operation) for name, operation in started.items()}
     [winner] = [name for name, operation in settled.items() if operation.state == SUCCEEDED]
     [loser] = [name for name, operation in settled.items() if operation.state == RUNNING]
