@@ -32,6 +32,7 @@ API_SERVICE_NAME, API_SERVICE_ADDRESS = "kubernetes.default.svc.cluster.local", 
 POD, VOLUME_DATA = "keeper", "written before the restarts"
 # These checks measure the speed of the machine that runs the tests, so their findings can be true there.
 SPEED_CHECKS = {"etcd-disk"}
+INSPECTION_ATTEMPTS = 5
 
 
 @pytest.fixture(scope="module")
@@ -137,7 +138,12 @@ def wait_for_recovery(server: ControlPlaneMachine) -> None:
 
 
 def list_findings(server: ControlPlaneMachine) -> dict[str, Any]:
-    return {check: finding for check, finding in server.check_node().items() if check not in SPEED_CHECKS}
+    """Return the preflight findings. An inspection that times out is repeated, because emulation saturates the CPUs."""
+    for _ in range(INSPECTION_ATTEMPTS):
+        findings = server.check_node()
+        if findings.keys().isdisjoint({"inspection", "reachable"}):
+            break
+    return {check: finding for check, finding in findings.items() if check not in SPEED_CHECKS}
 
 
 def test_server_has_systemd_cgroup_v2_and_resolved(server: ControlPlaneMachine) -> None:

@@ -35,6 +35,8 @@ RECIPES = (
 PUBLIC_NAME, PUBLIC_ADDRESS = "www.public.test", "192.0.2.1"
 PRIVATE_NAME, PRIVATE_ADDRESS = "wiki.corp.test", "192.0.2.2"
 STEP_TIMEOUT_SECONDS, CLUSTER_TIMEOUT_SECONDS = 300.0, 900.0
+APPLY_ATTEMPTS = 3
+"""An emulated component can miss its start timeout, which is sized for real hardware. Another `apply` resumes."""
 
 SETUP_SCRIPT = """
 echo {node} > /etc/hostname; hostname {node}
@@ -127,10 +129,18 @@ class ControlPlaneMachine:
         path = lab.directory / "single-node.yaml"
         document = {"apiVersion": "fairlead/v1", "kind": "Cluster", "metadata": {"name": lab.name}, "spec": spec}
         path.write_text(json.dumps(document), encoding="utf-8")
-        result = self.fleet.fairlead("apply", "-f", str(path), timeout=CLUSTER_TIMEOUT_SECONDS)
+        for _ in range(APPLY_ATTEMPTS):
+            result = self.fleet.fairlead("apply", "-f", str(path), timeout=CLUSTER_TIMEOUT_SECONDS)
+            if result.ok or self.has_restarted_component():
+                break
         assert result.ok, result.output + result.errors + self.read_agent_log()
         result = self.fleet.fairlead("kubeconfig", lab.name, "--out", str(lab.kubeconfig))
         assert result.ok, result.errors
+
+    def has_restarted_component(self) -> bool:
+        """Return whether Docker has restarted any container, which means that a component crashed."""
+        counts = self.machine.shell("docker inspect --format '{{.RestartCount}}' $(docker ps --all --quiet)")
+        return set(counts.split()) != {"0"}
 
     def is_cluster_ready(self) -> bool:
         """Return whether `fairlead status` reports the cluster as ready."""
