@@ -8,6 +8,7 @@ import subprocess
 import threading
 import time
 from collections.abc import Iterator, Mapping, Sequence
+from contextlib import suppress
 from pathlib import Path
 from typing import IO
 
@@ -65,6 +66,7 @@ def read_output_lines(process: subprocess.Popen[str], timeout: float) -> Iterato
 
 def _enqueue_lines(stream: IO[str], lines: queue.Queue[str | None]) -> None:
     """Put every line of a stream into the queue, followed by None."""
-    for line in stream:
-        lines.put(line)
+    with suppress(ValueError):  # The caller closes the stream after a timeout, while a grandchild may still write.
+        for line in stream:
+            lines.put(line)
     lines.put(None)

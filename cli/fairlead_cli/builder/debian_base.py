@@ -10,7 +10,7 @@ from fairlead_cli.builder.job import BuildJob
 from fairlead_cli.images import archive
 from fairlead_cli.images.process import run_tool
 
-BUILD_TIMEOUT_SECONDS = 900.0
+BUILD_TIMEOUT_SECONDS = 1800.0  # allows for a cross-build, in which dpkg runs under emulation
 MIRROR_VARIABLE = "FAIRLEAD_DEBIAN_MIRROR"  # for machines that use a different Debian mirror
 # The same exclusions as in Debian's slim images. dpkg also applies them to packages that are installed later.
 EXCLUDED_SHARE_DIRS = ("doc", "groff", "info", "lintian", "locale", "man")

@@ -49,6 +49,7 @@ def run_tool(
     finally:
         _stop_process(process)
     if process.returncode != 0:
+        advice = advice if process.returncode > 0 else f"Check whether this machine is overloaded. {advice}"
         raise ImageError(format_failure(command, process.returncode, lines, timeout), advice)
     return "\n".join(lines)
 
