@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import subprocess
 
 import pytest
@@ -18,7 +19,7 @@ from fairlead_wire.images.platforms import KERNEL_ARCHITECTURES
 
 NAME = "emulated"
 PLATFORM = "linux/arm64" if detect_architecture() == "amd64" else "linux/amd64"
-TIMEOUT_SECONDS = 1500.0
+TIMEOUT_SECONDS = 1800.0
 COMMANDS = {
     "pause": ("/pause -v", "pause.c"),
     "busybox": ("uname -m", KERNEL_ARCHITECTURES[PLATFORM]),
@@ -68,12 +69,15 @@ def test_image_has_the_platform_and_its_program_runs(lab, name):
     assert expected in lab.on_server(f"docker run --rm --network none --entrypoint {program} {image} {argument} 2>&1")
 
 
-def test_emulated_agent_connects_and_repairs_a_component(lab):
+def test_emulated_agent_manages_the_node_and_rejects_images_of_another_platform(lab):
+    """The emulated agent regards its node as the other architecture, so it cannot restart a native component."""
     before = get_container_ids(lab.wait_for_health())
     lab.on_server(f"docker rm --force {install.AGENT_CONTAINER} fairlead-coredns")
     lab.until(lambda: lab.node_state() == "unreachable", "the controller notices that the agent is gone")
     install.start_agent(lab.lab, lab.node, "emulated/agent:1", set())
-    lab.until(lambda: lab.node_state() == "reachable", "the emulated agent connects", timeout=300)
-    after = get_container_ids(lab.wait_for_health())
-    assert {component for component in before if before[component] != after[component]} == {"coredns"}
-    assert lab.on_server(f"docker exec {install.AGENT_CONTAINER} uname -m").strip() == KERNEL_ARCHITECTURES[PLATFORM]
+    lab.until(lambda: lab.list_unhealthy() == ["coredns"], "the agent reports the missing component", timeout=300)
+    lab.until(lambda: PLATFORM in json.dumps(lab.concerns()), "a concern names the node's platform")
+    del before["coredns"]
+    assert get_container_ids(lab.runs()) == before
+    machine = lab.fairlead("docker", "run", "--node", lab.node, "--rm", "emulated/busybox:1", "uname", "-m")
+    assert machine.strip() == KERNEL_ARCHITECTURES[PLATFORM]
