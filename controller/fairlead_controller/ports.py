@@ -17,10 +17,12 @@ from fairlead_controller.model.fleet_image import (
 )
 from fairlead_controller.model.preflight import InspectionResult
 from fairlead_controller.model.seed import Seed
+from fairlead_controller.model.snapshot import BackupStatus, CopyLocation, SnapshotRecord
 from fairlead_wire.errors import Unreachable
 from fairlead_wire.protocol.assignment import Assignment, Observation, Subject
 from fairlead_wire.protocol.inspection import InspectHost
 from fairlead_wire.protocol.usage import Usage
+from fairlead_wire.protocol.verification import SnapshotComparison
 
 
 @dataclass(frozen=True)
@@ -236,4 +238,65 @@ class FleetImages(Protocol):
 
     async def delete(self, deletion: ImageDeletion) -> DeletionResult:
         """Delete a tag with the builds that no cluster needs, or one build. Raises `Missing` or `Refused`."""
+        ...
+
+
+class SnapshotStorage(Protocol):
+    """Encrypted snapshot copies in one location off the nodes. Every method raises `FairleadError` on failure."""
+
+    @property
+    def key_id(self) -> str:
+        """The ID of the key that encrypts new copies."""
+        ...
+
+    async def write(self, record: SnapshotRecord, chunks: AsyncIterator[bytes]) -> None:
+        """Store a snapshot with its record. Nothing is stored unless the size and checksum match the record."""
+        ...
+
+    async def write_record(self, record: SnapshotRecord) -> None:
+        """Update the record that is stored with a copy, for example after a verification."""
+        ...
+
+    def read(self, record: SnapshotRecord) -> AsyncIterator[bytes]:
+        """Yield the decrypted content. Raises `Missing` without a copy, and `Invalid` if the copy is damaged."""
+        ...
+
+    async def delete(self, record: SnapshotRecord) -> None:
+        """Delete a copy, if it exists."""
+        ...
+
+    async def list_records(self) -> tuple[SnapshotRecord, ...]:
+        """Return the stored records of all complete copies. Their `copies` are outdated."""
+        ...
+
+
+class SnapshotStorages(Protocol):
+    """The locations to which snapshots are copied."""
+
+    async def get_all(self) -> Mapping[CopyLocation, SnapshotStorage]:
+        """Return the controller's storage, and the S3 storage if one is configured."""
+        ...
+
+
+class Backups(Protocol):
+    """The etcd snapshots of all clusters, wherever their copies are stored."""
+
+    async def get_status(self, cluster: Cluster) -> BackupStatus:
+        """Return a cluster's snapshots, schedule and current failures, without contacting a node or S3."""
+        ...
+
+    async def find(self, name: str) -> SnapshotRecord:
+        """Return a snapshot's record, and search the nodes and storages if there is none. Raises `Missing`."""
+        ...
+
+    def read(self, record: SnapshotRecord) -> AsyncIterator[bytes]:
+        """Yield a snapshot's content from an intact copy. Raises `FairleadError` if no copy can be read."""
+        ...
+
+    async def compare(self, record: SnapshotRecord, node_id: str) -> SnapshotComparison:
+        """Start a snapshot in a temporary etcd on a control plane node, and compare it with that node's member."""
+        ...
+
+    def wake(self, cluster: str) -> None:
+        """Check the cluster's schedule and copies now, for example because a record was added."""
         ...

@@ -27,6 +27,15 @@ class Reason(StrEnum):
     CHECKS_FAILED = auto()
     CONTROL_PLANE_LACKING = auto()
 
+    OPERATION_IN_PROGRESS = auto()
+    SNAPSHOT_DAMAGED = auto()
+    SNAPSHOT_INCOMPATIBLE = auto()
+    SNAPSHOT_IN_USE = auto()
+    NO_RESTORE = auto()
+    QUORUM_AVAILABLE = auto()
+    AGENT_TOO_OLD = auto()
+    STORAGE_FAILED = auto()
+
     CLUSTER_NOT_FOUND = auto()
     NODE_NOT_FOUND = auto()
     TOKEN_NOT_FOUND = auto()

@@ -11,6 +11,7 @@ from fairlead_controller.model.cluster_spec import ClusterSpec
 from fairlead_controller.model.edition import LATEST_EDITION, Edition
 from fairlead_controller.model.node import Fleet
 from fairlead_controller.model.node_images import NodeImages
+from fairlead_controller.model.phased_operation import PhasedOperation
 from fairlead_wire.protocol.assignment import Assignment, Observation, Subject
 
 ImagePins = Mapping[str, Mapping[str, str]]
@@ -43,7 +44,8 @@ class Cluster:
 
     `files` maps the paths in the spec (zone files, manifests) to their content. While `paused` is set, no component is
     replaced. `born_with_addons` is set if the default add-ons apply to the cluster. `image_pins` has the builds
-    that the fleet had when the revision was accepted.
+    that the fleet had when the revision was accepted. `phased` is the multi-phase operation that is running or awaits
+    confirmation.
     """
 
     name: str
@@ -56,6 +58,7 @@ class Cluster:
     paused: bool = False
     born_with_addons: bool = False
     image_pins: ImagePins = field(default_factory=dict, repr=False)
+    phased: PhasedOperation | None = None
 
 
 NodeObservations = Mapping[tuple[Subject, str], Observation]

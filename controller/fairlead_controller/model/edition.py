@@ -23,6 +23,8 @@ class Edition(IntEnum):
     """More admission policies for tenants and Ingresses, a longer ingress read timeout, a retaining StorageClass."""
     REAL_HOSTS = 5
     """CoreDNS uses systemd-resolved and queries DNS servers in order, and the ingress add-on runs a newer Traefik."""
+    SCHEDULED_SNAPSHOTS = 6
+    """etcd snapshots are scheduled unless the spec disables them."""
 
 
 LATEST_EDITION = max(Edition)

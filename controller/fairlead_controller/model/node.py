@@ -46,7 +46,8 @@ class Node:
 
     `key_digest` is the hexadecimal SHA-256 of its public key, and `token_id` the join token that it used. `leaves` is
     set once a user has requested its removal from its cluster and then from the fleet. `drain_seconds` is the drain
-    timeout, or 0 to remove the node without a drain.
+    timeout, or 0 to remove the node without a drain. `lost` is set for a former etcd member that a restore left out,
+    until its agent has reconnected and removed its components.
     """
 
     id: str
@@ -62,6 +63,7 @@ class Node:
     leaves: bool = False
     drain_seconds: int = DEFAULT_DRAIN_SECONDS
     recovery: NodeRecovery = NodeRecovery.NONE
+    lost: bool = False
 
     @property
     def address(self) -> str:

@@ -7,10 +7,12 @@ from enum import StrEnum
 
 
 class OperationKind(StrEnum):
-    """Whether an operation applies a change or deletes a cluster."""
+    """The type of change that an operation makes to a cluster."""
 
     APPLY = "apply"
     DELETE = "delete"
+    RESTORE = "restore"
+    RECOVER = "recover"
 
 
 class OperationState(StrEnum):

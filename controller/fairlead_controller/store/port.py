@@ -18,7 +18,10 @@ from fairlead_controller.model.move import Move
 from fairlead_controller.model.node import Claim, Node
 from fairlead_controller.model.operation import Operation
 from fairlead_controller.model.pending_node import WaitingServer
+from fairlead_controller.model.phased_operation import PhasedOperation
 from fairlead_controller.model.registry import FleetProxy, UpstreamRegistry
+from fairlead_controller.model.s3_settings import S3Settings
+from fairlead_controller.model.snapshot import SnapshotRecord
 from fairlead_controller.model.user import User, WebSession
 from fairlead_wire.images.proxy import ProxySettings
 from fairlead_wire.protocol.assignment import Assignment, Observation
@@ -138,6 +141,7 @@ class ClusterRepository(Protocol):
 
     def set_phase(self, name: str, phase: ClusterPhase, destroy_data: bool) -> None: ...
     def set_paused(self, name: str, paused: bool) -> None: ...
+    def set_phased_operation(self, name: str, phased: PhasedOperation | None) -> None: ...
     def remove(self, name: str) -> None: ...
 
 
@@ -310,6 +314,26 @@ class AuditRepository(Protocol):
         ...
 
 
+class SnapshotRepository(Protocol):
+    """Stores the records of etcd snapshots."""
+
+    def get(self, name: str) -> SnapshotRecord | None: ...
+    def all(self, cluster: str = "") -> tuple[SnapshotRecord, ...]:
+        """Return the snapshots of one cluster, or of all clusters, newest first."""
+        ...
+
+    def put(self, record: SnapshotRecord) -> None: ...
+    def remove(self, name: str) -> None: ...
+
+
+class S3SettingsRepository(Protocol):
+    """Stores the fleet's S3 storage settings."""
+
+    def get(self) -> S3Settings | None: ...
+    def put(self, settings: S3Settings) -> None: ...
+    def remove(self) -> None: ...
+
+
 class Repositories(Protocol):
     """The repositories that share one transaction."""
 
@@ -329,6 +353,8 @@ class Repositories(Protocol):
     users: UserRepository
     web_sessions: WebSessionRepository
     audit: AuditRepository
+    snapshots: SnapshotRepository
+    s3_settings: S3SettingsRepository
 
 
 class Store(Protocol):

@@ -81,6 +81,7 @@ class NodeRow(Row, table=True):
     leaves: bool
     drain_seconds: int
     recovery: str = ""
+    lost: bool = False
 
 
 class PresenceRow(Row, table=True):
@@ -136,6 +137,7 @@ class ClusterRow(Row, table=True):
     first_accepted_at: float
     paused: bool = False
     born_with_addons: bool = False
+    phased_json: str = "null"
 
 
 class RevisionRow(Row, table=True):
@@ -325,4 +327,22 @@ class AuditEndRow(Row, table=True):
 
     __tablename__ = "audit_end"
     id: int = Field(primary_key=True)
+    sealed: bytes = Field(sa_type=LargeBinary)
+
+
+class SnapshotRow(Row, table=True):
+    """An etcd snapshot with the locations of its copies. The row is kept after its cluster is deleted."""
+
+    __tablename__ = "snapshot"
+    name: str = Field(primary_key=True)
+    cluster: str = Field(index=True)
+    created_at: float
+    record_json: str
+
+
+class S3SettingsRow(Row, table=True):
+    """The fleet's S3 storage, including its credentials. The table has at most one row."""
+
+    __tablename__ = "s3_settings"
+    row: int = Field(primary_key=True)
     sealed: bytes = Field(sa_type=LargeBinary)

@@ -1,7 +1,7 @@
 """Assignments, which describe the desired state of one node at one revision, and the increments between them.
 
 An agent never removes something just because its assignment does not list it. Removals are explicit entries. This
-module has no I/O and imports only the standard library and `task`.
+module has no I/O.
 """
 
 from __future__ import annotations
@@ -12,6 +12,8 @@ from enum import IntEnum, StrEnum
 from functools import cached_property
 from typing import Protocol, TypeVar
 
+from fairlead_wire.protocol.actions import Action
+from fairlead_wire.protocol.snapshots import Snapshot
 from fairlead_wire.protocol.task import (
     Footprint,
     TaskSpec,
@@ -60,6 +62,7 @@ class Subject(IntEnum):
     QUESTION = 6
     MEMBERS = 7
     CONDITION = 8
+    ACTION = 9
 
 
 @dataclass(frozen=True)
@@ -202,7 +205,8 @@ class Removal:
 class Assignment:
     """The complete desired state of one node, which the controller sends to the node's agent.
 
-    Revision 0 means that nothing is assigned yet. An agent at revision 0 changes nothing.
+    Revision 0 means that nothing is assigned yet. An agent at revision 0 changes nothing. `stopped` has the assigned
+    components that must not run.
     """
 
     cluster: str = ""
@@ -214,6 +218,8 @@ class Assignment:
     objects: tuple[ObjectSpec, ...] = ()
     removals: tuple[Removal, ...] = ()
     questions: tuple[Question, ...] = ()
+    actions: tuple[Action, ...] = ()
+    stopped: tuple[str, ...] = ()
 
     def find_task(self, component: str) -> TaskSpec | None:
         """Return the desired container of a component on this node, or None if the component is not assigned."""
@@ -229,6 +235,7 @@ class Increment:
     """The changes that turn revision `applies_to` of a node's desired state into revision `results_in`.
 
     `dropped` lists the keys of entries that the agent stops managing. It does not remove them from the node.
+    `actions` and `stopped` are complete lists.
     """
 
     applies_to: int
@@ -242,6 +249,8 @@ class Increment:
     removals: tuple[Removal, ...] = ()
     dropped: tuple[str, ...] = ()
     questions: tuple[Question, ...] = ()
+    actions: tuple[Action, ...] = ()
+    stopped: tuple[str, ...] = ()
 
 
 class RevisionGapError(ValueError):
@@ -277,6 +286,7 @@ class Observation:
     """An agent's latest report on the state of one thing, such as a container, a file or a Kubernetes object.
 
     `observed_ms` is Unix time in milliseconds by the agent's clock. `message` is for users, and `reason` for programs.
+    `snapshots` has the result of a completed action. The controller does not store it, and agents resend it.
     """
 
     subject: Subject
@@ -288,6 +298,7 @@ class Observation:
     sequence: int = 0
     observed_ms: int = 0
     reason: ObservationReason = ObservationReason.UNSPECIFIED
+    snapshots: tuple[Snapshot, ...] = ()
 
     @property
     def identity(self) -> tuple[Subject, str]:
@@ -301,7 +312,16 @@ class Observation:
     @property
     def _content(self) -> tuple[object, ...]:
         """The fields of an agent's report without its sequence number and time, for detecting real changes."""
-        return (self.subject, self.name, self.hash, self.state, self.message, self.restarts, self.reason)
+        return (
+            self.subject,
+            self.name,
+            self.hash,
+            self.state,
+            self.message,
+            self.restarts,
+            self.reason,
+            self.snapshots,
+        )
 
 
 class _KeyedEntry(Protocol):
@@ -335,6 +355,8 @@ def compute_increment(old: Assignment, new: Assignment) -> Increment:
         tuple(_find_changed_entries(old.removals, new.removals)),
         dropped,
         tuple(_find_changed_entries(old.questions, new.questions)),
+        new.actions,
+        new.stopped,
     )
 
 
@@ -361,6 +383,8 @@ def apply_increment(current: Assignment, increment: Increment) -> Assignment:
         _merge_entries(current.objects, increment.objects, dropped),
         _merge_entries(current.removals, increment.removals, dropped),
         _merge_entries(current.questions, increment.questions, dropped),
+        increment.actions,
+        increment.stopped,
     )
 
 

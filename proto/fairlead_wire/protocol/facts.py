@@ -3,11 +3,23 @@
 from __future__ import annotations
 
 from dataclasses import dataclass
+from enum import StrEnum
 
 DOCKER_FACTS = ("docker_version", "docker_api", "docker_root", "cgroup_driver", "live_restore", "runtimes")
 """The facts that come from Docker. While Docker is unreachable they have their defaults, and the version is empty."""
 GLIBC, MUSL, NO_LIBC = "glibc", "musl", "none"
 """The values of `Facts.libc`. It is empty if the C library is unknown, as with older agents."""
+
+
+class Capability(StrEnum):
+    """An optional feature that an agent lists in `Facts.capabilities`."""
+
+    ETCD_RESTORE = "etcd-restore"
+    """Stopped components, and the actions on etcd data."""
+    SNAPSHOT_DELETION = "snapshot-deletion"
+    """`DeleteSnapshot` and `CreateSnapshot.keep_all`."""
+    SNAPSHOT_VERIFICATION = "snapshot-verification"
+    """`VerifySnapshot` and `CompareSnapshot`."""
 
 
 @dataclass(frozen=True)
@@ -48,6 +60,7 @@ class Facts:
     runtimes: tuple[str, ...] = ()
     libc: str = ""
     stub_resolvers: tuple[str, ...] = ()
+    capabilities: tuple[str, ...] = ()
 
 
 def parse_version(version: str) -> tuple[int, ...]:

@@ -63,6 +63,7 @@ class TaskState(IntEnum):
     UNHEALTHY = 55
     HEALTHY = 60
     COMPLETED = 70
+    STOPPED = 75
     FAILED = 80
     REMOVED = 90
 

@@ -12,7 +12,9 @@ from fairlead_controller.model.fleet import CaRecord, FleetRecord, TokenRecord
 from fairlead_controller.model.move import Move
 from fairlead_controller.model.node import Claim, Node
 from fairlead_controller.model.operation import Operation, OperationState
+from fairlead_controller.model.phased_operation import PhasedOperation
 from fairlead_controller.model.registry import FleetProxy, UpstreamRegistry
+from fairlead_controller.model.snapshot import SnapshotRecord
 from fairlead_controller.model.user import User
 from fairlead_controller.store import port
 from fairlead_controller.store.port import Revision
@@ -43,6 +45,7 @@ class Tables:
     events: list[Event] = field(default_factory=list)
     users: dict[str, User] = field(default_factory=dict)
     audit: list[AuditLine] = field(default_factory=list)
+    snapshots: dict[str, SnapshotRecord] = field(default_factory=dict)
 
     def copy(self) -> Tables:
         """Return a copy for a transaction that may be rolled back."""
@@ -212,6 +215,9 @@ class TableClusters:
 
     def set_paused(self, name: str, paused: bool) -> None:
         self.tables.clusters[name] = replace(self.tables.clusters[name], paused=paused)
+
+    def set_phased_operation(self, name: str, phased: PhasedOperation | None) -> None:
+        self.tables.clusters[name] = replace(self.tables.clusters[name], phased=phased)
 
     def remove(self, name: str) -> None:
         if any(claim.cluster == name for claim in self.tables.claims.values()):
@@ -389,6 +395,33 @@ class TableAudit:
         self.tables.audit.append(line)
 
 
+@dataclass(frozen=True)
+class TableSnapshots:
+    """The snapshot repository, backed by `Tables`."""
+
+    tables: Tables
+
+    def get(self, name: str) -> SnapshotRecord | None:
+        return self.tables.snapshots.get(name)
+
+    def all(self, cluster: str = "") -> tuple[SnapshotRecord, ...]:
+        records = (record for record in self.tables.snapshots.values() if cluster in ("", record.cluster))
+        return tuple(sorted(records, key=lambda record: (record.created_at, record.name), reverse=True))
+
+    def put(self, record: SnapshotRecord) -> None:
+        self.tables.snapshots[record.name] = record
+
+    def remove(self, name: str) -> None:
+        self.tables.snapshots.pop(name, None)
+
+
+class EmptyS3Settings:
+    """The S3 settings of a fleet that has no S3 storage."""
+
+    def get(self) -> None:
+        return None
+
+
 class TableRepositories:
     """All repositories over one set of tables."""
 
@@ -406,3 +439,4 @@ class TableRepositories:
         self.events: port.EventRepository = TableEvents(tables)
         self.registries: port.RegistryRepository = EmptyRegistries()
         self.users, self.audit = TableUsers(tables), TableAudit(tables)
+        self.snapshots, self.s3_settings = TableSnapshots(tables), EmptyS3Settings()

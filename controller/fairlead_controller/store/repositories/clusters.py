@@ -5,18 +5,22 @@ from __future__ import annotations
 import json
 from collections.abc import Mapping
 
+from pydantic import TypeAdapter
 from sqlmodel import Session, col, delete, select
 
 from fairlead_controller.model.addons import has_always_pull_images
 from fairlead_controller.model.cluster_spec import ClusterSpec
 from fairlead_controller.model.cluster_state import Cluster, ClusterPhase, ImagePins
 from fairlead_controller.model.edition import LATEST_EDITION, Edition
+from fairlead_controller.model.phased_operation import PhasedOperation
 from fairlead_controller.store.encryption import ValueCipher
 from fairlead_controller.store.port import Revision
 from fairlead_controller.store.repositories.base import Repository
 from fairlead_controller.store.tables import ClaimRow, ClusterRow, RevisionRow
 from fairlead_wire.errors import Missing, Refused
 from fairlead_wire.protocol.task import to_canonical_json
+
+_PHASED: TypeAdapter[PhasedOperation | None] = TypeAdapter(PhasedOperation | None)
 
 
 class SqlClusters(Repository):
@@ -103,6 +107,12 @@ class SqlClusters(Repository):
         row.paused = paused
         self._put_row(row)
 
+    def set_phased_operation(self, name: str, phased: PhasedOperation | None) -> None:
+        """Store or clear the cluster's multi-phase operation. Raises `Missing` for an unknown cluster."""
+        row = self._require_row(name)
+        row.phased_json = _PHASED.dump_json(phased).decode()
+        self._put_row(row)
+
     def _require_row(self, name: str) -> ClusterRow:
         """Return the cluster's row. Raises `Missing` for an unknown cluster."""
         row = self._session.get(ClusterRow, name)
@@ -133,6 +143,7 @@ class SqlClusters(Repository):
             row.paused,
             row.born_with_addons,
             json.loads(revision_row.image_pins_json),
+            _PHASED.validate_json(row.phased_json),
         )
 
     def _decode_files(self, revision_row: RevisionRow) -> dict[str, str]:

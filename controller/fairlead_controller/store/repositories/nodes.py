@@ -95,6 +95,7 @@ def _node_to_row(node: Node) -> NodeRow:
         leaves=node.leaves,
         drain_seconds=node.drain_seconds,
         recovery=node.recovery.value,
+        lost=node.lost,
     )
 
 
@@ -113,4 +114,5 @@ def _row_to_node(row: NodeRow) -> Node:
         row.leaves,
         row.drain_seconds,
         NodeRecovery(row.recovery),
+        row.lost,
     )

@@ -19,6 +19,8 @@ from fairlead_controller.store.repositories.observations import SqlObservations
 from fairlead_controller.store.repositories.operations import SqlOperations
 from fairlead_controller.store.repositories.pending_nodes import SqlWaitingServers
 from fairlead_controller.store.repositories.registries import SqlRegistries
+from fairlead_controller.store.repositories.s3_settings import SqlS3Settings
+from fairlead_controller.store.repositories.snapshots import SqlSnapshots
 from fairlead_controller.store.repositories.tokens import SqlTokens
 from fairlead_controller.store.repositories.users import SqlUsers, SqlWebSessions
 from fairlead_controller.store.sqlite.table_cache import TableCache, TableCacheView
@@ -45,3 +47,5 @@ class SqlRepositories:
         self.users: port.UserRepository = SqlUsers(session)
         self.web_sessions: port.WebSessionRepository = SqlWebSessions(session)
         self.audit: port.AuditRepository = SqlAudit(session, cipher)
+        self.snapshots: port.SnapshotRepository = SqlSnapshots(session)
+        self.s3_settings: port.S3SettingsRepository = SqlS3Settings(session, cipher)

@@ -55,6 +55,7 @@ class Facts(_message.Message):
     RUNTIMES_FIELD_NUMBER: _builtins.int
     LIBC_FIELD_NUMBER: _builtins.int
     STUB_RESOLVERS_FIELD_NUMBER: _builtins.int
+    CAPABILITIES_FIELD_NUMBER: _builtins.int
     hostname: _builtins.str
     """The hostname, which becomes the node name."""
     machine_id: _builtins.str
@@ -127,6 +128,10 @@ class Facts(_message.Message):
     def stub_resolvers(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """The loopback addresses in the host's `/etc/resolv.conf`, if `resolvers` lists the servers behind systemd-resolved."""
 
+    @_builtins.property
+    def capabilities(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """The optional features that the agent supports, such as `etcd-restore`."""
+
     def __init__(
         self,
         *,
@@ -161,10 +166,11 @@ class Facts(_message.Message):
         runtimes: _abc.Iterable[_builtins.str] | None = ...,
         libc: _builtins.str = ...,
         stub_resolvers: _abc.Iterable[_builtins.str] | None = ...,
+        capabilities: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["address", b"address", "address_given", b"address_given", "addresses", b"addresses", "agent_version", b"agent_version", "architecture", b"architecture", "asks_questions", b"asks_questions", "cgroup_driver", b"cgroup_driver", "cgroup_version", b"cgroup_version", "conntrack_writable", b"conntrack_writable", "cpus", b"cpus", "docker_api", b"docker_api", "docker_root", b"docker_root", "docker_version", b"docker_version", "drains_nodes", b"drains_nodes", "gives_capabilities", b"gives_capabilities", "hostname", b"hostname", "keeps_addons", b"keeps_addons", "keeps_members", b"keeps_members", "kernel", b"kernel", "libc", b"libc", "live_restore", b"live_restore", "machine_id", b"machine_id", "memory_bytes", b"memory_bytes", "mtu", b"mtu", "nftables", b"nftables", "os", b"os", "resolv_conf", b"resolv_conf", "resolvers", b"resolvers", "runtimes", b"runtimes", "search_domains", b"search_domains", "stub_resolvers", b"stub_resolvers"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["address", b"address", "address_given", b"address_given", "addresses", b"addresses", "agent_version", b"agent_version", "architecture", b"architecture", "asks_questions", b"asks_questions", "capabilities", b"capabilities", "cgroup_driver", b"cgroup_driver", "cgroup_version", b"cgroup_version", "conntrack_writable", b"conntrack_writable", "cpus", b"cpus", "docker_api", b"docker_api", "docker_root", b"docker_root", "docker_version", b"docker_version", "drains_nodes", b"drains_nodes", "gives_capabilities", b"gives_capabilities", "hostname", b"hostname", "keeps_addons", b"keeps_addons", "keeps_members", b"keeps_members", "kernel", b"kernel", "libc", b"libc", "live_restore", b"live_restore", "machine_id", b"machine_id", "memory_bytes", b"memory_bytes", "mtu", b"mtu", "nftables", b"nftables", "os", b"os", "resolv_conf", b"resolv_conf", "resolvers", b"resolvers", "runtimes", b"runtimes", "search_domains", b"search_domains", "stub_resolvers", b"stub_resolvers"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

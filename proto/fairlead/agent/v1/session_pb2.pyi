@@ -4,6 +4,7 @@ isort:skip_file
 Agent sessions, certificates and relays, served at the fleet endpoint. All methods require a node certificate."""
 
 from collections import abc as _abc
+from fairlead.agent.v1 import actions_pb2 as _actions_pb2
 from fairlead.agent.v1 import draining_pb2 as _draining_pb2
 from fairlead.agent.v1 import enrollment_pb2 as _enrollment_pb2
 from fairlead.agent.v1 import images_pb2 as _images_pb2
@@ -11,6 +12,7 @@ from fairlead.agent.v1 import inspection_pb2 as _inspection_pb2
 from fairlead.agent.v1 import listing_pb2 as _listing_pb2
 from fairlead.agent.v1 import snapshots_pb2 as _snapshots_pb2
 from fairlead.agent.v1 import task_pb2 as _task_pb2
+from fairlead.agent.v1 import verification_pb2 as _verification_pb2
 from google.protobuf import descriptor as _descriptor
 from google.protobuf import message as _message
 from google.protobuf.internal import containers as _containers
@@ -52,6 +54,8 @@ class _SubjectEnumTypeWrapper(_enum_type_wrapper._EnumTypeWrapper[_Subject.Value
     """A condition that determines whether new pods can start. It is unhealthy while the condition applies. See
     `fairlead_wire.protocol.conditions`.
     """
+    SUBJECT_ACTION: _Subject.ValueType  # 9
+    """An action in the assignment."""
 
 class Subject(_Subject, metaclass=_SubjectEnumTypeWrapper):
     """The type of subject that an observation describes."""
@@ -76,6 +80,8 @@ SUBJECT_CONDITION: Subject.ValueType  # 8
 """A condition that determines whether new pods can start. It is unhealthy while the condition applies. See
 `fairlead_wire.protocol.conditions`.
 """
+SUBJECT_ACTION: Subject.ValueType  # 9
+"""An action in the assignment."""
 Global___Subject: _TypeAlias = Subject  # noqa: Y015
 
 class _TaskState:
@@ -102,6 +108,8 @@ class _TaskStateEnumTypeWrapper(_enum_type_wrapper._EnumTypeWrapper[_TaskState.V
     """The container is healthy, the object is applied, or the file is up to date."""
     TASK_STATE_COMPLETED: _TaskState.ValueType  # 70
     """The job completed successfully."""
+    TASK_STATE_STOPPED: _TaskState.ValueType  # 75
+    """The component is not running, as `Assignment.stopped` requires."""
     TASK_STATE_FAILED: _TaskState.ValueType  # 80
     """The subject cannot make progress until the assignment changes."""
     TASK_STATE_REMOVED: _TaskState.ValueType  # 90
@@ -128,6 +136,8 @@ TASK_STATE_HEALTHY: TaskState.ValueType  # 60
 """The container is healthy, the object is applied, or the file is up to date."""
 TASK_STATE_COMPLETED: TaskState.ValueType  # 70
 """The job completed successfully."""
+TASK_STATE_STOPPED: TaskState.ValueType  # 75
+"""The component is not running, as `Assignment.stopped` requires."""
 TASK_STATE_FAILED: TaskState.ValueType  # 80
 """The subject cannot make progress until the assignment changes."""
 TASK_STATE_REMOVED: TaskState.ValueType  # 90
@@ -205,6 +215,7 @@ class Observation(_message.Message):
     SEQUENCE_FIELD_NUMBER: _builtins.int
     OBSERVED_MS_FIELD_NUMBER: _builtins.int
     REASON_FIELD_NUMBER: _builtins.int
+    SNAPSHOTS_FIELD_NUMBER: _builtins.int
     subject: Global___Subject.ValueType
     """The type of the subject."""
     name: _builtins.str
@@ -225,6 +236,10 @@ class Observation(_message.Message):
     """The time of the observation, in milliseconds since the Unix epoch on the agent's clock."""
     reason: Global___ObservationReason.ValueType
     """The cause of the state, if a code applies."""
+    @_builtins.property
+    def snapshots(self) -> _containers.RepeatedCompositeFieldContainer[_snapshots_pb2.Snapshot]:
+        """The snapshot that a completed action created. For an inspection of etcd data, only the revision is set."""
+
     def __init__(
         self,
         *,
@@ -237,10 +252,11 @@ class Observation(_message.Message):
         sequence: _builtins.int = ...,
         observed_ms: _builtins.int = ...,
         reason: Global___ObservationReason.ValueType = ...,
+        snapshots: _abc.Iterable[_snapshots_pb2.Snapshot] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["hash", b"hash", "message", b"message", "name", b"name", "observed_ms", b"observed_ms", "reason", b"reason", "restarts", b"restarts", "sequence", b"sequence", "state", b"state", "subject", b"subject"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["hash", b"hash", "message", b"message", "name", b"name", "observed_ms", b"observed_ms", "reason", b"reason", "restarts", b"restarts", "sequence", b"sequence", "snapshots", b"snapshots", "state", b"state", "subject", b"subject"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -456,6 +472,8 @@ class InstructionResult(_message.Message):
     IMAGES_FIELD_NUMBER: _builtins.int
     PODS_LEFT_FIELD_NUMBER: _builtins.int
     OBJECT_PAGE_FIELD_NUMBER: _builtins.int
+    VERIFICATION_FIELD_NUMBER: _builtins.int
+    COMPARISON_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     """The ID of the instruction."""
     error: _builtins.str
@@ -484,6 +502,14 @@ class InstructionResult(_message.Message):
     def object_page(self) -> _listing_pb2.ObjectPage:
         """The result of `ListObjects`."""
 
+    @_builtins.property
+    def verification(self) -> _verification_pb2.VerificationReport:
+        """The result of `VerifySnapshot`."""
+
+    @_builtins.property
+    def comparison(self) -> _verification_pb2.SnapshotComparison:
+        """The result of `CompareSnapshot`."""
+
     def __init__(
         self,
         *,
@@ -495,12 +521,14 @@ class InstructionResult(_message.Message):
         images: _images_pb2.FoundImages | None = ...,
         pods_left: _draining_pb2.PodsLeft | None = ...,
         object_page: _listing_pb2.ObjectPage | None = ...,
+        verification: _verification_pb2.VerificationReport | None = ...,
+        comparison: _verification_pb2.SnapshotComparison | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["assignment", b"assignment", "images", b"images", "inspection", b"inspection", "object_page", b"object_page", "pods_left", b"pods_left", "result", b"result", "snapshots", b"snapshots"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["assignment", b"assignment", "comparison", b"comparison", "images", b"images", "inspection", b"inspection", "object_page", b"object_page", "pods_left", b"pods_left", "result", b"result", "snapshots", b"snapshots", "verification", b"verification"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["assignment", b"assignment", "error", b"error", "id", b"id", "images", b"images", "inspection", b"inspection", "object_page", b"object_page", "pods_left", b"pods_left", "result", b"result", "snapshots", b"snapshots"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["assignment", b"assignment", "comparison", b"comparison", "error", b"error", "id", b"id", "images", b"images", "inspection", b"inspection", "object_page", b"object_page", "pods_left", b"pods_left", "result", b"result", "snapshots", b"snapshots", "verification", b"verification"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    _WhichOneofReturnType_result: _TypeAlias = _typing.Literal["assignment", "snapshots", "inspection", "images", "pods_left", "object_page"]  # noqa: Y015
+    _WhichOneofReturnType_result: _TypeAlias = _typing.Literal["assignment", "snapshots", "inspection", "images", "pods_left", "object_page", "verification", "comparison"]  # noqa: Y015
     _WhichOneofArgType_result: _TypeAlias = _typing.Literal["result", b"result"]  # noqa: Y015
     def WhichOneof(self, oneof_group: _WhichOneofArgType_result) -> _WhichOneofReturnType_result | None: ...
 
@@ -630,6 +658,8 @@ class Assignment(_message.Message):
     REMOVALS_FIELD_NUMBER: _builtins.int
     DROPPED_FIELD_NUMBER: _builtins.int
     QUESTIONS_FIELD_NUMBER: _builtins.int
+    ACTIONS_FIELD_NUMBER: _builtins.int
+    STOPPED_FIELD_NUMBER: _builtins.int
     type: Global___AssignmentType.ValueType
     """Whether the assignment is complete or incremental."""
     cluster: _builtins.str
@@ -670,6 +700,14 @@ class Assignment(_message.Message):
     def questions(self) -> _containers.RepeatedCompositeFieldContainer[_task_pb2.Question]:
         """The connectivity probes to run."""
 
+    @_builtins.property
+    def actions(self) -> _containers.RepeatedCompositeFieldContainer[_actions_pb2.Action]:
+        """The actions to perform. An incremental assignment lists all of them."""
+
+    @_builtins.property
+    def stopped(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """The assigned components that must not run. An incremental assignment lists all of them."""
+
     def __init__(
         self,
         *,
@@ -685,10 +723,12 @@ class Assignment(_message.Message):
         removals: _abc.Iterable[_task_pb2.Removal] | None = ...,
         dropped: _abc.Iterable[_builtins.str] | None = ...,
         questions: _abc.Iterable[_task_pb2.Question] | None = ...,
+        actions: _abc.Iterable[_actions_pb2.Action] | None = ...,
+        stopped: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["applies_to", b"applies_to", "certificates", b"certificates", "cluster", b"cluster", "dropped", b"dropped", "files", b"files", "node", b"node", "objects", b"objects", "questions", b"questions", "removals", b"removals", "results_in", b"results_in", "tasks", b"tasks", "type", b"type"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["actions", b"actions", "applies_to", b"applies_to", "certificates", b"certificates", "cluster", b"cluster", "dropped", b"dropped", "files", b"files", "node", b"node", "objects", b"objects", "questions", b"questions", "removals", b"removals", "results_in", b"results_in", "stopped", b"stopped", "tasks", b"tasks", "type", b"type"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -779,6 +819,9 @@ class Instruction(_message.Message):
     CORDON_NODE_FIELD_NUMBER: _builtins.int
     DRAIN_NODE_FIELD_NUMBER: _builtins.int
     LIST_OBJECTS_FIELD_NUMBER: _builtins.int
+    DELETE_SNAPSHOT_FIELD_NUMBER: _builtins.int
+    VERIFY_SNAPSHOT_FIELD_NUMBER: _builtins.int
+    COMPARE_SNAPSHOT_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     """The ID of the instruction, which is returned in `InstructionResult.id`."""
     @_builtins.property
@@ -817,6 +860,18 @@ class Instruction(_message.Message):
     def list_objects(self) -> _listing_pb2.ListObjects:
         """Lists Kubernetes objects."""
 
+    @_builtins.property
+    def delete_snapshot(self) -> _snapshots_pb2.DeleteSnapshot:
+        """Deletes an etcd snapshot from the node."""
+
+    @_builtins.property
+    def verify_snapshot(self) -> _verification_pb2.VerifySnapshot:
+        """Starts an etcd snapshot in a temporary etcd and API server, and reads its objects."""
+
+    @_builtins.property
+    def compare_snapshot(self) -> _verification_pb2.CompareSnapshot:
+        """Compares an etcd snapshot with the node's etcd member."""
+
     def __init__(
         self,
         *,
@@ -830,12 +885,15 @@ class Instruction(_message.Message):
         cordon_node: _draining_pb2.CordonNode | None = ...,
         drain_node: _draining_pb2.DrainNode | None = ...,
         list_objects: _listing_pb2.ListObjects | None = ...,
+        delete_snapshot: _snapshots_pb2.DeleteSnapshot | None = ...,
+        verify_snapshot: _verification_pb2.VerifySnapshot | None = ...,
+        compare_snapshot: _verification_pb2.CompareSnapshot | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["cordon_node", b"cordon_node", "create_snapshot", b"create_snapshot", "drain_node", b"drain_node", "fetch_image", b"fetch_image", "find_images", b"find_images", "inspect_host", b"inspect_host", "instruction", b"instruction", "list_objects", b"list_objects", "list_snapshots", b"list_snapshots", "show_assignment", b"show_assignment"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["compare_snapshot", b"compare_snapshot", "cordon_node", b"cordon_node", "create_snapshot", b"create_snapshot", "delete_snapshot", b"delete_snapshot", "drain_node", b"drain_node", "fetch_image", b"fetch_image", "find_images", b"find_images", "inspect_host", b"inspect_host", "instruction", b"instruction", "list_objects", b"list_objects", "list_snapshots", b"list_snapshots", "show_assignment", b"show_assignment", "verify_snapshot", b"verify_snapshot"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["cordon_node", b"cordon_node", "create_snapshot", b"create_snapshot", "drain_node", b"drain_node", "fetch_image", b"fetch_image", "find_images", b"find_images", "id", b"id", "inspect_host", b"inspect_host", "instruction", b"instruction", "list_objects", b"list_objects", "list_snapshots", b"list_snapshots", "show_assignment", b"show_assignment"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["compare_snapshot", b"compare_snapshot", "cordon_node", b"cordon_node", "create_snapshot", b"create_snapshot", "delete_snapshot", b"delete_snapshot", "drain_node", b"drain_node", "fetch_image", b"fetch_image", "find_images", b"find_images", "id", b"id", "inspect_host", b"inspect_host", "instruction", b"instruction", "list_objects", b"list_objects", "list_snapshots", b"list_snapshots", "show_assignment", b"show_assignment", "verify_snapshot", b"verify_snapshot"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    _WhichOneofReturnType_instruction: _TypeAlias = _typing.Literal["show_assignment", "create_snapshot", "list_snapshots", "inspect_host", "find_images", "fetch_image", "cordon_node", "drain_node", "list_objects"]  # noqa: Y015
+    _WhichOneofReturnType_instruction: _TypeAlias = _typing.Literal["show_assignment", "create_snapshot", "list_snapshots", "inspect_host", "find_images", "fetch_image", "cordon_node", "drain_node", "list_objects", "delete_snapshot", "verify_snapshot", "compare_snapshot"]  # noqa: Y015
     _WhichOneofArgType_instruction: _TypeAlias = _typing.Literal["instruction", b"instruction"]  # noqa: Y015
     def WhichOneof(self, oneof_group: _WhichOneofArgType_instruction) -> _WhichOneofReturnType_instruction | None: ...
 

@@ -24,7 +24,7 @@ _sym_db = _symbol_database.Default()
 
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n!fairlead/agent/v1/snapshots.proto\x12\x11\x66\x61irlead.agent.v1\"\x94\x01\n\x08Snapshot\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x0e\n\x06sha256\x18\x02 \x01(\t\x12\x0c\n\x04hash\x18\x03 \x01(\x03\x12\x10\n\x08revision\x18\x04 \x01(\x03\x12\x0c\n\x04keys\x18\x05 \x01(\x03\x12\x12\n\nsize_bytes\x18\x06 \x01(\x03\x12\x12\n\ncreated_ms\x18\x07 \x01(\x03\x12\x14\n\x0c\x65tcd_version\x18\x08 \x01(\t\",\n\x0e\x43reateSnapshot\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x0c\n\x04keep\x18\x02 \x01(\x05\"\x0f\n\rListSnapshots\";\n\tSnapshots\x12.\n\tsnapshots\x18\x01 \x03(\x0b\x32\x1b.fairlead.agent.v1.Snapshotb\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n!fairlead/agent/v1/snapshots.proto\x12\x11\x66\x61irlead.agent.v1\"\x94\x01\n\x08Snapshot\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x0e\n\x06sha256\x18\x02 \x01(\t\x12\x0c\n\x04hash\x18\x03 \x01(\x03\x12\x10\n\x08revision\x18\x04 \x01(\x03\x12\x0c\n\x04keys\x18\x05 \x01(\x03\x12\x12\n\nsize_bytes\x18\x06 \x01(\x03\x12\x12\n\ncreated_ms\x18\x07 \x01(\x03\x12\x14\n\x0c\x65tcd_version\x18\x08 \x01(\t\">\n\x0e\x43reateSnapshot\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x0c\n\x04keep\x18\x02 \x01(\x05\x12\x10\n\x08keep_all\x18\x03 \x01(\x08\"\x0f\n\rListSnapshots\";\n\tSnapshots\x12.\n\tsnapshots\x18\x01 \x03(\x0b\x32\x1b.fairlead.agent.v1.Snapshot\"\x1e\n\x0e\x44\x65leteSnapshot\x12\x0c\n\x04name\x18\x01 \x01(\t\"\'\n\x17\x44ownloadSnapshotRequest\x12\x0c\n\x04name\x18\x01 \x01(\t\"(\n\x18\x44ownloadSnapshotResponse\x12\x0c\n\x04\x64\x61ta\x18\x01 \x01(\x0c\x32\x88\x01\n\x17SnapshotTransferService\x12m\n\x10\x44ownloadSnapshot\x12*.fairlead.agent.v1.DownloadSnapshotRequest\x1a+.fairlead.agent.v1.DownloadSnapshotResponse0\x01\x62\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -34,9 +34,17 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['_SNAPSHOT']._serialized_start=57
   _globals['_SNAPSHOT']._serialized_end=205
   _globals['_CREATESNAPSHOT']._serialized_start=207
-  _globals['_CREATESNAPSHOT']._serialized_end=251
-  _globals['_LISTSNAPSHOTS']._serialized_start=253
-  _globals['_LISTSNAPSHOTS']._serialized_end=268
-  _globals['_SNAPSHOTS']._serialized_start=270
-  _globals['_SNAPSHOTS']._serialized_end=329
+  _globals['_CREATESNAPSHOT']._serialized_end=269
+  _globals['_LISTSNAPSHOTS']._serialized_start=271
+  _globals['_LISTSNAPSHOTS']._serialized_end=286
+  _globals['_SNAPSHOTS']._serialized_start=288
+  _globals['_SNAPSHOTS']._serialized_end=347
+  _globals['_DELETESNAPSHOT']._serialized_start=349
+  _globals['_DELETESNAPSHOT']._serialized_end=379
+  _globals['_DOWNLOADSNAPSHOTREQUEST']._serialized_start=381
+  _globals['_DOWNLOADSNAPSHOTREQUEST']._serialized_end=420
+  _globals['_DOWNLOADSNAPSHOTRESPONSE']._serialized_start=422
+  _globals['_DOWNLOADSNAPSHOTRESPONSE']._serialized_end=462
+  _globals['_SNAPSHOTTRANSFERSERVICE']._serialized_start=465
+  _globals['_SNAPSHOTTRANSFERSERVICE']._serialized_end=601
 # @@protoc_insertion_point(module_scope)

@@ -3,6 +3,7 @@
 import grpc
 import warnings
 
+from fairlead.agent.v1 import snapshots_pb2 as fairlead_dot_agent_dot_v1_dot_snapshots__pb2
 
 GRPC_GENERATED_VERSION = '1.85.1'
 GRPC_VERSION = grpc.__version__
@@ -22,3 +23,79 @@ if _version_not_supported:
         + f' Please upgrade your grpc module to grpcio>={GRPC_GENERATED_VERSION}'
         + f' or downgrade your generated code using grpcio-tools<={GRPC_VERSION}.'
     )
+
+
+class SnapshotTransferServiceStub:
+    """Sends etcd snapshots to the agents that restore or verify them.
+    """
+
+    def __init__(self, channel):
+        """Constructor.
+
+        Args:
+            channel: A grpc.Channel.
+        """
+        self.DownloadSnapshot = channel.unary_stream(
+                '/fairlead.agent.v1.SnapshotTransferService/DownloadSnapshot',
+                request_serializer=fairlead_dot_agent_dot_v1_dot_snapshots__pb2.DownloadSnapshotRequest.SerializeToString,
+                response_deserializer=fairlead_dot_agent_dot_v1_dot_snapshots__pb2.DownloadSnapshotResponse.FromString,
+                _registered_method=True)
+
+
+class SnapshotTransferServiceServicer:
+    """Sends etcd snapshots to the agents that restore or verify them.
+    """
+
+    def DownloadSnapshot(self, request, context):
+        """Downloads a snapshot. Only a control plane node of the snapshot's cluster can call this method.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+
+def add_SnapshotTransferServiceServicer_to_server(servicer, server):
+    rpc_method_handlers = {
+            'DownloadSnapshot': grpc.unary_stream_rpc_method_handler(
+                    servicer.DownloadSnapshot,
+                    request_deserializer=fairlead_dot_agent_dot_v1_dot_snapshots__pb2.DownloadSnapshotRequest.FromString,
+                    response_serializer=fairlead_dot_agent_dot_v1_dot_snapshots__pb2.DownloadSnapshotResponse.SerializeToString,
+            ),
+    }
+    generic_handler = grpc.method_handlers_generic_handler(
+            'fairlead.agent.v1.SnapshotTransferService', rpc_method_handlers)
+    server.add_generic_rpc_handlers((generic_handler,))
+    server.add_registered_method_handlers('fairlead.agent.v1.SnapshotTransferService', rpc_method_handlers)
+
+
+ # This class is part of an EXPERIMENTAL API.
+class SnapshotTransferService:
+    """Sends etcd snapshots to the agents that restore or verify them.
+    """
+
+    @staticmethod
+    def DownloadSnapshot(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_stream(
+            request,
+            target,
+            '/fairlead.agent.v1.SnapshotTransferService/DownloadSnapshot',
+            fairlead_dot_agent_dot_v1_dot_snapshots__pb2.DownloadSnapshotRequest.SerializeToString,
+            fairlead_dot_agent_dot_v1_dot_snapshots__pb2.DownloadSnapshotResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)

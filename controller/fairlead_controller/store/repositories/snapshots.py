@@ -1,0 +1,34 @@
+"""Stores the records of etcd snapshots."""
+
+from __future__ import annotations
+
+from pydantic import TypeAdapter
+from sqlmodel import col, delete, select
+
+from fairlead_controller.model.snapshot import SnapshotRecord
+from fairlead_controller.store.repositories.base import Repository
+from fairlead_controller.store.tables import SnapshotRow
+
+_RECORD = TypeAdapter(SnapshotRecord)
+
+
+class SqlSnapshots(Repository):
+    """The SQL implementation of `port.SnapshotRepository`."""
+
+    def get(self, name: str) -> SnapshotRecord | None:
+        row = self._session.get(SnapshotRow, name)
+        return None if row is None else _RECORD.validate_json(row.record_json)
+
+    def all(self, cluster: str = "") -> tuple[SnapshotRecord, ...]:
+        query = select(SnapshotRow).order_by(col(SnapshotRow.created_at).desc(), col(SnapshotRow.name).desc())
+        rows = self._session.exec(query.where(SnapshotRow.cluster == cluster) if cluster else query)
+        return tuple(_RECORD.validate_json(row.record_json) for row in rows)
+
+    def put(self, record: SnapshotRecord) -> None:
+        text = _RECORD.dump_json(record).decode()
+        self._put_row(
+            SnapshotRow(name=record.name, cluster=record.cluster, created_at=record.created_at, record_json=text)
+        )
+
+    def remove(self, name: str) -> None:
+        self._session.exec(delete(SnapshotRow).where(col(SnapshotRow.name) == name))

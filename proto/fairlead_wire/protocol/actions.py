@@ -1,0 +1,47 @@
+"""Actions: one-time steps of a multi-phase operation in a node's assignment. `actions.proto` describes each field."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, field
+from enum import StrEnum
+from functools import cached_property
+
+from fairlead_wire.protocol.task import compute_digest, to_canonical_json, without_defaults
+
+
+class ActionKind(StrEnum):
+    """The type of an action, in the order in which an agent performs the actions of one assignment."""
+
+    UNSPECIFIED = "unspecified"
+    INSPECT_ETCD_DATA = "inspect-etcd-data"
+    SAVE_ETCD_DATA = "save-etcd-data"
+    STAGE_ETCD_DATA = "stage-etcd-data"
+    SWITCH_ETCD_DATA = "switch-etcd-data"
+    SET_ASIDE_ETCD_DATA = "set-aside-etcd-data"
+    DISCARD_STAGED_ETCD_DATA = "discard-staged-etcd-data"
+    DISCARD_PREVIOUS_ETCD_DATA = "discard-previous-etcd-data"
+
+
+@dataclass(frozen=True)
+class EtcdDataParameters:
+    """The parameters of an action on etcd data."""
+
+    image: str = ""
+    snapshot: str = ""
+    sha256: str = ""
+    initial_cluster: str = ""
+    revision: int = 0
+
+
+@dataclass(frozen=True)
+class Action:
+    """A step that an agent performs once. Its observation has the name `kind.value` and the hash `digest`."""
+
+    kind: ActionKind
+    operation_id: str
+    etcd: EtcdDataParameters = field(default_factory=EtcdDataParameters)
+
+    @cached_property
+    def digest(self) -> str:
+        """The hash of all fields, which separates this action's result from that of an earlier action."""
+        return compute_digest(to_canonical_json(without_defaults(self)).encode())
