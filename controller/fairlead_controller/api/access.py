@@ -115,6 +115,12 @@ _RULES_BY_SERVICE: Mapping[str, Mapping[str, AccessRule]] = {
         "ListSnapshots": AccessRule(VIEWERS, NAMED),
         "ExportSnapshot": AccessRule(ADMINS, NAMED, event="snapshot-exported"),
     },
+    "fairlead.api.v1.RestoreService": {
+        "RestoreSnapshot": AccessRule(ADMINS, NAMED, event="restore-accepted"),
+        "RecoverCluster": AccessRule(ADMINS, NAMED, event="recovery-accepted"),
+        "ConfirmRestore": AccessRule(ADMINS, NAMED, event="restore-confirmed"),
+        "UndoRestore": AccessRule(ADMINS, NAMED, event="restore-undone"),
+    },
     # Nodes run what is in the registry, so only admins may write. A blob is invisible until an image references it.
     "fairlead.api.v1.ImageService": {
         "ListFleetImages": AccessRule(VIEWERS),

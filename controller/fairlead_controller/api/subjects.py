@@ -14,7 +14,7 @@ from fairlead_wire.protocol.docker_requests import REQUEST_TYPES, get_request_ta
 from fairlead_wire.protocol.snapshots import parse_cluster_name
 from fairlead_wire.security.identity import Principal
 
-_NAME_FIELDS = ("node", "name", "names", "cluster")
+_NAME_FIELDS = ("node", "name", "names", "snapshot", "cluster")
 # Only these fields are audited, because a command line, an environment or a spec may contain a secret.
 _AUDITED_FIELDS = (
     *("container", "object", "image", "reference", "path", "folder", "privileged", "force"),

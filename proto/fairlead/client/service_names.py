@@ -8,6 +8,7 @@ SERVICES = {
     "operations": "operations/OperationService",
     "fleet": "fleet/FleetService",
     "snapshots": "snapshots/SnapshotService",
+    "restores": "restores/RestoreService",
     "relays": "relays/RelayService",
     "docker": "docker/DockerService",
     "images": "images/ImageService",

@@ -15,6 +15,7 @@ from fairlead.api.v1 import (
     people_pb2,
     registries_pb2,
     relays_pb2,
+    restores_pb2,
     snapshots_pb2,
     web_pb2,
 )
@@ -336,6 +337,24 @@ class RelayService(Service[Way]):
     """Opens a bidirectional byte stream to the Kubernetes API server of a cluster."""
 
 
+class RestoreService(Service[Way]):
+    """Restores etcd snapshots and recovers clusters from quorum loss."""
+
+    DESCRIPTOR = restores_pb2.DESCRIPTOR.services_by_name["RestoreService"]
+
+    restore_snapshot = Call(
+        "RestoreSnapshot", restores_pb2.RestoreSnapshotRequest, restores_pb2.RestoreSnapshotResponse
+    )
+    """Starts an operation that saves the cluster's current etcd data and replaces it with a snapshot."""
+    recover_cluster = Call("RecoverCluster", restores_pb2.RecoverClusterRequest, restores_pb2.RecoverClusterResponse)
+    """Starts an operation that recovers from quorum loss, using the surviving etcd member with the newest data."""
+    confirm_restore = Call("ConfirmRestore", restores_pb2.ConfirmRestoreRequest, restores_pb2.ConfirmRestoreResponse)
+    """Confirms a completed restore or recovery, and deletes the previous etcd data directories from the nodes."""
+    undo_restore = Call("UndoRestore", restores_pb2.UndoRestoreRequest, restores_pb2.UndoRestoreResponse)
+    """Aborts a running restore or recovery. After the point of no return, restores the state that was saved before
+    it."""
+
+
 class SnapshotService(Service[Way]):
     """Creates, lists and downloads etcd snapshots."""
 
@@ -385,5 +404,6 @@ class Services(Generic[Way]):
         self.people = PeopleService(way)
         self.registries = RegistryService(way)
         self.relays = RelayService(way)
+        self.restores = RestoreService(way)
         self.snapshots = SnapshotService(way)
         self.web = WebService(way)

@@ -199,7 +199,11 @@ def format_node_row(node: nodes_pb2.Node) -> tuple[str, ...]:
 
 def describe_change(operation: operations_pb2.Operation) -> str:
     """Return the title of an operation, such as "Revision 3 of prod by alice"."""
-    action = "Deletion" if operation.kind == operations_pb2.OPERATION_KIND_DELETE else f"Revision {operation.revision}"
+    action = {
+        operations_pb2.OPERATION_KIND_DELETE: "Deletion",
+        operations_pb2.OPERATION_KIND_RESTORE: "Restore",
+        operations_pb2.OPERATION_KIND_RECOVER: "Recovery",
+    }.get(operation.kind, f"Revision {operation.revision}")
     title = f"{action} of {get_short_name(operation.cluster)}"
     if operation.successor:
         title = f"Replacement of {operation.node} with {operation.successor} in {get_short_name(operation.cluster)}"

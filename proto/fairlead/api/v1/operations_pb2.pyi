@@ -32,6 +32,10 @@ class _OperationKindEnumTypeWrapper(_enum_type_wrapper._EnumTypeWrapper[_Operati
     """Applies a revision of a cluster, or removes or replaces the node in `Operation.node`."""
     OPERATION_KIND_DELETE: _OperationKind.ValueType  # 2
     """Deletes a cluster."""
+    OPERATION_KIND_RESTORE: _OperationKind.ValueType  # 3
+    """Restores a cluster's etcd data from a snapshot."""
+    OPERATION_KIND_RECOVER: _OperationKind.ValueType  # 4
+    """Recovers a cluster from the loss of its etcd quorum."""
 
 class OperationKind(_OperationKind, metaclass=_OperationKindEnumTypeWrapper):
     """The kind of change that an operation makes."""
@@ -42,6 +46,10 @@ OPERATION_KIND_APPLY: OperationKind.ValueType  # 1
 """Applies a revision of a cluster, or removes or replaces the node in `Operation.node`."""
 OPERATION_KIND_DELETE: OperationKind.ValueType  # 2
 """Deletes a cluster."""
+OPERATION_KIND_RESTORE: OperationKind.ValueType  # 3
+"""Restores a cluster's etcd data from a snapshot."""
+OPERATION_KIND_RECOVER: OperationKind.ValueType  # 4
+"""Recovers a cluster from the loss of its etcd quorum."""
 Global___OperationKind: _TypeAlias = OperationKind  # noqa: Y015
 
 class _OperationState:
@@ -117,6 +125,86 @@ class Step(_message.Message):
 Global___Step: _TypeAlias = Step  # noqa: Y015
 
 @_typing.final
+class OperationPhase(_message.Message):
+    """A phase of a multi-phase operation, such as a restore."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    NAME_FIELD_NUMBER: _builtins.int
+    TITLE_FIELD_NUMBER: _builtins.int
+    STATE_FIELD_NUMBER: _builtins.int
+    MESSAGE_FIELD_NUMBER: _builtins.int
+    CAN_ROLL_BACK_FIELD_NUMBER: _builtins.int
+    name: _builtins.str
+    """The identifier of the phase, such as `stop-etcd`."""
+    title: _builtins.str
+    """A short human-readable description of the phase."""
+    state: _builtins.str
+    """The state of the phase: `pending`, `running` or `done`."""
+    message: _builtins.str
+    """A human-readable description of what the phase is waiting for."""
+    can_roll_back: _builtins.bool
+    """Whether the operation can be aborted in this phase without changing the cluster's data."""
+    def __init__(
+        self,
+        *,
+        name: _builtins.str = ...,
+        title: _builtins.str = ...,
+        state: _builtins.str = ...,
+        message: _builtins.str = ...,
+        can_roll_back: _builtins.bool = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["can_roll_back", b"can_roll_back", "message", b"message", "name", b"name", "state", b"state", "title", b"title"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___OperationPhase: _TypeAlias = OperationPhase  # noqa: Y015
+
+@_typing.final
+class RestoreDetails(_message.Message):
+    """The details of a restore or a recovery."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    SNAPSHOT_FIELD_NUMBER: _builtins.int
+    UNDO_SNAPSHOT_FIELD_NUMBER: _builtins.int
+    MEMBERS_FIELD_NUMBER: _builtins.int
+    LOST_NODES_FIELD_NUMBER: _builtins.int
+    AWAITS_CONFIRMATION_FIELD_NUMBER: _builtins.int
+    snapshot: _builtins.str
+    """The resource name of the restored snapshot. Empty until a recovery has saved the newest member's data."""
+    undo_snapshot: _builtins.str
+    """The resource name of the snapshot of the previous state. Empty unless that state has been saved."""
+    awaits_confirmation: _builtins.bool
+    """Whether the operation has completed and can be confirmed or undone."""
+    @_builtins.property
+    def members(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """The names of the nodes that form the restored etcd cluster."""
+
+    @_builtins.property
+    def lost_nodes(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """The names of the control plane nodes that are left out because they were unreachable."""
+
+    def __init__(
+        self,
+        *,
+        snapshot: _builtins.str = ...,
+        undo_snapshot: _builtins.str = ...,
+        members: _abc.Iterable[_builtins.str] | None = ...,
+        lost_nodes: _abc.Iterable[_builtins.str] | None = ...,
+        awaits_confirmation: _builtins.bool = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["awaits_confirmation", b"awaits_confirmation", "lost_nodes", b"lost_nodes", "members", b"members", "snapshot", b"snapshot", "undo_snapshot", b"undo_snapshot"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___RestoreDetails: _TypeAlias = RestoreDetails  # noqa: Y015
+
+@_typing.final
 class Operation(_message.Message):
     """A long-running change to a cluster."""
 
@@ -134,6 +222,8 @@ class Operation(_message.Message):
     PRINCIPAL_FIELD_NUMBER: _builtins.int
     NODE_FIELD_NUMBER: _builtins.int
     SUCCESSOR_FIELD_NUMBER: _builtins.int
+    PHASES_FIELD_NUMBER: _builtins.int
+    RESTORE_FIELD_NUMBER: _builtins.int
     name: _builtins.str
     """The resource name of the operation, in the format `operations/ID`."""
     cluster: _builtins.str
@@ -166,6 +256,14 @@ class Operation(_message.Message):
     def end_time(self) -> _timestamp_pb2.Timestamp:
         """The time when the operation finished. Unset while it is running."""
 
+    @_builtins.property
+    def phases(self) -> _containers.RepeatedCompositeFieldContainer[Global___OperationPhase]:
+        """The phases of a restore or a recovery, in order. Empty after the restore is confirmed, rolled back or superseded."""
+
+    @_builtins.property
+    def restore(self) -> Global___RestoreDetails:
+        """The details of a restore or a recovery. Set only while `phases` is not empty."""
+
     def __init__(
         self,
         *,
@@ -181,10 +279,12 @@ class Operation(_message.Message):
         principal: _builtins.str = ...,
         node: _builtins.str = ...,
         successor: _builtins.str = ...,
+        phases: _abc.Iterable[Global___OperationPhase] | None = ...,
+        restore: Global___RestoreDetails | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["create_time", b"create_time", "end_time", b"end_time"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["create_time", b"create_time", "end_time", b"end_time", "restore", b"restore"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["cluster", b"cluster", "create_time", b"create_time", "end_time", b"end_time", "error", b"error", "kind", b"kind", "name", b"name", "node", b"node", "principal", b"principal", "revision", b"revision", "state", b"state", "steps", b"steps", "successor", b"successor"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["cluster", b"cluster", "create_time", b"create_time", "end_time", b"end_time", "error", b"error", "kind", b"kind", "name", b"name", "node", b"node", "phases", b"phases", "principal", b"principal", "restore", b"restore", "revision", b"revision", "state", b"state", "steps", b"steps", "successor", b"successor"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
