@@ -8,6 +8,7 @@ from typing import Protocol
 
 from fairlead.agent.v1 import session_pb2
 from fairlead_controller.model.cluster_state import Cluster, ClusterState
+from fairlead_controller.model.controller_backup import ControllerBackup, ControllerBackupStatus
 from fairlead_controller.model.fleet_image import (
     DeletionResult,
     FleetImage,
@@ -16,6 +17,7 @@ from fairlead_controller.model.fleet_image import (
     PlatformImages,
 )
 from fairlead_controller.model.preflight import InspectionResult
+from fairlead_controller.model.s3_settings import S3Settings
 from fairlead_controller.model.seed import Seed
 from fairlead_controller.model.snapshot import BackupStatus, CopyLocation, SnapshotRecord
 from fairlead_wire.errors import Unreachable
@@ -275,6 +277,26 @@ class SnapshotStorages(Protocol):
 
     async def get_all(self) -> Mapping[CopyLocation, SnapshotStorage]:
         """Return the controller's storage, and the S3 storage if one is configured."""
+        ...
+
+
+class ControllerBackups(Protocol):
+    """The backups of the controller's database and images in the fleet's S3 storage."""
+
+    def get_status(self) -> ControllerBackupStatus:
+        """Return the latest backup and the current failure, without contacting S3."""
+        ...
+
+    async def check_storage(self, settings: S3Settings) -> tuple[SnapshotRecord, ...]:
+        """Write, read, list and delete a test object, and return the snapshots that the storage already has."""
+        ...
+
+    async def reload_settings(self) -> None:
+        """Start using the stored S3 settings, and create a backup in the background if one is due."""
+        ...
+
+    async def create(self) -> ControllerBackup:
+        """Upload a backup now. Raises `Refused` without S3 storage, before a restore is confirmed, or on failure."""
         ...
 
 

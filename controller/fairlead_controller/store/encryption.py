@@ -8,23 +8,45 @@ values (NIST SP 800-38D, 8.3).
 from __future__ import annotations
 
 from collections.abc import Callable
+from dataclasses import dataclass, field
 
 from cryptography.exceptions import InvalidTag
 from cryptography.hazmat.primitives.ciphers.aead import AESGCM
+from cryptography.hazmat.primitives.hashes import SHA256
+from cryptography.hazmat.primitives.kdf.hkdf import HKDF
 
 from fairlead_wire.errors import Refused
 
 KEY_BYTES = 32
 NONCE_BYTES = 12
+KEY_ID_BYTES = 8
 _VERSION = b"\x01"
 _KEY_CHECK_OWNER = "seal-check"
+
+
+@dataclass(frozen=True)
+class BackupKey:
+    """The key that encrypts snapshots and backups outside the database.
+
+    `id` is public and hexadecimal. `salt` is the database's salt, which is needed to derive the key from a passphrase.
+    """
+
+    id: str
+    secret: bytes = field(repr=False)
+    salt: bytes = field(repr=False)
+
+
+def derive_backup_key(key: bytes, salt: bytes) -> BackupKey:
+    """Derive the key for snapshots and backups from the database's encryption key."""
+    key_id = HKDF(SHA256(), KEY_ID_BYTES, None, b"fairlead backup key id v1").derive(key)
+    return BackupKey(key_id.hex(), HKDF(SHA256(), KEY_BYTES, None, b"fairlead backup key v1").derive(key), salt)
 
 
 class ValueCipher:
     """Encrypts and decrypts database values. `random_bytes(n)` provides the nonces."""
 
     def __init__(self, key: bytes, random_bytes: Callable[[int], bytes]) -> None:
-        self._cipher = AESGCM(key)
+        self._key, self._cipher = key, AESGCM(key)
         self._random_bytes = random_bytes
 
     def __repr__(self) -> str:
@@ -52,6 +74,10 @@ class ValueCipher:
                 f"Cannot decrypt the database value {owner}: it was modified or encrypted with a different key.",
                 "Restore the latest intact backup from the `backups` subdirectory of the data directory.",
             ) from None
+
+    def derive_backup_key(self, salt: bytes) -> BackupKey:
+        """Return the key for snapshots and backups that belongs to this cipher's key."""
+        return derive_backup_key(self._key, salt)
 
     def make_key_check(self) -> bytes:
         """Return an encrypted marker that `matches_key_check` can later use to recognize this key."""

@@ -56,6 +56,12 @@ def unlock_database(engine: Engine, source: KeySource | None, remember: bool) ->
         return cipher
 
 
+def read_salt(engine: Engine) -> bytes:
+    """Return the salt of a database that is bound to a key."""
+    with Session(engine) as session:
+        return session.get_one(KeyBindingRow, _ROW_ID).salt
+
+
 def _load_verified_cipher(row: KeyBindingRow, source: KeySource) -> ValueCipher:
     """Load the key and return its cipher. Raises `Refused` if the key does not match the row's key check."""
     cipher = ValueCipher(load_key(source, row.salt), os.urandom)

@@ -16,7 +16,7 @@ from sqlmodel import Session
 
 from fairlead_controller.model.node import Node
 from fairlead_controller.store import key_binding, migrate
-from fairlead_controller.store.encryption import ValueCipher
+from fairlead_controller.store.encryption import BackupKey, ValueCipher
 from fairlead_controller.store.key_sources import KeySource
 from fairlead_controller.store.port import Repositories
 from fairlead_controller.store.repositories.nodes import SqlNodes
@@ -128,6 +128,13 @@ class SqliteStore:
     async def backup_if_due(self, now: float) -> Path | None:
         """Create today's backup and return its path, or return None if it exists. Raises `StorageFault`."""
         return await asyncio.to_thread(backup.backup_if_due, self._data_dir, now)
+
+    async def read_backup_key(self) -> BackupKey:
+        """Return the key that encrypts snapshots and backups outside the database."""
+        with translate_database_errors(self._data_dir):
+            return self._cipher.derive_backup_key(
+                await asyncio.to_thread(key_binding.read_salt, self._engines.read_only)
+            )
 
     async def close(self) -> None:
         """Wait for the submitted transactions, then close the database and release the lock."""

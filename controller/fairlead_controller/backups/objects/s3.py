@@ -1,0 +1,214 @@
+"""An object store in an S3 bucket."""
+
+from __future__ import annotations
+
+import asyncio
+import base64
+import hashlib
+import threading
+from collections.abc import AsyncIterator, Callable
+from concurrent.futures import Future
+from contextlib import aclosing, suppress
+from functools import partial
+from typing import TYPE_CHECKING, TypeVar
+
+from fairlead_controller.backups.objects.store import CHUNK_BYTES, Chunks
+from fairlead_controller.model.s3_settings import S3Settings
+from fairlead_wire.errors import FairleadError, Missing
+
+if TYPE_CHECKING:
+    from types_boto3_s3.client import S3Client
+    from types_boto3_s3.type_defs import CompletedPartTypeDef
+
+T = TypeVar("T")
+
+PART_BYTES = 8 * 1024 * 1024
+"""S3 allows 10,000 parts, so an object can have 78 GiB."""
+ATTEMPTS = 3
+REQUEST_TIMEOUT_SECONDS = 120.0
+PART_TIMEOUT_SECONDS = 600.0
+ABORT_TIMEOUT_SECONDS = 3.0
+
+
+class S3Store:
+    """Stores objects under the prefix of `settings`, in the subdirectory `directory`. Implements `store.ObjectStore`.
+
+    `attempts` is how often a request is sent before it fails.
+    """
+
+    def __init__(self, settings: S3Settings, directory: str = "", attempts: int = ATTEMPTS) -> None:
+        self._settings, self._attempts, self._bucket = settings, attempts, settings.bucket
+        self._prefix = "".join(f"{part}/" for part in (settings.prefix, directory) if part)
+        self._client: S3Client | None = None
+        self._client_lock = threading.Lock()
+
+    def close(self) -> None:
+        """Close the idle connections. Running requests continue, and the store stays usable."""
+        if self._client is not None:
+            self._client.close()
+
+    def locate(self, name: str) -> str:
+        return f"s3://{self._bucket}/{self._prefix}{name}"
+
+    async def write(self, name: str, chunks: AsyncIterator[bytes], size: int) -> None:
+        async with aclosing(_split_into_parts(chunks)) as parts:
+            first = await anext(parts)
+            if len(first) == PART_BYTES:
+                await self._write_multipart(name, first, parts)
+                return
+        await self._call(
+            "write",
+            name,
+            lambda client: client.put_object(
+                Bucket=self._bucket, Key=self._prefix + name, Body=first, ContentMD5=_compute_md5(first)
+            ),
+            PART_TIMEOUT_SECONDS,
+        )
+
+    async def read(self, name: str) -> Chunks:
+        body = await self._call(
+            "read", name, lambda client: client.get_object(Bucket=self._bucket, Key=self._prefix + name)["Body"]
+        )
+        try:
+            while chunk := await self._call("read", name, lambda _: body.read(CHUNK_BYTES)):
+                yield chunk
+        finally:
+            # Closing blocks while a canceled read still waits for data.
+            _start_daemon_thread(body.close)
+
+    async def delete(self, name: str) -> None:
+        with suppress(Missing):
+            await self._call(
+                "delete", name, lambda client: client.delete_object(Bucket=self._bucket, Key=self._prefix + name)
+            )
+
+    async def list_names(self, directory: str) -> tuple[str, ...]:
+        return tuple(entry for entry in await self._list_entries(directory) if not entry.endswith("/"))
+
+    async def list_directories(self, directory: str) -> tuple[str, ...]:
+        """Return the sorted names of a directory's subdirectories."""
+        return tuple(entry[:-1] for entry in await self._list_entries(directory) if entry.endswith("/"))
+
+    async def abort_stale_uploads(self, before: float) -> None:
+        """Abort the multipart uploads that started before a Unix time. A killed controller leaves them behind."""
+
+        def abort_uploads(client: S3Client) -> None:
+            for upload in client.list_multipart_uploads(Bucket=self._bucket, Prefix=self._prefix).get("Uploads", ()):
+                key, started = upload["Key"], upload.get("Initiated")
+                if key.startswith(self._prefix) and started and started.timestamp() < before:
+                    client.abort_multipart_upload(Bucket=self._bucket, Key=key, UploadId=upload["UploadId"])
+
+        await self._call("abort unfinished uploads in", "", abort_uploads)
+
+    async def _list_entries(self, directory: str) -> list[str]:
+        """Return the sorted entries of a directory. The name of a subdirectory ends with a slash."""
+        prefix = f"{self._prefix}{directory}/" if directory else self._prefix
+
+        def list_keys(client: S3Client) -> list[str]:
+            keys: list[str] = []
+            paginator = client.get_paginator("list_objects_v2")
+            for page in paginator.paginate(Bucket=self._bucket, Prefix=prefix, Delimiter="/"):
+                keys += [item["Key"] for item in page.get("Contents", ())]
+                keys += [item["Prefix"] for item in page.get("CommonPrefixes", ())]
+            return keys
+
+        return sorted(
+            key.removeprefix(prefix) for key in await self._call("list", directory, list_keys) if key != prefix
+        )
+
+    async def _write_multipart(self, name: str, part: bytes, parts: AsyncIterator[bytes]) -> None:
+        """Upload `part` and the remaining parts one at a time. A failed or canceled upload is aborted."""
+        bucket, key = self._bucket, self._prefix + name
+        upload_id = await self._call(
+            "write", name, lambda client: client.create_multipart_upload(Bucket=bucket, Key=key)["UploadId"]
+        )
+
+        def upload_part(number: int, content: bytes, client: S3Client) -> CompletedPartTypeDef:
+            response = client.upload_part(
+                Bucket=bucket,
+                Key=key,
+                UploadId=upload_id,
+                PartNumber=number,
+                Body=content,
+                ContentMD5=_compute_md5(content),
+            )
+            return {"PartNumber": number, "ETag": response["ETag"]}
+
+        completed: list[CompletedPartTypeDef] = []
+        try:
+            while part:
+                request = partial(upload_part, len(completed) + 1, part)
+                completed.append(await self._call("write", name, request, PART_TIMEOUT_SECONDS))
+                part = await anext(parts, b"")
+            await self._call(
+                "write",
+                name,
+                lambda client: client.complete_multipart_upload(
+                    Bucket=bucket, Key=key, UploadId=upload_id, MultipartUpload={"Parts": completed}
+                ),
+                PART_TIMEOUT_SECONDS,
+            )
+        except BaseException:
+            with suppress(FairleadError):
+                await self._call(
+                    "abort the upload of",
+                    name,
+                    lambda client: client.abort_multipart_upload(Bucket=bucket, Key=key, UploadId=upload_id),
+                    ABORT_TIMEOUT_SECONDS,
+                )
+            raise
+
+    async def _call(
+        self, verb: str, name: str, request: Callable[[S3Client], T], seconds: float = REQUEST_TIMEOUT_SECONDS
+    ) -> T:
+        """Run a request in a thread with a deadline, and translate its errors."""
+        failure = f"Cannot {verb} {self.locate(name)} at {self._settings.endpoint or 'Amazon S3'}"
+        try:
+            async with asyncio.timeout(seconds):
+                return await asyncio.wrap_future(_start_daemon_thread(lambda: self._send(request, failure)))
+        except TimeoutError as error:
+            from fairlead_controller.backups.objects.s3_client import translate_error
+
+            raise translate_error(error, failure) from None
+
+    def _send(self, request: Callable[[S3Client], T], failure: str) -> T:
+        """Run a request with the client, which is created on first use. Blocks."""
+        from fairlead_controller.backups.objects import s3_client
+
+        try:
+            with self._client_lock:
+                client = self._client = self._client or s3_client.create_client(self._settings, self._attempts)
+            return request(client)
+        except s3_client.CLIENT_ERRORS as error:
+            raise s3_client.translate_error(error, failure) from None
+
+
+async def _split_into_parts(chunks: AsyncIterator[bytes]) -> Chunks:
+    """Yield parts of exactly `PART_BYTES`, which some servers require, and then the possibly empty remainder."""
+    buffer = bytearray()
+    async for chunk in chunks:
+        buffer += chunk
+        while len(buffer) >= PART_BYTES:
+            yield bytes(memoryview(buffer)[:PART_BYTES])
+            del buffer[:PART_BYTES]
+    yield bytes(buffer)
+
+
+def _compute_md5(content: bytes) -> str:
+    """Return the Content-MD5 header, with which the server detects transmission errors."""
+    return base64.b64encode(hashlib.md5(content, usedforsecurity=False).digest()).decode()
+
+
+def _start_daemon_thread(work: Callable[[], T]) -> Future[T]:
+    """Run `work` in a new thread. Unlike a pool's thread, it does not delay the exit while a server hangs."""
+    future: Future[T] = Future()
+    future.set_running_or_notify_cancel()
+
+    def run() -> None:
+        try:
+            future.set_result(work())
+        except Exception as error:
+            future.set_exception(error)
+
+    threading.Thread(target=run, name="s3", daemon=True).start()
+    return future

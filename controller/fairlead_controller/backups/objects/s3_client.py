@@ -1,0 +1,154 @@
+"""Creates a boto3 client from explicit settings only, and translates its errors.
+
+Importing boto3 is slow, so only a controller with S3 storage imports this module.
+"""
+
+from __future__ import annotations
+
+import os
+import re
+import weakref
+from typing import TYPE_CHECKING
+
+import boto3
+import botocore.session
+from botocore import exceptions
+from botocore.config import Config
+from botocore.configprovider import ConstantProvider
+from botocore.credentials import CredentialResolver
+from botocore.loaders import Loader
+from botocore.parsers import ResponseParserError
+from urllib3.exceptions import HTTPError
+
+from fairlead_controller.model.s3_settings import S3Settings
+from fairlead_wire.errors import FairleadError, Missing, Refused
+from fairlead_wire.reasons import Reason
+
+if TYPE_CHECKING:
+    from types_boto3_s3.client import S3Client
+
+DEFAULT_REGION = "us-east-1"
+CONNECT_TIMEOUT_SECONDS = 10
+READ_TIMEOUT_SECONDS = 30
+# A server that is not an S3 server can omit fields that every S3 response has.
+CLIENT_ERRORS = (exceptions.BotoCoreError, exceptions.ClientError, ResponseParserError, HTTPError, OSError, KeyError)
+
+_CHECK_ENDPOINT = "Check the endpoint's URL and port, and that the controller can reach the S3 server."
+_CHECK_CREDENTIALS = "Check the access key ID and the secret access key."
+_CHECK_PERMISSIONS = (
+    "Check the credentials, and allow s3:ListBucket, s3:GetObject, s3:PutObject, s3:DeleteObject and "
+    "s3:AbortMultipartUpload for the bucket."
+)
+_CHECK_REGION = "Specify the bucket's region."
+_EXPLANATIONS_BY_CODE = {
+    "NoSuchBucket": ("the bucket does not exist", "Create the bucket, or correct its name."),
+    "InvalidAccessKeyId": ("the server does not recognize the access key ID", _CHECK_CREDENTIALS),
+    "SignatureDoesNotMatch": ("the secret access key is wrong", _CHECK_CREDENTIALS),
+    "AccessDenied": ("access was denied", _CHECK_PERMISSIONS),
+    "RequestTimeTooSkewed": ("the clocks of the controller and the server differ", "Synchronize the clocks with NTP."),
+    "AuthorizationHeaderMalformed": ("the region is wrong", _CHECK_REGION),
+    "PermanentRedirect": ("the bucket is in another region", _CHECK_REGION),
+}
+_FULL_CODES = ("507", "InsufficientStorage", "QuotaExceeded", "XMinioStorageFull", "XMinioAdminBucketQuotaExceeded")
+
+
+def create_client(settings: S3Settings, attempts: int) -> S3Client:
+    """Return a client that sends each request up to `attempts` times. Blocks, but contacts no server."""
+    config = Config(
+        signature_version="s3v4",
+        s3={"addressing_style": "path" if settings.endpoint else "auto"},
+        connect_timeout=CONNECT_TIMEOUT_SECONDS,
+        read_timeout=READ_TIMEOUT_SECONDS,
+        retries={"mode": "standard", "total_max_attempts": attempts},
+        proxies={},
+        ignore_configured_endpoint_urls=True,
+        # Many S3-compatible servers reject the checksum trailers that boto3 sends by default.
+        request_checksum_calculation="when_required",
+        response_checksum_validation="when_required",
+    )
+    ca_descriptor = _write_memory_file(settings.ca_bundle) if settings.ca_bundle else None
+    client: S3Client = boto3.session.Session(botocore_session=_create_isolated_session()).client(
+        "s3",
+        region_name=settings.region or DEFAULT_REGION,
+        endpoint_url=settings.endpoint or None,
+        aws_access_key_id=settings.access_key_id,
+        aws_secret_access_key=settings.secret_access_key,
+        verify=True if ca_descriptor is None else f"/proc/self/fd/{ca_descriptor}",
+        config=config,
+    )
+    if ca_descriptor is not None:
+        weakref.finalize(client, os.close, ca_descriptor)
+    return client
+
+
+def translate_error(error: BaseException, failure: str) -> FairleadError:
+    """Return the error to report. `failure` is the start of its message, such as "Cannot write s3://…".
+
+    The server's own message is omitted, because it can repeat parts of the signed request.
+    """
+    reason = Reason.STORAGE_FAILED
+    if isinstance(error, exceptions.ClientError):
+        code = re.sub(r"[^\w.-]", "", str(error.response.get("Error", {}).get("Code", "")))[:64]
+        status = error.response.get("ResponseMetadata", {}).get("HTTPStatusCode", 0)
+        if code == "NoSuchKey":
+            return Missing(f"{failure}: the object does not exist.")
+        if code in _FULL_CODES:
+            reason = Reason.DISK_FULL
+        cause, next_step = _explain_response(code, status)
+    else:
+        cause, next_step = _explain_connection_error(error)
+    return Refused(f"{failure}: {cause}.", next_step, reason=reason)
+
+
+def _explain_response(code: str, status: int) -> tuple[str, str]:
+    """Return the cause and the next step for an error response."""
+    if code in _FULL_CODES:
+        return f"the storage is full ({code})", "Free space on the S3 server, or raise the bucket's quota."
+    if code in _EXPLANATIONS_BY_CODE:
+        cause, next_step = _EXPLANATIONS_BY_CODE[code]
+        return f"{cause} ({code})", next_step
+    cause = f"the server responded with HTTP status {status}" + (f" ({code})" if code not in ("", str(status)) else "")
+    if status >= 500:
+        return cause, "Check the S3 server's log and free space."
+    return cause, _CHECK_PERMISSIONS if status in (401, 403) else "Check that the endpoint is the URL of an S3 API."
+
+
+def _explain_connection_error(error: BaseException) -> tuple[str, str]:
+    """Return the cause and the next step for a request that got no valid response."""
+    if isinstance(error, exceptions.SSLError):
+        if match := re.search(r"certificate verify failed: ([^(]+)", str(error)):
+            return (
+                f"the server's TLS certificate is not trusted ({match[1].strip(' .')})",
+                "Specify the CA certificate that signed it, and use a hostname that the certificate contains.",
+            )
+        return "the TLS handshake failed", "Check the endpoint's port, and use http:// for a server without TLS."
+    if isinstance(error, TimeoutError | exceptions.ConnectTimeoutError | exceptions.ReadTimeoutError):
+        return "the server did not respond in time", _CHECK_ENDPOINT
+    if isinstance(error, exceptions.EndpointConnectionError):
+        return "the server is unreachable", _CHECK_ENDPOINT
+    if isinstance(error, ResponseParserError | KeyError):
+        return "the response is not from an S3 server", "Check that the endpoint is the URL of an S3 API."
+    return f"the request failed ({type(error).__name__})", _CHECK_ENDPOINT
+
+
+def _create_isolated_session() -> botocore.session.Session:
+    """Return a session that ignores AWS environment variables, ~/.aws and instance metadata."""
+    variables = {
+        name: (None, None, default, convert)
+        for name, (_, _, default, convert) in botocore.session.Session.SESSION_VARIABLES.items()
+    }
+    variables["config_file"] = variables["credentials_file"] = (None, None, os.devnull, None)
+    session = botocore.session.Session(variables)
+    for section in ("s3", "proxies_config"):
+        session.get_component("config_store").set_config_provider(section, ConstantProvider(None))
+    session.register_component("credential_provider", CredentialResolver([]))
+    session.register_component("data_loader", Loader([Loader.BUILTIN_DATA_PATH], include_default_search_paths=False))
+    return session
+
+
+def _write_memory_file(text: str) -> int:
+    """Return the descriptor of a file in memory, because boto3 accepts CA certificates only as a path."""
+    descriptor = os.memfd_create("s3-ca")
+    with os.fdopen(descriptor, "w", closefd=False) as file:
+        file.write(text)
+    return descriptor

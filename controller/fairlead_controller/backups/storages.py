@@ -1,0 +1,77 @@
+"""Selects the locations off the nodes in which the fleet stores its backups."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import dataclass
+from pathlib import Path
+
+import structlog
+
+from fairlead_controller.backups.objects.directory import DirectoryStore
+from fairlead_controller.backups.objects.encrypted import EncryptedStore
+from fairlead_controller.backups.objects.s3 import ATTEMPTS, S3Store
+from fairlead_controller.backups.stored_snapshots import SNAPSHOTS_DIR, StoredSnapshots
+from fairlead_controller.model.s3_settings import S3Settings
+from fairlead_controller.model.snapshot import CopyLocation
+from fairlead_controller.ports import SnapshotStorage
+from fairlead_controller.store.encryption import BackupKey
+from fairlead_controller.store.port import Store
+from fairlead_wire.errors import FairleadError
+
+_log = structlog.get_logger(__name__)
+
+
+@dataclass(frozen=True)
+class FleetBucket:
+    """The fleet's directory in an S3 bucket. `objects` and `snapshots` encrypt what they write to `s3`."""
+
+    settings: S3Settings
+    s3: S3Store
+    objects: EncryptedStore
+    snapshots: StoredSnapshots
+
+
+class FleetSnapshotStorages:
+    """The controller's snapshot directory and the fleet's S3 storage. Implements `ports.SnapshotStorages`.
+
+    In S3, each fleet uses only the directory that is named after its ID, so fleets can share a bucket and prefix.
+    """
+
+    def __init__(self, store: Store, data_dir: Path, fleet_id: str, key: BackupKey) -> None:
+        self._store, self._fleet_id, self._key = store, fleet_id, key
+        self._directory = DirectoryStore(data_dir)
+        self._local = StoredSnapshots(EncryptedStore(self._directory, key))
+        self._bucket: FleetBucket | None = None
+
+    async def open(self) -> None:
+        """Delete the partial copies of an earlier process. A failure is logged, because the controller still works."""
+        try:
+            await self._directory.delete_partial_files(SNAPSHOTS_DIR)
+        except FairleadError as error:
+            _log.error("cannot delete partial snapshot copies", error=error.message, next_step=error.next_step)
+
+    def close(self) -> None:
+        """Close the idle connections to S3."""
+        if self._bucket is not None:
+            self._bucket.s3.close()
+
+    async def get_all(self) -> Mapping[CopyLocation, SnapshotStorage]:
+        storages: dict[CopyLocation, SnapshotStorage] = {CopyLocation.CONTROLLER: self._local}
+        if bucket := await self.get_bucket():
+            storages[CopyLocation.S3] = bucket.snapshots
+        return storages
+
+    async def get_bucket(self) -> FleetBucket | None:
+        """Return the configured S3 storage, or None. The same object is returned until the settings change."""
+        settings = await self._store.read(lambda repositories: repositories.s3_settings.get())
+        if settings != (self._bucket.settings if self._bucket else None):
+            self.close()
+            self._bucket = self.build_bucket(settings) if settings else None
+        return self._bucket
+
+    def build_bucket(self, settings: S3Settings, attempts: int = ATTEMPTS) -> FleetBucket:
+        """Return the fleet's directory in any bucket, without contacting the server."""
+        s3 = S3Store(settings, self._fleet_id, attempts)
+        objects = EncryptedStore(s3, self._key)
+        return FleetBucket(settings, s3, objects, StoredSnapshots(objects))

@@ -1,0 +1,71 @@
+"""In-memory implementations of `ports.SnapshotStorage` and `ports.SnapshotStorages`."""
+
+from __future__ import annotations
+
+import hashlib
+from collections.abc import AsyncIterator, Mapping
+
+from fairlead_controller.model.snapshot import CopyLocation, SnapshotRecord
+from fairlead_wire.errors import FairleadError, Invalid, Missing
+from fairlead_wire.reasons import Reason
+
+
+class MemorySnapshotStorage:
+    """Keeps snapshots unencrypted in `contents` and `records`, by name. While `error` is set, every call raises it."""
+
+    key_id = "0123456789abcdef"
+
+    def __init__(self) -> None:
+        self.contents: dict[str, bytes] = {}
+        self.records: dict[str, SnapshotRecord] = {}
+        self.error: FairleadError | None = None
+
+    def damage(self, name: str) -> None:
+        """Truncate a stored copy."""
+        self.contents[name] = self.contents[name][:-1]
+
+    async def write(self, record: SnapshotRecord, chunks: AsyncIterator[bytes]) -> None:
+        self._raise_if_failing()
+        content = b"".join([chunk async for chunk in chunks])
+        _require_intact(record, content)
+        self.contents[record.name], self.records[record.name] = content, record
+
+    async def write_record(self, record: SnapshotRecord) -> None:
+        self._raise_if_failing()
+        self.records[record.name] = record
+
+    async def read(self, record: SnapshotRecord) -> AsyncIterator[bytes]:
+        """Yield the content. Like the real storage, this reports damage only after yielding data."""
+        self._raise_if_failing()
+        if (content := self.contents.get(record.name)) is None:
+            raise Missing(f"Snapshot {record.name} is not stored.", "Choose another.", reason=Reason.SNAPSHOT_NOT_FOUND)
+        yield content
+        _require_intact(record, content)
+
+    async def delete(self, record: SnapshotRecord) -> None:
+        self._raise_if_failing()
+        self.records.pop(record.name, None)
+        self.contents.pop(record.name, None)
+
+    async def list_records(self) -> tuple[SnapshotRecord, ...]:
+        self._raise_if_failing()
+        return tuple(record for name, record in sorted(self.records.items()) if name in self.contents)
+
+    def _raise_if_failing(self) -> None:
+        if self.error is not None:
+            raise self.error
+
+
+class MemorySnapshotStorages:
+    """The `controller` storage, and the `s3` storage while `with_s3` is set."""
+
+    def __init__(self, with_s3: bool = False) -> None:
+        self.controller, self.s3, self.with_s3 = MemorySnapshotStorage(), MemorySnapshotStorage(), with_s3
+
+    async def get_all(self) -> Mapping[CopyLocation, MemorySnapshotStorage]:
+        return {CopyLocation.CONTROLLER: self.controller} | ({CopyLocation.S3: self.s3} if self.with_s3 else {})
+
+
+def _require_intact(record: SnapshotRecord, content: bytes) -> None:
+    if (len(content), hashlib.sha256(content).hexdigest()) != (record.snapshot.size_bytes, record.snapshot.sha256):
+        raise Invalid(f"Snapshot {record.name} is damaged.", "Choose another.", reason=Reason.SNAPSHOT_DAMAGED)
