@@ -217,7 +217,7 @@ async def _build_agent(config: AgentSettings, exit_stack: AsyncExitStack) -> _Ag
 
     inspection = HostInspection(runtime, read_facts, reader.find_address, paths, state=config.state)
     inspector = InspectionResponder(inspection.inspect, clock.wall)
-    snapshots = EtcdSnapshots(runtime, paths, clock.wall)
+    snapshots = EtcdSnapshots(runtime, paths, clock.wall, lambda name: connection.download_snapshot(name))
     keeper = ImageGarbageCollector(
         runtime,
         config.state,

@@ -14,6 +14,8 @@ APISERVER_CLIENT_CERTIFICATE = "/etc/kubernetes/pki/agent/client.crt"
 APISERVER_CA = "/etc/kubernetes/pki/authorities/ca.crt"
 # The paths and endpoint that etcd's tools use inside its container.
 ETCD_DIRECTORY = "/var/lib/etcd"
+ETCD_DATA_DIRECTORY = f"{ETCD_DIRECTORY}/data"
+ETCD_DATABASE = f"{ETCD_DATA_DIRECTORY}/member/snap/db"
 ETCD_ENDPOINT = "https://127.0.0.1:2379"
 ETCD_CERTIFICATE = "/etc/kubernetes/pki/etcd/healthcheck-client.crt"
 ETCD_CA = "/etc/kubernetes/pki/authorities/etcd-ca.crt"

@@ -12,13 +12,31 @@ from typing import Protocol, runtime_checkable
 from fairlead_agent.machine.outcomes import ApplyResult as ApplyResult
 from fairlead_agent.machine.outcomes import ProbeResult as ProbeResult
 from fairlead_agent.runtime.port import Runtime
+from fairlead_wire.protocol.actions import Action
 from fairlead_wire.protocol.assignment import CertificateSpec, FileSpec, ObjectSpec, Question
 from fairlead_wire.protocol.facts import Facts
+from fairlead_wire.protocol.snapshots import Snapshot
 from fairlead_wire.protocol.task import Footprint, Probe, TaskSpec
 
 
 class HostFailure(Exception):
     """An operation on the host failed or was refused. The message says how to fix the problem."""
+
+
+class PermanentFailure(HostFailure):
+    """An operation on the host failed, and will fail again until a user fixes the cause."""
+
+
+class SnapshotDamaged(PermanentFailure):
+    """No intact copy of an etcd snapshot is available."""
+
+
+class DiskFull(PermanentFailure):
+    """The disk has too little free space for an operation."""
+
+
+class DownloadInterrupted(HostFailure):
+    """A download from the controller stalled or lost its connection."""
 
 
 class Host(Protocol):
@@ -128,6 +146,25 @@ class ConnectivityChecker(Protocol):
         A check without a source address runs from the host's network. Raises `HostFailure` if no check can run from the
         pod address.
         """
+        ...
+
+
+class EtcdData(Protocol):
+    """Changes this node's etcd data for a restore. Every method is idempotent, also after a crash at any point.
+
+    Every method may raise `HostFailure` or `RuntimeFailure`.
+    """
+
+    async def perform(self, action: Action, node: str) -> tuple[Snapshot, ...]:
+        """Perform an action for the etcd member named `node`, and return the snapshots to report."""
+        ...
+
+    async def finish_switch(self) -> None:
+        """Complete a switch of data directories that was interrupted, if any. etcd must not start before that."""
+        ...
+
+    async def delete_copies(self) -> None:
+        """Delete the staged data, and the previous data that restores have kept."""
         ...
 
 

@@ -2,6 +2,10 @@
 
 from __future__ import annotations
 
+import json
+from contextlib import suppress
+from typing import Any
+
 from fairlead_agent.config import ETCD_CA, ETCD_CERTIFICATE, ETCD_ENDPOINT
 from fairlead_agent.effects import HostFailure
 from fairlead_agent.runtime.port import Container, ContainerStatus, Runtime
@@ -43,6 +47,16 @@ async def run_etcdutl(
 ) -> tuple[int, str]:
     """Run etcdutl, which works on files, and return its exit code and output. Raises `RuntimeFailure`."""
     return await runtime.run_inside(etcd.id, (f"{_BIN_DIRECTORY}/etcdutl", *arguments), timeout_seconds)
+
+
+def parse_snapshot_status(output: str) -> dict[str, Any] | None:
+    """Return the JSON line in the output of `etcdutl snapshot status`, which may be surrounded by log lines."""
+    for line in reversed(output.splitlines()):
+        with suppress(ValueError):
+            status = json.loads(line)
+            if isinstance(status, dict) and {"hash", "revision", "totalKey"} <= status.keys():
+                return status
+    return None
 
 
 def get_last_line(output: str) -> str:

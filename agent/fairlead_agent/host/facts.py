@@ -18,10 +18,11 @@ from fairlead_agent.host.libc import detect_libc
 from fairlead_agent.host.mounts import HostMounts, find_mount_at
 from fairlead_agent.host.paths import HostPaths
 from fairlead_agent.runtime.port import EngineInfo, Runtime, RuntimeFailure
-from fairlead_wire.protocol.facts import Facts, parse_version
+from fairlead_wire.protocol.facts import Capability, Facts, parse_version
 
 MIN_NFTABLES_KERNEL = (5, 13)
 """Required by kube-proxy's nftables mode (its README: "kernel 5.13 or later")."""
+CAPABILITIES = (Capability.ETCD_RESTORE, Capability.SNAPSHOT_DELETION)
 RESOLV_CONF = "/etc/resolv.conf"
 SYSTEMD_RESOLV_CONF = "/run/systemd/resolve/resolv.conf"
 """Lists the upstream DNS servers behind systemd-resolved's stub at 127.0.0.53."""
@@ -158,6 +159,7 @@ class FactsReader:
             keeps_members=True,
             gives_capabilities=True,
             keeps_addons=True,
+            capabilities=tuple(capability.value for capability in CAPABILITIES),
             runtimes=engine.further_runtimes,
             libc=detect_libc(self._paths, system.machine),
         )

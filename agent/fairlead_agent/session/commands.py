@@ -96,16 +96,20 @@ def _build_inspection_handlers(
 def _build_snapshot_handlers(
     snapshots: EtcdSnapshots,
 ) -> Mapping[str, Callable[[ControllerCommand], Awaitable[Result]]]:
-    """Return the handlers of the commands that create and list etcd snapshots."""
+    """Return the handlers of the commands that create, list and delete etcd snapshots."""
 
     async def create_snapshot(command: ControllerCommand) -> Result:
         request = command.instruction.create_snapshot
-        return _build_snapshots_result(await snapshots.create(request.name, request.keep))
+        return _build_snapshots_result(await snapshots.create(request.name, request.keep, request.keep_all))
 
     async def list_snapshots(command: ControllerCommand) -> Result:
         return _build_snapshots_result(*await snapshots.list_all())
 
-    return {"create_snapshot": create_snapshot, "list_snapshots": list_snapshots}
+    async def delete_snapshot(command: ControllerCommand) -> Result:
+        await snapshots.delete(command.instruction.delete_snapshot.name)
+        return Result()
+
+    return {"create_snapshot": create_snapshot, "list_snapshots": list_snapshots, "delete_snapshot": delete_snapshot}
 
 
 def _build_image_handlers(

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import AsyncGenerator, Awaitable, Callable, Sequence
 from contextlib import AsyncExitStack
 from functools import partial
 from typing import Any
@@ -12,8 +12,9 @@ from typing import Any
 import grpc
 from google.protobuf.message import Message
 
-from fairlead.agent.v1 import session_pb2
+from fairlead.agent.v1 import session_pb2, snapshots_pb2
 from fairlead.agent.v1.session_pb2_grpc import CertificateServiceStub
+from fairlead.agent.v1.snapshots_pb2_grpc import SnapshotTransferServiceStub
 from fairlead_agent.effects import HostFailure
 from fairlead_agent.identity.enroll import Enroller
 from fairlead_agent.identity.membership import FleetMembership
@@ -64,6 +65,7 @@ class ControllerConnection:
         self._dial, self._dial_bulk = dial or open_channel, dial or partial(open_channel, bulk=True)
         self._backoff = ReconnectBackoff(random)
         self._channel: grpc.aio.Channel | None = None
+        self._bulk_channel: grpc.aio.Channel | None = None
         self._membership = FleetMembership(enroller)
         self._last_warning, self._identity_rejected = "", False
 
@@ -112,6 +114,27 @@ class ControllerConnection:
         response = await self._call_certificate_service("IssueSeedCertificate", message)
         return str(response.certificate_chain)
 
+    async def download_snapshot(self, name: str) -> AsyncGenerator[bytes, None]:
+        """Yield the content of an etcd snapshot from the controller. The caller limits the wait for each chunk.
+
+        Raises `Unreachable` without a session, and `FairleadError` if the controller refuses.
+        """
+        if self._bulk_channel is None:
+            raise Unreachable("The controller is unreachable.")
+        stub: Any = SnapshotTransferServiceStub(self._bulk_channel)
+        call = stub.DownloadSnapshot(snapshots_pb2.DownloadSnapshotRequest(name=name))
+        try:
+            while (response := await call.read()) is not grpc.aio.EOF:
+                yield response.data
+        except grpc.RpcError as error:
+            raise from_rpc_error(error) from None
+        except asyncio.CancelledError:
+            if is_cancelled():
+                raise
+            raise Unreachable("The connection to the controller closed.") from None
+        finally:
+            call.cancel()
+
     async def _call_certificate_service(self, method: str, message: Message) -> Any:
         """Call a method of the controller's certificate service over the open session's channel."""
         channel = self._channel
@@ -149,6 +172,7 @@ class ControllerConnection:
                     self._membership.discard_unused_token,
                 )
                 session = Session(control, bulk, agent_loop, self._outbox, self._services, *welcome_options)
+                self._bulk_channel = bulk
                 identity = await self._run_with_renewal(session, hello_info, identity, control)
         except grpc.RpcError as error:
             failure = from_rpc_error(error)
@@ -163,7 +187,7 @@ class ControllerConnection:
             # gRPC raises this when it abandons a call, for example after a write on its stream is canceled.
             self._record_failure(Unreachable("The connection to the controller was interrupted."), endpoint, session)
         finally:
-            self._channel = None
+            self._channel = self._bulk_channel = None
         return session, identity
 
     async def _run_with_renewal(
