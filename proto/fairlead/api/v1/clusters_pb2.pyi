@@ -262,6 +262,92 @@ class AddonStatus(_message.Message):
 Global___AddonStatus: _TypeAlias = AddonStatus  # noqa: Y015
 
 @_typing.final
+class BackupSummary(_message.Message):
+    """A summary of the available etcd snapshots of a cluster and of its snapshot schedule. A snapshot is available if it
+    has a copy on the controller, in S3 or on a connected node.
+    """
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    @_typing.final
+    class CopiesEntry(_message.Message):
+        DESCRIPTOR: _descriptor.Descriptor
+
+        KEY_FIELD_NUMBER: _builtins.int
+        VALUE_FIELD_NUMBER: _builtins.int
+        key: _builtins.str
+        value: _builtins.int
+        def __init__(
+            self,
+            *,
+            key: _builtins.str = ...,
+            value: _builtins.int = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["key", b"key", "value", b"value"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+    INTERVAL_SECONDS_FIELD_NUMBER: _builtins.int
+    NEXT_SNAPSHOT_TIME_FIELD_NUMBER: _builtins.int
+    SNAPSHOTS_FIELD_NUMBER: _builtins.int
+    LAST_SNAPSHOT_FIELD_NUMBER: _builtins.int
+    LAST_VERIFIED_SNAPSHOT_TIME_FIELD_NUMBER: _builtins.int
+    VERIFICATION_FAILED_FIELD_NUMBER: _builtins.int
+    COPIES_FIELD_NUMBER: _builtins.int
+    FAILING_STEPS_FIELD_NUMBER: _builtins.int
+    CONCERNS_FIELD_NUMBER: _builtins.int
+    interval_seconds: _builtins.int
+    """The time between scheduled snapshots, in seconds. 0 if snapshots are not scheduled."""
+    snapshots: _builtins.int
+    """The number of available snapshots."""
+    last_snapshot: _builtins.str
+    """The resource name of the newest available snapshot. Empty if there is none."""
+    verification_failed: _builtins.bool
+    """Whether the newest snapshot that was tested failed verification."""
+    @_builtins.property
+    def next_snapshot_time(self) -> _timestamp_pb2.Timestamp:
+        """The time when the next scheduled snapshot is due. Unset if snapshots are not scheduled."""
+
+    @_builtins.property
+    def last_verified_snapshot_time(self) -> _timestamp_pb2.Timestamp:
+        """The creation time of the newest available snapshot that passed verification. Unset if there is none."""
+
+    @_builtins.property
+    def copies(self) -> _containers.ScalarMap[_builtins.str, _builtins.int]:
+        """The number of snapshots with a copy in each location: `node`, `controller` and `s3`."""
+
+    @_builtins.property
+    def failing_steps(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """The steps that are currently failing: `create`, `copy-to-controller`, `copy-to-s3` or `verify`."""
+
+    @_builtins.property
+    def concerns(self) -> _containers.RepeatedCompositeFieldContainer[_concerns_pb2.Concern]:
+        """The warnings about snapshots and unconfirmed restores. They do not affect the state of the cluster."""
+
+    def __init__(
+        self,
+        *,
+        interval_seconds: _builtins.int = ...,
+        next_snapshot_time: _timestamp_pb2.Timestamp | None = ...,
+        snapshots: _builtins.int = ...,
+        last_snapshot: _builtins.str = ...,
+        last_verified_snapshot_time: _timestamp_pb2.Timestamp | None = ...,
+        verification_failed: _builtins.bool = ...,
+        copies: _abc.Mapping[_builtins.str, _builtins.int] | None = ...,
+        failing_steps: _abc.Iterable[_builtins.str] | None = ...,
+        concerns: _abc.Iterable[_concerns_pb2.Concern] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["last_verified_snapshot_time", b"last_verified_snapshot_time", "next_snapshot_time", b"next_snapshot_time"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["concerns", b"concerns", "copies", b"copies", "failing_steps", b"failing_steps", "interval_seconds", b"interval_seconds", "last_snapshot", b"last_snapshot", "last_verified_snapshot_time", b"last_verified_snapshot_time", "next_snapshot_time", b"next_snapshot_time", "snapshots", b"snapshots", "verification_failed", b"verification_failed"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___BackupSummary: _TypeAlias = BackupSummary  # noqa: Y015
+
+@_typing.final
 class Cluster(_message.Message):
     """A Kubernetes cluster that Fairlead manages."""
 
@@ -282,6 +368,8 @@ class Cluster(_message.Message):
     ADDONS_FIELD_NUMBER: _builtins.int
     LAST_SNAPSHOT_TIME_FIELD_NUMBER: _builtins.int
     COMPONENT_COUNTS_FIELD_NUMBER: _builtins.int
+    BACKUPS_FIELD_NUMBER: _builtins.int
+    PHASED_OPERATION_FIELD_NUMBER: _builtins.int
     name: _builtins.str
     """The resource name of the cluster, in the format `clusters/NAME`."""
     spec_yaml: _builtins.str
@@ -322,11 +410,19 @@ class Cluster(_message.Message):
 
     @_builtins.property
     def last_snapshot_time(self) -> _timestamp_pb2.Timestamp:
-        """The time of the latest etcd snapshot. Unset if the event log records no snapshot."""
+        """The creation time of the newest available etcd snapshot. Unset if there is none."""
 
     @_builtins.property
     def component_counts(self) -> Global___ComponentCounts:
         """The number of components by state. Also set when `components` is omitted."""
+
+    @_builtins.property
+    def backups(self) -> Global___BackupSummary:
+        """A summary of the etcd snapshots. Not set by older controllers."""
+
+    @_builtins.property
+    def phased_operation(self) -> _operations_pb2.Operation:
+        """The restore or recovery that is running or awaits confirmation, with its phases. Unset if there is none."""
 
     def __init__(
         self,
@@ -346,10 +442,12 @@ class Cluster(_message.Message):
         addons: _abc.Iterable[Global___AddonStatus] | None = ...,
         last_snapshot_time: _timestamp_pb2.Timestamp | None = ...,
         component_counts: Global___ComponentCounts | None = ...,
+        backups: Global___BackupSummary | None = ...,
+        phased_operation: _operations_pb2.Operation | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["component_counts", b"component_counts", "create_time", b"create_time", "last_snapshot_time", b"last_snapshot_time", "update_time", b"update_time"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["backups", b"backups", "component_counts", b"component_counts", "create_time", b"create_time", "last_snapshot_time", b"last_snapshot_time", "phased_operation", b"phased_operation", "update_time", b"update_time"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["addons", b"addons", "component_counts", b"component_counts", "components", b"components", "concerns", b"concerns", "create_time", b"create_time", "endpoint", b"endpoint", "kubernetes_version", b"kubernetes_version", "last_snapshot_time", b"last_snapshot_time", "name", b"name", "nodes", b"nodes", "paused", b"paused", "revision", b"revision", "spec_yaml", b"spec_yaml", "state", b"state", "update_time", b"update_time"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["addons", b"addons", "backups", b"backups", "component_counts", b"component_counts", "components", b"components", "concerns", b"concerns", "create_time", b"create_time", "endpoint", b"endpoint", "kubernetes_version", b"kubernetes_version", "last_snapshot_time", b"last_snapshot_time", "name", b"name", "nodes", b"nodes", "paused", b"paused", "phased_operation", b"phased_operation", "revision", b"revision", "spec_yaml", b"spec_yaml", "state", b"state", "update_time", b"update_time"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -224,6 +224,7 @@ class Node(_message.Message):
     USAGE_FIELD_NUMBER: _builtins.int
     HEALTH_FIELD_NUMBER: _builtins.int
     CORDONED_FIELD_NUMBER: _builtins.int
+    LOST_FIELD_NUMBER: _builtins.int
     name: _builtins.str
     """The resource name of the node, in the format `nodes/NAME`."""
     id: _builtins.str
@@ -258,6 +259,10 @@ class Node(_message.Message):
     """The overall health of the node. Set only by `GetNode` and `WatchFleet`."""
     cordoned: _builtins.bool
     """Whether the Kubernetes Node is cordoned (unschedulable), by Fairlead or by kubectl. False if unknown."""
+    lost: _builtins.bool
+    """Whether the node is a former etcd member that a restore or recovery left out because it was unreachable. The node
+    becomes free when its agent has reconnected and removed the old components.
+    """
     @_builtins.property
     def labels(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]:
         """The labels that the node received from its join token."""
@@ -313,10 +318,11 @@ class Node(_message.Message):
         usage: Global___Usage | None = ...,
         health: Global___NodeHealth.ValueType = ...,
         cordoned: _builtins.bool = ...,
+        lost: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["certificate_expire_time", b"certificate_expire_time", "create_time", b"create_time", "last_seen_time", b"last_seen_time", "usage", b"usage"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["address", b"address", "agent_version", b"agent_version", "architecture", b"architecture", "certificate_expire_time", b"certificate_expire_time", "cluster", b"cluster", "concerns", b"concerns", "cordoned", b"cordoned", "cpus", b"cpus", "create_time", b"create_time", "docker_version", b"docker_version", "health", b"health", "id", b"id", "kernel", b"kernel", "labels", b"labels", "last_seen_time", b"last_seen_time", "leaving", b"leaving", "memory_bytes", b"memory_bytes", "name", b"name", "orphans", b"orphans", "os", b"os", "role", b"role", "state", b"state", "usage", b"usage", "wanted_cluster", b"wanted_cluster"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["address", b"address", "agent_version", b"agent_version", "architecture", b"architecture", "certificate_expire_time", b"certificate_expire_time", "cluster", b"cluster", "concerns", b"concerns", "cordoned", b"cordoned", "cpus", b"cpus", "create_time", b"create_time", "docker_version", b"docker_version", "health", b"health", "id", b"id", "kernel", b"kernel", "labels", b"labels", "last_seen_time", b"last_seen_time", "leaving", b"leaving", "lost", b"lost", "memory_bytes", b"memory_bytes", "name", b"name", "orphans", b"orphans", "os", b"os", "role", b"role", "state", b"state", "usage", b"usage", "wanted_cluster", b"wanted_cluster"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
