@@ -10,12 +10,14 @@ from importlib.metadata import version
 from typing import Protocol
 
 from fairlead_controller.api.authorization import Authorizer
+from fairlead_controller.backups.manager import SnapshotManager
 from fairlead_controller.feed import ChangeFeed
 from fairlead_controller.model.disk_usage import ControllerDisk
 from fairlead_controller.model.operation import Operation, Step
 from fairlead_controller.plan.validation.component_options import SchemaLookup, get_no_schemas
 from fairlead_controller.ports import (
     Clock,
+    ControllerBackups,
     FleetImages,
     Inspections,
     Instructions,
@@ -59,10 +61,12 @@ class ApiDependencies:
     instructions: Instructions
     inspections: Inspections
     images: FleetImages
+    backups: SnapshotManager
     get_option_schema: SchemaLookup = get_no_schemas
     get_disk_usage: Callable[[], Awaitable[ControllerDisk]] = get_empty_disk_usage
     parser_locks: dict[str, asyncio.Lock] = field(default_factory=dict)
     """By user name. Each user's specs are parsed one at a time, so that one user cannot occupy every thread."""
+    controller_backups: ControllerBackups | None = None
 
     @cached_property
     def authorizer(self) -> Authorizer:

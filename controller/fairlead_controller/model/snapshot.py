@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from enum import StrEnum
 
 from fairlead_wire.protocol.snapshots import Snapshot
@@ -32,7 +32,7 @@ class SnapshotCopy:
 
     location: CopyLocation
     node_id: str = ""
-    node: str = ""
+    node: str = field(default="", compare=False)
 
 
 @dataclass(frozen=True)
@@ -49,7 +49,8 @@ class SnapshotRecord:
     """An etcd snapshot of a cluster. The record is kept after the cluster is deleted.
 
     `node` created the snapshot. `spec_revision` is 0 and `kubernetes_version` is empty if they are unknown. `key_ids`
-    identifies the keys that are needed to read the encrypted copies.
+    identifies the keys that are needed to read the encrypted copies. The record of a deleted snapshot has `is_deleted`
+    set, and exists until its remaining `copies` are deleted too.
     """
 
     snapshot: Snapshot
@@ -61,6 +62,7 @@ class SnapshotRecord:
     copies: tuple[SnapshotCopy, ...] = ()
     key_ids: tuple[str, ...] = ()
     verification: Verification | None = None
+    is_deleted: bool = False
 
     @property
     def name(self) -> str:
@@ -70,6 +72,21 @@ class SnapshotRecord:
     def created_at(self) -> float:
         """The creation time as Unix time."""
         return self.snapshot.created_ms / 1000
+
+    @property
+    def off_node_locations(self) -> frozenset[CopyLocation]:
+        """The locations of the copies that survive the loss of all nodes."""
+        return frozenset(copy.location for copy in self.copies) - {CopyLocation.NODE}
+
+    @property
+    def is_verified(self) -> bool:
+        """Whether the snapshot passed its latest verification."""
+        return self.verification is not None and not self.verification.failure
+
+    @property
+    def is_damaged(self) -> bool:
+        """Whether the snapshot failed its latest verification."""
+        return self.verification is not None and bool(self.verification.failure)
 
 
 class BackupStep(StrEnum):

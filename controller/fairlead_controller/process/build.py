@@ -6,11 +6,13 @@ from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
 
 from fairlead_controller.api.dependencies import ApiDependencies, get_agent_image, get_empty_disk_usage
+from fairlead_controller.backups.dependencies import BackupDependencies
+from fairlead_controller.backups.manager import SnapshotManager
 from fairlead_controller.dispatch.server import Dispatch
 from fairlead_controller.feed import ChangeFeed
 from fairlead_controller.model.disk_usage import ControllerDisk
 from fairlead_controller.plan.validation.component_options import SchemaLookup
-from fairlead_controller.ports import Clock, FleetImages
+from fairlead_controller.ports import Clock, ControllerBackups, FleetImages, SnapshotStorages
 from fairlead_controller.reconcile.loop import ClusterReconciler
 from fairlead_controller.store.port import Store
 from fairlead_controller.web.site import DashboardSite
@@ -29,13 +31,15 @@ class Subsystems:
         """Load the stored observations and start reconciling every cluster. Call before any listener opens."""
         await self.dispatch.start(self.reconciler)
         await self.reconciler.start()
+        await self.deps.backups.start()
 
     async def close(self) -> None:
-        """Stop the dashboard and the reconciler, and write pending agent updates.
+        """Stop the dashboard, the backups and the reconciler, and write pending agent updates.
 
         Call after the listeners are closed.
         """
         await self.site.close()
+        await self.deps.backups.close()
         await self.reconciler.close()
         await self.dispatch.close()
 
@@ -46,12 +50,22 @@ def build_subsystems(
     images: FleetImages,
     option_schemas: SchemaLookup,
     read_disk_usage: Callable[[], Awaitable[ControllerDisk]] = get_empty_disk_usage,
+    storages: SnapshotStorages | None = None,
+    controller_backups: ControllerBackups | None = None,
 ) -> Subsystems:
-    """Create and connect the agent dispatch, the reconciler, the API dependencies and the dashboard."""
+    """Create and connect the agent dispatch, the reconciler, the backups, the API dependencies and the dashboard.
+
+    Without `storages`, snapshots are not copied off the nodes.
+    """
     feed = ChangeFeed()
     dispatch = Dispatch.build(store, feed, clock, images)
     reconciler = ClusterReconciler(
         store, feed, clock, dispatch.sessions, dispatch.observations, dispatch.causes, dispatch.instructions
+    )
+    backups = SnapshotManager(
+        BackupDependencies(
+            store, feed, clock, dispatch.sessions, dispatch.instructions, dispatch.relays, reconciler, storages
+        )
     )
     deps = ApiDependencies(
         store,
@@ -65,7 +79,9 @@ def build_subsystems(
         dispatch.instructions,
         dispatch.inspections,
         images,
+        backups,
         option_schemas,
         read_disk_usage,
+        controller_backups=controller_backups,
     )
     return Subsystems(dispatch, reconciler, deps, DashboardSite(deps))

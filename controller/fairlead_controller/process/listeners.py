@@ -14,6 +14,7 @@ from fairlead_controller.api.access import RULES
 from fairlead_controller.api.server import add_api_services, add_invitation_service, build_fleet_interceptors
 from fairlead_controller.config import format_endpoint
 from fairlead_controller.dispatch.server import add_enrollment_services, add_fleet_services
+from fairlead_controller.dispatch.snapshot_transfer import add_snapshot_transfer_service
 from fairlead_controller.grpc_server.errors import ErrorInterceptor
 from fairlead_controller.process.build import Subsystems
 from fairlead_controller.process.reflection import enable_reflection
@@ -54,6 +55,7 @@ async def open_listeners(
     add_invitation_service(enrollment, subsystems.deps)
     fleet = grpc.aio.server(interceptors=build_fleet_interceptors(subsystems.deps), options=SERVER_OPTIONS)
     add_fleet_services(fleet, subsystems.dispatch)
+    add_snapshot_transfer_service(fleet, subsystems.deps.store, subsystems.deps.backups)
     add_api_services(fleet, subsystems.deps, subsystems.site)
     health = grpc_health.aio.HealthServicer()
     health_pb2_grpc.add_HealthServicer_to_server(health, fleet)

@@ -315,11 +315,15 @@ class AuditRepository(Protocol):
 
 
 class SnapshotRepository(Protocol):
-    """Stores the records of etcd snapshots."""
+    """Stores the records of etcd snapshots. Only `list_deleted` returns records that are marked as deleted."""
 
     def get(self, name: str) -> SnapshotRecord | None: ...
     def all(self, cluster: str = "") -> tuple[SnapshotRecord, ...]:
         """Return the snapshots of one cluster, or of all clusters, newest first."""
+        ...
+
+    def list_deleted(self, cluster: str = "") -> tuple[SnapshotRecord, ...]:
+        """Return the deleted snapshots that still have copies, of one cluster or of all clusters."""
         ...
 
     def put(self, record: SnapshotRecord) -> None: ...

@@ -15,6 +15,8 @@ import grpc
 from fairlead_controller.api.dependencies import ApiDependencies
 from fairlead_controller.api.interceptor import AccessInterceptor
 from fairlead_controller.api.server import add_invitation_service
+from fairlead_controller.backups.dependencies import BackupDependencies
+from fairlead_controller.backups.manager import SnapshotManager
 from fairlead_controller.dispatch.server import (
     Dispatch,
     DispatchSettings,
@@ -22,6 +24,7 @@ from fairlead_controller.dispatch.server import (
     add_fleet_services,
 )
 from fairlead_controller.dispatch.sessions import SessionSettings
+from fairlead_controller.dispatch.snapshot_transfer import add_snapshot_transfer_service
 from fairlead_controller.feed import ChangeFeed
 from fairlead_controller.grpc_server.errors import ErrorInterceptor
 from fairlead_controller.images.fleet_images import StoredImages
@@ -29,11 +32,12 @@ from fairlead_controller.model.event import Event
 from fairlead_controller.model.fleet import FleetRecord, TokenRecord
 from fairlead_controller.model.node import Node
 from fairlead_controller.plan.validation.component_options import SchemaLookup, get_no_schemas
-from fairlead_controller.ports import Clock, FleetImages
+from fairlead_controller.ports import Clock, ControllerBackups, FleetImages, SnapshotStorages
 from fairlead_controller.reconcile.loop import ClusterReconciler
 from fairlead_controller.web.site import DashboardSite
 from fairlead_testing.certificates import FleetCa
 from fairlead_testing.controller.memory_store import MemoryStore
+from fairlead_testing.controller.snapshot_storage import MemorySnapshotStorages
 from fairlead_testing.images.fake_fleet_images import FakeFleetImages
 from fairlead_testing.images.fleet_images import create_image_store
 from fairlead_wire.protocol.assignment import Assignment
@@ -83,6 +87,8 @@ class FleetServer:
     """Replaces the fleet's image store in tests that specify which images exist."""
     get_option_schema: SchemaLookup = get_no_schemas
     """Looks up the options that components accept."""
+    storages: SnapshotStorages | None = field(default_factory=MemorySnapshotStorages)
+    controller_backups: ControllerBackups | None = None
     clock: Clock = field(init=False)
     images: StoredImages = field(init=False)
     dispatch: Dispatch = field(init=False)
@@ -100,6 +106,22 @@ class FleetServer:
         )
 
     @cached_property
+    def backups(self) -> SnapshotManager:
+        dispatch = self.dispatch
+        return SnapshotManager(
+            BackupDependencies(
+                self.store,
+                self.feed,
+                self.clock,
+                dispatch.sessions,
+                dispatch.instructions,
+                dispatch.relays,
+                self.reconciler,
+                self.storages,
+            )
+        )
+
+    @cached_property
     def deps(self) -> ApiDependencies:
         dispatch = self.dispatch
         return ApiDependencies(
@@ -114,7 +136,9 @@ class FleetServer:
             dispatch.instructions,
             dispatch.inspections,
             self.fleet_images,
+            self.backups,
             self.get_option_schema,
+            controller_backups=self.controller_backups,
         )
 
     @cached_property
@@ -198,12 +222,14 @@ async def run_fleet_server(
     await enrollment.start()
     await fleet.start()
     await controller.reconciler.start()
+    await controller.backups.start()
     try:
         yield controller
     finally:
         await enrollment.stop(None)
         await fleet.stop(None)
         await controller.site.close()
+        await controller.backups.close()
         await controller.dispatch.close()
         await controller.reconciler.close()
         await controller.images.close()
@@ -232,6 +258,7 @@ def _create_listeners(controller: FleetServer) -> tuple[grpc.aio.Server, grpc.ai
     add_enrollment_services(enrollment, controller.dispatch)
     add_invitation_service(enrollment, controller.deps)
     add_fleet_services(fleet, controller.dispatch)
+    add_snapshot_transfer_service(fleet, controller.store, controller.backups)
     return enrollment, fleet
 
 

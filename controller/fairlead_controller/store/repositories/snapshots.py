@@ -17,9 +17,16 @@ class SqlSnapshots(Repository):
 
     def get(self, name: str) -> SnapshotRecord | None:
         row = self._session.get(SnapshotRow, name)
-        return None if row is None else _RECORD.validate_json(row.record_json)
+        record = None if row is None else _RECORD.validate_json(row.record_json)
+        return None if record is None or record.is_deleted else record
 
     def all(self, cluster: str = "") -> tuple[SnapshotRecord, ...]:
+        return tuple(record for record in self._list_records(cluster) if not record.is_deleted)
+
+    def list_deleted(self, cluster: str = "") -> tuple[SnapshotRecord, ...]:
+        return tuple(record for record in self._list_records(cluster) if record.is_deleted)
+
+    def _list_records(self, cluster: str) -> tuple[SnapshotRecord, ...]:
         query = select(SnapshotRow).order_by(col(SnapshotRow.created_at).desc(), col(SnapshotRow.name).desc())
         rows = self._session.exec(query.where(SnapshotRow.cluster == cluster) if cluster else query)
         return tuple(_RECORD.validate_json(row.record_json) for row in rows)

@@ -1,0 +1,37 @@
+"""The interfaces through which snapshot management uses the rest of the controller."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import dataclass
+
+from fairlead_controller.feed import ChangeFeed
+from fairlead_controller.model.snapshot import CopyLocation
+from fairlead_controller.ports import (
+    Clock,
+    Instructions,
+    Reconciler,
+    Relays,
+    Sessions,
+    SnapshotStorage,
+    SnapshotStorages,
+)
+from fairlead_controller.store.port import Store
+
+
+@dataclass(frozen=True)
+class BackupDependencies:
+    """The dependencies of snapshot management. Without `storages`, snapshots stay on the nodes."""
+
+    store: Store
+    feed: ChangeFeed
+    clock: Clock
+    sessions: Sessions
+    instructions: Instructions
+    relays: Relays
+    reconciler: Reconciler
+    storages: SnapshotStorages | None = None
+
+    async def get_storages(self) -> Mapping[CopyLocation, SnapshotStorage]:
+        """Return the storages for copies off the nodes."""
+        return await self.storages.get_all() if self.storages else {}
