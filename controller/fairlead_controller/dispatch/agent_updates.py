@@ -51,10 +51,12 @@ def write_updates(
     Only the newest observation of each subject is stored.
     """
     node_ids = {update.node_id for update in batch}
-    names = {node_id: node.name for node_id in node_ids if (node := repositories.nodes.get(node_id)) is not None}
+    nodes = [node for node_id in node_ids if (node := repositories.nodes.get(node_id)) is not None]
+    names = {node.id: node.name for node in nodes}
     clusters = {
         node_id: claim.cluster for node_id in node_ids if (claim := repositories.claims.get(node_id)) is not None
     }
+    clusters |= {node.id: repositories.assignments.get(node.id).cluster for node in nodes if node.lost}
     get_plain_objects = cache(lambda node_id: _find_plain_objects(repositories.assignments.get(node_id)))
     for update in batch:
         if (

@@ -155,6 +155,8 @@ def _perform_handshake(
     if updated != node:
         repositories.nodes.put(updated)
     clusters = frozenset({claim.cluster}) if claim else get_active_clusters()
+    if updated.lost:  # the cluster that cleans the node up may have been deleted
+        clusters |= {repositories.assignments.get(updated.id).cluster}
     _record_connection_events(repositories, updated, baseline, claim.cluster if claim else "", now)
     epoch, request = repositories.nodes.increment_epoch(node_id), running.request_id if running else ""
     revision = 0 if baseline.objection else newest.revision

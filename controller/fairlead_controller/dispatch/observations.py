@@ -73,6 +73,8 @@ class ObservationCache:
                 node_id: {
                     observation.identity: observation
                     for observation in repositories.observations.list_for_node(node_id)
+                    if observation.subject
+                    is not Subject.ACTION  # its result is not stored, so the agent must resend it
                 }
                 for node_id in node_ids
             }

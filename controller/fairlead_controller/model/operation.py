@@ -14,6 +14,11 @@ class OperationKind(StrEnum):
     RESTORE = "restore"
     RECOVER = "recover"
 
+    @property
+    def has_phases(self) -> bool:
+        """Whether this is a multi-phase operation, whose phase is stored in `Cluster.phased`."""
+        return self in (OperationKind.RESTORE, OperationKind.RECOVER)
+
 
 class OperationState(StrEnum):
     """Whether an operation is running, or how it finished."""
@@ -67,6 +72,10 @@ class Operation:
         """A phrase that describes the operation, such as "the removal of web-2 from cluster prod"."""
         if self.kind is OperationKind.DELETE:
             return f"the deletion of cluster {self.cluster}"
+        if self.kind is OperationKind.RESTORE:
+            return f"the restore of cluster {self.cluster}"
+        if self.kind is OperationKind.RECOVER:
+            return f"the recovery of cluster {self.cluster}"
         if self.successor:
             return f"the replacement of {self.node} with {self.successor} in cluster {self.cluster}"
         if self.node:

@@ -6,6 +6,15 @@ from dataclasses import dataclass
 
 from fairlead_controller.model.operation import OperationKind
 
+ROLLING_BACK = "roll-back"
+"""The phase that follows a failure or a cancellation before the point of no return."""
+HALTED = "halted"
+"""The phase that follows a failure if there is nothing to roll back to. Only a new operation leaves it."""
+AWAITING_CONFIRMATION = "await-confirmation"
+"""The operation has succeeded, and the previous state is kept until a user confirms the result."""
+DISCARDING = "discard"
+"""A user has confirmed the result, and the nodes delete the previous state."""
+
 
 @dataclass(frozen=True)
 class RestoreSettings:
@@ -16,6 +25,10 @@ class RestoreSettings:
     - `member_ids`: the nodes of the restored etcd cluster. Empty while the restore waits for a new server.
     - `lost_ids`: the control plane nodes that are left out because they were unreachable.
     - `undo_snapshot`: the snapshot of the previous state, once it has been saved.
+    - `needs_server`: no etcd member was reachable when the restore was requested.
+    - `source_id`, `source_snapshot`: the member with the newest data, and the name to save that data under.
+    - `stale_nodes`: the Node objects in the restored data that must be deleted. None until they have been listed.
+    - `listing_error`: why the last attempt to list the Node objects failed.
     """
 
     snapshot: str = ""
@@ -24,11 +37,21 @@ class RestoreSettings:
     member_ids: tuple[str, ...] = ()
     lost_ids: tuple[str, ...] = ()
     undo_snapshot: str = ""
+    needs_server: bool = False
+    source_id: str = ""
+    source_snapshot: str = ""
+    stale_nodes: tuple[str, ...] | None = None
+    listing_error: str = ""
 
 
 @dataclass(frozen=True)
 class PhasedOperation:
-    """A cluster's multi-phase operation and its current phase. Times are Unix times."""
+    """A cluster's multi-phase operation and its current phase. Times are Unix times.
+
+    - `irreversible`: there is no working previous state, so no phase can be rolled back.
+    - `failed_phase`, `error`: where and why the operation failed or was canceled.
+    - `unconfirmed`: an earlier operation that awaited confirmation, and does so again after a rollback.
+    """
 
     operation_id: str
     kind: OperationKind
@@ -36,3 +59,17 @@ class PhasedOperation:
     started_at: float
     phase_started_at: float
     restore: RestoreSettings = RestoreSettings()
+    irreversible: bool = False
+    failed_phase: str = ""
+    error: str = ""
+    unconfirmed: PhasedOperation | None = None
+
+    @property
+    def is_running(self) -> bool:
+        """Whether the operation controls the cluster's nodes, so that all other changes have to wait."""
+        return self.phase not in (AWAITING_CONFIRMATION, DISCARDING)
+
+    @property
+    def noun(self) -> str:
+        """The name of the operation in messages."""
+        return "recovery" if self.kind is OperationKind.RECOVER else "restore"

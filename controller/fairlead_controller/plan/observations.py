@@ -8,6 +8,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 
 from fairlead_controller.model.cluster_state import NodeObservations
+from fairlead_wire.protocol.actions import Action
 from fairlead_wire.protocol.assignment import (
     Assignment,
     CertificateSpec,
@@ -71,6 +72,11 @@ def get_check_status(observed: NodeObservations, check: Question) -> ObservedSta
 def get_removal_status(observed: NodeObservations, removal: Removal) -> ObservedStatus:
     """Return the reported status of a removal."""
     return _get_status_for_hash(observed.get((Subject.REMOVAL, removal.name)), removal.hash)
+
+
+def get_action_status(observed: NodeObservations, action: Action) -> ObservedStatus:
+    """Return the reported status of an action of a multi-phase operation."""
+    return _get_status_for_hash(observed.get((Subject.ACTION, action.kind.value)), action.digest)
 
 
 def is_removed(observed: NodeObservations, removal: Removal) -> bool:

@@ -7,7 +7,7 @@ the current state rather than on events, so it can be repeated or interrupted at
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from dataclasses import replace
 from functools import partial
 from typing import Protocol
@@ -19,19 +19,22 @@ from fairlead_controller.events import CauseTracker
 from fairlead_controller.feed import ChangeFeed
 from fairlead_controller.model.cluster_state import Cluster, ClusterPki, ClusterState
 from fairlead_controller.model.event import Event
-from fairlead_controller.model.node import Fleet
+from fairlead_controller.model.node import Fleet, Node
 from fairlead_controller.model.operation import Operation, Step
 from fairlead_controller.pki.cluster import read_cluster_pki
+from fairlead_controller.plan.phases.lost_nodes import plan_cleanup
 from fairlead_controller.plan.placement.outages import GRACE_SECONDS, find_outages
 from fairlead_controller.plan.rollout import prefetch
 from fairlead_controller.ports import AheadAgent, Clock, Instructions, ObservationView, Sessions
 from fairlead_controller.reconcile.adoption import overlay_reported_assignments
 from fairlead_controller.reconcile.concern_events import ConcernHistory, compute_concern_update
+from fairlead_controller.reconcile.lost_nodes import list_lost_nodes, write_cleanup
 from fairlead_controller.reconcile.node_removal import ConditionTimers, get_drain_deadline
 from fairlead_controller.reconcile.operations import ConnectivityWaitTimers, StepTimers, get_connectivity_deadline
 from fairlead_controller.reconcile.prefetch import ImagePrefetcher
 from fairlead_controller.reconcile.rate_limit import RoundRateLimiter
 from fairlead_controller.reconcile.recovery import read_recovered_fleet
+from fairlead_controller.reconcile.restored_nodes import StaleNodeFinder
 from fairlead_controller.reconcile.retries import Identity
 from fairlead_controller.reconcile.round import OutdatedError, RoundResult, plan_round, write_round
 from fairlead_controller.reconcile.timers import WakeScheduler
@@ -100,6 +103,9 @@ class ClusterReconciler:
         self._background = BackgroundTasks()
         self._wake_scheduler = WakeScheduler(clock.now, self.wake, self._background)
         self._prefetcher = ImagePrefetcher(instructions, self.wake, self._background) if instructions else None
+        self._stale_node_finder = StaleNodeFinder(store, instructions, self.wake, self._background)
+        self.on_snapshot_saved: Callable[[str], None] = lambda cluster: None
+        """Called with the cluster's name after a phase has stored a snapshot record."""
 
     async def start(self) -> None:
         """Schedule a first round for every cluster."""
@@ -171,9 +177,14 @@ class ClusterReconciler:
 
     async def _run_round(self, name: str, cause_id: int) -> bool:
         """Plan and store one reconcile round, and return whether the cluster still exists."""
-        cluster, running = await self._store.read(
-            lambda repositories: (repositories.clusters.get(name), repositories.operations.list_running(name))
+        cluster, running, lost = await self._store.read(
+            lambda repositories: (
+                repositories.clusters.get(name),
+                repositories.operations.list_running(name),
+                list_lost_nodes(repositories, name),
+            )
         )
+        await self._clean_up_lost_nodes(name, lost)
         if cluster is None:
             return False
         if self._prefetcher:
@@ -215,6 +226,7 @@ class ClusterReconciler:
         self._concern_histories[name] = concern_update.history
         self._step_timers.stamp_steps(name, round_plan.progress.steps)
         self._propagate_result(name, cause_id, result)
+        self._stale_node_finder.start_if_needed(round_plan.state)
         deadlines = [
             *expiry.values(),
             *(get_connectivity_deadline(operation, awaited_since) for operation in result.running),
@@ -228,6 +240,27 @@ class ClusterReconciler:
             name, min((concern_update.due, *(deadline for deadline in deadlines if deadline > now)))
         )
         return not result.is_cluster_deleted
+
+    async def _clean_up_lost_nodes(self, name: str, lost: tuple[tuple[Node, Assignment], ...]) -> None:
+        """Store and send the next cleanup step of the connected nodes that a restore of this cluster left out."""
+        observed = {
+            node.id: observations
+            for node, assignment in lost
+            if node.id in self._sessions.get_reachable_ids()
+            and plan_cleanup(node, assignment, observations := self._observations.get_for_node(node.id)) != assignment
+        }
+        if not observed:
+            return
+        result = await self._store.write(partial(write_cleanup, cluster=name, observed=observed, at=self._clock.now()))
+        for node_id in sorted(result.finished):
+            self._observations.forget(node_id)
+        for node_id in sorted(result.touched):
+            self._sessions.push_assignment(node_id, "")
+        for node_id in sorted(result.removed):
+            self._sessions.forget(node_id)
+        if result.finished:
+            self._feed.publish("events")
+            self._wake_other_clusters(name)
 
     def _propagate_result(self, name: str, cause_id: int, result: RoundResult) -> None:
         """Notify the caches, agents, watchers and other clusters of a reconcile round's changes, in a fixed order."""
@@ -245,12 +278,14 @@ class ClusterReconciler:
             self._feed.publish(f"operation/{operation.id}")
         if result.has_new_events:
             self._feed.publish("events")
+        if result.transition is not None and result.transition.snapshot is not None:
+            self.on_snapshot_saved(name)
         if result.released:
             self._wake_other_clusters(name)
         if result.is_cluster_deleted:
             self._step_timers.forget(name)
             self._concern_histories.pop(name, None)
-        elif result.started_moves or result.removed:
+        elif result.touched or result.started_moves or result.removed or result.transition:
             self.wake(name, cause_id)
 
     def _wake_other_clusters(self, name: str) -> None:

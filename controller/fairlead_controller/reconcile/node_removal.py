@@ -59,7 +59,7 @@ def forget_failed_leaving_nodes(
     leaving_nodes = [node for node in nodes if node is not None and node.leaves]
     for node in leaving_nodes:
         repositories.claims.remove(node.id)
-        _delete_node(repositories, node.id)
+        delete_node(repositories, node.id)
         message = (
             f"Node {node.name} (ID {node.id}) became unreachable during its removal and was deleted from the fleet. "
             "Its server was not cleaned up. Keep the server powered off or reinstall it. Otherwise the server may "
@@ -84,7 +84,7 @@ def remove_leaving_nodes(
         messages = (get_removal_status(observed, removal).message for removal in assignment.removals)
         leftovers = " ".join(f"{message.rstrip('.')}." for message in dict.fromkeys(messages) if message)
         summary = f"Node {node.name} left cluster {state.cluster.name} and the fleet."
-        _delete_node(repositories, node.id)
+        delete_node(repositories, node.id)
         event = Event(
             "node-removed", f"{summary} {leftovers}".strip(), state.cluster.name, node.name, cause_id=cause_id
         )
@@ -92,7 +92,8 @@ def remove_leaving_nodes(
     return frozenset(node.id for node in leaving_nodes)
 
 
-def _delete_node(repositories: Repositories, node_id: str) -> None:
+def delete_node(repositories: Repositories, node_id: str) -> None:
+    """Delete the records of a node that has no claim."""
     repositories.assignments.remove(node_id)
     repositories.observations.clear(node_id)
     repositories.nodes.remove(node_id)

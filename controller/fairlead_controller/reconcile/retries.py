@@ -25,7 +25,7 @@ def retry_failed_subjects(
     Agents retry failed work when they receive a new revision. Without this, users could not get past a failure that the
     spec did not cause.
     """
-    if operation is None:
+    if operation is None or operation.kind.has_phases:
         return {}
     members = {claim.node_id for claim in state.fleet.list_claims(state.cluster.name)} & state.fleet.reachable
     observations_by_node = ((node_id, state.get_observations(node_id).values()) for node_id in sorted(members))

@@ -13,6 +13,9 @@ from fairlead_controller.model.move import Move
 from fairlead_controller.model.operation import Operation, OperationState, Step
 from fairlead_controller.plan.catalog import ETCD
 from fairlead_controller.plan.memo import Memo
+from fairlead_controller.plan.phases.advance import PhasePlan, plan_phase
+from fairlead_controller.plan.phases.phase import Transition
+from fairlead_controller.plan.phases.progress import is_running
 from fairlead_controller.plan.placement.etcd_members import plan_membership
 from fairlead_controller.plan.placement.nodes import place_nodes
 from fairlead_controller.plan.placement.outages import Outage, describe_blocker
@@ -35,6 +38,7 @@ from fairlead_controller.reconcile.operations import (
     get_connectivity_deadline,
     make_operation_end_event,
 )
+from fairlead_controller.reconcile.phases import update_phased_operation, write_transition
 from fairlead_controller.reconcile.retries import (
     Identity,
     discard_observations,
@@ -61,6 +65,7 @@ class RoundPlan:
     changes: StateChanges
     progress: Progress
     drains: tuple[PendingDrain, ...] = ()
+    phase: PhasePlan = field(default_factory=PhasePlan)
 
     @property
     def is_waiting_for_connectivity(self) -> bool:
@@ -96,7 +101,7 @@ class RoundResult:
 
     `touched` has the nodes whose assignment changed, and `removed` has the deleted nodes. `forgotten` has the subjects
     whose observations were discarded, by node. `operations` has the previously running operations in their new state.
-    `is_cluster_deleted` is true if the round deleted the cluster.
+    `is_cluster_deleted` is true if the round deleted the cluster. `transition` is set if a phase has ended.
     """
 
     touched: frozenset[str] = frozenset()
@@ -107,6 +112,7 @@ class RoundResult:
     forgotten: Mapping[str, frozenset[Identity]] = field(default_factory=dict)
     removed: frozenset[str] = frozenset()
     events: tuple[Event, ...] = ()
+    transition: Transition | None = None
 
     @property
     def operation(self) -> Operation | None:
@@ -127,7 +133,11 @@ class RoundResult:
     def has_new_events(self) -> bool:
         """Whether the round added events to the event log."""
         ended = len(self.running) < len(self.operations)
-        return bool(self.started_moves or self.events or self.removed) or ended or self.is_cluster_deleted
+        return (
+            bool(self.started_moves or self.events or self.removed or self.transition)
+            or ended
+            or self.is_cluster_deleted
+        )
 
 
 def plan_round(state: ClusterState) -> RoundPlan:
@@ -135,13 +145,19 @@ def plan_round(state: ClusterState) -> RoundPlan:
 
     No I/O.
     """
+    phase = plan_phase(state)
+    if is_running(state.cluster):
+        changes = StateChanges(assignments=phase.assignments)
+        return RoundPlan(state, (), changes, Progress(phase.pending, done=False, failure=""), phase=phase)
     moves = schedule.add_wait_reasons(state, move_planner.plan_moves(state))
     ready = tuple(move for move in moves if not move.waits_for)
     changes, pending_drains = (
         schedule.apply_moves(state, ready),
         list_pending_drains(state, compute_cluster_diff(state)),
     )
-    return RoundPlan(state, ready, changes, _compute_progress(state, moves), pending_drains)
+    # A node's moves go first. The change that a finished multi-phase operation needs follows in the next round.
+    changes = replace(changes, assignments={**phase.assignments, **changes.assignments})
+    return RoundPlan(state, ready, changes, _compute_progress(state, moves), pending_drains, phase)
 
 
 def _compute_progress(state: ClusterState, moves: tuple[Move, ...]) -> Progress:
@@ -227,6 +243,7 @@ def write_round(
     released = _store_claims(repositories, round_plan.changes)
     dropped_removals = find_dropped_removals(repositories, round_plan.changes)
     assigned = frozenset(_store_assignments(repositories, round_plan))
+    transition = write_transition(repositories, round_plan.state, round_plan.phase, effective_cause_id, at)
     failures = retry_failed_subjects(repositories, round_plan.state, operation, assigned)
     forgotten = discard_observations(repositories, dropped_removals, failures)
     retries, touched = make_retry_moves(round_plan.state, failures), assigned | frozenset(failures)
@@ -240,7 +257,9 @@ def write_round(
         bool(has_moved or failed), bool(failures), is_cluster_deleted, awaited_since, draining_since, expired
     )
     operations = tuple(
-        _update_operation(
+        update_phased_operation(repositories, round_plan.state, running_operation, transition, at)
+        if running_operation.kind.has_phases
+        else _update_operation(
             repositories,
             round_plan,
             running_operation,
@@ -255,7 +274,15 @@ def write_round(
     for event in events:
         repositories.events.append(event, at)
     return RoundResult(
-        touched, released | failed, started_moves, operations, is_cluster_deleted, forgotten, removed | failed, events
+        touched | frozenset(transition.lost_ids if transition else ()),
+        released | failed,
+        started_moves,
+        operations,
+        is_cluster_deleted,
+        forgotten,
+        removed | failed,
+        events,
+        transition,
     )
 
 

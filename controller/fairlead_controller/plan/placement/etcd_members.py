@@ -63,6 +63,8 @@ def plan_membership(state: ClusterState) -> MembershipPlan:
     claims = place_nodes(state.cluster, state.fleet).claims
     if state.cluster.phase is ClusterPhase.DELETING:
         return MembershipPlan(claims)
+    if state.cluster.phased is not None and state.cluster.phased.is_running:
+        return MembershipPlan(_list_unchanged_claims(state, claims))
     nodes = {node.id: node for node in state.fleet.nodes}
     members, requested_change = _read_reported_members(state)
     member_peers = {member.peer for member in members}
@@ -89,6 +91,17 @@ def plan_membership(state: ClusterState) -> MembershipPlan:
     healthy_peers = {format_peer_url(nodes[id].address) for id in quorum.get_healthy_member_ids(state) if id in nodes}
     change, waits_for = choose_next_change(members, staying, set(peers) - staying, healthy_peers)
     return MembershipPlan((*updated_claims, *leaving.values()), change, waits_for, members)
+
+
+def _list_unchanged_claims(state: ClusterState, placed: Sequence[Claim]) -> tuple[Claim, ...]:
+    """Return the stored claims of the etcd members and of the nodes that stay, control plane nodes first.
+
+    Only a multi-phase operation changes roles and members while it is running.
+    """
+    staying = {claim.node_id for claim in placed}
+    stored = state.fleet.list_claims(state.cluster.name)
+    claims = (claim for claim in stored if claim.has_etcd_member or claim.node_id in staying)
+    return tuple(sorted(claims, key=lambda claim: claim.role is NodeRole.WORKER))
 
 
 def _explain_missing_member_list(state: ClusterState, desired: Set[str]) -> str:

@@ -7,7 +7,7 @@ join token named a cluster, it can join only that one.
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from dataclasses import dataclass, replace
 
 from fairlead_controller.model.addons import read_addon_switches
@@ -35,6 +35,11 @@ class Placement:
 def place_nodes(cluster: Cluster, fleet: Fleet) -> Placement:
     """Select a cluster's nodes and their roles. The result is cached until the cluster or the fleet changes."""
     return _PLACEMENT_MEMO.get(cluster.name, cluster, fleet)
+
+
+def list_control_plane_candidates(cluster: Cluster, fleet: Fleet, is_usable: Callable[[Node], bool]) -> list[Node]:
+    """Return the best usable nodes for a new control plane, at most as many as the spec requires."""
+    return _PlacementBuilder(cluster, fleet).list_candidates(is_usable)
 
 
 def _compute_placement(cluster: Cluster, fleet: Fleet) -> Placement:
@@ -72,6 +77,25 @@ class _PlacementBuilder:
             return Placement(self._list_existing_claims(), tuple(self._problems))
         return Placement(claims)
 
+    def list_candidates(self, is_usable: Callable[[Node], bool]) -> list[Node]:
+        """Return the usable nodes that the spec names, or else choose them by count and labels."""
+        selector = self._spec.control_plane
+        usable = [node for node in self._nodes if self._is_available(node) and is_usable(node)]
+        if selector.nodes:
+            return [node for node in usable if node.name in selector.nodes]
+        return self._add_best_nodes(
+            [], [node for node in usable if matches_labels(node, selector.match)], selector.count or 1
+        )
+
+    def _add_best_nodes(self, selected: list[Node], candidates: list[Node], count: int) -> list[Node]:
+        """Return the selected control plane nodes, extended with the best candidates until there are `count`."""
+        selected, candidates, spread = list(selected), list(candidates), self._spec.control_plane.spread
+        while len(selected) < count and candidates:
+            best = min(candidates, key=lambda node: self._rank_for_addition(node, spread, selected))
+            candidates.remove(best)
+            selected.append(best)
+        return selected
+
     def _list_existing_claims(self) -> tuple[Claim, ...]:
         """Return the memberships of the cluster's nodes that are not leaving, control plane nodes first."""
         claims = (self._claims[node.id] for node in self._nodes if self._is_in_cluster(node) and not node.leaves)
@@ -86,7 +110,7 @@ class _PlacementBuilder:
 
     def _is_available(self, node: Node) -> bool:
         """Return whether the node belongs to this cluster or may join it."""
-        if node.leaves or node.recovery is NodeRecovery.FOREIGN:
+        if node.leaves or node.lost or node.recovery is NodeRecovery.FOREIGN:
             return False
         if self._is_in_cluster(node):
             return True
@@ -125,6 +149,8 @@ class _PlacementBuilder:
 
     def _explain_unavailable(self, node: Node) -> str:
         """Return a relative clause that explains why a node cannot join the cluster."""
+        if node.lost:
+            return "which a restore left out and which rejoins after its agent has reconnected"
         if node.leaves:
             return "which is being removed"
         if node.recovery is NodeRecovery.FOREIGN:
@@ -146,10 +172,7 @@ class _PlacementBuilder:
             if node not in selected and self._is_available(node) and matches_labels(node, selector.match)
         ]
         matching = [*selected, *candidates]
-        while len(selected) < count and candidates:
-            best = min(candidates, key=lambda node: self._rank_for_addition(node, selector.spread, selected))
-            candidates.remove(best)
-            selected.append(best)
+        selected = self._add_best_nodes(selected, candidates, count)
         if len(selected) < count:
             self._problems.append(_describe_control_plane_shortage(selector, count, matching))
         return sorted(selected, key=lambda node: node.name)
@@ -258,7 +281,12 @@ class _PlacementBuilder:
         return tuple(self._build_claim(node, role, range_indexes, initial_bootstrap) for node, role in roles)
 
     def _build_initial_bootstrap(self, control_planes: list[Node]) -> EtcdBootstrap:
-        """Return the etcd bootstrap settings for a new cluster. Later members join through a membership change."""
+        """Return the etcd bootstrap settings for a new cluster. Later members join through a membership change.
+
+        A cluster that is being restored is not new, even if all of its members were forgotten.
+        """
+        if self._cluster.phased is not None:
+            return NO_ETCD_MEMBER
         if any(claim.has_etcd_member for claim in self._claims.values() if claim.cluster == self._cluster.name):
             return NO_ETCD_MEMBER
         return build_bootstrap({node.name: format_peer_url(node.address) for node in control_planes})

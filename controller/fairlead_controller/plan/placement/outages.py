@@ -43,6 +43,8 @@ class Outage:
 
 def find_outages(state: ClusterState, operations: Sequence[Operation]) -> tuple[Outage, ...]:
     """Return the unreachable nodes that are leaving their cluster, or that a running node replacement depends on."""
+    if state.cluster.phased is not None and state.cluster.phased.is_running:
+        return ()
     fleet = state.fleet
     successors = {operation.successor for operation in operations if operation.successor}
     claims = [
@@ -80,7 +82,8 @@ def describe_blocker(state: ClusterState, operation: Operation, expired: Iterabl
         if not outage.has_quorum and (name in (operation.node, operation.successor) or outage.claim.has_etcd_member):
             return (
                 f"{name} is unreachable, and no etcd member of cluster {operation.cluster} is known to be healthy. "
-                "Start the failed control plane nodes, or restore quorum (see docs/guides/disaster-recovery.md)"
+                f"Start the failed control plane nodes, or run `fairlead cluster recover {operation.cluster}` (see "
+                "docs/guides/disaster-recovery.md)"
             )
         if name == operation.successor:
             return (

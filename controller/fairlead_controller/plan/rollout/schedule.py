@@ -123,6 +123,19 @@ def _apply_staying_moves(node_diff: NodeDiff, moves: list[Move]) -> Assignment:
     return node_diff.current
 
 
+def assign_tasks(node_diff: NodeDiff, components: Iterable[str]) -> Assignment:
+    """Return a node's reconfigured assignment with the desired tasks of `components`, regardless of any wait."""
+    node = node_diff.node
+    moves = [
+        Move(MoveAction.PLACE, node.id, node.name, component)
+        for component in components
+        if node_diff.desired.find_task(component) != node_diff.current.find_task(component)
+    ]
+    if moves:
+        node_diff = replace(node_diff, current=_apply_staying_moves(node_diff, moves))
+    return node_diff.reconfigured_assignment
+
+
 def _apply_task_move(node_diff: NodeDiff, move: Move) -> Assignment:
     """Return a node's assignment with a component's new or replacement container, and its files and certificates.
 
@@ -152,7 +165,7 @@ def _apply_task_move(node_diff: NodeDiff, move: Move) -> Assignment:
 def _apply_remove_move(node_diff: NodeDiff, move: Move) -> Assignment:
     """Return a staying node's assignment with a component's container replaced by a request to remove it."""
     reason = f"{move.component} is no longer to run on {node_diff.node.name}"
-    return _with_task_removal(node_diff.current, move.component, reason, _is_data_obsolete(move))
+    return with_task_removal(node_diff.current, move.component, reason, _is_data_obsolete(move))
 
 
 _MOVE_HANDLERS: Mapping[MoveAction, Callable[[NodeDiff, Move], Assignment]] = {
@@ -178,9 +191,9 @@ def _apply_leaving_moves(state: ClusterState, removal: NodeRemoval, moves: list[
         if move.action is MoveAction.RELEASE:
             assignment = Assignment(node=removal.node.name, revision=assignment.revision)
         elif move.component == HOST_COMPONENT:
-            assignment = _with_host_removal(assignment, cluster.name, reason, cluster.destroy_data)
+            assignment = with_host_removal(assignment, cluster.name, reason, cluster.destroy_data)
         else:
-            assignment = _with_task_removal(
+            assignment = with_task_removal(
                 assignment, move.component, reason, cluster.destroy_data or (not deleting and _is_data_obsolete(move))
             )
     return assignment
@@ -194,7 +207,7 @@ def _is_data_obsolete(move: Move) -> bool:
     return move.component == ETCD
 
 
-def _with_task_removal(assignment: Assignment, component: str, reason: str, destroy_data: bool) -> Assignment:
+def with_task_removal(assignment: Assignment, component: str, reason: str, destroy_data: bool) -> Assignment:
     """Return a node's assignment with a component's container, if it has one, replaced by a request to remove it."""
     task = assignment.find_task(component)
     if task is None:
@@ -210,7 +223,7 @@ def _build_task_removal(task: TaskSpec, reason: str, destroy_data: bool) -> Remo
     return Removal(RemovalKind.TASK, task.component, task.hash, reason, destroy_data, task.footprint)
 
 
-def _with_host_removal(assignment: Assignment, cluster: str, reason: str, destroy_data: bool) -> Assignment:
+def with_host_removal(assignment: Assignment, cluster: str, reason: str, destroy_data: bool) -> Assignment:
     """Add the host cleanup to an assignment, and drop its files and certificates so that they are not rewritten."""
     removal = Removal(RemovalKind.HOST, cluster, f"r{assignment.revision + 1}", reason, destroy_data)
     return replace(assignment, files=(), certificates=(), removals=(*assignment.removals, removal))

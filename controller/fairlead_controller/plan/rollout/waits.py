@@ -3,6 +3,7 @@
 A message completes the sentence "COMPONENT on NODE is ...".
 
 - Nothing starts until a restored database is confirmed.
+- Nothing starts while a multi-phase operation, such as a restore, is running.
 - Nothing starts on a node that is disconnected or has newer state than a restored database.
 - A node's replacements wait until it has all new images. An add-on waits until all nodes have its images.
 - Replacements run in waves, unless the rollout is paused.
@@ -58,7 +59,15 @@ class MoveGate:
 
         The result is falsy if the move can run now.
         """
-        return self._wait_for_restore_confirmation() or self._wait_for_agent(move) or self._rules[move.action](move)
+        cluster_wait = self._wait_for_restore_confirmation() or self._wait_for_phased_operation()
+        return cluster_wait or self._wait_for_agent(move) or self._rules[move.action](move)
+
+    def _wait_for_phased_operation(self) -> Wait:
+        """Block all moves while a multi-phase operation controls the nodes."""
+        phased = self._state.cluster.phased
+        if phased is None or not phased.is_running:
+            return NO_WAIT
+        return Wait(f"waiting for the {phased.noun} to finish (current phase: {phased.phase})")
 
     def _wait_for_restore_confirmation(self) -> Wait:
         """Block all moves until an admin confirms a restored database. Plans are still shown."""

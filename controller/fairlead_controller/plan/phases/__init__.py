@@ -1,0 +1,1 @@
+"""Multi-phase operations: the general mechanism, and the phases of a restore and a recovery."""

@@ -1,0 +1,163 @@
+"""The desired state of each node in each phase of a restore or a recovery.
+
+Until the switch, a phase only adds to the stopped components. A restore that supersedes another one therefore never
+starts etcd on half-switched data.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from dataclasses import replace
+
+from fairlead_controller.model.cluster_state import ClusterState
+from fairlead_controller.model.phased_operation import PhasedOperation
+from fairlead_controller.plan.catalog import API_PROXY, APISERVER, CONTROLLER_MANAGER, ETCD, KEEPALIVED, SCHEDULER
+from fairlead_controller.plan.desired.object_writers import stamp_object
+from fairlead_controller.plan.phases import stale_nodes
+from fairlead_controller.plan.phases.phase import NodeState
+from fairlead_controller.plan.phases.restore_members import build_restored_bootstrap, list_members
+from fairlead_controller.plan.rollout.node_diff import NodeDiff
+from fairlead_controller.plan.rollout.schedule import assign_tasks
+from fairlead_wire.protocol.actions import Action, ActionKind, EtcdDataParameters
+from fairlead_wire.protocol.assignment import Assignment
+from fairlead_wire.protocol.etcd_members import MEMBERS_OBJECT_NAME, NO_CHANGE, encode_change
+
+API_COMPONENTS = (APISERVER, CONTROLLER_MANAGER, SCHEDULER)
+"""The components that would otherwise serve or act on cached data from before the restore."""
+
+
+def keep_assignment(state: ClusterState, phased: PhasedOperation, node: NodeState) -> Assignment:
+    """Return the node's assignment unchanged."""
+    return node.current
+
+
+def stage(state: ClusterState, phased: PhasedOperation, node: NodeState) -> Assignment:
+    """Restore the snapshot into a new directory on each member."""
+    restore = phased.restore
+    members = build_restored_bootstrap(list_members(state, phased)).members if _is_member(phased, node) else ""
+    parameters = EtcdDataParameters("", restore.snapshot, restore.sha256, members, restore.revision)
+    return _with_action(phased, node, _hold(state, phased, node), ActionKind.STAGE_ETCD_DATA, parameters)
+
+
+def stop_apiservers(state: ClusterState, phased: PhasedOperation, node: NodeState) -> Assignment:
+    """Stop the API servers, controller managers and schedulers."""
+    return _hold(state, phased, node, API_COMPONENTS)
+
+
+def stop_etcd(state: ClusterState, phased: PhasedOperation, node: NodeState) -> Assignment:
+    """Stop etcd in addition to the API servers."""
+    return _hold(state, phased, node, (*API_COMPONENTS, ETCD))
+
+
+def inspect(state: ClusterState, phased: PhasedOperation, node: NodeState) -> Assignment:
+    """Read the revision of each member's data."""
+    return _with_action(phased, node, stop_etcd(state, phased, node), ActionKind.INSPECT_ETCD_DATA)
+
+
+def save(state: ClusterState, phased: PhasedOperation, node: NodeState) -> Assignment:
+    """Save the data of the member with the highest revision as a snapshot."""
+    assignment = stop_etcd(state, phased, node)
+    if node.node.id != phased.restore.source_id:
+        return assignment
+    parameters = EtcdDataParameters(snapshot=phased.restore.source_snapshot)
+    return _with_action(phased, node, assignment, ActionKind.SAVE_ETCD_DATA, parameters)
+
+
+def switch(state: ClusterState, phased: PhasedOperation, node: NodeState) -> Assignment:
+    """Replace each member's data with the staged data, and configure all nodes for the new members."""
+    return _with_action(phased, node, _reconfigure(state, phased, node), ActionKind.SWITCH_ETCD_DATA)
+
+
+def start_etcd(state: ClusterState, phased: PhasedOperation, node: NodeState) -> Assignment:
+    """Start the members, and the proxy through which the API servers reach them."""
+    return _start(_reconfigure(state, phased, node), (ETCD, API_PROXY) if _is_member(phased, node) else ())
+
+
+def start_apiservers(state: ClusterState, phased: PhasedOperation, node: NodeState) -> Assignment:
+    """Start the rest of the control plane.
+
+    A new member's kubelet stays stopped, because the restored data may have another server's Node under its name.
+    """
+    components = (*API_COMPONENTS, KEEPALIVED) if _is_member(phased, node) else ()
+    return _start(start_etcd(state, phased, node), components)
+
+
+def delete_stale_nodes(state: ClusterState, phased: PhasedOperation, node: NodeState) -> Assignment:
+    """Delete the outdated Node objects through the first member's API server."""
+    assignment = start_apiservers(state, phased, node)
+    if node.node.id not in phased.restore.member_ids[:1]:
+        return assignment
+    return replace(assignment, removals=(*assignment.removals, *stale_nodes.build_removals(state, phased)))
+
+
+def start_all(state: ClusterState, phased: PhasedOperation, node: NodeState) -> Assignment:
+    """Start the components that are still stopped."""
+    return replace(_reconfigure(state, phased, node), stopped=())
+
+
+def roll_back(state: ClusterState, phased: PhasedOperation, node: NodeState) -> Assignment:
+    """Start all components on their untouched data, and delete the staged data."""
+    return _with_action(phased, node, release(state, phased, node), ActionKind.DISCARD_STAGED_ETCD_DATA)
+
+
+def release(state: ClusterState, phased: PhasedOperation, node: NodeState) -> Assignment:
+    """Remove everything that the operation has added to the node's assignment."""
+    return replace(stale_nodes.drop_removals(node.current), stopped=(), actions=())
+
+
+def discard_previous_data(state: ClusterState, phased: PhasedOperation, node: NodeState) -> Assignment:
+    """Delete the data that the members kept at the switch."""
+    return _with_action(phased, node, release(state, phased, node), ActionKind.DISCARD_PREVIOUS_ETCD_DATA)
+
+
+def _is_member(phased: PhasedOperation, node: NodeState) -> bool:
+    return node.node.id in phased.restore.member_ids
+
+
+def _hold(state: ClusterState, phased: PhasedOperation, node: NodeState, stop: Iterable[str] = ()) -> Assignment:
+    """Return a node's assignment before the switch, with `stop` added to its stopped components.
+
+    A new member receives its components here, and all of them are stopped from the start.
+    """
+    assignment, stopped = stale_nodes.drop_removals(node.current), set(stop)
+    if not _is_member(phased, node) and node.node.id not in state.fleet.reachable:
+        return node.current
+    if _is_member(phased, node) and isinstance(node, NodeDiff) and assignment.find_task(ETCD) is None:
+        added = [task.component for task in node.added_tasks]
+        assignment, stopped = assign_tasks(node, added), {*stopped, *added}
+    stopped = {*assignment.stopped, *stopped} & {task.component for task in assignment.tasks}
+    objects = (encode_change(NO_CHANGE) if spec.name == MEMBERS_OBJECT_NAME else spec for spec in assignment.objects)
+    return replace(assignment, objects=tuple(objects), stopped=tuple(sorted(stopped)), actions=())
+
+
+def _reconfigure(state: ClusterState, phased: PhasedOperation, node: NodeState) -> Assignment:
+    """Return a node's assignment after the switch. Of all containers, only the members' etcd is replaced.
+
+    The operation ID is part of each object's digest. The agents therefore apply all objects to the restored data, and
+    their reports about objects and etcd members cannot be confused with earlier ones.
+    """
+    is_member = _is_member(phased, node)
+    if not isinstance(node, NodeDiff) or not (is_member or node.node.id in state.fleet.reachable):
+        return node.current
+    assignment = stale_nodes.drop_removals(assign_tasks(node, [ETCD] if is_member else []))
+    objects = tuple(stamp_object(spec, phased.operation_id) for spec in assignment.objects)
+    return replace(assignment, objects=objects, actions=())
+
+
+def _start(assignment: Assignment, components: tuple[str, ...]) -> Assignment:
+    return replace(assignment, stopped=tuple(name for name in assignment.stopped if name not in components))
+
+
+def _with_action(
+    phased: PhasedOperation,
+    node: NodeState,
+    assignment: Assignment,
+    kind: ActionKind,
+    parameters: EtcdDataParameters | None = None,
+) -> Assignment:
+    """Return an assignment with one action on the etcd data, if the node is a member."""
+    etcd = assignment.find_task(ETCD)
+    if etcd is None or not _is_member(phased, node):
+        return assignment
+    action = Action(kind, phased.operation_id, replace(parameters or EtcdDataParameters(), image=etcd.image))
+    return replace(assignment, actions=(action,))
