@@ -11,6 +11,7 @@ import sys
 import time
 from contextlib import AsyncExitStack, suppress
 from dataclasses import dataclass, replace
+from functools import partial
 from pathlib import Path
 from typing import Annotated
 
@@ -26,6 +27,9 @@ from fairlead_agent.components.listing import ObjectLister
 from fairlead_agent.components.managed_objects import ObjectRouter
 from fairlead_agent.components.objects import KubernetesApplier
 from fairlead_agent.components.probes import HostProber
+from fairlead_agent.components.restore.etcd_data import HostEtcdData
+from fairlead_agent.components.restore.etcdutl import ContainerEtcdutl
+from fairlead_agent.components.restore.former_member import FormerMemberMonitor, query_peer
 from fairlead_agent.config import (
     APISERVER_CA,
     APISERVER_CLIENT_CERTIFICATE,
@@ -63,6 +67,7 @@ from fairlead_agent.inspection.host_inspection import HostInspection
 from fairlead_agent.inspection.response import InspectionResponder
 from fairlead_agent.journal import Journal
 from fairlead_agent.loop import AgentLoop, Clock
+from fairlead_agent.machine.restore.stopping import APISERVER
 from fairlead_agent.machine.view import PersistentState
 from fairlead_agent.pod_network.endpoint import PodNetworkEndpoint
 from fairlead_agent.policy import NodePolicy, load_policy
@@ -156,6 +161,7 @@ async def _run_services(config: AgentSettings) -> None:
             tasks.create_task(supervise("pod registry credential sync", agent.pod_logins.run))
             tasks.create_task(supervise("etcd maintenance", agent.etcd.run))
             tasks.create_task(supervise("node condition monitor", agent.conditions.run))
+            tasks.create_task(supervise("etcd cluster ID check", agent.former_member.run))
             tasks.create_task(supervise("memory trimming", memory_trim.trim_memory_forever))
             tasks.create_task(
                 supervise("pod traffic forwarding", ForwardingReconciler(HostPaths(config.host_root)).run)
@@ -173,6 +179,7 @@ class _Agent:
     pod_logins: PodLoginReconciler
     etcd: EtcdMaintainer
     conditions: ConditionMonitor
+    former_member: FormerMemberMonitor
 
 
 async def _build_agent(config: AgentSettings, exit_stack: AsyncExitStack) -> _Agent:
@@ -257,12 +264,17 @@ async def _build_agent(config: AgentSettings, exit_stack: AsyncExitStack) -> _Ag
     )
 
     async def save_state(new_state: PersistentState) -> None:
-        """Write the persistent state to the journal in a worker thread."""
+        """Write the persistent state to the journal in a worker thread. A stopped API server may get other data."""
+        if APISERVER in new_state.stopped:
+            cluster.forget_applied()
         await asyncio.to_thread(journal.save, new_state)
 
     check_runner = PodNetworkEndpoint(lambda: asyncio.to_thread(reader.read_resolvers))
     exit_stack.callback(check_runner.close)
-    worker = Worker(runtime, host, prober, objects, connection, clock.wall, clock.monotonic, fetching, check_runner)
+    etcd_data = HostEtcdData(paths, snapshots, ContainerEtcdutl(user_docker), guard)
+    worker = Worker(
+        runtime, host, prober, objects, connection, clock.wall, clock.monotonic, fetching, check_runner, etcd_data
+    )
     loop = AgentLoop(worker, policy, persistent, save_state, reporter, event_queue, clock)
     etcd = EtcdMaintainer(
         runtime, prober, loop.get_persistent_state, clock.wall, loop.emit_event, loop.list_etcd_members
@@ -273,7 +285,8 @@ async def _build_agent(config: AgentSettings, exit_stack: AsyncExitStack) -> _Ag
         return any(task.component == "kubelet" for task in loop.get_persistent_state().assignment.tasks)
 
     pod_logins = PodLoginReconciler(host, sources.get_pod_logins, has_kubelet)
-    return _Agent(loop, connection, keeper, fetching, pod_logins, etcd, conditions)
+    former_member = FormerMemberMonitor(lambda: loop.view, partial(query_peer, paths), loop.report_former_member)
+    return _Agent(loop, connection, keeper, fetching, pod_logins, etcd, conditions, former_member)
 
 
 def _list_data_directories(policy: Policy, persistent: PersistentState) -> dict[str, str]:

@@ -8,6 +8,7 @@ refuses a journal in another format.
 from __future__ import annotations
 
 import json
+from dataclasses import asdict
 from pathlib import Path
 from typing import Any
 
@@ -19,6 +20,7 @@ from fairlead_wire.errors import Refused
 from fairlead_wire.protocol.assignment import FileSpec
 from fairlead_wire.protocol.assignment_messages import decode_assignment, encode_assignment
 from fairlead_wire.protocol.codec import from_message, to_message
+from fairlead_wire.protocol.snapshots import Snapshot
 from fairlead_wire.protocol.task import TaskSpec
 from fairlead_wire.util.atomic_files import read_or_empty, write_private
 
@@ -84,6 +86,8 @@ def _to_document(persistent: PersistentState) -> dict[str, Any]:
             if "capabilities" in task
         },
         "questions": assignment_json.pop("questions", []),
+        "actions": assignment_json.pop("actions", []),
+        # `stopped` stays in the assignment. An older agent must refuse it, because it would start these components.
         "assignment": assignment_json,
         "fallbacks": {name: _fallback_to_document(item) for name, item in persistent.fallbacks.items()},
         "failed": {
@@ -93,12 +97,17 @@ def _to_document(persistent: PersistentState) -> dict[str, Any]:
         "finished": dict(persistent.finished),
         "signalled": dict(persistent.signalled),
         "misled": dict(persistent.misled),
+        "halted": sorted(persistent.halted),
+        "completed_actions": {
+            key: [asdict(snapshot) for snapshot in snapshots] for key, snapshots in persistent.completed_actions.items()
+        },
+        "former_member": persistent.former_member,
     }
 
 
 def _from_document(document: dict[str, Any]) -> PersistentState:
     """Decode the JSON of the agent's journal file into the state that survives a restart of the agent."""
-    assignment_json = {"questions": document.get("questions", [])} | document["assignment"]
+    assignment_json = {key: document.get(key, []) for key in ("questions", "actions")} | document["assignment"]
     message = json_format.ParseDict(assignment_json, session_pb2.Assignment())
     for task in message.tasks:
         task.capabilities.extend(document.get("capabilities", {}).get(task.component, ()))
@@ -113,6 +122,12 @@ def _from_document(document: dict[str, Any]) -> PersistentState:
         finished=dict(document["finished"]),
         signalled=dict(document["signalled"]),
         misled=dict(document.get("misled", {})),
+        halted=frozenset(document.get("halted", ())),
+        completed_actions={
+            key: tuple(Snapshot(**item) for item in items)
+            for key, items in document.get("completed_actions", {}).items()
+        },
+        former_member=document.get("former_member", ""),
     )
 
 

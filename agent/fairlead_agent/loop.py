@@ -13,6 +13,7 @@ from collections.abc import Awaitable, Callable, Iterator, Mapping
 from dataclasses import dataclass
 from functools import partial
 
+from fairlead_agent.config import ETCD_DATA_DIRECTORY
 from fairlead_agent.effects import FileChangeSource, Policy
 from fairlead_agent.logs import bind_request_id
 from fairlead_agent.machine import decide, events
@@ -20,6 +21,8 @@ from fairlead_agent.machine.connectivity import REFUSAL_KEY
 from fairlead_agent.machine.event_log import detect_events
 from fairlead_agent.machine.instructions import Instruction, ListContainers
 from fairlead_agent.machine.report import collect_observations
+from fairlead_agent.machine.restore import stopping
+from fairlead_agent.machine.restore.actions import NEEDS_IMAGE, get_action_key
 from fairlead_agent.machine.results import apply_outcome, is_routine_outcome
 from fairlead_agent.machine.view import Moment, PersistentState, View
 from fairlead_agent.request_tracking import RequestTracker
@@ -115,7 +118,13 @@ class AgentLoop:
 
     async def on_session_start(self, generation: int, is_trusted: bool, revision: int) -> None:
         """Record that a session with the controller has opened, and wait until the loop has processed that."""
-        await self._submit(lambda view, now: events.record_session_start(view, generation, is_trusted, revision))
+
+        def start_session(view: View, now: Moment) -> View:
+            return stopping.clear_former_member(
+                events.record_session_start(view, generation, is_trusted, revision), now
+            )
+
+        await self._submit(start_session)
 
     def on_session_end(self) -> None:
         """Record that the session with the controller has closed."""
@@ -125,6 +134,10 @@ class AgentLoop:
         """Record a condition of `fairlead_wire.protocol.conditions`. An unchanged one does not wake the loop."""
         if self.view.conditions.get(name) != message:
             self._submit(partial(events.record_condition, name=name, message=message))
+
+    def report_former_member(self, evidence: str) -> None:
+        """Record that the cluster was restored without this node, which stops etcd, the API server and keepalived."""
+        self._submit(partial(stopping.record_former_member, evidence=evidence))
 
     def emit_event(self, kind: str, message: str, component: str = "") -> None:
         """Queue an event for the controller's event log, and write it to the agent's log."""
@@ -240,6 +253,9 @@ class AgentLoop:
         refusals = {f"task/{task.component}": self._policy.find_task_refusal(task) for task in assignment.tasks}
         refusals |= {file.key: self._policy.find_file_refusal(file.path) for file in assignment.files}
         refusals |= {spec.key: self._policy.find_file_refusal(spec.path) for spec in assignment.certificates}
+        for action in assignment.actions:
+            image_refusal = self._policy.find_image_refusal(action.etcd.image) if action.kind in NEEDS_IMAGE else ""
+            refusals[get_action_key(action)] = image_refusal or self._policy.find_file_refusal(ETCD_DATA_DIRECTORY)
         refusals[REFUSAL_KEY] = self._policy.find_check_refusal()
         return {key: refusal for key, refusal in refusals.items() if refusal}
 

@@ -9,12 +9,24 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections.abc import Awaitable, Callable, Mapping
+from contextlib import suppress
 from dataclasses import dataclass
 from http import HTTPStatus
 from typing import Any
 
 from fairlead_agent.components.host_files import CertificateIssuer, HostFileWorker
-from fairlead_agent.effects import ApplyResult, ConnectivityChecker, Host, HostFailure, ObjectApplier, Prober
+from fairlead_agent.config import ETCD_DATA_DIRECTORY, ETCD_DIRECTORY
+from fairlead_agent.effects import (
+    ApplyResult,
+    ConnectivityChecker,
+    DownloadInterrupted,
+    EtcdData,
+    Host,
+    HostFailure,
+    ObjectApplier,
+    PermanentFailure,
+    Prober,
+)
 from fairlead_agent.images.fetching import ImageFetcher
 from fairlead_agent.images.platform_check import check_image_platform
 from fairlead_agent.machine.instructions import (
@@ -28,21 +40,25 @@ from fairlead_agent.machine.instructions import (
     JoinPodNetwork,
     LaunchContainer,
     ListContainers,
+    PerformAction,
     ReadLogs,
     RemoveObject,
     RemoveTask,
     RestartContainer,
     RestoreContainer,
+    ResumeContainer,
     RetireContainer,
     RunChecks,
     RunProbe,
     SignalContainer,
     StartContainer,
+    StopComponent,
     TaskInstruction,
     UndoHost,
     WriteFile,
 )
 from fairlead_agent.machine.outcomes import Failed, FailureKind, Outcome, Succeeded
+from fairlead_agent.machine.restore.stopping import ETCD
 from fairlead_agent.runtime.port import (
     EngineUnavailable,
     NameTaken,
@@ -54,6 +70,8 @@ from fairlead_agent.runtime.port import (
 )
 from fairlead_wire.errors import FairleadError, Unreachable
 from fairlead_wire.kubernetes.prune_rules import REMOVED_FROM_MANIFESTS
+from fairlead_wire.protocol.actions import ActionKind
+from fairlead_wire.protocol.snapshots import Snapshot
 from fairlead_wire.protocol.task import TaskSpec
 from fairlead_wire.util.cancellation import is_cancelled
 
@@ -69,11 +87,15 @@ _FAILURE_KINDS: tuple[tuple[type[BaseException], FailureKind], ...] = (
     (NoSuchContainer, FailureKind.GONE),
     (NameTaken, FailureKind.NAME_TAKEN),
     (Unreachable, FailureKind.CONTROLLER_AWAY),
+    (DownloadInterrupted, FailureKind.CONTROLLER_AWAY),
+    (PermanentFailure, FailureKind.PERMANENT),
 )
 _LOGGED_ACTIONS: Mapping[type[Instruction], str] = {
     LaunchContainer: "created and started",
     StartContainer: "started",
     RestartContainer: "restarted",
+    StopComponent: "stopped",
+    ResumeContainer: "started again",
     RetireContainer: "stopped and kept for rollback",
     RestoreContainer: "restored",
     DiscardContainer: "discarded",
@@ -95,6 +117,7 @@ class Worker:
     monotonic: Callable[[], float]
     image_fetcher: ImageFetcher
     checker: ConnectivityChecker
+    etcd_data: EtcdData | None = None
 
     async def perform(self, instruction: Instruction) -> Outcome:
         """Execute an action on Docker, the host or Kubernetes, log container changes, and return the outcome.
@@ -141,6 +164,9 @@ class Worker:
             LaunchContainer: self._launch_container,
             StartContainer: self._start_container,
             RestartContainer: self._restart_container,
+            StopComponent: self._stop_component,
+            ResumeContainer: self._resume_container,
+            PerformAction: self._perform_action,
             RetireContainer: self._retire_container,
             RestoreContainer: self._restore_container,
             DiscardContainer: self._discard_container,
@@ -167,23 +193,51 @@ class Worker:
 
     async def _launch_container(self, instruction: LaunchContainer) -> str:
         """Create a task's directories and container, start the container, and return its ID."""
-        await self._make_directories(instruction.task, instruction.cluster)
+        await self._prepare_start(instruction.task, instruction.cluster)
         await self.image_fetcher.fetch_auxiliary_images(instruction.task)
         container_id = await self.runtime.create(instruction.cluster, instruction.task, instruction.task.container_name)
         await self.runtime.start(container_id)
         return container_id
 
     async def _start_container(self, instruction: StartContainer) -> None:
-        await self._make_directories(instruction.task, instruction.cluster)
+        await self._prepare_start(instruction.task, instruction.cluster)
         await self.runtime.start(instruction.container_id)
+
+    async def _stop_component(self, instruction: StopComponent) -> None:
+        """Stop containers so that Docker does not start them again, even after a reboot."""
+        for container_id in instruction.container_ids:
+            with suppress(NoSuchContainer):
+                await self.runtime.set_restart(container_id, RestartPolicy.NO)
+                await self.runtime.stop(container_id, instruction.stop_seconds)
+
+    async def _resume_container(self, instruction: ResumeContainer) -> None:
+        """Start a container that was stopped on request. Docker may restart it only once its data is ready."""
+        await self._prepare_start(instruction.task, instruction.cluster)
+        await self.runtime.set_restart(instruction.container_id, RestartPolicy.ALWAYS)
+        await self.runtime.start(instruction.container_id)
+
+    async def _perform_action(self, instruction: PerformAction) -> tuple[Snapshot, ...]:
+        """Perform an action on etcd's data, and return the snapshots to report."""
+        if self.etcd_data is None:
+            raise PermanentFailure("this agent cannot change etcd data")
+        if instruction.action.kind is ActionKind.STAGE_ETCD_DATA:
+            await self.host.make_directory(ETCD_DIRECTORY, instruction.cluster)
+        return await self.etcd_data.perform(instruction.action, instruction.node)
 
     async def _restart_container(self, instruction: RestartContainer) -> None:
         await self.runtime.stop(instruction.container_id, instruction.task.limits.stop_seconds)
         await self._start_container(instruction)
 
-    async def _make_directories(self, task: TaskSpec, cluster: str) -> None:
+    async def _prepare_start(self, task: TaskSpec, cluster: str) -> None:
+        """Create a task's directories, and make sure that its data is in place."""
         for directory in task.directories:
             await self.host.make_directory(directory, cluster)
+        await self._finish_data_switch(task.component)
+
+    async def _finish_data_switch(self, component: str) -> None:
+        """Complete an interrupted switch of etcd's data, whose action may no longer be assigned."""
+        if component == ETCD and self.etcd_data is not None:
+            await self.etcd_data.finish_switch()
 
     async def _retire_container(self, instruction: RetireContainer) -> None:
         """Stop and rename an old container so that its replacement can start, if the new image is still present."""
@@ -196,6 +250,7 @@ class Worker:
 
     async def _restore_container(self, instruction: RestoreContainer) -> None:
         """Give a retired container its name and restart policy back, and start it."""
+        await self._finish_data_switch(instruction.component)
         names_by_id = {container.id: container.name for container in await self.runtime.containers()}
         if names_by_id.get(instruction.container_id) != instruction.name:
             await self.runtime.rename(instruction.container_id, instruction.name)
@@ -233,7 +288,12 @@ class Worker:
         if not instruction.clean:
             return ()
         removal = instruction.removal
-        return await self.host.clean_footprint(removal.footprint, removal.destroy_data, self.runtime)
+        await self._finish_data_switch(instruction.component)
+        notes = await self.host.clean_footprint(removal.footprint, removal.destroy_data, self.runtime)
+        destroys_etcd_data = removal.destroy_data and ETCD_DATA_DIRECTORY in removal.footprint.data_directories
+        if destroys_etcd_data and self.etcd_data is not None:
+            await self.etcd_data.delete_copies()
+        return notes
 
 
 def _classify_error(error: BaseException) -> FailureKind:

@@ -84,6 +84,7 @@ class ConditionMonitor:
         One finding is not enough, because the webhook may only be restarting.
         """
         if not self._has_apiserver():
+            self._was_blocked = False
             return None
         blocker = await self._admission.find_blocker()
         if self._was_blocked or not blocker:
@@ -92,8 +93,9 @@ class ConditionMonitor:
         return None if blocker else ADMISSION_INTERVAL_SECONDS
 
     def _has_apiserver(self) -> bool:
-        """Return whether an API server is assigned to this node."""
-        return self._get_state().assignment.find_task(APISERVER) is not None
+        """Return whether an API server is assigned to this node and may run."""
+        state = self._get_state()
+        return state.assignment.find_task(APISERVER) is not None and APISERVER not in state.stopped
 
     async def _run_periodically(self, check: Callable[[], Awaitable[float | None]]) -> None:
         """Run a node condition check at intervals, forever.

@@ -70,7 +70,8 @@ class EtcdMaintainer:
 
     async def maintain_if_due(self) -> None:
         """Probe etcd and run its maintenance if it is due: hourly, or every minute while etcd refuses writes."""
-        if self._get_state().assignment.find_task(ETCD) is None:
+        state = self._get_state()
+        if state.assignment.find_task(ETCD) is None or ETCD in state.stopped:
             return
         is_healthy = (await self._prober.probe(WRITE_HEALTH_PROBE)).healthy
         etcd = (

@@ -58,6 +58,10 @@ class ManifestApplier:
         self._calls = calls
         self._applied: dict[str, _LastApply] = {}
 
+    def forget_applied(self) -> None:
+        """Forget what was applied, so that each object is compared with the live one again."""
+        self._applied.clear()
+
     async def apply(self, spec: ObjectSpec) -> Object:
         """Apply a manifest with server-side apply and return the live object.
 

@@ -81,6 +81,10 @@ class KubernetesApplier:
             return await self._check_readiness(json.loads(body)) if marks.is_awaited else result
         return replace(result, unready=bool(marks.owner and status and result.retry))
 
+    def forget_applied(self) -> None:
+        """Forget what was applied, because a restore may replace the cluster's objects."""
+        self._manifests.forget_applied()
+
     async def _send_apply(self, spec: ObjectSpec) -> tuple[int, str]:
         """Send the server-side apply request for an object, and return the status and body."""
         if get_object_policy(spec).owner != MANIFESTS:

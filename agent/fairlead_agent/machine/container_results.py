@@ -224,12 +224,23 @@ def _mark_running(view: View, container: Container, fingerprint: str, now: Momen
     if container.id in view.persistent.misled:
         remaining = {id: start for id, start in view.persistent.misled.items() if id != container.id}
         view = replace(view, persistent=replace(view.persistent, misled=remaining))
+    view = _clear_halt(view, container)
     if fingerprint:
         view = _store_fingerprints(view, {**view.persistent.signalled, container.id: fingerprint})
     key = f"start/{container.component}"
     failures = view.count_failures(key) + 1
     backoff = min(_MAX_START_BACKOFF_SECONDS, _MIN_START_BACKOFF_SECONDS * 2 ** min(failures - 1, 10))
     return replace(view, backoffs={**view.backoffs, key: Backoff(failures, now.monotonic + backoff)})
+
+
+def _clear_halt(view: View, container: Container) -> View:
+    """Record that a container runs with its regular restart policy. Its component may have to stop again."""
+    if not view.is_halted(container.component):
+        return view
+    view = replace(view, stopped_ids=view.stopped_ids - {container.id})
+    if view.is_stopped(container.component):
+        return view
+    return replace(view, persistent=replace(view.persistent, halted=view.persistent.halted - {container.component}))
 
 
 def _reset_start_backoff(view: View, component: str) -> View:

@@ -13,6 +13,7 @@ from itertools import chain
 from fairlead_agent.machine import connectivity, health, inputs, next_step, removals, renewal, start_order
 from fairlead_agent.machine.copies import copy_view
 from fairlead_agent.machine.instructions import ApplyObject, InspectFiles, Instruction, ListContainers, RunChecks
+from fairlead_agent.machine.restore import actions, stopping
 from fairlead_agent.machine.view import Moment, View
 
 LISTING_INTERVAL_SECONDS = 30.0
@@ -23,14 +24,16 @@ MAX_SLEEP_SECONDS = 30.0
 def choose_instructions(view: View, now: Moment) -> tuple[Instruction, ...]:
     """Return the actions that the agent should start now to reconcile its node, at most one per lane (lock key).
 
-    Removals take precedence over other instructions of the same lane.
+    Stops and then removals take precedence over other instructions of the same lane.
     """
     by_lane: dict[str, Instruction] = {}
     for instruction in chain(
         _plan_listing(view, now),
+        stopping.plan_stops(view, now),
         removals.plan_removals(view, now),
         next_step.plan_task_steps(view, now),
         inputs.plan_inputs(view, now),
+        actions.plan_actions(view, now),
         health.plan_probes(view, now),
         health.plan_log_reads(view, now),
         removals.plan_object_applies(view, now),
@@ -77,6 +80,8 @@ def _list_wake_times(view: View, now: Moment) -> Iterator[float]:
     yield view.inspection_due
     yield view.checks_due
     yield view.hold_until
+    if view.persistent.halted:
+        yield view.assigned_at + next_step.REPLACEMENT_WAIT_SECONDS
     yield from (backoff.not_before for backoff in view.backoffs.values())
     yield from (state.due for state in view.objects.values())
     for container_health in view.health.values():

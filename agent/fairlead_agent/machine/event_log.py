@@ -22,6 +22,7 @@ def detect_events(before: View, after: View, from_listing: bool) -> Iterator[Log
     yield from _detect_rollbacks(before, after)
     yield from _detect_file_drift(before, after)
     yield from _detect_node_deletion(before, after)
+    yield from _detect_former_membership(before, after)
     if from_listing and before.listed:
         yield from _detect_lost_containers(before, after)
         yield from _detect_orphans(before, after)
@@ -43,6 +44,16 @@ def _detect_node_deletion(before: View, after: View) -> Iterator[LogEntry]:
             "and flannel to register the node again. Any labels, taints or cordon on the old object are lost."
         )
         yield "node-object-deleted", message, ""
+
+
+def _detect_former_membership(before: View, after: View) -> Iterator[LogEntry]:
+    """Yield an event if the agent has just found that the cluster was restored without this node."""
+    if after.persistent.former_member and not before.persistent.former_member:
+        message = (
+            f"{after.persistent.former_member} To prevent a second cluster (split brain), the agent keeps etcd, the "
+            "API server and keepalived stopped until it reconnects to the controller."
+        )
+        yield "former-etcd-member", message, "etcd"
 
 
 def _detect_rollbacks(before: View, after: View) -> Iterator[LogEntry]:
@@ -72,7 +83,7 @@ def _detect_lost_containers(before: View, after: View) -> Iterator[LogEntry]:
     """Yield an event for each container that has exited or that someone else has removed."""
     for task in after.assignment.tasks:
         old, new = before.get_current_container(task.component), after.get_current_container(task.component)
-        if old is None or old.status is ContainerStatus.DEAD:
+        if old is None or old.status is ContainerStatus.DEAD or before.is_halted(task.component):
             continue
         if _was_removed(old, new) and task.component in before.hashes:
             yield (

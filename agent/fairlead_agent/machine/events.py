@@ -6,6 +6,8 @@ from collections.abc import Iterator, Mapping
 from dataclasses import replace
 
 from fairlead_agent.machine.connectivity import keep_assigned_statuses
+from fairlead_agent.machine.restore.actions import drop_unassigned_results
+from fairlead_agent.machine.restore.stopping import record_stopped_set
 from fairlead_agent.machine.view import Fallback, Moment, ObjectState, PersistentState, View
 from fairlead_wire.kubernetes.annotations import get_object_policy
 from fairlead_wire.protocol.assignment import Assignment, FileSpec
@@ -13,7 +15,7 @@ from fairlead_wire.protocol.task import OnChange, TaskSpec
 
 _COALESCE_SECONDS = 0.05
 # Backoffs with these key prefixes are reset by a new assignment.
-_RESET_BACKOFF_PREFIXES = ("task/", "image/", "file/", "again/")
+_RESET_BACKOFF_PREFIXES = ("task/", "image/", "file/", "again/", "actions")
 
 STARTUP_HOLD_SECONDS = 15.0
 """How long the agent waits after its start for the controller to report that the journal is outdated."""
@@ -38,6 +40,7 @@ def record_assignment(view: View, assignment: Assignment, refusals: Mapping[str,
         assignment=assignment,
         fallbacks=_collect_fallbacks(view, assignment, hashes),
         failed={},
+        former_member="",
         finished={name: hash_ for name, hash_ in view.persistent.finished.items() if name in components},
     )
     backoffs = {key: item for key, item in view.backoffs.items() if not key.startswith(_RESET_BACKOFF_PREFIXES)}
@@ -45,7 +48,7 @@ def record_assignment(view: View, assignment: Assignment, refusals: Mapping[str,
     removals = {item.key: view.removals[item.key] for item in assignment.removals if item.key in view.removals}
     if assignment.cluster != view.assignment.cluster or not assignment.tasks:
         view = replace(view, node=None, conditions={})
-    return replace(
+    updated = replace(
         _drop_unassigned_files(view, assignment),
         persistent=persistent,
         assigned_at=now.monotonic,
@@ -57,6 +60,7 @@ def record_assignment(view: View, assignment: Assignment, refusals: Mapping[str,
         check_statuses=keep_assigned_statuses(view.check_statuses, assignment.questions),
         checks_due=now.monotonic if assignment.questions != view.assignment.questions else view.checks_due,
     )
+    return record_stopped_set(drop_unassigned_results(updated), view.persistent, now)
 
 
 def _carry_over_objects(view: View, assignment: Assignment, now: Moment) -> Iterator[tuple[str, ObjectState]]:

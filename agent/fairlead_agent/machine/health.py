@@ -82,7 +82,7 @@ def is_healthy(view: View, probe: Probe, container: Container, now: Moment) -> b
 def is_component_healthy(view: View, component: str, now: Moment) -> bool:
     """Return whether any version of the component is running and healthy on this node."""
     task, container = view.assignment.find_task(component), view.get_current_container(component)
-    if task is None or container is None:
+    if task is None or container is None or view.is_halted(component):
         return False
     return is_healthy(view, select_probe(view, task, container), container, now)
 
@@ -100,8 +100,10 @@ def compute_start_deadline(view: View, task: TaskSpec, health: ContainerHealth) 
 
     A new revision restarts the timeout. That revision may fix what the container is waiting for, and a failure would be
     blamed on it. Pulling another component's image also restarts the timeout, except during a replacement, when the
-    working container is down.
+    working container is down. No timeout expires while the component or the API server is stopped on request.
     """
+    if view.is_halted(task.component) or view.is_stopped("kube-apiserver"):
+        return inf
     started_at = max(health.first_seen, view.assigned_at)
     if view.get_previous_container(task.component) is None:
         started_at = inf if list_pending_images(view) else max(started_at, view.fetched_at)
@@ -143,7 +145,11 @@ def plan_probes(view: View, now: Moment) -> Iterator[Instruction]:
         health = view.health.get(container.id) if container is not None else None
         if container is None or health is None or health.due > now.monotonic:
             continue
-        if task.kind is TaskKind.JOB or get_task_phase(view, task) is TaskPhase.FOREIGN:
+        if (
+            task.kind is TaskKind.JOB
+            or view.is_halted(task.component)
+            or get_task_phase(view, task) is TaskPhase.FOREIGN
+        ):
             continue
         probe = select_probe(view, task, container)
         running = container.status is ContainerStatus.RUNNING and probe.kind is not ProbeKind.UNSPECIFIED
@@ -162,7 +168,7 @@ def plan_log_reads(view: View, now: Moment) -> Iterator[Instruction]:
 
 def is_failing(view: View, task: TaskSpec, container: Container, now: Moment) -> bool:
     """Return whether the task's container is a failed job, or is unhealthy after a restart or its start timeout."""
-    if container.hash != view.get_task_hash(task):
+    if container.hash != view.get_task_hash(task) or view.is_halted(task.component):
         return False
     if task.kind is TaskKind.JOB:
         return container.status is ContainerStatus.EXITED and container.exit_code != 0

@@ -20,6 +20,7 @@ from fairlead_agent.machine.instructions import (
     WriteFile,
 )
 from fairlead_agent.machine.outcomes import ApplyResult
+from fairlead_agent.machine.restore.stopping import APISERVER
 from fairlead_agent.machine.stale_config import record_stale_containers
 from fairlead_agent.machine.view import (
     Backoff,
@@ -81,7 +82,7 @@ def record_certificates(view: View, instruction: IssueCertificates, value: Inspe
 def record_object_apply(view: View, instruction: ApplyObject, value: ApplyResult, now: Moment) -> View:
     """Store the result of applying a Kubernetes object, and when to apply it next, in the agent's view of its node."""
     spec, previous = instruction.spec, view.objects.get(instruction.spec.name)
-    if spec not in view.assignment.objects:
+    if spec not in view.assignment.objects or view.is_halted(APISERVER):
         return view
     failures = 0 if value.applied else 1 if value.in_progress else (previous.failures if previous else 0) + 1
     retry = _RETRY_SECONDS[min(failures, len(_RETRY_SECONDS)) - 1]

@@ -9,6 +9,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import ClassVar
 
+from fairlead_wire.protocol.actions import Action
 from fairlead_wire.protocol.assignment import CertificateSpec, FileSpec, ObjectSpec, Question, Removal
 from fairlead_wire.protocol.task import Probe, TaskSpec
 
@@ -142,6 +143,19 @@ class StartContainer(TaskInstruction):
 @dataclass(frozen=True)
 class RestartContainer(StartContainer):
     """Stops a container that is running or that Docker is about to restart, and starts it again."""
+
+
+@dataclass(frozen=True)
+class ResumeContainer(StartContainer):
+    """Gives a container that `StopComponent` stopped its restart policy back, and starts it."""
+
+
+@dataclass(frozen=True)
+class StopComponent(TaskInstruction):
+    """Stops a component's containers and sets their restart policy to `no`, so that Docker does not start them."""
+
+    container_ids: tuple[str, ...]
+    stop_seconds: int
 
 
 @dataclass(frozen=True)
@@ -301,3 +315,19 @@ class UndoHost(Instruction):
     def lane(self) -> str:
         """The key that allows only one attempt to undo the cluster's host changes at a time."""
         return self.removal.key
+
+
+@dataclass(frozen=True)
+class PerformAction(Instruction):
+    """Performs an action of the assignment on the etcd data of `node`, and returns a tuple of snapshots."""
+
+    cluster: str
+    node: str
+    action: Action
+    deadline: ClassVar[float] = 7200.0
+    LANE: ClassVar[str] = "actions"
+
+    @property
+    def lane(self) -> str:
+        """The key that allows only one action at a time."""
+        return self.LANE

@@ -18,11 +18,13 @@ from fairlead_agent.machine.instructions import (
     LaunchContainer,
     RestartContainer,
     RestoreContainer,
+    ResumeContainer,
     RetireContainer,
     SignalContainer,
     StartContainer,
 )
 from fairlead_agent.machine.registration import has_lost_registration
+from fairlead_agent.machine.restore.actions import describe_data_blocker
 from fairlead_agent.machine.stale_config import needs_config_restart
 from fairlead_agent.machine.start_order import describe_start_blocker
 from fairlead_agent.machine.task_phase import TaskPhase, get_task_phase, is_job_finished
@@ -33,6 +35,8 @@ from fairlead_wire.protocol.task import OnChange, TaskKind, TaskSpec
 _STOPPED_STATUSES = (ContainerStatus.CREATED, ContainerStatus.EXITED, ContainerStatus.DEAD)
 # Failed pulls of a replacement's image after which it is aborted, once the old container is retired.
 _MAX_PULL_ATTEMPTS = 3
+REPLACEMENT_WAIT_SECONDS = 10.0
+"""How long an outdated container that was stopped on request stays stopped while its replacement is prepared."""
 
 PhaseHandler = Callable[[View, TaskSpec, Moment], Instruction | None]
 
@@ -44,7 +48,8 @@ def plan_task_steps(view: View, now: Moment) -> Iterator[Instruction]:
     for task in view.assignment.tasks:
         lane = f"task/{task.component}"
         is_actionable = task.component not in view.uncertain and lane not in view.refusals
-        if is_actionable and view.is_lane_free(lane, now):
+        may_run = not view.is_stopped(task.component) and not describe_data_blocker(view, task.component)
+        if is_actionable and may_run and view.is_lane_free(lane, now):
             instruction = _HANDLERS[get_task_phase(view, task)](view, task, now)
             if instruction is not None:
                 yield instruction
@@ -66,6 +71,12 @@ def _handle_absent(view: View, task: TaskSpec, now: Moment) -> Instruction | Non
 def _handle_up_to_date(view: View, task: TaskSpec, now: Moment) -> Instruction | None:
     """Return the instruction that restarts, signals, starts or discards an up-to-date container, if it needs one."""
     container = _require_current_container(view, task)
+    if (
+        view.is_halted(task.component)
+        and task.kind is TaskKind.SERVICE
+        and container.status is not ContainerStatus.DEAD
+    ):
+        return _resume(view, task, container, now)
     if _needs_restart(view, container) and not describe_missing_input(view, task):
         return RestartContainer(
             task.component, view.assignment.cluster, task, container.id, compute_fingerprint(view, task)
@@ -97,6 +108,8 @@ def _handle_outdated(view: View, task: TaskSpec, now: Moment) -> Instruction | N
     if task.image in view.images and not describe_missing_input(view, task):
         retired_name = container.name + PREVIOUS_SUFFIX
         return RetireContainer(task.component, container.id, retired_name, task.limits.stop_seconds, task.image)
+    if view.is_halted(task.component) and now.monotonic < view.assigned_at + REPLACEMENT_WAIT_SECONDS:
+        return None
     return _restore_if_stopped(view, task, container, now)
 
 
@@ -170,13 +183,23 @@ def _build_launch(view: View, task: TaskSpec) -> LaunchContainer:
     return LaunchContainer(task.component, view.assignment.cluster, task, compute_fingerprint(view, task))
 
 
+def _resume(view: View, task: TaskSpec, container: Container, now: Moment) -> Instruction | None:
+    """Return the instruction that starts a container that was stopped on request, once its prerequisites are ready."""
+    if describe_missing_input(view, task) or describe_start_blocker(view, task, now):
+        return None
+    # A container that is still running has not read its files again.
+    loaded = view.persistent.signalled.get(container.id, "") if is_up(container) else compute_fingerprint(view, task)
+    return ResumeContainer(task.component, view.assignment.cluster, task, container.id, loaded)
+
+
 def _restore_if_stopped(view: View, task: TaskSpec, container: Container, now: Moment) -> Instruction | None:
     """Restore an old container that should keep running but is stopped.
 
     This includes a container that an interrupted rollback left with the restart policy `no`.
     """
     blocker = describe_missing_fallback_file(view, view.persistent.fallbacks.get(task.component))
-    if is_up(container) or blocker or not _has_start_backoff_expired(view, task, now):
+    is_restored = is_up(container) and not view.is_halted(task.component)
+    if is_restored or blocker or not _has_start_backoff_expired(view, task, now):
         return None
     return RestoreContainer(task.component, container.id, container.name)
 

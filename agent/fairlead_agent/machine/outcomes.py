@@ -68,6 +68,8 @@ class FailureKind(StrEnum):
     CONTROLLER_AWAY = "controller-away"
     REFUSED = "refused"
     """Docker rejected the request as invalid, and would reject it again."""
+    PERMANENT = "permanent"
+    """A retry fails too until a user fixes the cause, such as a full disk or a damaged snapshot."""
     OTHER = "other"
 
 

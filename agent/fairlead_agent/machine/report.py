@@ -21,6 +21,8 @@ from fairlead_agent.machine.inputs import (
 )
 from fairlead_agent.machine.instructions import get_certificate_lane
 from fairlead_agent.machine.removals import describe_removal_blocker, is_removal_done, list_containers_to_remove
+from fairlead_agent.machine.restore.actions import describe_data_blocker, observe_actions
+from fairlead_agent.machine.restore.stopping import APISERVER, ETCD, has_stopped
 from fairlead_agent.machine.start_order import describe_start_blocker
 from fairlead_agent.machine.task_phase import TaskPhase, get_task_phase, is_job_finished
 from fairlead_agent.machine.view import ContainerHealth, Moment, ObjectState, View, is_up
@@ -67,6 +69,7 @@ def collect_observations(view: View, now: Moment) -> tuple[Observation, ...]:
         *_observe_orphans(view),
         *observe_checks(view),
         *_observe_conditions(view),
+        *observe_actions(view),
     )
 
 
@@ -106,6 +109,8 @@ def _observe_task(view: View, task: TaskSpec, now: Moment) -> Observation | None
             "cluster or remove the container)"
         )
         return _build_task_observation(view, task, TaskState.FAILED, text)
+    if view.is_stopped(task.component):
+        return _observe_stopped_task(view, task)
     failure = view.get_failed_replacement(task)
     if failure is not None and phase is not TaskPhase.CURRENT:
         retry_note = ", will retry automatically" if failure.transient else ""
@@ -115,7 +120,29 @@ def _observe_task(view: View, task: TaskSpec, now: Moment) -> Observation | None
         return _observe_finished_job(view, task, container)
     if container is None or phase is TaskPhase.STALE:
         return _observe_pending_task(view, task, now)
+    if view.is_halted(task.component):
+        return _observe_resuming_task(view, task, now)
     return _observe_container(view, task, container, now)
+
+
+def _observe_stopped_task(view: View, task: TaskSpec) -> Observation:
+    """Return the status report of a component that must not run: stopped, or still being stopped."""
+    if has_stopped(view, task.component):
+        return _build_task_observation(view, task, TaskState.STOPPED, view.persistent.former_member)
+    error = _get_last_error(view, f"task/{task.component}") if view.docker_up else DOCKER_UNREACHABLE_MESSAGE
+    return _build_task_observation(view, task, TaskState.PENDING, _append_reason("stopping the container", error))
+
+
+def _observe_resuming_task(view: View, task: TaskSpec, now: Moment) -> Observation:
+    """Return the status report of a component that was stopped on request and may run again."""
+    lane = f"task/{task.component}"
+    state = TaskState.FAILED if view.count_failures(lane) >= _FAILURE_THRESHOLD else TaskState.PREPARING
+    blocker = (
+        describe_data_blocker(view, task.component)
+        or describe_missing_input(view, task)
+        or describe_start_blocker(view, task, now)
+    )
+    return _build_task_observation(view, task, state, _get_last_error(view, lane) or blocker)
 
 
 def _observe_pending_task(view: View, task: TaskSpec, now: Moment) -> Observation:
@@ -127,7 +154,11 @@ def _observe_pending_task(view: View, task: TaskSpec, now: Moment) -> Observatio
         return _build_task_observation(
             view, task, state, _append_reason(f"fetching image {task.image}", _get_last_error(view, image))
         )
-    blocker = describe_missing_input(view, task) or describe_start_blocker(view, task, now)
+    blocker = (
+        describe_data_blocker(view, task.component)
+        or describe_missing_input(view, task)
+        or describe_start_blocker(view, task, now)
+    )
     if blocker:
         return _build_task_observation(view, task, TaskState.PREPARING, blocker)
     lane = f"task/{task.component}"
@@ -333,10 +364,15 @@ def _observe_removed_objects(view: View) -> Iterator[Observation]:
 
 
 def _observe_etcd_members(view: View) -> Iterator[Observation]:
-    """Yield the etcd member list, labeled with the digest of the membership request that returned it."""
+    """Yield the etcd member list, labeled with the digest of the membership request that returned it.
+
+    An empty report retracts the list while the API server is stopped, because a restore changes all member IDs.
+    """
     state = view.objects.get(MEMBERS_OBJECT_NAME)
     if state is not None and state.payload:
         yield Observation(Subject.MEMBERS, "etcd", state.digest, TaskState.HEALTHY, state.payload)
+    elif view.is_halted(APISERVER) and view.assignment.find_task(ETCD) is not None:
+        yield Observation(Subject.MEMBERS, "etcd")
 
 
 def _observe_removal(view: View, removal: Removal, now: Moment) -> Observation:

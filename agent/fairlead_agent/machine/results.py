@@ -22,21 +22,25 @@ from fairlead_agent.machine.instructions import (
     JoinPodNetwork,
     LaunchContainer,
     ListContainers,
+    PerformAction,
     ReadLogs,
     RemoveObject,
     RemoveTask,
     RestartContainer,
     RestoreContainer,
+    ResumeContainer,
     RetireContainer,
     RunChecks,
     RunProbe,
     SignalContainer,
     StartContainer,
+    StopComponent,
     TaskInstruction,
     UndoHost,
     WriteFile,
 )
 from fairlead_agent.machine.outcomes import Failed, FailureKind, Outcome, ProbeResult, Succeeded
+from fairlead_agent.machine.restore import actions, stopping
 from fairlead_agent.machine.view import Backoff, Moment, View
 from fairlead_wire.util.backoff import INITIAL_DELAY_SECONDS, MAX_DELAY_SECONDS
 
@@ -190,6 +194,9 @@ _SUCCESS_HANDLERS: Mapping[type[Instruction], SuccessHandler] = {
     LaunchContainer: _record_launch,
     StartContainer: containers.record_start,
     RestartContainer: containers.record_start,
+    ResumeContainer: containers.record_start,
+    StopComponent: stopping.record_stop,
+    PerformAction: actions.record_completion,
     RetireContainer: containers.record_retirement,
     RestoreContainer: containers.record_restore,
     DiscardContainer: containers.record_discard,
@@ -209,6 +216,8 @@ _FAILURE_HANDLERS: Mapping[type[Instruction], FailureHandler] = {
     LaunchContainer: _record_launch_failure,
     StartContainer: _record_launch_failure,
     RestartContainer: _record_launch_failure,
+    ResumeContainer: _record_launch_failure,
+    PerformAction: actions.record_action_failure,
     RunProbe: _record_probe_error,
     RunChecks: _record_check_error,
 }

@@ -93,6 +93,8 @@ def _should_wait_for(view: View, task: TaskSpec, condition: Condition, now: Mome
     container = view.get_current_container(task.component)
     if container is None:
         return _is_starting_soon(view, task)
+    if view.is_halted(task.component):
+        return not view.count_failures(f"task/{task.component}") and f"task/{task.component}" not in view.refusals
     health = view.health.get(container.id)
     if health is None or condition(health):
         return False

@@ -10,9 +10,12 @@ from fairlead_agent.machine.instructions import Instruction
 from fairlead_agent.machine.outcomes import NodeStatus
 from fairlead_agent.runtime.port import Container, ContainerStatus
 from fairlead_wire.protocol.assignment import Assignment, CertificateSpec, FileSpec, Removal, RemovalKind
+from fairlead_wire.protocol.snapshots import Snapshot
 from fairlead_wire.protocol.task import TaskSpec, TaskState, get_container_name
 
 PREVIOUS_SUFFIX = "-previous"
+FORMER_MEMBER_COMPONENTS = ("etcd", "kube-apiserver", "keepalived")
+"""The components that must not run on a node whose cluster was restored without it."""
 
 
 @dataclass(frozen=True)
@@ -64,6 +67,9 @@ class PersistentState:
     - `finished`: the hash of each successfully completed job, by component.
     - `signalled`: the fingerprint of the files that each process has loaded, by container ID.
     - `misled`: the start time (`Container.started_ms`) at which a container read an edited file, by container ID.
+    - `halted`: the components that had to be stopped, and that the agent has not started since.
+    - `completed_actions`: the result of each completed action, by the key from `restore.actions.get_action_key`.
+    - `former_member`: the evidence that the cluster was restored without this node, or "".
     """
 
     assignment: Assignment = field(default_factory=Assignment)
@@ -73,6 +79,14 @@ class PersistentState:
     finished: Mapping[str, str] = field(default_factory=dict)
     signalled: Mapping[str, str] = field(default_factory=dict)
     misled: Mapping[str, int] = field(default_factory=dict)
+    halted: frozenset[str] = frozenset()
+    completed_actions: Mapping[str, tuple[Snapshot, ...]] = field(default_factory=dict)
+    former_member: str = ""
+
+    @property
+    def stopped(self) -> tuple[str, ...]:
+        """The components that must not run now."""
+        return self.assignment.stopped + (FORMER_MEMBER_COMPONENTS if self.former_member else ())
 
 
 @dataclass(frozen=True)
@@ -228,6 +242,15 @@ class Backoff:
 
 
 @dataclass(frozen=True)
+class ActionFailure:
+    """The last error of an action. `attempts` counts the failures that were not caused by an outage."""
+
+    message: str
+    attempts: int
+    is_permanent: bool
+
+
+@dataclass(frozen=True)
 class View:
     """An immutable snapshot of the node's desired state, its observed state and the agent's running actions.
 
@@ -250,6 +273,8 @@ class View:
     - `pod_address`: the agent's address in the pod network, or "" if it has none.
     - `node`: the Node object as last read.
     - `conditions`: messages by the names in `fairlead_wire.protocol.conditions`.
+    - `stopped_ids`: the containers of stopped components that this agent has stopped, so that Docker cannot start them.
+    - `action_failures`: the last error of each action, by its key.
     """
 
     persistent: PersistentState = field(default_factory=PersistentState)
@@ -282,6 +307,8 @@ class View:
     checks_due: float = 0.0
     node: NodeStatus | None = None
     conditions: Mapping[str, str] = field(default_factory=dict)
+    stopped_ids: frozenset[str] = frozenset()
+    action_failures: Mapping[str, ActionFailure] = field(default_factory=dict)
 
     @property
     def assignment(self) -> Assignment:
@@ -292,6 +319,14 @@ class View:
     def is_leaving(self) -> bool:
         """Whether the node is leaving its cluster, so that the host is restored and no files are maintained."""
         return any(removal.kind is RemovalKind.HOST for removal in self.assignment.removals)
+
+    def is_stopped(self, component: str) -> bool:
+        """Return whether a component must not run now."""
+        return component in self.persistent.stopped
+
+    def is_halted(self, component: str) -> bool:
+        """Return whether a component must not run, or has not been started since it may run again."""
+        return component in self.persistent.halted or self.is_stopped(component)
 
     def get_task_hash(self, task: TaskSpec) -> str:
         """Return the cached hash of an assigned component's container spec."""

@@ -9,8 +9,10 @@ from itertools import count
 
 from fairlead_agent.effects import ApplyResult, HostFailure, ProbeResult
 from fairlead_agent.runtime.port import EngineUnavailable, Runtime
+from fairlead_wire.protocol.actions import Action, ActionKind
 from fairlead_wire.protocol.assignment import CertificateSpec, FileSpec, ObjectSpec, Question
 from fairlead_wire.protocol.facts import DOCKER_FACTS, Facts
+from fairlead_wire.protocol.snapshots import Snapshot
 from fairlead_wire.protocol.task import Footprint, Probe, TaskSpec, compute_digest
 
 
@@ -215,6 +217,33 @@ class FakeConnectivityChecker:
         return {
             check.name: ProbeResult(check.name not in self.silent, self.silent.get(check.name, "")) for check in checks
         }
+
+
+@dataclass
+class FakeEtcdData:
+    """Records the actions on etcd data, each of which takes `seconds`.
+
+    `results` has the snapshots to report by kind. `failures` has the errors of the next attempts.
+    """
+
+    seconds: float = 0.0
+    results: dict[ActionKind, tuple[Snapshot, ...]] = field(default_factory=dict)
+    failures: list[Exception] = field(default_factory=list)
+    performed: list[ActionKind] = field(default_factory=list)
+    calls: list[str] = field(default_factory=list)
+
+    async def perform(self, action: Action, node: str) -> tuple[Snapshot, ...]:
+        await asyncio.sleep(self.seconds)
+        if self.failures:
+            raise self.failures.pop(0)
+        self.performed.append(action.kind)
+        return self.results.get(action.kind, ())
+
+    async def finish_switch(self) -> None:
+        self.calls.append("finish_switch")
+
+    async def delete_copies(self) -> None:
+        self.calls.append("delete_copies")
 
 
 @dataclass

@@ -22,7 +22,14 @@ from fairlead_agent.runtime.port import NameTaken
 from fairlead_agent.session.event_queue import EventQueue
 from fairlead_agent.session.reporter import Reporter
 from fairlead_agent.worker import Worker
-from fairlead_testing.agent.fake_host import FakeConnectivityChecker, FakeHost, FakeObjects, FakePolicy, FakeProber
+from fairlead_testing.agent.fake_host import (
+    FakeConnectivityChecker,
+    FakeEtcdData,
+    FakeHost,
+    FakeObjects,
+    FakePolicy,
+    FakeProber,
+)
 from fairlead_testing.agent.fake_runtime import FakeRuntime
 from fairlead_testing.agent.invariants import validate_instructions, validate_view
 from fairlead_wire.errors import Unreachable
@@ -118,6 +125,7 @@ class AgentHarness:
     objects: FakeObjects = field(default_factory=FakeObjects)
     asker: FakeConnectivityChecker = field(default_factory=FakeConnectivityChecker)
     policy: FakePolicy = field(default_factory=FakePolicy)
+    etcd_data: FakeEtcdData = field(default_factory=FakeEtcdData)
     lag: Callable[[], float] | None = None
     random: Callable[[], float] = lambda: 0.5
     saved: PersistentState = field(default_factory=PersistentState)
@@ -151,7 +159,7 @@ class AgentHarness:
     def start(self) -> None:
         runtime: Any = LaggingRuntime(self.runtime, self.lag, self.doubles) if self.lag else self.runtime
         parts = runtime, self.host, self.prober, self.objects, self.issuer
-        worker = Worker(*parts, self.wall, self.steady, ImageFetcher(runtime), self.asker)
+        worker = Worker(*parts, self.wall, self.steady, ImageFetcher(runtime), self.asker, self.etcd_data)
         clock = Clock(self.steady, self.wall, self.random)
         self.reporter, self.happenings = Reporter(), EventQueue()
         self.loop = AgentLoop(

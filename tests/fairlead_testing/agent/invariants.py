@@ -19,6 +19,7 @@ from fairlead_agent.machine.instructions import (
     RemoveTask,
     RestartContainer,
     RestoreContainer,
+    ResumeContainer,
     RetireContainer,
     RunProbe,
     SignalContainer,
@@ -50,6 +51,8 @@ def validate_instructions(view: View, instructions: tuple[Instruction, ...]) -> 
     for instruction in instructions:
         if isinstance(instruction, TaskInstruction):
             assert view.docker_up, f"{type(instruction).__name__} while Docker is away"
+        if isinstance(instruction, LaunchContainer | StartContainer | RestoreContainer):
+            assert not view.is_stopped(instruction.component), f"{instruction.component} starts although it is stopped"
         violation = (
             _INSTRUCTION_CHECKS[type(instruction)](view, instruction)
             if type(instruction) in _INSTRUCTION_CHECKS
@@ -185,6 +188,7 @@ _INSTRUCTION_CHECKS: Mapping[type[Instruction], Callable[[View, Any], str]] = {
     LaunchContainer: _check_launch,
     StartContainer: _check_start,
     RestartContainer: _check_start,
+    ResumeContainer: _check_start,
     RetireContainer: _check_retire,
     RestoreContainer: _check_restore,
     DiscardContainer: _check_discard,

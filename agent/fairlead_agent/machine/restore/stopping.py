@@ -1,0 +1,119 @@
+"""Stops the components that must not run, and prepares the view for their next start.
+
+A stopped container gets the restart policy `no`, because Docker would start it after a reboot otherwise. Docker does
+not list that policy, so the journal records a component as halted until the agent has restored the policy.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from dataclasses import replace
+
+from fairlead_agent.machine.health import create_health
+from fairlead_agent.machine.instructions import Instruction, StopComponent
+from fairlead_agent.machine.view import Moment, PersistentState, View, is_up
+from fairlead_agent.runtime.port import Container, ContainerStatus
+from fairlead_wire.protocol.assignment import RemovalKind
+from fairlead_wire.protocol.conditions import ADMISSION
+
+ETCD, APISERVER = "etcd", "kube-apiserver"
+_STOP_SECONDS = {
+    # These have no state, and a graceful API server waits for its clients.
+    APISERVER: 0,
+    "kube-controller-manager": 0,
+    "kube-scheduler": 0,
+    # etcd commits its backend every 100 ms. A leader waits 7 s to transfer leadership if the other members stop too.
+    ETCD: 2,
+}
+_DEFAULT_STOP_SECONDS = 5
+
+
+def plan_stops(view: View, now: Moment) -> Iterator[Instruction]:
+    """Yield an instruction for each component that must not run and has a container that runs or could restart."""
+    if not view.docker_up or not view.listed:
+        return
+    for component in view.persistent.stopped:
+        containers = (item for item in _list_unstopped(view, component) if item.cluster == view.assignment.cluster)
+        ids = tuple(container.id for container in containers)
+        if ids and component not in view.uncertain and view.is_lane_free(f"task/{component}", now):
+            yield StopComponent(component, ids, _STOP_SECONDS.get(component, _DEFAULT_STOP_SECONDS))
+
+
+def has_stopped(view: View, component: str) -> bool:
+    """Return whether no container of the component runs, and neither the agent nor Docker will start one."""
+    may_start = view.assignment.find_task(component) is not None and not view.is_stopped(component)
+    is_changing = f"task/{component}" in view.in_flight or component in view.uncertain
+    return view.listed and not may_start and not is_changing and not _list_unstopped(view, component)
+
+
+def record_stop(view: View, instruction: StopComponent, value: object, now: Moment) -> View:
+    """Record that a component's containers were stopped."""
+    ids = frozenset(instruction.container_ids)
+    containers = {
+        name: replace(container, status=ContainerStatus.EXITED)
+        if container.id in ids and is_up(container)
+        else container
+        for name, container in view.containers.items()
+    }
+    stopped_ids = view.stopped_ids | ids if view.is_stopped(instruction.component) else view.stopped_ids
+    return replace(view, containers=containers, stopped_ids=stopped_ids)
+
+
+def record_stopped_set(view: View, before: PersistentState, now: Moment) -> View:
+    """Update the view after the components that must not run may have changed. `before` is the earlier state."""
+    stopped = frozenset(view.persistent.stopped)
+    if not stopped and not before.stopped and not before.halted:
+        return view
+    relevant = {*view.hashes, *(container.component for container in view.containers.values())}
+    halted = stopped | ((before.halted | frozenset(before.stopped)) & relevant)
+    view = replace(view, persistent=replace(view.persistent, halted=halted))
+    for component in frozenset(before.stopped) - stopped:
+        view = _release(view, component, now)
+    return _forget_cluster_state(view) if APISERVER in stopped else view
+
+
+def record_former_member(view: View, now: Moment, evidence: str) -> View:
+    """Record the evidence that the cluster was restored without this node. A connected controller knows better."""
+    return view if view.online else _set_former_member(view, evidence, now)
+
+
+def clear_former_member(view: View, now: Moment) -> View:
+    """Let the components of a suspected former member run again if the controller confirms the node's assignment."""
+    is_confirmed = view.online and view.assignment.revision >= view.announced_revision
+    return _set_former_member(view, "", now) if view.persistent.former_member and is_confirmed else view
+
+
+def _set_former_member(view: View, evidence: str, now: Moment) -> View:
+    """Store or clear the evidence, which stops or releases the components that serve the cluster's API."""
+    updated = replace(view, persistent=replace(view.persistent, former_member=evidence))
+    return record_stopped_set(updated, view.persistent, now)
+
+
+def _list_unstopped(view: View, component: str) -> list[Container]:
+    """Return the containers of a component that run, or that may still have the restart policy `always`."""
+    return [
+        container
+        for container in view.containers.values()
+        if container.component == component
+        and container.status is not ContainerStatus.DEAD
+        and (is_up(container) or container.id not in view.stopped_ids)
+    ]
+
+
+def _release(view: View, component: str, now: Moment) -> View:
+    """Give a component that may run again a new start timeout, and forget its earlier health and failures."""
+    ids = {container.id for container in view.containers.values() if container.component == component}
+    return replace(
+        view,
+        stopped_ids=view.stopped_ids - ids,
+        health={**view.health, **{container_id: create_health(now) for container_id in ids}},
+        exit_reasons={key: reason for key, reason in view.exit_reasons.items() if key not in ids},
+        backoffs={key: backoff for key, backoff in view.backoffs.items() if key != f"start/{component}"},
+    )
+
+
+def _forget_cluster_state(view: View) -> View:
+    """Forget everything that was read from or written to the cluster, whose data may be about to be replaced."""
+    removals = {key: state for key, state in view.removals.items() if state.removal.kind is not RemovalKind.OBJECT}
+    conditions = {name: "" if name == ADMISSION else message for name, message in view.conditions.items()}
+    return replace(view, objects={}, removals=removals, node=None, conditions=conditions)
