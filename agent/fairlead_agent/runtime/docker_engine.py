@@ -45,8 +45,9 @@ from fairlead_agent.runtime.port import (
     RuntimeFailure,
 )
 from fairlead_agent.runtime.streams import ThreadedStream
+from fairlead_agent.runtime.temporary import ProcessState, build_temporary_body, parse_process_state
 from fairlead_wire.images.proxy import remove_credentials
-from fairlead_wire.protocol.task import TaskSpec
+from fairlead_wire.protocol.task import TaskSpec, get_container_name
 
 SOCKET = "unix:///var/run/docker.sock"
 PULL_TIMEOUT_SECONDS = 1800
@@ -61,7 +62,7 @@ MAX_LOG_BYTES = 64 * 1024
 class DockerEngine:
     """Manages the containers and images of components through the Docker Engine API.
 
-    Implements `runtime.port.Runtime`.
+    Implements `runtime.port.Runtime` and `runtime.temporary.TemporaryRuntime`.
     """
 
     def __init__(self, base_url: str = SOCKET, call_seconds: int = CALL_TIMEOUT_SECONDS) -> None:
@@ -150,6 +151,16 @@ class DockerEngine:
         body = build_create_body(cluster, spec)
         created = await self._client.call(partial(_create_container, body=body, name=name))
         return str(created["Id"])
+
+    async def create_temporary(self, spec: TaskSpec, owner: str, network_of: str = "") -> str:
+        """Create an isolated, low-priority container without starting it, and return its ID."""
+        body, name = build_temporary_body(spec, owner, network_of), get_container_name(f"{owner}-{spec.component}")
+        created = await self._client.call(partial(_create_container, body=body, name=name))
+        return str(created["Id"])
+
+    async def inspect_process(self, container_id: str) -> ProcessState:
+        """Return the state of a container's main process."""
+        return parse_process_state(await self._client.call(lambda client: client.inspect_container(container_id)))
 
     async def start(self, container_id: str) -> None:
         await self._client.call(lambda client: client.start(container_id))

@@ -1,0 +1,62 @@
+"""Decides whether an error in a sandbox is caused by the snapshot or by the node. No I/O."""
+
+from __future__ import annotations
+
+import json
+import re
+from contextlib import suppress
+
+from fairlead_agent.components.http_errors import extract_error_message, shorten_to_line
+from fairlead_agent.effects import HostFailure
+from fairlead_agent.runtime.temporary import ProcessState
+from fairlead_agent.verification.tasks import APISERVER
+
+RETRY_ADVICE = "Check the node's load, memory and disk with `fairlead top`, then try again"
+_DATA_EXIT_CODES = (1, 2, 3, 4)
+"""The exit codes of etcd and etcdutl for errors and panics. Higher codes are signals, or come from Docker."""
+_NODE_ERRORS = re.compile(
+    "no space left|disk quota|cannot allocate memory|out of memory|input/output error|read-only file system|"
+    "permission denied|operation not permitted|too many open files|resource temporarily unavailable|exec format|"
+    "flag provided but not defined|unknown flag|timed out|timeout|deadline exceeded|connection refused|"
+    "connection reset|context canceled",
+    re.IGNORECASE,
+)
+_ERROR_PREFIXES = ("Error: ", "panic: ", "fatal error: ")
+_QUOTED_OBJECT = re.compile(r" in '.*", re.DOTALL)
+"""The API server appends the stored object to some decoding errors, and that object may be a Secret."""
+
+
+class SnapshotUnusable(Exception):
+    """The snapshot cannot be restored because of its content. The message is the reason."""
+
+
+def explain_exit(program: str, state: ProcessState, log: str) -> Exception:
+    """Return the exception for a program of the sandbox that exited with an error."""
+    if state.is_oom_killed:
+        return HostFailure(
+            f"the temporary {program} ran out of memory. Add memory to the node, or move pods to other nodes"
+        )
+    reason = _find_error_line(log) or f"exit code {state.exit_code}"
+    # The API server reads no objects before it listens, so its exit does not prove that the snapshot is damaged.
+    if program == APISERVER or state.exit_code not in _DATA_EXIT_CODES or _NODE_ERRORS.search(reason):
+        return HostFailure(f"the temporary {program} exited with code {state.exit_code}: {reason}. {RETRY_ADVICE}")
+    return SnapshotUnusable(f"{program} cannot read the snapshot: {reason}")
+
+
+def explain_response(action: str, status: int, body: str) -> Exception:
+    """Return the exception for a failed request to the sandbox. Status 0 means that there was no response."""
+    reason = shorten_to_line(_QUOTED_OBJECT.sub("", extract_error_message(body))) or f"HTTP status {status}"
+    if status == 500 and not _NODE_ERRORS.search(reason):
+        return SnapshotUnusable(f"cannot {action}: {reason}")
+    return HostFailure(f"cannot {action} in the temporary copy of the snapshot: {reason}. {RETRY_ADVICE}")
+
+
+def _find_error_line(log: str) -> str:
+    """Return the reason for a Go program's exit from the end of its log."""
+    lines = [line.strip() for line in log.splitlines() if line.strip()]
+    errors = [line for line in lines if line.startswith(_ERROR_PREFIXES)]
+    line = (errors or lines or [""])[-1].removeprefix("Error: ")
+    with suppress(ValueError, KeyError, TypeError):
+        entry = json.loads(line)
+        line = f"{entry['msg']}: {entry['error']}" if "error" in entry else str(entry["msg"])
+    return shorten_to_line(line).rstrip(".")

@@ -1,0 +1,114 @@
+"""Reads every object of a snapshot through a sandbox's API server.
+
+All lists are at the snapshot's revision, so objects that the temporary API server creates are not counted. The server
+decodes each object but returns only a short table row, which keeps the agent's CPU and memory usage low.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import json
+from collections.abc import AsyncIterator, Awaitable, Callable
+from typing import Any
+from urllib.parse import urlencode
+
+from fairlead_agent.verification.failures import explain_response
+from fairlead_agent.verification.private_http import JSON, HttpClient
+from fairlead_agent.verification.resources import (
+    API_SERVICES,
+    CRDS,
+    Resource,
+    build_readability_patch,
+    find_custom_resource,
+    list_stored_resources,
+)
+
+PAGE_SIZE = 250
+CRD_PAGE_SIZE = 10
+"""CRDs are read in full, and each can have more than a megabyte."""
+RETRY_DELAYS_SECONDS = (0.1, 0.2, 0.5, 1.0, 2.0, 4.0)
+TABLE = "application/json;as=Table;g=meta.k8s.io;v=v1"
+DISCOVERY = "application/json;as=APIGroupDiscoveryList;g=apidiscovery.k8s.io;v=v2"
+_DISCOVERY_CHECKS = (
+    "poststarthook/crd-informer-synced",
+    "autoregister-completion",
+    "poststarthook/apiservice-discovery-controller",
+)
+"""The readiness checks after which discovery is complete. They depend only on CRDs and APIServices."""
+_TRANSIENT_STATUSES = (404, 429, 503, 504)
+"""The server returns 404 for a custom resource until it has processed the patch of the CRD."""
+
+
+class ObjectReader:
+    """Reads and counts the objects at one etcd revision. `wait_until` polls a condition until it is true."""
+
+    def __init__(
+        self,
+        client: HttpClient,
+        revision: int,
+        wait_until: Callable[[Callable[[], Awaitable[bool]]], Awaitable[None]],
+        sleep: Callable[[float], Awaitable[None]] = asyncio.sleep,
+    ) -> None:
+        self._client, self._revision, self._wait_until, self._sleep = client, revision, wait_until, sleep
+
+    async def read_all(self) -> int:
+        """Read every object and return their number. Raises `SnapshotUnusable` or `HostFailure`."""
+        # Discovery would never complete if one of these objects were damaged, so they are read first.
+        total = await self._count(API_SERVICES)
+        custom: dict[str, Resource | None] = {}
+        async for page in self._list_pages(CRDS, CRD_PAGE_SIZE, JSON):
+            for crd in page.get("items") or ():
+                custom[crd["metadata"]["name"]] = await self._prepare_custom_resource(crd)
+        await self._wait_until(self._is_discovery_complete)
+        counted = {API_SERVICES.name, CRDS.name, *custom}
+        built_in = [resource for resource in await self._discover() if resource.name not in counted]
+        for resource in (*built_in, *filter(None, custom.values())):
+            total += await self._count(resource)
+        return total + len(custom)
+
+    async def _prepare_custom_resource(self, crd: dict[str, Any]) -> Resource | None:
+        """Change the sandbox's copy of a CRD so that its objects can be read, and return its resource."""
+        resource = find_custom_resource(crd)
+        if resource and (patch := build_readability_patch(crd)):
+            target, body = f"{CRDS.path}/{resource.name}", json.dumps(patch).encode()
+            await self._request(f"serve {resource.name} without conversion", "PATCH", target, JSON, body)
+        return resource
+
+    async def _is_discovery_complete(self) -> bool:
+        for check in _DISCOVERY_CHECKS:
+            status, _ = await self._client.request("GET", f"/readyz/{check}", None, JSON)
+            if status != 200:
+                return False
+        return True
+
+    async def _discover(self) -> list[Resource]:
+        documents = [await self._request("discover the APIs", "GET", path, DISCOVERY) for path in ("/api", "/apis")]
+        return [resource for document in documents for resource in list_stored_resources(document)]
+
+    async def _count(self, resource: Resource) -> int:
+        return sum([len(page.get("rows") or ()) async for page in self._list_pages(resource, PAGE_SIZE, TABLE)])
+
+    async def _list_pages(self, resource: Resource, limit: int, accept: str) -> AsyncIterator[dict[str, Any]]:
+        position = {"resourceVersion": str(self._revision), "resourceVersionMatch": "Exact"}
+        while True:
+            query = urlencode({"limit": limit, "includeObject": "None", **position})
+            page = await self._request(f"read {resource.name}", "GET", f"{resource.path}?{query}", accept)
+            yield page
+            if not (token := page["metadata"].get("continue")):
+                return
+            position = {"continue": token}
+
+    async def _request(
+        self, action: str, method: str, target: str, accept: str, patch: bytes | None = None
+    ) -> dict[str, Any]:
+        """Send a request, repeat it while the error may be transient, and return the decoded response."""
+        content_type, delays = "application/json-patch+json" if patch else JSON, iter(RETRY_DELAYS_SECONDS)
+        while True:
+            status, body = await self._client.request(method, target, patch, content_type, accept)
+            if status == 200:
+                response: dict[str, Any] = await asyncio.to_thread(json.loads, body)
+                return response
+            is_transient = status in _TRANSIENT_STATUSES or "conversion webhook" in body
+            if not is_transient or (delay := next(delays, None)) is None:
+                raise explain_response(action, status, body)
+            await self._sleep(delay)

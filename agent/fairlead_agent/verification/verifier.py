@@ -1,0 +1,187 @@
+"""Executes the `VerifySnapshot` and `CompareSnapshot` instructions, one at a time."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
+from contextlib import asynccontextmanager
+
+from fairlead_agent.components.etcd_snapshots import SnapshotDamaged
+from fairlead_agent.components.http_errors import extract_error_message
+from fairlead_agent.effects import HostFailure
+from fairlead_agent.runtime.port import RuntimeFailure
+from fairlead_agent.verification.changes import SKIPPED_DIRECTORIES, compare_keys
+from fairlead_agent.verification.etcd_reader import EtcdReader
+from fairlead_agent.verification.failures import RETRY_ADVICE, SnapshotUnusable, explain_response
+from fairlead_agent.verification.object_reader import ObjectReader
+from fairlead_agent.verification.private_http import HttpClient
+from fairlead_agent.verification.sandbox import Sandbox
+from fairlead_agent.verification.tasks import APISERVER, ETCD, get_key_prefix
+from fairlead_wire.protocol.task import TaskSpec
+from fairlead_wire.protocol.verification import SnapshotComparison, VerificationReport
+
+TIMEOUT_SECONDS = 840.0
+"""The limit for one instruction, including the download. It allows for a snapshot of several gigabytes."""
+YIELD_SECONDS = 20.0
+"""How long a verification may delay a comparison, which a user who wants to restore is waiting for."""
+CLEANUP_DELAY_SECONDS = 5.0
+_log = logging.getLogger(__name__)
+
+
+class LiveMemberUnavailable(Exception):
+    """The node's etcd member did not return its keys."""
+
+
+class SnapshotVerifier:
+    """Tests snapshots in the node's sandbox.
+
+    `ensure_snapshot` returns the host path of the snapshot with a name and SHA-256 checksum. `ensure_image` pulls an
+    image if it is missing. The instructions raise `HostFailure` or `RuntimeFailure` if the node cannot run the test.
+    """
+
+    def __init__(
+        self,
+        sandbox: Sandbox,
+        ensure_snapshot: Callable[[str, str], Awaitable[str]],
+        ensure_image: Callable[[str], Awaitable[None]],
+        live_etcd: HttpClient,
+        timeout_seconds: float = TIMEOUT_SECONDS,
+        yield_seconds: float = YIELD_SECONDS,
+    ) -> None:
+        self._sandbox, self._ensure_snapshot, self._ensure_image = sandbox, ensure_snapshot, ensure_image
+        self._live_etcd = EtcdReader(live_etcd, _explain_live_response)
+        self._timeout_seconds, self._yield_seconds = timeout_seconds, yield_seconds
+        self._lock = asyncio.Lock()
+        self._verification_deadline: asyncio.Timeout | None = None
+        self._needs_cleanup = asyncio.Event()
+        self._needs_cleanup.set()
+
+    async def verify(self, name: str, sha256: str, tasks: Sequence[TaskSpec]) -> VerificationReport:
+        """Read every object of a snapshot with the etcd and API server versions in `tasks`."""
+        etcd, apiserver = _require_task(tasks, ETCD), _require_task(tasks, APISERVER)
+        try:
+            async with self._use_sandbox(can_yield=True):
+                snapshot = await self._fetch_inputs(name, sha256, etcd, apiserver)
+                limits = await self._sandbox.prepare(snapshot, with_apiserver=True)
+                data = EtcdReader(await self._sandbox.start_etcd(etcd, snapshot, limits.etcd_bytes), explain_response)
+                revision = await data.read_revision()
+                await data.disarm_space_alarms()
+                client = await self._sandbox.start_apiserver(apiserver, limits.apiserver_bytes)
+                objects = await ObjectReader(client, revision, self._sandbox.wait_until).read_all()
+        except SnapshotUnusable as failure:
+            return VerificationReport(failure=str(failure))
+        return VerificationReport(objects, "" if objects else "the snapshot contains no Kubernetes objects")
+
+    async def compare(self, name: str, sha256: str, tasks: Sequence[TaskSpec]) -> SnapshotComparison:
+        """Check that etcd can read a snapshot, and list the objects that differ from those in the node's member."""
+        etcd, prefix = _require_task(tasks, ETCD), get_key_prefix(_find_task(tasks, APISERVER))
+        self._shorten_verification()
+        try:
+            async with self._use_sandbox(can_yield=False):
+                snapshot = await self._fetch_inputs(name, sha256, etcd)
+                limits = await self._sandbox.prepare(snapshot, with_apiserver=False)
+                data = EtcdReader(await self._sandbox.start_etcd(etcd, snapshot, limits.etcd_bytes), explain_response)
+                return await self._compare_with_live_member(data, prefix)
+        except SnapshotUnusable as failure:
+            return SnapshotComparison(failure=str(failure))
+
+    async def remove_leftovers_forever(self) -> None:
+        """Remove the sandbox after the agent starts, and after each test that was interrupted or could not clean up."""
+        while True:
+            await self._needs_cleanup.wait()
+            # Docker may still be creating a container for an interrupted request.
+            await asyncio.sleep(CLEANUP_DELAY_SECONDS)
+            async with self._lock:
+                if await self._remove_sandbox():
+                    self._needs_cleanup.clear()
+
+    async def _fetch_inputs(self, name: str, sha256: str, *tasks: TaskSpec) -> str:
+        """Pull the images of the tasks and download the snapshot as needed, and return the snapshot's host path."""
+        for task in tasks:
+            await self._ensure_image(task.image)
+        try:
+            return await self._ensure_snapshot(name, sha256)
+        except SnapshotDamaged as failure:
+            raise SnapshotUnusable(str(failure)) from None
+
+    async def _compare_with_live_member(self, data: EtcdReader, prefix: str) -> SnapshotComparison:
+        snapshot_keys = data.list_keys(prefix, SKIPPED_DIRECTORIES)
+        try:
+            return await compare_keys(snapshot_keys, self._live_etcd.list_keys(prefix, SKIPPED_DIRECTORIES))
+        except LiveMemberUnavailable as failure:
+            _log.info("cannot compare the snapshot with this node's etcd member: %s", failure)
+        async for _ in snapshot_keys:  # the remaining keys must be readable too
+            pass
+        return SnapshotComparison(is_complete=False)
+
+    def _shorten_verification(self) -> None:
+        """Limit the remaining time of a running verification."""
+        deadline = self._verification_deadline
+        if deadline is not None and not deadline.expired():
+            latest = asyncio.get_running_loop().time() + self._yield_seconds
+            deadline.reschedule(min(deadline.when() or latest, latest))
+
+    @asynccontextmanager
+    async def _use_sandbox(self, can_yield: bool) -> AsyncIterator[None]:
+        """Reserve the sandbox for a limited time, and remove its containers and data afterward."""
+        async with self._lock:
+            end = asyncio.get_running_loop().time() + self._timeout_seconds
+            deadline = asyncio.timeout_at(end)
+            try:
+                async with deadline, self._explain_failures():
+                    self._verification_deadline = deadline if can_yield else None
+                    yield
+            except TimeoutError:
+                self._needs_cleanup.set()
+                if deadline.when() != end:
+                    raise HostFailure("the verification was interrupted to prepare a restore. Try again") from None
+                raise HostFailure(
+                    f"testing the snapshot timed out after {self._timeout_seconds:.0f} s. {RETRY_ADVICE}"
+                ) from None
+            except asyncio.CancelledError:
+                self._needs_cleanup.set()
+                raise
+            finally:
+                self._verification_deadline = None
+                await self._remove_sandbox()
+
+    @asynccontextmanager
+    async def _explain_failures(self) -> AsyncIterator[None]:
+        """Report the exit of a server instead of the failed request that it caused, and convert file system errors."""
+        try:
+            yield
+        except (SnapshotUnusable, HostFailure, RuntimeFailure):
+            await self._sandbox.require_running()
+            raise
+        except OSError as error:
+            raise HostFailure(
+                f"cannot test the snapshot: {error}. Check that the disk is writable and has free space"
+            ) from None
+
+    async def _remove_sandbox(self) -> bool:
+        """Remove the sandbox and return True, or schedule another attempt and return False."""
+        try:
+            await self._sandbox.remove()
+        except (HostFailure, RuntimeFailure, OSError) as error:
+            _log.debug("cannot remove the temporary containers and data of a snapshot test, will retry: %s", error)
+            self._needs_cleanup.set()
+            return False
+        return True
+
+
+def _find_task(tasks: Sequence[TaskSpec], component: str) -> TaskSpec | None:
+    return next((task for task in tasks if task.component == component), None)
+
+
+def _require_task(tasks: Sequence[TaskSpec], component: str) -> TaskSpec:
+    if task := _find_task(tasks, component):
+        return task
+    raise HostFailure(
+        f"cannot test the snapshot, because {component} is not assigned to this node. Run `fairlead cluster show` to "
+        "see the control plane nodes"
+    )
+
+
+def _explain_live_response(action: str, status: int, body: str) -> Exception:
+    return LiveMemberUnavailable(f"cannot {action}: {extract_error_message(body) or status}")
