@@ -80,6 +80,9 @@ from fairlead_agent.session.relay_targets import AllowedTargets
 from fairlead_agent.session.reporter import Reporter
 from fairlead_agent.session.session import HelloInfo, Outbox, SessionServices
 from fairlead_agent.supervisor import supervise
+from fairlead_agent.verification.etcd_reader import connect_to_live_member
+from fairlead_agent.verification.sandbox import Sandbox
+from fairlead_agent.verification.verifier import SnapshotVerifier
 from fairlead_agent.worker import Worker
 from fairlead_wire.errors import FairleadError
 from fairlead_wire.protocol import draining, usage
@@ -162,6 +165,7 @@ async def _run_services(config: AgentSettings) -> None:
             tasks.create_task(supervise("etcd maintenance", agent.etcd.run))
             tasks.create_task(supervise("node condition monitor", agent.conditions.run))
             tasks.create_task(supervise("etcd cluster ID check", agent.former_member.run))
+            tasks.create_task(supervise("snapshot sandbox cleanup", agent.verifier.remove_leftovers_forever))
             tasks.create_task(supervise("memory trimming", memory_trim.trim_memory_forever))
             tasks.create_task(
                 supervise("pod traffic forwarding", ForwardingReconciler(HostPaths(config.host_root)).run)
@@ -180,6 +184,7 @@ class _Agent:
     etcd: EtcdMaintainer
     conditions: ConditionMonitor
     former_member: FormerMemberMonitor
+    verifier: SnapshotVerifier
 
 
 async def _build_agent(config: AgentSettings, exit_stack: AsyncExitStack) -> _Agent:
@@ -193,7 +198,8 @@ async def _build_agent(config: AgentSettings, exit_stack: AsyncExitStack) -> _Ag
     drains = NodeDrainer(APISERVER_CLIENT_CERTIFICATE, APISERVER_CA, paths=paths)
     lister = ObjectLister(APISERVER_CLIENT_CERTIFICATE, APISERVER_CA, paths=paths)
     apiserver = connect_to_apiserver(APISERVER_CLIENT_CERTIFICATE, APISERVER_CA, paths)
-    for resource in (runtime, prober, cluster, members, drains, lister, apiserver):
+    live_etcd = connect_to_live_member(paths)
+    for resource in (runtime, prober, cluster, members, drains, lister, apiserver, live_etcd):
         exit_stack.callback(resource.close)
     objects = ObjectRouter(cluster, {"etcd": members, draining.KIND: drains}, {draining.KIND: drains})
     policy = await _load_node_policy(config, runtime)
@@ -241,6 +247,9 @@ async def _build_agent(config: AgentSettings, exit_stack: AsyncExitStack) -> _Ag
         keeper.record_fetch,
         backups=ImageBackups(runtime, config.state),
     )
+    verifier = SnapshotVerifier(
+        Sandbox(runtime, paths, policy), snapshots.ensure_local, fetching.fetch_if_allowed, live_etcd
+    )
     calls = DockerCallServer(
         user_docker, get_docker_permission(policy, config.state / "policy.json"), is_empty=paths.is_empty
     )
@@ -253,7 +262,9 @@ async def _build_agent(config: AgentSettings, exit_stack: AsyncExitStack) -> _Ag
         Outbox(reporter, event_queue),
         SessionServices(
             AllowedTargets(snapshots=snapshots),
-            CommandHandlers(inspector, snapshots, fetching, drains, lister, lambda: conditions.check_cordons()),
+            CommandHandlers(
+                inspector, snapshots, fetching, drains, lister, lambda: conditions.check_cordons(), verifier
+            ),
             {RELAY_TARGET: calls},
             fetching,
             SeedReconciler(user_docker, seed_files, fetching.fetch_if_allowed, prober, sources.allowed),
@@ -286,7 +297,7 @@ async def _build_agent(config: AgentSettings, exit_stack: AsyncExitStack) -> _Ag
 
     pod_logins = PodLoginReconciler(host, sources.get_pod_logins, has_kubelet)
     former_member = FormerMemberMonitor(lambda: loop.view, partial(query_peer, paths), loop.report_former_member)
-    return _Agent(loop, connection, keeper, fetching, pod_logins, etcd, conditions, former_member)
+    return _Agent(loop, connection, keeper, fetching, pod_logins, etcd, conditions, former_member, verifier)
 
 
 def _list_data_directories(policy: Policy, persistent: PersistentState) -> dict[str, str]:

@@ -6,7 +6,7 @@ import logging
 from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import dataclass
 
-from fairlead.agent.v1 import draining_pb2, images_pb2, session_pb2, snapshots_pb2
+from fairlead.agent.v1 import draining_pb2, images_pb2, session_pb2, snapshots_pb2, verification_pb2
 from fairlead_agent.components.draining import NodeDrainer
 from fairlead_agent.components.etcd_snapshots import EtcdSnapshots
 from fairlead_agent.components.listing import ObjectLister
@@ -15,6 +15,7 @@ from fairlead_agent.images.fetching import ImageFetcher
 from fairlead_agent.inspection.response import InspectionResponder
 from fairlead_agent.machine.view import PersistentState
 from fairlead_agent.runtime.port import RuntimeFailure
+from fairlead_agent.verification.verifier import SnapshotVerifier
 from fairlead_wire.protocol.assignment_messages import encode_assignment
 from fairlead_wire.protocol.codec import to_message
 from fairlead_wire.protocol.snapshots import Snapshot
@@ -45,6 +46,7 @@ class CommandHandlers:
         drains: NodeDrainer | None = None,
         lister: ObjectLister | None = None,
         report_cordons: Callable[[], Awaitable[None]] | None = None,
+        verifier: SnapshotVerifier | None = None,
     ) -> None:
         self._handlers: dict[str, Callable[[ControllerCommand], Awaitable[Result]]] = {
             "show_assignment": _show_assignment
@@ -59,6 +61,8 @@ class CommandHandlers:
             self._handlers |= _build_drain_handlers(drains, report_cordons)
         if lister is not None:
             self._handlers |= _build_listing_handlers(lister)
+        if verifier is not None:
+            self._handlers |= _build_verification_handlers(verifier)
 
     async def execute(self, command: ControllerCommand) -> Result:
         """Run a command and return its result. A failure is returned as a result with an error message."""
@@ -110,6 +114,24 @@ def _build_snapshot_handlers(
         return Result()
 
     return {"create_snapshot": create_snapshot, "list_snapshots": list_snapshots, "delete_snapshot": delete_snapshot}
+
+
+def _build_verification_handlers(
+    verifier: SnapshotVerifier,
+) -> Mapping[str, Callable[[ControllerCommand], Awaitable[Result]]]:
+    """Return the handlers of the commands that test etcd snapshots in temporary containers."""
+
+    async def verify_snapshot(command: ControllerCommand) -> Result:
+        request = command.instruction.verify_snapshot
+        report = await verifier.verify(request.name, request.sha256, command.persistent.assignment.tasks)
+        return Result(verification=to_message(report, verification_pb2.VerificationReport))
+
+    async def compare_snapshot(command: ControllerCommand) -> Result:
+        request = command.instruction.compare_snapshot
+        comparison = await verifier.compare(request.name, request.sha256, command.persistent.assignment.tasks)
+        return Result(comparison=to_message(comparison, verification_pb2.SnapshotComparison))
+
+    return {"verify_snapshot": verify_snapshot, "compare_snapshot": compare_snapshot}
 
 
 def _build_image_handlers(

@@ -7,12 +7,21 @@ from base64 import b64decode, b64encode
 from collections.abc import AsyncIterator, Callable, Sequence
 from typing import Any
 
+from fairlead_agent.components.http_calls import HttpCalls
+from fairlead_agent.components.http_pools import Endpoint
+from fairlead_agent.config import ETCD_CA, ETCD_CERTIFICATE
+from fairlead_agent.host.paths import HostPaths
 from fairlead_agent.verification.private_http import JSON, HttpClient
 
 PAGE_SIZE = 2000
 
 KeyRevision = tuple[bytes, int]
 """A key, and the revision of its last modification."""
+
+
+def connect_to_live_member(paths: HostPaths) -> HttpCalls:
+    """Return a client for this node's etcd member."""
+    return HttpCalls(Endpoint("127.0.0.1", 2379, ca=ETCD_CA, certificate=ETCD_CERTIFICATE), paths, "etcd-keys", 1)
 
 
 class EtcdReader:

@@ -7,9 +7,8 @@ import logging
 from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from contextlib import asynccontextmanager
 
-from fairlead_agent.components.etcd_snapshots import SnapshotDamaged
 from fairlead_agent.components.http_errors import extract_error_message
-from fairlead_agent.effects import HostFailure
+from fairlead_agent.effects import HostFailure, SnapshotDamaged
 from fairlead_agent.runtime.port import RuntimeFailure
 from fairlead_agent.verification.changes import SKIPPED_DIRECTORIES, compare_keys
 from fairlead_agent.verification.etcd_reader import EtcdReader
