@@ -17,10 +17,17 @@ _DATA_EXIT_CODES = (1, 2, 3, 4)
 _NODE_ERRORS = re.compile(
     "no space left|disk quota|cannot allocate memory|out of memory|input/output error|read-only file system|"
     "permission denied|operation not permitted|too many open files|resource temporarily unavailable|exec format|"
-    "flag provided but not defined|unknown flag|timed out|timeout|deadline exceeded|connection refused|"
-    "connection reset|context canceled",
+    "flag provided but not defined|unknown flag|timed out|i/o timeout|deadline exceeded|connection refused|"
+    "connection reset|context canceled|conversion webhook",
     re.IGNORECASE,
 )
+_FILE_ERRORS = {
+    "missing hash": "the snapshot file is truncated, or it was not saved with `etcdctl snapshot save`",
+    "expected sha256": "the snapshot file is corrupted, because its content does not match its embedded checksum",
+    "seek ": "the snapshot file is empty or truncated",
+}
+"""Maps a part of an error from `etcdutl snapshot restore` to its meaning."""
+_CORRUPT_OBJECT = re.compile(r"corrupt object, Code: \d+, Key: ([^\s,]+)")
 _ERROR_PREFIXES = ("Error: ", "panic: ", "fatal error: ")
 _QUOTED_OBJECT = re.compile(r" in '.*", re.DOTALL)
 """The API server appends the stored object to some decoding errors, and that object may be a Secret."""
@@ -40,12 +47,16 @@ def explain_exit(program: str, state: ProcessState, log: str) -> Exception:
     # The API server reads no objects before it listens, so its exit does not prove that the snapshot is damaged.
     if program == APISERVER or state.exit_code not in _DATA_EXIT_CODES or _NODE_ERRORS.search(reason):
         return HostFailure(f"the temporary {program} exited with code {state.exit_code}: {reason}. {RETRY_ADVICE}")
-    return SnapshotUnusable(f"{program} cannot read the snapshot: {reason}")
+    meanings = (meaning for error, meaning in _FILE_ERRORS.items() if error in reason)
+    return SnapshotUnusable(next(meanings, f"{program} cannot read the snapshot: {reason}"))
 
 
 def explain_response(action: str, status: int, body: str) -> Exception:
     """Return the exception for a failed request to the sandbox. Status 0 means that there was no response."""
-    reason = shorten_to_line(_QUOTED_OBJECT.sub("", extract_error_message(body))) or f"HTTP status {status}"
+    message = extract_error_message(body)
+    if corrupt := _CORRUPT_OBJECT.search(message):
+        return SnapshotUnusable(f"cannot {action}: the object at {corrupt[1]} cannot be decoded")
+    reason = shorten_to_line(_QUOTED_OBJECT.sub("", message)) or f"HTTP status {status}"
     if status == 500 and not _NODE_ERRORS.search(reason):
         return SnapshotUnusable(f"cannot {action}: {reason}")
     return HostFailure(f"cannot {action} in the temporary copy of the snapshot: {reason}. {RETRY_ADVICE}")

@@ -9,10 +9,12 @@ from __future__ import annotations
 import asyncio
 import json
 from collections.abc import AsyncIterator, Awaitable, Callable
+from contextlib import suppress
 from typing import Any
 from urllib.parse import urlencode
 
-from fairlead_agent.verification.failures import explain_response
+from fairlead_agent.effects import HostFailure
+from fairlead_agent.verification.failures import SnapshotUnusable, explain_response
 from fairlead_agent.verification.private_http import JSON, HttpClient
 from fairlead_agent.verification.resources import (
     API_SERVICES,
@@ -71,7 +73,9 @@ class ObjectReader:
         resource = find_custom_resource(crd)
         if resource and (patch := build_readability_patch(crd)):
             target, body = f"{CRDS.path}/{resource.name}", json.dumps(patch).encode()
-            await self._request(f"serve {resource.name} without conversion", "PATCH", target, JSON, body)
+            # A rejected patch says nothing about the snapshot, and the objects may be readable without it.
+            with suppress(HostFailure, SnapshotUnusable):
+                await self._request(f"update {resource.name}", "PATCH", target, JSON, body)
         return resource
 
     async def _is_discovery_complete(self) -> bool:

@@ -93,7 +93,7 @@ def build_apiserver_task(apiserver: TaskSpec, scratch: str, memory_bytes: int) -
         "--anonymous-auth=false",
         "--authorization-mode=AlwaysAllow",
         "--service-account-issuer=https://sandbox.invalid",
-        f"--service-account-key-file={_CREDENTIALS_PATH}/{KEY_FILE}",
+        f"--service-account-key-file={_CREDENTIALS_PATH}/{CERTIFICATE_FILE}",
         f"--service-account-signing-key-file={_CREDENTIALS_PATH}/{KEY_FILE}",
         f"--disable-admission-plugins={','.join(_DISABLED_ADMISSION_PLUGINS)}",
         # The watch cache would keep every object in memory.
