@@ -7,7 +7,7 @@ the current state rather than on events, so it can be repeated or interrupted at
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Iterator, Mapping
 from dataclasses import replace
 from functools import partial
 from typing import Protocol
@@ -104,8 +104,6 @@ class ClusterReconciler:
         self._wake_scheduler = WakeScheduler(clock.now, self.wake, self._background)
         self._prefetcher = ImagePrefetcher(instructions, self.wake, self._background) if instructions else None
         self._stale_node_finder = StaleNodeFinder(store, instructions, self.wake, self._background)
-        self.on_snapshot_saved: Callable[[str], None] = lambda cluster: None
-        """Called with the cluster's name after a phase has stored a snapshot record."""
 
     async def start(self) -> None:
         """Schedule a first round for every cluster."""
@@ -278,8 +276,6 @@ class ClusterReconciler:
             self._feed.publish(f"operation/{operation.id}")
         if result.has_new_events:
             self._feed.publish("events")
-        if result.transition is not None and result.transition.snapshot is not None:
-            self.on_snapshot_saved(name)
         if result.released:
             self._wake_other_clusters(name)
         if result.is_cluster_deleted:

@@ -52,6 +52,12 @@ class FakeEtcd:
         self.members[peer] = replace(member, name=name)
         return ""
 
+    def restore(self, initial_cluster: str) -> None:
+        """Replace all members with those of a restored snapshot."""
+        peers = dict(entry.split("=", 1) for entry in initial_cluster.split(","))
+        self.members = {url: Member(f"{next(self._ids):x}", url, name) for name, url in peers.items()}
+        self._started_ids |= {member.id for member in self.members.values()}
+
     def apply(self, spec: ObjectSpec, running_peers: Set[str]) -> ApplyResult:
         """Apply a membership change as an agent does. `running_peers` contains the URLs of the running members."""
         change = decode_change(spec)
