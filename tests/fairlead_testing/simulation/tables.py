@@ -402,9 +402,16 @@ class TableSnapshots:
     tables: Tables
 
     def get(self, name: str) -> SnapshotRecord | None:
-        return self.tables.snapshots.get(name)
+        record = self.tables.snapshots.get(name)
+        return None if record is None or record.is_deleted else record
 
     def all(self, cluster: str = "") -> tuple[SnapshotRecord, ...]:
+        return tuple(record for record in self._list_records(cluster) if not record.is_deleted)
+
+    def list_deleted(self, cluster: str = "") -> tuple[SnapshotRecord, ...]:
+        return tuple(record for record in self._list_records(cluster) if record.is_deleted)
+
+    def _list_records(self, cluster: str) -> tuple[SnapshotRecord, ...]:
         records = (record for record in self.tables.snapshots.values() if cluster in ("", record.cluster))
         return tuple(sorted(records, key=lambda record: (record.created_at, record.name), reverse=True))
 
