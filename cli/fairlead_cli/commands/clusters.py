@@ -1,4 +1,4 @@
-"""`fairlead cluster`: validate, plan, apply, ls, show, delete."""
+"""`fairlead cluster`: validate, plan, apply, ls, show, delete, recover."""
 
 from __future__ import annotations
 
@@ -12,6 +12,7 @@ from fairlead.client.source import read_source
 from fairlead_cli import contexts, request_id
 from fairlead_cli.client import Client, NoController
 from fairlead_cli.commands import apply, plan
+from fairlead_cli.commands.restore.commands import RECOVER_EXAMPLES, recover
 from fairlead_cli.framework import output as printing
 from fairlead_cli.framework.follow import check_succeeded, follow_operation
 from fairlead_cli.framework.options import (
@@ -36,6 +37,7 @@ ETCD_DATA = "/var/lib/etcd/data"
 app = create_group_app("cluster", "Manage clusters.")
 app.command("plan", epilog=plan.EXAMPLES)(plan.plan)
 app.command("apply", epilog=apply.EXAMPLES)(apply.apply)
+app.command("recover", epilog=RECOVER_EXAMPLES)(recover)
 
 
 @app.command(

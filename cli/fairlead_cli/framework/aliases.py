@@ -18,6 +18,7 @@ _NOUN_ALIASES = {
     "tokens": "token",
     "users": "user",
     "snapshots": "snapshot",
+    "etcd-snapshot": "snapshot",
     "registries": "registry",
     "contexts": "context",
     "config": "context",
@@ -38,7 +39,11 @@ _EDIT_SPEC_HINT = (
     "Edit the cluster spec, review the change with `fairlead plan -f cluster.yaml`, then run `fairlead apply -f "
     "cluster.yaml`."
 )
-_RESTORE_HINT = "Restoring etcd is a manual procedure. See docs/guides/disaster-recovery.md."
+_RESTORE_HINT = "Run `fairlead snapshot ls CLUSTER` to list etcd snapshots, then `fairlead snapshot restore NAME`."
+_RECOVER_HINT = (
+    "Run `fairlead cluster recover CLUSTER` after the loss of etcd quorum, or `fairlead snapshot restore NAME` to "
+    "restore a snapshot."
+)
 _HINTS = {
     ("create", "cluster"): _NEW_CLUSTER_HINT,
     ("cluster", "create"): _NEW_CLUSTER_HINT,
@@ -55,7 +60,10 @@ _HINTS = {
     ("upgrade",): _EDIT_SPEC_HINT,
     ("edit",): _EDIT_SPEC_HINT,
     ("restore",): _RESTORE_HINT,
-    ("snapshot", "restore"): _RESTORE_HINT,
+    ("recover",): _RECOVER_HINT,
+    ("cluster-reset",): _RECOVER_HINT,
+    ("server", "--cluster-reset"): _RECOVER_HINT,
+    ("etcd",): "Run `fairlead snapshot` for etcd snapshots, or `fairlead cluster recover` after the loss of quorum.",
     ("backup",): "Run `fairlead snapshot create` to back up a cluster's etcd.",
     ("check",): "Run `fairlead node check` for preflight checks, or `fairlead cluster validate` to check a spec.",
     ("use",): "Run `fairlead context use` to switch to another controller.",
@@ -67,6 +75,10 @@ _HINTS |= {
     (noun, verb): instead
     for noun, verbs, instead in (
         ("cluster", "edit scale set update upgrade", _EDIT_SPEC_HINT),
+        ("cluster", "reset", _RECOVER_HINT),
+        ("cluster", "restore", _RESTORE_HINT),
+        ("snapshot", "abort cancel rollback", "Run `fairlead snapshot undo CLUSTER` to abort or undo a restore."),
+        ("snapshot", "save", "Run `fairlead snapshot create CLUSTER` to create an etcd snapshot."),
         ("images", "import load pull", "Run `fairlead images push` to make a local image available to all nodes."),
         ("node", "label taint", _KUBECTL_HINT),
         ("node", "add create join", _JOIN_HINT),

@@ -17,6 +17,7 @@ from fairlead.api.v1 import (
     people_pb2_grpc,
     registries_pb2_grpc,
     relays_pb2_grpc,
+    restores_pb2_grpc,
     snapshots_pb2_grpc,
     web_pb2_grpc,
 )
@@ -32,6 +33,7 @@ from fairlead_controller.api.services.nodes import NodeService
 from fairlead_controller.api.services.operations import OperationService
 from fairlead_controller.api.services.registries import RegistryService
 from fairlead_controller.api.services.relays import RelayService
+from fairlead_controller.api.services.restores import RestoreService
 from fairlead_controller.api.services.snapshots import SnapshotService
 from fairlead_controller.api.services.tokens import TokenService
 from fairlead_controller.api.services.users import InvitationService, UserService
@@ -58,6 +60,7 @@ def add_api_services(server: grpc.aio.Server, deps: ApiDependencies, dashboard: 
     fleet_pb2_grpc.add_FleetServiceServicer_to_server(FleetService(deps), server)
     images_pb2_grpc.add_ImageServiceServicer_to_server(ImageService(deps), server)
     snapshots_pb2_grpc.add_SnapshotServiceServicer_to_server(SnapshotService(deps), server)
+    restores_pb2_grpc.add_RestoreServiceServicer_to_server(RestoreService(deps), server)
     registries_pb2_grpc.add_RegistryServiceServicer_to_server(RegistryService(deps), server)
     people_pb2_grpc.add_PeopleServiceServicer_to_server(UserService(deps), server)
     audit_pb2_grpc.add_AuditServiceServicer_to_server(AuditService(deps), server)

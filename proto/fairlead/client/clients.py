@@ -118,5 +118,5 @@ def _require_success(operation: Operation) -> Operation:
         )
     if operation.state != OPERATION_STATE_SUCCEEDED:
         message = operation.error or "The operation failed."
-        raise FairleadError(message, "Fix the reported problem and apply the change again.", reason="OPERATION_FAILED")
+        raise FairleadError(message, "Fix the reported problem and send the request again.", reason="OPERATION_FAILED")
     return operation

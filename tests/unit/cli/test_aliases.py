@@ -73,7 +73,9 @@ def test_aliases_resolve_to_fairlead_commands(typed: str, meant: str) -> None:
         ("node logs web-1", "`fairlead docker logs`"),
         ("cluster upgrade lab", "`fairlead plan -f cluster.yaml`"),
         ("edit cluster lab", "`fairlead plan -f cluster.yaml`"),
-        ("snapshot restore lab", "docs/guides/disaster-recovery.md"),
+        ("restore lab", "`fairlead snapshot restore NAME`"),
+        ("server --cluster-reset", "`fairlead cluster recover CLUSTER`"),
+        ("etcd-snapshot save", "`fairlead snapshot create CLUSTER`"),
         ("registry login example.com", "`fairlead registry set`"),
     ],
 )

@@ -6,11 +6,14 @@ from dataclasses import dataclass, field, replace
 
 from fairlead_controller.api import mutations
 from fairlead_controller.api.access import CallContext, current_call
+from fairlead_controller.api.actions.operation_guard import check_deletion_allowed, check_no_phased_operation
 from fairlead_controller.api.actions.planning import Plan, check_not_deleting
+from fairlead_controller.api.dependencies import ApiDependencies
 from fairlead_controller.api.views.assessment import find_current_operation
 from fairlead_controller.model.cluster_state import Cluster, ClusterPhase
 from fairlead_controller.model.event import Event
 from fairlead_controller.model.operation import Operation, OperationKind, OperationState
+from fairlead_controller.model.phased_operation import PhasedOperation
 from fairlead_controller.pki.cluster import ensure_cluster_pki
 from fairlead_controller.plan.status.connectivity_results import find_failed_checks
 from fairlead_controller.ports import Clock
@@ -23,12 +26,12 @@ from fairlead_wire.reasons import Reason
 class AcceptedChange:
     """The result of accepting a cluster change, with the operation that applies it.
 
-    `superseded_id` is the ID of the operation that it replaced, if any.
+    `superseded_ids` has the IDs of the operations that it replaced.
     """
 
     operation: Operation
     changed: bool = True
-    superseded_id: str = ""
+    superseded_ids: tuple[str, ...] = ()
 
 
 @dataclass(frozen=True)
@@ -70,7 +73,10 @@ class ChangeAcceptor:
         return self._start_operation(repositories, cluster.name, OperationKind.APPLY, cluster.revision, event)
 
     def accept_deletion(self, repositories: Repositories, name: str, destroy_data: bool) -> AcceptedChange | None:
-        """Mark a cluster as being deleted and return the operation, or None if the cluster does not exist."""
+        """Mark a cluster as being deleted and return the operation, or None if the cluster does not exist.
+
+        Raises `Refused` while a restore is running, unless the restore is stuck.
+        """
         if previous_result := self.find_previous_result(repositories):
             return previous_result
         cluster = repositories.clusters.get(name)
@@ -80,6 +86,8 @@ class ChangeAcceptor:
         if running and running.kind is OperationKind.DELETE and (cluster.destroy_data or not destroy_data):
             return AcceptedChange(running)
         at = self.clock.now()
+        check_deletion_allowed(cluster, at)
+        repositories.clusters.set_phased_operation(name, None)
         repositories.clusters.set_phase(name, ClusterPhase.DELETING, destroy_data)
         data_note = "etcd data will be deleted" if destroy_data else "etcd data will be kept"
         event = mutations.record_event(
@@ -100,6 +108,19 @@ class ChangeAcceptor:
         kind, revision = OperationKind.APPLY, cluster.revision
         return self._start_operation(repositories, cluster.name, kind, revision, event, event.node, successor).operation
 
+    def start_phased_operation(
+        self, repositories: Repositories, cluster: Cluster, phased: PhasedOperation, event: Event
+    ) -> AcceptedChange:
+        """Store a multi-phase operation, which supersedes all running operations of the cluster."""
+        running = repositories.operations.list_running(cluster.name)
+        for operation in running:
+            repositories.operations.put(replace(operation, state=OperationState.SUPERSEDED, ended_at=event.at))
+        repositories.clusters.set_phased_operation(cluster.name, phased)
+        started = self._start_operation(
+            repositories, cluster.name, phased.kind, cluster.revision, event, operation_id=phased.operation_id
+        )
+        return replace(started, superseded_ids=tuple(operation.id for operation in running))
+
     def _reapply_revision(self, repositories: Repositories, plan: Plan) -> AcceptedChange:
         """Accept a repeated apply of a cluster's unchanged spec, without storing a new revision.
 
@@ -109,7 +130,7 @@ class ChangeAcceptor:
         if running and not running.node:
             return AcceptedChange(running, changed=bool(plan.moves))
         last = find_current_operation(repositories, plan.cluster)
-        was_applied = last is not None and last.revision == plan.base_revision and last.kind is OperationKind.APPLY
+        was_applied = last is not None and last.revision == plan.base_revision and last.kind is not OperationKind.DELETE
         is_converged = not plan.moves and not find_failed_checks(plan.state)
         if last and was_applied and is_converged and last.state is OperationState.SUCCEEDED:
             return AcceptedChange(last, changed=False)
@@ -127,6 +148,7 @@ class ChangeAcceptor:
         event: Event,
         node: str = "",
         successor: str = "",
+        operation_id: str = "",
     ) -> AcceptedChange:
         """Store a new operation, superseding the running operation for the same cluster and node."""
         superseded = next(
@@ -134,9 +156,8 @@ class ChangeAcceptor:
         )
         if superseded:
             repositories.operations.put(replace(superseded, state=OperationState.SUPERSEDED, ended_at=event.at))
-        operation_id = self.clock.random_bytes(6).hex()
         operation = Operation(
-            operation_id,
+            operation_id or self.clock.random_bytes(6).hex(),
             cluster,
             kind,
             revision,
@@ -150,14 +171,22 @@ class ChangeAcceptor:
         repositories.operations.add(operation)
         if self.skipped_checks_message:
             mutations.record_event(repositories, event.at, "checks-skipped", self.skipped_checks_message, cluster)
-        return AcceptedChange(operation, superseded_id=superseded.id if superseded else "")
+        return AcceptedChange(operation, superseded_ids=(superseded.id,) if superseded else ())
+
+
+async def notify_accepted(deps: ApiDependencies, accepted: AcceptedChange) -> None:
+    """Notify the watchers of an accepted change and of the operations that it superseded, and wake the reconciler."""
+    for operation_id in (*accepted.superseded_ids, accepted.operation.id):
+        deps.feed.publish(f"operation/{operation_id}")
+    deps.reconciler.wake(accepted.operation.cluster, accepted.operation.cause_id)
 
 
 def _check_base_revision(repositories: Repositories, plan: Plan) -> None:
-    """Raise `Refused` if the cluster is being deleted or has changed since the plan was computed."""
+    """Raise `Refused` if the cluster is being deleted or restored, or has changed since the plan was computed."""
     newest = repositories.clusters.get(plan.cluster)
     if newest is not None:
         check_not_deleting(newest)
+        check_no_phased_operation(newest, "apply a spec")
     revision = newest.revision if newest else 0
     if revision != plan.base_revision:
         raise Refused(

@@ -15,6 +15,7 @@ from fairlead.api.v1 import nodes_pb2
 from fairlead_controller.api import mutations
 from fairlead_controller.api.actions.control_planes import run_on_control_plane
 from fairlead_controller.api.actions.node_impact import build_impact_message, inspect_drain
+from fairlead_controller.api.actions.operation_guard import check_node_change_allowed
 from fairlead_controller.api.dependencies import ApiDependencies
 from fairlead_controller.api.resource_names import NODES, build_not_found_error
 from fairlead_controller.model.cluster_state import ClusterPhase
@@ -51,7 +52,7 @@ class NodeDrainer:
 
     async def cordon(self, name: str) -> None:
         """Mark a node as unschedulable. Raises `Missing`, `Refused` or `Unreachable`."""
-        member = await self._require_claimed_node(name)
+        member = await self._require_claimed_node(name, "cordon")
         await self._set_cordoned(member, True)
         await self._record_event("node-cordoned", f"Cordoned {name}. No new pods are scheduled on it.", member)
 
@@ -60,7 +61,7 @@ class NodeDrainer:
 
         Raises the same errors as `cordon`, and `Refused` if the node has already started to leave its cluster.
         """
-        member = await self._require_claimed_node(name)
+        member = await self._require_claimed_node(name, "uncordon")
         removal_canceled = await self._cancel_removal(member)
         await self._set_cordoned(member, False)
         message = (
@@ -76,7 +77,7 @@ class NodeDrainer:
 
         Raises the same errors as `cordon`, and `Refused` if pods remain after `seconds`.
         """
-        member, clock = await self._require_claimed_node(name), self._deps.clock
+        member, clock = await self._require_claimed_node(name, "drain"), self._deps.clock
         deadline = clock.now() + resolve_drain_timeout(seconds)
         # Inspect before evicting, because most pods are already deleted when the agent first reports the remaining
         # ones.
@@ -126,9 +127,13 @@ class NodeDrainer:
             self._deps, member.claim.cluster, APISERVER, instruction, INSTRUCTION_TIMEOUT_SECONDS
         )
 
-    async def _require_claimed_node(self, name: str) -> ClaimedNode:
-        """Return the named node with its claim. Raises `Missing`, or `Refused` if the node is not in a cluster."""
+    async def _require_claimed_node(self, name: str, verb: str) -> ClaimedNode:
+        """Return the named node with its claim, for the action `verb`.
+
+        Raises `Missing`, or `Refused` if the node is not in a cluster or its cluster is being restored.
+        """
         node, claim = await self._deps.store.read(lambda repositories: require_node(repositories, name))
+        await self._deps.store.read(lambda repositories: check_node_change_allowed(repositories, node, verb))
         if claim is None:
             message = f"Node {name} is not in a cluster, so it runs no pods."
             raise Refused(message, "Run `fairlead node ls` to see the cluster of each node.", reason=Reason.NODE_FREE)

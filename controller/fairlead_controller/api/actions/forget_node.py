@@ -10,6 +10,7 @@ from dataclasses import dataclass
 from fairlead.agent.v1 import session_pb2
 from fairlead_controller.api import mutations
 from fairlead_controller.api.actions.drain_node import require_node
+from fairlead_controller.api.actions.operation_guard import check_node_change_allowed
 from fairlead_controller.api.dependencies import ApiDependencies
 from fairlead_controller.model.cluster_state import Cluster, ClusterPhase
 from fairlead_controller.model.node import Claim, Node, NodeRole
@@ -66,17 +67,18 @@ def check_not_last_control_plane(membership: NodeMembership, connected: frozense
     if cluster is None or not membership.is_cluster_active or membership.role is not NodeRole.CONTROL_PLANE:
         return
     delete_command = f"`fairlead cluster delete {cluster.name} --no-wait`"
+    restore_advice = "restore the cluster on other servers with `fairlead snapshot restore`"
     if not membership.peer_ids:
         raise Refused(
             f"{name} is the only control plane node of cluster {cluster.name}. The cluster would be lost without it.",
-            f"Bring the server back online, or delete the cluster first with {delete_command}.",
+            f"Bring the server back online, {restore_advice}, or delete the cluster first with {delete_command}.",
             reason=Reason.NODE_NEEDED,
         )
     if not membership.peer_ids & connected:
         raise Refused(
             f"Cluster {cluster.name} cannot continue without {name}: all other control plane nodes are unreachable.",
-            "Bring a control plane node back online first (see docs/guides/disaster-recovery.md), or delete the "
-            f"cluster with {delete_command}.",
+            f"Bring a control plane node back online first, {restore_advice}, or delete the cluster with "
+            f"{delete_command}.",
             reason=Reason.NODE_NEEDED,
         )
 
@@ -100,6 +102,11 @@ def describe_forget_effects(membership: NodeMembership) -> Iterator[str]:
         )
     elif cluster is not None:
         yield f"The deletion of cluster {cluster.name} continues without {name}."
+    elif membership.node.lost:
+        yield (
+            f"{name} still has the control plane and etcd data of its former cluster. Keep the server powered off or "
+            "reinstall it. Otherwise the server would start them again."
+        )
     yield (
         f"Fairlead does not clean up {name}. All containers and files remain on the "
         f"server{_format_etcd_data_note(membership)}."
@@ -182,6 +189,7 @@ class NodeForgetter:
 
         def check_preconditions(repositories: Repositories) -> NodeMembership:
             membership = read_membership(repositories, name, node_id)
+            check_node_change_allowed(repositories, membership.node, "forget", allow_lost=True)
             check_disconnected(name, membership.node.id in connected, uptime)
             check_not_last_control_plane(membership, connected)
             return membership

@@ -106,14 +106,18 @@ async def inspect_workloads(
 async def inspect_snapshots(
     deps: ApiDependencies, node: Node, timeout_seconds: float = SNAPSHOT_TIMEOUT_SECONDS
 ) -> NodeImpact:
-    """Return the etcd snapshots on a control plane node. A snapshot is stored only on the node that created it."""
+    """Return the etcd snapshots on a control plane node that have no copy anywhere else."""
     instruction = session_pb2.Instruction(list_snapshots=snapshots_pb2.ListSnapshots())
     try:
         result = await deps.instructions.execute(node.id, instruction, timeout_seconds)
     except FairleadError as error:
         message = f"Could not list the etcd snapshots that are stored only on {node.name}, in {paths.ETCD_SNAPSHOTS}."
         return NodeImpact(node.name, unknown=(f"{message} {error.message}",))
-    return NodeImpact(node.name, snapshots=tuple(snapshot.name for snapshot in result.snapshots.snapshots))
+    records = await deps.store.read(lambda repositories: repositories.snapshots.all())
+    deleted = await deps.store.read(lambda repositories: repositories.snapshots.list_deleted())
+    unneeded = {record.name for record in deleted} | {record.name for record in records if record.off_node_locations}
+    names = (snapshot.name for snapshot in result.snapshots.snapshots)
+    return NodeImpact(node.name, snapshots=tuple(name for name in names if name not in unneeded))
 
 
 def build_impact_message(impact: NodeImpact) -> nodes_pb2.NodeImpact:

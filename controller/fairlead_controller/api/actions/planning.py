@@ -6,6 +6,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
 from itertools import takewhile
 
+from fairlead_controller.api.actions.operation_guard import check_no_phased_operation
 from fairlead_controller.api.dependencies import ApiDependencies
 from fairlead_controller.model.addons import get_enabled_addons, has_always_pull_images
 from fairlead_controller.model.cluster_spec import ClusterSpec
@@ -60,13 +61,15 @@ class Plan:
 async def compute_plan(deps: ApiDependencies, source: SpecSource) -> Plan:
     """Validate a spec against the fleet and return its plan, without changing anything.
 
-    Raises `Refused` if there are not enough suitable nodes, the change is not allowed, or the cluster is being deleted.
+    Raises `Refused` if there are not enough suitable nodes, the change is not allowed, or the cluster is being deleted
+    or restored.
     """
     newest, last_applied = await deps.store.read(
         lambda repositories: _read_base_revisions(repositories, source.spec.name)
     )
     if newest is not None:
         check_not_deleting(newest)
+        check_no_phased_operation(newest, "plan or apply a spec")
     candidate, unchanged = _build_candidate(source, newest, _choose_image_pins(deps.images, source.spec, newest))
     source = replace(source, files=candidate.files)
     state = await deps.reconciler.read_state(candidate)
@@ -104,7 +107,10 @@ def _read_base_revisions(repositories: Repositories, name: str) -> tuple[Cluster
     """
     newest = repositories.clusters.get(name)
     # Stop at a deletion, because older operations belong to an earlier cluster with the same name.
-    applies = takewhile(lambda operation: operation.kind is OperationKind.APPLY, repositories.operations.all(name))
+    operations = takewhile(
+        lambda operation: operation.kind is not OperationKind.DELETE, repositories.operations.all(name)
+    )
+    applies = (operation for operation in operations if operation.kind is OperationKind.APPLY)
     # A node's removal can succeed while the revision is not applied on other nodes.
     last_success = next(
         (operation for operation in applies if operation.state is OperationState.SUCCEEDED and not operation.node), None
@@ -168,6 +174,7 @@ def _build_candidate(source: SpecSource, newest: Cluster | None, image_pins: Ima
         candidate,
         image_pins=image_pins,
         paused=newest.paused if newest else False,
+        phased=newest.phased if newest else None,
         born_with_addons=newest.born_with_addons if newest else not has_always_pull_images(source.spec.spec),
     )
     if newest is not None:

@@ -10,6 +10,7 @@ from fairlead_controller.api import mutations
 from fairlead_controller.api.actions.accept_changes import ChangeAcceptor
 from fairlead_controller.api.actions.drain_node import resolve_drain_timeout
 from fairlead_controller.api.actions.forget_node import NodeMembership, delete_node_records, read_membership
+from fairlead_controller.api.actions.operation_guard import check_node_change_allowed
 from fairlead_controller.api.actions.replace_node import FAILURE_NOTE, find_replacement
 from fairlead_controller.api.dependencies import ApiDependencies
 from fairlead_controller.model.node import NodeRole
@@ -86,6 +87,7 @@ def _require_removable(
     Raises `Refused` if the node is unreachable or is the last connected control plane node.
     """
     membership = read_membership(repositories, name, request.id)
+    check_node_change_allowed(repositories, membership.node, "remove")
     if membership.node.leaves:  # Accepted earlier, so this request only follows the removal.
         return membership
     if membership.node.id not in connected and not request.allow_unreachable:
@@ -94,6 +96,12 @@ def _require_removable(
             "Check `docker logs fairlead-agent` on the server. If the server is permanently lost, run `fairlead "
             f"node forget {name}`.",
             reason=Reason.NODE_AWAY,
+        )
+    if membership.node.lost:
+        raise Refused(
+            f"Cannot remove {name} yet: a restore left the node out, and its old control plane is still being removed.",
+            f"Try again when `fairlead node show {name}` reports a free node.",
+            reason=Reason.OPERATION_IN_PROGRESS,
         )
     is_last_control_plane = membership.role is NodeRole.CONTROL_PLANE and not membership.peer_ids & connected
     if membership.cluster is not None and membership.is_cluster_active and is_last_control_plane:

@@ -15,6 +15,7 @@ from fairlead_controller.api.actions.forget_node import (
     delete_node_records,
     read_membership,
 )
+from fairlead_controller.api.actions.operation_guard import check_no_phased_operation, check_node_change_allowed
 from fairlead_controller.api.dependencies import ApiDependencies
 from fairlead_controller.model.cluster_state import Cluster
 from fairlead_controller.model.node import DEFAULT_DRAIN_SECONDS, Claim, Fleet, Node, NodeRole
@@ -22,6 +23,7 @@ from fairlead_controller.model.operation import Operation, OperationState
 from fairlead_controller.plan import addresses
 from fairlead_controller.plan.placement.nodes import place_nodes
 from fairlead_controller.plan.placement.outages import GRACE_SECONDS
+from fairlead_controller.plan.status.quorum_loss import find_quorum_loss
 from fairlead_controller.store.port import Repositories
 from fairlead_wire.errors import Refused
 from fairlead_wire.protocol.facts import Facts
@@ -56,6 +58,7 @@ class NodeReplacer:
 
     async def preview(self, name: str, request: nodes_pb2.ReplaceNodeRequest) -> NodeReplacement:
         """Return the replacement that would be made. Raises `Missing`, or `Refused` if it is not possible."""
+        await self._check_quorum(name)
         connected = self._deps.sessions.get_connected_ids()
         return await self._deps.store.read(
             lambda repositories: self._plan_replacement(repositories, name, request, connected)
@@ -92,10 +95,31 @@ class NodeReplacer:
             self._deps.feed.publish(f"operation/{operation_id}")
         return result
 
+    async def _check_quorum(self, name: str) -> None:
+        """Raise `Refused` for a control plane node of a cluster without quorum, because etcd cannot change members."""
+
+        def find_control_plane_cluster(repositories: Repositories) -> Cluster | None:
+            if repositories.nodes.get_by_name(name) is None:
+                return None
+            membership = read_membership(repositories, name)
+            is_member = membership.is_cluster_active and membership.role is NodeRole.CONTROL_PLANE
+            return membership.cluster if is_member else None
+
+        cluster = await self._deps.store.read(find_control_plane_cluster)
+        check_no_phased_operation(cluster, f"replace {name}")
+        if cluster is not None and find_quorum_loss(await self._deps.reconciler.read_state(cluster)):
+            raise Refused(
+                f"Cannot replace {name}: cluster {cluster.name} has lost etcd quorum, so its members cannot change.",
+                f"Bring the failed servers back online, or run `fairlead cluster recover {cluster.name}`.",
+                reason=Reason.NODE_NEEDED,
+            )
+
     def _plan_replacement(
         self, repositories: Repositories, name: str, request: nodes_pb2.ReplaceNodeRequest, connected: frozenset[str]
     ) -> NodeReplacement:
         """Check that a node can be replaced and choose its successor, or resume an unfinished replacement."""
+        if node := repositories.nodes.get_by_name(name):
+            check_node_change_allowed(repositories, node, "replace")
         if replacement := find_replacement(repositories, name):
             return _resume_replacement(repositories, replacement, request, connected)
         membership = read_membership(repositories, name, request.id)
@@ -117,9 +141,9 @@ class NodeReplacer:
                 reason=Reason.NODE_NEEDED,
             )
         fleet = Fleet(repositories.nodes.all(), repositories.claims.all(), connected)
-        return NodeReplacement(
-            membership, _choose_successor(membership, cluster, fleet, request.successor), is_connected
-        )
+        successor = _choose_successor(membership, cluster, fleet, request.successor)
+        check_node_change_allowed(repositories, successor, "use")
+        return NodeReplacement(membership, successor, is_connected)
 
     async def _notify(self, result: NodeReplacement) -> None:
         """Drop the old node's session if it was forgotten, and wake the reconciler."""
@@ -185,6 +209,8 @@ def _choose_successor(membership: NodeMembership, cluster: Cluster, fleet: Fleet
         if named is None or named.id not in fleet.reachable:
             problem = "is not connected" if named else "is not in this fleet, or is the node being replaced"
             raise _build_no_successor_error(f"{requested.removeprefix('nodes/')} {problem}.")
+        if named.lost:
+            raise _build_no_successor_error(f"The old control plane on {named.name} is still being removed.")
         claim = claims.get(named.id)
         if claim is not None and (claim.cluster != cluster.name or claim.role is membership.role):
             raise _build_no_successor_error(

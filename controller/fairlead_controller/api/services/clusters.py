@@ -12,8 +12,9 @@ from fairlead.api.v1 import clusters_pb2, clusters_pb2_grpc
 from fairlead_controller.api import mutations
 from fairlead_controller.api.access import get_caller
 from fairlead_controller.api.actions import preflight
-from fairlead_controller.api.actions.accept_changes import AcceptedChange, ChangeAcceptor
+from fairlead_controller.api.actions.accept_changes import AcceptedChange, ChangeAcceptor, notify_accepted
 from fairlead_controller.api.actions.kubeconfigs import DAY_SECONDS, choose_kubeconfig_profile
+from fairlead_controller.api.actions.operation_guard import check_no_phased_operation
 from fairlead_controller.api.actions.plan_impact import build_plan_impact_message, find_impacts
 from fairlead_controller.api.actions.planning import Plan, compute_plan
 from fairlead_controller.api.actions.spec_sources import parse_next_revision, parse_source
@@ -233,6 +234,7 @@ class ClusterService(clusters_pb2_grpc.ClusterServiceServicer):
             cluster = repositories.clusters.get(name)
             if cluster is None:
                 raise build_not_found_error(CLUSTERS, name)
+            check_no_phased_operation(cluster, "pause the rollout" if paused else "resume the rollout")
             if cluster.paused is paused:
                 return 0
             repositories.clusters.set_paused(name, paused)
@@ -278,11 +280,8 @@ class ClusterService(clusters_pb2_grpc.ClusterServiceServicer):
 
     async def _notify(self, accepted: AcceptedChange | None) -> None:
         """Notify the watchers of a superseded operation, and wake the reconciler for an accepted change."""
-        if accepted is None:
-            return
-        if accepted.superseded_id:
-            self._deps.feed.publish(f"operation/{accepted.superseded_id}")
-        self._deps.reconciler.wake(accepted.operation.cluster, accepted.operation.cause_id)
+        if accepted is not None:
+            await notify_accepted(self._deps, accepted)
 
 
 def _list_data_deletions(plan: Plan) -> list[clusters_pb2.DataDeletion]:

@@ -16,7 +16,8 @@ from fairlead_controller.api.pagination import (
 )
 from fairlead_controller.api.resource_names import CLUSTERS, OPERATIONS, build_not_found_error, parse_resource_name
 from fairlead_controller.api.views.messages import build_operation_message
-from fairlead_controller.model.operation import Operation, OperationState
+from fairlead_controller.api.views.phases import add_phases
+from fairlead_controller.model.operation import Operation, OperationKind, OperationState
 
 _STATES = {
     operations_pb2.OperationState.Value(f"OPERATION_STATE_{state.name}"): state.value for state in OperationState
@@ -94,5 +95,9 @@ def _decode_operations_token(token: str) -> tuple[float, str]:
 
 
 async def load_operation_message(deps: ApiDependencies, operation: Operation) -> operations_pb2.Operation:
-    """Return an operation's API message with the current state of its steps."""
-    return build_operation_message(*await deps.reconciler.get_operation_progress(operation))
+    """Return an operation's API message with the current state of its steps and phases."""
+    message = build_operation_message(*await deps.reconciler.get_operation_progress(operation))
+    if operation.kind in (OperationKind.APPLY, OperationKind.DELETE):
+        return message
+    cluster = await deps.store.read(lambda repositories: repositories.clusters.get(operation.cluster))
+    return add_phases(message, await deps.reconciler.read_state(cluster)) if cluster else message

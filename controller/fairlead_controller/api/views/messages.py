@@ -150,6 +150,7 @@ def build_node_message(
         certificate_expire_time=to_timestamp(node.certificate_ends),
         usage=_build_usage_message(usage) if usage else None,
         leaving=node.leaves,
+        lost=node.lost,
     )
 
 

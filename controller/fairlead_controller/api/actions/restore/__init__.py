@@ -1,0 +1,1 @@
+"""Previews, starts, confirms and undoes etcd restores and recoveries from quorum loss."""

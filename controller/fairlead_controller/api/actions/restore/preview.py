@@ -1,0 +1,142 @@
+"""Describes the effects that a restore or a recovery would have. No I/O."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator
+from dataclasses import dataclass, replace
+from functools import cached_property
+
+from fairlead.api.v1 import operations_pb2, restores_pb2
+from fairlead_controller.api.resource_names import CLUSTERS, format_resource_name
+from fairlead_controller.api.views.messages import to_timestamp
+from fairlead_controller.api.views.phases import build_phase_messages, build_restore_details
+from fairlead_controller.model.cluster_state import ClusterState
+from fairlead_controller.model.phased_operation import PhasedOperation
+from fairlead_controller.model.snapshot import SnapshotRecord
+from fairlead_controller.plan.formatting import choose_verb, join_names
+from fairlead_controller.plan.phases import progress, restore_members
+from fairlead_wire.protocol.task import compute_digest, to_canonical_json
+
+_VOLUME_KINDS = {"persistentvolumeclaims": "PersistentVolumeClaims", "persistentvolumes": "PersistentVolumes"}
+
+
+@dataclass(frozen=True)
+class PlannedRestore:
+    """A restore that has not been stored, with the state that it was planned from. A recovery has no `record`."""
+
+    state: ClusterState
+    phased: PhasedOperation
+    record: SnapshotRecord | None = None
+
+    @cached_property
+    def member_ids(self) -> tuple[str, ...]:
+        """The surviving etcd members or, if there are none, the servers that the first phase would choose."""
+        chosen = () if self.phased.restore.member_ids else restore_members.claim_new_members(self.state)
+        return self.phased.restore.member_ids or tuple(claim.node_id for claim in chosen)
+
+    @property
+    def token(self) -> str:
+        """The hash of the choices that a user confirms: the data, the members and the lost nodes."""
+        settings = self.phased.restore
+        choices = [
+            self.state.cluster.name,
+            self.phased.kind.value,
+            settings.snapshot,
+            settings.sha256,
+            sorted(self.member_ids),
+            sorted(settings.lost_ids),
+        ]
+        return compute_digest(to_canonical_json(choices).encode())
+
+
+def build_preview(planned: PlannedRestore, changes: restores_pb2.RestoreChanges | None) -> restores_pb2.RestorePreview:
+    """Return the preview of a restore, or of a recovery, which has no `changes`."""
+    cluster, record = planned.state.cluster, planned.record
+    started = replace(planned.state, cluster=replace(cluster, phased=planned.phased))
+    details, verification = build_restore_details(started), record.verification if record else None
+    details.members[:] = sorted(planned.state.fleet.get_node(node_id).name for node_id in planned.member_ids)
+    return restores_pb2.RestorePreview(
+        cluster=format_resource_name(CLUSTERS, cluster.name),
+        snapshot=details.snapshot,
+        snapshot_time=to_timestamp(record.created_at) if record else None,
+        verify_time=to_timestamp(verification.at) if verification else None,
+        verified_objects=verification.objects if verification else 0,
+        changes=changes,
+        members=details.members,
+        lost_nodes=details.lost_nodes,
+        phases=[
+            operations_pb2.OperationPhase(
+                name=phase.name, title=phase.title, state="pending", can_roll_back=phase.can_roll_back
+            )
+            for phase in build_phase_messages(started)
+        ],
+        effects=(
+            *_describe_data_effects(planned),
+            *(_describe_volume_effects(changes) if changes is not None else ()),
+            *_describe_node_effects(planned.state, details),
+        ),
+        token=planned.token,
+    )
+
+
+def _describe_data_effects(planned: PlannedRestore) -> Iterator[str]:
+    """Yield the consequences for the cluster's current data, its spec and an earlier restore."""
+    record, cluster = planned.record, planned.state.cluster
+    if record is None:
+        yield (
+            "The cluster continues from the surviving etcd member with the newest data, which is saved as a snapshot "
+            "first. Writes that reached only the lost members are lost."
+        )
+    elif undo_snapshot := planned.phased.restore.undo_snapshot:
+        yield f"The state before the interrupted restore remains saved as snapshot {undo_snapshot}."
+    elif not planned.phased.restore.needs_server:
+        yield (
+            f"The current state is saved as a snapshot first. `fairlead snapshot undo {cluster.name}` returns to that "
+            "state until you confirm the restore."
+        )
+    else:
+        yield "The current state cannot be saved, because no etcd member is reachable. The restore cannot be undone."
+    yield "The Kubernetes API is unavailable while etcd is stopped. Existing pods keep running during that time."
+    if record is not None and record.spec_revision not in (0, cluster.revision):
+        yield (
+            f"The snapshot was created at revision {record.spec_revision} of the cluster spec. The spec stays at "
+            f"revision {cluster.revision}, and its add-ons, tenants and manifests are applied again."
+        )
+    if progress.is_running(cluster):
+        yield "This operation supersedes the restore or recovery that is in progress."
+    elif progress.awaits_confirmation(cluster):
+        yield "This operation replaces the previous restore, which has not been confirmed. Its snapshots are kept."
+
+
+def _describe_volume_effects(changes: restores_pb2.RestoreChanges) -> Iterator[str]:
+    """Yield the consequences for volumes, whose data is not part of a snapshot."""
+    yield "The contents of volumes are not in an etcd snapshot and are not restored."
+    if deleted := _list_volumes(changes.deleted):
+        yield f"The restore deletes {deleted}. Their data stays on the storage, but no pod can use it."
+    if recreated := _list_volumes(changes.recreated):
+        yield f"The restore recreates {recreated}. Data that was deleted with them does not return."
+
+
+def _list_volumes(groups: Iterable[restores_pb2.ChangedObjects]) -> str:
+    """Return a phrase that names the PersistentVolumeClaims and PersistentVolumes in these groups."""
+    return " and ".join(
+        f"the {_VOLUME_KINDS[group.resource]} {', '.join(group.names)}"
+        + (f" ({group.count - len(group.names)} more are not listed)" if group.count > len(group.names) else "")
+        for group in groups
+        if group.resource in _VOLUME_KINDS
+    )
+
+
+def _describe_node_effects(state: ClusterState, details: operations_pb2.RestoreDetails) -> Iterator[str]:
+    """Yield the consequences for the new members and the lost nodes."""
+    current = {node.name for node in restore_members.list_control_plane_nodes(state)}
+    if not details.members:
+        yield "No server is available for the control plane. The restore waits for one. Run `fairlead token create`."
+    if promoted := [name for name in details.members if name not in current]:
+        yield f"{join_names(promoted)} will join the control plane."
+    if lost := list(details.lost_nodes):
+        yield (
+            f"{join_names(lost)} {choose_verb(lost)} unreachable and will leave the cluster. If a lost node "
+            "reconnects, its components are removed, its etcd data is set aside, and it becomes a free node."
+        )
+        yield "The control plane returns to the size in the spec as servers become available."

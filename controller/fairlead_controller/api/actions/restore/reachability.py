@@ -1,0 +1,95 @@
+"""Determines which nodes are really unreachable, because a restore removes those from the cluster."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Iterable, Mapping
+from contextlib import suppress
+
+from fairlead_controller.api.actions.forget_node import RECONNECT_GRACE_SECONDS, NodeForgetter
+from fairlead_controller.api.dependencies import ApiDependencies
+from fairlead_controller.api.resource_names import CLUSTERS, build_not_found_error
+from fairlead_controller.model.cluster_state import Cluster, ClusterPhase, ClusterState
+from fairlead_controller.plan.formatting import choose_verb, join_names
+from fairlead_controller.plan.phases.restore_members import list_control_plane_nodes
+from fairlead_controller.store.port import Repositories
+from fairlead_wire.errors import Refused
+from fairlead_wire.reasons import Reason
+
+DISCONNECT_GRACE_SECONDS = 10.0
+"""An agent that restarts or loses its session reconnects within this time."""
+PROBE_DEADLINE_SECONDS = 45.0
+
+
+class NodeProber:
+    """Reads a cluster's state after checking that its nodes' reachability is current.
+
+    One instance lives as long as the controller, because it tracks how long agents have been able to connect.
+    """
+
+    def __init__(self, deps: ApiDependencies) -> None:
+        self._deps, self._forgetter, self._started_at = deps, NodeForgetter(deps), deps.clock.now()
+
+    async def read_state(self, name: str) -> ClusterState:
+        """Return the state of a cluster without probing its nodes. Raises `Missing`, or `Refused` during a deletion."""
+        cluster = await self._deps.store.read(lambda repositories: require_active_cluster(repositories, name))
+        return await self._deps.reconciler.read_state(cluster)
+
+    async def read_probed_state(self, name: str, other_ids: Iterable[str] = ()) -> ClusterState:
+        """Probe a cluster's control plane nodes and the nodes in `other_ids`, and return the cluster's state.
+
+        Raises `Refused` if a disconnected control plane node may still reconnect.
+        """
+        state = await self.read_state(name)
+        node_ids = {node.id for node in list_control_plane_nodes(state)} | set(other_ids)
+        names = [node.name for node in state.fleet.nodes if node.id in node_ids]
+        with suppress(TimeoutError):
+            async with asyncio.timeout(PROBE_DEADLINE_SECONDS):
+                await asyncio.gather(*map(self._forgetter.wait_if_unresponsive, names))
+        state = await self.read_state(name)
+        _check_fleet_confirmed(state)
+        check_not_reconnecting(state, self._deps.sessions.get_last_seen(), self._started_at, self._deps.clock.now())
+        return state
+
+
+def require_active_cluster(repositories: Repositories, name: str) -> Cluster:
+    """Return the stored cluster with this name. Raises `Missing`, or `Refused` if it is being deleted."""
+    cluster = repositories.clusters.get(name)
+    if cluster is None:
+        raise build_not_found_error(CLUSTERS, name)
+    if cluster.phase is ClusterPhase.DELETING:
+        raise Refused(
+            f"Cluster {name} is being deleted.",
+            f"Follow the deletion with `fairlead events --follow --cluster {name}`.",
+            reason=Reason.CLUSTER_DELETING,
+        )
+    return cluster
+
+
+def check_not_reconnecting(state: ClusterState, last_seen: Mapping[str, float], started_at: float, now: float) -> None:
+    """Raise `Refused` if a control plane node is disconnected, but not for long enough to count as lost.
+
+    `last_seen` has the time of each node's last message since the controller started at `started_at`.
+    """
+    lost_at = {
+        node.name: last_seen[node.id] + DISCONNECT_GRACE_SECONDS
+        if node.id in last_seen
+        else started_at + RECONNECT_GRACE_SECONDS
+        for node in list_control_plane_nodes(state)
+        if node.id not in state.fleet.reachable
+    }
+    if names := [name for name, at in lost_at.items() if at > now]:
+        raise Refused(
+            f"{join_names(names)} {choose_verb(names)} disconnected, but may still reconnect.",
+            f"Try again in {max(1.0, max(lost_at.values()) - now):.0f} s.",
+            reason=Reason.NODE_CONNECTED,
+        )
+
+
+def _check_fleet_confirmed(state: ClusterState) -> None:
+    """Raise `Refused` if the controller may not change the control plane nodes, which would make them look lost."""
+    if state.fleet.unconfirmed or any(node.id in state.fleet.observed_only for node in list_control_plane_nodes(state)):
+        raise Refused(
+            "The controller's database was restored from a backup, so the controller cannot change nodes yet.",
+            "Review the fleet with `fairlead fleet show`, run `fairlead fleet confirm`, and try again.",
+        )
