@@ -15,6 +15,7 @@ import typer
 
 from fairlead.api.v1 import snapshots_pb2
 from fairlead_cli.client import Client
+from fairlead_cli.commands.restore.commands import add_snapshot_commands
 from fairlead_cli.framework.options import ClusterName, create_group_app, format_examples, run_with_client
 from fairlead_cli.framework.output import (
     ListFormat,
@@ -103,6 +104,9 @@ def export(
     _check_output_path(out)
     snapshot = run_with_client(context, lambda client: _download_snapshot(client, f"snapshots/{name}", out))
     print_out(f"Wrote {out} ({format_size(snapshot.size_bytes)}, SHA-256 {snapshot.sha256}).")
+
+
+add_snapshot_commands(app)
 
 
 def _check_output_path(out: Path) -> None:

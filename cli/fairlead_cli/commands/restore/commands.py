@@ -43,7 +43,7 @@ def add_snapshot_commands(app: typer.Typer) -> None:
 
 def restore(
     context: typer.Context,
-    name: Annotated[str, typer.Argument(metavar="[NAME]", help="Snapshot name, from `fairlead snapshot ls`.")] = "",
+    name: Annotated[str, typer.Argument(metavar="NAME", help="Snapshot name, from `fairlead snapshot ls`.")] = "",
     file: Annotated[
         Path | None,
         typer.Option(

@@ -3,21 +3,19 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable
 from contextlib import suppress
 
 from fairlead_controller.api.actions.forget_node import RECONNECT_GRACE_SECONDS, NodeForgetter
 from fairlead_controller.api.dependencies import ApiDependencies
 from fairlead_controller.api.resource_names import CLUSTERS, build_not_found_error
 from fairlead_controller.model.cluster_state import Cluster, ClusterPhase, ClusterState
-from fairlead_controller.plan.formatting import choose_verb, join_names
+from fairlead_controller.plan.formatting import join_names
 from fairlead_controller.plan.phases.restore_members import list_control_plane_nodes
 from fairlead_controller.store.port import Repositories
 from fairlead_wire.errors import Refused
 from fairlead_wire.reasons import Reason
 
-DISCONNECT_GRACE_SECONDS = 10.0
-"""An agent that restarts or loses its session reconnects within this time."""
 PROBE_DEADLINE_SECONDS = 45.0
 
 
@@ -48,7 +46,7 @@ class NodeProber:
                 await asyncio.gather(*map(self._forgetter.wait_if_unresponsive, names))
         state = await self.read_state(name)
         _check_fleet_confirmed(state)
-        check_not_reconnecting(state, self._deps.sessions.get_last_seen(), self._started_at, self._deps.clock.now())
+        _check_not_reconnecting(state, self._deps.clock.now() - self._started_at)
         return state
 
 
@@ -66,22 +64,13 @@ def require_active_cluster(repositories: Repositories, name: str) -> Cluster:
     return cluster
 
 
-def check_not_reconnecting(state: ClusterState, last_seen: Mapping[str, float], started_at: float, now: float) -> None:
-    """Raise `Refused` if a control plane node is disconnected, but not for long enough to count as lost.
-
-    `last_seen` has the time of each node's last message since the controller started at `started_at`.
-    """
-    lost_at = {
-        node.name: last_seen[node.id] + DISCONNECT_GRACE_SECONDS
-        if node.id in last_seen
-        else started_at + RECONNECT_GRACE_SECONDS
-        for node in list_control_plane_nodes(state)
-        if node.id not in state.fleet.reachable
-    }
-    if names := [name for name, at in lost_at.items() if at > now]:
+def _check_not_reconnecting(state: ClusterState, uptime: float) -> None:
+    """Raise `Refused` if a control plane node may still reconnect to a controller that started `uptime` seconds ago."""
+    names = [node.name for node in list_control_plane_nodes(state) if node.id not in state.fleet.reachable]
+    if names and uptime < RECONNECT_GRACE_SECONDS:
         raise Refused(
-            f"{join_names(names)} {choose_verb(names)} disconnected, but may still reconnect.",
-            f"Try again in {max(1.0, max(lost_at.values()) - now):.0f} s.",
+            f"The controller started only {max(uptime, 0.0):.0f} s ago, so {join_names(names)} may still reconnect.",
+            f"Try again in {RECONNECT_GRACE_SECONDS - max(uptime, 0.0):.0f} s.",
             reason=Reason.NODE_CONNECTED,
         )
 
