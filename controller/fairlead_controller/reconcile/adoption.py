@@ -11,6 +11,8 @@ from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, replace
 
 from fairlead_controller.model.node import NodeRecovery
+from fairlead_controller.plan.catalog import ETCD
+from fairlead_controller.plan.placement.etcd_bootstrap import build_bootstrap, format_peer_url
 from fairlead_controller.ports import AheadAgent
 from fairlead_controller.store.port import Repositories
 from fairlead_wire.protocol.assignment import Assignment
@@ -103,6 +105,24 @@ def _adopt_assignments(repositories: Repositories, agents: Mapping[str, AheadAge
             repositories.assignments.put(
                 node_id, adopt_assignment(agent.assignment, repositories.assignments.get(node_id))
             )
+            if node.recovery is NodeRecovery.REENROLLED and agent.assignment.find_task(ETCD) is None:
+                _prevent_empty_cluster(repositories, node_id)
             if node.recovery:
                 repositories.nodes.put(replace(node, recovery=NodeRecovery.NONE))
             yield node.name
+
+
+def _prevent_empty_cluster(repositories: Repositories, node_id: str) -> None:
+    """Configure the etcd member of a reinstalled server to join the existing members instead of creating a cluster.
+
+    If no member has data, etcd then fails until a snapshot is restored. An empty cluster would make the surviving
+    workers stop all their pods.
+    """
+    claim = repositories.claims.get(node_id)
+    if claim is None or not claim.has_etcd_member:
+        return
+    member_ids = {
+        other.node_id for other in repositories.claims.all() if other.cluster == claim.cluster and other.has_etcd_member
+    }
+    peers = {node.name: format_peer_url(node.address) for node in repositories.nodes.all() if node.id in member_ids}
+    repositories.claims.add(replace(claim, birth=build_bootstrap(peers, joined=True)))

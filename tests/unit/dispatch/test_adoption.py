@@ -8,7 +8,7 @@ import pytest
 
 from fairlead_controller.dispatch.handshake import AgentHello, choose_baseline
 from fairlead_controller.model.fleet import FleetRecord
-from fairlead_controller.model.node import Node
+from fairlead_controller.model.node import Claim, EtcdBootstrap, Node, NodeRecovery, NodeRole
 from fairlead_controller.ports import AheadAgent
 from fairlead_controller.reconcile.adoption import (
     adopt_assignment,
@@ -19,7 +19,7 @@ from fairlead_controller.reconcile.adoption import (
 from fairlead_controller.store.port import Repositories
 from fairlead_testing.agent.tasks import build_assignment, build_service
 from fairlead_testing.controller.memory_store import MemoryStore
-from fairlead_wire.protocol.assignment import CertificateSpec, FileSpec
+from fairlead_wire.protocol.assignment import Assignment, CertificateSpec, FileSpec
 from fairlead_wire.protocol.facts import Facts
 
 OLD, NEW = build_service("etcd", "etcd:1"), build_service("etcd", "etcd:2")
@@ -102,3 +102,21 @@ def test_unconfirmed_database_sends_no_assignments(revision: int) -> None:
     assert not choose_baseline(STORED, hello, 2, unconfirmed=True).ahead
     assert not choose_baseline(STORED, hello, 2).objection
     assert choose_baseline(STORED, replace(hello, revision=4), 2, unconfirmed=True).ahead
+
+
+@pytest.mark.parametrize(("reported", "is_joining"), [(Assignment(), True), (REPORTED, False)])
+def test_reinstalled_member_cannot_create_an_empty_cluster(
+    store: MemoryStore, reported: Assignment, is_joining: bool
+) -> None:
+    members = "node-n1=https://192.0.2.1:2380"
+
+    def confirm(repositories: Repositories) -> Claim | None:
+        facts = Facts("n1", address="192.0.2.1")
+        repositories.nodes.put(Node("n1", "node-n1", facts, recovery=NodeRecovery.REENROLLED))
+        repositories.claims.add(Claim("n1", "lab", NodeRole.CONTROL_PLANE, 0, EtcdBootstrap(members)))
+        confirm_restore(repositories, {"n1": AheadAgent("more", 1, reported)})
+        return repositories.claims.get("n1")
+
+    claim = store.now(confirm)
+    assert claim is not None
+    assert claim.birth == EtcdBootstrap(members, joined=is_joining)

@@ -49,7 +49,7 @@ def plan_recovery(state: ClusterState, known_revision: int, operation_id: str, n
     if cluster.phased is not None and cluster.phased.is_running and cluster.phased.kind is not OperationKind.RECOVER:
         raise Refused(
             f"Cannot recover cluster {cluster.name}: a restore has not finished.",
-            f"Run `fairlead status {cluster.name}` to see what the restore waits for.",
+            f"Run `fairlead why {cluster.name}` to see what the restore waits for.",
             reason=Reason.OPERATION_IN_PROGRESS,
         )
     if quorum.get_healthy_member_ids(state):
@@ -100,13 +100,13 @@ def plan_confirmation(state: ClusterState, now: float) -> PhasedOperation:
     if phased is None:
         raise Refused(
             f"Cluster {name} has no restore to confirm.",
-            f"Run `fairlead status {name}` to see the state of the cluster.",
+            f"Run `fairlead why {name}` to see the state of the cluster.",
             reason=Reason.NO_RESTORE,
         )
     if phased.is_running:
         raise Refused(
             f"Cannot confirm the {phased.noun} of cluster {name}: it has not finished.",
-            f"Run `fairlead status {name}` to see what it waits for.",
+            f"Run `fairlead why {name}` to see what it waits for.",
             reason=Reason.OPERATION_IN_PROGRESS,
         )
     return phased if phased.phase == DISCARDING else replace(phased, phase=DISCARDING, phase_started_at=now)
