@@ -30,13 +30,40 @@ groups:
         annotations:
           summary: "Cluster {{ $labels.cluster }} has been {{ $labels.state }} for more than 2 hours."
           description: "Run `fairlead why {{ $labels.cluster }}` to see what is blocking the operation."
-      - alert: FairleadSnapshotOld
-        expr: time() - fairlead_cluster_snapshot_timestamp_seconds > 7 * 86400
-        for: 1d
+      - alert: FairleadSnapshotMissing
+        expr: fairlead_cluster_snapshot_timestamp_seconds == 0
+        for: 2h
         labels: {severity: warning}
         annotations:
-          summary: "Cluster {{ $labels.cluster }} has no etcd snapshot from the last 7 days."
+          summary: "Cluster {{ $labels.cluster }} has no available etcd snapshot."
           description: "Run `fairlead snapshot create {{ $labels.cluster }}` to back up etcd."
+      - alert: FairleadSnapshotOld
+        expr: >-
+          time() - (fairlead_cluster_snapshot_timestamp_seconds > 0)
+          > ((fairlead_cluster_snapshot_interval_seconds > 0) + 3600 or fairlead_cluster_snapshot_interval_seconds + 7 * 86400)
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "The newest etcd snapshot of cluster {{ $labels.cluster }} is {{ $value | humanizeDuration }} old."
+          description: "Run `fairlead status` to see why, and `fairlead snapshot create {{ $labels.cluster }}` to back up etcd."
+      - alert: FairleadSnapshotUnverified
+        expr: >-
+          fairlead_cluster_snapshot_verification_failed == 1
+          or max without (step) (fairlead_cluster_snapshot_failing{step="verify"}) == 1
+          or fairlead_cluster_snapshot_timestamp_seconds - fairlead_cluster_snapshot_verified_timestamp_seconds
+          > (fairlead_cluster_snapshot_interval_seconds > 0) + 3600
+        for: 1h
+        labels: {severity: warning}
+        annotations:
+          summary: "The newest etcd snapshots of cluster {{ $labels.cluster }} failed verification or cannot be verified."
+          description: "Run `fairlead status` to see the error, and `fairlead snapshot ls {{ $labels.cluster }}` to find a verified snapshot."
+      - alert: FairleadSnapshotCopyFailing
+        expr: fairlead_cluster_snapshot_failing{step=~"copy-to-.*"} == 1
+        for: 30m
+        labels: {severity: warning}
+        annotations:
+          summary: "etcd snapshots of cluster {{ $labels.cluster }} cannot be copied off their node ({{ $labels.step }})."
+          description: "Run `fairlead status` to see the error and the fix."
       - alert: FairleadAgentCertificateEnds
         expr: (fairlead_agent_certificate_end_timestamp_seconds > 0) - time() < 5 * 86400
         for: 1h

@@ -16,6 +16,7 @@ from fairlead_cli.client import Client
 from fairlead_cli.framework.options import create_command_app, format_examples, run_with_client
 from fairlead_cli.framework.output import OutputFormat, OutputOption, format_stream_item, print_result
 from fairlead_cli.lookup import list_clusters, list_concerns, list_nodes
+from fairlead_cli.render.cluster_backups import format_backups_table, format_restore_summary
 from fairlead_cli.render.clusters import format_addons_table, format_clusters_table
 from fairlead_cli.render.concerns import add_concerns_heading, format_concerns, format_unsettled_components
 from fairlead_cli.render.console import is_terminal, print_err, print_out
@@ -41,7 +42,7 @@ class StatusReport:
         return {name: [to_plain(item) for item in items] for name, items in vars(self).items()}
 
     def as_text(self) -> str:
-        """Return the report as tables, followed by the concerns."""
+        """Return the report as tables, followed by any restores and the concerns."""
         problems = add_concerns_heading(
             [
                 *format_concerns(self.concerns),
@@ -52,8 +53,10 @@ class StatusReport:
             format_clusters_table(self.clusters),
             format_nodes_table(self.nodes, time.time()),
             format_addons_table(self.clusters),
+            format_backups_table(self.clusters, time.time()),
         )
-        return "\n\n".join(filter(None, (*tables, "\n".join(problems))))
+        restores = map(format_restore_summary, self.clusters)
+        return "\n\n".join(filter(None, (*tables, *restores, "\n".join(problems))))
 
     def without_volatile_fields(self) -> object:
         """Return the report without the fields that every heartbeat changes, so that a pipe gets only real changes."""
@@ -79,7 +82,7 @@ def status(
 ) -> None:
     """Show the health of clusters and nodes.
 
-    Also lists add-ons and any problems that need attention (concerns).
+    Also lists add-ons, etcd snapshots, running restores and any problems that need attention (concerns).
     """
 
     async def work(client: Client) -> None:

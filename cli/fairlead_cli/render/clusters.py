@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from fairlead.api.v1 import clusters_pb2
+from fairlead_cli.render.cluster_backups import format_phases_table, format_restore_summary, list_backup_fields
 from fairlead_cli.render.concerns import add_concerns_heading, format_concerns
 from fairlead_cli.render.plain_values import format_enum_field
 from fairlead_cli.render.tables import Row, format_fields, format_table
@@ -30,7 +31,7 @@ def format_clusters_table(clusters: Sequence[clusters_pb2.Cluster], wide: bool =
 
 
 def format_cluster(cluster: clusters_pb2.Cluster, now: float) -> str:
-    """Format the details of one cluster, with its concerns, components and add-ons. `now` is a Unix timestamp."""
+    """Format the details of one cluster, with its backups, concerns, components and add-ons. `now` is a Unix time."""
     summary = format_fields(
         [
             ("Cluster", get_short_name(cluster.name)),
@@ -40,11 +41,14 @@ def format_cluster(cluster: clusters_pb2.Cluster, now: float) -> str:
             ("Revision", f"{cluster.revision}, accepted {format_time_ago(cluster.update_time, now)}"),
             ("Created", format_local_time(cluster.create_time)),
             ("Nodes", ", ".join(cluster.nodes)),
+            *list_backup_fields(cluster, now),
         ]
     )
     sections = [
         summary,
-        "\n".join(add_concerns_heading(format_concerns(cluster.concerns))),
+        format_restore_summary(cluster),
+        format_phases_table(cluster),
+        "\n".join(add_concerns_heading(format_concerns([*cluster.concerns, *cluster.backups.concerns]))),
         format_components_table(cluster) if cluster.components else "",
         format_addons_table([cluster]),
     ]

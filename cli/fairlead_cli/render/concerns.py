@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 
 from fairlead.api.v1 import clusters_pb2, concerns_pb2
+from fairlead_wire.display.backups import is_restoring
 from fairlead_wire.display.component_counts import UNKNOWN
 from fairlead_wire.display.formatting import format_local_time
 from fairlead_wire.display.state_phrases import phrase_state
@@ -25,6 +26,8 @@ def format_cluster_problems(cluster: clusters_pb2.Cluster) -> list[str]:
 
 def format_unsettled_components(cluster: clusters_pb2.Cluster) -> list[str]:
     """Format one line for each component that is not healthy yet and that no concern mentions."""
+    if is_restoring(cluster):  # a restore stops components on purpose
+        return []
     mentioned = {(node, concern.subject) for concern in cluster.concerns for node in concern.nodes}
     return [
         f"{item.node} {item.component} {phrase_state(item.state)}"

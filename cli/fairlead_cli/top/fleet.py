@@ -17,6 +17,7 @@ from fairlead.api.v1 import fleet_pb2
 from fairlead_cli.client import Client
 from fairlead_cli.top.node import LogScreen, NodeScreen
 from fairlead_cli.top.table import TextTable
+from fairlead_wire.display.backups import describe_current_phase
 from fairlead_wire.display.component_counts import describe_counts
 from fairlead_wire.display.fleet_summary import (
     COLUMNS,
@@ -185,10 +186,13 @@ def _build_header_lines(survey: FleetSummary) -> list[tuple[str, str]]:
         lines += [(f"  → {problem.concern.cure}", "dim")] if problem.concern.cure else []
     if more := len(problems[MAX_PROBLEMS:]):
         lines += [(f"{more} more not shown. Run `fairlead status` to list all problems.", "dim")]
-    return lines + [
-        (f"{describe_change(item.operation)}: {item.done_steps} of {item.steps} steps done", "yellow")
-        for item in survey.changes
-    ]
+    return lines + [(_describe_progress(change), "yellow") for change in survey.changes]
+
+
+def _describe_progress(change: fleet_pb2.Change) -> str:
+    """Return the title of a running operation, with its current phase or the number of finished steps."""
+    progress = describe_current_phase(change.operation) or f"{change.done_steps} of {change.steps} steps done"
+    return f"{describe_change(change.operation)}: {progress}"
 
 
 class TopApp(App[FairleadError]):

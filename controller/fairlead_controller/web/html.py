@@ -10,7 +10,7 @@ from jinja2 import Environment, PackageLoader, StrictUndefined
 from markupsafe import Markup
 
 from fairlead_controller.plan.catalog import REMOVAL_ORDER
-from fairlead_wire.display import component_counts, fleet_summary, formatting
+from fairlead_wire.display import backups, component_counts, fleet_summary, formatting
 
 
 def _render_code_spans(text: str) -> Markup:
@@ -48,6 +48,10 @@ TEMPLATES.filters |= {
     "component_counts": component_counts.describe_counts,
     "troubles": fleet_summary.group_concerns,
     "change": fleet_summary.describe_change,
+    "current_phase": backups.describe_current_phase,
+    "restoring": backups.is_restoring,
+    "schedule": backups.describe_schedule,
+    "copies": backups.describe_copies,
     "quoted": lambda word: shlex.quote(formatting.strip_controls(word)),  # Users paste this into a shell.
 }
 TEMPLATES.globals["components"] = ("agent", *sorted(REMOVAL_ORDER))

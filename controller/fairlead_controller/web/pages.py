@@ -30,7 +30,8 @@ from fairlead_wire.security.identity import Role
 MAX_CACHED_PAGES = 32
 MAX_ROWS = 200
 MAX_LOGS = 20
-_COMMON, _FLEET, _NODE, _CLUSTER = map(load_macros, ("common", "fleet", "node", "cluster"))
+MAX_SNAPSHOTS = 8
+_COMMON, _FLEET, _NODE, _CLUSTER, _BACKUPS = map(load_macros, ("common", "fleet", "node", "cluster", "backups"))
 
 PATHS = {
     "/": "fleet",
@@ -170,7 +171,7 @@ class Pages:
         )
 
     def build_cluster_page(self, view: PageRequest) -> Page:
-        """Build the page of one cluster, with its nodes, operations, revisions and events."""
+        """Build the page of one cluster, with its nodes, operations, backups, revisions and events."""
         fleet_map, request = (
             FleetMap(),
             clusters_pb2.ListRevisionsRequest(cluster=f"clusters/{view.name}", page_size=8),
@@ -191,6 +192,8 @@ class Pages:
                 "troubles": _COMMON.troubles(survey.concerns),
                 "changes": _COMMON.changes(survey.changes, None),
                 "map": fleet_map.render(survey),
+                "restore": _BACKUPS.restore(cluster),
+                "backups": _BACKUPS.backups(cluster, self.collector.get_snapshots(view.name)[:MAX_SNAPSHOTS]),
                 "revisions": _CLUSTER.revisions(view.name, recent_revisions),
                 "facts": _CLUSTER.facts(
                     cluster, [node for node in survey.nodes.values() if node.role == "control-plane"]

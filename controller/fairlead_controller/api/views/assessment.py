@@ -9,17 +9,20 @@ from fairlead_controller.api.dependencies import ApiDependencies
 from fairlead_controller.model.cluster_state import Cluster, ClusterState
 from fairlead_controller.model.concern import Concern
 from fairlead_controller.model.operation import Operation, OperationState
+from fairlead_controller.model.snapshot import BackupStatus
+from fairlead_controller.plan.status.backup_concerns import select_available
 from fairlead_controller.plan.status.concerns import list_concerns
 from fairlead_controller.store.port import Repositories
 
 
 @dataclass(frozen=True)
 class ClusterAssessment:
-    """A cluster's state at one moment, with its newest operation and its concerns."""
+    """A cluster's state at one moment, with its newest operation, its concerns and its available snapshots."""
 
     state: ClusterState
     operation: Operation | None
     concerns: tuple[Concern, ...]
+    backups: BackupStatus
 
 
 async def assess_cluster(
@@ -33,14 +36,21 @@ async def assess_cluster(
     Frequent callers can pass the stored `last_seen` times and the `previous` assessment, which is returned if nothing
     has changed.
     """
-    operation = await deps.store.read(lambda repositories: find_current_operation(repositories, cluster.name))
+    operation, revision = await deps.store.read(
+        lambda repositories: (
+            find_current_operation(repositories, cluster.name),
+            repositories.clusters.get_revision(cluster.name),
+        )
+    )
+    all_backups = await deps.backups.get_status(cluster)
     if last_seen is None:
         last_seen = await deps.store.read(lambda repositories: repositories.nodes.get_last_seen())
     state = await deps.reconciler.read_state(cluster)
-    if previous is not None and (previous.operation, vars(previous.state)) == (operation, vars(state)):
+    backups = select_available(all_backups, state.fleet, revision.first_accepted_at if revision else 0.0)
+    if previous and (previous.operation, previous.backups, vars(previous.state)) == (operation, backups, vars(state)):
         return previous
-    cluster_concerns = list_concerns(state, operation, {**last_seen, **deps.sessions.get_last_seen()})
-    return ClusterAssessment(state, operation, cluster_concerns)
+    concerns = list_concerns(state, operation, {**last_seen, **deps.sessions.get_last_seen()}, backups.snapshots)
+    return ClusterAssessment(state, operation, concerns, backups)
 
 
 def find_current_operation(repositories: Repositories, cluster: str) -> Operation | None:

@@ -7,35 +7,46 @@ from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 from typing import TypeAlias
 
-from fairlead.api.v1 import clusters_pb2, nodes_pb2
+from fairlead.api.v1 import clusters_pb2, nodes_pb2, operations_pb2
 from fairlead_controller.api.dependencies import ApiDependencies
 from fairlead_controller.api.resource_names import CLUSTERS, format_resource_name
 from fairlead_controller.api.views.assessment import ClusterAssessment, assess_cluster
-from fairlead_controller.api.views.messages import SHORT_HASH_LENGTH, build_concern_message, to_timestamp
+from fairlead_controller.api.views.backup_status import build_backup_summary
+from fairlead_controller.api.views.messages import (
+    SHORT_HASH_LENGTH,
+    build_concern_message,
+    build_operation_message,
+    to_timestamp,
+)
+from fairlead_controller.api.views.phases import add_phases
 from fairlead_controller.model.cluster_state import Cluster, ClusterPhase, ClusterState, NodeObservations
-from fairlead_controller.model.event import EventFilter
+from fairlead_controller.model.concern import Concern
 from fairlead_controller.model.node import Claim, Node, NodeRole
-from fairlead_controller.model.operation import OperationState
+from fairlead_controller.model.operation import Operation, OperationState
 from fairlead_controller.plan.memo import Memo
 from fairlead_controller.plan.observations import NOT_OBSERVED, ObservedStatus, get_check_status, get_task_status
 from fairlead_controller.plan.status.addon_health import compute_addon_statuses
 from fairlead_controller.plan.status.api_endpoints import list_api_endpoints
+from fairlead_controller.plan.status.backup_concerns import list_backup_concerns
 from fairlead_controller.store.port import Revision
 from fairlead_wire.display.component_counts import UNKNOWN
 from fairlead_wire.protocol.assignment import Assignment, Observation, Subject
 from fairlead_wire.protocol.task import TaskSpec, TaskState
 
 Health: TypeAlias = "nodes_pb2.NodeHealth.ValueType"
-_SNAPSHOT_EVENTS = EventFilter(kinds=("snapshot-created",))
 
 
 @dataclass(frozen=True)
 class ClusterView:
-    """The status of one cluster, from which its API message is built."""
+    """The status of one cluster, from which its API message is built.
+
+    `phased_operation` is the restore or recovery that is running or awaits confirmation.
+    """
 
     assessment: ClusterAssessment
     revision: Revision
-    last_snapshot_at: float = 0.0
+    backup_concerns: tuple[Concern, ...]
+    phased_operation: Operation | None
 
     @property
     def state(self) -> ClusterState:
@@ -57,7 +68,7 @@ class ClusterView:
 
     def build_summary(self) -> clusters_pb2.Cluster:
         """Build a `Cluster` API message without the fields that grow with the number of nodes."""
-        cluster = self.state.cluster
+        cluster, backups = self.state.cluster, self.assessment.backups
         return clusters_pb2.Cluster(
             name=format_resource_name(CLUSTERS, cluster.name),
             revision=cluster.revision,
@@ -66,7 +77,9 @@ class ClusterView:
             endpoint=next((endpoint.server for endpoint in list_api_endpoints(self.state)), ""),
             create_time=to_timestamp(self.revision.first_accepted_at),
             update_time=to_timestamp(self.revision.accepted_at),
-            last_snapshot_time=to_timestamp(self.last_snapshot_at),
+            last_snapshot_time=to_timestamp(backups.snapshots[0].created_at if backups.snapshots else 0),
+            backups=build_backup_summary(cluster.name, backups, self.backup_concerns),
+            phased_operation=self._build_phased_operation(),
             paused=cluster.paused,
             component_counts=self._count_components(),
             addons=[
@@ -74,6 +87,10 @@ class ClusterView:
                 for name, status in compute_addon_statuses(self.state).items()
             ],
         )
+
+    def _build_phased_operation(self) -> operations_pb2.Operation | None:
+        """Build the API message of the cluster's restore or recovery with its phases, or return None."""
+        return add_phases(build_operation_message(self.phased_operation), self.state) if self.phased_operation else None
 
     def _get_node_state(self, node_id: str) -> tuple[Assignment, NodeObservations, bool]:
         """Return the node's assignment, its observations, and whether its agent is connected."""
@@ -122,17 +139,17 @@ async def load_cluster_view(
     previous: ClusterAssessment | None = None,
 ) -> ClusterView | None:
     """Load the status of a cluster, or return None if the cluster has been deleted."""
-    revision, snapshots = await deps.store.read(
+    revision, phased_operation = await deps.store.read(
         lambda repositories: (
             repositories.clusters.get_revision(cluster.name),
-            repositories.events.list_page(cluster.name, limit=1, only=_SNAPSHOT_EVENTS),
+            repositories.operations.get(cluster.phased.operation_id) if cluster.phased else None,
         )
     )
     if revision is None:
         return None
-    # Ignore the snapshots of an earlier cluster with the same name.
-    last_snapshot_at = max((event.at for event in snapshots if event.at >= revision.first_accepted_at), default=0.0)
-    return ClusterView(await assess_cluster(deps, cluster, last_seen, previous), revision, last_snapshot_at)
+    assessment = await assess_cluster(deps, cluster, last_seen, previous)
+    backup_concerns = list_backup_concerns(cluster, assessment.backups, deps.clock.now())
+    return ClusterView(assessment, revision, backup_concerns, phased_operation)
 
 
 def list_component_statuses(

@@ -14,10 +14,13 @@ from fairlead_controller.api.views.assessment import ClusterAssessment, assess_c
 from fairlead_controller.model.cluster_state import Cluster
 from fairlead_controller.model.explanation import Explanation
 from fairlead_controller.model.node import Claim, Node
-from fairlead_controller.model.operation import Operation
+from fairlead_controller.model.operation import Operation, OperationKind
+from fairlead_controller.plan.phases.progress import is_running
+from fairlead_controller.plan.status.backup_concerns import list_backup_concerns, list_lost_node_concerns
 from fairlead_controller.plan.status.blockers import ExplainScope, find_blocking_concerns
 from fairlead_controller.plan.status.causes import EventHistory, Place, RequestedChange
 from fairlead_controller.plan.status.explain import EXPLAINABLE_SUBJECTS, build_explanations, list_places_to_explain
+from fairlead_controller.plan.status.restore_explanations import add_warnings, explain_concern, explain_running_restore
 from fairlead_controller.plan.status.spec_changes import list_changed_paths
 from fairlead_controller.plan.status.unassigned_nodes import explain_unassigned_node
 from fairlead_controller.store.port import Repositories
@@ -103,14 +106,18 @@ def _build_unknown_name_error(name: str, candidates: Sequence[str]) -> Missing:
 
 async def _explain_free_node(deps: ApiDependencies, node: Node, clusters: Sequence[Cluster]) -> Explanation:
     """Explain why a node is not in any cluster."""
+    if concern := next(list_lost_node_concerns([node]), None):
+        return explain_concern("", concern)
     stored = await deps.store.read(lambda repositories: repositories.nodes.get_last_seen())
     last_seen = max(stored.get(node.id, 0.0), deps.sessions.get_last_seen().get(node.id, 0.0))
     return explain_unassigned_node(node, clusters, node.id in deps.sessions.get_connected_ids(), last_seen)
 
 
-async def _explain_cluster(deps: ApiDependencies, cluster: Cluster, target: ExplainScope) -> tuple[Explanation, ...]:
+async def _explain_cluster(deps: ApiDependencies, cluster: Cluster, target: ExplainScope) -> Sequence[Explanation]:
     """Return the `fairlead why` explanations for a cluster, or for the node or component that `target` selects."""
     assessment = await assess_cluster(deps, cluster)
+    if is_running(cluster) and assessment.operation is not None:
+        return explain_running_restore(assessment.state, assessment.operation, assessment.concerns)
     steps = (
         (await deps.reconciler.get_operation_progress(assessment.operation))[1]
         if assessment.operation is not None
@@ -120,12 +127,15 @@ async def _explain_cluster(deps: ApiDependencies, cluster: Cluster, target: Expl
         :MAX_EXPLANATIONS
     ]
     locations = list_places_to_explain(assessment.state, problems, target)
-    return build_explanations(
+    explanations = build_explanations(
         assessment.state,
         problems,
         target,
         await deps.store.read(partial(_read_history, assessment=assessment, locations=locations)),
     )
+    if target.node or target.component:
+        return explanations
+    return add_warnings(explanations, cluster.name, list_backup_concerns(cluster, assessment.backups, deps.clock.now()))
 
 
 def _read_history(
@@ -151,7 +161,7 @@ def _read_change(repositories: Repositories, operation: Operation) -> Iterator[R
     event = repositories.events.get(operation.cause_id)
     if event is None:
         return
-    if operation.node:  # A node operation does not change the spec.
+    if operation.node or operation.kind in (OperationKind.RESTORE, OperationKind.RECOVER):  # the spec is unchanged
         yield RequestedChange(operation, event)
         return
     get_revision = partial(repositories.clusters.get, operation.cluster)

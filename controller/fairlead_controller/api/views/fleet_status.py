@@ -10,13 +10,16 @@ from fairlead_controller.api.views.assessment import ClusterAssessment
 from fairlead_controller.api.views.cluster_status import compute_node_healths, load_cluster_view, resolve_node_health
 from fairlead_controller.api.views.messages import build_concern_message, build_node_message, build_operation_message
 from fairlead_controller.api.views.pending_nodes import list_waiting_servers
+from fairlead_controller.api.views.phases import add_phases
 from fairlead_controller.api.views.shared_cache import SharedCache
 from fairlead_controller.model.cluster_state import ClusterState
 from fairlead_controller.model.concern import Concern
 from fairlead_controller.model.node import Claim, Node
 from fairlead_controller.model.operation import Operation, OperationState
+from fairlead_controller.model.snapshot import SnapshotRecord
 from fairlead_controller.plan.memo import Memo
 from fairlead_controller.plan.status import fleet_concerns
+from fairlead_controller.plan.status.backup_concerns import list_lost_node_concerns
 from fairlead_controller.plan.status.cordons import find_cordoned, list_cordon_warnings
 from fairlead_controller.plan.status.image_builds import list_image_warnings
 from fairlead_wire.display.fleet_summary import FleetSummary
@@ -90,8 +93,12 @@ class FleetStatusCollector:
             for name, assessment in assessments.items()
             for concern in self._list_cluster_warnings(assessment.state)
         ]
+        cluster_concerns += [(name, concern) for name, view in views.items() for concern in view.backup_concerns]
+        cluster_concerns += [("", concern) for concern in list_lost_node_concerns(nodes)]
         cluster_concerns += [item for _, warnings in node_statuses.values() for item in warnings]
-        unreachable_free = [node for node in nodes if node.id in unreachable and node.id not in claims_by_node]
+        unreachable_free = [
+            node for node in nodes if node.id in unreachable and node.id not in claims_by_node and not node.lost
+        ]
         cluster_concerns += [
             ("", concern) for concern in await self._list_fleet_concerns(unreachable_free, unreachable)
         ]
@@ -103,8 +110,17 @@ class FleetStatusCollector:
                 build_concern_message(concern, cluster)
                 for cluster, concern in sorted(cluster_concerns, key=lambda item: item[1].warning)
             ],
-            [await self._summarize_operation(item) for item in operations if item.state is OperationState.RUNNING],
+            [
+                await self._summarize_operation(item, assessments[item.cluster].state)
+                for item in operations
+                if item.state is OperationState.RUNNING
+            ],
         )
+
+    def get_snapshots(self, cluster: str) -> Sequence[SnapshotRecord]:
+        """Return the snapshots of a cluster that were available at the latest collection, newest first."""
+        assessment = self._assessments.get(cluster)
+        return assessment.backups.snapshots if assessment else ()
 
     def _list_cluster_warnings(self, state: ClusterState) -> Iterable[Concern]:
         """Return the concerns that leave a cluster ready: cordoned nodes, and new or missing image builds."""
@@ -130,8 +146,11 @@ class FleetStatusCollector:
             *fleet_concerns.list_waiting_server_concerns([server for server, _ in waiting]),
         )
 
-    async def _summarize_operation(self, operation: Operation) -> fleet_pb2.Change:
-        """Return an operation's step counts and its first unfinished steps."""
+    async def _summarize_operation(self, operation: Operation, state: ClusterState) -> fleet_pb2.Change:
+        """Return an operation's step counts and its first unfinished steps. The steps of a restore are its phases."""
+        if (message := add_phases(build_operation_message(operation), state)).phases:
+            done = sum(phase.state == "done" for phase in message.phases)
+            return fleet_pb2.Change(operation=message, steps=len(message.phases), done_steps=done)
         operation, steps = await self._deps.reconciler.get_operation_progress(operation)
         unfinished = sorted(
             (step for step in steps if step.state not in _DONE_STATES), key=lambda step: step.state == "waiting"

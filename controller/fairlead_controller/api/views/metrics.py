@@ -14,10 +14,12 @@ from importlib.metadata import version
 from prometheus_client import CollectorRegistry, Metric, ProcessCollector, generate_latest
 from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily
 
-from fairlead.api.v1 import concerns_pb2, nodes_pb2
+from fairlead.api.v1 import clusters_pb2, concerns_pb2, nodes_pb2
 from fairlead_controller.api.access import get_caller
 from fairlead_controller.api.dependencies import ApiDependencies
 from fairlead_controller.model.disk_usage import ControllerDisk
+from fairlead_controller.model.snapshot import BackupStep, CopyLocation
+from fairlead_wire.display.backups import is_restoring
 from fairlead_wire.display.component_counts import split_counts
 from fairlead_wire.display.fleet_summary import FleetSummary, get_cluster_state, get_node_health
 from fairlead_wire.display.formatting import format_enum_value, get_short_name, to_epoch_seconds
@@ -44,6 +46,7 @@ async def render_metrics(deps: ApiDependencies, full_survey: FleetSummary) -> st
     survey, registry = full_survey.filter_by_clusters(get_caller().clusters), CollectorRegistry()
     usages = {name: usage for name, node in survey.nodes.items() if (usage := deps.sessions.get_usage(node.id))}
     registry.register(_StaticCollector(_collect_cluster_metrics(survey)))
+    registry.register(_StaticCollector(_collect_backup_metrics(survey)))
     registry.register(_StaticCollector(_collect_node_metrics(survey, usages)))
     if not get_caller().clusters:
         registry.register(
@@ -102,13 +105,6 @@ def _collect_cluster_metrics(survey: FleetSummary) -> Iterator[Metric]:
     yield _build_metric_family(
         "cluster_revision", "Latest accepted revision of the cluster spec.", "cluster", revisions
     )
-    snapshots = (([name], to_epoch_seconds(cluster.last_snapshot_time)) for name, cluster in clusters.items())
-    yield _build_metric_family(
-        "cluster_snapshot_timestamp_seconds",
-        "Unix time of the latest etcd snapshot, or 0 if there is none.",
-        "cluster",
-        snapshots,
-    )
     components = (
         ((name, state), count)
         for name, cluster in clusters.items()
@@ -132,6 +128,60 @@ def _collect_cluster_metrics(survey: FleetSummary) -> Iterator[Metric]:
     nodes = Counter({(name, health): 0 for name in clusters for health in _NODE_HEALTHS})
     nodes.update((get_short_name(node.cluster), get_node_health(node)) for node in survey.nodes.values())
     yield _build_metric_family("nodes", "Number of nodes by health.", "cluster health", nodes.items())
+
+
+_BACKUP_METRICS: Mapping[str, tuple[str, Callable[[clusters_pb2.Cluster], float]]] = {
+    "cluster_snapshot_timestamp_seconds": (
+        "Unix time of the newest etcd snapshot that has an available copy, or 0 if there is none.",
+        lambda cluster: to_epoch_seconds(cluster.last_snapshot_time),
+    ),
+    "cluster_snapshot_verified_timestamp_seconds": (
+        "Unix time of the newest available etcd snapshot that passed verification, or 0 if there is none.",
+        lambda cluster: to_epoch_seconds(cluster.backups.last_verified_snapshot_time),
+    ),
+    "cluster_snapshot_verification_failed": (
+        "1 if the newest etcd snapshot that was tested failed verification, otherwise 0.",
+        lambda cluster: cluster.backups.verification_failed,
+    ),
+    "cluster_snapshot_interval_seconds": (
+        "Time between scheduled etcd snapshots, or 0 if snapshots are not scheduled.",
+        lambda cluster: cluster.backups.interval_seconds,
+    ),
+    "cluster_restore_running": ("1 while an etcd restore or recovery is running, otherwise 0.", is_restoring),
+    "cluster_restore_unconfirmed": (
+        "1 while a completed etcd restore or recovery awaits confirmation, otherwise 0.",
+        lambda cluster: cluster.phased_operation.restore.awaits_confirmation,
+    ),
+}
+
+
+def _collect_backup_metrics(survey: FleetSummary) -> Iterator[Metric]:
+    clusters = {get_short_name(cluster.name): cluster for cluster in survey.clusters}
+    for metric, (help_text, get_value) in _BACKUP_METRICS.items():
+        values = (([name], get_value(cluster)) for name, cluster in clusters.items())
+        yield _build_metric_family(metric, help_text, "cluster", values)
+    copies = (
+        ((name, location.value), cluster.backups.copies.get(location.value, 0))
+        for name, cluster in clusters.items()
+        for location in CopyLocation
+    )
+    yield _build_metric_family(
+        "cluster_snapshot_copies",
+        "Number of etcd snapshots with an available copy in a location.",
+        "cluster location",
+        copies,
+    )
+    failures = (
+        ((name, step.value), step.value in cluster.backups.failing_steps)
+        for name, cluster in clusters.items()
+        for step in BackupStep
+    )
+    yield _build_metric_family(
+        "cluster_snapshot_failing",
+        "1 if a step of the snapshot schedule is failing, otherwise 0.",
+        "cluster step",
+        failures,
+    )
 
 
 def _format_severity(concern: concerns_pb2.Concern) -> str:

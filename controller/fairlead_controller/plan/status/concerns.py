@@ -11,13 +11,15 @@ from dataclasses import replace
 from fairlead_controller.model.cluster_state import ClusterState, NodeObservations
 from fairlead_controller.model.concern import Concern
 from fairlead_controller.model.node import Node
-from fairlead_controller.model.operation import Operation, OperationState
+from fairlead_controller.model.operation import Operation, OperationKind, OperationState
+from fairlead_controller.model.snapshot import SnapshotRecord
 from fairlead_controller.plan.catalog import ETCD
 from fairlead_controller.plan.desired.addons.registry import ADDONS
 from fairlead_controller.plan.desired.objects import iter_core_objects
 from fairlead_controller.plan.formatting import choose_verb, join_names
 from fairlead_controller.plan.memo import Memo
 from fairlead_controller.plan.observations import ObservedStatus, get_object_status, get_task_status, list_failed_files
+from fairlead_controller.plan.phases.progress import is_running
 from fairlead_controller.plan.placement.nodes import place_nodes
 from fairlead_controller.plan.rollout import moves
 from fairlead_controller.plan.status.addon_health import compute_addon_object_statuses
@@ -42,15 +44,19 @@ REAPPLY_REMEDY = "Fix the reported error, then run `fairlead apply` again."
 LOGS_REMEDY = "Run `fairlead docker logs --tail 20 --node {node} fairlead-{component}` to see its logs."
 DOCKER_REMEDY = "Run `systemctl status docker` on {node}. Pods on that node cannot start or stop until Docker responds."
 CONFIRM_REMEDY = "Review the restore with `fairlead fleet show`, then run `fairlead fleet confirm`."
+_RESTORE_COMMANDS = {OperationKind.RESTORE: "snapshot restore", OperationKind.RECOVER: "cluster recover"}
 
 
 def list_concerns(
-    state: ClusterState, latest_operation: Operation | None, last_seen: Mapping[str, float] | None = None
+    state: ClusterState,
+    latest_operation: Operation | None,
+    last_seen: Mapping[str, float] | None = None,
+    snapshots: Sequence[SnapshotRecord] = (),
 ) -> tuple[Concern, ...]:
     """Return all current problems of a cluster, such as lost quorum, unreachable nodes or failed components.
 
-    `last_seen` maps node IDs to Unix times. While an operation is running, states that are still in progress are not
-    concerns.
+    `last_seen` maps node IDs to Unix times. `snapshots` are the available etcd snapshots, newest first. While an
+    operation is running, states that are still in progress are not concerns.
     """
     is_changing = latest_operation is not None and latest_operation.state is OperationState.RUNNING
     claimed = {claim.node_id for claim in state.fleet.list_claims(state.cluster.name)}
@@ -68,6 +74,14 @@ def list_concerns(
         for concerns in _NODE_CONCERNS_MEMO.get_many(state.cluster.name, requests).values()
         for concern in concerns
     ]
+    unreachable_concerns = (
+        *_list_unreachable_concerns(state, nodes, last_seen or {}, snapshots),
+        *_list_lost_address_concerns(nodes),
+    )
+    if is_running(state.cluster):
+        # A restore stops the control plane on purpose, and its current phase reports what it waits for.
+        failures = (concern for concern in node_concerns if concern.task_failed or concern.subject == FILES)
+        return (*unreachable_concerns, *failures)
     quorum_loss = find_quorum_loss(state)
     if quorum_loss is not None:
         node_concerns = [concern for concern in node_concerns if not _is_caused_by_quorum_loss(concern, quorum_loss)]
@@ -75,8 +89,7 @@ def list_concerns(
     return (
         *filter(None, (quorum_loss, find_split_brain(state))),
         *_list_placement_concerns(state),
-        *_list_unreachable_concerns(state, nodes, last_seen or {}),
-        *_list_lost_address_concerns(nodes),
+        *unreachable_concerns,
         *node_concerns,
         *list_connectivity_concerns(state),
         *(() if quorum_loss else find_startup_blockers(state, is_changing)),
@@ -115,7 +128,7 @@ def _list_placement_concerns(state: ClusterState) -> Iterator[Concern]:
 
 
 def _list_unreachable_concerns(
-    state: ClusterState, nodes: Sequence[Node], last_seen: Mapping[str, float]
+    state: ClusterState, nodes: Sequence[Node], last_seen: Mapping[str, float], snapshots: Sequence[SnapshotRecord]
 ) -> Iterator[Concern]:
     """Yield concerns for nodes that are disconnected, or only observed until a restore is confirmed."""
     fleet = state.fleet
@@ -129,11 +142,12 @@ def _list_unreachable_concerns(
             f"{join_names(names)} {choose_verb(names)} unreachable, so Fairlead cannot monitor or update "
             f"{'it' if len(names) == 1 else 'them'}."
         )
-        advice = advise_on_unreachable(state, unreachable)
+        advice = advise_on_unreachable(state, unreachable, snapshots)
+        tolerance = "" if is_running(state.cluster) else describe_fault_tolerance(state, names)
         yield Concern(
             names,
             NODE,
-            f"{reason} {describe_fault_tolerance(state, names)}".rstrip(),
+            f"{reason} {tolerance}".rstrip(),
             cure=f"{UNREACHABLE_REMEDY} {advice}".rstrip(),
             since=since,
             may_forget=not advice,
@@ -226,5 +240,7 @@ def _list_failed_change_concerns(state: ClusterState, latest_operation: Operatio
         if latest_operation.node:
             command = f"fairlead node {'replace' if latest_operation.successor else 'remove'} {latest_operation.node}"
             subject, fix = latest_operation.subject, f"Fix the cause, then run `{command}` again."
+        elif command := _RESTORE_COMMANDS.get(latest_operation.kind, ""):
+            subject, fix = latest_operation.subject, f"Fix the cause, then run `fairlead {command}` again."
         reason = f"The latest change ({subject}) failed: {latest_operation.error.rstrip('.')}."
         yield Concern((), CHANGE, reason, cure=fix, since=latest_operation.ended_at)

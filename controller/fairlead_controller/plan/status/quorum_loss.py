@@ -25,7 +25,7 @@ from fairlead_wire.protocol.task import TaskState
 QUORUM_DEPENDENT_COMPONENTS = frozenset((*catalog.CONTROL_PLANE, *catalog.VIP_COMPONENTS, catalog.KUBELET))
 """The components that recover when quorum returns. The kubelet is one, because the API server reports its health."""
 RESTART_REMEDY = "Bring {nodes} back online. etcd recovers automatically once {needed} of {all} members are running."
-RECOVERY_HINT = " If those servers are permanently lost, see docs/guides/disaster-recovery.md."
+RECOVERY_HINT = " If {condition}, run `fairlead cluster recover {cluster}`."
 
 
 @dataclass(frozen=True)
@@ -56,9 +56,11 @@ def find_quorum_loss(state: ClusterState) -> Concern | None:
             members.unreachable,
             f"{join_names(members.unreachable)} {choose_verb(members.unreachable)} unreachable.",
         )
+        condition = "those servers are permanently lost"
     elif len(members.unhealthy) + len(members.unreachable) == len(members.voters):
         at_fault = (*members.unreachable, *members.unhealthy)
         cause = f"etcd is unhealthy or unreachable on every member ({join_names(members.voters)})."
+        condition = "etcd does not recover"
     else:
         return None
     return Concern(
@@ -68,7 +70,7 @@ def find_quorum_loss(state: ClusterState) -> Concern | None:
         "keep running).",
         cause,
         RESTART_REMEDY.format(nodes=join_names(at_fault), needed=members.quorum_size, all=len(members.voters))
-        + RECOVERY_HINT,
+        + RECOVERY_HINT.format(condition=condition, cluster=state.cluster.name),
         min(members.unhealthy.values()),
     )
 

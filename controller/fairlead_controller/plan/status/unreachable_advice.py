@@ -6,25 +6,37 @@ from collections.abc import Sequence
 
 from fairlead_controller.model.cluster_state import ClusterPhase, ClusterState
 from fairlead_controller.model.node import Node, NodeRecovery, NodeRole
+from fairlead_controller.model.snapshot import SnapshotRecord
+from fairlead_controller.plan.phases.progress import is_running
 from fairlead_controller.plan.placement import quorum
+from fairlead_controller.plan.status.backup_concerns import find_newest_usable
 
 AFTER_RESTORE_ADVICE = (
     "The controller's database was restored. Run `fairlead fleet show` to see the next step for each node."
 )
 
 
-def advise_on_unreachable(state: ClusterState, unreachable: Sequence[Node]) -> str:
+def advise_on_unreachable(
+    state: ClusterState, unreachable: Sequence[Node], snapshots: Sequence[SnapshotRecord] = ()
+) -> str:
     """Return advice on recovering from unreachable nodes, beyond reading their agents' logs, or "".
 
-    A node that a restored database does not recognize is probably healthy, so it must not be replaced.
+    A node that a restored database does not recognize is probably healthy, so it must not be replaced. `snapshots` are
+    the cluster's available snapshots, newest first.
     """
     if any(node.recovery in (NodeRecovery.UNKNOWN, NodeRecovery.UNSEEN) for node in unreachable):
         return AFTER_RESTORE_ADVICE
     claims = state.fleet.list_claims(state.cluster.name)
     control_plane = {claim.node_id for claim in claims if claim.role is NodeRole.CONTROL_PLANE}
     names = [node.name for node in unreachable if node.id in control_plane and not node.leaves]
+    if not names or state.cluster.phase is ClusterPhase.DELETING:
+        return ""
+    if is_running(state.cluster):
+        return _advise_during_restore(state, unreachable)
+    if control_plane <= {node.id for node in unreachable}:
+        return _advise_on_restore(state.cluster.name, find_newest_usable(snapshots))
     # Without a healthy member, etcd cannot accept a replacement.
-    if not names or state.cluster.phase is ClusterPhase.DELETING or not quorum.get_healthy_member_ids(state):
+    if not quorum.get_healthy_member_ids(state):
         return ""
     if state.cluster.spec.spec.control_plane.nodes:
         return (
@@ -33,3 +45,24 @@ def advise_on_unreachable(state: ClusterState, unreachable: Sequence[Node]) -> s
         )
     commands = " and ".join(f"`fairlead node replace {name}`" for name in names)
     return f"If a control plane node is permanently lost, run {commands}."
+
+
+def _advise_on_restore(cluster: str, snapshot: SnapshotRecord | None) -> str:
+    """Return the command that rebuilds a cluster whose control plane nodes are all lost."""
+    if snapshot is not None:
+        return f"If all control plane nodes are permanently lost, run `fairlead snapshot restore {snapshot.name}`."
+    return (
+        "No usable snapshot is stored off the control plane nodes. If all of them are permanently lost and you have "
+        f"an exported snapshot, run `fairlead snapshot restore --from-file FILE --cluster {cluster}`."
+    )
+
+
+def _advise_during_restore(state: ClusterState, unreachable: Sequence[Node]) -> str:
+    """Return advice on unreachable control plane nodes while a restore runs, which refuses node changes."""
+    phased = state.cluster.phased
+    if phased is None or not any(node.id in phased.restore.member_ids for node in unreachable):
+        return "The running restore continues without the unreachable control plane nodes."
+    command = f"snapshot restore {phased.restore.snapshot}"
+    if not phased.restore.snapshot:
+        command = f"cluster recover {state.cluster.name}"
+    return f"If a server is permanently lost, run `fairlead {command}` to start again without it."
