@@ -55,6 +55,7 @@ nav:
       - guides/upgrades.md
       - guides/backup-and-restore.md
       - guides/disaster-recovery.md
+      - guides/restore-etcd-manually.md
       - guides/users-and-rbac.md
       - guides/audit.md
       - guides/monitoring.md
