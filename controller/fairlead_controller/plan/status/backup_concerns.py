@@ -10,8 +10,7 @@ from fairlead_controller.model.cluster_state import Cluster, ClusterPhase
 from fairlead_controller.model.concern import Concern
 from fairlead_controller.model.edition import Edition
 from fairlead_controller.model.node import Fleet, Node
-from fairlead_controller.model.operation import OperationKind
-from fairlead_controller.model.snapshot import BackupStatus, BackupStep, CopyLocation, SnapshotKind, SnapshotRecord
+from fairlead_controller.model.snapshot import BackupStatus, BackupStep, SnapshotKind, SnapshotRecord
 from fairlead_controller.plan.formatting import choose_verb, join_names
 from fairlead_controller.plan.phases.progress import awaits_confirmation, is_running
 
@@ -40,7 +39,7 @@ def select_available(status: BackupStatus, fleet: Fleet, cluster_created_at: flo
         replace(record, copies=copies)
         for record in status.snapshots
         # Snapshot times are rounded down, and come from the clock of a node.
-        if record.created_at >= cluster_created_at - 1
+        if record.created_at >= cluster_created_at - 1 and not record.is_deleted
         if (copies := tuple(copy for copy in record.copies if not copy.node_id or copy.node_id in connected))
     )
     return replace(status, snapshots=tuple(snapshots))
@@ -48,7 +47,7 @@ def select_available(status: BackupStatus, fleet: Fleet, cluster_created_at: flo
 
 def find_newest_verified(snapshots: Sequence[SnapshotRecord]) -> SnapshotRecord | None:
     """Return the newest snapshot that passed verification. `snapshots` is sorted newest first."""
-    return next((record for record in snapshots if record.verification and not record.verification.failure), None)
+    return next((record for record in snapshots if record.is_verified), None)
 
 
 def find_newest_usable(snapshots: Sequence[SnapshotRecord]) -> SnapshotRecord | None:
@@ -56,14 +55,14 @@ def find_newest_usable(snapshots: Sequence[SnapshotRecord]) -> SnapshotRecord | 
 
     A pre-restore snapshot is skipped, because it may contain the state that a user chose to discard.
     """
-    intact = [record for record in snapshots if not (record.verification and record.verification.failure)]
+    intact = [record for record in snapshots if not record.is_damaged]
     return next((record for record in intact if record.kind is not SnapshotKind.PRE_RESTORE), next(iter(intact), None))
 
 
 def find_failed_verification(snapshots: Sequence[SnapshotRecord]) -> SnapshotRecord | None:
     """Return the newest snapshot that was tested, if it failed verification."""
     tested = next((record for record in snapshots if record.verification), None)
-    return tested if tested and tested.verification and tested.verification.failure else None
+    return tested if tested and tested.is_damaged else None
 
 
 def list_backup_concerns(cluster: Cluster, status: BackupStatus, now: float) -> tuple[Concern, ...]:
@@ -147,7 +146,7 @@ def _list_unverified_concerns(cluster: Cluster, status: BackupStatus, now: float
 
 def _list_uncopied_concerns(cluster: Cluster, status: BackupStatus, now: float) -> Iterator[Concern]:
     """Yield a warning if the newest snapshots would be lost together with the nodes that store them."""
-    uncopied = [*takewhile(_is_only_on_nodes, status.snapshots)]
+    uncopied = [*takewhile(lambda record: not record.off_node_locations, status.snapshots)]
     if uncopied and now > uncopied[-1].created_at + MAX_COPY_DELAY_SECONDS:
         nodes = join_names([copy.node for copy in uncopied[0].copies])
         yield _build_warning(
@@ -161,20 +160,15 @@ def _list_unconfirmed_concerns(cluster: Cluster, now: float) -> Iterator[Concern
     """Yield a warning if the etcd data from before a restore has been kept for a long time."""
     phased, name = cluster.phased, cluster.name
     if phased is not None and awaits_confirmation(cluster) and now > phased.phase_started_at + MAX_UNCONFIRMED_SECONDS:
-        change = "recovery" if phased.kind is OperationKind.RECOVER else "restore"
         yield Concern(
             (),
             RESTORE,
-            f"The {change} of cluster {name} is not confirmed.",
+            f"The {phased.noun} of cluster {name} is not confirmed.",
             "The previous etcd data still uses disk space on the control plane nodes.",
             f"Run `fairlead snapshot confirm {name}` to delete that data.",
             phased.phase_started_at,
             warning=True,
         )
-
-
-def _is_only_on_nodes(record: SnapshotRecord) -> bool:
-    return all(copy.location is CopyLocation.NODE for copy in record.copies)
 
 
 def _build_warning(reason: str, since: float = 0.0, cause: str = "", remedy: str = "") -> Concern:

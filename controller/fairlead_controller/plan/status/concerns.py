@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
 
-from fairlead_controller.model.cluster_state import ClusterState, NodeObservations
+from fairlead_controller.model.cluster_state import Cluster, ClusterState, NodeObservations
 from fairlead_controller.model.concern import Concern
 from fairlead_controller.model.node import Node
 from fairlead_controller.model.operation import Operation, OperationKind, OperationState
@@ -19,7 +19,7 @@ from fairlead_controller.plan.desired.objects import iter_core_objects
 from fairlead_controller.plan.formatting import choose_verb, join_names
 from fairlead_controller.plan.memo import Memo
 from fairlead_controller.plan.observations import ObservedStatus, get_object_status, get_task_status, list_failed_files
-from fairlead_controller.plan.phases.progress import is_running
+from fairlead_controller.plan.phases.progress import is_halted, is_running
 from fairlead_controller.plan.placement.nodes import place_nodes
 from fairlead_controller.plan.rollout import moves
 from fairlead_controller.plan.status.addon_health import compute_addon_object_statuses
@@ -81,7 +81,7 @@ def list_concerns(
     if is_running(state.cluster):
         # A restore stops the control plane on purpose, and its current phase reports what it waits for.
         failures = (concern for concern in node_concerns if concern.task_failed or concern.subject == FILES)
-        return (*unreachable_concerns, *failures)
+        return (*_list_halted_restore_concerns(state.cluster), *unreachable_concerns, *failures)
     quorum_loss = find_quorum_loss(state)
     if quorum_loss is not None:
         node_concerns = [concern for concern in node_concerns if not _is_caused_by_quorum_loss(concern, quorum_loss)]
@@ -100,6 +100,20 @@ def list_concerns(
             else _list_failed_change_concerns(state, latest_operation)
         ),
     )
+
+
+def _list_halted_restore_concerns(cluster: Cluster) -> Iterator[Concern]:
+    """Yield a concern if a restore has failed and the cluster has no previous data to roll back to."""
+    if cluster.phased is not None and is_halted(cluster):
+        yield Concern(
+            (),
+            CHANGE,
+            f"The {cluster.phased.noun} of cluster {cluster.name} failed, and the Kubernetes API is unavailable.",
+            f"{cluster.phased.error}.",
+            f"Fix the cause or choose another snapshot from `fairlead snapshot ls {cluster.name}`, then run "
+            "`fairlead snapshot restore` again.",
+            cluster.phased.phase_started_at,
+        )
 
 
 def _is_caused_by_quorum_loss(concern: Concern, quorum_loss: Concern) -> bool:

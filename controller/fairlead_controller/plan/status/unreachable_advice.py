@@ -6,6 +6,7 @@ from collections.abc import Sequence
 
 from fairlead_controller.model.cluster_state import ClusterPhase, ClusterState
 from fairlead_controller.model.node import Node, NodeRecovery, NodeRole
+from fairlead_controller.model.operation import OperationKind
 from fairlead_controller.model.snapshot import SnapshotRecord
 from fairlead_controller.plan.phases.progress import is_running
 from fairlead_controller.plan.placement import quorum
@@ -63,6 +64,6 @@ def _advise_during_restore(state: ClusterState, unreachable: Sequence[Node]) -> 
     if phased is None or not any(node.id in phased.restore.member_ids for node in unreachable):
         return "The running restore continues without the unreachable control plane nodes."
     command = f"snapshot restore {phased.restore.snapshot}"
-    if not phased.restore.snapshot:
+    if phased.kind is OperationKind.RECOVER:
         command = f"cluster recover {state.cluster.name}"
     return f"If a server is permanently lost, run `fairlead {command}` to start again without it."
