@@ -64,6 +64,13 @@ groups:
         annotations:
           summary: "etcd snapshots of cluster {{ $labels.cluster }} cannot be copied off their node ({{ $labels.step }})."
           description: "Run `fairlead status` to see the error and the fix."
+      - alert: FairleadControllerS3BackupOld
+        expr: time() - fairlead_controller_s3_backup_timestamp_seconds > 2 * 86400
+        for: 1h
+        labels: {severity: warning}
+        annotations:
+          summary: "The S3 storage has no backup of the Fairlead controller from the last 2 days."
+          description: "Run `fairlead backup show` to see the error, and `fairlead backup create` to upload a backup."
       - alert: FairleadAgentCertificateEnds
         expr: (fairlead_agent_certificate_end_timestamp_seconds > 0) - time() < 5 * 86400
         for: 1h

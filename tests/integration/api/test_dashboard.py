@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import re
+import time
 from dataclasses import replace
 
 import pytest
@@ -12,6 +13,8 @@ from playwright.async_api import expect
 from fairlead.api.v1 import docker_pb2
 from fairlead_cli import contexts
 from fairlead_controller.model.event import Event
+from fairlead_controller.model.operation import Operation, OperationKind
+from fairlead_controller.model.phased_operation import PhasedOperation, RestoreSettings
 from fairlead_testing.controller.browser import (
     check_usable,
     measure_page_size,
@@ -21,6 +24,7 @@ from fairlead_testing.controller.browser import (
 )
 from fairlead_testing.docker_cli.scripted_agent import add_docker_agent, add_offline_node
 from fairlead_testing.docker_cli.scripted_responses import build_endless_log_handler
+from fairlead_testing.planner.snapshot_records import FAILED, build_snapshot_record
 from fairlead_testing.planner.world import build_node
 from fairlead_wire.protocol.usage import Disk, Usage
 from fairlead_wire.security.identity import Role
@@ -102,6 +106,27 @@ async def test_page_updates_live_starting_from_an_empty_fleet(beside, fairlead, 
         await page.evaluate("scrollTo(0, 0)")
         await expect(page.locator("#events li").first).to_contain_text("The newest.")
     assert beside.store(lambda stored: stored.web_sessions.all()) == ()
+
+
+async def test_cluster_page_shows_snapshots_and_follows_a_restore(beside, fleet):
+    now = time.time()
+    verified, damaged = build_snapshot_record(now), build_snapshot_record(now + 5, verification=FAILED)
+    settings = RestoreSettings(verified.name, member_ids=("id-lab-1",))
+
+    def start_restore(stored):
+        stored.operations.put(Operation("op", "lab", OperationKind.RESTORE, 1, created_at=now))
+        phased = PhasedOperation("op", OperationKind.RESTORE, "stage", now, now, settings)
+        stored.clusters.set_phased_operation("lab", phased)
+
+    beside.store(lambda stored: [stored.snapshots.put(record) for record in (verified, damaged)])
+    async with run_web_command("test") as link, open_dashboard(link) as page:
+        await page.goto("/clusters/lab")
+        await expect(page.locator("#backups tbody tr")).to_contain_text(["failed", "1,234 objects"])
+        await expect(page.locator("#restore")).to_be_hidden()
+        beside.store(start_restore)
+        record_events(beside, "The restore has started.")
+        await expect(page.locator("#restore [aria-current]")).to_contain_text("Prepare the restored data")
+        await check_usable(page)
 
 
 async def test_page_with_1000_nodes_is_small_and_keyboard_navigable(beside):

@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 import re
 import subprocess
+import time
 
 import pytest
 import yaml
@@ -15,6 +16,7 @@ from fairlead_testing.controller.api_server import add_ready_node, run_responsiv
 from fairlead_testing.controller.cluster_client import CHANGED_SPEC, RUNNING, AdminClient
 from fairlead_testing.controller.fake_agent import report_failed_checks
 from fairlead_testing.docker_cli.scripted_agent import add_offline_node
+from fairlead_testing.planner.snapshot_records import build_snapshot_record
 from fairlead_wire.display.fleet_summary import FleetSummary, get_node_health
 from fairlead_wire.protocol.usage import Disk, Usage
 
@@ -56,12 +58,14 @@ def test_status_node_show_and_metrics_agree(fairlead, troubled):
 
 
 @pytest.mark.slow  # needs promtool
-def test_promtool_accepts_metrics_alert_rules_and_grafana_queries(fairlead, troubled, tmp_path):
+def test_promtool_accepts_metrics_alert_rules_and_grafana_queries(beside, fairlead, troubled, tmp_path):
+    beside.store(lambda stored: stored.snapshots.put(build_snapshot_record(time.time())))
     metrics = fairlead("metrics", "show").out
     run_promtool("check", "metrics", text=metrics)
     run_promtool("check", "rules", ALERTS)
     grafana = fairlead("files", "fairlead-grafana.json").out
     used = set(re.findall(r"\b(?:fairlead|process)_\w+", grafana + fairlead("files", ALERTS.name).out))
+    used.remove("fairlead_controller_s3_backup_timestamp_seconds")  # exported only with S3 storage
     assert used <= set(re.findall(r"^\w+", metrics, re.MULTILINE))
     # Repeat the current metrics for an hour. Every panel must have data, and only the expected alerts may fire.
     samples = [line.rsplit(" ", 1) for line in [*metrics.splitlines(), "up 1"] if not line.startswith("#")]
@@ -81,6 +85,55 @@ def test_promtool_accepts_metrics_alert_rules_and_grafana_queries(fairlead, trou
         "tests": [{"interval": "1m", "input_series": series, "promql_expr_test": cases}],
     }
     (tmp_path / "test.yaml").write_text(yaml.safe_dump(test))
+    run_promtool("test", "rules", tmp_path / "test.yaml")
+
+
+@pytest.mark.slow  # needs promtool
+def test_snapshot_alerts_fire_only_for_the_affected_clusters(tmp_path):
+    hour, now = 3600, 9 * 86_400
+
+    def build_series(cluster, newest=now - hour, verified=None, interval=6 * hour, damaged=0, step="create", failing=0):
+        values = {
+            "timestamp_seconds{": newest,
+            "verified_timestamp_seconds{": newest if verified is None else verified,
+            "interval_seconds{": interval,
+            "verification_failed{": damaged,
+            f'failing{{step="{step}",': failing,
+        }
+        return {f'fairlead_cluster_snapshot_{name}cluster="{cluster}"}}': value for name, value in values.items()}
+
+    series = {
+        **build_series("healthy"),
+        **build_series("missing", newest=0),
+        **build_series("overdue", newest=now - 8 * hour),
+        **build_series("unscheduled", newest=now - 48 * hour, verified=0, interval=0),
+        **build_series("forgotten", newest=hour, interval=0),
+        **build_series("damaged", verified=now - 7 * hour, damaged=1, step="verify", failing=1),
+        **build_series("untested", verified=0),
+        **build_series("uncopied", step="copy-to-s3", failing=1),
+        "fairlead_controller_s3_backup_timestamp_seconds": now - 72 * hour,
+        'up{job="fairlead"}': 1,
+    }
+    firing = {
+        "SnapshotMissing": ["missing"],
+        "SnapshotOld": ["overdue", "forgotten"],
+        "SnapshotUnverified": ["damaged", "untested"],
+        "SnapshotCopyFailing": ["uncopied"],
+        "ControllerS3BackupOld": [""],
+    }
+    case = {
+        "expr": 'count by (alertname, cluster) (ALERTS{alertstate="firing"})',
+        "eval_time": "9d",
+        "exp_samples": [
+            {"labels": f'{{alertname="Fairlead{alert}"' + (f',cluster="{cluster}"}}' if cluster else "}"), "value": 1}
+            for alert, clusters in firing.items()
+            for cluster in clusters
+        ],
+    }
+    inputs = [{"series": name, "values": f"{value}+0x2592"} for name, value in series.items()]
+    test = {"interval": "5m", "input_series": inputs, "promql_expr_test": [case]}
+    content = {"rule_files": [str(ALERTS)], "evaluation_interval": "15m", "tests": [test]}
+    (tmp_path / "test.yaml").write_text(yaml.safe_dump(content))
     run_promtool("test", "rules", tmp_path / "test.yaml")
 
 

@@ -17,6 +17,7 @@ from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily
 from fairlead.api.v1 import clusters_pb2, concerns_pb2, nodes_pb2
 from fairlead_controller.api.access import get_caller
 from fairlead_controller.api.dependencies import ApiDependencies
+from fairlead_controller.model.controller_backup import ControllerBackupStatus
 from fairlead_controller.model.disk_usage import ControllerDisk
 from fairlead_controller.model.snapshot import BackupStep, CopyLocation
 from fairlead_wire.display.backups import is_restoring
@@ -54,6 +55,8 @@ async def render_metrics(deps: ApiDependencies, full_survey: FleetSummary) -> st
                 _collect_controller_metrics(await deps.get_disk_usage(), dict(deps.authorizer.call_counts))
             )
         )
+        if deps.controller_backups is not None:
+            registry.register(_StaticCollector(_collect_s3_backup_metrics(deps.controller_backups.get_status())))
         ProcessCollector(registry=registry)
     return (await asyncio.to_thread(generate_latest, registry)).decode()
 
@@ -86,6 +89,16 @@ def _collect_controller_metrics(disk_usage: ControllerDisk, calls: Mapping[tuple
         "method outcome",
         calls.items(),
     )
+
+
+def _collect_s3_backup_metrics(status: ControllerBackupStatus) -> Iterator[Metric]:
+    if status.is_configured:
+        yield _build_metric_family(
+            "controller_s3_backup_timestamp_seconds",
+            "Unix time of the latest controller backup in S3, or 0 if there is none. Absent without S3 storage.",
+            "",
+            [((), status.latest.created_at if status.latest else 0)],
+        )
 
 
 def _collect_cluster_metrics(survey: FleetSummary) -> Iterator[Metric]:
