@@ -74,6 +74,7 @@ SECTIONS = {
     },
     "Other": {
         "fleet": LazyCommand("fairlead_cli.commands.fleet:app", "Show fleet status and confirm a controller restore."),
+        "backup": LazyCommand("fairlead_cli.commands.backups:app", "Manage S3 storage and back up the controller."),
         "files": LazyCommand("fairlead_cli.commands.files:app", "List or print the files that ship with Fairlead."),
         "version": LazyCommand("fairlead_cli.commands.version:app", "Show the client and controller versions."),
         "completion": LazyCommand("fairlead_cli.commands.completion:app", "Generate a shell completion script."),

@@ -1,4 +1,4 @@
-"""The `fairlead-controller` command line: init, serve, admin-cert, backup, restore and version.
+"""The `fairlead-controller` command line: init, serve, admin-cert, backup, restore, set-address and version.
 
 Each command imports its heavy dependencies itself, which keeps startup fast.
 """
@@ -63,7 +63,7 @@ KeyFileOption = Annotated[
         "--key-file",
         metavar="FILE",
         help="File with the database encryption key, preferably on a different disk than the database. Default: "
-        "`init` uses seal.key in the data directory, and other commands use the path stored in the database.",
+        "seal.key in the data directory, or the path that is stored in the database.",
     ),
 ]
 PassphraseFileOption = Annotated[
@@ -262,42 +262,98 @@ def backup(
     typer.echo("The backup does not contain the encryption key. Keep a copy of the key on another machine.")
 
 
-@app.command()
+@app.command(
+    epilog="\b\nExamples:\n"
+    "  fairlead-controller restore --from fairlead-20260101.db\n"
+    "  fairlead-controller restore --from s3://backups/fairlead --key-file seal.key \\\n"
+    "    --s3-endpoint https://s3.example.com --s3-credentials-file credentials"
+)
 def restore(
-    source: Annotated[Path, typer.Option("--from", metavar="FILE", help="Backup file to restore.")],
+    source: Annotated[
+        str,
+        typer.Option(
+            "--from",
+            metavar="FILE|URL",
+            help="Backup file to restore, or s3://BUCKET/PREFIX for the newest backup in S3, or the URL of one backup.",
+        ),
+    ],
+    data: DataOption = DEFAULT_DATA_DIR,
+    address: Annotated[
+        str,
+        typer.Option(
+            "--address",
+            "--advertise",
+            metavar="HOST",
+            help="New hostname or IP address at which nodes and users reach this controller. Default: unchanged.",
+        ),
+    ] = "",
+    s3_endpoint: Annotated[
+        str, typer.Option("--s3-endpoint", metavar="URL", help="URL of an S3-compatible server. Default: Amazon S3.")
+    ] = "",
+    s3_credentials_file: Annotated[
+        Path | None,
+        typer.Option(
+            "--s3-credentials-file",
+            metavar="FILE",
+            help="File with the access key, in the format of ~/.aws/credentials. Required for S3.",
+        ),
+    ] = None,
+    s3_profile: Annotated[
+        str,
+        typer.Option(
+            "--s3-profile", metavar="NAME", help="Profile in the credentials file. Default: `default`, or the only one."
+        ),
+    ] = "",
+    s3_region: Annotated[
+        str, typer.Option("--s3-region", metavar="NAME", help="Region of the bucket. Default: us-east-1.")
+    ] = "",
+    s3_ca_file: Annotated[
+        Path | None,
+        typer.Option("--s3-ca-file", metavar="FILE", help="CA certificates of the S3 server. Default: the public CAs."),
+    ] = None,
+    key_file: KeyFileOption = None,
+    passphrase_file: PassphraseFileOption = None,
+    systemd_credential: CredentialOption = False,
+) -> None:
+    """Restore the controller from a backup file or from S3.
+
+    Stop the controller first. Agents and clusters keep running. After the restore, the controller changes nothing
+    until an admin reviews `fairlead fleet show` and runs `fairlead fleet confirm`.
+
+    On a new machine, copy seal.key into the data directory or specify it with --key-file. A restore from S3 also
+    restores the registry's images if the backups include them.
+    """
+    os.umask(0o077)
+    from fairlead_controller.process import restore_command, setup
+
+    key = setup.parse_key_options(key_file, passphrase_file, systemd_credential)
+    s3_flags = restore_command.S3Flags(s3_endpoint, s3_credentials_file, s3_profile, s3_region, s3_ca_file)
+    request = restore_command.RestoreRequest(data, source, s3_flags, key, address)
+    asyncio.run(restore_command.run_restore(request, create_system_clock(), typer.echo))
+
+
+@app.command("set-address", epilog="\b\nExamples:\n  fairlead-controller set-address controller.example.com")
+def set_address(
+    host: Annotated[
+        str,
+        typer.Argument(metavar="HOST", help="Hostname or IP address at which nodes and users reach the controller."),
+    ],
     data: DataOption = DEFAULT_DATA_DIR,
     key_file: KeyFileOption = None,
     passphrase_file: PassphraseFileOption = None,
     systemd_credential: CredentialOption = False,
 ) -> None:
-    """Restore the database from a backup.
+    """Change the controller's advertised address.
 
-    Stop the controller first. Agents and clusters keep running. After the restore, the controller changes nothing
-    until an admin reviews `fairlead fleet show` and runs `fairlead fleet confirm`.
+    Stop the controller first. Join commands, invitations, new contexts and the image registry then use the new address.
+    Existing agents and contexts keep using the old address until you update them.
     """
     os.umask(0o077)
-    from fairlead_controller.process import backup_restore, setup
+    from fairlead_controller.process import address, setup
 
     key = setup.parse_key_options(key_file, passphrase_file, systemd_credential)
-    result = asyncio.run(backup_restore.restore_backup(data, source, key, create_system_clock()))
-    typer.echo(
-        f"Restored fleet {result.fleet.id} from {source}. The fleet generation (a counter that increases with each "
-        f"restore) is now {result.fleet.generation}."
-    )
-    if result.replaced is not None:
-        typer.echo(f"Moved the previous database to {result.replaced}.")
-    if result.revoked:
-        typer.echo(f"Revoked {result.revoked} join token(s) that may have been used since the backup.")
-    if not result.has_revocations:
-        typer.echo(
-            "If you revoked any users after this backup was created, they now have access again. Run `fairlead "
-            "user revoke` for each of them."
-        )
-    typer.echo(f"Next, start the controller's container, or run `fairlead-controller serve --data {data}`.")
-    typer.echo(
-        "Then review `fairlead fleet show` and run `fairlead fleet confirm`. Until then, the controller changes "
-        "nothing on nodes."
-    )
+    fleet = asyncio.run(address.set_address(data, host, key, create_system_clock()))
+    typer.echo(address.describe_new_address(fleet))
 
 
 @app.command()

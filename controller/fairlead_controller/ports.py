@@ -8,7 +8,7 @@ from typing import Protocol
 
 from fairlead.agent.v1 import session_pb2
 from fairlead_controller.model.cluster_state import Cluster, ClusterState
-from fairlead_controller.model.controller_backup import ControllerBackup, ControllerBackupStatus
+from fairlead_controller.model.disk_usage import ControllerBackup, ControllerBackupStatus
 from fairlead_controller.model.fleet_image import (
     DeletionResult,
     FleetImage,
@@ -287,8 +287,8 @@ class ControllerBackups(Protocol):
         """Return the latest backup and the current failure, without contacting S3."""
         ...
 
-    async def check_storage(self, settings: S3Settings) -> tuple[SnapshotRecord, ...]:
-        """Write, read, list and delete a test object, and return the snapshots that the storage already has."""
+    async def check_storage(self, settings: S3Settings) -> None:
+        """Write, read, list and delete a test object. Raises `Refused`."""
         ...
 
     async def reload_settings(self) -> None:

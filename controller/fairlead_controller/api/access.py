@@ -139,6 +139,12 @@ _RULES_BY_SERVICE: Mapping[str, Mapping[str, AccessRule]] = {
         "SetProxy": AccessRule(ADMINS, event="proxy-set"),
         "DeleteProxy": AccessRule(ADMINS, event="proxy-removed"),
     },
+    "fairlead.api.v1.BackupService": {
+        "GetBackupSettings": AccessRule(VIEWERS),
+        "SetS3Storage": AccessRule(ADMINS, event="s3-storage-set"),
+        "DeleteS3Storage": AccessRule(ADMINS, event="s3-storage-removed"),
+        "CreateControllerBackup": AccessRule(ADMINS, event="backup-created"),
+    },
     "fairlead.api.v1.PeopleService": {
         "InvitePerson": AccessRule(ADMINS, event="person-invited"),
         "ListPeople": AccessRule(ADMINS),

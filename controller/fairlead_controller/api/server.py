@@ -8,6 +8,7 @@ import grpc
 
 from fairlead.api.v1 import (
     audit_pb2_grpc,
+    backups_pb2_grpc,
     clusters_pb2_grpc,
     events_pb2_grpc,
     fleet_pb2_grpc,
@@ -24,6 +25,7 @@ from fairlead.api.v1 import (
 from fairlead_controller.api.dependencies import ApiDependencies
 from fairlead_controller.api.interceptor import AccessInterceptor
 from fairlead_controller.api.services.audit import AuditService
+from fairlead_controller.api.services.backups import BackupService
 from fairlead_controller.api.services.clusters import ClusterService
 from fairlead_controller.api.services.docker import DockerService
 from fairlead_controller.api.services.events import EventService
@@ -62,6 +64,7 @@ def add_api_services(server: grpc.aio.Server, deps: ApiDependencies, dashboard: 
     snapshots_pb2_grpc.add_SnapshotServiceServicer_to_server(SnapshotService(deps), server)
     restores_pb2_grpc.add_RestoreServiceServicer_to_server(RestoreService(deps), server)
     registries_pb2_grpc.add_RegistryServiceServicer_to_server(RegistryService(deps), server)
+    backups_pb2_grpc.add_BackupServiceServicer_to_server(BackupService(deps), server)
     people_pb2_grpc.add_PeopleServiceServicer_to_server(UserService(deps), server)
     audit_pb2_grpc.add_AuditServiceServicer_to_server(AuditService(deps), server)
     web_pb2_grpc.add_WebServiceServicer_to_server(WebService(deps, dashboard), server)

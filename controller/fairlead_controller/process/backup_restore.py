@@ -8,16 +8,25 @@ confirm`.
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
+from contextlib import contextmanager, suppress
 from dataclasses import dataclass, replace
 from datetime import UTC, datetime
+from functools import partial
 from pathlib import Path
 
 from fairlead_controller.model.event import Event
 from fairlead_controller.model.fleet import FleetRecord
+from fairlead_controller.model.s3_settings import S3Settings
 from fairlead_controller.model.user import User
 from fairlead_controller.ports import Clock
-from fairlead_controller.process.setup import create_data_dir, make_local_audit_line, read_fleet_and_ca
+from fairlead_controller.process.address import store_address
+from fairlead_controller.process.setup import (
+    create_data_dir,
+    get_default_key_source,
+    make_local_audit_line,
+    read_fleet_and_ca,
+)
 from fairlead_controller.reconcile.recovery import mark_nodes_unseen
 from fairlead_controller.store.key_sources import KeySource
 from fairlead_controller.store.port import Repositories
@@ -25,7 +34,7 @@ from fairlead_controller.store.sqlite import backup as sqlite_backup
 from fairlead_controller.store.sqlite import restore as sqlite_restore
 from fairlead_controller.store.sqlite.process_lock import DataDirLock
 from fairlead_controller.store.sqlite_store import SqliteStore, require_database
-from fairlead_wire.errors import Exists, Refused
+from fairlead_wire.errors import Exists, FairleadError, Refused
 
 
 @dataclass(frozen=True)
@@ -34,13 +43,14 @@ class RestoreResult:
 
     `replaced` is the new path of the previous database, or None if there was none. `revoked` is the number of revoked
     join tokens. `has_revocations` is whether the user revocations since the backup could be read from the previous
-    database.
+    database. `s3_settings` is the S3 storage that the restored controller uses.
     """
 
     fleet: FleetRecord
     replaced: Path | None
     revoked: int
     has_revocations: bool
+    s3_settings: S3Settings | None = None
 
 
 def create_backup(data_dir: Path, out: Path | None, clock: Clock) -> Path:
@@ -56,38 +66,66 @@ def create_backup(data_dir: Path, out: Path | None, clock: Clock) -> Path:
     return target
 
 
-async def restore_backup(data_dir: Path, source: Path, key: KeySource | None, clock: Clock) -> RestoreResult:
+async def restore_backup(
+    data_dir: Path, source: Path, key: KeySource | None, clock: Clock, address: str = ""
+) -> RestoreResult:
     """Replace the database with the backup at `source`, and keep the previous database under another name.
+
+    `address` is the controller's new hostname or IP address, or empty to keep it.
 
     Raises `Refused` while a controller uses the data directory, or if the backup belongs to another fleet. Also raises
     `Missing`, `Invalid` or `StorageFault`.
     """
+    with lock_data_dir(data_dir):
+        return await restore_with_lock_held(data_dir, source, key, clock, address)
+
+
+@contextmanager
+def lock_data_dir(data_dir: Path) -> Iterator[None]:
+    """Create the data directory if it is missing, and lock it. Raises `Refused` while a controller uses it."""
     create_data_dir(data_dir)
     lock = DataDirLock(data_dir)
     try:
-        return await _restore_with_lock_held(data_dir, source, key, clock)
+        yield
     finally:
         lock.release()
 
 
-async def _restore_with_lock_held(data_dir: Path, source: Path, key: KeySource | None, clock: Clock) -> RestoreResult:
+async def restore_with_lock_held(
+    data_dir: Path, source: Path, key: KeySource | None, clock: Clock, address: str
+) -> RestoreResult:
     """Prepare a database backup in a scratch directory, and then replace the controller's database with it."""
     current_fleet = await asyncio.to_thread(sqlite_restore.read_fleet_identity, data_dir)
     epochs = await asyncio.to_thread(sqlite_restore.read_revocation_epochs, data_dir)
     with sqlite_restore.use_scratch_dir(data_dir) as scratch_dir:
         await asyncio.to_thread(sqlite_restore.copy_backup, source, scratch_dir)
-        store = SqliteStore.open_exclusive(scratch_dir, key)
+        store = _open_backup(scratch_dir, data_dir, key)
         try:
             fleet, revoked = await store.write(
                 lambda repositories: mark_restored(repositories, source, current_fleet, clock.now())
             )
             await store.write(lambda repositories: _reapply_revocations(repositories, epochs or {}, clock.now()))
+            if address:
+                fleet = await store.write(partial(store_address, fleet=fleet, host=address, now=clock.now()))
+            s3_settings = await store.read(lambda repositories: repositories.s3_settings.get())
         finally:
             await store.close()
         replaced = await asyncio.to_thread(
             sqlite_restore.replace_database, data_dir, scratch_dir, _format_timestamp(clock.now())
         )
-    return RestoreResult(fleet, replaced, revoked, epochs is not None)
+    return RestoreResult(fleet, replaced, revoked, epochs is not None, s3_settings)
+
+
+def _open_backup(scratch_dir: Path, data_dir: Path, key: KeySource | None) -> SqliteStore:
+    """Open a backup. Without `key`, a matching key in the data directory is preferred to the stored location."""
+    if key is None and Path((local_key := get_default_key_source(data_dir)).path).exists():
+        try:
+            return SqliteStore.open_exclusive(scratch_dir, local_key)
+        except FairleadError as error:
+            with suppress(FairleadError):
+                return SqliteStore.open_exclusive(scratch_dir, None)
+            raise error from None
+    return SqliteStore.open_exclusive(scratch_dir, key)
 
 
 def mark_restored(

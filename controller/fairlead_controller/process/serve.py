@@ -12,6 +12,7 @@ from typing import Any
 import structlog
 
 from fairlead_controller.api.dependencies import get_agent_image
+from fairlead_controller.backups.storages import FleetSnapshotStorages
 from fairlead_controller.config import ServeConfig, format_endpoint, parse_endpoint_host, parse_endpoint_port
 from fairlead_controller.images.fleet_images import StoredImages
 from fairlead_controller.images.registry_process import RegistryProcess, RegistryProcessConfig
@@ -23,7 +24,9 @@ from fairlead_controller.ports import Clock
 from fairlead_controller.process.build import build_subsystems
 from fairlead_controller.process.change_backups import back_up_changes
 from fairlead_controller.process.daily import run_maintenance_forever
+from fairlead_controller.process.image_backups import IMAGES_DIR
 from fairlead_controller.process.listeners import Listeners, open_listeners
+from fairlead_controller.process.s3_backups import S3Backups
 from fairlead_controller.process.setup import read_fleet_and_ca
 from fairlead_controller.reconcile.pinned_images import list_pinned_images
 from fairlead_controller.spec.option_schemas import load_option_schemas
@@ -37,8 +40,6 @@ from fairlead_wire.security.channels import Credentials
 from fairlead_wire.security.identity import encode_key_pem, generate_key
 
 _log = structlog.get_logger(__name__)
-
-IMAGES_DIR = "registry"  # in the data directory
 
 
 async def serve_until_signal(config: ServeConfig, key: KeySource | None, clock: Clock) -> None:
@@ -78,12 +79,18 @@ async def run_controller(config: ServeConfig, key: KeySource | None, clock: Cloc
         )
         stack.push_async_callback(images.close)
         await images.open()
+        storages = FleetSnapshotStorages(store, config.data_dir, fleet.id, await store.read_backup_key())
+        stack.callback(storages.close)
+        await storages.open()
+        s3_backups = S3Backups(store, storages, images, config.data_dir, clock)
         subsystems = build_subsystems(
             store,
             clock,
             images,
             load_option_schemas,
             DiskUsageMonitor(config.data_dir).read,
+            storages,
+            s3_backups,
         )
         stack.push_async_callback(subsystems.close)
         await subsystems.start()
@@ -104,6 +111,7 @@ async def run_controller(config: ServeConfig, key: KeySource | None, clock: Cloc
             _log.info("dashboard", url=subsystems.site.url)
         _start_background_task(stack, "periodic maintenance", run_maintenance_forever(store, store, clock))
         _start_background_task(stack, "back up after changes", back_up_changes(store, config.data_dir, clock))
+        _start_background_task(stack, "back up to S3", s3_backups.run())
         _start_background_task(stack, "delete unused image blobs", images.collect_garbage_forever())
         if config.registry is not None:
             registry = _build_registry_config(config, config.registry, images.directory, fleet, ca, clock)

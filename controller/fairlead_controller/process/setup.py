@@ -14,7 +14,7 @@ from fairlead_controller.pki.fleet_ca import generate_fleet_ca
 from fairlead_controller.pki.signing import IssueStamp
 from fairlead_controller.pki.users import certify_user
 from fairlead_controller.ports import Clock
-from fairlead_controller.store.key_sources import KeyKind, KeySource, ensure_key_file
+from fairlead_controller.store.key_sources import KEY_FILE, KeyKind, KeySource, ensure_key_file
 from fairlead_controller.store.port import Repositories
 from fairlead_controller.store.sqlite.engine import DATABASE_FILE
 from fairlead_controller.store.sqlite_store import SqliteStore
@@ -23,7 +23,6 @@ from fairlead_wire.security.audit_chain import OUTCOME_DONE, AuditLine
 from fairlead_wire.security.identity import Principal, Role, encode_key_pem, generate_key
 from fairlead_wire.util.atomic_files import write_private
 
-KEY_FILE = "seal.key"
 DEFAULT_VALIDITY_DAYS = 365
 FLEET_ID_BYTES = 6
 

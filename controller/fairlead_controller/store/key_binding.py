@@ -4,12 +4,13 @@ from __future__ import annotations
 
 import os
 from collections.abc import Callable
+from pathlib import Path
 
 from sqlalchemy import Engine
 from sqlmodel import Session
 
 from fairlead_controller.store.encryption import ValueCipher
-from fairlead_controller.store.key_sources import SALT_BYTES, KeyKind, KeySource, load_key
+from fairlead_controller.store.key_sources import KEY_FILE, SALT_BYTES, KeyKind, KeySource, load_key
 from fairlead_controller.store.tables import KeyBindingRow
 from fairlead_wire.errors import Missing, Refused
 
@@ -54,6 +55,15 @@ def unlock_database(engine: Engine, source: KeySource | None, remember: bool) ->
         if remember and source not in (None, _row_to_key_source(row)):
             session.merge(_make_binding_row(source or _row_to_key_source(row), row.salt, cipher))
         return cipher
+
+
+def find_moved_key(engine: Engine, data_dir: Path) -> KeySource | None:
+    """Return the key file in the data directory if the stored key file no longer exists, as after a move."""
+    with Session(engine) as session:
+        row = session.get(KeyBindingRow, _ROW_ID)
+        is_missing = row is not None and row.kind == KeyKind.FILE and not Path(row.path).exists()
+    local_path = (data_dir / KEY_FILE).resolve()
+    return KeySource(KeyKind.FILE, str(local_path)) if is_missing and local_path.exists() else None
 
 
 def read_salt(engine: Engine) -> bytes:

@@ -20,6 +20,8 @@ from fairlead_wire.errors import Invalid, Missing, Refused
 from fairlead_wire.util.atomic_files import write_private
 from fairlead_wire.util.text_files import decode_text
 
+KEY_FILE = "seal.key"
+"""The default name of the key file in the data directory."""
 CREDENTIAL_NAME = "fairlead-key"
 SALT_BYTES = 16
 MIN_PASSPHRASE_LENGTH = 12

@@ -90,6 +90,7 @@ class SqliteStore:
             lock = _lock_data_dir(data_dir, cleanup)
             engines = _create_engines(data_dir, cleanup)
             _migrate_with_backup(data_dir, engines.durable)
+            key = key or key_binding.find_moved_key(engines.read_only, data_dir)
             return _build_store(
                 data_dir, engines, key_binding.unlock_database(engines.durable, key, remember=True), lock, cleanup
             )
@@ -104,6 +105,7 @@ class SqliteStore:
         with translate_database_errors(data_dir), ExitStack() as cleanup:
             engines = _create_engines(data_dir, cleanup)
             _require_current_schema(engines.read_only)
+            key = key or key_binding.find_moved_key(engines.read_only, data_dir)
             return _build_store(
                 data_dir, engines, key_binding.unlock_database(engines.durable, key, remember=False), None, cleanup
             )

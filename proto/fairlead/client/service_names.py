@@ -13,6 +13,7 @@ SERVICES = {
     "docker": "docker/DockerService",
     "images": "images/ImageService",
     "registries": "registries/RegistryService",
+    "backups": "backups/BackupService",
     "people": "people/PeopleService",
     "audit": "audit/AuditService",
     "web": "web/WebService",

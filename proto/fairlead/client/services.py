@@ -4,6 +4,7 @@ from typing import Generic
 
 from fairlead.api.v1 import (
     audit_pb2,
+    backups_pb2,
     clusters_pb2,
     concerns_pb2,
     docker_pb2,
@@ -35,6 +36,25 @@ class AuditService(Service[Way]):
     """Streams the entries after a sequence number, then new entries as they are written."""
     verify_audit = Call("VerifyAudit", audit_pb2.VerifyAuditRequest, audit_pb2.VerifyAuditResponse)
     """Verifies the hash chain of the audit log, and checks the last entry against the recorded end of the chain."""
+
+
+class BackupService(Service[Way]):
+    """Manages the fleet's S3-compatible storage and backs up the controller to it."""
+
+    DESCRIPTOR = backups_pb2.DESCRIPTOR.services_by_name["BackupService"]
+
+    get_backup_settings = Call(
+        "GetBackupSettings", backups_pb2.GetBackupSettingsRequest, backups_pb2.GetBackupSettingsResponse
+    )
+    """Returns the S3 storage and the state of the controller's backups."""
+    set_s3_storage = Call("SetS3Storage", backups_pb2.SetS3StorageRequest, backups_pb2.SetS3StorageResponse)
+    """Tests the storage and saves its settings. Snapshots and controller backups are then uploaded automatically."""
+    delete_s3_storage = Call("DeleteS3Storage", backups_pb2.DeleteS3StorageRequest, backups_pb2.DeleteS3StorageResponse)
+    """Stops using S3 storage and deletes its credentials. Nothing in the bucket is deleted."""
+    create_controller_backup = Call(
+        "CreateControllerBackup", backups_pb2.CreateControllerBackupRequest, backups_pb2.CreateControllerBackupResponse
+    )
+    """Uploads a backup of the controller, and returns when the upload is complete."""
 
 
 class ClusterService(Service[Way]):
@@ -393,6 +413,7 @@ class Services(Generic[Way]):
     def __init__(self, way: Way) -> None:
         self._way = way
         self.audit = AuditService(way)
+        self.backups = BackupService(way)
         self.clusters = ClusterService(way)
         self.docker = DockerService(way)
         self.events = EventService(way)

@@ -11,7 +11,7 @@ import pytest
 
 from fairlead.api.v1 import images_pb2, images_pb2_grpc
 from fairlead_controller.images.fleet_images import StoredImages
-from fairlead_controller.process.serve import IMAGES_DIR
+from fairlead_controller.process.image_backups import IMAGES_DIR
 from fairlead_controller.store.sqlite_store import SqliteStore
 from fairlead_testing.controller.lab_cluster import build_lab_spec
 from fairlead_testing.controller.process import ControllerProcess

@@ -132,7 +132,7 @@ class FleetStatusCollector:
         self, unreachable: Sequence[Node], last_seen: Mapping[str, float]
     ) -> Iterable[Concern]:
         """Return the concerns that belong to no cluster: those of the controller, free nodes and waiting servers."""
-        deps = self._deps
+        deps, backups = self._deps, self._deps.controller_backups
         fleet, waiting = await deps.store.read(
             lambda repositories: (repositories.fleets.get(), list_waiting_servers(repositories))
         )
@@ -142,6 +142,7 @@ class FleetStatusCollector:
                 if fleet
                 else ()
             ),
+            *(fleet_concerns.list_s3_backup_concerns(backups.get_status()) if backups else ()),
             *fleet_concerns.list_unassigned_node_concerns(unreachable, last_seen),
             *fleet_concerns.list_waiting_server_concerns([server for server, _ in waiting]),
         )

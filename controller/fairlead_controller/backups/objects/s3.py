@@ -112,9 +112,8 @@ class S3Store:
                 keys += [item["Prefix"] for item in page.get("CommonPrefixes", ())]
             return keys
 
-        return sorted(
-            key.removeprefix(prefix) for key in await self._call("list", directory, list_keys) if key != prefix
-        )
+        keys = await self._call("list", directory, list_keys)
+        return sorted(key.removeprefix(prefix) for key in keys if key != prefix)
 
     async def _write_multipart(self, name: str, part: bytes, parts: AsyncIterator[bytes]) -> None:
         """Upload `part` and the remaining parts one at a time. A failed or canceled upload is aborted."""

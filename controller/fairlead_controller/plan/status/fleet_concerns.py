@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping, Sequence
 
 from fairlead_controller.model.concern import Concern
-from fairlead_controller.model.disk_usage import ControllerDisk
+from fairlead_controller.model.disk_usage import ControllerBackupStatus, ControllerDisk
 from fairlead_controller.model.fleet import FleetRecord
 from fairlead_controller.model.node import Node
 from fairlead_controller.model.pending_node import WaitingServer
@@ -42,6 +42,20 @@ def list_controller_concerns(fleet: FleetRecord, disk_usage: ControllerDisk, now
             "Run `fairlead events --kind upkeep-failed` to see the error.",
         )
         yield Concern((), BACKUP, reason, cure=remedy, since=last_backup_at, warning=True)
+
+
+def list_s3_backup_concerns(status: ControllerBackupStatus) -> Iterator[Concern]:
+    """Yield a warning if the last attempt to back up the controller to S3 failed."""
+    if status.failure:
+        yield Concern(
+            (),
+            BACKUP,
+            "The controller's backup to S3 is failing.",
+            cause=status.failure,
+            cure=f"{status.next_step} Then run `fairlead backup create`.".strip(),
+            since=status.failing_since,
+            warning=True,
+        )
 
 
 def list_unassigned_node_concerns(unreachable: Sequence[Node], last_seen: Mapping[str, float]) -> Iterator[Concern]:

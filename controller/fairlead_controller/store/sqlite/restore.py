@@ -48,12 +48,12 @@ def read_revocation_epochs(data_dir: Path) -> dict[str, int] | None:
 
 
 @contextmanager
-def use_scratch_dir(data_dir: Path) -> Iterator[Path]:
+def use_scratch_dir(data_dir: Path, name: str = SCRATCH_DIR) -> Iterator[Path]:
     """Provide a temporary directory on the same disk as the database.
 
     Leftovers of an interrupted restore are deleted first.
     """
-    scratch_dir = data_dir / SCRATCH_DIR
+    scratch_dir = data_dir / name
     shutil.rmtree(scratch_dir, ignore_errors=True)
     try:
         scratch_dir.mkdir(mode=0o700)

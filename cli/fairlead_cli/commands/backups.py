@@ -1,0 +1,223 @@
+"""`fairlead backup`: set-s3, show, unset-s3, create."""
+
+from __future__ import annotations
+
+import sys
+import time
+from pathlib import Path
+from typing import Annotated
+
+import typer
+
+from fairlead.api.v1 import backups_pb2
+from fairlead_cli.commands.registries import STDIN, read_ca_file
+from fairlead_cli.framework.options import create_group_app, format_examples, run_with_client
+from fairlead_cli.framework.output import OutputFormat, OutputOption, print_result
+from fairlead_cli.framework.prompts import run_prompt
+from fairlead_cli.render.console import print_err
+from fairlead_cli.render.plain_values import to_plain
+from fairlead_wire.display.formatting import format_time_ago
+from fairlead_wire.errors import Invalid
+from fairlead_wire.security.s3_credentials import S3Credentials, parse_credentials, read_credentials_file
+from fairlead_wire.util.text_files import decode_text
+
+SET_TIMEOUT_SECONDS = 120.0
+CREATE_TIMEOUT_SECONDS = 6 * 3600.0
+"""The first backup with images can have many gigabytes."""
+NO_STORAGE_MESSAGE = (
+    "The fleet has no S3 storage. Snapshots and controller backups are stored only on the nodes and the controller.\n"
+    "Run `fairlead backup set-s3 --help` to learn how to add S3 storage."
+)
+KEY_NOTE = (
+    "The test passed. The controller now uploads its own backup and all snapshots in the background.\n"
+    "Keep the controller's encryption key (seal.key) on another machine. Backups cannot be restored without it."
+)
+
+app = create_group_app("backup", "Manage S3 storage and back up the controller.")
+
+
+@app.command(
+    "set-s3",
+    epilog=format_examples(
+        "fairlead backup set-s3 s3://backups/fairlead --region eu-central-1 --credentials-file credentials",
+        "fairlead backup set-s3 s3://backups --endpoint https://s3.example.com --access-key-id fairlead",
+        "pass show s3 | fairlead backup set-s3 s3://backups --access-key-id AKIA123 --secret-key-file -",
+    ),
+)
+def set_s3(
+    context: typer.Context,
+    url: Annotated[str, typer.Argument(metavar="s3://BUCKET[/PREFIX]", help="Existing bucket and optional prefix.")],
+    endpoint: Annotated[
+        str, typer.Option("--endpoint", metavar="URL", help="URL of an S3-compatible server. Default: Amazon S3.")
+    ] = "",
+    region: Annotated[
+        str, typer.Option("--region", metavar="NAME", help="Region of the bucket. Default: us-east-1.")
+    ] = "",
+    credentials_file: Annotated[
+        str,
+        typer.Option(
+            "--credentials-file",
+            metavar="FILE",
+            help="Read the access key from FILE in the format of ~/.aws/credentials, or from stdin with -.",
+        ),
+    ] = "",
+    profile: Annotated[
+        str,
+        typer.Option(
+            "--profile", metavar="NAME", help="Profile in the credentials file. Default: `default`, or the only one."
+        ),
+    ] = "",
+    access_key_id: Annotated[
+        str, typer.Option("--access-key-id", metavar="ID", help="Access key ID, instead of --credentials-file.")
+    ] = "",
+    secret_key_file: Annotated[
+        str,
+        typer.Option(
+            "--secret-key-file",
+            metavar="FILE",
+            help="Read the secret access key from FILE, or from stdin with -. Default: prompt for it.",
+        ),
+    ] = "",
+    ca_file: Annotated[
+        str,
+        typer.Option(
+            "--ca-file",
+            metavar="FILE",
+            help="Verify the server with the CA certificates in FILE (PEM or DER). Default: the public CAs.",
+        ),
+    ] = "",
+    include_images: Annotated[
+        bool, typer.Option("--include-images", help="Also back up the images in the fleet's registry.")
+    ] = False,
+    output: OutputOption = OutputFormat.TABLE,
+) -> None:
+    """Store snapshots and controller backups in S3.
+
+    The controller first writes, reads and deletes a test object. If that works, the new settings replace all previous
+    ones. The controller then copies every etcd snapshot to the bucket. It also uploads a backup of its own database
+    daily and after changes.
+
+    Everything in the bucket is encrypted with the controller's encryption key. Several fleets can share a bucket.
+    """
+    ca_certificates = read_ca_file(ca_file)
+    credentials = _read_credentials(credentials_file, profile, access_key_id, secret_key_file)
+    storage = backups_pb2.S3Storage(
+        url=url,
+        endpoint=endpoint,
+        region=region,
+        access_key_id=credentials.access_key_id,
+        include_images=include_images,
+    )
+    request = backups_pb2.SetS3StorageRequest(
+        s3=storage, secret_access_key=credentials.secret_access_key, ca_file=ca_certificates
+    )
+    response = run_with_client(
+        context, lambda client: client.call(client.backups.SetS3Storage, request, SET_TIMEOUT_SECONDS)
+    )
+    print_result(output, to_plain(response.settings), lambda: format_settings(response.settings))
+    print_err(KEY_NOTE)
+
+
+@app.command("show", epilog=format_examples("fairlead backup show", "fairlead backup show -o json"))
+def show(context: typer.Context, output: OutputOption = OutputFormat.TABLE) -> None:
+    """Show the S3 storage and the latest backup.
+
+    The secret access key is encrypted at rest and is never shown. Run `fairlead snapshot ls` for etcd snapshots.
+    """
+    request = backups_pb2.GetBackupSettingsRequest()
+    response = run_with_client(context, lambda client: client.call(client.backups.GetBackupSettings, request))
+    print_result(output, to_plain(response.settings), lambda: format_settings(response.settings))
+
+
+@app.command("unset-s3", epilog=format_examples("fairlead backup unset-s3"))
+def unset_s3(context: typer.Context, output: OutputOption = OutputFormat.TABLE) -> None:
+    """Stop using S3 storage.
+
+    The controller deletes the credentials. It deletes nothing in the bucket. To use the snapshots in the bucket again,
+    run `fairlead backup set-s3` with the same URL.
+    """
+    request = backups_pb2.DeleteS3StorageRequest()
+    response = run_with_client(context, lambda client: client.call(client.backups.DeleteS3Storage, request))
+    message = "Removed the S3 settings. Nothing in the bucket was deleted."
+    print_result(output, to_plain(response), lambda: message if response.deleted else "The fleet has no S3 storage.")
+
+
+@app.command("create", epilog=format_examples("fairlead backup create", "fairlead backup create -o json"))
+def create(context: typer.Context, output: OutputOption = OutputFormat.TABLE) -> None:
+    """Back up the controller to S3 now.
+
+    The backup contains the controller's database, and the registry's images if S3 storage was set with
+    --include-images. To back up a cluster's etcd, run `fairlead snapshot create`.
+    """
+    request = backups_pb2.CreateControllerBackupRequest()
+    if sys.stderr.isatty():
+        print_err("Uploading the backup. New images can take several minutes.")
+    backup = run_with_client(
+        context, lambda client: client.call(client.backups.CreateControllerBackup, request, CREATE_TIMEOUT_SECONDS)
+    ).backup
+    print_result(output, to_plain(backup), lambda: f"Backed up {_describe_content(backup)} to {backup.url}.")
+
+
+def format_settings(settings: backups_pb2.BackupSettings) -> str:
+    """Format the S3 storage and the state of the controller's backups, one field per line."""
+    if not settings.HasField("s3"):
+        return NO_STORAGE_MESSAGE
+    s3, latest, now = settings.s3, settings.latest_backup, time.time()
+    fields = {
+        "Storage": s3.url,
+        "Endpoint": (s3.endpoint or "Amazon S3") + (" (private CA)" if s3.has_private_ca else ""),
+        "Region": s3.region,
+        "Access key ID": s3.access_key_id,
+        "Images": "included" if s3.include_images else "not included",
+        "Latest backup": f"{format_time_ago(latest.create_time, now)}, of {_describe_content(latest)}"
+        if latest.url
+        else ("unknown" if settings.failure else "none yet"),
+        "Backup URL": latest.url,
+        "Failing since": settings.failure and format_time_ago(settings.failure_time, now),
+        "Error": settings.failure,
+    }
+    return "\n".join(f"{name + ':':<15}{value}" for name, value in fields.items() if value)
+
+
+def _describe_content(backup: backups_pb2.ControllerBackup) -> str:
+    return "the controller's database" + (" and images" if backup.has_images else "")
+
+
+def _read_credentials(credentials_file: str, profile: str, access_key_id: str, secret_key_file: str) -> S3Credentials:
+    """Return the access key that the options select. Raises `Invalid` unless they select exactly one."""
+    if bool(credentials_file) == bool(access_key_id) or (secret_key_file if credentials_file else profile):
+        raise Invalid(
+            "Specify the S3 credentials in exactly one way.",
+            "Use either --credentials-file FILE [--profile NAME], or --access-key-id ID [--secret-key-file FILE].",
+        )
+    if credentials_file == STDIN:
+        return parse_credentials(sys.stdin.buffer.read(), "stdin", profile)
+    if credentials_file:
+        return read_credentials_file(Path(credentials_file), profile)
+    if not (secret := _read_secret(secret_key_file).strip()):
+        raise Invalid(
+            "No secret access key was provided.",
+            "Use --secret-key-file FILE, or `--secret-key-file -` to read it from stdin.",
+        )
+    return S3Credentials(access_key_id, secret)
+
+
+def _read_secret(file: str) -> str:
+    """Read the secret access key from a file or stdin, or prompt for it on a terminal."""
+    if file == STDIN:
+        return decode_text(sys.stdin.buffer.read(), "stdin")
+    if not file:
+        can_prompt = sys.stdin.isatty()
+        return (
+            run_prompt(lambda: str(typer.prompt("Secret access key", hide_input=True, err=True)), "")
+            if can_prompt
+            else ""
+        )
+    try:
+        return decode_text(Path(file).read_bytes(), "the secret key file")
+    except OSError as error:
+        # The name is omitted, because a user may have passed the secret itself.
+        raise Invalid(
+            f"Cannot read the file of --secret-key-file: {error.strerror}.",
+            "Specify the path of a file that contains the secret access key.",
+        ) from None

@@ -1,0 +1,221 @@
+"""Backs up the controller's database and images to S3, daily and after changes."""
+
+from __future__ import annotations
+
+import asyncio
+import time
+from contextlib import aclosing, suppress
+from dataclasses import replace
+from pathlib import Path
+
+import structlog
+
+from fairlead_controller.backups.controller_backup_names import (
+    DATABASE_SUFFIX,
+    DATABASES_DIR,
+    DAY_SECONDS,
+    BackupName,
+    is_backup_due,
+    list_expired_backups,
+    parse_backup_names,
+)
+from fairlead_controller.backups.objects.store import read_file
+from fairlead_controller.backups.storage_check import check_bucket
+from fairlead_controller.backups.storages import FleetBucket, FleetSnapshotStorages
+from fairlead_controller.model.disk_usage import ControllerBackup, ControllerBackupStatus
+from fairlead_controller.model.event import Event
+from fairlead_controller.model.s3_settings import S3Settings
+from fairlead_controller.ports import Clock, FleetImages
+from fairlead_controller.process import change_backups, image_backups
+from fairlead_controller.store.port import Repositories, Store
+from fairlead_controller.store.sqlite import backup as sqlite_backup
+from fairlead_wire.errors import FairleadError, Refused
+from fairlead_wire.protocol.task import compute_digest
+from fairlead_wire.reasons import Reason
+from fairlead_wire.util.cancellation import run_shielded
+
+_log = structlog.get_logger(__name__)
+
+CHECK_INTERVAL_SECONDS = 15.0
+RETRY_SECONDS = 60.0
+MAX_PAUSE_SECONDS = 600.0
+UPLOAD_FILE = "upload.db"  # in the directory of the local backups
+
+
+class S3Backups:
+    """Keeps a current backup of the controller in the fleet's S3 storage. Implements `ports.ControllerBackups`.
+
+    The bucket's content is the only stored state, so a restart neither misses a change nor repeats an upload.
+    """
+
+    def __init__(
+        self, store: Store, storages: FleetSnapshotStorages, images: FleetImages, data_dir: Path, clock: Clock
+    ) -> None:
+        self._store, self._storages, self._images = store, storages, images
+        self._data_dir, self._clock = data_dir, clock
+        self._bucket: FleetBucket | None = None
+        self._status = ControllerBackupStatus()
+        self._completed: BackupName | None = None
+        self._lock, self._wake = asyncio.Lock(), asyncio.Event()
+
+    def get_status(self) -> ControllerBackupStatus:
+        return self._status
+
+    async def check_storage(self, settings: S3Settings) -> None:
+        await check_bucket(self._storages.build_bucket(settings, attempts=1), self._clock.random_bytes(8).hex())
+
+    async def reload_settings(self) -> None:
+        await self._load_bucket()
+        self._wake.set()
+
+    async def create(self) -> ControllerBackup:
+        if await self._load_bucket() is None:
+            raise Refused(
+                "The fleet has no S3 storage for backups.",
+                "Run `fairlead backup set-s3`. For a local backup, run `fairlead-controller backup` on the controller.",
+            )
+        if (backup := await self._back_up(force=True)) is None:
+            raise Refused(
+                "The controller is not backed up until its restore is confirmed.",
+                "Review `fairlead fleet show` and run `fairlead fleet confirm`.",
+            )
+        return backup
+
+    async def back_up_if_due(self) -> None:
+        """Upload a backup if one is due or unfinished. A failure is reported in the status, and not raised."""
+        with suppress(FairleadError):
+            await self._back_up(force=False)
+
+    async def run(self) -> None:
+        """Upload backups until canceled."""
+        while True:
+            self._wake.clear()
+            started = time.monotonic()
+            await self.back_up_if_due()
+            busy_pause = min(change_backups.PAUSE_FACTOR * (time.monotonic() - started), MAX_PAUSE_SECONDS)
+            pause = RETRY_SECONDS if self._status.failure else max(CHECK_INTERVAL_SECONDS, busy_pause)
+            with suppress(TimeoutError):
+                async with asyncio.timeout(pause):
+                    await self._wake.wait()
+
+    async def _load_bucket(self) -> FleetBucket | None:
+        """Return the configured storage, and reset the status if its settings have changed."""
+        bucket = await self._storages.get_bucket()
+        if bucket is not self._bucket:
+            self._bucket, self._completed, self._status = bucket, None, ControllerBackupStatus(bucket is not None)
+        return bucket
+
+    async def _back_up(self, force: bool) -> ControllerBackup | None:
+        """Bring the backup up to date and return it. Return None without storage or before a restore is confirmed."""
+        async with self._lock:
+            if (bucket := await self._load_bucket()) is None:
+                return None
+            fingerprint = await self._read_fingerprint(bucket.settings)
+            if not force and not is_backup_due(self._completed, fingerprint, self._clock.now()):
+                return self._status.latest
+            self._completed = None
+            try:
+                return await self._synchronize(bucket, fingerprint, force)
+            except FairleadError as error:
+                await self._report_failure(bucket, error)
+                raise
+
+    async def _synchronize(self, bucket: FleetBucket, fingerprint: str, force: bool) -> ControllerBackup | None:
+        """Upload the database and images that the bucket is missing, and then delete the expired backups."""
+        objects, now = bucket.objects, self._clock.now()
+        names = parse_backup_names(await objects.list_names(DATABASES_DIR), DATABASE_SUFFIX)
+        indexes = await image_backups.list_image_indexes(objects)
+        if names:
+            self._publish(bucket, names[-1], names[-1] in indexes)
+        if not fingerprint:
+            self._clear_failure(bucket, BackupName(0, int(now), ""))
+            return None
+        if force or is_backup_due(names[-1] if names else None, fingerprint, now):
+            names.append(BackupName(names[-1].number + 1 if names else 1, int(now), fingerprint))
+            await self._upload_database(bucket, names[-1])
+            _log.info("backed up the database to S3", url=self._publish(bucket, names[-1], False).url)
+        if bucket.settings.include_images and names[-1] not in indexes:
+            await image_backups.upload_images(objects, self._data_dir, names[-1])
+            indexes.append(names[-1])
+        backup = self._publish(bucket, names[-1], names[-1] in indexes)
+        await _delete_expired(bucket, names, now)
+        self._clear_failure(bucket, names[-1])
+        return backup
+
+    async def _read_fingerprint(self, settings: S3Settings) -> str:
+        """Return a digest of the state whose change needs a new backup, or "" until a restore is confirmed.
+
+        A backup of an unconfirmed restore would look like the newest backup while a better one is being chosen.
+        """
+        state = await self._store.read(_describe_state)
+        tags = self._images.all() if settings.include_images else {}
+        images = sorted((reference, image.digest) for reference, tag in tags.items() for image in tag.values())
+        # The representation of the settings omits the secret.
+        return state and compute_digest(repr((state, settings, images)).encode())[:12]
+
+    async def _upload_database(self, bucket: FleetBucket, name: BackupName) -> None:
+        path = self._data_dir / sqlite_backup.BACKUP_DIR / UPLOAD_FILE
+        try:
+            await run_shielded(asyncio.to_thread(sqlite_backup.write_backup, self._data_dir, path))
+            async with aclosing(read_file(path)) as chunks:
+                await bucket.objects.write(name.database_object, chunks, path.stat().st_size)
+        except OSError as error:
+            raise Refused(
+                f"Cannot read the database backup {path}: {error.strerror}.",
+                "Check `dmesg` for disk errors.",
+                reason=Reason.STORAGE_FAILED,
+            ) from None
+        finally:
+            with suppress(OSError):
+                path.unlink()
+
+    def _publish(self, bucket: FleetBucket, name: BackupName, has_images: bool) -> ControllerBackup:
+        """Show a backup as the latest one, unless the settings have changed in the meantime."""
+        backup = ControllerBackup(bucket.objects.locate(name.database_object), name.created_at, has_images)
+        if bucket is self._bucket:
+            self._status = replace(self._status, latest=backup)
+        return backup
+
+    def _clear_failure(self, bucket: FleetBucket, completed: BackupName) -> None:
+        """Record a successful attempt. S3 is not contacted again until a backup after `completed` is due."""
+        if bucket is self._bucket:
+            self._completed, self._status = completed, ControllerBackupStatus(True, self._status.latest)
+
+    async def _report_failure(self, bucket: FleetBucket, error: FairleadError) -> None:
+        """Show a failure in the status. The first of a series is also logged and recorded as an event."""
+        if bucket is not self._bucket:
+            return
+        previous, now = self._status, self._clock.now()
+        self._status = replace(
+            previous, failure=error.message, next_step=error.next_step, failing_since=previous.failing_since or now
+        )
+        if not previous.failure:
+            _log.error("cannot back up the controller to S3", error=error.message, next_step=error.next_step)
+            event = Event("upkeep-failed", f"The controller's backup to S3 failed. {error}")
+            with suppress(FairleadError):
+                await self._store.write(lambda repositories: repositories.events.append(event, now))
+
+
+def _describe_state(repositories: Repositories) -> str:
+    """Describe the nodes, specs and user revocations, or return "" until a restore is confirmed."""
+    fleet = repositories.fleets.get()
+    if fleet is None or fleet.restored_at:
+        return ""
+    users = [(user.name, user.epoch) for user in repositories.users.all()]
+    # A backup from the middle of an etcd restore must not stay the newest one.
+    clusters = [
+        (cluster.name, cluster.revision, cluster.phased and cluster.phased.phase)
+        for cluster in repositories.clusters.all()
+    ]
+    return repr((fleet, change_backups.read_fingerprint(repositories), clusters, users))
+
+
+async def _delete_expired(bucket: FleetBucket, names: list[BackupName], now: float) -> None:
+    """Delete the backups that have expired, their images, and the parts of interrupted uploads."""
+    expired = list_expired_backups(names)
+    for name in expired:
+        await bucket.objects.delete(name.database_object)
+    await image_backups.delete_expired_images(bucket.objects, set(names) - set(expired))
+    # This needs a permission that is optional.
+    with suppress(FairleadError):
+        await bucket.s3.abort_stale_uploads(now - DAY_SECONDS)
