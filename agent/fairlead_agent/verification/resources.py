@@ -39,7 +39,8 @@ def list_stored_resources(discovery: Mapping[str, Any]) -> Iterator[Resource]:
     Aggregated APIs are stale, because the sandbox cannot reach them. Resources that are not stored cannot be watched.
     """
     for group in discovery.get("items") or ():
-        name, plurals = group["metadata"].get("name") or "", set()
+        name = group["metadata"].get("name") or ""
+        plurals: set[str] = set()
         for version in group.get("versions") or ():
             if name in _ALIAS_GROUPS or version.get("freshness") == "Stale":
                 continue
