@@ -19,6 +19,7 @@ from fairlead_controller.reconcile.adoption import (
 from fairlead_controller.store.port import Repositories
 from fairlead_testing.agent.tasks import build_assignment, build_service
 from fairlead_testing.controller.memory_store import MemoryStore
+from fairlead_testing.planner.world import FILES, build_spec
 from fairlead_wire.protocol.assignment import Assignment, CertificateSpec, FileSpec
 from fairlead_wire.protocol.facts import Facts
 
@@ -111,6 +112,7 @@ def test_reinstalled_member_cannot_create_an_empty_cluster(
     members = "node-n1=https://192.0.2.1:2380"
 
     def confirm(repositories: Repositories) -> Claim | None:
+        repositories.clusters.add_revision(build_spec(), "", FILES, at=0.0)
         facts = Facts("n1", address="192.0.2.1")
         repositories.nodes.put(Node("n1", "node-n1", facts, recovery=NodeRecovery.REENROLLED))
         repositories.claims.add(Claim("n1", "lab", NodeRole.CONTROL_PLANE, 0, EtcdBootstrap(members)))
