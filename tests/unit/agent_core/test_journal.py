@@ -23,6 +23,7 @@ from fairlead_testing.agent.tasks import (
 )
 from fairlead_testing.released import Release, each_release
 from fairlead_wire.errors import Refused
+from fairlead_wire.protocol.actions import Action, ActionKind, EtcdDataParameters
 from fairlead_wire.protocol.assignment import (
     CertificateSpec,
     FileSpec,
@@ -33,6 +34,7 @@ from fairlead_wire.protocol.assignment import (
     RemovalKind,
 )
 from fairlead_wire.protocol.assignment_messages import decode_assignment
+from fairlead_wire.protocol.snapshots import Snapshot
 
 CONFIG = FileSpec.from_content("/etc/etcd.yaml", b"\x00\xff binary", secret=True)
 CERTIFICATE = CertificateSpec("/etc/a.crt", "etcd", "a", "o", ("n",), ("10.0.0.1",), True, True)
@@ -42,13 +44,21 @@ ASSIGNMENT = build_assignment(
     ETCD, build_job("snapshot"), CONFIG, CERTIFICATE, ObjectSpec.from_manifest("a", "/a", "{}"), DNS, revision=7
 )
 FULL_STATE = PersistentState(
-    replace(ASSIGNMENT, removals=(Removal(RemovalKind.TASK, "flannel", "4" * 64, "the cluster is deleted"),)),
+    replace(
+        ASSIGNMENT,
+        removals=(Removal(RemovalKind.TASK, "flannel", "4" * 64, "the cluster is deleted"),),
+        actions=(Action(ActionKind.STAGE_ETCD_DATA, "op", EtcdDataParameters("etcd:1", revision=2**45)),),
+        stopped=("etcd",),
+    ),
     generation=3,
     fallbacks={"etcd": Fallback(build_service("etcd", "etcd:0"), "0" * 64, (CONFIG,))},
     failed={"etcd": FailedReplacement("1" * 64, 7, "exited with code 1", transient=True)},
     finished={"snapshot": "2" * 64},
     signalled={"id": "3" * 64},
     misled={"id": 1_800_000_000_000},
+    halted=frozenset({"etcd"}),
+    completed_actions={"action/save": (Snapshot("lab-20260724-101500", "5" * 64, 1, 2, 3, 4, 5, "3.7.0"),)},
+    former_member="The cluster was restored.",
 )
 
 
@@ -68,11 +78,11 @@ def test_saved_journal_loads_unchanged(tmp_path: Path) -> None:
 @each_release
 def test_released_agent_can_read_journal_after_rollback(tmp_path: Path, release: Release) -> None:
     """An agent rejects a journal with an unknown field, so connectivity checks are stored outside the assignment."""
-    Journal(tmp_path).save(FULL_STATE)
+    Journal(tmp_path).save(replace(FULL_STATE, assignment=replace(FULL_STATE.assignment, stopped=())))
     document = json.loads((tmp_path / FILE_NAME).read_text())
     assignment = json_format.ParseDict(document["assignment"], session_pb2.Assignment())
     assert release.understands(assignment)
-    assert decode_assignment(assignment) == replace(FULL_STATE.assignment, questions=())
+    assert decode_assignment(assignment) == replace(FULL_STATE.assignment, questions=(), actions=(), stopped=())
     [fallback] = document["fallbacks"].values()
     task = json_format.ParseDict(fallback["task"], task_pb2.TaskSpec())
     assert release.understands(task)

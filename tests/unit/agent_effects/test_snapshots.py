@@ -203,3 +203,27 @@ async def test_show_assignment_returns_full_assignment() -> None:
     returned = result.assignment
     assert (returned.results_in, returned.cluster, returned.tasks[0].component) == (6, "lab", "etcd")
     assert returned.files[0].content == b"secret"
+
+
+async def test_existing_snapshot_is_not_overwritten(node: Node) -> None:
+    first = await node.snapshots.create("lab-20260724-101500", 10)
+    node.tools.content = b"newer"
+    assert await node.snapshots.create(first.name, 10) == first
+    (node.directory / f"{first.name}.json").unlink()
+    with pytest.raises(HostFailure, match="already exists"):
+        await node.snapshots.create(first.name, 10)
+    assert (node.directory / f"{first.name}.db").read_bytes() == b"snapshot"
+
+
+async def test_controller_can_keep_all_snapshots_and_delete_them_by_name(node: Node) -> None:
+    handlers, first, second = CommandHandlers(snapshots=node.snapshots), "lab-20260724-101500", "lab-20260724-101501"
+    delete = session_pb2.Instruction(delete_snapshot=snapshots_pb2.DeleteSnapshot(name=second))
+    create_first, create_second = (
+        session_pb2.Instruction(create_snapshot=snapshots_pb2.CreateSnapshot(name=name, keep_all=True))
+        for name in (first, second)
+    )
+    for instruction in (delete, create_first, create_second, delete, delete):
+        assert (await handlers.execute(ControllerCommand(instruction, PersistentState()))).error == ""
+    assert node.list_files() == {f"{first}.db", f"{first}.json"}
+    with pytest.raises(HostFailure, match="snapshot name"):
+        await node.snapshots.delete("../data")
