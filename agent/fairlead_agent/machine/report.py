@@ -83,7 +83,7 @@ def _observe_tasks(view: View, now: Moment) -> Iterator[Observation]:
     """Yield a status report for the controller on each assigned component whose state is known."""
     for task in view.assignment.tasks:
         refusal = view.refusals.get(f"task/{task.component}", "")
-        if refusal:
+        if refusal and not view.is_stopped(task.component):
             yield _build_task_observation(view, task, TaskState.FAILED, refusal)
         elif not view.listed:
             if not view.docker_up and view.count_failures("containers"):

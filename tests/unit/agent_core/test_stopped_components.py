@@ -85,6 +85,16 @@ def test_stopped_component_is_created_only_after_its_release() -> None:
     run_scenario(scenario, is_running=False)
 
 
+def test_component_that_the_node_policy_forbids_is_reported_as_stopped() -> None:
+    async def scenario(agent: AgentHarness) -> None:
+        agent.policy.refused["etcd"] = "forbidden"
+        await stop_components(agent)
+        await agent.assign(RELEASED)
+        await agent.until_state("etcd", TaskState.FAILED, 1)
+
+    run_scenario(scenario)
+
+
 def test_release_starts_at_once_without_failures_and_applies_objects_again() -> None:
     async def scenario(agent: AgentHarness) -> None:
         states: set[TaskState] = set()
