@@ -59,6 +59,20 @@ class Client(Connection):
             response_deserializer=images_pb2.UploadBlobResponse.FromString,
         )
 
+    @cached_property
+    def import_snapshot(self) -> Any:
+        """The bidirectional RPC that uploads an etcd snapshot file, for use with `Duplex`.
+
+        The controller may reject a file while it is still being sent.
+        """
+        from fairlead.api.v1 import snapshots_pb2
+
+        return self.numbered(request_id.get_current()).stream_stream(
+            "/fairlead.api.v1.SnapshotService/ImportSnapshot",
+            request_serializer=snapshots_pb2.ImportSnapshotRequest.SerializeToString,
+            response_deserializer=snapshots_pb2.ImportSnapshotResponse.FromString,
+        )
+
 
 @asynccontextmanager
 async def connect(context: Context) -> AsyncIterator[Client]:

@@ -20,7 +20,7 @@ from fairlead_cli.framework.options import (
 from fairlead_cli.framework.output import OutputFormat, OutputOption, print_result
 from fairlead_cli.render.missing_images import format_missing_images
 from fairlead_cli.render.plain_values import to_plain
-from fairlead_cli.render.plans import format_plan
+from fairlead_cli.render.plans import format_plan, has_changes
 
 EXIT_HAS_CHANGES = 2
 EXAMPLES = format_examples(
@@ -60,5 +60,5 @@ def plan(context: typer.Context, file: SpecFileOption, output: OutputOption = Ou
     fields = to_plain(response)
     data = {"data_deletions": fields["data_deletions"], **fields, "missing_images": missing.document}
     print_result(output, data, lambda: format_plan(response, file, program, images))
-    if response.moves:
+    if has_changes(response):
         raise typer.Exit(EXIT_HAS_CHANGES)

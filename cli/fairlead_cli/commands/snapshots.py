@@ -1,12 +1,13 @@
-"""`fairlead snapshot`: creates, lists and exports etcd snapshots."""
+"""`fairlead snapshot`: creates, lists, exports, imports, verifies and deletes etcd snapshots."""
 
 from __future__ import annotations
 
 import asyncio
 import hashlib
 import os
+import sys
 import time
-from collections.abc import AsyncGenerator, AsyncIterator
+from collections.abc import AsyncGenerator, AsyncIterator, Iterable
 from contextlib import aclosing
 from pathlib import Path
 from typing import Annotated, Any
@@ -16,7 +17,14 @@ import typer
 from fairlead.api.v1 import snapshots_pb2
 from fairlead_cli.client import Client
 from fairlead_cli.commands.restore.commands import add_snapshot_commands
-from fairlead_cli.framework.options import ClusterName, create_group_app, format_examples, run_with_client
+from fairlead_cli.commands.snapshot_upload import upload_snapshot
+from fairlead_cli.framework.options import (
+    ClusterName,
+    create_group_app,
+    format_examples,
+    get_global_options,
+    run_with_client,
+)
 from fairlead_cli.framework.output import (
     ListFormat,
     ListOutputOption,
@@ -24,33 +32,40 @@ from fairlead_cli.framework.output import (
     OutputOption,
     format_document,
     print_list,
+    print_result,
 )
-from fairlead_cli.render.console import print_err, print_out
-from fairlead_cli.render.fleet import format_snapshots_table
+from fairlead_cli.framework.prompts import confirm_by_name
+from fairlead_cli.render.console import is_terminal, print_err, print_out
 from fairlead_cli.render.plain_values import to_plain
+from fairlead_cli.render.snapshots import format_places, format_snapshots_table
 from fairlead_wire.display.formatting import format_size, get_short_name
-from fairlead_wire.errors import Exists, FairleadError, Invalid, Unreachable
+from fairlead_wire.errors import Exists, FairleadError, Invalid, Refused, Unreachable
+from fairlead_wire.reasons import Reason
 
 # An etcd database is at most 8 GiB, which a slow disk writes in minutes.
 CREATE_TIMEOUT_SECONDS = 630.0
+VERIFY_TIMEOUT_SECONDS = 3600.0
 IDLE_TIMEOUT_SECONDS = 60.0
 OutFileOption = Annotated[
     Path | None, typer.Option("--out", metavar="FILE", help="Also download the snapshot to FILE (mode 0600).")
 ]
 
-app = create_group_app("snapshot", "Back up etcd with snapshots.")
+SnapshotName = Annotated[str, typer.Argument(metavar="NAME", help="Snapshot name, from `fairlead snapshot ls`.")]
+
+app = create_group_app("snapshot", "Back up and restore etcd with snapshots.")
 
 
 @app.command(epilog=format_examples("fairlead snapshot create lab", "fairlead snapshot create lab --out lab.db"))
 def create(
     context: typer.Context, name: ClusterName, out: OutFileOption = None, output: OutputOption = OutputFormat.TABLE
 ) -> None:
-    """Create and verify an etcd snapshot (backup).
+    """Create an etcd snapshot (backup) now.
 
-    The snapshot is stored on a control plane node, which keeps the 10 most recent snapshots. A snapshot contains the
-    cluster's Secrets, so store copies securely.
+    The snapshot is created on a control plane node. It is then copied, encrypted, to the controller and to the fleet's
+    S3 storage. It is kept until you delete it with `fairlead snapshot rm`. To schedule snapshots, see `spec.backups`.
 
-    To restore a snapshot, see docs/guides/disaster-recovery.md.
+    A snapshot contains the cluster's Secrets, so store downloaded files securely. It does not contain the contents of
+    volumes.
     """
     if out is not None:
         _check_output_path(out)
@@ -59,10 +74,11 @@ def create(
         request = snapshots_pb2.CreateSnapshotRequest(cluster=f"clusters/{name}")
         response = await client.call(client.snapshots.CreateSnapshot, request, CREATE_TIMEOUT_SECONDS)
         snapshot: snapshots_pb2.Snapshot = response.snapshot
+        _print_warnings(response.warnings)
         if out is not None:
             print_err(
-                f"Created and verified snapshot {get_short_name(snapshot.name)} on node "
-                f"{get_short_name(snapshot.node)}. Downloading it to {out}."
+                f"Created snapshot {get_short_name(snapshot.name)} on node {get_short_name(snapshot.node)}. "
+                f"Downloading it to {out}."
             )
             await _download_snapshot(client, snapshot.name, out)
         return snapshot
@@ -71,33 +87,42 @@ def create(
     if output is not OutputFormat.TABLE:
         print_out(format_document(output, to_plain(snapshot)))
         return
+    short_name, program = get_short_name(snapshot.name), get_global_options(context).program
     print_out(
-        f"Snapshot {get_short_name(snapshot.name)} (etcd revision {snapshot.revision}, verified) is stored on node "
+        f"Snapshot {short_name} (etcd revision {snapshot.revision}) is stored on node "
         f"{get_short_name(snapshot.node)} at {snapshot.path}."
     )
+    if places := format_places(copy for copy in snapshot.copies if not copy.node):
+        print_out(f"It is also stored {places}.")
+    elif snapshot.copies:
+        print_out(f"It is copied off the node in the background. To check, run: {program} snapshot ls {name}")
     if out is None:
-        print_out(
-            f"To keep a copy off the node, run: fairlead snapshot export {get_short_name(snapshot.name)} --out FILE"
-        )
+        print_out(f"To download it, run: {program} snapshot export {short_name} --out FILE")
     else:
         print_out(f"Wrote {out} ({format_size(snapshot.size_bytes)}, SHA-256 {snapshot.sha256}).")
 
 
 @app.command("ls", epilog=format_examples("fairlead snapshot ls lab", "fairlead snapshot ls lab -o json"))
 def ls(context: typer.Context, name: ClusterName, output: ListOutputOption = ListFormat.TABLE) -> None:
-    """List a cluster's etcd snapshots, newest first."""
+    """List a cluster's etcd snapshots, newest first.
+
+    Shows where each snapshot is stored, when it was verified, and how many Kubernetes objects it has. The snapshots of
+    a deleted cluster are listed too.
+    """
     request = snapshots_pb2.ListSnapshotsRequest(cluster=f"clusters/{name}")
     response = run_with_client(context, lambda client: client.call(client.snapshots.ListSnapshots, request, 30.0))
     names = (get_short_name(snapshot.name) for snapshot in response.snapshots)
-    print_list(output, to_plain(response), names, lambda _: format_snapshots_table(response.snapshots, time.time()))
+    print_list(
+        output, to_plain(response), names, lambda wide: format_snapshots_table(response.snapshots, time.time(), wide)
+    )
     for node in response.unreachable_nodes:
-        print_err(f"Node {get_short_name(node)} is unreachable, so its snapshots are not listed.")
+        print_err(f"Node {get_short_name(node)} is unreachable, so the copies on that node are not available.")
 
 
 @app.command(epilog=format_examples("fairlead snapshot export lab-20260724-101500 --out lab.db"))
 def export(
     context: typer.Context,
-    name: Annotated[str, typer.Argument(metavar="NAME", help="Snapshot name, from `fairlead snapshot ls`.")],
+    name: SnapshotName,
     out: Annotated[Path, typer.Option("--out", metavar="FILE", help="Write the snapshot to FILE (mode 0600).")],
 ) -> None:
     """Download an etcd snapshot and verify its checksum."""
@@ -106,7 +131,96 @@ def export(
     print_out(f"Wrote {out} ({format_size(snapshot.size_bytes)}, SHA-256 {snapshot.sha256}).")
 
 
+@app.command("import", epilog=format_examples("fairlead snapshot import lab.db --cluster lab"))
+def import_file(
+    context: typer.Context,
+    file: Annotated[
+        Path, typer.Argument(metavar="FILE", help="File from `fairlead snapshot export` or `etcdctl snapshot save`.")
+    ],
+    cluster: Annotated[str, typer.Option("--cluster", metavar="NAME", help="Cluster that the snapshot belongs to.")],
+    output: OutputOption = OutputFormat.TABLE,
+) -> None:
+    """Upload an etcd snapshot file to the controller.
+
+    The cluster is not changed. A truncated or corrupted file is rejected. Importing the same file again returns the
+    same snapshot.
+    """
+    snapshot = run_with_client(context, lambda client: upload_snapshot(client, cluster, file))
+    name, program = get_short_name(snapshot.name), get_global_options(context).program
+    text = f"Imported {file} as snapshot {name}.\nTo test it, run: {program} snapshot verify {name}"
+    print_result(output, to_plain(snapshot), lambda: text)
+
+
+@app.command(epilog=format_examples("fairlead snapshot verify lab-20260724-101500"))
+def verify(context: typer.Context, name: SnapshotName, output: OutputOption = OutputFormat.TABLE) -> None:
+    """Test that an etcd snapshot can be restored.
+
+    Checks the checksum of every copy, and replaces damaged copies if one is intact. Then starts the snapshot in a
+    temporary etcd and API server on a control plane node, and reads all of its objects. The cluster is not changed.
+
+    Exit codes: 0 if the snapshot passed, 1 if it is damaged or could not be tested.
+    """
+    request = snapshots_pb2.VerifySnapshotRequest(name=f"snapshots/{name}")
+    if is_terminal(sys.stderr):
+        print_err(f"Verifying snapshot {name} in a temporary etcd and API server.")
+    response = run_with_client(
+        context, lambda client: client.call(client.snapshots.VerifySnapshot, request, VERIFY_TIMEOUT_SECONDS)
+    )
+    snapshot, verification = response.snapshot, response.snapshot.verification
+    _print_warnings(response.warnings)
+    if output is not OutputFormat.TABLE:
+        print_out(format_document(output, to_plain(snapshot)))
+    if verification.failure:
+        raise Refused(
+            f"Snapshot {name} failed verification: {verification.failure.rstrip('.')}.",
+            f"Run `{get_global_options(context).program} snapshot ls {get_short_name(snapshot.cluster)}` to choose "
+            "another snapshot.",
+            reason=Reason.SNAPSHOT_DAMAGED,
+        )
+    if output is OutputFormat.TABLE:
+        print_out(
+            f"Snapshot {name} passed verification: {verification.objects} objects. It is stored "
+            f"{format_places(snapshot.copies)}."
+        )
+
+
+@app.command(
+    "rm",
+    epilog=format_examples(
+        "fairlead snapshot rm lab-20260724-101500", "fairlead snapshot rm lab-20260724-101500 --yes lab-20260724-101500"
+    ),
+)
+def remove(
+    context: typer.Context,
+    name: SnapshotName,
+    yes: Annotated[
+        str, typer.Option("--yes", metavar="NAME", help="Confirm with the snapshot name, without a prompt.")
+    ] = "",
+) -> None:
+    """Delete an etcd snapshot and all of its copies.
+
+    A copy on an unreachable node or storage is deleted when that location becomes reachable. A snapshot cannot be
+    deleted while a running or unconfirmed restore needs it.
+    """
+    if not yes:
+        print_err(f"This permanently deletes snapshot {name} from the nodes, the controller and S3.")
+    confirm_by_name("snapshot", name, yes, "deleted")
+    request = snapshots_pb2.DeleteSnapshotRequest(name=f"snapshots/{name}")
+    response = run_with_client(context, lambda client: client.call(client.snapshots.DeleteSnapshot, request, 60.0))
+    print_out(f"Deleted snapshot {name}.")
+    if places := format_places(response.remaining_copies):
+        print_err(
+            f"Warning: The snapshot is still stored {places}. The controller deletes each remaining copy when its "
+            "location is reachable and, for a node, its agent is up to date."
+        )
+
+
 add_snapshot_commands(app)
+
+
+def _print_warnings(warnings: Iterable[str]) -> None:
+    for warning in warnings:
+        print_err(f"Warning: {warning}")
 
 
 def _check_output_path(out: Path) -> None:

@@ -1,13 +1,13 @@
-"""Formats the fleet's status and etcd snapshots as text."""
+"""Formats the fleet's status as text."""
 
 from __future__ import annotations
 
 from collections.abc import Sequence
 
-from fairlead.api.v1 import fleet_pb2, snapshots_pb2
+from fairlead.api.v1 import fleet_pb2
 from fairlead_cli.render.plain_values import format_enum_field
 from fairlead_cli.render.tables import format_fields, format_table
-from fairlead_wire.display.formatting import format_local_time, format_size, format_time_ago, get_short_name
+from fairlead_wire.display.formatting import format_local_time, format_size, get_short_name
 
 
 def needs_confirmation(fleet: fleet_pb2.Fleet) -> bool:
@@ -115,28 +115,3 @@ def _format_confirmation_hint(fleet: fleet_pb2.Fleet) -> list[str]:
         "If the controller has an outdated cluster spec, apply your latest spec with `fairlead apply`. Then run "
         "`fairlead fleet confirm` to resume applying changes.",
     ]
-
-
-NO_SNAPSHOTS = "No etcd snapshots found. Run `fairlead snapshot create CLUSTER` to create one."
-
-
-def format_snapshots_table(snapshots: Sequence[snapshots_pb2.Snapshot], now: float) -> str:
-    """Format the table of etcd snapshots, or a hint if there is no snapshot."""
-    if not snapshots:
-        return NO_SNAPSHOTS
-    headers = ("NAME", "NODE", "CREATED", "REVISION", "KEYS", "SIZE", "ETCD", "HASH", "SHA-256")
-    rows = [
-        (
-            get_short_name(snapshot.name),
-            get_short_name(snapshot.node),
-            format_time_ago(snapshot.create_time, now),
-            str(snapshot.revision),
-            str(snapshot.keys),
-            format_size(snapshot.size_bytes),
-            snapshot.etcd_version,
-            f"{snapshot.hash:08x}",
-            snapshot.sha256[:12],
-        )
-        for snapshot in snapshots
-    ]
-    return format_table(headers, rows)

@@ -6,7 +6,16 @@ from collections.abc import Iterable, Iterator
 
 from fairlead.api.v1 import clusters_pb2
 
+BACKUP_SCHEDULE_CHANGED = "backup-schedule-changed"
+"""The kind of the impact that describes a change by the plan itself, which needs no move on any node."""
+
 
 def format_impacts(impacts: Iterable[clusters_pb2.Impact]) -> Iterator[str]:
     """Format each effect of a planned change on existing cluster objects as an "Outage" or "Warning" line."""
-    return (f"{'Outage' if impact.outage else 'Warning'}: {impact.message}" for impact in impacts)
+    return (f"{_get_label(impact)}: {impact.message}" for impact in impacts)
+
+
+def _get_label(impact: clusters_pb2.Impact) -> str:
+    if impact.kind == BACKUP_SCHEDULE_CHANGED:
+        return "Backups"
+    return "Outage" if impact.outage else "Warning"

@@ -10,7 +10,7 @@ from itertools import groupby
 from fairlead.api.v1 import clusters_pb2
 from fairlead_cli.render.console import colorize
 from fairlead_cli.render.findings import format_finding_counts, format_findings, has_errors
-from fairlead_cli.render.impacts import format_impacts
+from fairlead_cli.render.impacts import BACKUP_SCHEDULE_CHANGED, format_impacts
 from fairlead_wire.display.formatting import get_short_name
 
 # For each action: its sign, its color, its label in the summary, and the text for a move without a component.
@@ -27,6 +27,11 @@ _MAX_DETAIL_LINES = 12
 _COLLAPSIBLE_SIGNS = ("+", "~")
 
 
+def has_changes(plan: clusters_pb2.PlanClusterResponse) -> bool:
+    """Return whether applying the plan changes a node or the snapshot schedule."""
+    return bool(plan.moves) or any(impact.kind == BACKUP_SCHEDULE_CHANGED for impact in plan.impacts)
+
+
 def format_plan(
     plan: clusters_pb2.PlanClusterResponse, file: str, program: str = "fairlead", missing: Iterable[str] = ()
 ) -> str:
@@ -36,7 +41,7 @@ def format_plan(
     about images that nodes are missing.
     """
     name = get_short_name(plan.cluster)
-    if not plan.moves:
+    if not has_changes(plan):
         return f"No changes. Cluster {name} matches {file} (revision {plan.base_revision})."
     current = f"currently at revision {plan.base_revision}" if plan.base_revision else "new"
     lines = [f"Plan for cluster {colorize(name, 'bold')} ({current})"]
@@ -49,7 +54,7 @@ def format_plan(
             *lines,
             *_format_image_changes(plan.image_changes),
             "",
-            format_plan_summary(plan.moves, plan.waves),
+            format_plan_summary(plan.moves, plan.waves) if plan.moves else "No changes on the nodes.",
             *format_impacts(plan.impacts),
             *plan.notes,
             *_format_preflight(plan),

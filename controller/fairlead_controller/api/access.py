@@ -114,6 +114,9 @@ _RULES_BY_SERVICE: Mapping[str, Mapping[str, AccessRule]] = {
         "CreateSnapshot": AccessRule(ADMINS, NAMED, event="snapshot-created"),
         "ListSnapshots": AccessRule(VIEWERS, NAMED),
         "ExportSnapshot": AccessRule(ADMINS, NAMED, event="snapshot-exported"),
+        "ImportSnapshot": AccessRule(ADMINS, NAMED, event="snapshot-imported"),
+        "VerifySnapshot": AccessRule(ADMINS, NAMED, event="snapshot-verified"),
+        "DeleteSnapshot": AccessRule(ADMINS, NAMED, event="snapshot-deleted"),
     },
     "fairlead.api.v1.RestoreService": {
         "RestoreSnapshot": AccessRule(ADMINS, NAMED, event="restore-accepted"),

@@ -2,41 +2,238 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator
+import asyncio
+from collections.abc import AsyncIterator, Awaitable, Iterable
+from contextlib import suppress
+from dataclasses import dataclass, replace
 
+import structlog
+
+from fairlead_controller.background import BackgroundTasks
+from fairlead_controller.backups.copies import SnapshotCopies
+from fairlead_controller.backups.creation import SnapshotCreator
 from fairlead_controller.backups.dependencies import BackupDependencies
+from fairlead_controller.backups.discovery import STORAGE_LOCATIONS, NodeScanner, StorageScanner
+from fairlead_controller.backups.importing import SnapshotImporter, SnapshotUpload
+from fairlead_controller.backups.loop import BackupLoop, LoopServices
+from fairlead_controller.backups.members import require_cluster
+from fairlead_controller.backups.policy.jobs import COPY_STEPS, Job, JobKind
+from fairlead_controller.backups.policy.state import BackupState
+from fairlead_controller.backups.records import SnapshotRecords, build_not_found_error, describe_place
+from fairlead_controller.backups.status import BackupStatusReader
+from fairlead_controller.backups.verification import SnapshotResult, SnapshotVerifier
 from fairlead_controller.model.cluster_state import Cluster
-from fairlead_controller.model.snapshot import BackupStatus, SnapshotRecord
-from fairlead_wire.errors import Missing
+from fairlead_controller.model.snapshot import BackupStatus, SnapshotCopy, SnapshotKind, SnapshotRecord
+from fairlead_controller.store.port import Repositories
+from fairlead_wire.errors import FairleadError
+from fairlead_wire.protocol.snapshots import parse_cluster_name
 from fairlead_wire.protocol.verification import SnapshotComparison
-from fairlead_wire.reasons import Reason
+
+_log = structlog.get_logger(__name__)
+
+MIN_CHECK_SECONDS, MAX_CHECK_SECONDS = 10.0, 300.0
+"""All clusters are checked after any event, within these intervals. The first wait also lets the agents reconnect."""
+COPY_WAIT_SECONDS = 0.5
+"""How long a request for a new snapshot waits for its copies. Slower copies continue in the background."""
+CLEANUP_WAIT_SECONDS = 10.0
+SEARCH_TIMEOUT_SECONDS = 25.0
+
+
+@dataclass(frozen=True)
+class SnapshotList:
+    """A cluster's snapshots, newest first, and the names of the control plane nodes that could not be queried."""
+
+    records: tuple[SnapshotRecord, ...]
+    unreachable_nodes: tuple[str, ...] = ()
 
 
 class SnapshotManager:
-    """Implements `ports.Backups`."""
+    """Runs one backup loop per cluster, and the snapshot requests of users. Implements `ports.Backups`."""
 
     def __init__(self, deps: BackupDependencies) -> None:
-        self._deps = deps
+        self._deps, self._background = deps, BackgroundTasks()
+        self._records = records = SnapshotRecords(deps)
+        self._copies, self._node_scanner = SnapshotCopies(deps, records), NodeScanner(deps, records)
+        self._storage_scanner = StorageScanner(deps, records, self._background, self._wake_loop)
+        self._creator = SnapshotCreator(deps, records, self._node_scanner)
+        self._verifier = SnapshotVerifier(deps, records, self._copies, self._node_scanner, self._background)
+        self._importer, self._status = SnapshotImporter(deps, records, self._copies), BackupStatusReader(deps)
+        self._services = LoopServices(deps.clock, records, self._node_scanner, self._background, self._run_job)
+        self._loops: dict[str, BackupLoop] = {}
+        self._is_closed = False
 
     async def start(self) -> None:
-        """Start the backup schedule."""
+        """Start the schedules, and look for snapshots in the storages."""
+        self._storage_scanner.start_due_scans()
+        self._background.start(self._check_clusters_forever(), "check backups")
 
     async def close(self) -> None:
-        """Stop the backup schedule."""
-
-    async def get_status(self, cluster: Cluster) -> BackupStatus:
-        return BackupStatus(await self._deps.store.read(lambda repositories: repositories.snapshots.all(cluster.name)))
-
-    async def find(self, name: str) -> SnapshotRecord:
-        if record := await self._deps.store.read(lambda repositories: repositories.snapshots.get(name)):
-            return record
-        raise Missing(f"Snapshot {name!r} not found.", reason=Reason.SNAPSHOT_NOT_FOUND)
-
-    def read(self, record: SnapshotRecord) -> AsyncIterator[bytes]:
-        raise NotImplementedError
-
-    async def compare(self, record: SnapshotRecord, node_id: str) -> SnapshotComparison:
-        return SnapshotComparison()
+        """Stop all loops and their jobs."""
+        self._is_closed = True
+        await self._background.close()
 
     def wake(self, cluster: str) -> None:
-        """Check the cluster's schedule and copies now."""
+        """Check the cluster's schedule, its copies and the storage settings now, and retry the failed jobs."""
+        self._storage_scanner.start_due_scans()
+        self._get_loop(cluster).retry_now()
+
+    async def wait_until_idle(self, cluster: str, timeout_seconds: float) -> None:
+        """Wait until each outstanding job of the cluster has completed or failed, or until the timeout."""
+        await self._get_loop(cluster).wait_for_jobs(lambda _: True, timeout_seconds)
+
+    async def get_status(self, cluster: Cluster) -> BackupStatus:
+        """Return a cluster's snapshots, schedule and current failures, without contacting a node or S3."""
+        status, loop = await self._status.read(cluster), self._loops.get(cluster.name)
+        return replace(status, failures=loop.failures if loop else ())
+
+    async def find(self, name: str) -> SnapshotRecord:
+        """Return a snapshot's record, and search the nodes and storages if there is none. Raises `Missing`."""
+        if not (cluster := parse_cluster_name(name)):
+            raise build_not_found_error(name)
+        if record := await self._records.get(name):
+            return record
+        state = await self._records.read_state(cluster)
+        node_ids = sorted(state.control_plane_ids & self._deps.sessions.get_connected_ids())
+        errors = await _collect_errors(
+            [
+                *(self._node_scanner.scan(cluster, state, node_id) for node_id in node_ids),
+                *map(self._storage_scanner.scan, STORAGE_LOCATIONS),
+            ]
+        )
+        if (record := await self._records.get(name)) is None:
+            error = next(filter(None, errors), "")
+            raise build_not_found_error(name, f"Not all locations could be searched. {error}" if error else "")
+        self._wake_loop(cluster)
+        return record
+
+    def read(self, record: SnapshotRecord) -> AsyncIterator[bytes]:
+        """Yield a snapshot's content from an intact copy. Raises `FairleadError` if no copy can be read."""
+        return self._copies.read(record)
+
+    async def compare(self, record: SnapshotRecord, node_id: str) -> SnapshotComparison:
+        """Start a snapshot in a temporary etcd on a control plane node, and compare it with that node's member."""
+        return await self._verifier.compare(record, node_id)
+
+    async def list_snapshots(self, cluster: str) -> SnapshotList:
+        """Update the records from the control plane nodes, and return them. The cluster may have been deleted."""
+        state = await self._records.read_state(cluster)
+        if not state.records:
+            require_cluster(cluster, state.cluster)
+        # A request to a disconnected node waits for its agent, which is worth it only while no snapshot is recorded.
+        candidate_ids = self._deps.sessions.get_connected_ids() if state.records else state.control_plane_ids
+        node_ids = sorted(state.control_plane_ids & candidate_ids)
+        errors = await _collect_errors(self._node_scanner.scan(cluster, state, node_id) for node_id in node_ids)
+        listed_ids = {node_id for node_id, error in zip(node_ids, errors, strict=True) if not error}
+        unreachable = sorted(state.nodes[node_id].name for node_id in state.control_plane_ids - listed_ids)
+        records = await self._deps.store.read(lambda repositories: repositories.snapshots.all(cluster))
+        return SnapshotList(records, tuple(unreachable))
+
+    async def create(self, cluster: str, kind: SnapshotKind, principal: str) -> SnapshotResult:
+        """Create a snapshot now. The warnings name the storages to which it cannot be copied."""
+        record = await self._creator.create(cluster, kind, principal)
+        return await self._wait_for_copies(record, COPY_WAIT_SECONDS)
+
+    async def import_snapshot(self, upload: SnapshotUpload, principal: str) -> SnapshotRecord:
+        """Store an uploaded snapshot file on the controller, and start copying it to S3."""
+        record = await self._importer.import_snapshot(upload, principal)
+        self._wake_loop(record.cluster)
+        return record
+
+    async def verify(self, name: str, principal: str) -> SnapshotResult:
+        """Check and repair a snapshot's copies, and test the snapshot. The record has the result."""
+        result = await self._verifier.verify_with_copies(await self.find(name), principal)
+        repaired = await self._wait_for_copies(result.record, CLEANUP_WAIT_SECONDS if result.warnings else 0.0)
+        return replace(repaired, warnings=(*result.warnings, *repaired.warnings))
+
+    async def delete(self, name: str, principal: str) -> tuple[SnapshotCopy, ...]:
+        """Delete a snapshot, and return the copies that will be deleted when their location becomes reachable."""
+        await self.find(name)
+        record = await self._records.delete(name, principal)
+        await self._get_loop(record.cluster).wait_for_jobs(lambda job: job.snapshot == name, CLEANUP_WAIT_SECONDS)
+        remaining = (await self._records.list_by_name(record.cluster)).get(name)
+        return tuple(copy for copy in record.copies if remaining and copy in remaining.copies)
+
+    async def _wait_for_copies(self, record: SnapshotRecord, timeout_seconds: float) -> SnapshotResult:
+        loop, name = self._get_loop(record.cluster), record.name
+        await loop.wait_for_jobs(lambda job: (job.kind, job.snapshot) == (JobKind.COPY, name), timeout_seconds)
+        record = await self._records.get(name) or record
+        missing = (
+            () if record.is_damaged else sorted((await self._deps.get_storages()).keys() - record.off_node_locations)
+        )
+        failures = {failure.step: failure.message for failure in loop.failures}
+        return SnapshotResult(
+            record,
+            tuple(
+                f"The snapshot is not stored {describe_place(SnapshotCopy(location))} yet. {message}"
+                for location in missing
+                if (message := failures.get(COPY_STEPS[location]))
+            ),
+        )
+
+    def _wake_loop(self, cluster: str) -> None:
+        self._get_loop(cluster).wake()
+
+    def _get_loop(self, cluster: str) -> BackupLoop:
+        """Return the cluster's loop, and start it if it is not running."""
+        if cluster not in self._loops:
+            self._loops[cluster] = BackupLoop(cluster, self._services)
+            if not self._is_closed:
+                self._background.start(self._run_loop(cluster), f"back up {cluster}")
+        return self._loops[cluster]
+
+    async def _run_loop(self, cluster: str) -> None:
+        await self._loops[cluster].run()
+        del self._loops[cluster]
+
+    async def _run_job(self, cluster: str, state: BackupState, job: Job) -> None:
+        records = {record.name: record for record in (*state.records, *state.deleted)}
+        match job.kind:
+            case JobKind.CREATE:
+                await self._creator.create(cluster, SnapshotKind.SCHEDULED)
+            case JobKind.COPY:
+                await self._copies.replicate(job.snapshot, job.place)
+            case JobKind.VERIFY:
+                await self._verifier.verify(records[job.snapshot])
+            case JobKind.DELETE:
+                await self._copies.delete(records[job.snapshot], job.place)
+            case JobKind.SCAN:
+                await self._node_scanner.scan(cluster, state, job.place.node_id)
+
+    async def _check_clusters_forever(self) -> None:
+        """Wake all loops after events, which accompany every change to a spec, a node or a restore."""
+        feed, version = self._deps.feed, -1
+        while True:
+            await asyncio.sleep(MIN_CHECK_SECONDS)
+            with suppress(TimeoutError):
+                async with asyncio.timeout(MAX_CHECK_SECONDS - MIN_CHECK_SECONDS):
+                    await feed.wait_for_change("events", version)
+            version = feed.get_version("events")
+            self._storage_scanner.start_due_scans()
+            try:
+                clusters = await self._deps.store.read(_list_cluster_names)
+            except Exception:
+                _log.exception("cannot check the backups")
+                continue
+            for cluster in sorted(clusters | self._loops.keys()):
+                self._wake_loop(cluster)
+
+
+def _list_cluster_names(repositories: Repositories) -> set[str]:
+    """Return the names of the clusters, including the deleted clusters that still have snapshots."""
+    records = (*repositories.snapshots.all(), *repositories.snapshots.list_deleted())
+    return {cluster.name for cluster in repositories.clusters.all()} | {record.cluster for record in records}
+
+
+async def _collect_errors(searches: Iterable[Awaitable[object]]) -> list[str]:
+    """Run searches concurrently with a deadline, and return the error message of each, or an empty string."""
+
+    async def run_search(search: Awaitable[object]) -> str:
+        try:
+            await asyncio.wait_for(search, SEARCH_TIMEOUT_SECONDS)
+        except FairleadError as error:
+            return error.message
+        except TimeoutError:
+            return f"A storage did not respond within {SEARCH_TIMEOUT_SECONDS:.0f} s."
+        return ""
+
+    return await asyncio.gather(*map(run_search, searches))

@@ -187,6 +187,21 @@ class Addons(_Part):
     reserves: Addon | None = None
 
 
+_SECONDS_BY_UNIT = {"s": 1, "m": 60, "h": 3600, "d": 86400}
+
+
+class BackupSettings(Addon):
+    """The spec section for scheduled etcd snapshots. Like an add-on, it accepts a plain `true` or `false`."""
+
+    interval: Annotated[str, Field(pattern=r"^[0-9]{1,5}[smhd]$"), BeforeValidator(_coerce_to_str)] = "6h"
+    retention: Annotated[int, Field(ge=1, le=1000)] = 28
+
+    @property
+    def interval_seconds(self) -> int:
+        """The time between two scheduled snapshots."""
+        return int(self.interval[:-1]) * _SECONDS_BY_UNIT[self.interval[-1]]
+
+
 class Tenant(_Part):
     """The admins, quota and network permissions of one team.
 
@@ -234,8 +249,9 @@ class ClusterConfig(_Part):
     endpoint: str = ""
     network: Network = Field(default_factory=Network)
     dns: Dns = Field(default_factory=Dns)
-    # Omitted if unset, so that stored specs and their pins do not change.
+    # These two are omitted if unset, so that stored specs and their pins do not change.
     proxy: Proxy | None = Field(default=None, exclude_if=lambda value: value is None)
+    backups: BackupSettings | None = Field(default=None, exclude_if=lambda value: value is None)
     components: dict[str, ComponentOptions] = Field(default_factory=dict)
     addons: Addons = Field(default_factory=Addons)
     tenants: dict[Annotated[str, Field(pattern=NAME_PATTERN)], Tenant] = Field(default_factory=dict)

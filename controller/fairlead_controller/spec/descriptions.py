@@ -41,6 +41,10 @@ DESCRIPTIONS: Mapping[str, Mapping[str, str]] = {
             "HTTP proxy for the API server's outbound requests, such as to OIDC providers and to webhooks outside the "
             "cluster. A change causes a rolling update of the API servers. For image pulls, use `fairlead proxy set`."
         ),
+        "backups": (
+            "Scheduled etcd snapshots (backups). Enabled by default. Each snapshot is verified, and is copied to the "
+            "controller and to the fleet's S3 storage, if any. Snapshots do not include the contents of volumes."
+        ),
         "components": (
             "Extra flags and configuration overrides, by component name, such as `kube-apiserver`, `etcd` or "
             "`kubelet`. A change causes a rolling update of the component."
@@ -108,6 +112,15 @@ DESCRIPTIONS: Mapping[str, Mapping[str, str]] = {
         "noProxy": (
             "Additional hostnames and domains that bypass the proxy (`NO_PROXY`), such as `.example.com`. URLs with an "
             "IPv4 address, `.svc` and the cluster domain always bypass it."
+        ),
+    },
+    "BackupSettings": {
+        "enabled": "Whether snapshots are scheduled. The shorthand is `backups: false`. Existing snapshots are kept.",
+        "interval": "Time between scheduled snapshots, from `1m` to `30d`, such as `30m`, `6h` or `1d`.",
+        "retention": (
+            "Number of scheduled snapshots to keep, from 1 to 1000. Manual and imported snapshots do not count and "
+            "never expire. The newest verified snapshot is always kept. While a storage is full or unreachable, the "
+            "snapshots in it are kept too."
         ),
     },
     "Network": {

@@ -20,6 +20,7 @@ from fairlead_wire.errors import Problem
 from fairlead_wire.images.proxy import ProxySettings, list_proxy_problems
 from fairlead_wire.util.hosts import is_host
 
+MIN_BACKUP_INTERVAL_SECONDS, MAX_BACKUP_INTERVAL_SECONDS = 60, 30 * 86400
 MIN_SERVICE_PREFIX, MAX_SERVICE_PREFIX = 12, 28
 """kube-apiserver accepts at most 20 host bits, and kube-dns needs the tenth address."""
 MAX_RANGE_BITS = 16
@@ -108,6 +109,15 @@ def _check_proxy(spec: ClusterSpec, files: Mapping[str, str]) -> Iterator[Proble
     if (proxy := spec.spec.proxy) is not None:
         for problem in list_proxy_problems(ProxySettings(proxy.url, no_proxy=proxy.no_proxy)):
             yield Problem(f"spec.proxy.{'url' if problem.where == 'url' else 'noProxy'}", f"{problem.what}.")
+
+
+def _check_backups(spec: ClusterSpec, files: Mapping[str, str]) -> Iterator[Problem]:
+    backups = spec.spec.backups
+    if backups and not MIN_BACKUP_INTERVAL_SECONDS <= backups.interval_seconds <= MAX_BACKUP_INTERVAL_SECONDS:
+        yield Problem(
+            "spec.backups.interval",
+            f"{backups.interval} is out of range. Use a duration from 1m to 30d, or set `backups: false`.",
+        )
 
 
 def _check_network(spec: ClusterSpec, files: Mapping[str, str]) -> Iterator[Problem]:
@@ -297,6 +307,7 @@ _RULES: tuple[Callable[[ClusterSpec, Mapping[str, str]], Iterator[Problem]], ...
     _check_label_selectors,
     _check_network,
     _check_proxy,
+    _check_backups,
     _check_endpoint,
     _check_virtual_ip,
     _check_dns_zones,

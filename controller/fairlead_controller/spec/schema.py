@@ -64,12 +64,12 @@ def _convert_to_draft7(source: Schema, models: Mapping[str, Schema]) -> Schema:
             key: _annotate_property(source["title"], key, _convert_to_draft7(subschema, models))
             for key, subschema in keys.items()
         }
-        if "enabled" in keys:  # an add-on
+        if "enabled" in keys:  # an add-on, or the backups
             converted["type"] = ["object", "boolean"]
     return converted
 
 
 def _annotate_property(model: str, key: str, shape: Schema) -> Schema:
     """Return the JSON schema of a cluster spec key with its description and manual overrides added."""
-    description = DESCRIPTIONS["Addon" if key == "enabled" else model][key]
+    description = DESCRIPTIONS.get(model, {}).get(key) or DESCRIPTIONS["Addon"][key]
     return {"description": description, **shape, **_OVERRIDES.get(f"{model}.{key}", {})}

@@ -21,7 +21,12 @@ from fairlead_wire.errors import FairleadError
 from fairlead_wire.protocol.docker_calls import RESPONSE_TIMEOUT_SECONDS
 
 # Longer than the controller's timeout for the node, because the controller's error is more specific.
-_TIMEOUT_OVERRIDES = {"CreateSnapshot": 630.0, "RestoreSnapshot": 1800.0, "UndoRestore": 1800.0}
+_TIMEOUT_OVERRIDES = {
+    "CreateSnapshot": 630.0,
+    "VerifySnapshot": 3600.0,
+    "RestoreSnapshot": 1800.0,
+    "UndoRestore": 1800.0,
+}
 _NEWEST_PAGE_FIRST = ("ListEvents", "ListAudit")
 
 

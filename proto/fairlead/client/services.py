@@ -376,18 +376,29 @@ class RestoreService(Service[Way]):
 
 
 class SnapshotService(Service[Way]):
-    """Creates, lists and downloads etcd snapshots."""
+    """Creates, lists, downloads, imports, verifies and deletes etcd snapshots."""
 
     DESCRIPTOR = snapshots_pb2.DESCRIPTOR.services_by_name["SnapshotService"]
 
     create_snapshot = Call("CreateSnapshot", snapshots_pb2.CreateSnapshotRequest, snapshots_pb2.CreateSnapshotResponse)
-    """Creates and verifies an etcd snapshot on a reachable control plane node."""
+    """Creates an etcd snapshot on a reachable control plane node, and starts copying it off the node."""
     list_snapshots = Call("ListSnapshots", snapshots_pb2.ListSnapshotsRequest, snapshots_pb2.ListSnapshotsResponse)
-    """Lists the snapshots on all reachable control plane nodes of a cluster."""
+    """Lists the snapshots of a cluster, which may have been deleted."""
     export_snapshot = Stream(
         "ExportSnapshot", snapshots_pb2.ExportSnapshotRequest, snapshots_pb2.ExportSnapshotResponse
     )
     """Downloads a snapshot file."""
+    import_snapshot = Exchange(
+        "ImportSnapshot", snapshots_pb2.ImportSnapshotRequest, snapshots_pb2.ImportSnapshotResponse
+    )
+    """Uploads a file from `ExportSnapshot` or `etcdctl snapshot save`. A truncated or corrupted file fails with
+    `SNAPSHOT_DAMAGED`."""
+    verify_snapshot = Call("VerifySnapshot", snapshots_pb2.VerifySnapshotRequest, snapshots_pb2.VerifySnapshotResponse)
+    """Checks and repairs the copies of a snapshot, and starts the snapshot in a temporary etcd and API server. A
+    damaged snapshot is reported in `verification.failure`. The call fails only if the verification cannot run."""
+    delete_snapshot = Call("DeleteSnapshot", snapshots_pb2.DeleteSnapshotRequest, snapshots_pb2.DeleteSnapshotResponse)
+    """Deletes a snapshot and all of its copies. Fails with `SNAPSHOT_IN_USE` if a restore or a verification needs
+    it."""
 
 
 class WebService(Service[Way]):

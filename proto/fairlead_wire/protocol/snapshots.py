@@ -9,7 +9,7 @@ from datetime import UTC, datetime
 RELAY_TARGET = "snapshot/"
 """A relay to "snapshot/NAME" transfers the content of that snapshot file."""
 RETAINED_SNAPSHOTS = 10
-"""The number of most recent snapshots that a node keeps."""
+"""The number of most recent manual snapshots that stay on the nodes after they have been copied."""
 
 # The cluster name, then the UTC date and time. It is used as a file name, so dots and slashes are not allowed.
 _NAME_PATTERN = re.compile(r"(?P<cluster>[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?)-\d{8}-\d{6}")
@@ -41,3 +41,11 @@ def parse_cluster_name(name: str) -> str:
     """Return the cluster name in a snapshot name, or an empty string if the name is invalid."""
     match = _NAME_PATTERN.fullmatch(name)
     return match["cluster"] if match else ""
+
+
+def parse_snapshot_time(name: str) -> float:
+    """Return the Unix time in a snapshot name, or 0 if the name has no valid date."""
+    try:
+        return datetime.fromisoformat(f"{'T'.join(name.split('-')[-2:])}Z").timestamp()
+    except ValueError:
+        return 0.0

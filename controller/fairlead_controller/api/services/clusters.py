@@ -30,6 +30,7 @@ from fairlead_controller.api.services.operations import load_operation_message
 from fairlead_controller.api.views import move_details, revisions
 from fairlead_controller.api.views.cluster_status import load_cluster_view
 from fairlead_controller.api.views.messages import build_move_message, to_timestamp
+from fairlead_controller.backups.policy.schedule import list_schedule_impacts
 from fairlead_controller.model.cluster_state import Cluster
 from fairlead_controller.model.impact import Impact
 from fairlead_controller.model.preflight import Finding
@@ -90,7 +91,9 @@ class ClusterService(clusters_pb2_grpc.ClusterServiceServicer):
             waves=count_waves(plan.state, plan.moves),
             findings=map(preflight.build_finding_message, findings),
             notes=plan.source.notes,
-            impacts=map(build_plan_impact_message, impacts),
+            impacts=map(
+                build_plan_impact_message, (*impacts, *list_schedule_impacts(plan.previous, plan.state.cluster))
+            ),
         )
 
     async def ApplyCluster(
@@ -107,7 +110,7 @@ class ClusterService(clusters_pb2_grpc.ClusterServiceServicer):
         _check_pin(request.pin, plan)
         findings = () if await self._is_being_applied(plan) else await preflight.run_plan_preflight(self._deps, plan)
         preflight.require_checks_passed(plan.cluster, findings, skipped)
-        impacts = await find_impacts(self._deps, plan)
+        impacts = (*await find_impacts(self._deps, plan), *list_schedule_impacts(plan.previous, plan.state.cluster))
         deletions = _list_data_deletions(plan)
         final_acceptor = replace(acceptor, skipped_checks_message=preflight.describe_skipped_errors(findings, skipped))
         accepted = await mutations.commit_change(

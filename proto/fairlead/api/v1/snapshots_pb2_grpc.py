@@ -26,7 +26,7 @@ if _version_not_supported:
 
 
 class SnapshotServiceStub:
-    """Creates, lists and downloads etcd snapshots.
+    """Creates, lists, downloads, imports, verifies and deletes etcd snapshots.
     """
 
     def __init__(self, channel):
@@ -50,21 +50,36 @@ class SnapshotServiceStub:
                 request_serializer=fairlead_dot_api_dot_v1_dot_snapshots__pb2.ExportSnapshotRequest.SerializeToString,
                 response_deserializer=fairlead_dot_api_dot_v1_dot_snapshots__pb2.ExportSnapshotResponse.FromString,
                 _registered_method=True)
+        self.ImportSnapshot = channel.stream_unary(
+                '/fairlead.api.v1.SnapshotService/ImportSnapshot',
+                request_serializer=fairlead_dot_api_dot_v1_dot_snapshots__pb2.ImportSnapshotRequest.SerializeToString,
+                response_deserializer=fairlead_dot_api_dot_v1_dot_snapshots__pb2.ImportSnapshotResponse.FromString,
+                _registered_method=True)
+        self.VerifySnapshot = channel.unary_unary(
+                '/fairlead.api.v1.SnapshotService/VerifySnapshot',
+                request_serializer=fairlead_dot_api_dot_v1_dot_snapshots__pb2.VerifySnapshotRequest.SerializeToString,
+                response_deserializer=fairlead_dot_api_dot_v1_dot_snapshots__pb2.VerifySnapshotResponse.FromString,
+                _registered_method=True)
+        self.DeleteSnapshot = channel.unary_unary(
+                '/fairlead.api.v1.SnapshotService/DeleteSnapshot',
+                request_serializer=fairlead_dot_api_dot_v1_dot_snapshots__pb2.DeleteSnapshotRequest.SerializeToString,
+                response_deserializer=fairlead_dot_api_dot_v1_dot_snapshots__pb2.DeleteSnapshotResponse.FromString,
+                _registered_method=True)
 
 
 class SnapshotServiceServicer:
-    """Creates, lists and downloads etcd snapshots.
+    """Creates, lists, downloads, imports, verifies and deletes etcd snapshots.
     """
 
     def CreateSnapshot(self, request, context):
-        """Creates and verifies an etcd snapshot on a reachable control plane node.
+        """Creates an etcd snapshot on a reachable control plane node, and starts copying it off the node.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def ListSnapshots(self, request, context):
-        """Lists the snapshots on all reachable control plane nodes of a cluster.
+        """Lists the snapshots of a cluster, which may have been deleted.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -72,6 +87,29 @@ class SnapshotServiceServicer:
 
     def ExportSnapshot(self, request, context):
         """Downloads a snapshot file.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def ImportSnapshot(self, request_iterator, context):
+        """Uploads a file from `ExportSnapshot` or `etcdctl snapshot save`. A truncated or corrupted file fails with
+        `SNAPSHOT_DAMAGED`.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def VerifySnapshot(self, request, context):
+        """Checks and repairs the copies of a snapshot, and starts the snapshot in a temporary etcd and API server. A damaged
+        snapshot is reported in `verification.failure`. The call fails only if the verification cannot run.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def DeleteSnapshot(self, request, context):
+        """Deletes a snapshot and all of its copies. Fails with `SNAPSHOT_IN_USE` if a restore or a verification needs it.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -95,6 +133,21 @@ def add_SnapshotServiceServicer_to_server(servicer, server):
                     request_deserializer=fairlead_dot_api_dot_v1_dot_snapshots__pb2.ExportSnapshotRequest.FromString,
                     response_serializer=fairlead_dot_api_dot_v1_dot_snapshots__pb2.ExportSnapshotResponse.SerializeToString,
             ),
+            'ImportSnapshot': grpc.stream_unary_rpc_method_handler(
+                    servicer.ImportSnapshot,
+                    request_deserializer=fairlead_dot_api_dot_v1_dot_snapshots__pb2.ImportSnapshotRequest.FromString,
+                    response_serializer=fairlead_dot_api_dot_v1_dot_snapshots__pb2.ImportSnapshotResponse.SerializeToString,
+            ),
+            'VerifySnapshot': grpc.unary_unary_rpc_method_handler(
+                    servicer.VerifySnapshot,
+                    request_deserializer=fairlead_dot_api_dot_v1_dot_snapshots__pb2.VerifySnapshotRequest.FromString,
+                    response_serializer=fairlead_dot_api_dot_v1_dot_snapshots__pb2.VerifySnapshotResponse.SerializeToString,
+            ),
+            'DeleteSnapshot': grpc.unary_unary_rpc_method_handler(
+                    servicer.DeleteSnapshot,
+                    request_deserializer=fairlead_dot_api_dot_v1_dot_snapshots__pb2.DeleteSnapshotRequest.FromString,
+                    response_serializer=fairlead_dot_api_dot_v1_dot_snapshots__pb2.DeleteSnapshotResponse.SerializeToString,
+            ),
     }
     generic_handler = grpc.method_handlers_generic_handler(
             'fairlead.api.v1.SnapshotService', rpc_method_handlers)
@@ -104,7 +157,7 @@ def add_SnapshotServiceServicer_to_server(servicer, server):
 
  # This class is part of an EXPERIMENTAL API.
 class SnapshotService:
-    """Creates, lists and downloads etcd snapshots.
+    """Creates, lists, downloads, imports, verifies and deletes etcd snapshots.
     """
 
     @staticmethod
@@ -178,6 +231,87 @@ class SnapshotService:
             '/fairlead.api.v1.SnapshotService/ExportSnapshot',
             fairlead_dot_api_dot_v1_dot_snapshots__pb2.ExportSnapshotRequest.SerializeToString,
             fairlead_dot_api_dot_v1_dot_snapshots__pb2.ExportSnapshotResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def ImportSnapshot(request_iterator,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.stream_unary(
+            request_iterator,
+            target,
+            '/fairlead.api.v1.SnapshotService/ImportSnapshot',
+            fairlead_dot_api_dot_v1_dot_snapshots__pb2.ImportSnapshotRequest.SerializeToString,
+            fairlead_dot_api_dot_v1_dot_snapshots__pb2.ImportSnapshotResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def VerifySnapshot(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/fairlead.api.v1.SnapshotService/VerifySnapshot',
+            fairlead_dot_api_dot_v1_dot_snapshots__pb2.VerifySnapshotRequest.SerializeToString,
+            fairlead_dot_api_dot_v1_dot_snapshots__pb2.VerifySnapshotResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def DeleteSnapshot(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/fairlead.api.v1.SnapshotService/DeleteSnapshot',
+            fairlead_dot_api_dot_v1_dot_snapshots__pb2.DeleteSnapshotRequest.SerializeToString,
+            fairlead_dot_api_dot_v1_dot_snapshots__pb2.DeleteSnapshotResponse.FromString,
             options,
             channel_credentials,
             insecure,

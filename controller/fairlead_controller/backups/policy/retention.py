@@ -1,0 +1,99 @@
+"""The retention rules: which snapshots expire, and which copies the nodes no longer need."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from dataclasses import replace
+
+from fairlead_controller.backups.policy.state import BackupState
+from fairlead_controller.model.snapshot import CopyLocation, SnapshotCopy, SnapshotKind, SnapshotRecord
+from fairlead_wire.protocol.snapshots import RETAINED_SNAPSHOTS
+
+SCHEDULED_ON_NODES = 3
+"""The number of newest scheduled snapshots that stay on the nodes, for a restore without the controller."""
+PRE_RESTORE_RETENTION = 5
+
+
+def list_expired(state: BackupState) -> list[SnapshotRecord]:
+    """Return the snapshots that enough newer snapshots of the same kind have replaced."""
+    if state.cluster is None or state.is_suspended:
+        return []
+    limits = {SnapshotKind.PRE_RESTORE: PRE_RESTORE_RETENTION}
+    if schedule := state.schedule:
+        limits[SnapshotKind.SCHEDULED] = schedule.retention
+    return [
+        record
+        for kind, limit in limits.items()
+        for record in _list_replaced(state.period.select(state.records, kind), limit)
+        if record.name not in state.restore_names | state.in_use
+    ]
+
+
+def _list_replaced(records: Sequence[SnapshotRecord], limit: int) -> Iterator[SnapshotRecord]:
+    """Yield the snapshots with at least `limit` replacements, except the newest verified one."""
+    newest_verified = next((record for record in records if record.is_verified), None)
+    for index, record in enumerate(records[limit:], limit):
+        if record is not newest_verified and sum(_can_replace(newer, record) for newer in records[:index]) >= limit:
+            yield record
+
+
+def _can_replace(newer: SnapshotRecord, older: SnapshotRecord) -> bool:
+    """Return whether `newer` is as safe as `older`. An outage of a storage must not expire the snapshots in it."""
+    return older.is_damaged or (not newer.is_damaged and newer.off_node_locations >= older.off_node_locations)
+
+
+def list_surplus_node_copies(state: BackupState) -> list[tuple[SnapshotRecord, SnapshotCopy]]:
+    """Return the copies on nodes of the older snapshots that are also stored off the nodes."""
+    if state.is_suspended:
+        return []
+    scheduled = [record for record in state.records if record.kind is SnapshotKind.SCHEDULED]
+    others = [record for record in state.records if record.kind is not SnapshotKind.SCHEDULED]
+    return [
+        (record, copy)
+        for record in (*scheduled[SCHEDULED_ON_NODES:], *others[RETAINED_SNAPSHOTS:])
+        if _can_leave_nodes(state, record)
+        for copy in record.copies
+        if copy.location is CopyLocation.NODE
+    ]
+
+
+def count_files_to_keep(state: BackupState, files: Sequence[str]) -> int:
+    """Return `CreateSnapshot.keep` for an agent that can only delete its oldest snapshots.
+
+    `files` has the cluster's snapshots on the node, newest first. The result includes the new snapshot, and is large
+    enough that the agent deletes no last copy.
+    """
+    expendable = {record.name for record in state.records if _can_leave_nodes(state, record)}
+    expendable |= {record.name for record in state.deleted}
+    needed = max((position for position, name in enumerate(files, 1) if name not in expendable), default=0)
+    return max(RETAINED_SNAPSHOTS, needed + 1)
+
+
+def _can_leave_nodes(state: BackupState, record: SnapshotRecord) -> bool:
+    is_needed = state.is_unconfirmed or record.name in state.restore_names | state.in_use
+    return not is_needed and bool(record.off_node_locations & state.locations)
+
+
+def mark_deleted(state: BackupState, record: SnapshotRecord) -> SnapshotRecord:
+    """Return the record of a deleted snapshot, with every place that may have a copy.
+
+    A download by a node or an interrupted upload can leave a copy that is not recorded yet. Such a copy would later be
+    adopted as a new snapshot.
+    """
+    nodes = (
+        state.get_node_copy(node_id) for node_id in sorted(state.control_plane_ids) if state.can_delete_on(node_id)
+    )
+    copies = dict.fromkeys((*record.copies, *nodes, *map(SnapshotCopy, sorted(state.locations))))
+    return replace(record, copies=tuple(copies), is_deleted=True)
+
+
+def drop_lost_copies(state: BackupState) -> list[SnapshotRecord]:
+    """Return the records that have copies on nodes that left the fleet, without those copies."""
+    if state.is_unconfirmed:
+        return []
+    changed = []
+    for record in (*state.records, *state.deleted):
+        copies = tuple(copy for copy in record.copies if not copy.node_id or copy.node_id in state.nodes)
+        if copies != record.copies:
+            changed.append(replace(record, copies=copies))
+    return changed

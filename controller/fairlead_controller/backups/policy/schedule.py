@@ -1,0 +1,82 @@
+"""A cluster's snapshot schedule, and the time of its next snapshot."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from dataclasses import dataclass
+
+from fairlead_controller.model.cluster_spec import BackupSettings
+from fairlead_controller.model.cluster_state import Cluster
+from fairlead_controller.model.edition import Edition
+from fairlead_controller.model.impact import Impact, ImpactKind
+from fairlead_controller.model.snapshot import SnapshotKind, SnapshotRecord
+from fairlead_wire.protocol.snapshots import parse_snapshot_time
+
+FIRST_SNAPSHOT_SECONDS = 600.0
+"""The longest time from the creation of a cluster to its first snapshot."""
+CLOCK_TOLERANCE_SECONDS = 3600.0
+"""A snapshot that is dated further in the future was created while the controller's clock was wrong."""
+
+
+@dataclass(frozen=True)
+class SnapshotPeriod:
+    """The Unix times between which snapshots count for the schedule and for retention.
+
+    `start` is the creation of the cluster. Older snapshots belong to a deleted cluster with the same name.
+    """
+
+    start: float
+    now: float
+
+    def select(self, records: Iterable[SnapshotRecord], kind: SnapshotKind) -> list[SnapshotRecord]:
+        """Return the period's snapshots of one kind, newest first.
+
+        The time in the name is used, because it comes from the controller's clock instead of a node's.
+        """
+        selected = (
+            record
+            for record in records
+            if record.kind is kind
+            and int(self.start) <= parse_snapshot_time(record.name) <= self.now + CLOCK_TOLERANCE_SECONDS
+        )
+        return sorted(selected, key=lambda record: record.name, reverse=True)
+
+
+def get_schedule(cluster: Cluster) -> BackupSettings | None:
+    """Return the settings of the cluster's scheduled snapshots, or None if it has none."""
+    settings = cluster.spec.spec.backups or BackupSettings(enabled=cluster.edition >= Edition.SCHEDULED_SNAPSHOTS)
+    return settings if settings.enabled else None
+
+
+def compute_due_time(schedule: BackupSettings, records: Iterable[SnapshotRecord], period: SnapshotPeriod) -> float:
+    """Return the Unix time of the next scheduled snapshot, which is in the past if the snapshot is overdue."""
+    if scheduled := period.select(records, SnapshotKind.SCHEDULED):
+        return parse_snapshot_time(scheduled[0].name) + schedule.interval_seconds
+    return period.start + min(schedule.interval_seconds, FIRST_SNAPSHOT_SECONDS)
+
+
+def list_schedule_impacts(previous: Cluster | None, candidate: Cluster) -> tuple[Impact, ...]:
+    """Return the plan's notice that a revision enables, changes or disables the schedule of an existing cluster."""
+    if previous is None or not (message := _describe_change(get_schedule(previous), get_schedule(candidate))):
+        return ()
+    return (Impact(ImpactKind.BACKUP_SCHEDULE_CHANGED, f"cluster/{candidate.name}", message),)
+
+
+def _describe_change(old: BackupSettings | None, new: BackupSettings | None) -> str:
+    if new is None:
+        return "Scheduled etcd snapshots will be disabled. The existing snapshots are kept." if old else ""
+    if old is None:
+        return (
+            f"Scheduled etcd snapshots will be enabled: {_describe_schedule(new)}. Each snapshot uses disk space on "
+            "the controller. To change the schedule, set `spec.backups`."
+        )
+    if (old.interval_seconds, old.retention) == (new.interval_seconds, new.retention):
+        return ""
+    deletion = " Older scheduled snapshots will be deleted." if new.retention < old.retention else ""
+    return (
+        f"The etcd snapshot schedule will change from {_describe_schedule(old)} to {_describe_schedule(new)}.{deletion}"
+    )
+
+
+def _describe_schedule(schedule: BackupSettings) -> str:
+    return f"every {schedule.interval} (keeping {schedule.retention})"

@@ -1,0 +1,137 @@
+"""Tests snapshots in a temporary etcd and API server on a control plane node, and records the result."""
+
+from __future__ import annotations
+
+import asyncio
+from collections import defaultdict
+from dataclasses import dataclass, replace
+
+import structlog
+
+from fairlead.agent.v1 import session_pb2, verification_pb2
+from fairlead_controller.background import BackgroundTasks
+from fairlead_controller.backups.copies import SnapshotCopies
+from fairlead_controller.backups.dependencies import BackupDependencies
+from fairlead_controller.backups.discovery import NodeScanner
+from fairlead_controller.backups.members import list_connected_members, require_running_cluster, run_with_failover
+from fairlead_controller.backups.policy.state import build_node_copy
+from fairlead_controller.backups.records import SYSTEM, SnapshotRecords, build_not_found_error
+from fairlead_controller.model.event import Event
+from fairlead_controller.model.node import Node
+from fairlead_controller.model.snapshot import SnapshotCopy, SnapshotRecord, Verification
+from fairlead_wire.errors import FairleadError, Refused
+from fairlead_wire.protocol.codec import from_message
+from fairlead_wire.protocol.facts import Capability
+from fairlead_wire.protocol.verification import SnapshotComparison, VerificationReport
+from fairlead_wire.reasons import Reason
+
+_log = structlog.get_logger(__name__)
+
+TEST_TIMEOUT_SECONDS = 1800.0
+"""The node may have to download and restore 8 GiB, and it runs the temporary containers with a low priority."""
+
+
+@dataclass(frozen=True)
+class SnapshotResult:
+    """A snapshot's record after a request, and the problems that did not make the request fail."""
+
+    record: SnapshotRecord
+    warnings: tuple[str, ...] = ()
+
+
+class SnapshotVerifier:
+    """Verifies one snapshot of a cluster at a time, so that its control plane is not overloaded."""
+
+    def __init__(
+        self,
+        deps: BackupDependencies,
+        records: SnapshotRecords,
+        copies: SnapshotCopies,
+        scanner: NodeScanner,
+        background: BackgroundTasks,
+    ) -> None:
+        self._deps, self._records, self._copies = deps, records, copies
+        self._scanner, self._background = scanner, background
+        self._locks: defaultdict[str, asyncio.Lock] = defaultdict(asyncio.Lock)
+
+    async def verify(self, record: SnapshotRecord, principal: str = SYSTEM) -> SnapshotRecord:
+        """Test a snapshot and return its updated record. Raises `FairleadError` if no node could run the test."""
+        with self._records.protect(record.name):
+            async with self._locks[record.cluster]:
+                return await self._store_report(record, await self._run_test(record), principal)
+
+    async def verify_with_copies(self, record: SnapshotRecord, principal: str) -> SnapshotResult:
+        """Check the checksum of every copy, discard the damaged copies if one is intact, and test the snapshot."""
+        with self._records.protect(record.name):
+            problems = await self._copies.check(record, record.copies)
+            if len(problems) < len(record.copies):
+                await self._copies.discard_damaged(record, problems)
+            elif all(problem.is_damage for problem in problems):
+                report = VerificationReport(failure=" ".join(map(str, problems)))
+                return SnapshotResult(await self._store_report(record, report, principal))
+            return SnapshotResult(await self.verify(record, principal), tuple(map(str, problems)))
+
+    async def compare(self, record: SnapshotRecord, node_id: str) -> SnapshotComparison:
+        """Compare a snapshot with a node's etcd member. Raises `FairleadError` if the node cannot."""
+        request = verification_pb2.CompareSnapshot(name=record.name, sha256=record.snapshot.sha256)
+        with self._records.protect(record.name):
+            result = await self._execute(record, node_id, session_pb2.Instruction(compare_snapshot=request))
+        return from_message(result.comparison, SnapshotComparison)
+
+    async def _run_test(self, record: SnapshotRecord) -> VerificationReport:
+        """Run the test on a healthy node, preferably one that does not need to download the snapshot."""
+        state = await self._records.read_state(record.cluster)
+        if state.cluster is None:
+            raise Refused(
+                f"Snapshot {record.name} cannot be verified, because cluster {record.cluster} has been deleted.",
+                f"Create the cluster again, or run `fairlead snapshot export {record.name} --out FILE`.",
+                reason=Reason.CLUSTER_NOT_FOUND,
+            )
+        members = await list_connected_members(self._deps, require_running_cluster(record.cluster, state))
+        capable = [member for member in members if Capability.SNAPSHOT_VERIFICATION in member.node.facts.capabilities]
+        if members and not capable:
+            raise Refused(
+                f"The agents on the control plane nodes of cluster {record.cluster} are too old to verify snapshots.",
+                "Upgrade the agents to the controller's version, as described in docs/guides/upgrades.md.",
+                reason=Reason.AGENT_TOO_OLD,
+            )
+        capable.sort(key=lambda member: (not member.is_healthy, build_node_copy(member.node) not in record.copies))
+
+        async def run_on(node: Node) -> VerificationReport:
+            request = verification_pb2.VerifySnapshot(name=record.name, sha256=record.snapshot.sha256)
+            result = await self._execute(record, node.id, session_pb2.Instruction(verify_snapshot=request))
+            if not result.HasField("verification"):
+                raise Refused("The agent reported no verification result.", "Try again.")
+            return from_message(result.verification, VerificationReport)
+
+        return await run_with_failover(record.cluster, capable, run_on)
+
+    async def _execute(
+        self, record: SnapshotRecord, node_id: str, instruction: session_pb2.Instruction
+    ) -> session_pb2.InstructionResult:
+        try:
+            return await self._deps.instructions.execute(node_id, instruction, TEST_TIMEOUT_SECONDS)
+        finally:
+            self._scanner.invalidate(record.cluster, node_id)  # the node keeps a snapshot that it downloaded
+
+    async def _store_report(self, record: SnapshotRecord, report: VerificationReport, principal: str) -> SnapshotRecord:
+        verification = Verification(self._deps.clock.now(), report.objects, report.failure)
+        kind, message = "snapshot-verified", f"Verified etcd snapshot {record.name}: {report.objects} objects."
+        if report.failure:
+            kind, message = "snapshot-damaged", f"etcd snapshot {record.name} failed verification: {report.failure}"
+        event = Event(kind, message, record.cluster, principal=principal)
+        updated = await self._records.update(
+            record.name, lambda current: replace(current, verification=verification), event
+        )
+        if updated is None or updated.is_deleted:
+            raise build_not_found_error(record.name)
+        for location in await self._deps.get_storages():
+            self._background.start(self._publish(record.name, SnapshotCopy(location)), f"update record {record.name}")
+        return updated
+
+    async def _publish(self, name: str, copy: SnapshotCopy) -> None:
+        """Store the result next to a copy. If that fails, a restored controller only repeats the verification."""
+        try:
+            await self._copies.update_stored_record(name, copy)
+        except FairleadError as error:
+            _log.warning("cannot store a verification result", snapshot=name, error=error.message)
