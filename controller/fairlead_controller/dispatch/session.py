@@ -21,6 +21,7 @@ from fairlead_wire.protocol.assignment import Assignment, Observation, Observati
 from fairlead_wire.protocol.assignment_messages import encode_assignment, encode_increment
 from fairlead_wire.protocol.codec import from_message
 from fairlead_wire.protocol.facts import Facts
+from fairlead_wire.protocol.snapshots import Snapshot
 from fairlead_wire.protocol.task import TaskState
 from fairlead_wire.util.backoff import compute_reconnect_spread
 
@@ -266,4 +267,5 @@ def _decode_observation(message: pb.Observation) -> Observation:
         message.sequence,
         message.observed_ms,
         ObservationReason(message.reason),
+        tuple(from_message(snapshot, Snapshot) for snapshot in message.snapshots) if message.snapshots else (),
     )
