@@ -43,7 +43,8 @@ class RestoreResult:
 
     `replaced` is the new path of the previous database, or None if there was none. `revoked` is the number of revoked
     join tokens. `has_revocations` is whether the user revocations since the backup could be read from the previous
-    database. `s3_settings` is the S3 storage that the restored controller uses.
+    database. `s3_settings` is the S3 storage that the restored controller uses. `restoring_clusters` had a
+    running etcd restore when the backup was created.
     """
 
     fleet: FleetRecord
@@ -51,6 +52,7 @@ class RestoreResult:
     revoked: int
     has_revocations: bool
     s3_settings: S3Settings | None = None
+    restoring_clusters: tuple[str, ...] = ()
 
 
 def create_backup(data_dir: Path, out: Path | None, clock: Clock) -> Path:
@@ -108,12 +110,14 @@ async def restore_with_lock_held(
             if address:
                 fleet = await store.write(partial(store_address, fleet=fleet, host=address, now=clock.now()))
             s3_settings = await store.read(lambda repositories: repositories.s3_settings.get())
+            clusters = await store.read(lambda repositories: repositories.clusters.all())
         finally:
             await store.close()
         replaced = await asyncio.to_thread(
             sqlite_restore.replace_database, data_dir, scratch_dir, _format_timestamp(clock.now())
         )
-    return RestoreResult(fleet, replaced, revoked, epochs is not None, s3_settings)
+    restoring = tuple(cluster.name for cluster in clusters if cluster.phased and cluster.phased.is_running)
+    return RestoreResult(fleet, replaced, revoked, epochs is not None, s3_settings, restoring)
 
 
 def _open_backup(scratch_dir: Path, data_dir: Path, key: KeySource | None) -> SqliteStore:

@@ -9,6 +9,7 @@ from pathlib import Path
 
 import structlog
 
+from fairlead_controller.model.cluster_state import Cluster
 from fairlead_controller.model.event import Event
 from fairlead_controller.ports import Clock
 from fairlead_controller.store.port import Repositories, Store
@@ -60,9 +61,18 @@ def read_fingerprint(repositories: Repositories) -> str:
             (claim.node_id, claim.cluster, claim.role.value, claim.range_index, claim.birth)
             for claim in repositories.claims.all()
         ],
-        [(cluster.name, cluster.revision, cluster.phase.value) for cluster in repositories.clusters.all()],
+        [describe_cluster(cluster) for cluster in repositories.clusters.all()],
     )
     return compute_digest(repr(state).encode())[:12]
+
+
+def describe_cluster(cluster: Cluster) -> tuple[object, ...]:
+    """Return the state of a cluster whose change needs a new backup.
+
+    It includes the phase of an etcd restore, so that the newest backup does not repeat a completed restore.
+    """
+    phase = () if cluster.phased is None else (cluster.phased.operation_id, cluster.phased.phase)
+    return (cluster.name, cluster.revision, cluster.phase.value, *phase)
 
 
 async def _report_failure(store: Store, error: FairleadError, now: float) -> None:

@@ -87,7 +87,11 @@ async def delete_expired_images(objects: ObjectStore, retained: Collection[Backu
         return
     needed: set[str] = set()
     for name in (name for name in indexes if name in retained):
-        needed.update(map(_build_blob_name, (await _read_index(objects, name)).blobs))
+        try:
+            needed.update(map(_build_blob_name, (await _read_index(objects, name)).blobs))
+        except Invalid as error:
+            _log.warning("keeping all image blobs until a damaged index expires", error=error.message)
+            return
     # The indexes are deleted last, so that an interrupted cleanup is repeated.
     for file in await objects.list_names(IMAGE_BLOBS_DIR):
         if (blob := f"{IMAGE_BLOBS_DIR}/{file}") not in needed:

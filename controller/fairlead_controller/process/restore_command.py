@@ -99,6 +99,11 @@ def _describe_database(result: RestoreResult, origin: str) -> Iterator[str]:
         yield f"Moved the previous database to {result.replaced}."
     if result.revoked:
         yield f"Revoked {result.revoked} join token(s) that may have been used since the backup."
+    for cluster in result.restoring_clusters:
+        yield (
+            f"Warning: this backup was created during an etcd restore of cluster {cluster}, which continues after "
+            "`fairlead fleet confirm`. If that restore has finished since, restore a different controller backup."
+        )
     if not result.has_revocations:
         yield (
             "If you revoked any users after this backup was created, they now have access again. Run `fairlead "

@@ -56,6 +56,8 @@ class S3Backups:
         self._bucket: FleetBucket | None = None
         self._status = ControllerBackupStatus()
         self._completed: BackupName | None = None
+        # The fingerprint is public, so it does not cover a changed secret access key.
+        self._has_new_settings = False
         self._lock, self._wake = asyncio.Lock(), asyncio.Event()
 
     def get_status(self) -> ControllerBackupStatus:
@@ -65,6 +67,7 @@ class S3Backups:
         await check_bucket(self._storages.build_bucket(settings, attempts=1), self._clock.random_bytes(8).hex())
 
     async def reload_settings(self) -> None:
+        self._completed, self._has_new_settings = None, True
         await self._load_bucket()
         self._wake.set()
 
@@ -83,8 +86,15 @@ class S3Backups:
 
     async def back_up_if_due(self) -> None:
         """Upload a backup if one is due or unfinished. A failure is reported in the status, and not raised."""
-        with suppress(FairleadError):
-            await self._back_up(force=False)
+        try:
+            with suppress(FairleadError):
+                await self._back_up(force=False)
+        except Exception as error:  # backups must not stop silently
+            _log.error("internal error in the controller's backup to S3", exc_info=error)
+            failure = FairleadError(
+                f"Internal error: {type(error).__name__}.", "Report the controller's log entry as a bug."
+            )
+            await self._report_failure(self._bucket, failure)
 
     async def run(self) -> None:
         """Upload backups until canceled."""
@@ -130,9 +140,11 @@ class S3Backups:
         if not fingerprint:
             self._clear_failure(bucket, BackupName(0, int(now), ""))
             return None
-        if force or is_backup_due(names[-1] if names else None, fingerprint, now):
+        if force or self._has_new_settings or is_backup_due(names[-1] if names else None, fingerprint, now):
             names.append(BackupName(names[-1].number + 1 if names else 1, int(now), fingerprint))
             await self._upload_database(bucket, names[-1])
+            if bucket is self._bucket:
+                self._has_new_settings = False
             _log.info("backed up the database to S3", url=self._publish(bucket, names[-1], False).url)
         if bucket.settings.include_images and names[-1] not in indexes:
             await image_backups.upload_images(objects, self._data_dir, names[-1])
@@ -181,7 +193,7 @@ class S3Backups:
         if bucket is self._bucket:
             self._completed, self._status = completed, ControllerBackupStatus(True, self._status.latest)
 
-    async def _report_failure(self, bucket: FleetBucket, error: FairleadError) -> None:
+    async def _report_failure(self, bucket: FleetBucket | None, error: FairleadError) -> None:
         """Show a failure in the status. The first of a series is also logged and recorded as an event."""
         if bucket is not self._bucket:
             return
@@ -202,11 +214,7 @@ def _describe_state(repositories: Repositories) -> str:
     if fleet is None or fleet.restored_at:
         return ""
     users = [(user.name, user.epoch) for user in repositories.users.all()]
-    # A backup from the middle of an etcd restore must not stay the newest one.
-    clusters = [
-        (cluster.name, cluster.revision, cluster.phased and cluster.phased.phase)
-        for cluster in repositories.clusters.all()
-    ]
+    clusters = [change_backups.describe_cluster(cluster) for cluster in repositories.clusters.all()]
     return repr((fleet, change_backups.read_fingerprint(repositories), clusters, users))
 
 

@@ -74,13 +74,14 @@ def _parse_profiles(text: str, name: str) -> Mapping[str, Mapping[str, str]]:
         raise Invalid(
             f"Line {error.errors[0][0] - 1} of {name} is not in the AWS credentials format.", _FORMAT_HINT
         ) from None
-    return {
-        section.strip().removeprefix("profile ") or DEFAULT_PROFILE: {
-            key: _unquote(value) for key, value in parser.items(section)
-        }
-        for section in parser.sections()
-        if parser.has_option(section, _KEY_ID) or parser.has_option(section, _SECRET)
-    }
+    profiles: dict[str, Mapping[str, str]] = {}
+    for section in parser.sections():
+        if parser.has_option(section, _KEY_ID) or parser.has_option(section, _SECRET):
+            profile = section.strip().removeprefix("profile ") or DEFAULT_PROFILE
+            if profile in profiles:
+                raise Invalid(f"{name} has two access keys for profile {profile!r}.", "Remove the duplicate.")
+            profiles[profile] = {key: _unquote(value) for key, value in parser.items(section)}
+    return profiles
 
 
 def _unquote(value: str) -> str:

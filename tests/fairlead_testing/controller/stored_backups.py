@@ -1,0 +1,24 @@
+"""Sample keys, records and streams for tests of the backup storage."""
+
+from __future__ import annotations
+
+import hashlib
+from collections.abc import AsyncIterator
+
+from fairlead_controller.model.snapshot import SnapshotKind, SnapshotRecord
+from fairlead_controller.store.encryption import KEY_BYTES, derive_backup_key
+from fairlead_controller.store.key_sources import SALT_BYTES
+from fairlead_wire.protocol.snapshots import Snapshot
+
+KEY = derive_backup_key(bytes(KEY_BYTES), bytes(SALT_BYTES))
+
+
+def build_record(content: bytes, name: str = "lab-20260101-120000") -> SnapshotRecord:
+    """Return the record of a snapshot with this content."""
+    snapshot = Snapshot(name, hashlib.sha256(content).hexdigest(), 1, 2, 3, len(content), 1_767_268_800_000)
+    return SnapshotRecord(snapshot, "lab", SnapshotKind.MANUAL)
+
+
+async def join_chunks(chunks: AsyncIterator[bytes]) -> bytes:
+    """Return the whole content of a stream."""
+    return b"".join([chunk async for chunk in chunks])
