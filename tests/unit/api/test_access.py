@@ -13,6 +13,7 @@ from grpc_reflection.v1alpha import reflection_pb2
 from fairlead.agent.v1 import enrollment_pb2, session_pb2
 from fairlead.api.v1 import (
     audit_pb2,
+    backups_pb2,
     clusters_pb2,
     docker_pb2,
     events_pb2,
@@ -36,6 +37,7 @@ ROLES = {method: rule.roles for method, rule in RULES.items()}
 MUTATING = {method for method, rule in RULES.items() if rule.event}
 FILES: tuple[Any, ...] = (
     audit_pb2,
+    backups_pb2,
     people_pb2,
     web_pb2,
     clusters_pb2,
