@@ -9,6 +9,7 @@ import typer
 
 from fairlead.api.v1 import restores_pb2
 from fairlead_cli.commands.restore.flow import RestoreFlow
+from fairlead_cli.commands.snapshot_upload import upload_snapshot
 from fairlead_cli.framework.options import ClusterName, format_examples, run_with_client
 from fairlead_cli.framework.output import OutputFormat, OutputOption, print_result
 from fairlead_cli.render.console import print_err
@@ -86,8 +87,6 @@ def _import_file(context: typer.Context, file: Path, cluster: str) -> str:
     """Upload a snapshot file to the controller and return the name of the snapshot."""
     if not cluster:
         raise Invalid("--from-file requires the name of the cluster to restore.", "Add `--cluster CLUSTER`.")
-    from fairlead_cli.commands.snapshot_upload import upload_snapshot
-
     name = get_short_name(run_with_client(context, lambda client: upload_snapshot(client, cluster, file)).name)
     print_err(f"Imported {file} as snapshot {name}.")
     return name
