@@ -24,6 +24,7 @@ from fairlead.api.v1 import (
     people_pb2,
     registries_pb2,
     relays_pb2,
+    restores_pb2,
     snapshots_pb2,
     web_pb2,
 )
@@ -49,6 +50,7 @@ FILES: tuple[Any, ...] = (
     operations_pb2,
     registries_pb2,
     relays_pb2,
+    restores_pb2,
     snapshots_pb2,
     enrollment_pb2,
     session_pb2,
