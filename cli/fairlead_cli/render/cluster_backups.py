@@ -6,7 +6,13 @@ from collections.abc import Sequence
 
 from fairlead.api.v1 import clusters_pb2
 from fairlead_cli.render.tables import format_table
-from fairlead_wire.display.backups import describe_copies, describe_current_phase, describe_schedule, is_restoring
+from fairlead_wire.display.backups import (
+    describe_copies,
+    describe_current_phase,
+    describe_schedule,
+    has_state_to_return_to,
+    is_restoring,
+)
 from fairlead_wire.display.fleet_summary import describe_change
 from fairlead_wire.display.formatting import format_time_ago, format_time_until, get_short_name, to_epoch_seconds
 
@@ -47,7 +53,7 @@ def format_restore_summary(cluster: clusters_pb2.Cluster) -> str:
         return f"{describe_change(operation)} is in {describe_current_phase(operation) or 'progress'}."
     if not operation.restore.awaits_confirmation:
         return ""
-    undo = f", or `fairlead snapshot undo {name}` to return to it" if operation.restore.undo_snapshot else ""
+    undo = f", or `fairlead snapshot undo {name}` to return to it" if has_state_to_return_to(cluster) else ""
     return (
         f"{describe_change(operation)} is complete and awaits confirmation.\n"
         f"  → Run `fairlead snapshot confirm {name}` to delete the previous etcd data{undo}."

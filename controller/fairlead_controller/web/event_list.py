@@ -19,6 +19,8 @@ OVERVIEW_HIDDEN_KINDS = (
     *OBJECT_UPKEEP_KINDS,
     # The steps of an operation. Its start, failures and outcome have their own kinds.
     "move-begun",
+    "phase-started",
+    "phase-completed",
     "drain-begun",
     "task-healthy",
     "task-completed",

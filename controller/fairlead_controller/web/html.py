@@ -50,6 +50,7 @@ TEMPLATES.filters |= {
     "change": fleet_summary.describe_change,
     "current_phase": backups.describe_current_phase,
     "restoring": backups.is_restoring,
+    "undoable": backups.has_state_to_return_to,
     "schedule": backups.describe_schedule,
     "copies": backups.describe_copies,
     "quoted": lambda word: shlex.quote(formatting.strip_controls(word)),  # Users paste this into a shell.

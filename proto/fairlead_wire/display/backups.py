@@ -26,6 +26,12 @@ def is_restoring(cluster: clusters_pb2.Cluster) -> bool:
     return cluster.phased_operation.state == operations_pb2.OPERATION_STATE_RUNNING
 
 
+def has_state_to_return_to(cluster: clusters_pb2.Cluster) -> bool:
+    """Return whether undoing the cluster's restore would change its data. A recovery keeps the data that it saved."""
+    details = cluster.phased_operation.restore
+    return details.undo_snapshot not in ("", details.snapshot)
+
+
 def describe_current_phase(operation: operations_pb2.Operation) -> str:
     """Return the running phase of an operation and what it waits for, or "" if no phase is running."""
     for number, phase in enumerate(operation.phases, 1):

@@ -7,6 +7,7 @@ from dataclasses import replace
 import pytest
 
 from fairlead_controller.model.concern import Concern
+from fairlead_controller.model.node import NodeRecovery
 from fairlead_controller.model.operation import Operation, OperationKind, OperationState
 from fairlead_controller.model.snapshot import BackupStatus
 from fairlead_controller.plan.phases.advance import fail_phase
@@ -46,6 +47,13 @@ def test_lost_control_plane_nodes_name_the_command_that_applies(lost: list[str],
 def test_lost_control_plane_without_snapshot_suggests_an_exported_file() -> None:
     concerns = list_concerns(build_world_without("lab-1", "lab-2", "lab-3").snapshot(), APPLIED)
     assert list_commands(concerns) == ["fairlead snapshot restore --from-file FILE --cluster lab"]
+
+
+def test_restored_controller_without_any_node_also_suggests_a_snapshot() -> None:
+    world = build_world_without("lab-1", "lab-2", "lab-3", "lab-4")
+    world.nodes = tuple(replace(node, recovery=NodeRecovery.UNSEEN) for node in world.nodes)
+    concerns = list_concerns(world.snapshot(), APPLIED, {}, [RECORD])
+    assert list_commands(concerns) == ["fairlead fleet show", f"fairlead snapshot restore {RECORD.name}"]
 
 
 def test_running_recovery_reports_its_phase_instead_of_quorum_loss() -> None:

@@ -25,17 +25,20 @@ def advise_on_unreachable(
     A node that a restored database does not recognize is probably healthy, so it must not be replaced. `snapshots` are
     the cluster's available snapshots, newest first.
     """
-    if any(node.recovery in (NodeRecovery.UNKNOWN, NodeRecovery.UNSEEN) for node in unreachable):
-        return AFTER_RESTORE_ADVICE
     claims = state.fleet.list_claims(state.cluster.name)
     control_plane = {claim.node_id for claim in claims if claim.role is NodeRole.CONTROL_PLANE}
+    has_control_plane = not control_plane or not control_plane <= {node.id for node in unreachable}
+    restore_advice = "" if has_control_plane else _advise_on_restore(state.cluster.name, find_newest_usable(snapshots))
+    is_unverified = any(node.recovery in (NodeRecovery.UNKNOWN, NodeRecovery.UNSEEN) for node in unreachable)
+    if is_unverified and not is_running(state.cluster):
+        return f"{AFTER_RESTORE_ADVICE} {restore_advice}".rstrip()
     names = [node.name for node in unreachable if node.id in control_plane and not node.leaves]
     if not names or state.cluster.phase is ClusterPhase.DELETING:
         return ""
     if is_running(state.cluster):
         return _advise_during_restore(state, unreachable)
-    if control_plane <= {node.id for node in unreachable}:
-        return _advise_on_restore(state.cluster.name, find_newest_usable(snapshots))
+    if restore_advice:
+        return restore_advice
     # Without a healthy member, etcd cannot accept a replacement.
     if not quorum.get_healthy_member_ids(state):
         return ""
