@@ -21,6 +21,7 @@ DESTRUCTIVE_COMMANDS = frozenset(
         "rmi",
         "stop",
         "unset",
+        "unset-s3",
     )
 )
 _FORCING_OPTIONS = frozenset(("--force", "--yes"))

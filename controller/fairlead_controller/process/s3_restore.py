@@ -162,7 +162,7 @@ async def _restore_images(
 
     try:
         index = choose_image_index(await image_backups.list_image_indexes(objects), backup)
-        return index and await image_backups.restore_images(objects, data_dir, index, report_progress)
+        return await image_backups.restore_images(objects, data_dir, index, report_progress) if index else None
     except FairleadError as error:
         raise Refused(
             f"The database was restored, but not the images. {error.message}",

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import socket
 import ssl
 import threading
 import time
@@ -13,6 +14,7 @@ from pathlib import Path
 
 import pytest
 
+from fairlead_controller.backups.objects import s3
 from fairlead_controller.backups.objects.s3 import S3Store
 from fairlead_controller.backups.objects.store import read_bytes, write_bytes
 from fairlead_controller.model.s3_settings import S3Settings
@@ -122,4 +124,13 @@ async def test_faulty_response_is_a_storage_error(status: int, body: str, length
 async def test_unreachable_server_is_a_storage_error() -> None:
     with pytest.raises(Refused) as caught:
         await read_object(S3Settings("bucket", "id", SECRET, f"http://127.0.0.1:{reserve_port()}"))
+    assert caught.value.reason == Reason.STORAGE_FAILED
+
+
+async def test_request_to_a_hanging_server_has_a_deadline(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(s3, "PART_TIMEOUT_SECONDS", 0.1)
+    with socket.create_server(("127.0.0.1", 0)) as server:
+        settings = S3Settings("bucket", "id", SECRET, f"http://127.0.0.1:{server.getsockname()[1]}")
+        with closing(S3Store(settings, attempts=1)) as store, pytest.raises(Refused, match="in time") as caught:
+            await write_bytes(store, "name", b"content")
     assert caught.value.reason == Reason.STORAGE_FAILED

@@ -10,7 +10,7 @@ import re
 import weakref
 from typing import TYPE_CHECKING
 
-import boto3
+import boto3.session
 import botocore.session
 from botocore import exceptions
 from botocore.config import Config
