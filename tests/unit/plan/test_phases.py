@@ -122,6 +122,20 @@ def test_failed_action_before_the_switch_rolls_back(kind):
     assert_converged(world)
 
 
+def test_member_that_misses_a_rollback_deletes_its_staged_data_later():
+    world = build_restore_world()
+    world.restore()
+    world.run_until("stop-etcd")
+    world.away.add("lab-3")
+    world.store_phased(restore_requests.plan_abort(world.snapshot(), NOW))
+    world.run_until()
+    assert world.cluster.phased is None
+    assert [action.kind for action in world.get_assignment("lab-3").actions] == [ActionKind.DISCARD_STAGED_ETCD_DATA]
+    world.away.clear()
+    world.run_until()
+    assert_converged(world)
+
+
 def test_failed_restore_keeps_the_earlier_one_unconfirmed():
     world = build_restore_world()
     world.restore()

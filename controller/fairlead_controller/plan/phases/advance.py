@@ -16,6 +16,7 @@ from fairlead_controller.model.phased_operation import (
 )
 from fairlead_controller.plan.phases import tables
 from fairlead_controller.plan.phases.phase import NodeState, PhaseEnd, Transition
+from fairlead_controller.plan.phases.restore_assignments import release
 from fairlead_controller.plan.rollout.node_diff import compute_cluster_diff
 from fairlead_wire.protocol.assignment import Assignment, normalize_assignment
 from fairlead_wire.protocol.task import TaskState
@@ -32,7 +33,7 @@ class PhasePlan:
 def plan_phase(state: ClusterState) -> PhasePlan:
     """Return the assignment changes and the pending steps of the cluster's current phase.
 
-    Without a multi-phase operation, no component is stopped and no action is assigned.
+    Without a multi-phase operation, the nodes are released from the previous one.
     """
     phased, cluster_diff = state.cluster.phased, compute_cluster_diff(state)
     nodes: tuple[NodeState, ...] = (*cluster_diff.staying, *cluster_diff.leaving)
@@ -46,9 +47,7 @@ def plan_phase(state: ClusterState) -> PhasePlan:
     for node in nodes:
         if node.node.id not in state.fleet.observed_only:
             current = node.current
-            desired = (
-                phase.desired(state, phased, node) if phase and phased else replace(current, stopped=(), actions=())
-            )
+            desired = phase.desired(state, phased, node) if phase and phased else release(state, None, node)
             if desired != current and not normalize_assignment(desired).has_same_content(normalize_assignment(current)):
                 changed[node.node.id] = replace(normalize_assignment(desired), revision=current.revision + 1)
     return PhasePlan(changed, tuple(phase.pending(state, phased)) if phase and phased else ())

@@ -13,6 +13,7 @@ from fairlead_controller.model.cluster_state import ClusterState
 from fairlead_controller.model.phased_operation import PhasedOperation
 from fairlead_controller.plan.catalog import API_PROXY, APISERVER, CONTROLLER_MANAGER, ETCD, KEEPALIVED, SCHEDULER
 from fairlead_controller.plan.desired.object_writers import stamp_object
+from fairlead_controller.plan.observations import get_action_status
 from fairlead_controller.plan.phases import stale_nodes
 from fairlead_controller.plan.phases.phase import NodeState
 from fairlead_controller.plan.phases.restore_members import build_restored_bootstrap, list_members
@@ -100,9 +101,18 @@ def roll_back(state: ClusterState, phased: PhasedOperation, node: NodeState) -> 
     return _with_action(phased, node, release(state, phased, node), ActionKind.DISCARD_STAGED_ETCD_DATA)
 
 
-def release(state: ClusterState, phased: PhasedOperation, node: NodeState) -> Assignment:
-    """Remove everything that the operation has added to the node's assignment."""
-    return replace(stale_nodes.drop_removals(node.current), stopped=(), actions=())
+def release(state: ClusterState, phased: PhasedOperation | None, node: NodeState) -> Assignment:
+    """Remove everything that an operation has added to the node's assignment.
+
+    A rollback does not wait for unreachable members, so the deletion of staged data stays assigned until it completes.
+    """
+    observed = state.get_observations(node.node.id)
+    unfinished = tuple(
+        action
+        for action in node.current.actions
+        if action.kind is ActionKind.DISCARD_STAGED_ETCD_DATA and not get_action_status(observed, action).is_settled
+    )
+    return replace(stale_nodes.drop_removals(node.current), stopped=(), actions=unfinished)
 
 
 def discard_previous_data(state: ClusterState, phased: PhasedOperation, node: NodeState) -> Assignment:
