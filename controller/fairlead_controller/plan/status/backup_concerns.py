@@ -13,6 +13,7 @@ from fairlead_controller.model.node import Fleet, Node
 from fairlead_controller.model.snapshot import BackupStatus, BackupStep, SnapshotKind, SnapshotRecord
 from fairlead_controller.plan.formatting import choose_verb, join_names
 from fairlead_controller.plan.phases.progress import awaits_confirmation, is_running
+from fairlead_wire.protocol.snapshots import parse_snapshot_time
 
 SNAPSHOT, RESTORE, LOST_NODE = "snapshot", "restore", "lost-node"
 """The subjects of these warnings."""
@@ -38,8 +39,8 @@ def select_available(status: BackupStatus, fleet: Fleet, cluster_created_at: flo
     snapshots = (
         replace(record, copies=copies)
         for record in status.snapshots
-        # Snapshot times are rounded down, and come from the clock of a node.
-        if record.created_at >= cluster_created_at - 1 and not record.is_deleted
+        # The time in the name comes from the controller's clock, in whole seconds.
+        if parse_snapshot_time(record.name) >= int(cluster_created_at) and not record.is_deleted
         if (copies := tuple(copy for copy in record.copies if not copy.node_id or copy.node_id in connected))
     )
     return replace(status, snapshots=tuple(snapshots))
