@@ -8,8 +8,9 @@ from random import Random
 
 from fairlead_controller.api.server import add_api_services, build_fleet_interceptors
 from fairlead_controller.dispatch.server import add_fleet_services
+from fairlead_controller.dispatch.snapshot_transfer import add_snapshot_transfer_service
 from fairlead_controller.plan.validation.component_options import get_no_schemas
-from fairlead_controller.ports import Clock
+from fairlead_controller.ports import Clock, SnapshotStorages
 from fairlead_controller.process.build import Subsystems, build_subsystems
 from fairlead_testing.agent.harness import EPOCH
 from fairlead_testing.images.fleet_images import create_unused_image_store
@@ -24,7 +25,7 @@ class SimulatedController:
     """The real controller in a simulated process that can be killed and restarted.
 
     `links` connect it to its clients. If `kill_at` is not 0, it is killed right after the commit with that number and
-    stays down for `kill_seconds`.
+    stays down for `kill_seconds`. `storages` keeps snapshot copies across restarts.
     """
 
     database: SimulatedDatabase
@@ -35,6 +36,7 @@ class SimulatedController:
     kill_at: int = 0
     kill_seconds: float = 1.0
     running: bool = False
+    storages: SnapshotStorages | None = None
     process: SimulatedProcess = field(default_factory=lambda: SimulatedProcess("controller"))
     subsystems: Subsystems | None = None
     _server: SimulatedGrpcServer | None = None
@@ -54,7 +56,8 @@ class SimulatedController:
         loop = asyncio.get_running_loop()
         clock = Clock(lambda: EPOCH + loop.time(), self.random.randbytes)
         store = StoreHandle(self.database, self.process, self._draw_delay)
-        self.subsystems = build_subsystems(store, clock, create_unused_image_store(), get_no_schemas)
+        images = create_unused_image_store()
+        self.subsystems = build_subsystems(store, clock, images, get_no_schemas, storages=self.storages)
         self.process.start(self._start_serving(self.subsystems))
 
     def kill(self) -> None:
@@ -71,6 +74,7 @@ class SimulatedController:
         await subsystems.start()
         server = SimulatedGrpcServer(self.process, build_fleet_interceptors(subsystems.deps))
         add_fleet_services(server, subsystems.dispatch)  # type: ignore[arg-type]
+        add_snapshot_transfer_service(server, subsystems.deps.store, subsystems.deps.backups)  # type: ignore[arg-type]
         add_api_services(server, subsystems.deps, subsystems.site)  # type: ignore[arg-type]
         self.process.check()
         self._server = server

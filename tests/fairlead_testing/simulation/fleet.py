@@ -102,18 +102,27 @@ class SimulatedFleet:
         new.start()
         return new
 
-    async def run(self) -> None:
-        """Run the schedule to its end. Raises `SimulationFailure` if a check fails."""
-        loop = asyncio.get_running_loop()
-        loop.set_task_factory(create_process_task)
+    def start(self) -> None:
+        """Start the controller and all agents."""
+        asyncio.get_running_loop().set_task_factory(create_process_task)
         self.controller.start()
         for server in self.servers:
             server.start()
+
+    def stop(self) -> None:
+        """Kill the controller and all agents."""
+        for process in (self.controller.process, *(server.process for server in self.servers)):
+            process.kill()
+
+    async def run(self) -> None:
+        """Run the schedule to its end. Raises `SimulationFailure` if a check fails."""
+        loop = asyncio.get_running_loop()
+        self.start()
         user_task = asyncio.create_task(self.user.submit_all(self.schedule.intents))
         await self.faults.inject_all(self.schedule.faults)
         faults_end = max([fault.at + fault.seconds for fault in self.schedule.faults], default=0.0)
         while loop.time() < faults_end:
-            await self._advance_time(1.0)
+            await self.advance_time(1.0)
         self.faults.clear_all_faults()
         await self._wait_for_convergence(user_task)
         await self._check_stability()
@@ -128,7 +137,7 @@ class SimulatedFleet:
         deadline = max(loop.time(), last.at) + CONVERGENCE_TIMEOUT_SECONDS  # an intent can come after the last fault
         mismatch = ""
         while loop.time() < deadline:
-            await self._advance_time(1.0)
+            await self.advance_time(1.0)
             mismatch = f"the person is told: {self.user.last_error}{self.checker.describe_pending_steps()}"
             if user_task.done():
                 user_task.result()
@@ -143,11 +152,11 @@ class SimulatedFleet:
     async def _check_stability(self) -> None:
         """Check that the fleet stays converged, or soon converges again after agents notice a fault late."""
         last, deadline = self.schedule.intents[-1], asyncio.get_running_loop().time() + RECONVERGENCE_TIMEOUT_SECONDS
-        await self._advance_time(STABLE_SECONDS)
+        await self.advance_time(STABLE_SECONDS)
         while mismatch := self.checker.find_mismatch(last):
             if asyncio.get_running_loop().time() > deadline:
                 raise SimulationFailure(f"it did not stay so: {mismatch}")
-            await self._advance_time(1.0)
+            await self.advance_time(1.0)
 
     def _describe_failed_operation(self) -> str:
         operation = self.checker.operation()
@@ -161,9 +170,10 @@ class SimulatedFleet:
             raise SimulationFailure(f"an operation failed: {self._describe_failed_operation()}")
         self.user.reapplied += 1
         await self.user.submit_intent(self.schedule.intents[-1])
-        await self._advance_time(REAPPLY_WAIT_SECONDS)
+        await self.advance_time(REAPPLY_WAIT_SECONDS)
 
-    async def _advance_time(self, seconds: float) -> None:
+    async def advance_time(self, seconds: float) -> None:
+        """Wait, and raise `SimulationFailure` if a process has crashed or an invariant was violated."""
         await asyncio.sleep(seconds)
         for process in (self.controller.process, *(server.process for server in self.servers)):
             if process.crash_error is not None:
@@ -185,7 +195,7 @@ class SimulatedFleet:
             _build_facts(number),
             self._create_random(name),
             self.trace,
-            self._record_violation,
+            self.record_violation,
             self.controller.server,
             self.objects,
             EtcdHandle(self.etcd, format_peer_url(_build_facts(number).address), self._running_members),
@@ -218,7 +228,7 @@ class SimulatedFleet:
 
     # Invariants
 
-    def _record_violation(self, message: str) -> None:
+    def record_violation(self, message: str) -> None:
         self.trace.add_line("BREACH", message)
         self.violations.append(message)
 
@@ -226,7 +236,7 @@ class SimulatedFleet:
         self.trace.add_line("database", f"{node_id} is to hold revision {assignment.revision}")
         issued = self._issued.setdefault(node_id, {})
         if assignment.revision <= max(issued, default=-1):
-            self._record_violation(f"{node_id}: revision {assignment.revision} was stored after {max(issued)}")
+            self.record_violation(f"{node_id}: revision {assignment.revision} was stored after {max(issued)}")
         issued[assignment.revision] = assignment
         for spec in assignment.objects:  # it is desired again, so a later removal may leave it in place
             self._pruned.pop(spec.path, None)
@@ -242,7 +252,7 @@ class SimulatedFleet:
             self._pruned.clear()  # deleting a cluster without its data leaves the objects as they are
         elif operation.state is OperationState.SUCCEEDED:
             for fault in self._find_wrong_objects(operation):
-                self._record_violation(f"revision {operation.revision} is told as carried out {fault}")
+                self.record_violation(f"revision {operation.revision} is told as carried out {fault}")
 
     def _find_wrong_objects(self, operation: Operation) -> Iterator[str]:
         manifests, nodes = self.objects.manifests, set(self._issued)
@@ -258,7 +268,7 @@ class SimulatedFleet:
     def _check_received_assignment(self, server: SimulatedServer, assignment: Assignment) -> None:
         issued = self._issued.get(server.identity.node_id, {}).get(assignment.revision, Assignment())
         if normalize_assignment(issued) != normalize_assignment(assignment):
-            self._record_violation(f"{server.name} holds a revision {assignment.revision} that nobody has issued")
+            self.record_violation(f"{server.name} holds a revision {assignment.revision} that nobody has issued")
         now = asyncio.get_running_loop().time()
         self._removal_times.setdefault(server.name, {}).update(dict.fromkeys(_list_removed_components(assignment), now))
 
@@ -299,8 +309,7 @@ async def _run_simulation(
         await fleet.run()
     except SimulationFailure as error:
         broken = str(error)
-    for process in (fleet.controller.process, *(server.process for server in fleet.servers)):
-        process.kill()
+    fleet.stop()
     return SimulationResult(schedule, broken, fleet.trace, asyncio.get_running_loop().time())
 
 

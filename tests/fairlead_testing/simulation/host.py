@@ -60,7 +60,7 @@ class JournalDisk:
         self.durable = self.visible = self.visible if renamed else self.durable
 
 
-@dataclass(frozen=True)
+@dataclass
 class EtcdHandle:
     """One server's view of the cluster's etcd. `running` returns the peer URLs of the running members."""
 

@@ -220,21 +220,22 @@ class SimulatedGrpcServer:
     def add_registered_method_handlers(self, service: str, handlers: Mapping[str, Any]) -> None:
         self._handlers |= {f"/{service}/{method}": handler for method, handler in handlers.items()}
 
-    def accept_stream(self, method: str, call: SimulatedCall) -> None:
-        """Start the handler of a bidirectional stream. The stream ends when the handler returns."""
+    def accept_stream(self, method: str, call: SimulatedCall, request: Any = None) -> None:
+        """Start the handler of a stream, which is bidirectional without `request`. It ends when the handler returns."""
         if self._process.alive and not call.abandoned:
-            call.handler = self._process.start(self._serve_stream(method, call))
+            call.handler = self._process.start(self._serve_stream(method, call, request))
 
     def accept_unary(self, method: str, request: Any, call: SimulatedCall) -> None:
         """Start the handler of a unary call."""
         if self._process.alive and not call.abandoned:
             call.handler = self._process.start(self._serve_unary(method, request, call))
 
-    async def _serve_stream(self, method: str, call: SimulatedCall) -> None:
+    async def _serve_stream(self, method: str, call: SimulatedCall, request: Any) -> None:
         context = SimulatedServicerContext(call)
         try:
             handler = await self._resolve_handler(method)
-            async for message in _iter_responses(handler.stream_stream(None, context)):
+            serve = handler.stream_stream if request is None else handler.unary_stream
+            async for message in _iter_responses(serve(request, context)):
                 await context.write(message)
         except AbortError:
             pass
@@ -284,7 +285,7 @@ async def _iter_responses(response: Any) -> Any:
 
 
 class ClientStream:
-    """The client's side of a bidirectional stream, with the interface of StreamStreamCall."""
+    """The client's side of a stream, with the interface of StreamStreamCall."""
 
     def __init__(self, call: SimulatedCall) -> None:
         self._call = call
@@ -295,6 +296,9 @@ class ClientStream:
         self._call.up.put(message)
         if self._call.duplicate(message):
             self._call.up.put(message)
+
+    async def done_writing(self) -> None:
+        self._call.up.put(CallStatus(grpc.StatusCode.OK))
 
     async def read(self) -> Any:
         message = await self._call.down.get()
@@ -337,13 +341,15 @@ class SimulatedChannel:
         for call in self._calls:
             cancel_call(call)
 
-    def stream_stream(self, method: str, *serializers: object, **options: object) -> Callable[[], ClientStream]:
-        def open_stream() -> ClientStream:
+    def stream_stream(self, method: str, *serializers: object, **options: object) -> Callable[..., ClientStream]:
+        def open_stream(request: Any = None) -> ClientStream:
             call = self._create_call()
-            self._connect(call, lambda server: server.accept_stream(method, call))
+            self._connect(call, lambda server: server.accept_stream(method, call, request))
             return ClientStream(call)
 
         return open_stream
+
+    unary_stream = stream_stream
 
     def unary_unary(self, method: str, *serializers: object, **options: object) -> Any:
         async def call_unary(request: Any, timeout: float | None = None) -> Any:
@@ -365,7 +371,7 @@ class SimulatedChannel:
     def _ignore_call_type(self, method: str, *serializers: object, **options: object) -> None:
         """Accept an unsupported call type, because stubs register every method of their service."""
 
-    unary_stream = stream_unary = _ignore_call_type
+    stream_unary = _ignore_call_type
 
     def _create_call(self) -> SimulatedCall:
         call = SimulatedCall(self._link, self._peer, self._duplicate)

@@ -3,11 +3,16 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable
+from collections.abc import Callable, Coroutine
 from dataclasses import dataclass, field
 from pathlib import Path
 from random import Random
+from typing import Any
 
+from fairlead_agent.components.etcd_snapshots import EtcdSnapshots
+from fairlead_agent.components.listing import ObjectLister
+from fairlead_agent.components.snapshot_download import SnapshotSource
+from fairlead_agent.effects import EtcdData
 from fairlead_agent.identity.enroll import Enroller
 from fairlead_agent.identity.renewer import IdentityRenewer
 from fairlead_agent.identity.store import Identity, IdentityStore
@@ -16,6 +21,7 @@ from fairlead_agent.journal import decode_journal, encode_journal
 from fairlead_agent.loop import AgentLoop, Clock
 from fairlead_agent.machine.instructions import Instruction, RunChecks, RunProbe
 from fairlead_agent.machine.view import View
+from fairlead_agent.runtime.port import Runtime
 from fairlead_agent.session.commands import CommandHandlers
 from fairlead_agent.session.connection import ControllerConnection
 from fairlead_agent.session.event_queue import EventQueue
@@ -74,6 +80,16 @@ class SimulatedImageFetcher(ImageFetcher):
         return None
 
 
+@dataclass(frozen=True)
+class RestoreParts:
+    """The parts of an agent that only the restore simulation provides. `monitor` runs as long as the agent."""
+
+    snapshots: EtcdSnapshots | None = None
+    etcd_data: EtcdData | None = None
+    lister: ObjectLister | None = None
+    monitor: Callable[[AgentLoop], Coroutine[Any, Any, None]] | None = None
+
+
 @dataclass
 class SimulatedServer:
     """A simulated server that runs the real agent.
@@ -93,6 +109,7 @@ class SimulatedServer:
     etcd: EtcdHandle
     some_apiserver: Callable[[], bool] = lambda: True
     on_assignment: Callable[[Assignment], None] = lambda assignment: None
+    build_restore_parts: Callable[[Runtime, SnapshotSource], RestoreParts] = lambda runtime, source: RestoreParts()
     skew: float = 0.0
     slowness: float = 1.0
     duplicating: bool = False
@@ -158,11 +175,13 @@ class SimulatedServer:
             return HelloInfo(await collect_facts(), host.read_boot_id())
 
         fetching = SimulatedImageFetcher(engine)
-        connection = ControllerConnection(
+        parts = self.build_restore_parts(engine, lambda name: connection.download_snapshot(name))
+        commands = CommandHandlers(snapshots=parts.snapshots, image_fetcher=fetching, lister=parts.lister)
+        connection: ControllerConnection = ControllerConnection(
             Enroller(ENDPOINT, store, collect_facts, clock.random),
             IdentityRenewer(store, clock.wall, clock.random),
             Outbox(reporter, event_queue),
-            SessionServices(AllowedTargets(), commands=CommandHandlers(image_fetcher=fetching)),
+            SessionServices(AllowedTargets(snapshots=parts.snapshots), commands=commands),
             build_greeting,
             clock.random,
             dial=self._dial,  # type: ignore[arg-type]  # implements the used subset of a channel
@@ -173,7 +192,9 @@ class SimulatedServer:
         objects = SimulatedObjects(self.objects, self.engine, self.process, self.delay, self.etcd)
         prober = SimulatedProber(health_model)
         dependencies = engine, host, prober, objects, connection
-        worker = Worker(*dependencies, clock.wall, clock.monotonic, fetching, FakeConnectivityChecker())
+        worker = Worker(
+            *dependencies, clock.wall, clock.monotonic, fetching, FakeConnectivityChecker(), parts.etcd_data
+        )
         memory = decode_journal(encode_journal(self.disk.visible))
         process, disk = self.process, self.disk
         self.loop = AgentLoop(
@@ -188,6 +209,8 @@ class SimulatedServer:
         )
         self.process.serve(self.loop.run())
         self.process.serve(connection.run(self.loop))
+        if parts.monitor is not None:
+            self.process.serve(parts.monitor(self.loop))
 
     def kill(self, notice: float = 0.0) -> None:
         """Kill the agent. The controller notices the closed connections after `notice` seconds."""
@@ -233,16 +256,20 @@ class SimulatedServer:
 
     def reboot(self, seconds: float) -> None:
         """Cut the power. Docker and the agent start again after `seconds`."""
+        self.power_off()
+        asyncio.get_running_loop().call_later(seconds, self.boot)
+
+    def power_off(self) -> None:
+        """Cut the power until `boot` is called."""
         self.trace.add_line(self.name, "loses its power")
         self.kill(notice=20.0)
         self.disk.lose_power(self.random.random() < 0.5)
         self.daemon.kill()
         self.daemon = SimulatedProcess(f"dockerd@{self.name}")
         self.engine.power_off()
-        loop = asyncio.get_running_loop()
-        loop.call_later(seconds, self._boot)
 
-    def _boot(self) -> None:
+    def boot(self) -> None:
+        """Start Docker and the agent after a power failure."""
         self.trace.add_line(self.name, "boots")
         self.host.reboot()
         self.engine.start_engine(live_restore=False)
