@@ -11,6 +11,7 @@ if TYPE_CHECKING:
     from fairlead.client.contexts import Context as Context
     from fairlead.client.failures import NoController as NoController
     from fairlead.client.failures import SlowController as SlowController
+    from fairlead.client.snapshot_files import read_import_requests as read_import_requests
     from fairlead.client.source import read_source as read_source
     from fairlead_wire.errors import Denied as Denied
     from fairlead_wire.errors import Exists as Exists
@@ -28,6 +29,7 @@ else:
         "fairlead.client.clients": ("AsyncClient", "Client"),
         "fairlead.client.contexts": ("Context",),
         "fairlead.client.failures": ("NoController", "SlowController"),
+        "fairlead.client.snapshot_files": ("read_import_requests",),
         "fairlead.client.source": ("read_source",),
         "fairlead_wire.errors": (
             "Denied",

@@ -54,7 +54,11 @@ class _Queue:
     """The running job and the failed jobs of one queue."""
 
     retries: QueueRetries = field(default_factory=QueueRetries)
-    is_running: bool = False
+    running: Job | None = None
+
+    def is_outstanding(self, job: Job) -> bool:
+        """Return whether a planned job is running or will run without waiting for a retry."""
+        return job == self.running or not self.retries.has_failed(job)
 
 
 @dataclass(frozen=True)
@@ -134,11 +138,11 @@ class BackupLoop:
         state = await self._services.records.apply_retention(self._cluster)
         jobs = plan_jobs(state, self._services.scanner.get_scanned_ids(self._cluster))
         self._start_jobs(state, jobs)
-        outstanding = [job for job in jobs if not self._queues[job.queue].retries.has_failed(job)]
+        outstanding = [job for job in jobs if self._queues[job.queue].is_outstanding(job)]
         for waiter in waiters:
             if not any(map(waiter.matches, outstanding)):
                 waiter.done.set()
-        idle = [queue for queue in self._queues.values() if not queue.is_running]
+        idle = [queue for queue in self._queues.values() if queue.running is None]
         if state.cluster is None and not state.records and not state.deleted and len(idle) == len(self._queues):
             return None
         due_at = state.due_at if state.due_at > state.period.now else inf
@@ -147,10 +151,10 @@ class BackupLoop:
     def _start_jobs(self, state: BackupState, jobs: Sequence[Job]) -> None:
         for key in dict.fromkeys((*self._queues, *(job.queue for job in jobs))):
             queue = self._queues[key]
-            if queue.is_running:
+            if queue.running is not None:
                 continue
             if chosen := queue.retries.choose([job for job in jobs if job.queue == key], state.period.now):
-                queue.is_running = True
+                queue.running = chosen
                 name = f"{chosen.kind} snapshot {chosen.snapshot or self._cluster}"
                 self._services.background.start(self._run_job(state, chosen), name)
 
@@ -173,7 +177,7 @@ class BackupLoop:
     async def _record_outcome(self, job: Job, message: str | None) -> None:
         """Free the job's queue, and record an event when a step starts or stops failing."""
         queue = self._queues[job.queue]
-        queue.is_running, before = False, queue.retries.failure
+        queue.running, before = None, queue.retries.failure
         if message is None:
             queue.retries.record_success(job)
         else:

@@ -11,7 +11,7 @@ from functools import partial
 from fairlead_controller.backups.dependencies import BackupDependencies
 from fairlead_controller.backups.policy import retention
 from fairlead_controller.backups.policy.listings import Listing, RecordsByName, merge_listing
-from fairlead_controller.backups.policy.schedule import SnapshotPeriod
+from fairlead_controller.backups.policy.schedule import CLOCK_TOLERANCE_SECONDS, SnapshotPeriod
 from fairlead_controller.backups.policy.state import BackupState
 from fairlead_controller.model.event import Event
 from fairlead_controller.model.node import NodeRole
@@ -40,6 +40,7 @@ class SnapshotRecords:
     def __init__(self, deps: BackupDependencies) -> None:
         self._deps = deps
         self._reserved: set[str] = set()
+        self._last_name_times: dict[str, int] = {}
         self._in_use: Counter[str] = Counter()
 
     async def get(self, name: str) -> SnapshotRecord | None:
@@ -57,12 +58,14 @@ class SnapshotRecords:
     async def reserve_name(self, cluster: str) -> str:
         """Return an unused name for a new snapshot, which the caller must pass to `release_name`.
 
-        Names have a resolution of one second, so the next free second is used.
+        Names have a resolution of one second, so the next free second is used, even after a deletion.
         """
-        reserved = set(self._reserved)  # a name that is released during the read may be missing from the result
-        used, at = {*reserved, *await self.list_by_name(cluster)}, self._deps.clock.now()
-        while (name := build_snapshot_name(cluster, at)) in used or name in self._reserved:
+        used, now = await self.list_by_name(cluster), int(self._deps.clock.now())
+        previous = self._last_name_times.get(cluster, 0)
+        at = previous + 1 if now <= previous < now + CLOCK_TOLERANCE_SECONDS else now
+        while (name := build_snapshot_name(cluster, at)) in used:
             at += 1
+        self._last_name_times[cluster] = at
         self._reserved.add(name)
         return name
 

@@ -60,9 +60,12 @@ class BackupState:
     @property
     def restore_names(self) -> frozenset[str]:
         """The snapshots that a running or unconfirmed restore needs."""
-        if self.cluster is None or self.cluster.phased is None:
-            return frozenset()
-        return frozenset({self.cluster.phased.restore.snapshot, self.cluster.phased.restore.undo_snapshot})
+        names: set[str] = set()
+        phased = self.cluster.phased if self.cluster else None
+        while phased is not None:
+            names |= {phased.restore.snapshot, phased.restore.undo_snapshot, phased.restore.source_snapshot}
+            phased = phased.unconfirmed
+        return frozenset(names)
 
     def can_delete_on(self, node_id: str) -> bool:
         """Return whether the node exists and its agent can delete a single snapshot."""
