@@ -11,6 +11,7 @@ from grpc_health.v1 import health_pb2
 from grpc_reflection.v1alpha import reflection_pb2
 
 from fairlead.agent.v1 import enrollment_pb2, session_pb2
+from fairlead.agent.v1 import snapshots_pb2 as agent_snapshots_pb2
 from fairlead.api.v1 import (
     audit_pb2,
     backups_pb2,
@@ -54,6 +55,7 @@ FILES: tuple[Any, ...] = (
     snapshots_pb2,
     enrollment_pb2,
     session_pb2,
+    agent_snapshots_pb2,
     health_pb2,
     reflection_pb2,
 )
