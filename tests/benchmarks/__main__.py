@@ -11,6 +11,7 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 
 from benchmarks import (
     addons,
+    backups,
     bring_up,
     cached_lab,
     cli_latency,
@@ -41,6 +42,7 @@ STANDALONE: Mapping[str, Callable[[], list[Measurement]]] = {
     "five": bring_up.measure_five_nodes,
     "agents": many_agents.measure,
     "dashboard": dashboard.measure,
+    "backups": backups.measure,
 }
 OPT_IN: Mapping[str, Callable[[], list[Measurement]]] = {
     "kind": kind_comparison.measure,
@@ -64,6 +66,7 @@ TABLES: Mapping[str, Sequence[str]] = {
     "add-ons": ("cloud",),
     "agents": ("agents",),
     "dashboard": ("dashboard",),
+    "backups": ("backups",),
     "kind": ("kind",),
 }
 """The benchmarks of each table. A table is written as soon as it is complete, so a later failure does not lose it."""
