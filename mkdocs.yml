@@ -72,6 +72,7 @@ nav:
       - reference/permissions.md
       - reference/node-policy.md
       - reference/bundle-format.md
+      - reference/backup-format.md
       - reference/api.md
       - reference/api-reference.md
       - reference/python.md

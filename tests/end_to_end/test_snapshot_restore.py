@@ -64,10 +64,10 @@ def test_damaged_file_is_refused_before_anything_stops(cluster, snapshot, tmp_pa
     cluster.run("snapshot", "export", snapshot, "--out", str(path))
     content = path.read_bytes()
     path.write_bytes(content[:-4096] if damage == "truncated" else content.replace(b"/registry/", b"/registrx/", 1))
-    arguments = ("--from-file", str(path), "--cluster", NAME, "--yes", NAME, "-o", "json")
+    arguments = ("--from-file", str(path), "--cluster", NAME, "--yes", NAME)
     result = cluster.servers.fairlead("snapshot", "restore", *arguments)
     assert not result.ok
-    assert "SNAPSHOT_DAMAGED" in result.output + result.errors
+    assert "truncated, corrupted" in result.errors
     assert list_start_times(cluster, ONE) == started
 
 

@@ -1,4 +1,4 @@
-"""Shows the phases of a restore or recovery: a live table on a terminal, one plain line per change elsewhere."""
+"""Shows the phases of a restore or recovery: a live table on a terminal, plain lines elsewhere."""
 
 from __future__ import annotations
 
@@ -12,23 +12,35 @@ from fairlead_wire.display.formatting import format_duration, to_epoch_seconds
 if TYPE_CHECKING:
     from rich.table import Table
 
+MESSAGE_INTERVAL_SECONDS = 10.0
+
 
 class PhaseLineDisplay(LineDisplay):
-    """Writes one plain line each time a phase starts, completes or waits for something else, for logs and pipes."""
+    """Writes one plain line when a phase starts, and reports what a slow phase waits for. For logs and pipes."""
 
     def __init__(self, now: Callable[[], float], write: Callable[[str], None]) -> None:
         super().__init__(write)
         self._now = now
-        self._last_states: dict[str, str] = {}
+        self._started: set[str] = set()
+        self._last_message, self._written_at = "", now()
 
     def show(self, operation: operations_pb2.Operation) -> None:
-        """Write a line for each phase that has changed since the last call."""
-        elapsed = format_duration(max(0.0, self._now() - to_epoch_seconds(operation.create_time)))
+        """Write a line for each phase that has started since the last call, or else the running phase's message."""
         for phase in operation.phases:
-            state = (phase.message or phase.state) if phase.state == "running" else phase.state
-            if self._last_states.get(phase.name, "pending") != state:
-                self._last_states[phase.name] = state
-                self._write(f"{elapsed:>7}  {phase.title}: {state}")
+            if phase.state != "pending" and phase.name not in self._started:
+                self._started.add(phase.name)
+                self._write_line(operation, phase.title)
+            is_due = self._now() - self._written_at >= MESSAGE_INTERVAL_SECONDS
+            # An unreachable node or a missing server causes no further updates, so its message cannot be delayed.
+            needs_user = any(step.component in ("agent", "placement") for step in operation.steps)
+            if phase.message not in ("", self._last_message) and (is_due or needs_user):
+                self._last_message = phase.message
+                self._write_line(operation, f"  {phase.message}")
+
+    def _write_line(self, operation: operations_pb2.Operation, text: str) -> None:
+        self._written_at = self._now()
+        elapsed = format_duration(max(0.0, self._written_at - to_epoch_seconds(operation.create_time)))
+        self._write(f"{elapsed:>7}  {text}")
 
 
 class PhaseTableDisplay(TableDisplay):
