@@ -291,3 +291,64 @@ def test_apply_is_refused_until_the_restore_has_finished(tmp_path: Path) -> None
         await scenario.confirm()
 
     run_restore_scenario(test, tmp_path)
+
+
+@slow
+@pytest.mark.parametrize("phase", [tables.STOP_ETCD.name, tables.SWITCH.name, tables.START_ETCD.name])
+def test_undo_of_a_repeated_restore_returns_to_the_data_before_the_first_attempt(phase: str, tmp_path: Path) -> None:
+    async def test(scenario: RestoreScenario) -> None:
+        snapshot, original = await scenario.create_snapshot(), scenario.cluster
+        await scenario.restore(snapshot)
+        await scenario.wait_for_phase(phase)
+        await lose_servers(scenario, "lab-3")
+        await scenario.assert_restored(await scenario.restore(snapshot), scenario.read_writes(snapshot))
+        await scenario.assert_restored(await scenario.undo(), original.content.writes)
+
+    run_restore_scenario(test, tmp_path)
+
+
+@slow
+@pytest.mark.parametrize("phase", BEFORE_SWITCH + FROM_SWITCH[:2])
+def test_repeated_recovery_continues_without_a_survivor_that_failed(phase: str, tmp_path: Path) -> None:
+    async def test(scenario: RestoreScenario) -> None:
+        original = scenario.cluster
+        scenario.power_off("lab-3", "lab-4", "lab-5")
+        await scenario.recover()
+        await scenario.wait_for_phase(phase)
+        await lose_servers(scenario, "lab-1")
+        await scenario.assert_restored(await scenario.recover(), original.content.writes)
+        assert scenario.voters == ["lab-2"]
+
+    run_restore_scenario(test, tmp_path, servers=5, control_planes=5)
+
+
+@slow
+@pytest.mark.parametrize("phase", BEFORE_SWITCH + FROM_SWITCH)
+def test_lost_members_that_return_during_a_recovery_rejoin_it(phase: str, tmp_path: Path) -> None:
+    async def test(scenario: RestoreScenario) -> None:
+        original = scenario.cluster
+        scenario.power_off("lab-1", "lab-2")
+        operation = await scenario.recover()
+        await scenario.wait_for_phase(phase)
+        scenario.boot("lab-1", "lab-2")
+        await scenario.assert_restored(operation, original.content.writes)
+        await scenario.confirm()
+
+    run_restore_scenario(test, tmp_path)
+
+
+@slow
+@pytest.mark.parametrize("delay", [0.0, 1.0, 3.0, 6.0, 9.0, 10.0, 11.0, 12.0])
+def test_restore_during_the_replacement_of_a_member_converges(delay: float, tmp_path: Path) -> None:
+    async def test(scenario: RestoreScenario) -> None:
+        snapshot = await scenario.create_snapshot()
+        request = nodes_pb2.ReplaceNodeRequest(name="nodes/lab-3")
+        await scenario.create_stub(NodeServiceStub).ReplaceNode(request, timeout=60)
+        await scenario.fleet.advance_time(delay)
+        await scenario.assert_restored(await scenario.restore(snapshot), scenario.read_writes(snapshot))
+        await scenario.wait_until(lambda: not scenario.get_node("lab-3").server.engine.all(), "the removal of lab-3")
+        scenario.power_off("lab-3")
+        await scenario.confirm()
+        assert scenario.voters == ["lab-1", "lab-2", "lab-4"]
+
+    run_restore_scenario(test, tmp_path, servers=4, has_workers=False)

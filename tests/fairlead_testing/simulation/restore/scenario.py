@@ -136,7 +136,7 @@ class RestoreScenario:
                 raise
         await self.wait_until(lambda: not self.phase, "the end of the confirmation")
         members = (node for node in self.fleet.nodes if node.server.identity.node_id in phased.restore.member_ids)
-        assert not [path for node in members for path in node.list_directories(BEFORE)]
+        assert not [path for node in members if node.runs(ETCD) for path in node.list_directories(BEFORE)]
         await self.wait_for_convergence()
 
     def create_stub(self, service: Any) -> Any:
@@ -205,7 +205,7 @@ class RestoreScenario:
         assert operation.state is OperationState.SUCCEEDED, operation.error
         await self.wait_for_write()
         assert self.cluster.id.token == f"restore-{operation_id}"
-        assert self.cluster.initial.writes == writes
+        assert self.cluster.initial.writes == writes, f"restored {self.cluster.initial.writes}, not {writes}"
         assert self.phase == AWAITING_CONFIRMATION
 
     async def assert_untouched(self, operation_id: str, original: EtcdCluster) -> Operation:
