@@ -140,8 +140,9 @@ class HostEtcdData:
             await asyncio.to_thread(self._directories.switch, action.operation_id)
 
     async def _set_aside(self, action: Action) -> None:
-        """Rename a former member's data, so that etcd cannot start with it."""
+        """Rename a former member's data, so that etcd cannot start with it, and delete the data that it staged."""
         await asyncio.to_thread(self._directories.move_data_aside, LOST, action.operation_id)
+        await self._discard(PARTIAL, STAGED)
 
     async def _discard(self, *stages: str) -> None:
         """Delete the directories in these stages. Deleting previous data requires the node policy's permission."""
