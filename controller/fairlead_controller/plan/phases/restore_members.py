@@ -9,7 +9,8 @@ from fairlead_controller.model.node import Claim, EtcdBootstrap, Node, NodeRole
 from fairlead_controller.model.phased_operation import PhasedOperation
 from fairlead_controller.plan import addresses, catalog
 from fairlead_controller.plan.placement.etcd_bootstrap import build_bootstrap, format_peer_url
-from fairlead_controller.plan.placement.nodes import list_control_plane_candidates
+from fairlead_controller.plan.placement.nodes import list_control_plane_candidates, place_nodes
+from fairlead_wire.protocol.assignment import Assignment
 from fairlead_wire.protocol.facts import Capability, parse_version
 
 
@@ -26,9 +27,10 @@ def list_control_plane_nodes(state: ClusterState) -> tuple[Node, ...]:
 
 
 def list_survivors(state: ClusterState) -> tuple[Node, ...]:
-    """Return the reachable nodes that have an etcd member."""
+    """Return the reachable nodes that have an etcd member, except those whose control plane is being removed."""
     claims = state.fleet.list_claims(state.cluster.name)
-    return _find_nodes(state, {claim.node_id for claim in claims if claim.has_etcd_member} & state.fleet.reachable)
+    ids = {claim.node_id for claim in claims if claim.has_etcd_member} & state.fleet.reachable
+    return _find_nodes(state, {node_id for node_id in ids if not _is_being_removed(state, node_id)})
 
 
 def list_lost_ids(state: ClusterState) -> tuple[str, ...]:
@@ -71,6 +73,14 @@ def claim_new_members(state: ClusterState) -> tuple[Claim, ...]:
             claims.append(Claim(node.id, cluster.name, NodeRole.CONTROL_PLANE, index))
     birth = build_restored_bootstrap(_find_nodes(state, {claim.node_id for claim in claims}))
     return tuple(replace(claim, birth=birth) for claim in claims)
+
+
+def _is_being_removed(state: ClusterState, node_id: str) -> bool:
+    """Return whether a node is leaving the control plane and has lost its API server, which a restore would await."""
+    if state.assignments.get(node_id, Assignment()).find_task(catalog.APISERVER) is not None:
+        return False
+    claims = place_nodes(state.cluster, state.fleet).claims
+    return not any(claim.node_id == node_id and claim.role is NodeRole.CONTROL_PLANE for claim in claims)
 
 
 def _can_run_restored_member(node: Node) -> bool:
