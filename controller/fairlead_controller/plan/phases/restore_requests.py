@@ -37,7 +37,8 @@ def plan_restore(
     )
     previous = state.cluster.phased
     # The members may already have switched, so their data is no longer the state that a user would want back.
-    undo_snapshot = previous.restore.undo_snapshot if previous is not None and phased.irreversible else ""
+    has_unused_data = previous is not None and (phased.irreversible or previous.phase == tables.START_ETCD.name)
+    undo_snapshot = previous.restore.undo_snapshot if previous is not None and has_unused_data else ""
     restore = replace(phased.restore, snapshot=record.name, sha256=record.snapshot.sha256, undo_snapshot=undo_snapshot)
     return replace(phased, restore=restore)
 
