@@ -7,6 +7,8 @@ from dataclasses import dataclass
 from typing import Protocol
 
 from fairlead.agent.v1 import session_pb2
+from fairlead_controller.model.backups.s3_settings import S3Settings
+from fairlead_controller.model.backups.snapshot import BackupStatus, CopyLocation, SnapshotRecord
 from fairlead_controller.model.cluster_state import Cluster, ClusterState
 from fairlead_controller.model.disk_usage import ControllerBackup, ControllerBackupStatus
 from fairlead_controller.model.fleet_image import (
@@ -17,9 +19,7 @@ from fairlead_controller.model.fleet_image import (
     PlatformImages,
 )
 from fairlead_controller.model.preflight import InspectionResult
-from fairlead_controller.model.s3_settings import S3Settings
 from fairlead_controller.model.seed import Seed
-from fairlead_controller.model.snapshot import BackupStatus, CopyLocation, SnapshotRecord
 from fairlead_wire.errors import Unreachable
 from fairlead_wire.protocol.assignment import Assignment, Observation, Subject
 from fairlead_wire.protocol.inspection import InspectHost

@@ -18,7 +18,7 @@ from typing import TYPE_CHECKING
 
 from fairlead_cli.builder.cache import get_default_cache_root
 from fairlead_controller.backups.objects.s3_client import CLIENT_ERRORS, create_client
-from fairlead_controller.model.s3_settings import S3Settings
+from fairlead_controller.model.backups.s3_settings import S3Settings
 from fairlead_testing.ports import reserve_port
 
 if TYPE_CHECKING:

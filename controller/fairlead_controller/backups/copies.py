@@ -14,8 +14,8 @@ from fairlead.agent.v1 import session_pb2, snapshots_pb2
 from fairlead_controller.backups.dependencies import BackupDependencies
 from fairlead_controller.backups.policy.listings import add_copy, remove_copy
 from fairlead_controller.backups.records import SnapshotRecords, build_not_found_error, describe_place
+from fairlead_controller.model.backups.snapshot import CopyLocation, SnapshotCopy, SnapshotRecord
 from fairlead_controller.model.event import Event
-from fairlead_controller.model.snapshot import CopyLocation, SnapshotCopy, SnapshotRecord
 from fairlead_controller.ports import SnapshotStorage
 from fairlead_wire.errors import FairleadError, Overdue, Refused, Unreachable
 from fairlead_wire.protocol.snapshots import RELAY_TARGET

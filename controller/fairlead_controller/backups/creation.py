@@ -14,10 +14,10 @@ from fairlead_controller.backups.members import (
 from fairlead_controller.backups.policy.retention import count_files_to_keep
 from fairlead_controller.backups.policy.state import build_node_copy
 from fairlead_controller.backups.records import SYSTEM, SnapshotRecords
+from fairlead_controller.model.backups.snapshot import SnapshotKind, SnapshotRecord
 from fairlead_controller.model.cluster_state import Cluster
 from fairlead_controller.model.event import Event
 from fairlead_controller.model.node import Node
-from fairlead_controller.model.snapshot import SnapshotKind, SnapshotRecord
 from fairlead_wire.errors import Refused, Unreachable
 from fairlead_wire.protocol.facts import Capability
 from fairlead_wire.protocol.snapshots import RETAINED_SNAPSHOTS, Snapshot

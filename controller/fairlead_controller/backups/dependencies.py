@@ -6,7 +6,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 
 from fairlead_controller.feed import ChangeFeed
-from fairlead_controller.model.snapshot import CopyLocation
+from fairlead_controller.model.backups.snapshot import CopyLocation
 from fairlead_controller.ports import (
     Clock,
     Instructions,

@@ -12,7 +12,7 @@ from fairlead_controller.backups.dependencies import BackupDependencies
 from fairlead_controller.backups.policy.listings import Listing
 from fairlead_controller.backups.policy.state import BackupState
 from fairlead_controller.backups.records import SnapshotRecords
-from fairlead_controller.model.snapshot import CopyLocation, SnapshotCopy, SnapshotKind, SnapshotRecord
+from fairlead_controller.model.backups.snapshot import CopyLocation, SnapshotCopy, SnapshotKind, SnapshotRecord
 from fairlead_controller.ports import SnapshotStorage
 from fairlead_wire.errors import FairleadError
 from fairlead_wire.protocol.codec import from_message

@@ -15,8 +15,8 @@ from fairlead_controller.backups.dependencies import BackupDependencies
 from fairlead_controller.backups.members import require_cluster
 from fairlead_controller.backups.policy.listings import add_copy
 from fairlead_controller.backups.records import SnapshotRecords, build_not_found_error
+from fairlead_controller.model.backups.snapshot import CopyLocation, SnapshotCopy, SnapshotKind, SnapshotRecord
 from fairlead_controller.model.event import Event
-from fairlead_controller.model.snapshot import CopyLocation, SnapshotCopy, SnapshotKind, SnapshotRecord
 from fairlead_wire.errors import Invalid
 from fairlead_wire.protocol.snapshots import Snapshot
 from fairlead_wire.reasons import Reason

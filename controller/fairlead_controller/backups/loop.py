@@ -21,8 +21,8 @@ from fairlead_controller.backups.policy.jobs import Job, JobKind, plan_jobs
 from fairlead_controller.backups.policy.retries import QueueRetries
 from fairlead_controller.backups.policy.state import BackupState
 from fairlead_controller.backups.records import SnapshotRecords
+from fairlead_controller.model.backups.snapshot import BackupFailure, BackupStep, CopyLocation
 from fairlead_controller.model.event import Event
-from fairlead_controller.model.snapshot import BackupFailure, BackupStep, CopyLocation
 from fairlead_controller.ports import Clock
 from fairlead_wire.errors import FairleadError
 

@@ -22,8 +22,8 @@ from fairlead_controller.backups.policy.state import BackupState
 from fairlead_controller.backups.records import SnapshotRecords, build_not_found_error, describe_place
 from fairlead_controller.backups.status import BackupStatusReader
 from fairlead_controller.backups.verification import SnapshotResult, SnapshotVerifier
+from fairlead_controller.model.backups.snapshot import BackupStatus, SnapshotCopy, SnapshotKind, SnapshotRecord
 from fairlead_controller.model.cluster_state import Cluster
-from fairlead_controller.model.snapshot import BackupStatus, SnapshotCopy, SnapshotKind, SnapshotRecord
 from fairlead_controller.store.port import Repositories
 from fairlead_wire.errors import FairleadError
 from fairlead_wire.protocol.snapshots import parse_cluster_name

@@ -13,9 +13,9 @@ from fairlead_controller.backups.policy import retention
 from fairlead_controller.backups.policy.listings import Listing, RecordsByName, merge_listing
 from fairlead_controller.backups.policy.schedule import CLOCK_TOLERANCE_SECONDS, SnapshotPeriod
 from fairlead_controller.backups.policy.state import BackupState
+from fairlead_controller.model.backups.snapshot import CopyLocation, SnapshotCopy, SnapshotRecord
 from fairlead_controller.model.event import Event
 from fairlead_controller.model.node import NodeRole
-from fairlead_controller.model.snapshot import CopyLocation, SnapshotCopy, SnapshotRecord
 from fairlead_controller.store.port import Repositories
 from fairlead_wire.errors import Missing, Refused
 from fairlead_wire.protocol.snapshots import build_snapshot_name, parse_cluster_name

@@ -7,7 +7,7 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from urllib.parse import urlsplit
 
-from fairlead_controller.model.s3_settings import S3Settings
+from fairlead_controller.model.backups.s3_settings import S3Settings
 from fairlead_wire.errors import Invalid, Problem
 from fairlead_wire.security.ca_bundle import normalize_ca_file
 from fairlead_wire.security.s3_credentials import S3Credentials

@@ -7,8 +7,8 @@ from functools import partial
 from fairlead_controller.backups.dependencies import BackupDependencies
 from fairlead_controller.backups.policy.schedule import SnapshotPeriod, get_schedule
 from fairlead_controller.backups.policy.state import BackupState
+from fairlead_controller.model.backups.snapshot import BackupStatus
 from fairlead_controller.model.cluster_state import Cluster
-from fairlead_controller.model.snapshot import BackupStatus
 from fairlead_controller.store.port import Repositories, Revision
 
 

@@ -12,8 +12,8 @@ from fairlead_controller.backups.objects.directory import DirectoryStore
 from fairlead_controller.backups.objects.encrypted import EncryptedStore
 from fairlead_controller.backups.objects.s3 import ATTEMPTS, S3Store
 from fairlead_controller.backups.stored_snapshots import SNAPSHOTS_DIR, StoredSnapshots
-from fairlead_controller.model.s3_settings import S3Settings
-from fairlead_controller.model.snapshot import CopyLocation
+from fairlead_controller.model.backups.s3_settings import S3Settings
+from fairlead_controller.model.backups.snapshot import CopyLocation
 from fairlead_controller.ports import SnapshotStorage
 from fairlead_controller.store.encryption import BackupKey
 from fairlead_controller.store.port import Store

@@ -12,7 +12,7 @@ from pydantic import TypeAdapter, ValidationError
 
 from fairlead_controller.backups.objects.encrypted import EncryptedStore
 from fairlead_controller.backups.objects.store import Chunks, read_bytes, verify_chunks, write_bytes
-from fairlead_controller.model.snapshot import SnapshotRecord
+from fairlead_controller.model.backups.snapshot import SnapshotRecord
 from fairlead_wire.errors import Invalid, Missing
 from fairlead_wire.protocol.snapshots import parse_cluster_name
 from fairlead_wire.reasons import Reason

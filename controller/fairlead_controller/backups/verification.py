@@ -16,9 +16,9 @@ from fairlead_controller.backups.discovery import NodeScanner
 from fairlead_controller.backups.members import list_connected_members, require_running_cluster, run_with_failover
 from fairlead_controller.backups.policy.state import build_node_copy
 from fairlead_controller.backups.records import SYSTEM, SnapshotRecords, build_not_found_error
+from fairlead_controller.model.backups.snapshot import SnapshotCopy, SnapshotRecord, Verification
 from fairlead_controller.model.event import Event
 from fairlead_controller.model.node import Node
-from fairlead_controller.model.snapshot import SnapshotCopy, SnapshotRecord, Verification
 from fairlead_wire.errors import FairleadError, Refused
 from fairlead_wire.protocol.codec import from_message
 from fairlead_wire.protocol.facts import Capability

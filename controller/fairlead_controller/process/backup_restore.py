@@ -15,9 +15,9 @@ from datetime import UTC, datetime
 from functools import partial
 from pathlib import Path
 
+from fairlead_controller.model.backups.s3_settings import S3Settings
 from fairlead_controller.model.event import Event
 from fairlead_controller.model.fleet import FleetRecord
-from fairlead_controller.model.s3_settings import S3Settings
 from fairlead_controller.model.user import User
 from fairlead_controller.ports import Clock
 from fairlead_controller.process.address import store_address

@@ -8,7 +8,7 @@ from datetime import UTC, datetime
 from pathlib import Path
 
 from fairlead_controller.backups.s3_options import S3Options, format_s3_url, is_s3_url, parse_s3_options
-from fairlead_controller.model.s3_settings import S3Settings
+from fairlead_controller.model.backups.s3_settings import S3Settings
 from fairlead_controller.ports import Clock
 from fairlead_controller.process.address import check_host, describe_new_address
 from fairlead_controller.process.backup_restore import RestoreResult, restore_backup

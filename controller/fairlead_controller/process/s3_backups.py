@@ -22,9 +22,9 @@ from fairlead_controller.backups.controller_backup_names import (
 from fairlead_controller.backups.objects.store import read_file
 from fairlead_controller.backups.storage_check import check_bucket
 from fairlead_controller.backups.storages import FleetBucket, FleetSnapshotStorages
+from fairlead_controller.model.backups.s3_settings import S3Settings
 from fairlead_controller.model.disk_usage import ControllerBackup, ControllerBackupStatus
 from fairlead_controller.model.event import Event
-from fairlead_controller.model.s3_settings import S3Settings
 from fairlead_controller.ports import Clock, FleetImages
 from fairlead_controller.process import change_backups, image_backups
 from fairlead_controller.store.port import Repositories, Store

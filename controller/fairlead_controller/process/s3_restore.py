@@ -19,7 +19,7 @@ from fairlead_controller.backups.controller_backup_names import (
 from fairlead_controller.backups.objects.encrypted import EncryptedStore, read_header
 from fairlead_controller.backups.objects.s3 import S3Store
 from fairlead_controller.backups.s3_options import format_s3_url
-from fairlead_controller.model.s3_settings import S3Settings
+from fairlead_controller.model.backups.s3_settings import S3Settings
 from fairlead_controller.ports import Clock
 from fairlead_controller.process import backup_restore, image_backups
 from fairlead_controller.process.setup import get_default_key_source

@@ -10,6 +10,8 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Protocol, TypeVar
 
+from fairlead_controller.model.backups.s3_settings import S3Settings
+from fairlead_controller.model.backups.snapshot import SnapshotRecord
 from fairlead_controller.model.cluster_spec import ClusterSpec
 from fairlead_controller.model.cluster_state import Cluster, ClusterPhase, ImagePins
 from fairlead_controller.model.event import ALL_EVENTS, Event, EventFilter
@@ -20,8 +22,6 @@ from fairlead_controller.model.operation import Operation
 from fairlead_controller.model.pending_node import WaitingServer
 from fairlead_controller.model.phased_operation import PhasedOperation
 from fairlead_controller.model.registry import FleetProxy, UpstreamRegistry
-from fairlead_controller.model.s3_settings import S3Settings
-from fairlead_controller.model.snapshot import SnapshotRecord
 from fairlead_controller.model.user import User, WebSession
 from fairlead_wire.images.proxy import ProxySettings
 from fairlead_wire.protocol.assignment import Assignment, Observation

@@ -9,7 +9,13 @@ from contextlib import AsyncExitStack, asynccontextmanager
 from dataclasses import dataclass, field, replace
 
 from fairlead.agent.v1 import session_pb2, verification_pb2
-from fairlead_controller.model.snapshot import CopyLocation, SnapshotCopy, SnapshotKind, SnapshotRecord, Verification
+from fairlead_controller.model.backups.snapshot import (
+    CopyLocation,
+    SnapshotCopy,
+    SnapshotKind,
+    SnapshotRecord,
+    Verification,
+)
 from fairlead_testing.controller.api_server import add_ready_node, open_user_channel, wait_on_feed
 from fairlead_testing.controller.cluster_client import SPEC, AdminClient
 from fairlead_testing.controller.fake_agent import FakeAgent, report_all_healthy

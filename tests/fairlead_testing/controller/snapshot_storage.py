@@ -5,7 +5,7 @@ from __future__ import annotations
 import hashlib
 from collections.abc import AsyncIterator, Mapping
 
-from fairlead_controller.model.snapshot import CopyLocation, SnapshotRecord
+from fairlead_controller.model.backups.snapshot import CopyLocation, SnapshotRecord
 from fairlead_wire.errors import FairleadError, Invalid, Missing
 from fairlead_wire.reasons import Reason
 

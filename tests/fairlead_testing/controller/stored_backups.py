@@ -5,7 +5,7 @@ from __future__ import annotations
 import hashlib
 from collections.abc import AsyncIterator
 
-from fairlead_controller.model.snapshot import SnapshotKind, SnapshotRecord
+from fairlead_controller.model.backups.snapshot import SnapshotKind, SnapshotRecord
 from fairlead_controller.store.encryption import KEY_BYTES, derive_backup_key
 from fairlead_controller.store.key_sources import SALT_BYTES
 from fairlead_wire.protocol.snapshots import Snapshot

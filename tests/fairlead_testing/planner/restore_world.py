@@ -6,9 +6,9 @@ from collections.abc import Iterable
 from dataclasses import dataclass, field, replace
 from typing import Any
 
+from fairlead_controller.model.backups.snapshot import SnapshotKind, SnapshotRecord
 from fairlead_controller.model.node import Node
 from fairlead_controller.model.phased_operation import PhasedOperation
-from fairlead_controller.model.snapshot import SnapshotKind, SnapshotRecord
 from fairlead_controller.plan.catalog import APISERVER, ETCD
 from fairlead_controller.plan.phases import restore_requests, tables
 from fairlead_controller.plan.phases.advance import advance_phase, plan_phase

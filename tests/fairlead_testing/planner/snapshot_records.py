@@ -2,7 +2,13 @@
 
 from __future__ import annotations
 
-from fairlead_controller.model.snapshot import CopyLocation, SnapshotCopy, SnapshotKind, SnapshotRecord, Verification
+from fairlead_controller.model.backups.snapshot import (
+    CopyLocation,
+    SnapshotCopy,
+    SnapshotKind,
+    SnapshotRecord,
+    Verification,
+)
 from fairlead_wire.protocol.snapshots import Snapshot, build_snapshot_name
 
 ON_NODE = SnapshotCopy(CopyLocation.NODE, "id-lab-1", "lab-1")

@@ -10,9 +10,15 @@ import grpc
 import pytest
 
 from fairlead.agent.v1 import snapshots_pb2, snapshots_pb2_grpc
+from fairlead_controller.model.backups.snapshot import (
+    BackupStatus,
+    BackupStep,
+    CopyLocation,
+    SnapshotKind,
+    SnapshotRecord,
+)
 from fairlead_controller.model.operation import OperationKind
 from fairlead_controller.model.phased_operation import AWAITING_CONFIRMATION, PhasedOperation, RestoreSettings
-from fairlead_controller.model.snapshot import BackupStatus, BackupStep, CopyLocation, SnapshotKind, SnapshotRecord
 from fairlead_testing.controller.api_server import open_user_channel, run_api_server, run_responsive_agent
 from fairlead_testing.controller.cluster_client import SPEC, AdminClient
 from fairlead_testing.controller.fleet_server import FleetServer, open_test_channel

@@ -7,9 +7,9 @@ import re
 import time
 from dataclasses import replace
 
+from fairlead_controller.model.backups.snapshot import CopyLocation, SnapshotCopy
 from fairlead_controller.model.operation import Operation, OperationKind
 from fairlead_controller.model.phased_operation import PhasedOperation, RestoreSettings
-from fairlead_controller.model.snapshot import CopyLocation, SnapshotCopy
 from fairlead_testing.docker_cli.scripted_agent import add_offline_node
 from fairlead_testing.planner.snapshot_records import FAILED, build_snapshot_record
 

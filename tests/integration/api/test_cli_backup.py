@@ -10,8 +10,8 @@ from pathlib import Path
 
 import pytest
 
+from fairlead_controller.model.backups.s3_settings import S3Settings
 from fairlead_controller.model.disk_usage import ControllerBackup, ControllerBackupStatus
-from fairlead_controller.model.s3_settings import S3Settings
 from fairlead_testing.controller.api_server import ThreadedServer
 from fairlead_testing.controller.cli_runner import Run
 from fairlead_wire.errors import Refused

@@ -11,7 +11,7 @@ import pytest
 
 from fairlead.api.v1 import clusters_pb2, nodes_pb2, operations_pb2, restores_pb2
 from fairlead.api.v1.restores_pb2_grpc import RestoreServiceStub
-from fairlead_controller.model.snapshot import Verification
+from fairlead_controller.model.backups.snapshot import Verification
 from fairlead_testing.controller.cluster_client import RUNNING, SUCCEEDED, SUPERSEDED, AdminClient
 from fairlead_testing.controller.fleet_server import FleetServer
 from fairlead_testing.controller.restore_agent import SNAPSHOT, RestorableCluster, build_spec, run_restorable_cluster

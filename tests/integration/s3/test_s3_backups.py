@@ -16,9 +16,9 @@ from fairlead_controller.backups.controller_backup_names import DAY_SECONDS, RET
 from fairlead_controller.backups.objects.s3 import PART_BYTES
 from fairlead_controller.backups.storages import FleetSnapshotStorages
 from fairlead_controller.images.fleet_images import StoredImages
+from fairlead_controller.model.backups.s3_settings import S3Settings
+from fairlead_controller.model.backups.snapshot import CopyLocation
 from fairlead_controller.model.fleet_image import ImageDeletion
-from fairlead_controller.model.s3_settings import S3Settings
-from fairlead_controller.model.snapshot import CopyLocation
 from fairlead_controller.ports import Clock, SnapshotStorage
 from fairlead_controller.process import setup
 from fairlead_controller.process.image_backups import IMAGES_DIR

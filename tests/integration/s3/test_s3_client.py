@@ -17,7 +17,7 @@ import pytest
 from fairlead_controller.backups.objects import s3
 from fairlead_controller.backups.objects.s3 import S3Store
 from fairlead_controller.backups.objects.store import read_bytes, write_bytes
-from fairlead_controller.model.s3_settings import S3Settings
+from fairlead_controller.model.backups.s3_settings import S3Settings
 from fairlead_controller.pki.fleet_ca import issue_registry_certificate
 from fairlead_testing.certificates import FleetCa
 from fairlead_testing.ports import reserve_port

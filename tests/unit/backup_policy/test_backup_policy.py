@@ -12,9 +12,15 @@ from fairlead_controller.backups.policy.retention import PRE_RESTORE_RETENTION, 
 from fairlead_controller.backups.policy.retries import MAX_DELAY_SECONDS, QueueRetries
 from fairlead_controller.backups.policy.schedule import SnapshotPeriod, get_schedule, list_schedule_impacts
 from fairlead_controller.backups.policy.state import BackupState
+from fairlead_controller.model.backups.snapshot import (
+    CopyLocation,
+    SnapshotCopy,
+    SnapshotKind,
+    SnapshotRecord,
+    Verification,
+)
 from fairlead_controller.model.cluster_state import Cluster
 from fairlead_controller.model.edition import LATEST_EDITION, Edition
-from fairlead_controller.model.snapshot import CopyLocation, SnapshotCopy, SnapshotKind, SnapshotRecord, Verification
 from fairlead_controller.spec.parse import parse_spec
 from fairlead_wire.errors import Invalid
 from fairlead_wire.protocol.snapshots import Snapshot, build_snapshot_name

@@ -7,7 +7,7 @@ from dataclasses import replace
 import pytest
 
 from fairlead_controller.backups.s3_options import S3Options, parse_s3_options
-from fairlead_controller.model.s3_settings import S3Settings
+from fairlead_controller.model.backups.s3_settings import S3Settings
 from fairlead_wire.errors import Invalid
 from fairlead_wire.security.s3_credentials import S3Credentials, parse_credentials
 

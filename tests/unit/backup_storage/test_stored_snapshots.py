@@ -15,7 +15,7 @@ import pytest
 from fairlead_controller.backups.objects.directory import MIB, DirectoryStore, compute_reserved_bytes
 from fairlead_controller.backups.objects.encrypted import HEADER_BYTES, EncryptedStore
 from fairlead_controller.backups.stored_snapshots import SNAPSHOTS_DIR, StoredSnapshots
-from fairlead_controller.model.snapshot import Verification
+from fairlead_controller.model.backups.snapshot import Verification
 from fairlead_controller.store.encryption import KEY_BYTES, derive_backup_key
 from fairlead_testing.controller.stored_backups import KEY, build_record, join_chunks
 from fairlead_testing.doc_pages import ROOT

@@ -6,10 +6,16 @@ from dataclasses import replace
 
 import pytest
 
+from fairlead_controller.model.backups.snapshot import (
+    BackupFailure,
+    BackupStatus,
+    BackupStep,
+    SnapshotKind,
+    SnapshotRecord,
+)
 from fairlead_controller.model.cluster_state import ClusterPhase
 from fairlead_controller.model.edition import Edition
 from fairlead_controller.model.node import Fleet
-from fairlead_controller.model.snapshot import BackupFailure, BackupStatus, BackupStep, SnapshotKind, SnapshotRecord
 from fairlead_controller.plan.status.backup_concerns import find_newest_usable, list_backup_concerns, select_available
 from fairlead_testing.planner.snapshot_records import FAILED, IN_S3, ON_NODE, build_snapshot_record
 from fairlead_testing.planner.terms import assert_mentions

@@ -6,7 +6,7 @@ from dataclasses import replace
 
 import pytest
 
-from fairlead_controller.model.snapshot import SnapshotKind, Verification
+from fairlead_controller.model.backups.snapshot import SnapshotKind, Verification
 from fairlead_controller.plan.desired.components.api_proxy import CONFIG_PATH
 from fairlead_controller.plan.phases import progress, restore_requests
 from fairlead_controller.plan.phases.advance import plan_phase

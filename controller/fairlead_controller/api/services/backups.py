@@ -9,8 +9,8 @@ from fairlead_controller.api import mutations
 from fairlead_controller.api.dependencies import ApiDependencies
 from fairlead_controller.api.views.messages import to_timestamp
 from fairlead_controller.backups.s3_options import S3Options, format_s3_url, parse_s3_options
+from fairlead_controller.model.backups.s3_settings import S3Settings
 from fairlead_controller.model.disk_usage import ControllerBackup, ControllerBackupStatus
-from fairlead_controller.model.s3_settings import S3Settings
 from fairlead_controller.ports import ControllerBackups
 from fairlead_controller.store.port import Repositories
 from fairlead_wire.errors import Refused

@@ -13,7 +13,7 @@ from fairlead_controller.api.dependencies import ApiDependencies
 from fairlead_controller.api.resource_names import CLUSTERS, NODES, SNAPSHOTS, format_resource_name, parse_resource_name
 from fairlead_controller.api.views.messages import to_timestamp
 from fairlead_controller.backups.importing import SnapshotUpload
-from fairlead_controller.model.snapshot import CopyLocation, SnapshotCopy, SnapshotKind, SnapshotRecord
+from fairlead_controller.model.backups.snapshot import CopyLocation, SnapshotCopy, SnapshotKind, SnapshotRecord
 from fairlead_controller.plan import paths
 from fairlead_wire.errors import Invalid, Unreachable
 from fairlead_wire.util.streams import closing_stream

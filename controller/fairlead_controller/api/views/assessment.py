@@ -6,10 +6,10 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 
 from fairlead_controller.api.dependencies import ApiDependencies
+from fairlead_controller.model.backups.snapshot import BackupStatus
 from fairlead_controller.model.cluster_state import Cluster, ClusterState
 from fairlead_controller.model.concern import Concern
 from fairlead_controller.model.operation import Operation, OperationState
-from fairlead_controller.model.snapshot import BackupStatus
 from fairlead_controller.plan.status.backup_concerns import select_available
 from fairlead_controller.plan.status.concerns import list_concerns
 from fairlead_controller.store.port import Repositories

@@ -7,8 +7,8 @@ from collections.abc import Iterable
 from fairlead.api.v1 import clusters_pb2
 from fairlead_controller.api.resource_names import SNAPSHOTS, format_resource_name
 from fairlead_controller.api.views.messages import build_concern_message, to_timestamp
+from fairlead_controller.model.backups.snapshot import BackupStatus, CopyLocation
 from fairlead_controller.model.concern import Concern
-from fairlead_controller.model.snapshot import BackupStatus, CopyLocation
 from fairlead_controller.plan.status.backup_concerns import find_failed_verification, find_newest_verified
 
 

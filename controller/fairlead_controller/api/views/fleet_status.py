@@ -12,11 +12,11 @@ from fairlead_controller.api.views.messages import build_concern_message, build_
 from fairlead_controller.api.views.pending_nodes import list_waiting_servers
 from fairlead_controller.api.views.phases import add_phases
 from fairlead_controller.api.views.shared_cache import SharedCache
+from fairlead_controller.model.backups.snapshot import SnapshotRecord
 from fairlead_controller.model.cluster_state import ClusterState
 from fairlead_controller.model.concern import Concern
 from fairlead_controller.model.node import Claim, Node
 from fairlead_controller.model.operation import Operation, OperationState
-from fairlead_controller.model.snapshot import SnapshotRecord
 from fairlead_controller.plan.memo import Memo
 from fairlead_controller.plan.status import fleet_concerns
 from fairlead_controller.plan.status.backup_concerns import list_lost_node_concerns

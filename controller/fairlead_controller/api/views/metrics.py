@@ -17,8 +17,8 @@ from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily
 from fairlead.api.v1 import clusters_pb2, concerns_pb2, nodes_pb2
 from fairlead_controller.api.access import get_caller
 from fairlead_controller.api.dependencies import ApiDependencies
+from fairlead_controller.model.backups.snapshot import BackupStep, CopyLocation
 from fairlead_controller.model.disk_usage import ControllerBackupStatus, ControllerDisk
-from fairlead_controller.model.snapshot import BackupStep, CopyLocation
 from fairlead_wire.display.backups import is_restoring
 from fairlead_wire.display.component_counts import split_counts
 from fairlead_wire.display.fleet_summary import FleetSummary, get_cluster_state, get_node_health

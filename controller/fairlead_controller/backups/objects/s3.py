@@ -13,7 +13,7 @@ from functools import partial
 from typing import TYPE_CHECKING, TypeVar
 
 from fairlead_controller.backups.objects.store import CHUNK_BYTES, Chunks
-from fairlead_controller.model.s3_settings import S3Settings
+from fairlead_controller.model.backups.s3_settings import S3Settings
 from fairlead_wire.errors import FairleadError, Missing
 
 if TYPE_CHECKING:

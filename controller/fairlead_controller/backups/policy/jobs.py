@@ -8,7 +8,7 @@ from enum import StrEnum
 
 from fairlead_controller.backups.policy.retention import list_surplus_node_copies
 from fairlead_controller.backups.policy.state import BackupState
-from fairlead_controller.model.snapshot import BackupStep, CopyLocation, SnapshotCopy, SnapshotKind
+from fairlead_controller.model.backups.snapshot import BackupStep, CopyLocation, SnapshotCopy, SnapshotKind
 
 COPY_STEPS = {CopyLocation.CONTROLLER: BackupStep.COPY_TO_CONTROLLER, CopyLocation.S3: BackupStep.COPY_TO_S3}
 _ANY_NODE = SnapshotCopy(CopyLocation.NODE)

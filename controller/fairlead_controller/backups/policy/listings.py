@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, replace
 
-from fairlead_controller.model.snapshot import CopyLocation, SnapshotCopy, SnapshotRecord
+from fairlead_controller.model.backups.snapshot import CopyLocation, SnapshotCopy, SnapshotRecord
 
 RecordsByName = Mapping[str, SnapshotRecord]
 

@@ -6,19 +6,21 @@ from collections.abc import Iterator, Sequence
 from dataclasses import replace
 
 from fairlead_controller.backups.policy.state import BackupState
-from fairlead_controller.model.snapshot import CopyLocation, SnapshotCopy, SnapshotKind, SnapshotRecord
+from fairlead_controller.model.backups.snapshot import CopyLocation, SnapshotCopy, SnapshotKind, SnapshotRecord
 from fairlead_wire.protocol.snapshots import RETAINED_SNAPSHOTS
 
 SCHEDULED_ON_NODES = 3
 """The number of newest scheduled snapshots that stay on the nodes, for a restore without the controller."""
 PRE_RESTORE_RETENTION = 5
+MANUAL_RETENTION = 100
+"""Keeps a cron job that runs `fairlead snapshot create` from filling the disks."""
 
 
 def list_expired(state: BackupState) -> list[SnapshotRecord]:
     """Return the snapshots that enough newer snapshots of the same kind have replaced."""
     if state.cluster is None or state.is_suspended:
         return []
-    limits = {SnapshotKind.PRE_RESTORE: PRE_RESTORE_RETENTION}
+    limits = {SnapshotKind.PRE_RESTORE: PRE_RESTORE_RETENTION, SnapshotKind.MANUAL: MANUAL_RETENTION}
     if schedule := state.schedule:
         limits[SnapshotKind.SCHEDULED] = schedule.retention
     return [

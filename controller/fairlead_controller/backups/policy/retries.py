@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from math import inf
 
 from fairlead_controller.backups.policy.jobs import Job
-from fairlead_controller.model.snapshot import BackupFailure
+from fairlead_controller.model.backups.snapshot import BackupFailure
 
 FIRST_DELAY_SECONDS = 5.0
 MAX_DELAY_SECONDS = 300.0

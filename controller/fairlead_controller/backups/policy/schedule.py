@@ -5,11 +5,11 @@ from __future__ import annotations
 from collections.abc import Iterable
 from dataclasses import dataclass
 
+from fairlead_controller.model.backups.snapshot import SnapshotKind, SnapshotRecord
 from fairlead_controller.model.cluster_spec import BackupSettings
 from fairlead_controller.model.cluster_state import Cluster
 from fairlead_controller.model.edition import Edition
 from fairlead_controller.model.impact import Impact, ImpactKind
-from fairlead_controller.model.snapshot import SnapshotKind, SnapshotRecord
 from fairlead_wire.protocol.snapshots import parse_snapshot_time
 
 FIRST_SNAPSHOT_SECONDS = 600.0

@@ -6,10 +6,10 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 
 from fairlead_controller.backups.policy.schedule import SnapshotPeriod, compute_due_time, get_schedule
+from fairlead_controller.model.backups.snapshot import CopyLocation, SnapshotCopy, SnapshotRecord
 from fairlead_controller.model.cluster_spec import BackupSettings
 from fairlead_controller.model.cluster_state import Cluster, ClusterPhase
 from fairlead_controller.model.node import Node
-from fairlead_controller.model.snapshot import CopyLocation, SnapshotCopy, SnapshotRecord
 from fairlead_controller.plan.phases.progress import is_running
 from fairlead_wire.protocol.facts import Capability
 

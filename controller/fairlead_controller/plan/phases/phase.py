@@ -5,11 +5,11 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Set
 from dataclasses import dataclass
 
+from fairlead_controller.model.backups.snapshot import SnapshotRecord
 from fairlead_controller.model.cluster_state import ClusterState
 from fairlead_controller.model.node import Claim
 from fairlead_controller.model.operation import Step
 from fairlead_controller.model.phased_operation import PhasedOperation
-from fairlead_controller.model.snapshot import SnapshotRecord
 from fairlead_controller.plan.rollout.node_diff import NodeDiff, NodeRemoval
 from fairlead_wire.protocol.assignment import Assignment
 

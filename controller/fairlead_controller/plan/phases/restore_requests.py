@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from dataclasses import replace
 
+from fairlead_controller.model.backups.snapshot import SnapshotRecord
 from fairlead_controller.model.cluster_state import ClusterPhase, ClusterState
 from fairlead_controller.model.operation import OperationKind
 from fairlead_controller.model.phased_operation import DISCARDING, PhasedOperation, RestoreSettings
-from fairlead_controller.model.snapshot import SnapshotRecord
 from fairlead_controller.plan import catalog
 from fairlead_controller.plan.formatting import join_names
 from fairlead_controller.plan.phases import progress, restore_members, tables

@@ -5,9 +5,9 @@ from __future__ import annotations
 from dataclasses import replace
 from itertools import count
 
+from fairlead_controller.model.backups.snapshot import CopyLocation, SnapshotCopy, SnapshotKind, SnapshotRecord
 from fairlead_controller.model.cluster_state import ClusterState
 from fairlead_controller.model.operation import OperationKind
-from fairlead_controller.model.snapshot import CopyLocation, SnapshotCopy, SnapshotKind, SnapshotRecord
 from fairlead_controller.plan.phases import restore_members
 from fairlead_controller.plan.phases.phase import PhaseEnd, Transition
 from fairlead_wire.protocol.actions import ActionKind

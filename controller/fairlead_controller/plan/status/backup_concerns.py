@@ -6,11 +6,11 @@ from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from itertools import takewhile
 
+from fairlead_controller.model.backups.snapshot import BackupStatus, BackupStep, SnapshotKind, SnapshotRecord
 from fairlead_controller.model.cluster_state import Cluster, ClusterPhase
 from fairlead_controller.model.concern import Concern
 from fairlead_controller.model.edition import Edition
 from fairlead_controller.model.node import Fleet, Node
-from fairlead_controller.model.snapshot import BackupStatus, BackupStep, SnapshotKind, SnapshotRecord
 from fairlead_controller.plan.formatting import choose_verb, join_names
 from fairlead_controller.plan.phases.progress import awaits_confirmation, is_running
 from fairlead_wire.protocol.snapshots import parse_snapshot_time

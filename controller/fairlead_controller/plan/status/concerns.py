@@ -8,11 +8,11 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
 
+from fairlead_controller.model.backups.snapshot import SnapshotRecord
 from fairlead_controller.model.cluster_state import Cluster, ClusterState, NodeObservations
 from fairlead_controller.model.concern import Concern
 from fairlead_controller.model.node import Node
 from fairlead_controller.model.operation import Operation, OperationKind, OperationState
-from fairlead_controller.model.snapshot import SnapshotRecord
 from fairlead_controller.plan.catalog import ETCD
 from fairlead_controller.plan.desired.addons.registry import ADDONS
 from fairlead_controller.plan.desired.objects import iter_core_objects

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
+from fairlead_controller.model.backups.snapshot import SnapshotRecord
 from fairlead_controller.model.cluster_state import ClusterPhase, ClusterState
 from fairlead_controller.model.node import Node, NodeRecovery, NodeRole
 from fairlead_controller.model.operation import OperationKind
-from fairlead_controller.model.snapshot import SnapshotRecord
 from fairlead_controller.plan.phases.progress import is_running
 from fairlead_controller.plan.placement import quorum
 from fairlead_controller.plan.status.backup_concerns import find_newest_usable

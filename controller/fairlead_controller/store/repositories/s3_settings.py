@@ -5,7 +5,7 @@ from __future__ import annotations
 from pydantic import TypeAdapter
 from sqlmodel import Session, delete
 
-from fairlead_controller.model.s3_settings import S3Settings
+from fairlead_controller.model.backups.s3_settings import S3Settings
 from fairlead_controller.store.encryption import ValueCipher
 from fairlead_controller.store.repositories.base import Repository
 from fairlead_controller.store.tables import S3SettingsRow

@@ -5,7 +5,7 @@ from __future__ import annotations
 from pydantic import TypeAdapter
 from sqlmodel import col, delete, select
 
-from fairlead_controller.model.snapshot import SnapshotRecord
+from fairlead_controller.model.backups.snapshot import SnapshotRecord
 from fairlead_controller.store.repositories.base import Repository
 from fairlead_controller.store.tables import SnapshotRow
 

@@ -16,9 +16,9 @@ from fairlead.api.v1.restores_pb2_grpc import RestoreServiceStub
 from fairlead.api.v1.snapshots_pb2_grpc import SnapshotServiceStub
 from fairlead_agent.components.etcd_snapshots import SNAPSHOT_DIRECTORY
 from fairlead_agent.components.restore.directories import BEFORE, PARTIAL, STAGED, SWITCHING
+from fairlead_controller.model.backups.snapshot import CopyLocation, SnapshotRecord
 from fairlead_controller.model.operation import Operation, OperationState
 from fairlead_controller.model.phased_operation import AWAITING_CONFIRMATION
-from fairlead_controller.model.snapshot import CopyLocation, SnapshotRecord
 from fairlead_controller.plan.catalog import ETCD
 from fairlead_testing.simulation.database import TableStore
 from fairlead_testing.simulation.fleet import SimulationFailure

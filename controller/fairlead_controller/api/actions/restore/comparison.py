@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from fairlead.api.v1 import restores_pb2
 from fairlead_controller.api.dependencies import ApiDependencies
+from fairlead_controller.model.backups.snapshot import SnapshotRecord
 from fairlead_controller.model.cluster_state import ClusterState
-from fairlead_controller.model.snapshot import SnapshotRecord
 from fairlead_controller.plan.phases.restore_members import list_survivors
 from fairlead_controller.plan.placement.quorum import get_healthy_member_ids
 from fairlead_wire.errors import FairleadError, Refused

@@ -10,9 +10,9 @@ from fairlead.api.v1 import operations_pb2, restores_pb2
 from fairlead_controller.api.resource_names import CLUSTERS, format_resource_name
 from fairlead_controller.api.views.messages import to_timestamp
 from fairlead_controller.api.views.phases import build_phase_messages, build_restore_details
+from fairlead_controller.model.backups.snapshot import SnapshotRecord
 from fairlead_controller.model.cluster_state import ClusterState
 from fairlead_controller.model.phased_operation import PhasedOperation
-from fairlead_controller.model.snapshot import SnapshotRecord
 from fairlead_controller.plan.formatting import choose_verb, join_names
 from fairlead_controller.plan.phases import progress, restore_members
 from fairlead_wire.protocol.task import compute_digest, to_canonical_json

@@ -17,10 +17,10 @@ from fairlead_controller.api.actions.restore.preview import PlannedRestore, buil
 from fairlead_controller.api.actions.restore.reachability import NodeProber
 from fairlead_controller.api.dependencies import ApiDependencies
 from fairlead_controller.api.resource_names import CLUSTERS, format_resource_name
+from fairlead_controller.model.backups.snapshot import SnapshotRecord
 from fairlead_controller.model.cluster_state import ClusterState
 from fairlead_controller.model.operation import Operation, OperationKind, OperationState
 from fairlead_controller.model.phased_operation import PhasedOperation
-from fairlead_controller.model.snapshot import SnapshotRecord
 from fairlead_controller.plan.phases import progress, restore_requests
 from fairlead_controller.store.port import Repositories
 from fairlead_wire.errors import Invalid, Missing, Refused
@@ -67,9 +67,9 @@ class Restorer:
 
     async def recover(self, cluster: str, options: RequestOptions) -> RestoreResult:
         """Recover a cluster from the surviving etcd member with the newest data."""
-        return await self._find_previous_result(options) or await _retry_conflicts(
-            partial(self._start, cluster, None, options, acceptance.RECOVERY_ACCEPTED)
-        )
+        if previous := await self._find_previous_result(options):
+            return previous
+        return await _retry_conflicts(partial(self._start, cluster, None, options, acceptance.RECOVERY_ACCEPTED))
 
     async def confirm(self, cluster: str) -> Operation:
         """Confirm a completed restore or recovery, and return its operation."""
@@ -84,9 +84,9 @@ class Restorer:
 
     async def undo(self, cluster: str, options: RequestOptions) -> RestoreResult:
         """Abort a restore or recovery. After its point of no return, restore the state that it saved."""
-        return await self._find_previous_result(options) or await _retry_conflicts(
-            partial(self._undo, cluster, options)
-        )
+        if previous := await self._find_previous_result(options):
+            return previous
+        return await _retry_conflicts(partial(self._undo, cluster, options))
 
     async def _undo(self, name: str, options: RequestOptions) -> RestoreResult:
         if rolled_back := await self._find_rolled_back(name, options):
@@ -193,7 +193,8 @@ class Restorer:
 
     async def _commit(self, transaction: Callable[[Repositories], AcceptedChange]) -> Operation:
         """Run a transaction that accepts a change, wake the reconciler, and return the change's operation."""
-        accepted = await mutations.commit_change(self._deps, transaction, partial(notify_accepted, self._deps))
+        notify = partial(notify_accepted, self._deps)
+        accepted: AcceptedChange = await mutations.commit_change(self._deps, transaction, notify)
         return accepted.operation
 
 

@@ -1,0 +1,1 @@
+"""The records of etcd snapshots and the settings of their storage."""
