@@ -118,8 +118,8 @@ DESCRIPTIONS: Mapping[str, Mapping[str, str]] = {
         "enabled": "Whether snapshots are scheduled. The shorthand is `backups: false`. Existing snapshots are kept.",
         "interval": "Time between scheduled snapshots, from `1m` to `30d`, such as `30m`, `6h` or `1d`.",
         "retention": (
-            "Number of scheduled snapshots to keep, from 1 to 1000. Manual and imported snapshots do not count and "
-            "never expire. The newest verified snapshot is always kept. While a storage is full or unreachable, the "
+            "Number of scheduled snapshots to keep, from 1 to 1000. Manual and imported snapshots do not count. "
+            "The newest verified snapshot is always kept. While a storage is full or unreachable, the "
             "snapshots in it are kept too."
         ),
     },

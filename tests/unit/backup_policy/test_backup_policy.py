@@ -8,7 +8,7 @@ import pytest
 
 from fairlead_controller.backups.policy.jobs import Job, JobKind
 from fairlead_controller.backups.policy.listings import Listing, merge_listing
-from fairlead_controller.backups.policy.retention import PRE_RESTORE_RETENTION, list_expired
+from fairlead_controller.backups.policy.retention import MANUAL_RETENTION, PRE_RESTORE_RETENTION, list_expired
 from fairlead_controller.backups.policy.retries import MAX_DELAY_SECONDS, QueueRetries
 from fairlead_controller.backups.policy.schedule import SnapshotPeriod, get_schedule, list_schedule_impacts
 from fairlead_controller.backups.policy.state import BackupState
@@ -103,6 +103,11 @@ def test_due_time_follows_the_newest_scheduled_snapshot() -> None:
 def test_snapshot_expires_only_if_safe_replacements_exist(oldest: SnapshotRecord, newer: dict, is_expired) -> None:
     state = build_state(build_record(3, **newer), build_record(2, **newer), oldest)
     assert list_expired(state) == ([oldest] if is_expired else [])
+
+
+def test_only_newer_manual_snapshots_expire_a_manual_snapshot() -> None:
+    records = [build_record(hour, kind=SnapshotKind.MANUAL) for hour in range(MANUAL_RETENTION + 1, 0, -1)]
+    assert list_expired(build_state(*records)) == records[-1:]
 
 
 def test_nothing_expires_without_a_schedule_or_a_cluster() -> None:
