@@ -331,6 +331,7 @@ def test_lost_members_that_return_during_a_recovery_rejoin_it(phase: str, tmp_pa
         operation = await scenario.recover()
         await scenario.wait_for_phase(phase)
         scenario.boot("lab-1", "lab-2")
+        await scenario.wait_for_end(operation)  # With quorum, the survivor accepts writes until its API server stops.
         await scenario.assert_restored(operation, original.content.writes)
         await scenario.confirm()
 

@@ -264,6 +264,8 @@ def run_restore_scenario(
         fleet.start()
         writer = asyncio.create_task(fleet.write_forever())
         try:
+            # Placement prefers connected nodes, and the tests rely on the order of the names.
+            await scenario.wait_until(lambda: all(server.loop.view.online for server in fleet.servers), "all agents")
             await fleet.user.submit_intent(scenario.intent)
             await scenario.wait_for_write()
             await scenario.wait_for_convergence()
