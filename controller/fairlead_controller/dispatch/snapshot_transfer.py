@@ -12,7 +12,7 @@ from fairlead_controller.grpc_server.caller import authenticate_node
 from fairlead_controller.model.node import NodeRole
 from fairlead_controller.ports import Backups
 from fairlead_controller.store.port import Repositories, Store
-from fairlead_wire.errors import Denied
+from fairlead_wire.errors import Denied, Invalid
 from fairlead_wire.protocol.snapshots import parse_cluster_name
 from fairlead_wire.util.streams import closing_stream
 
@@ -28,6 +28,8 @@ class SnapshotTransferService(snapshots_pb2_grpc.SnapshotTransferServiceServicer
     ) -> AsyncIterator[snapshots_pb2.DownloadSnapshotResponse]:
         """Stream a snapshot. A snapshot contains the cluster's Secrets, so other nodes are denied."""
         node, cluster = await authenticate_node(context, self._store), parse_cluster_name(request.name)
+        if not cluster:
+            raise Invalid(f"Invalid snapshot name {request.name[:80]!r}.", "Run `fairlead snapshot ls` to list names.")
         if not await self._store.read(lambda repositories: _is_control_plane(repositories, node.id, cluster)):
             raise Denied(
                 f"Node {node.name} cannot download snapshot {request.name[:80]!r}, because it is not a control plane "

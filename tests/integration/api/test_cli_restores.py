@@ -45,7 +45,7 @@ def test_dry_run_and_wrong_name_change_nothing(lab: RestorableCluster, fairlead:
 def test_restore_undo_and_confirm(lab: RestorableCluster, fairlead: Run, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("sys.stdin", io.StringIO("lab\n"))
     result = fairlead(*RESTORE)
-    terms = (": done", "fairlead snapshot confirm lab", "fairlead snapshot undo lab")
+    terms = ("Start etcd", "fairlead snapshot confirm lab", "fairlead snapshot undo lab")
     assert (result.code, [term for term in terms if term not in result.out]) == (0, [])
     assert lab.agents["lab-1"].comparison_count == 1
     lab.server.ahead += 2  # Snapshot names have a resolution of one second.

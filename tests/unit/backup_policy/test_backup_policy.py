@@ -106,7 +106,7 @@ def test_snapshot_expires_only_if_safe_replacements_exist(oldest: SnapshotRecord
 
 
 def test_only_newer_manual_snapshots_expire_a_manual_snapshot() -> None:
-    records = [build_record(hour, kind=SnapshotKind.MANUAL) for hour in range(MANUAL_RETENTION + 1, 0, -1)]
+    records = [build_record(1 + n / 60, kind=SnapshotKind.MANUAL) for n in range(MANUAL_RETENTION + 1, 0, -1)]
     assert list_expired(build_state(*records)) == records[-1:]
 
 
