@@ -16,6 +16,7 @@ from fairlead_cli.lab.host import docker
 from fairlead_cli.lab.host.processes import run_checked
 from fairlead_cli.lab.host.wait import wait_until
 from fairlead_testing.lab.backed_up_cluster import NAMESPACE, run_backed_up_cluster
+from fairlead_testing.lab.busy_cluster import apply_control_plane
 from fairlead_testing.s3_server import run_s3_server
 
 pytestmark = [pytest.mark.filterwarnings("ignore:subprocess .* is still running:ResourceWarning")]
@@ -69,6 +70,28 @@ def test_damaged_file_is_refused_before_anything_stops(cluster, snapshot, tmp_pa
     assert not result.ok
     assert "truncated, corrupted" in result.errors
     assert list_start_times(cluster, ONE) == started
+
+
+def test_scheduled_snapshot_is_verified_and_kept_while_s3_is_unreachable(cluster, snapshot, tmp_path):
+    def find_scheduled():
+        return next((item for item in cluster.list_snapshots() if item["kind"] == "scheduled"), {})
+
+    def list_concerns():
+        return json.dumps(cluster.servers.json("status")["clusters"][0]["concerns"])
+
+    with run_s3_server(directory=tmp_path) as s3:
+        credentials = ("--credentials-file", str(s3.credentials_file))
+        cluster.run("backup", "set-s3", s3.build_url("fleet"), "--endpoint", s3.endpoint, *credentials)
+    apply_control_plane(cluster.servers, "{count: 3}\n  backups: {interval: 1m, retention: 1}")
+
+    wait_for(cluster, "a scheduled snapshot is verified", lambda: find_scheduled().get("verification"))
+    wait_for(cluster, "a concern reports the S3 storage", lambda: "S3" in list_concerns())
+    assert find_scheduled()["verification"]["objects"] > OBJECTS
+    assert {copy["location"] for copy in find_scheduled()["copies"]} == {"node", "controller"}
+    assert f"snapshots/{snapshot}" in [item["name"] for item in cluster.list_snapshots()]
+
+    cluster.run("backup", "unset-s3")
+    apply_control_plane(cluster.servers, "{count: 3}")
 
 
 def test_deleted_namespace_is_restored_and_the_restore_can_be_undone(cluster, objects, snapshot):
