@@ -1,4 +1,4 @@
-"""Measures every budget for `make bench` and writes the tables to docs/reference/benchmarks.md. Takes about 40 minutes.
+"""Measures every budget for `make bench` and writes the tables to docs/reference/benchmarks.md. Takes about 50 minutes.
 
 `python -m benchmarks planning commands` runs only the named benchmarks and writes nothing. Those in `OPT_IN` run only
 when they are named.
