@@ -77,7 +77,7 @@ def test_scheduled_snapshot_is_verified_and_kept_while_s3_is_unreachable(cluster
         return next((item for item in cluster.list_snapshots() if item["kind"] == "scheduled"), {})
 
     def list_concerns():
-        return json.dumps(cluster.servers.json("status")["clusters"][0]["concerns"])
+        return json.dumps(cluster.servers.json("status")["clusters"][0]["backups"]["concerns"])
 
     with run_s3_server(directory=tmp_path) as s3:
         credentials = ("--credentials-file", str(s3.credentials_file))
