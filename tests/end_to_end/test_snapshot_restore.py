@@ -73,8 +73,9 @@ def test_damaged_file_is_refused_before_anything_stops(cluster, snapshot, tmp_pa
 
 
 def test_scheduled_snapshot_is_verified_and_kept_while_s3_is_unreachable(cluster, snapshot, tmp_path):
-    def find_scheduled():
-        return next((item for item in cluster.list_snapshots() if item["kind"] == "scheduled"), {})
+    def find_verified():
+        scheduled = (item for item in cluster.list_snapshots() if item["kind"] == "scheduled")
+        return next((item for item in scheduled if item["verification"]["time"]), None)
 
     def list_concerns():
         return json.dumps(cluster.servers.json("status")["clusters"][0]["backups"]["concerns"])
@@ -84,10 +85,10 @@ def test_scheduled_snapshot_is_verified_and_kept_while_s3_is_unreachable(cluster
         cluster.run("backup", "set-s3", s3.build_url("fleet"), "--endpoint", s3.endpoint, *credentials)
     apply_control_plane(cluster.servers, "{count: 3}\n  backups: {interval: 1m, retention: 1}")
 
-    wait_for(cluster, "a scheduled snapshot is verified", lambda: find_scheduled().get("verification"))
+    verified = wait_for(cluster, "a scheduled snapshot is verified", find_verified)
     wait_for(cluster, "a concern reports the S3 storage", lambda: "S3" in list_concerns())
-    assert find_scheduled()["verification"]["objects"] > OBJECTS
-    assert {copy["location"] for copy in find_scheduled()["copies"]} == {"node", "controller"}
+    assert verified["verification"]["objects"] > OBJECTS
+    assert {copy["location"] for copy in verified["copies"]} == {"node", "controller"}
     assert f"snapshots/{snapshot}" in [item["name"] for item in cluster.list_snapshots()]
 
     cluster.run("backup", "unset-s3")
