@@ -39,7 +39,7 @@ def old_snapshot(servers: BareServers, tmp_path_factory: pytest.TempPathFactory)
     snapshot = export_snapshot(servers, tmp_path_factory.mktemp("snapshots"))
     servers.destroy_server(REPLACED)
     servers.join(JOINED)
-    run_fairlead(servers, "node", "replace", REPLACED, "--yes", REPLACED)
+    servers.replace_failed_node(REPLACED)
     expect_ready(servers, CONTROL_PLANE)
     return snapshot
 

@@ -75,7 +75,7 @@ def test_control_plane_nodes_that_joined_after_the_backup_are_kept(servers: Bare
     run_controller(servers, "backup", "--out", str(tmp_path / "backup.db"))
     servers.destroy_server(REPLACED)
     servers.join(JOINED)
-    run_fairlead(servers, "node", "replace", REPLACED, "--yes", REPLACED)
+    servers.replace_failed_node(REPLACED)
     servers.destroy_server(REUSED)
     run_fairlead(servers, "node", "forget", REUSED, "--yes", REUSED)
     servers.recreate_destroyed_servers()

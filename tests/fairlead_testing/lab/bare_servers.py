@@ -148,6 +148,16 @@ class BareServers:
             self.fairlead("kubeconfig", self.lab.name, "--out", str(self.lab.kubeconfig))
         return result
 
+    def replace_failed_node(self, node: str) -> None:
+        """Run `fairlead node replace`, which is refused in the controller's first minute."""
+
+        def try_replacement() -> bool:
+            result = self.fairlead("node", "replace", node, "--yes", node, timeout=APPLY_TIMEOUT_SECONDS)
+            assert result.ok or "may still reconnect" in result.errors, result.output + result.errors
+            return result.ok
+
+        wait_until(try_replacement, description=f"{node} can be replaced", timeout=90, advice=lambda: "", period=3)
+
     def delete_cluster(self) -> None:
         """Delete the cluster and its data, if a cluster exists."""
         if self.json("cluster", "ls"):
