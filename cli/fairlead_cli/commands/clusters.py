@@ -158,6 +158,9 @@ def delete(
     if not yes:
         scope = "The etcd data will also be deleted" if destroy_data else "The etcd data will be kept"
         print_err(f"This will delete cluster {name} from all of its nodes. {scope}.")
+        print_err(
+            f"Its etcd snapshots contain Secrets and will be kept. Run `fairlead snapshot ls {name}` to list them."
+        )
     confirm_by_name("cluster", name, yes, "deleted")
     retry_command = f"{get_global_options(context).program} cluster delete {name}"
     try:
