@@ -121,7 +121,7 @@ def test_confirmation_deletes_the_previous_data(cluster):
 
 
 def test_restore_after_two_members_were_replaced(cluster, objects, snapshot):
-    """The snapshot has a Node that has left, lacks one that has joined, and has one whose name was reused."""
+    """Since the snapshot, one node has left, one has joined, and a new server has reused a node name."""
     servers = cluster.servers
     for failed, new in ((ONE, FOUR), (TWO, ONE)):
         servers.recreate_destroyed_servers()

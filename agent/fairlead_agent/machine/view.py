@@ -15,7 +15,7 @@ from fairlead_wire.protocol.task import TaskSpec, TaskState, get_container_name
 
 PREVIOUS_SUFFIX = "-previous"
 FORMER_MEMBER_COMPONENTS = ("etcd", "kube-apiserver", "keepalived")
-"""The components that must not run on a node whose cluster was restored without it."""
+"""The components that must not run on a former etcd member that a restore has left out."""
 
 
 @dataclass(frozen=True)

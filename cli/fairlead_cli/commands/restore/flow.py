@@ -141,7 +141,7 @@ class RestoreFlow:
 
 
 def _describe_preview(response: Any) -> str:
-    """Return the text that tells the user what the command will do."""
+    """Return the description of the command's effects."""
     if not response.HasField("preview"):
         return f"This operation is already in progress on cluster {get_short_name(response.operation.cluster)}."
     if not getattr(response, "aborts", False):
