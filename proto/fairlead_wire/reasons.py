@@ -35,6 +35,8 @@ class Reason(StrEnum):
     QUORUM_AVAILABLE = auto()
     AGENT_TOO_OLD = auto()
     STORAGE_FAILED = auto()
+    UPGRADE_BLOCKED = auto()
+    UPGRADE_IRREVERSIBLE = auto()
 
     CLUSTER_NOT_FOUND = auto()
     NODE_NOT_FOUND = auto()

@@ -202,6 +202,19 @@ class BackupSettings(Addon):
         return int(self.interval[:-1]) * _SECONDS_BY_UNIT[self.interval[-1]]
 
 
+class UpgradeOptions(_Part):
+    """The spec section for minor upgrades of Kubernetes."""
+
+    drain: bool = True
+    drain_timeout: Annotated[str, Field(pattern=r"^[1-9][0-9]{0,4}[smh]$"), BeforeValidator(_coerce_to_str)] = "10m"
+    pause_before_finalize: bool = False
+
+    @property
+    def drain_seconds(self) -> int:
+        """The time limit for draining one worker, or 0 if workers are not drained."""
+        return int(self.drain_timeout[:-1]) * _SECONDS_BY_UNIT[self.drain_timeout[-1]] if self.drain else 0
+
+
 class Tenant(_Part):
     """The admins, quota and network permissions of one team.
 
@@ -249,13 +262,19 @@ class ClusterConfig(_Part):
     endpoint: str = ""
     network: Network = Field(default_factory=Network)
     dns: Dns = Field(default_factory=Dns)
-    # These two are omitted if unset, so that stored specs and their pins do not change.
+    # These are omitted if unset, so that stored specs and their pins do not change.
     proxy: Proxy | None = Field(default=None, exclude_if=lambda value: value is None)
     backups: BackupSettings | None = Field(default=None, exclude_if=lambda value: value is None)
+    upgrades: UpgradeOptions | None = Field(default=None, exclude_if=lambda value: value is None)
     components: dict[str, ComponentOptions] = Field(default_factory=dict)
     addons: Addons = Field(default_factory=Addons)
     tenants: dict[Annotated[str, Field(pattern=NAME_PATTERN)], Tenant] = Field(default_factory=dict)
     manifests: tuple[_PathOrEntry, ...] = ()
+
+    @property
+    def upgrade_options(self) -> UpgradeOptions:
+        """The `upgrades` section, or its defaults."""
+        return self.upgrades or UpgradeOptions()
 
     @property
     def manifest_entries(self) -> tuple[ManifestEntry, ...]:

@@ -10,8 +10,8 @@ from types import MappingProxyType
 from fairlead_controller.model.cluster_spec import ClusterSpec
 from fairlead_controller.model.edition import LATEST_EDITION, Edition
 from fairlead_controller.model.node import Fleet
-from fairlead_controller.model.node_images import NodeImages
 from fairlead_controller.model.phased_operation import PhasedOperation
+from fairlead_controller.model.rolling_operation import RollingOperation
 from fairlead_wire.protocol.assignment import Assignment, Observation, Subject
 
 ImagePins = Mapping[str, Mapping[str, str]]
@@ -45,7 +45,7 @@ class Cluster:
     `files` maps the paths in the spec (zone files, manifests) to their content. While `paused` is set, no component is
     replaced. `born_with_addons` is set if the default add-ons apply to the cluster. `image_pins` has the builds
     that the fleet had when the revision was accepted. `phased` is the multi-phase operation that is running or awaits
-    confirmation.
+    confirmation. `rolling` is the unfinished minor upgrade or reboot.
     """
 
     name: str
@@ -59,6 +59,20 @@ class Cluster:
     born_with_addons: bool = False
     image_pins: ImagePins = field(default_factory=dict, repr=False)
     phased: PhasedOperation | None = None
+    rolling: RollingOperation | None = None
+
+
+@dataclass(frozen=True)
+class NodeImages:
+    """The prefetch status of the images that one node needs.
+
+    `available` has the full references of the images that the node has or pulls itself. `failed` is the image that it
+    cannot get. `error` is the reason that the last attempt failed, even if retries remain.
+    """
+
+    available: frozenset[str] = frozenset()
+    failed: str = ""
+    error: str = ""
 
 
 NodeObservations = Mapping[tuple[Subject, str], Observation]

@@ -25,6 +25,8 @@ class Edition(IntEnum):
     """CoreDNS uses systemd-resolved and queries DNS servers in order, and the ingress add-on runs a newer Traefik."""
     SCHEDULED_SNAPSHOTS = 6
     """etcd snapshots are scheduled unless the spec disables them."""
+    NODE_POOLS = 7
+    """Nodes get their zone label, and the kubelet uses the default streaming protocol."""
 
 
 LATEST_EDITION = max(Edition)

@@ -13,6 +13,7 @@ class OperationKind(StrEnum):
     DELETE = "delete"
     RESTORE = "restore"
     RECOVER = "recover"
+    REBOOT = "reboot"
 
     @property
     def has_phases(self) -> bool:
@@ -76,6 +77,8 @@ class Operation:
             return f"the restore of cluster {self.cluster}"
         if self.kind is OperationKind.RECOVER:
             return f"the recovery of cluster {self.cluster}"
+        if self.kind is OperationKind.REBOOT:
+            return f"the reboot of nodes in cluster {self.cluster}"
         if self.successor:
             return f"the replacement of {self.node} with {self.successor} in cluster {self.cluster}"
         if self.node:

@@ -13,8 +13,7 @@ from dataclasses import dataclass, field
 
 from fairlead.agent.v1 import images_pb2, session_pb2
 from fairlead_controller.background import BackgroundTasks
-from fairlead_controller.model.cluster_state import Cluster
-from fairlead_controller.model.node_images import NodeImages
+from fairlead_controller.model.cluster_state import Cluster, NodeImages
 from fairlead_controller.ports import Instructions
 from fairlead_wire.errors import FairleadError, Refused, Unreachable
 

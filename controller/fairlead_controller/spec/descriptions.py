@@ -45,6 +45,7 @@ DESCRIPTIONS: Mapping[str, Mapping[str, str]] = {
             "Scheduled etcd snapshots (backups). Enabled by default. Each snapshot is verified, and is copied to the "
             "controller and to the fleet's S3 storage, if any. Snapshots do not include the contents of volumes."
         ),
+        "upgrades": "Settings for minor upgrades of Kubernetes. A patch upgrade does not drain nodes.",
         "components": (
             "Extra flags and configuration overrides, by component name, such as `kube-apiserver`, `etcd` or "
             "`kubelet`. A change causes a rolling update of the component."
@@ -112,6 +113,14 @@ DESCRIPTIONS: Mapping[str, Mapping[str, str]] = {
         "noProxy": (
             "Additional hostnames and domains that bypass the proxy (`NO_PROXY`), such as `.example.com`. URLs with an "
             "IPv4 address, `.svc` and the cluster domain always bypass it."
+        ),
+    },
+    "UpgradeOptions": {
+        "drain": "Whether each worker is cordoned and drained before its kubelet is upgraded.",
+        "drainTimeout": "Time limit for draining one worker, such as `10m`. The upgrade stops if pods remain.",
+        "pauseBeforeFinalize": (
+            "Whether the upgrade pauses before its point of no return, so that you can test the new control plane. "
+            "Continue with `fairlead rollout resume`, or roll back with `fairlead rollout undo`."
         ),
     },
     "BackupSettings": {

@@ -14,6 +14,7 @@ from fairlead_controller.model.backups.s3_settings import S3Settings
 from fairlead_controller.model.backups.snapshot import SnapshotRecord
 from fairlead_controller.model.cluster_spec import ClusterSpec
 from fairlead_controller.model.cluster_state import Cluster, ClusterPhase, ImagePins
+from fairlead_controller.model.edition import LATEST_EDITION, Edition
 from fairlead_controller.model.event import ALL_EVENTS, Event, EventFilter
 from fairlead_controller.model.fleet import CaRecord, FleetRecord, TokenRecord
 from fairlead_controller.model.move import Move
@@ -22,6 +23,7 @@ from fairlead_controller.model.operation import Operation
 from fairlead_controller.model.pending_node import WaitingServer
 from fairlead_controller.model.phased_operation import PhasedOperation
 from fairlead_controller.model.registry import FleetProxy, UpstreamRegistry
+from fairlead_controller.model.rolling_operation import RollingOperation
 from fairlead_controller.model.user import User, WebSession
 from fairlead_wire.images.proxy import ProxySettings
 from fairlead_wire.protocol.assignment import Assignment, Observation
@@ -135,6 +137,7 @@ class ClusterRepository(Protocol):
         at: float,
         principal: str = "",
         image_pins: ImagePins | None = None,
+        edition: Edition = LATEST_EDITION,
     ) -> Cluster:
         """Store the spec as the cluster's next revision and return the cluster. A new cluster starts at revision 1."""
         ...
@@ -142,6 +145,7 @@ class ClusterRepository(Protocol):
     def set_phase(self, name: str, phase: ClusterPhase, destroy_data: bool) -> None: ...
     def set_paused(self, name: str, paused: bool) -> None: ...
     def set_phased_operation(self, name: str, phased: PhasedOperation | None) -> None: ...
+    def set_rolling_operation(self, name: str, rolling: RollingOperation | None) -> None: ...
     def remove(self, name: str) -> None: ...
 
 

@@ -138,6 +138,7 @@ class ClusterRow(Row, table=True):
     paused: bool = False
     born_with_addons: bool = False
     phased_json: str = "null"
+    rolling_json: str = "null"
 
 
 class RevisionRow(Row, table=True):

@@ -86,7 +86,7 @@ class ClusterService(Service[Way]):
     pause_rollout = Call("PauseRollout", clusters_pb2.PauseRolloutRequest, clusters_pb2.PauseRolloutResponse)
     """Pauses the rollout of a cluster. Replacements in progress finish, and no new replacement starts."""
     resume_rollout = Call("ResumeRollout", clusters_pb2.ResumeRolloutRequest, clusters_pb2.ResumeRolloutResponse)
-    """Resumes a paused rollout."""
+    """Resumes a paused rollout, or retries a minor upgrade or a reboot that has failed."""
     list_revisions = Call("ListRevisions", clusters_pb2.ListRevisionsRequest, clusters_pb2.ListRevisionsResponse)
     """Lists the revision history of a cluster: who changed what, and when."""
     all_revisions = Listing("ListRevisions", clusters_pb2.ListRevisionsRequest, clusters_pb2.Revision, "revisions")

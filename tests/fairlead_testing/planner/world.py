@@ -7,10 +7,9 @@ from dataclasses import dataclass, field, replace
 from typing import Any
 
 from fairlead_controller.model.cluster_spec import ClusterSpec
-from fairlead_controller.model.cluster_state import Cluster, ClusterPhase, ClusterPki, ClusterState
+from fairlead_controller.model.cluster_state import Cluster, ClusterPhase, ClusterPki, ClusterState, NodeImages
 from fairlead_controller.model.move import Move
 from fairlead_controller.model.node import Claim, Fleet, Node
-from fairlead_controller.model.node_images import NodeImages
 from fairlead_controller.plan.catalog import ETCD, KUBELET
 from fairlead_controller.plan.placement.etcd_bootstrap import format_peer_url
 from fairlead_controller.plan.rollout import moves, schedule

@@ -8,6 +8,7 @@ from dataclasses import dataclass, field, replace
 from fairlead_controller.model.backups.snapshot import SnapshotRecord
 from fairlead_controller.model.cluster_spec import ClusterSpec
 from fairlead_controller.model.cluster_state import Cluster, ClusterPhase, ImagePins
+from fairlead_controller.model.edition import LATEST_EDITION, Edition
 from fairlead_controller.model.event import ALL_EVENTS, Event, EventFilter
 from fairlead_controller.model.fleet import CaRecord, FleetRecord, TokenRecord
 from fairlead_controller.model.move import Move
@@ -15,6 +16,7 @@ from fairlead_controller.model.node import Claim, Node
 from fairlead_controller.model.operation import Operation, OperationState
 from fairlead_controller.model.phased_operation import PhasedOperation
 from fairlead_controller.model.registry import FleetProxy, UpstreamRegistry
+from fairlead_controller.model.rolling_operation import RollingOperation
 from fairlead_controller.model.user import User
 from fairlead_controller.store import port
 from fairlead_controller.store.port import Revision
@@ -197,11 +199,17 @@ class TableClusters:
         at: float,
         principal: str = "",
         image_pins: ImagePins | None = None,
+        edition: Edition = LATEST_EDITION,
     ) -> Cluster:
         before = self.tables.clusters.get(spec.name) or Cluster(spec.name, 0, spec)
         first = self.tables.revisions.get((spec.name, 1))
         cluster = replace(
-            before, revision=before.revision + 1, spec=spec, files=dict(files), image_pins=image_pins or {}
+            before,
+            revision=before.revision + 1,
+            spec=spec,
+            files=dict(files),
+            image_pins=image_pins or {},
+            edition=edition,
         )
         revision = Revision(
             spec.name, cluster.revision, spec_yaml, at, first.accepted_at if first else at, cluster.files, principal
@@ -218,6 +226,9 @@ class TableClusters:
 
     def set_phased_operation(self, name: str, phased: PhasedOperation | None) -> None:
         self.tables.clusters[name] = replace(self.tables.clusters[name], phased=phased)
+
+    def set_rolling_operation(self, name: str, rolling: RollingOperation | None) -> None:
+        self.tables.clusters[name] = replace(self.tables.clusters[name], rolling=rolling)
 
     def remove(self, name: str) -> None:
         if any(claim.cluster == name for claim in self.tables.claims.values()):

@@ -7,8 +7,8 @@ from ipaddress import ip_address, ip_network
 import pytest
 
 from fairlead_agent.policy import NodePolicy
+from fairlead_controller.model.cluster_state import NodeImages
 from fairlead_controller.model.edition import Edition
-from fairlead_controller.model.node_images import NodeImages
 from fairlead_controller.plan.desired.components.kubelet import CONFIG_PATH
 from fairlead_controller.plan.placement.nodes import place_nodes
 from fairlead_controller.plan.rollout import prefetch, required_images

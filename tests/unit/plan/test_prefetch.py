@@ -6,9 +6,8 @@ from dataclasses import replace
 
 import pytest
 
-from fairlead_controller.model.cluster_state import ClusterState
+from fairlead_controller.model.cluster_state import ClusterState, NodeImages
 from fairlead_controller.model.move import MoveAction
-from fairlead_controller.model.node_images import NodeImages
 from fairlead_controller.plan.rollout import moves, schedule
 from fairlead_controller.plan.rollout.prefetch import describe_prefetch_failures, list_images_to_prefetch
 from fairlead_testing.planner.terms import assert_mentions

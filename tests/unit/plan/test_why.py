@@ -14,9 +14,9 @@ import pytest
 
 from fairlead_cli.render.explanations import format_explanations
 from fairlead_controller.api.views.messages import build_explanation_message
+from fairlead_controller.model.cluster_state import NodeImages
 from fairlead_controller.model.event import Event
 from fairlead_controller.model.explanation import Explanation
-from fairlead_controller.model.node_images import NodeImages
 from fairlead_controller.model.operation import Operation, OperationKind, OperationState
 from fairlead_controller.plan.status.blockers import ExplainScope, find_blocking_concerns
 from fairlead_controller.plan.status.causes import EventHistory, RequestedChange

@@ -7,8 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
 
-from fairlead_controller.model.cluster_state import ClusterState
-from fairlead_controller.model.node_images import NodeImages
+from fairlead_controller.model.cluster_state import ClusterState, NodeImages
 from fairlead_controller.plan.rollout.node_diff import ClusterDiff, NodeDiff, compute_cluster_diff
 from fairlead_wire.images.references import normalize_reference
 from fairlead_wire.protocol.task import TaskSpec

@@ -13,6 +13,7 @@ from fairlead_controller.model.cluster_spec import ClusterSpec
 from fairlead_controller.model.cluster_state import Cluster, ClusterPhase, ImagePins
 from fairlead_controller.model.edition import LATEST_EDITION, Edition
 from fairlead_controller.model.phased_operation import PhasedOperation
+from fairlead_controller.model.rolling_operation import RollingOperation
 from fairlead_controller.store.encryption import ValueCipher
 from fairlead_controller.store.port import Revision
 from fairlead_controller.store.repositories.base import Repository
@@ -21,6 +22,7 @@ from fairlead_wire.errors import Missing, Refused
 from fairlead_wire.protocol.task import to_canonical_json
 
 _PHASED: TypeAdapter[PhasedOperation | None] = TypeAdapter(PhasedOperation | None)
+_ROLLING: TypeAdapter[RollingOperation | None] = TypeAdapter(RollingOperation | None)
 
 
 class SqlClusters(Repository):
@@ -65,6 +67,7 @@ class SqlClusters(Repository):
         at: float,
         principal: str = "",
         image_pins: ImagePins | None = None,
+        edition: Edition = LATEST_EDITION,
     ) -> Cluster:
         row = self._session.get(ClusterRow, spec.name) or ClusterRow(
             name=spec.name,
@@ -83,7 +86,7 @@ class SqlClusters(Repository):
             spec_yaml=spec_yaml,
             files_json=to_canonical_json(dict(files)),
             accepted_at=at,
-            edition=LATEST_EDITION,
+            edition=edition,
             principal=principal,
             image_pins_json=to_canonical_json(image_pins or {}),
         )
@@ -111,6 +114,12 @@ class SqlClusters(Repository):
         """Store or clear the cluster's multi-phase operation. Raises `Missing` for an unknown cluster."""
         row = self._require_row(name)
         row.phased_json = _PHASED.dump_json(phased).decode()
+        self._put_row(row)
+
+    def set_rolling_operation(self, name: str, rolling: RollingOperation | None) -> None:
+        """Store or clear the cluster's upgrade or reboot. Raises `Missing` for an unknown cluster."""
+        row = self._require_row(name)
+        row.rolling_json = _ROLLING.dump_json(rolling).decode()
         self._put_row(row)
 
     def _require_row(self, name: str) -> ClusterRow:
@@ -144,6 +153,7 @@ class SqlClusters(Repository):
             row.born_with_addons,
             json.loads(revision_row.image_pins_json),
             _PHASED.validate_json(row.phased_json),
+            _ROLLING.validate_json(row.rolling_json),
         )
 
     def _decode_files(self, revision_row: RevisionRow) -> dict[str, str]:

@@ -422,7 +422,9 @@ class Cluster(_message.Message):
 
     @_builtins.property
     def phased_operation(self) -> _operations_pb2.Operation:
-        """The restore or recovery that is running or awaits confirmation, with its phases. Unset if there is none."""
+        """The unfinished restore, recovery, minor upgrade or reboot, or the restore that awaits confirmation, with its phases.
+        Unset if there is none.
+        """
 
     def __init__(
         self,
@@ -603,6 +605,7 @@ class PlanClusterResponse(_message.Message):
     DATA_DELETIONS_FIELD_NUMBER: _builtins.int
     IMPACTS_FIELD_NUMBER: _builtins.int
     IMAGE_CHANGES_FIELD_NUMBER: _builtins.int
+    UPGRADE_FIELD_NUMBER: _builtins.int
     cluster: _builtins.str
     """The resource name of the cluster, in the format `clusters/NAME`."""
     base_revision: _builtins.int
@@ -637,6 +640,10 @@ class PlanClusterResponse(_message.Message):
     def image_changes(self) -> _containers.RepeatedCompositeFieldContainer[Global___ImageChange]:
         """The component and add-on images that the plan replaces."""
 
+    @_builtins.property
+    def upgrade(self) -> Global___UpgradeReview:
+        """The review of a minor upgrade. Unset if the plan does not change the minor version of Kubernetes."""
+
     def __init__(
         self,
         *,
@@ -650,14 +657,125 @@ class PlanClusterResponse(_message.Message):
         data_deletions: _abc.Iterable[Global___DataDeletion] | None = ...,
         impacts: _abc.Iterable[Global___Impact] | None = ...,
         image_changes: _abc.Iterable[Global___ImageChange] | None = ...,
+        upgrade: Global___UpgradeReview | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["upgrade", b"upgrade"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["base_revision", b"base_revision", "cluster", b"cluster", "data_deletions", b"data_deletions", "findings", b"findings", "image_changes", b"image_changes", "impacts", b"impacts", "moves", b"moves", "notes", b"notes", "pin", b"pin", "waves", b"waves"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["base_revision", b"base_revision", "cluster", b"cluster", "data_deletions", b"data_deletions", "findings", b"findings", "image_changes", b"image_changes", "impacts", b"impacts", "moves", b"moves", "notes", b"notes", "pin", b"pin", "upgrade", b"upgrade", "waves", b"waves"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___PlanClusterResponse: _TypeAlias = PlanClusterResponse  # noqa: Y015
+
+@_typing.final
+class UpgradeReview(_message.Message):
+    """The steps of a minor upgrade of Kubernetes."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    FROM_VERSION_FIELD_NUMBER: _builtins.int
+    TO_VERSION_FIELD_NUMBER: _builtins.int
+    PHASES_FIELD_NUMBER: _builtins.int
+    POINT_OF_NO_RETURN_FIELD_NUMBER: _builtins.int
+    WAVES_FIELD_NUMBER: _builtins.int
+    from_version: _builtins.str
+    """The current Kubernetes version."""
+    to_version: _builtins.str
+    """The target Kubernetes version."""
+    point_of_no_return: _builtins.str
+    """The name of the first phase that cannot be undone without restoring a snapshot."""
+    @_builtins.property
+    def phases(self) -> _containers.RepeatedCompositeFieldContainer[_operations_pb2.OperationPhase]:
+        """The phases, in order."""
+
+    @_builtins.property
+    def waves(self) -> _containers.RepeatedCompositeFieldContainer[Global___NodeWave]:
+        """The waves in which the node components are replaced, in order."""
+
+    def __init__(
+        self,
+        *,
+        from_version: _builtins.str = ...,
+        to_version: _builtins.str = ...,
+        phases: _abc.Iterable[_operations_pb2.OperationPhase] | None = ...,
+        point_of_no_return: _builtins.str = ...,
+        waves: _abc.Iterable[Global___NodeWave] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["from_version", b"from_version", "phases", b"phases", "point_of_no_return", b"point_of_no_return", "to_version", b"to_version", "waves", b"waves"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___UpgradeReview: _TypeAlias = UpgradeReview  # noqa: Y015
+
+@_typing.final
+class NodeWave(_message.Message):
+    """The nodes that are out of service at the same time."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    NODES_FIELD_NUMBER: _builtins.int
+    DRAINS_FIELD_NUMBER: _builtins.int
+    EVICTIONS_FIELD_NUMBER: _builtins.int
+    drains: _builtins.bool
+    """Whether the nodes are drained first."""
+    @_builtins.property
+    def nodes(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """The names of the nodes."""
+
+    @_builtins.property
+    def evictions(self) -> _containers.RepeatedCompositeFieldContainer[Global___Eviction]:
+        """The pods that the drain evicts."""
+
+    def __init__(
+        self,
+        *,
+        nodes: _abc.Iterable[_builtins.str] | None = ...,
+        drains: _builtins.bool = ...,
+        evictions: _abc.Iterable[Global___Eviction] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["drains", b"drains", "evictions", b"evictions", "nodes", b"nodes"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___NodeWave: _TypeAlias = NodeWave  # noqa: Y015
+
+@_typing.final
+class Eviction(_message.Message):
+    """A pod that a drain evicts."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    POD_FIELD_NUMBER: _builtins.int
+    NODE_FIELD_NUMBER: _builtins.int
+    UNMANAGED_FIELD_NUMBER: _builtins.int
+    HAS_EMPTY_DIR_FIELD_NUMBER: _builtins.int
+    pod: _builtins.str
+    """The name of the pod, in the format `NAMESPACE/NAME`."""
+    node: _builtins.str
+    """The name of the node that runs the pod."""
+    unmanaged: _builtins.bool
+    """Whether the pod has no workload controller to recreate it."""
+    has_empty_dir: _builtins.bool
+    """Whether the pod has an emptyDir volume, whose data is deleted with the pod."""
+    def __init__(
+        self,
+        *,
+        pod: _builtins.str = ...,
+        node: _builtins.str = ...,
+        unmanaged: _builtins.bool = ...,
+        has_empty_dir: _builtins.bool = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["has_empty_dir", b"has_empty_dir", "node", b"node", "pod", b"pod", "unmanaged", b"unmanaged"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___Eviction: _TypeAlias = Eviction  # noqa: Y015
 
 @_typing.final
 class ImageChange(_message.Message):
@@ -1205,16 +1323,22 @@ class ResumeRolloutResponse(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 
     CHANGED_FIELD_NUMBER: _builtins.int
+    OPERATION_FIELD_NUMBER: _builtins.int
     changed: _builtins.bool
-    """Whether this call resumed the rollout. False if it was not paused."""
+    """Whether this call resumed the rollout. False if it was neither paused nor stopped by a failure."""
+    @_builtins.property
+    def operation(self) -> _operations_pb2.Operation:
+        """The operation that continues a minor upgrade or a reboot. Unset if the cluster has neither."""
+
     def __init__(
         self,
         *,
         changed: _builtins.bool = ...,
+        operation: _operations_pb2.Operation | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["operation", b"operation"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["changed", b"changed"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["changed", b"changed", "operation", b"operation"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

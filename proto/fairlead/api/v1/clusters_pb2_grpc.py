@@ -154,7 +154,7 @@ class ClusterServiceServicer:
         raise NotImplementedError('Method not implemented!')
 
     def ResumeRollout(self, request, context):
-        """Resumes a paused rollout.
+        """Resumes a paused rollout, or retries a minor upgrade or a reboot that has failed.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')

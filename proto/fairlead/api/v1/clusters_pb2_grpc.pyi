@@ -52,7 +52,7 @@ class ClusterServiceStub:
     PauseRollout: _grpc.UnaryUnaryMultiCallable[_clusters_pb2.PauseRolloutRequest, _clusters_pb2.PauseRolloutResponse]
     """Pauses the rollout of a cluster. Replacements in progress finish, and no new replacement starts."""
     ResumeRollout: _grpc.UnaryUnaryMultiCallable[_clusters_pb2.ResumeRolloutRequest, _clusters_pb2.ResumeRolloutResponse]
-    """Resumes a paused rollout."""
+    """Resumes a paused rollout, or retries a minor upgrade or a reboot that has failed."""
     ListRevisions: _grpc.UnaryUnaryMultiCallable[_clusters_pb2.ListRevisionsRequest, _clusters_pb2.ListRevisionsResponse]
     """Lists the revision history of a cluster: who changed what, and when."""
     GetRevision: _grpc.UnaryUnaryMultiCallable[_clusters_pb2.GetRevisionRequest, _clusters_pb2.GetRevisionResponse]
@@ -82,7 +82,7 @@ class ClusterServiceAsyncStub(ClusterServiceStub):
     PauseRollout: _aio.UnaryUnaryMultiCallable[_clusters_pb2.PauseRolloutRequest, _clusters_pb2.PauseRolloutResponse]  # type: ignore[assignment]
     """Pauses the rollout of a cluster. Replacements in progress finish, and no new replacement starts."""
     ResumeRollout: _aio.UnaryUnaryMultiCallable[_clusters_pb2.ResumeRolloutRequest, _clusters_pb2.ResumeRolloutResponse]  # type: ignore[assignment]
-    """Resumes a paused rollout."""
+    """Resumes a paused rollout, or retries a minor upgrade or a reboot that has failed."""
     ListRevisions: _aio.UnaryUnaryMultiCallable[_clusters_pb2.ListRevisionsRequest, _clusters_pb2.ListRevisionsResponse]  # type: ignore[assignment]
     """Lists the revision history of a cluster: who changed what, and when."""
     GetRevision: _aio.UnaryUnaryMultiCallable[_clusters_pb2.GetRevisionRequest, _clusters_pb2.GetRevisionResponse]  # type: ignore[assignment]
@@ -163,7 +163,7 @@ class ClusterServiceServicer(metaclass=_abc_1.ABCMeta):
         request: _clusters_pb2.ResumeRolloutRequest,
         context: _ServicerContext,
     ) -> _typing.Union[_clusters_pb2.ResumeRolloutResponse, _abc.Awaitable[_clusters_pb2.ResumeRolloutResponse]]:
-        """Resumes a paused rollout."""
+        """Resumes a paused rollout, or retries a minor upgrade or a reboot that has failed."""
 
     @_abc_1.abstractmethod
     def ListRevisions(

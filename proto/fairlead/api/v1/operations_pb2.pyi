@@ -36,6 +36,8 @@ class _OperationKindEnumTypeWrapper(_enum_type_wrapper._EnumTypeWrapper[_Operati
     """Restores a cluster's etcd data from a snapshot."""
     OPERATION_KIND_RECOVER: _OperationKind.ValueType  # 4
     """Recovers a cluster from the loss of its etcd quorum."""
+    OPERATION_KIND_REBOOT: _OperationKind.ValueType  # 5
+    """Drains and reboots nodes of a cluster."""
 
 class OperationKind(_OperationKind, metaclass=_OperationKindEnumTypeWrapper):
     """The kind of change that an operation makes."""
@@ -50,6 +52,8 @@ OPERATION_KIND_RESTORE: OperationKind.ValueType  # 3
 """Restores a cluster's etcd data from a snapshot."""
 OPERATION_KIND_RECOVER: OperationKind.ValueType  # 4
 """Recovers a cluster from the loss of its etcd quorum."""
+OPERATION_KIND_REBOOT: OperationKind.ValueType  # 5
+"""Drains and reboots nodes of a cluster."""
 Global___OperationKind: _TypeAlias = OperationKind  # noqa: Y015
 
 class _OperationState:
@@ -126,7 +130,7 @@ Global___Step: _TypeAlias = Step  # noqa: Y015
 
 @_typing.final
 class OperationPhase(_message.Message):
-    """A phase of a multi-phase operation, such as a restore."""
+    """A phase of a multi-phase operation, such as a restore or a minor upgrade."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -205,6 +209,62 @@ class RestoreDetails(_message.Message):
 Global___RestoreDetails: _TypeAlias = RestoreDetails  # noqa: Y015
 
 @_typing.final
+class RollingDetails(_message.Message):
+    """The details of a minor upgrade, its rollback, or a reboot."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    KIND_FIELD_NUMBER: _builtins.int
+    FROM_VERSION_FIELD_NUMBER: _builtins.int
+    TO_VERSION_FIELD_NUMBER: _builtins.int
+    SNAPSHOT_FIELD_NUMBER: _builtins.int
+    CAN_UNDO_FIELD_NUMBER: _builtins.int
+    PAUSED_FIELD_NUMBER: _builtins.int
+    ERROR_FIELD_NUMBER: _builtins.int
+    WAVE_FIELD_NUMBER: _builtins.int
+    NEXT_STEP_FIELD_NUMBER: _builtins.int
+    kind: _builtins.str
+    """The type of the operation: `upgrade`, `rollback` or `reboot`. Later versions can add types."""
+    from_version: _builtins.str
+    """The Kubernetes version from before the upgrade. Empty for a reboot."""
+    to_version: _builtins.str
+    """The target version of the upgrade. Empty for a reboot."""
+    snapshot: _builtins.str
+    """The resource name of the newest snapshot that the upgrade has created. Empty if there is none yet."""
+    can_undo: _builtins.bool
+    """Whether the upgrade can still be undone without restoring a snapshot."""
+    paused: _builtins.bool
+    """Whether the rollout is paused."""
+    error: _builtins.str
+    """The reason that the operation has stopped. Empty unless it has failed and was not resumed."""
+    next_step: _builtins.str
+    """The commands that continue or undo a paused or stopped operation, as human-readable text. Otherwise empty."""
+    @_builtins.property
+    def wave(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """The names of the nodes in the current wave."""
+
+    def __init__(
+        self,
+        *,
+        kind: _builtins.str = ...,
+        from_version: _builtins.str = ...,
+        to_version: _builtins.str = ...,
+        snapshot: _builtins.str = ...,
+        can_undo: _builtins.bool = ...,
+        paused: _builtins.bool = ...,
+        error: _builtins.str = ...,
+        wave: _abc.Iterable[_builtins.str] | None = ...,
+        next_step: _builtins.str = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["can_undo", b"can_undo", "error", b"error", "from_version", b"from_version", "kind", b"kind", "next_step", b"next_step", "paused", b"paused", "snapshot", b"snapshot", "to_version", b"to_version", "wave", b"wave"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___RollingDetails: _TypeAlias = RollingDetails  # noqa: Y015
+
+@_typing.final
 class Operation(_message.Message):
     """A long-running change to a cluster."""
 
@@ -224,6 +284,7 @@ class Operation(_message.Message):
     SUCCESSOR_FIELD_NUMBER: _builtins.int
     PHASES_FIELD_NUMBER: _builtins.int
     RESTORE_FIELD_NUMBER: _builtins.int
+    ROLLING_FIELD_NUMBER: _builtins.int
     name: _builtins.str
     """The resource name of the operation, in the format `operations/ID`."""
     cluster: _builtins.str
@@ -258,11 +319,17 @@ class Operation(_message.Message):
 
     @_builtins.property
     def phases(self) -> _containers.RepeatedCompositeFieldContainer[Global___OperationPhase]:
-        """The phases of a restore or a recovery, in order. Empty after the restore is confirmed, rolled back or superseded."""
+        """The phases of a restore, recovery, minor upgrade or reboot, in order. Empty after a restore is confirmed, rolled back
+        or superseded, and after the last phase of an upgrade or reboot.
+        """
 
     @_builtins.property
     def restore(self) -> Global___RestoreDetails:
         """The details of a restore or a recovery. Set only while `phases` is not empty."""
+
+    @_builtins.property
+    def rolling(self) -> Global___RollingDetails:
+        """The details of a minor upgrade, its rollback, or a reboot. Set only while `phases` is not empty."""
 
     def __init__(
         self,
@@ -281,10 +348,11 @@ class Operation(_message.Message):
         successor: _builtins.str = ...,
         phases: _abc.Iterable[Global___OperationPhase] | None = ...,
         restore: Global___RestoreDetails | None = ...,
+        rolling: Global___RollingDetails | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["create_time", b"create_time", "end_time", b"end_time", "restore", b"restore"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["create_time", b"create_time", "end_time", b"end_time", "restore", b"restore", "rolling", b"rolling"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["cluster", b"cluster", "create_time", b"create_time", "end_time", b"end_time", "error", b"error", "kind", b"kind", "name", b"name", "node", b"node", "phases", b"phases", "principal", b"principal", "restore", b"restore", "revision", b"revision", "state", b"state", "steps", b"steps", "successor", b"successor"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["cluster", b"cluster", "create_time", b"create_time", "end_time", b"end_time", "error", b"error", "kind", b"kind", "name", b"name", "node", b"node", "phases", b"phases", "principal", b"principal", "restore", b"restore", "revision", b"revision", "rolling", b"rolling", "state", b"state", "steps", b"steps", "successor", b"successor"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

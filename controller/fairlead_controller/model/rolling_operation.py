@@ -1,0 +1,87 @@
+"""Rolling operations: multi-phase operations that change a cluster while it keeps serving.
+
+The ordinary planner continues to run. The stored phase only decides which of its moves may start.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from enum import StrEnum
+
+from fairlead_controller.model.node import DEFAULT_DRAIN_SECONDS
+
+
+class RollingKind(StrEnum):
+    """The type of a rolling operation. Each value is also its name in messages."""
+
+    UPGRADE = "upgrade"
+    ROLLBACK = "rollback"
+    """The return from an upgrade that has not passed its point of no return."""
+    REBOOT = "reboot"
+
+
+class WaveStage(StrEnum):
+    """The progress of one node in a wave."""
+
+    DRAIN = "drain"
+    WORK = "work"
+    """The node's components are replaced, or its server reboots."""
+    UNCORDON = "uncordon"
+
+
+@dataclass(frozen=True)
+class WaveNode:
+    """A node that is out of service for an upgrade or a reboot. Times are Unix times.
+
+    `admitted_at` distinguishes this drain from an earlier one. The timeout of the stage counts from `since`.
+    """
+
+    node_id: str
+    stage: WaveStage
+    drains: bool
+    admitted_at: float
+    since: float
+
+
+@dataclass(frozen=True)
+class UpgradeSettings:
+    """The inputs and intermediate results of a minor upgrade or its rollback.
+
+    - `from_version`, `previous_revision`: the Kubernetes version and revision from before the upgrade.
+    - `snapshot`: the snapshot from before the first replacement. `final_snapshot` is from the point of no return.
+    """
+
+    from_version: str = ""
+    to_version: str = ""
+    previous_revision: int = 0
+    snapshot: str = ""
+    is_rehearsed: bool = False
+    final_snapshot: str = ""
+
+
+@dataclass(frozen=True)
+class RebootSettings:
+    """The nodes to reboot, and those that are back in service. With `drain_seconds` of 0, nodes are not drained."""
+
+    node_ids: tuple[str, ...] = ()
+    done_ids: tuple[str, ...] = ()
+    drain_seconds: int = DEFAULT_DRAIN_SECONDS
+
+
+@dataclass(frozen=True)
+class RollingOperation:
+    """A cluster's rolling operation and its current phase. Times are Unix times.
+
+    It outlasts the `Operation` that started it. After a failure, `error` is set and nothing new starts until a user
+    resumes it with another `Operation`. `id` stays the same throughout.
+    """
+
+    id: str
+    kind: RollingKind
+    phase: str
+    started_at: float = 0.0
+    phase_started_at: float = 0.0
+    error: str = ""
+    wave: tuple[WaveNode, ...] = ()
+    upgrade: UpgradeSettings = UpgradeSettings()
+    reboot: RebootSettings = RebootSettings()

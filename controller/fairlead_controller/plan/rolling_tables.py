@@ -1,0 +1,117 @@
+"""The phases of each rolling operation, in order. The tables are plain data, which `plan.rolling` evaluates."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import dataclass
+from enum import Enum, auto
+
+from fairlead_controller.model.cluster_state import Cluster
+from fairlead_controller.model.rolling_operation import RollingKind, RollingOperation
+from fairlead_controller.plan.catalog import (
+    APISERVER,
+    CONTROL_PLANE,
+    CONTROLLER_MANAGER,
+    SCHEDULER,
+    get_minor_version,
+)
+
+
+class Awaited(Enum):
+    """The condition that completes a phase, in addition to its replacements."""
+
+    NOTHING = auto()
+    IMAGES = auto()
+    SNAPSHOT = auto()
+    REHEARSAL = auto()
+    RESUME = auto()
+    FINAL_SNAPSHOT = auto()
+    WAVES = auto()
+
+
+@dataclass(frozen=True)
+class RollingPhase:
+    """One row in the table of a rolling operation.
+
+    - `replaces`: the components that may be replaced. The phase ends when all of them are up to date and healthy.
+    - `emulates`: the components that run with `--emulated-version` of the previous minor version.
+    - `configures`: whether nodes may join and leave, and files and Kubernetes objects may change.
+    """
+
+    name: str
+    title: str
+    awaits: Awaited = Awaited.NOTHING
+    replaces: tuple[str, ...] = ()
+    emulates: tuple[str, ...] = ()
+    configures: bool = False
+    can_roll_back: bool = False
+
+
+_CONTROLLERS = (CONTROLLER_MANAGER, SCHEDULER)
+_API = (APISERVER, *_CONTROLLERS)
+
+
+def _reversible(name: str, title: str, awaits: Awaited, replaces: tuple[str, ...] = ()) -> RollingPhase:
+    """Return a phase before the point of no return. Emulation keeps the stored data readable for the old version."""
+    return RollingPhase(name, title, awaits, replaces, emulates=_API, can_roll_back=True)
+
+
+IMAGES = _reversible("images", "Pull the images", Awaited.IMAGES)
+SNAPSHOT = _reversible("snapshot", "Create a snapshot", Awaited.SNAPSHOT)
+REHEARSAL = _reversible("rehearsal", "Rehearse the upgrade on the snapshot", Awaited.REHEARSAL)
+APISERVERS = _reversible("apiservers", "Upgrade the API servers", Awaited.NOTHING, (APISERVER,))
+CONTROLLERS = _reversible("controllers", "Upgrade the controller managers and schedulers", Awaited.NOTHING, _API)
+AWAIT_FINALIZE = _reversible("await-finalize", "Wait for approval", Awaited.RESUME, _API)
+FINAL_SNAPSHOT = _reversible("final-snapshot", "Create a second snapshot", Awaited.FINAL_SNAPSHOT, _API)
+FINALIZE_APISERVERS = RollingPhase(
+    "finalize-apiservers", "Enable the new version in the API servers", replaces=_API, emulates=_CONTROLLERS
+)
+FINALIZE_CONTROLLERS = RollingPhase("finalize-controllers", "Enable the new version in the controllers", replaces=_API)
+ETCD = RollingPhase("etcd", "Upgrade etcd", replaces=CONTROL_PLANE, configures=True)
+NODES = RollingPhase("nodes", "Upgrade the nodes in waves", Awaited.WAVES, CONTROL_PLANE, configures=True)
+UNDO_CONTROLLERS = RollingPhase(
+    "undo-controllers", "Roll back the controller managers and schedulers", replaces=_CONTROLLERS
+)
+UNDO_APISERVERS = RollingPhase("undo-apiservers", "Roll back the API servers", replaces=_API, configures=True)
+REBOOT = RollingPhase("reboot", "Reboot the nodes in waves", Awaited.WAVES, configures=True)
+
+POINT_OF_NO_RETURN = FINALIZE_APISERVERS
+_TABLES: Mapping[RollingKind, tuple[RollingPhase, ...]] = {
+    RollingKind.UPGRADE: (
+        IMAGES,
+        SNAPSHOT,
+        REHEARSAL,
+        APISERVERS,
+        CONTROLLERS,
+        AWAIT_FINALIZE,
+        FINAL_SNAPSHOT,
+        FINALIZE_APISERVERS,
+        FINALIZE_CONTROLLERS,
+        ETCD,
+        NODES,
+    ),
+    RollingKind.ROLLBACK: (UNDO_CONTROLLERS, UNDO_APISERVERS),
+    RollingKind.REBOOT: (REBOOT,),
+}
+
+
+def get_phase(rolling: RollingOperation) -> RollingPhase:
+    """Return the definition of the phase that an operation is in."""
+    return next(phase for phase in _TABLES[rolling.kind] if phase.name == rolling.phase)
+
+
+def list_phases(cluster: Cluster) -> tuple[RollingPhase, ...]:
+    """Return the phases of the cluster's rolling operation, or nothing if it has none."""
+    rolling = cluster.rolling
+    if rolling is None:
+        return ()
+    pauses = cluster.spec.spec.upgrade_options.pause_before_finalize or rolling.phase == AWAIT_FINALIZE.name
+    return tuple(phase for phase in _TABLES[rolling.kind] if pauses or phase is not AWAIT_FINALIZE)
+
+
+def get_emulated_versions(cluster: Cluster) -> dict[str, str]:
+    """Return the `--emulated-version` of each component that needs one in the current phase, such as "1.36"."""
+    rolling = cluster.rolling
+    if rolling is None:
+        return {}
+    return dict.fromkeys(get_phase(rolling).emulates, get_minor_version(rolling.upgrade.from_version).lstrip("v"))
