@@ -1,7 +1,6 @@
 """Rejects changes to spec fields that are immutable while a cluster has nodes.
 
-Kubernetes cannot change these fields, or all pods depend on them. The minor version is immutable too, while patch
-upgrades and downgrades are allowed.
+Kubernetes cannot change these fields, or all pods depend on them.
 """
 
 from __future__ import annotations
@@ -28,18 +27,7 @@ def find_problems(current: ClusterSpec, desired: ClusterSpec, range_indexes: Ite
         *_check_service_cidr(before, after),
         *_check_cluster_domain(before, after),
     )
-    return (*_check_minor_version(current, desired), *network, *_check_etcd_prefix(current, desired))
-
-
-def _check_minor_version(current: ClusterSpec, desired: ClusterSpec) -> Iterator[Problem]:
-    before, after = current.spec.kubernetes, desired.spec.kubernetes
-    if catalog.get_minor_version(before) != catalog.get_minor_version(after):
-        versions = ", ".join(sorted(catalog.list_patch_versions(before)))
-        yield Problem(
-            "spec.kubernetes",
-            f"the cluster runs {before}, and Fairlead does not support changing the minor version yet (use one of: "
-            f"{versions})",
-        )
+    return (*network, *_check_etcd_prefix(current, desired))
 
 
 def _check_pod_cidr(before: Network, after: Network, range_indexes: Iterable[int]) -> Iterator[Problem]:
