@@ -9,7 +9,9 @@ key is optional and has a default. This example shows all of them:
       "privileged": ["cri-dockerd", "kubelet", "kube-proxy", "flannel"],
       "capabilities": {"keepalived": ["NET_ADMIN", "NET_RAW"], "network-policies": ["NET_ADMIN"]},
       "docker": "read",
-      "fleet_images": true
+      "fleet_images": true,
+      "agent_upgrades": true,
+      "reboot": false
     }
 
 `images` lists the allowed prefixes of image references. As in Docker, "fairlead/" means docker.io/fairlead/.
@@ -35,6 +37,11 @@ the default mapping.
 and the fleet's private CAs are then installed in /etc/docker/certs.d, and its HTTP proxy in a drop-in for
 docker.service. Otherwise images come only from the registries in their names, and Fairlead's own images need
 `fairlead bundle load`.
+
+`agent_upgrades` allows the controller to replace the agent. The agent enforces this policy, so its replacement can
+ignore it. The default is therefore true only if the policy already allows privileged components and the fleet's images.
+
+`reboot` allows the controller to reboot the server. The default is false.
 """
 
 from __future__ import annotations
@@ -56,6 +63,7 @@ DEFAULT_POLICY_FILE = Path("/var/lib/fairlead/policy.json")
 NONE, READ, WRITE, REMOVE, PRIVILEGED = "none", "read", "write", "remove", "privileged"
 LEVELS = (NONE, READ, WRITE, REMOVE, PRIVILEGED)
 DOCKER_LEVELS = ("off", "read", "full")
+BOOLEAN_KEYS = ("fleet_images", "agent_upgrades", "reboot")
 
 DEFAULT_IMAGES = (
     "registry.k8s.io/",
@@ -103,7 +111,8 @@ DEFAULT_CAPABILITIES: Mapping[str, tuple[str, ...]] = {
 class NodePolicy:
     """The policy from the node's policy.json, which implements `effects.Policy`.
 
-    `docker_root` is Docker's data directory. Only privileged components may mount it.
+    `docker_root` is Docker's data directory. Only privileged components may mount it. `agent_upgrades` is None if the
+    file does not set it.
     """
 
     images: tuple[str, ...] = DEFAULT_IMAGES
@@ -112,6 +121,8 @@ class NodePolicy:
     capabilities: Mapping[str, tuple[str, ...]] = field(default_factory=lambda: dict(DEFAULT_CAPABILITIES))
     docker: str = "read"
     fleet_images: bool = True
+    agent_upgrades: bool | None = None
+    reboot: bool = False
     docker_root: str = "/var/lib/docker"
     file: str = str(DEFAULT_POLICY_FILE)
 
@@ -143,6 +154,17 @@ class NodePolicy:
         return self._format_refusal(
             "pod connectivity checks", f'add "{POD_NETWORK_COMPONENT}" to "privileged" in {self.file}'
         )
+
+    def find_agent_upgrade_refusal(self) -> str:
+        """Return why the policy forbids replacing the agent, or "" if it is allowed."""
+        is_allowed_by_default = bool(self.privileged) and self.fleet_images
+        if is_allowed_by_default if self.agent_upgrades is None else self.agent_upgrades:
+            return ""
+        return self._format_refusal("agent upgrades", f'set "agent_upgrades" to true in {self.file}')
+
+    def find_reboot_refusal(self) -> str:
+        """Return why the policy forbids rebooting the server, or "" if it is allowed."""
+        return "" if self.reboot else self._format_refusal("reboots", f'set "reboot" to true in {self.file}')
 
     def _list_task_refusals(self, task: TaskSpec) -> Iterator[str]:
         """Yield every reason why the policy forbids the task's image, privileges, mounts or directories."""
@@ -227,7 +249,7 @@ def normalize_prefix(prefix: str) -> str:
 
 def _parse_policy(raw: Any, file: Path) -> NodePolicy:
     """Validate the decoded JSON of a policy file and return the policy. Raises `HostFailure`."""
-    valid_keys = {"images", "paths", "privileged", "capabilities", "docker", "fleet_images"}
+    valid_keys = {"images", "paths", "privileged", "capabilities", "docker", *BOOLEAN_KEYS}
     if not isinstance(raw, dict) or not valid_keys.issuperset(raw):
         raise HostFailure(f"{file} must contain a JSON object with only these keys: {', '.join(sorted(valid_keys))}")
     paths = raw.get("paths", {})
@@ -241,8 +263,9 @@ def _parse_policy(raw: Any, file: Path) -> NodePolicy:
         raise HostFailure(f'"capabilities" in {file} must map each component to a list of capabilities')
     if raw.get("docker", "read") not in DOCKER_LEVELS:
         raise HostFailure(f'"docker" in {file} must be one of: {", ".join(DOCKER_LEVELS)}')
-    if not isinstance(raw.get("fleet_images", True), bool):
-        raise HostFailure(f'"fleet_images" in {file} must be true or false')
+    for key in BOOLEAN_KEYS:
+        if not isinstance(raw.get(key, True), bool):
+            raise HostFailure(f'"{key}" in {file} must be true or false')
     return NodePolicy(
         images=tuple(raw.get("images", DEFAULT_IMAGES)),
         paths={**DEFAULT_PATHS, **{normalize_path(path): level for path, level in paths.items()}},
@@ -250,6 +273,8 @@ def _parse_policy(raw: Any, file: Path) -> NodePolicy:
         capabilities={name: tuple(names) for name, names in raw.get("capabilities", DEFAULT_CAPABILITIES).items()},
         docker=raw.get("docker", "read"),
         fleet_images=raw.get("fleet_images", True),
+        agent_upgrades=raw.get("agent_upgrades"),
+        reboot=raw.get("reboot", False),
         file=str(file),
     )
 
