@@ -30,6 +30,7 @@ from fairlead_agent.machine.start_order import describe_start_blocker
 from fairlead_agent.machine.task_phase import TaskPhase, get_task_phase, is_job_finished
 from fairlead_agent.machine.view import PREVIOUS_SUFFIX, Moment, View, is_up
 from fairlead_agent.runtime.port import Container, ContainerStatus
+from fairlead_wire.protocol.facts import parse_version
 from fairlead_wire.protocol.task import OnChange, TaskKind, TaskSpec
 
 _STOPPED_STATUSES = (ContainerStatus.CREATED, ContainerStatus.EXITED, ContainerStatus.DEAD)
@@ -135,7 +136,7 @@ def _handle_retired(view: View, task: TaskSpec, now: Moment) -> Instruction | No
 def _handle_confirming(view: View, task: TaskSpec, now: Moment) -> Instruction | None:
     """Return the next step of a container update: discard the old container if the new one is healthy, or abort.
 
-    It is aborted if the new container fails.
+    It is aborted if the new container fails, unless the old container can no longer read its data.
     """
     container, previous = _require_current_container(view, task), _require_previous_container(view, task)
     if view.get_failed_replacement(task) is not None:
@@ -143,10 +144,18 @@ def _handle_confirming(view: View, task: TaskSpec, now: Moment) -> Instruction |
     if is_healthy(view, task.probe, container, now):
         return DiscardContainer(task.component, previous.id, task.limits.stop_seconds)
     if is_overdue(view, task, container, now) or is_unable_to_start(view, container):
+        if _may_have_migrated_data(previous, task):
+            return DiscardContainer(task.component, previous.id, task.limits.stop_seconds)
         return AbortReplacement(
             task.component, container.id, view.get_task_hash(task), _describe_abort_reason(view, task, container)
         )
     return _handle_up_to_date(view, task, now)
+
+
+def _may_have_migrated_data(previous: Container, task: TaskSpec) -> bool:
+    """Return whether a task upgrades etcd to another minor version, whose storage the old version cannot read."""
+    old, new = (parse_version(image.rpartition(":")[2])[:2] for image in (previous.image, task.image))
+    return task.component == "etcd" and len(old) == len(new) == 2 and old < new
 
 
 def _handle_stale(view: View, task: TaskSpec, now: Moment) -> Instruction | None:

@@ -24,6 +24,7 @@ from fairlead_controller.model.operation import Operation, Step
 from fairlead_controller.pki.cluster import read_cluster_pki
 from fairlead_controller.plan.phases.lost_nodes import plan_cleanup
 from fairlead_controller.plan.placement.outages import GRACE_SECONDS, find_outages
+from fairlead_controller.plan.rolling.node_waves import get_wave_deadline
 from fairlead_controller.plan.rollout import prefetch
 from fairlead_controller.ports import AheadAgent, Clock, Instructions, ObservationView, Sessions
 from fairlead_controller.reconcile.adoption import overlay_reported_assignments
@@ -227,6 +228,7 @@ class ClusterReconciler:
         self._stale_node_finder.start_if_needed(round_plan.state)
         deadlines = [
             *expiry.values(),
+            get_wave_deadline(round_plan.state, now),
             *(get_connectivity_deadline(operation, awaited_since) for operation in result.running),
             *(
                 get_drain_deadline(drain, draining_since, operation)
@@ -281,7 +283,7 @@ class ClusterReconciler:
         if result.is_cluster_deleted:
             self._step_timers.forget(name)
             self._concern_histories.pop(name, None)
-        elif result.touched or result.started_moves or result.removed or result.transition:
+        elif result.touched or result.started_moves or result.removed or result.transition or result.has_rolled:
             self.wake(name, cause_id)
 
     def _wake_other_clusters(self, name: str) -> None:

@@ -10,7 +10,8 @@ from fairlead_controller.events import make_move_event
 from fairlead_controller.model.cluster_state import ClusterPhase, ClusterState, NodeObservations
 from fairlead_controller.model.event import Event
 from fairlead_controller.model.move import Move
-from fairlead_controller.model.operation import Operation, OperationState, Step
+from fairlead_controller.model.operation import Operation, OperationKind, OperationState, Step
+from fairlead_controller.model.rolling_operation import RollingOperation
 from fairlead_controller.plan.catalog import ETCD
 from fairlead_controller.plan.memo import Memo
 from fairlead_controller.plan.phases.advance import PhasePlan, plan_phase
@@ -46,6 +47,7 @@ from fairlead_controller.reconcile.retries import (
     make_retry_moves,
     retry_failed_subjects,
 )
+from fairlead_controller.reconcile.rolling import add_rolling_progress, get_operation_failure, write_rolling_operation
 from fairlead_controller.store.port import Repositories
 from fairlead_wire.protocol.assignment import Assignment, CertificateSpec, FileSpec, Subject
 
@@ -82,6 +84,8 @@ class RoundPlan:
 
     def measure_progress(self, operation: Operation, running: Sequence[Operation]) -> Progress:
         """Return the rollout progress of one running operation, narrowed to its node if it has one."""
+        if operation.kind is OperationKind.REBOOT:  # each wave has waited for its own nodes
+            return replace(self.progress, done=self.state.cluster.rolling is None, failure="")
         if not operation.node:
             return self.progress
         return narrow_progress(self.state, self.progress, operation, is_alone=len(running) == 1)
@@ -102,6 +106,7 @@ class RoundResult:
     `touched` has the nodes whose assignment changed, and `removed` has the deleted nodes. `forgotten` has the subjects
     whose observations were discarded, by node. `operations` has the previously running operations in their new state.
     `is_cluster_deleted` is true if the round deleted the cluster. `transition` is set if a phase has ended.
+    `has_rolled` is true if the cluster's rolling operation has changed.
     """
 
     touched: frozenset[str] = frozenset()
@@ -113,6 +118,7 @@ class RoundResult:
     removed: frozenset[str] = frozenset()
     events: tuple[Event, ...] = ()
     transition: Transition | None = None
+    has_rolled: bool = False
 
     @property
     def operation(self) -> Operation | None:
@@ -134,7 +140,7 @@ class RoundResult:
         """Whether the round added events to the event log."""
         ended = len(self.running) < len(self.operations)
         return (
-            bool(self.started_moves or self.events or self.removed or self.transition)
+            bool(self.started_moves or self.events or self.removed or self.transition or self.has_rolled)
             or ended
             or self.is_cluster_deleted
         )
@@ -157,7 +163,8 @@ def plan_round(state: ClusterState) -> RoundPlan:
     )
     # A node's moves go first. The change that a finished multi-phase operation needs follows in the next round.
     changes = replace(changes, assignments={**phase.assignments, **changes.assignments})
-    return RoundPlan(state, ready, changes, _compute_progress(state, moves), pending_drains, phase)
+    progress = add_rolling_progress(state, _compute_progress(state, moves))
+    return RoundPlan(state, ready, changes, progress, pending_drains, phase)
 
 
 def _compute_progress(state: ClusterState, moves: tuple[Move, ...]) -> Progress:
@@ -253,8 +260,11 @@ def write_round(
     removed = remove_leaving_nodes(repositories, round_plan.state, released, effective_cause_id, at)
     failed = forget_failed_leaving_nodes(repositories, round_plan.state, expired, effective_cause_id, at)
     is_cluster_deleted = _is_deletion_complete(repositories, round_plan.state)
+    rolling = write_rolling_operation(
+        repositories, round_plan.state, round_plan.progress.failure, bool(failures), effective_cause_id, at
+    )
     outcome = _RoundOutcome(
-        bool(has_moved or failed), bool(failures), is_cluster_deleted, awaited_since, draining_since, expired
+        bool(has_moved or failed), bool(failures), is_cluster_deleted, awaited_since, draining_since, expired, rolling
     )
     operations = tuple(
         update_phased_operation(repositories, round_plan.state, running_operation, transition, at)
@@ -283,6 +293,7 @@ def write_round(
         removed | failed,
         events,
         transition,
+        rolling != round_plan.state.cluster.rolling,
     )
 
 
@@ -358,6 +369,7 @@ class _RoundOutcome:
     awaited_since: float
     draining_since: Mapping[str, float]
     expired: Sequence[Outage]
+    rolling: RollingOperation | None
 
 
 def _update_operation(
@@ -370,6 +382,8 @@ def _update_operation(
 ) -> Operation:
     """Decide whether a running operation has ended, store any change, and return the operation."""
     done, failure = progress.done and not outcome.moved, "" if outcome.retried else progress.failure
+    if outcome.rolling is not None and not operation.node:
+        failure = get_operation_failure(round_plan.state, outcome.rolling)
     if done and not failure and not progress.answered:
         is_late = at >= get_connectivity_deadline(operation, outcome.awaited_since)
         done, failure = False, describe_connectivity_failure(round_plan.state) if is_late else ""

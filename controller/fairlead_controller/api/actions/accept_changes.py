@@ -8,13 +8,16 @@ from fairlead_controller.api import mutations
 from fairlead_controller.api.access import CallContext, current_call
 from fairlead_controller.api.actions.operation_guard import check_deletion_allowed, check_no_phased_operation
 from fairlead_controller.api.actions.planning import Plan, check_not_deleting
+from fairlead_controller.api.actions.rolling_changes import derive_rolling_operation
 from fairlead_controller.api.dependencies import ApiDependencies
-from fairlead_controller.api.views.assessment import find_current_operation
+from fairlead_controller.api.views.assessment import find_current_operation, find_rolling_operation
 from fairlead_controller.model.cluster_state import Cluster, ClusterPhase
 from fairlead_controller.model.event import Event
 from fairlead_controller.model.operation import Operation, OperationKind, OperationState
 from fairlead_controller.model.phased_operation import PhasedOperation
+from fairlead_controller.model.rolling_operation import RollingKind, RollingOperation
 from fairlead_controller.pki.cluster import ensure_cluster_pki
+from fairlead_controller.plan.rolling.upgrade_requests import resume
 from fairlead_controller.plan.status.connectivity_results import find_failed_checks
 from fairlead_controller.ports import Clock
 from fairlead_controller.store.port import Repositories
@@ -60,12 +63,18 @@ class ChangeAcceptor:
         if previous_result := self.find_previous_result(repositories):
             return previous_result
         _check_base_revision(repositories, plan)
+        at, source, candidate = self.clock.now(), plan.source, plan.state.cluster
+        _update_rolling_operation(repositories, plan, at)
         if plan.unchanged:
             return self._reapply_revision(repositories, plan)
-        at = self.clock.now()
-        source = plan.source
         cluster = repositories.clusters.add_revision(
-            source.spec, source.spec_yaml, source.files, at, self.call.principal.name, plan.state.cluster.image_pins
+            source.spec,
+            source.spec_yaml,
+            source.files,
+            at,
+            self.call.principal.name,
+            candidate.image_pins,
+            candidate.edition,
         )
         ensure_cluster_pki(repositories, cluster.name, self.clock)
         message = f"Accepted revision {cluster.revision} of cluster {cluster.name} ({_format_move_count(plan)})."
@@ -88,6 +97,7 @@ class ChangeAcceptor:
         at = self.clock.now()
         check_deletion_allowed(cluster, at)
         repositories.clusters.set_phased_operation(name, None)
+        repositories.clusters.set_rolling_operation(name, None)
         repositories.clusters.set_phase(name, ClusterPhase.DELETING, destroy_data)
         data_note = "etcd data will be deleted" if destroy_data else "etcd data will be kept"
         event = mutations.record_event(
@@ -121,6 +131,26 @@ class ChangeAcceptor:
         )
         return replace(started, superseded_ids=tuple(operation.id for operation in running))
 
+    def start_reboot(
+        self, repositories: Repositories, cluster: Cluster, rolling: RollingOperation, event: Event
+    ) -> AcceptedChange:
+        """Store a reboot, and start its operation with the same ID."""
+        repositories.clusters.set_rolling_operation(cluster.name, rolling)
+        return self._start_operation(
+            repositories, cluster.name, OperationKind.REBOOT, cluster.revision, event, operation_id=rolling.id
+        )
+
+    def resume_rolling_operation(
+        self, repositories: Repositories, cluster: Cluster, rolling: RollingOperation, event: Event
+    ) -> AcceptedChange:
+        """Clear the error of an upgrade or a reboot, and return its running operation or else a new one."""
+        repositories.clusters.set_rolling_operation(cluster.name, resume(rolling, event.at))
+        last = find_rolling_operation(repositories, cluster)
+        if last is not None and last.state is OperationState.RUNNING:
+            return AcceptedChange(last)
+        kind = OperationKind.REBOOT if rolling.kind is RollingKind.REBOOT else OperationKind.APPLY
+        return self._start_operation(repositories, cluster.name, kind, cluster.revision, event)
+
     def _reapply_revision(self, repositories: Repositories, plan: Plan) -> AcceptedChange:
         """Accept a repeated apply of a cluster's unchanged spec, without storing a new revision.
 
@@ -131,7 +161,7 @@ class ChangeAcceptor:
             return AcceptedChange(running, changed=bool(plan.moves))
         last = find_current_operation(repositories, plan.cluster)
         was_applied = last is not None and last.revision == plan.base_revision and last.kind is not OperationKind.DELETE
-        is_converged = not plan.moves and not find_failed_checks(plan.state)
+        is_converged = not plan.moves and plan.state.cluster.rolling is None and not find_failed_checks(plan.state)
         if last and was_applied and is_converged and last.state is OperationState.SUCCEEDED:
             return AcceptedChange(last, changed=False)
         message = f"Reapplying revision {plan.base_revision} of cluster {plan.cluster} ({_format_move_count(plan)})."
@@ -179,6 +209,20 @@ async def notify_accepted(deps: ApiDependencies, accepted: AcceptedChange) -> No
     for operation_id in (*accepted.superseded_ids, accepted.operation.id):
         deps.feed.publish(f"operation/{operation_id}")
     deps.reconciler.wake(accepted.operation.cluster, accepted.operation.cause_id)
+
+
+def _update_rolling_operation(repositories: Repositories, plan: Plan, at: float) -> None:
+    """Start, continue or undo the cluster's upgrade. Raises `Refused`.
+
+    The phase is read again, because the upgrade may have passed its point of no return since the plan was computed.
+    """
+    newest = repositories.clusters.get(plan.cluster)
+    rolling = derive_rolling_operation(newest, plan.state.cluster, plan.is_undo, at)
+    if newest is None or rolling is None:
+        return
+    repositories.clusters.set_rolling_operation(newest.name, rolling)
+    if plan.is_undo and rolling.kind is RollingKind.ROLLBACK:
+        repositories.clusters.set_paused(newest.name, False)
 
 
 def _check_base_revision(repositories: Repositories, plan: Plan) -> None:

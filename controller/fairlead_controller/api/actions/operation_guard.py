@@ -4,7 +4,10 @@ from __future__ import annotations
 
 from fairlead_controller.model.cluster_state import Cluster
 from fairlead_controller.model.node import Node
+from fairlead_controller.model.rolling_operation import RollingOperation
+from fairlead_controller.plan import rolling_tables
 from fairlead_controller.plan.phases import progress
+from fairlead_controller.plan.rolling.progress import describe_next_step, describe_undo
 from fairlead_controller.store.port import Repositories
 from fairlead_wire.errors import Refused
 from fairlead_wire.reasons import Reason
@@ -17,6 +20,28 @@ def check_no_phased_operation(cluster: Cluster | None, action: str) -> None:
     """Raise `Refused` if the cluster has a running multi-phase operation. `action` is like "drain web-1"."""
     if cluster is not None and progress.is_running(cluster):
         raise _build_in_progress_error(cluster, action)
+
+
+def check_no_rolling_operation(cluster: Cluster | None, action: str) -> None:
+    """Raise `Refused` if the cluster has an unfinished minor upgrade or reboot."""
+    if cluster is not None and cluster.rolling is not None:
+        raise build_rolling_error(cluster, cluster.rolling, action)
+
+
+def check_can_configure(cluster: Cluster | None, action: str) -> None:
+    """Raise `Refused` if the cluster is in a phase of an upgrade in which nodes cannot join or leave."""
+    if cluster is not None and cluster.rolling is not None and not rolling_tables.get_phase(cluster.rolling).configures:
+        raise build_rolling_error(cluster, cluster.rolling, action)
+
+
+def build_rolling_error(cluster: Cluster, rolling: RollingOperation, action: str, note: str = "") -> Refused:
+    """Return the error for a change that conflicts with a minor upgrade or a reboot."""
+    follow = f"Follow the {rolling.kind} with `fairlead status --watch`, and try again when it has finished."
+    return Refused(
+        f"Cannot {action}: the {rolling.kind} of cluster {cluster.name} is not finished (phase {rolling.phase}).",
+        (describe_next_step(cluster, rolling) or follow + describe_undo(cluster, rolling)) + note,
+        reason=Reason.OPERATION_IN_PROGRESS,
+    )
 
 
 def check_deletion_allowed(cluster: Cluster, now: float) -> None:

@@ -7,6 +7,7 @@ from dataclasses import dataclass, replace
 from itertools import takewhile
 
 from fairlead_controller.api.actions.operation_guard import check_no_phased_operation
+from fairlead_controller.api.actions.rolling_changes import derive_rolling_operation
 from fairlead_controller.api.dependencies import ApiDependencies
 from fairlead_controller.model.addons import get_enabled_addons, has_always_pull_images
 from fairlead_controller.model.cluster_spec import ClusterSpec
@@ -51,6 +52,8 @@ class Plan:
     new_addresses: tuple[str, ...] = ()
     previous: Cluster | None = None
     """The newest accepted revision."""
+    is_undo: bool = False
+    """Whether the plan returns to an earlier revision."""
 
     @property
     def cluster(self) -> str:
@@ -58,8 +61,10 @@ class Plan:
         return self.source.spec.name
 
 
-async def compute_plan(deps: ApiDependencies, source: SpecSource) -> Plan:
+async def compute_plan(deps: ApiDependencies, source: SpecSource, undo_of: Cluster | None = None) -> Plan:
     """Validate a spec against the fleet and return its plan, without changing anything.
+
+    `undo_of` is the earlier revision that `source` was read from. The plan then keeps its edition and image builds.
 
     Raises `Refused` if there are not enough suitable nodes, the change is not allowed, or the cluster is being deleted
     or restored.
@@ -70,7 +75,10 @@ async def compute_plan(deps: ApiDependencies, source: SpecSource) -> Plan:
     if newest is not None:
         check_not_deleting(newest)
         check_no_phased_operation(newest, "plan or apply a spec")
-    candidate, unchanged = _build_candidate(source, newest, _choose_image_pins(deps.images, source.spec, newest))
+    image_pins = undo_of.image_pins if undo_of else _choose_image_pins(deps.images, source.spec, newest)
+    candidate, unchanged = _build_candidate(source, newest, image_pins, undo_of.edition if undo_of else LATEST_EDITION)
+    is_undo = undo_of is not None
+    candidate = replace(candidate, rolling=derive_rolling_operation(newest, candidate, is_undo, deps.clock.now()))
     source = replace(source, files=candidate.files)
     state = await deps.reconciler.read_state(candidate)
     if last_applied is not None:
@@ -85,7 +93,9 @@ async def compute_plan(deps: ApiDependencies, source: SpecSource) -> Plan:
     addons = get_enabled_addons(candidate) - (get_enabled_addons(newest) if newest else frozenset())
     addresses = address_conflicts.find_new_addresses(source.spec, newest.spec if newest else None)
     plan_pin = pin.compute_pin(base_revision, source.spec, source.files, moves, candidate.image_pins)
-    return Plan(source, state, base_revision, unchanged, moves, plan_pin, base_edition, addons, addresses, newest)
+    return Plan(
+        source, state, base_revision, unchanged, moves, plan_pin, base_edition, addons, addresses, newest, is_undo
+    )
 
 
 def check_not_deleting(cluster: Cluster) -> None:
@@ -167,11 +177,14 @@ def _choose_image_pins(images: FleetImages, spec: ClusterSpec, newest: Cluster |
     return choose_pins(catalog.get_release(spec.spec.kubernetes), newest, images.get_platform_images)
 
 
-def _build_candidate(source: SpecSource, newest: Cluster | None, image_pins: ImagePins) -> tuple[Cluster, bool]:
+def _build_candidate(
+    source: SpecSource, newest: Cluster | None, image_pins: ImagePins, edition: Edition
+) -> tuple[Cluster, bool]:
     """Return the cluster revision that applying a submitted spec would create, and whether it equals the newest one."""
     candidate = Cluster(source.spec.name, (newest.revision if newest else 0) + 1, source.spec, source.files)
     candidate = replace(
         candidate,
+        edition=edition,
         image_pins=image_pins,
         paused=newest.paused if newest else False,
         phased=newest.phased if newest else None,

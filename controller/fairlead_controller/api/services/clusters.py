@@ -14,7 +14,7 @@ from fairlead_controller.api.access import get_caller
 from fairlead_controller.api.actions import preflight
 from fairlead_controller.api.actions.accept_changes import AcceptedChange, ChangeAcceptor, notify_accepted
 from fairlead_controller.api.actions.kubeconfigs import DAY_SECONDS, choose_kubeconfig_profile
-from fairlead_controller.api.actions.operation_guard import check_no_phased_operation
+from fairlead_controller.api.actions.pausing import set_rollout_paused
 from fairlead_controller.api.actions.plan_impact import build_plan_impact_message, find_impacts
 from fairlead_controller.api.actions.planning import Plan, compute_plan
 from fairlead_controller.api.actions.spec_sources import parse_next_revision, parse_source
@@ -205,17 +205,16 @@ class ClusterService(clusters_pb2_grpc.ClusterServiceServicer):
         self, request: clusters_pb2.PauseRolloutRequest, context: Any
     ) -> clusters_pb2.PauseRolloutResponse:
         """Pause a cluster's rollout."""
-        return clusters_pb2.PauseRolloutResponse(
-            changed=await self._set_paused(parse_resource_name(CLUSTERS, request.name), True)
-        )
+        changed, _ = await set_rollout_paused(self._deps, parse_resource_name(CLUSTERS, request.name), True)
+        return clusters_pb2.PauseRolloutResponse(changed=changed)
 
     async def ResumeRollout(
         self, request: clusters_pb2.ResumeRolloutRequest, context: Any
     ) -> clusters_pb2.ResumeRolloutResponse:
-        """Resume a cluster's paused rollout."""
-        return clusters_pb2.ResumeRolloutResponse(
-            changed=await self._set_paused(parse_resource_name(CLUSTERS, request.name), False)
-        )
+        """Resume a cluster's paused rollout, or its failed upgrade or reboot."""
+        changed, operation = await set_rollout_paused(self._deps, parse_resource_name(CLUSTERS, request.name), False)
+        message = await load_operation_message(self._deps, operation) if operation else None
+        return clusters_pb2.ResumeRolloutResponse(changed=changed, operation=message)
 
     async def ListRevisions(
         self, request: clusters_pb2.ListRevisionsRequest, context: Any
@@ -228,29 +227,6 @@ class ClusterService(clusters_pb2_grpc.ClusterServiceServicer):
     ) -> clusters_pb2.GetRevisionResponse:
         """Return a revision's spec and its diff against the previous revision."""
         return await self._deps.store.read(partial(revisions.get_revision, request))
-
-    async def _set_paused(self, name: str, paused: bool) -> bool:
-        """Pause or resume a cluster's rollout, and return whether the setting changed."""
-
-        def store_paused(repositories: Repositories) -> int:
-            """Store the setting and return the ID of its event, or 0 if it is unchanged."""
-            cluster = repositories.clusters.get(name)
-            if cluster is None:
-                raise build_not_found_error(CLUSTERS, name)
-            check_no_phased_operation(cluster, "pause the rollout" if paused else "resume the rollout")
-            if cluster.paused is paused:
-                return 0
-            repositories.clusters.set_paused(name, paused)
-            kind, verb = ("rollout-paused", "paused") if paused else ("rollout-resumed", "resumed")
-            now = self._deps.clock.now()
-            return mutations.record_event(
-                repositories, now, kind, f"The rollout of cluster {name} was {verb}.", name
-            ).id
-
-        event_id = await mutations.commit_change(self._deps, store_paused)
-        if event_id:
-            self._deps.reconciler.wake(name, event_id)
-        return event_id > 0
 
     async def _require_cluster(self, name: str) -> Cluster:
         """Return the stored cluster with this name. Raises `Missing`."""

@@ -15,9 +15,12 @@ from fairlead_controller.api.pagination import (
     resolve_page_size,
 )
 from fairlead_controller.api.resource_names import CLUSTERS, OPERATIONS, build_not_found_error, parse_resource_name
+from fairlead_controller.api.views.assessment import find_rolling_operation
 from fairlead_controller.api.views.messages import build_operation_message
-from fairlead_controller.api.views.phases import add_phases
-from fairlead_controller.model.operation import Operation, OperationKind, OperationState
+from fairlead_controller.api.views.phases import add_phases, add_rolling_phases
+from fairlead_controller.model.cluster_state import Cluster
+from fairlead_controller.model.operation import Operation, OperationState
+from fairlead_controller.store.port import Repositories
 
 _STATES = {
     operations_pb2.OperationState.Value(f"OPERATION_STATE_{state.name}"): state.value for state in OperationState
@@ -97,7 +100,15 @@ def _decode_operations_token(token: str) -> tuple[float, str]:
 async def load_operation_message(deps: ApiDependencies, operation: Operation) -> operations_pb2.Operation:
     """Return an operation's API message with the current state of its steps and phases."""
     message = build_operation_message(*await deps.reconciler.get_operation_progress(operation))
-    if operation.kind in (OperationKind.APPLY, OperationKind.DELETE):
+
+    def read_cluster(repositories: Repositories) -> Cluster | None:
+        """Return the operation's cluster if the operation has phases."""
+        cluster = repositories.clusters.get(operation.cluster)
+        rolling = find_rolling_operation(repositories, cluster) if cluster else None
+        return cluster if operation.kind.has_phases or (rolling is not None and rolling.id == operation.id) else None
+
+    cluster = await deps.store.read(read_cluster)
+    if cluster is None:
         return message
-    cluster = await deps.store.read(lambda repositories: repositories.clusters.get(operation.cluster))
-    return add_phases(message, await deps.reconciler.read_state(cluster)) if cluster else message
+    state = await deps.reconciler.read_state(cluster)
+    return add_phases(message, state) if operation.kind.has_phases else add_rolling_phases(message, state)

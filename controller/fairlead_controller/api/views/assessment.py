@@ -53,6 +53,19 @@ async def assess_cluster(
     return ClusterAssessment(state, operation, concerns, backups)
 
 
+def find_rolling_operation(repositories: Repositories, cluster: Cluster) -> Operation | None:
+    """Return the operation that last started or resumed the cluster's unfinished upgrade or reboot, if it has one."""
+    operations = repositories.operations.all(cluster.name) if cluster.rolling else ()
+    return next((operation for operation in operations if not operation.node and not operation.kind.has_phases), None)
+
+
+def find_phased_operation(repositories: Repositories, cluster: Cluster) -> Operation | None:
+    """Return the cluster's running restore, or else its upgrade or reboot, or else its unconfirmed restore."""
+    restore = repositories.operations.get(cluster.phased.operation_id) if cluster.phased else None
+    is_restoring = cluster.phased is not None and cluster.phased.is_running
+    return restore if is_restoring else find_rolling_operation(repositories, cluster) or restore
+
+
 def find_current_operation(repositories: Repositories, cluster: str) -> Operation | None:
     """Return the operation that describes the cluster's current state, which is usually the newest.
 

@@ -10,7 +10,7 @@ from typing import TypeAlias
 from fairlead.api.v1 import clusters_pb2, nodes_pb2, operations_pb2
 from fairlead_controller.api.dependencies import ApiDependencies
 from fairlead_controller.api.resource_names import CLUSTERS, format_resource_name
-from fairlead_controller.api.views.assessment import ClusterAssessment, assess_cluster
+from fairlead_controller.api.views.assessment import ClusterAssessment, assess_cluster, find_phased_operation
 from fairlead_controller.api.views.backup_status import build_backup_summary
 from fairlead_controller.api.views.messages import (
     SHORT_HASH_LENGTH,
@@ -18,7 +18,7 @@ from fairlead_controller.api.views.messages import (
     build_operation_message,
     to_timestamp,
 )
-from fairlead_controller.api.views.phases import add_phases
+from fairlead_controller.api.views.phases import add_phases, add_rolling_phases
 from fairlead_controller.model.cluster_state import Cluster, ClusterPhase, ClusterState, NodeObservations
 from fairlead_controller.model.concern import Concern
 from fairlead_controller.model.node import Claim, Node, NodeRole
@@ -40,7 +40,7 @@ Health: TypeAlias = "nodes_pb2.NodeHealth.ValueType"
 class ClusterView:
     """The status of one cluster, from which its API message is built.
 
-    `phased_operation` is the restore or recovery that is running or awaits confirmation.
+    `phased_operation` is the restore or recovery that is running or awaits confirmation, or the upgrade or reboot.
     """
 
     assessment: ClusterAssessment
@@ -89,8 +89,11 @@ class ClusterView:
         )
 
     def _build_phased_operation(self) -> operations_pb2.Operation | None:
-        """Build the API message of the cluster's restore or recovery with its phases, or return None."""
-        return add_phases(build_operation_message(self.phased_operation), self.state) if self.phased_operation else None
+        """Build the API message of the cluster's multi-phase operation with its phases, or return None."""
+        if self.phased_operation is None:
+            return None
+        add_details = add_phases if self.phased_operation.kind.has_phases else add_rolling_phases
+        return add_details(build_operation_message(self.phased_operation), self.state)
 
     def _get_node_state(self, node_id: str) -> tuple[Assignment, NodeObservations, bool]:
         """Return the node's assignment, its observations, and whether its agent is connected."""
@@ -142,7 +145,7 @@ async def load_cluster_view(
     revision, phased_operation = await deps.store.read(
         lambda repositories: (
             repositories.clusters.get_revision(cluster.name),
-            repositories.operations.get(cluster.phased.operation_id) if cluster.phased else None,
+            find_phased_operation(repositories, cluster),
         )
     )
     if revision is None:

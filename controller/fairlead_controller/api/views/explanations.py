@@ -14,7 +14,7 @@ from fairlead_controller.api.views.assessment import ClusterAssessment, assess_c
 from fairlead_controller.model.cluster_state import Cluster
 from fairlead_controller.model.explanation import Explanation
 from fairlead_controller.model.node import Claim, Node
-from fairlead_controller.model.operation import Operation
+from fairlead_controller.model.operation import Operation, OperationKind
 from fairlead_controller.plan.phases.progress import is_running
 from fairlead_controller.plan.status.backup_concerns import list_backup_concerns, list_lost_node_concerns
 from fairlead_controller.plan.status.blockers import ExplainScope, find_blocking_concerns
@@ -161,7 +161,7 @@ def _read_change(repositories: Repositories, operation: Operation) -> Iterator[R
     event = repositories.events.get(operation.cause_id)
     if event is None:
         return
-    if operation.node or operation.kind.has_phases:  # the spec is unchanged
+    if operation.node or operation.kind not in (OperationKind.APPLY, OperationKind.DELETE):  # the spec is unchanged
         yield RequestedChange(operation, event)
         return
     get_revision = partial(repositories.clusters.get, operation.cluster)

@@ -2,12 +2,15 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection
+from collections.abc import Collection, Iterable
 
 from fairlead.api.v1 import operations_pb2
 from fairlead_controller.api.resource_names import OPERATIONS, SNAPSHOTS, format_resource_name
 from fairlead_controller.model.cluster_state import ClusterState
+from fairlead_controller.model.rolling_operation import RollingOperation
 from fairlead_controller.plan.phases import progress
+from fairlead_controller.plan.rolling import progress as rolling_progress
+from fairlead_controller.plan.rolling.upgrade_requests import can_undo
 
 
 def add_phases(message: operations_pb2.Operation, state: ClusterState) -> operations_pb2.Operation:
@@ -19,8 +22,35 @@ def add_phases(message: operations_pb2.Operation, state: ClusterState) -> operat
     return message
 
 
+def add_rolling_phases(message: operations_pb2.Operation, state: ClusterState) -> operations_pb2.Operation:
+    """Add the phases and details of the cluster's upgrade or reboot to the operation that applies it."""
+    if (rolling := state.cluster.rolling) is not None:
+        message.phases.extend(convert_phases(rolling_progress.describe_phases(state)))
+        message.rolling.CopyFrom(_build_rolling_details(state, rolling))
+    return message
+
+
+def _build_rolling_details(state: ClusterState, rolling: RollingOperation) -> operations_pb2.RollingDetails:
+    return operations_pb2.RollingDetails(
+        kind=rolling.kind.value,
+        from_version=rolling.upgrade.from_version,
+        to_version=rolling.upgrade.to_version,
+        snapshot=format_resource_name(SNAPSHOTS, rolling_progress.get_newest_snapshot(rolling)),
+        can_undo=can_undo(rolling),
+        paused=state.cluster.paused,
+        error=rolling.error,
+        wave=_list_node_names(state, {entry.node_id for entry in rolling.wave}),
+        next_step=rolling_progress.describe_next_step(state.cluster, rolling),
+    )
+
+
 def build_phase_messages(state: ClusterState) -> list[operations_pb2.OperationPhase]:
     """Return the phases of the cluster's multi-phase operation, or an empty list if it has none."""
+    return convert_phases(progress.describe_phases(state))
+
+
+def convert_phases(phases: Iterable[progress.PhaseProgress]) -> list[operations_pb2.OperationPhase]:
+    """Convert the progress of phases to API messages."""
     return [
         operations_pb2.OperationPhase(
             name=phase.name,
@@ -29,7 +59,7 @@ def build_phase_messages(state: ClusterState) -> list[operations_pb2.OperationPh
             message=phase.message,
             can_roll_back=phase.can_roll_back,
         )
-        for phase in progress.describe_phases(state)
+        for phase in phases
     ]
 
 

@@ -16,6 +16,7 @@ from fairlead_controller.plan.desired.connectivity_checks import build_checks
 from fairlead_controller.plan.desired.context import NodeContext, build_cluster_context, build_node_context
 from fairlead_controller.plan.desired.object_writers import compute_writer_stamp, stamp_object
 from fairlead_controller.plan.desired.objects import build_core_objects, build_drain_requests
+from fairlead_controller.plan.desired.wave_requests import build_reboot_actions, build_wave_drains
 from fairlead_controller.plan.memo import Memo
 from fairlead_controller.plan.placement.etcd_members import MembershipPlan
 from fairlead_wire.protocol.assignment import (
@@ -64,6 +65,7 @@ def _compute_assignments(
     objects = [stamp_object(spec, stamp) for spec in build_core_objects(context, (*contexts.values(), *leaving))]
     addon_specs = [stamp_object(spec, stamp) for spec in build_addon_objects(context, tuple(contexts.values()))]
     drains = build_drain_requests(cluster, (nodes_by_id[claim.node_id] for claim in leaving_claims))
+    drains += build_wave_drains(cluster, {node_id: node.name for node_id, node in contexts.items()})
     checks = build_checks(contexts.values())
     membership_spec = encode_change(change)
 
@@ -79,10 +81,12 @@ def _compute_assignments(
         )
         return (*objects, *(spec for is_supported, specs in optional if is_supported for spec in specs))
 
-    def build_for_node(node: NodeContext) -> Assignment:
-        return _build_assignment(node, select_objects(node), checks.get(node.name, ()))
+    def build_for_node(node_id: str, node: NodeContext) -> Assignment:
+        assignment = _build_assignment(node, select_objects(node), checks.get(node.name, ()))
+        actions = build_reboot_actions(cluster, node_id)
+        return replace(assignment, actions=actions) if actions else assignment
 
-    return {node_id: build_for_node(node) for node_id, node in contexts.items()}
+    return {node_id: build_for_node(node_id, node) for node_id, node in contexts.items()}
 
 
 _ASSIGNMENTS_MEMO = Memo(_compute_assignments)

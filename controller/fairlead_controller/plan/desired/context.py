@@ -14,6 +14,7 @@ from fairlead_controller.model.edition import Edition
 from fairlead_controller.model.node import NO_ETCD_MEMBER, Claim, EtcdBootstrap, Node, NodeRole
 from fairlead_controller.plan import addresses, catalog
 from fairlead_controller.plan.desired.image_pins import resolve_addon_image, resolve_node_image
+from fairlead_controller.plan.rolling_tables import get_emulated_versions
 from fairlead_wire.protocol.facts import Facts
 from fairlead_wire.protocol.task import compute_digest, to_canonical_json
 
@@ -158,5 +159,6 @@ def _compute_cache_key(
         cluster.born_with_addons,
         cluster.image_pins,
         addon_images,
+        get_emulated_versions(cluster),
     ]
     return compute_digest(to_canonical_json(inputs).encode())

@@ -18,6 +18,7 @@ from fairlead_controller.plan.phases import tables
 from fairlead_controller.plan.phases.phase import NodeState, PhaseEnd, Transition
 from fairlead_controller.plan.phases.restore_assignments import release
 from fairlead_controller.plan.rollout.node_diff import compute_cluster_diff
+from fairlead_wire.protocol.actions import ActionKind
 from fairlead_wire.protocol.assignment import Assignment, normalize_assignment
 from fairlead_wire.protocol.task import TaskState
 
@@ -39,9 +40,7 @@ def plan_phase(state: ClusterState) -> PhasePlan:
     nodes: tuple[NodeState, ...] = (*cluster_diff.staying, *cluster_diff.leaving)
     if phased is None or not phased.is_running:
         member_ids = phased.restore.member_ids if phased else ()
-        nodes = tuple(
-            node for node in nodes if node.current.stopped or node.current.actions or node.node.id in member_ids
-        )
+        nodes = tuple(node for node in nodes if _has_restore_entries(node.current) or node.node.id in member_ids)
     phase = tables.get_current_phase(phased) if phased else None
     changed: dict[str, Assignment] = {}
     for node in nodes:
@@ -51,6 +50,11 @@ def plan_phase(state: ClusterState) -> PhasePlan:
             if desired != current and not normalize_assignment(desired).has_same_content(normalize_assignment(current)):
                 changed[node.node.id] = replace(normalize_assignment(desired), revision=current.revision + 1)
     return PhasePlan(changed, tuple(phase.pending(state, phased)) if phase and phased else ())
+
+
+def _has_restore_entries(assignment: Assignment) -> bool:
+    """Return whether a restore has stopped components or assigned actions. The rollout planner owns the reboot."""
+    return bool(assignment.stopped) or any(action.kind is not ActionKind.REBOOT for action in assignment.actions)
 
 
 def advance_phase(

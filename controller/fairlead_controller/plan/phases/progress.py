@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Iterable
 from dataclasses import dataclass
 
 from fairlead_controller.model.cluster_state import Cluster, ClusterState
@@ -64,7 +64,7 @@ def describe_phases(state: ClusterState) -> tuple[PhaseProgress, ...]:
     if phased.failed_phase:
         phases = [*phases[: [phase.name for phase in phases].index(phased.failed_phase)], current]
     position = phases.index(current) if current in phases else len(phases)
-    message = _summarize_steps(tuple(current.pending(state, phased))) if current in phases else ""
+    message = join_messages(map(_describe_step, current.pending(state, phased))) if current in phases else ""
     return tuple(
         PhaseProgress(
             phase.name,
@@ -77,8 +77,9 @@ def describe_phases(state: ClusterState) -> tuple[PhaseProgress, ...]:
     )
 
 
-def _summarize_steps(steps: Sequence[Step]) -> str:
-    descriptions = list(dict.fromkeys(map(_describe_step, steps)))
+def join_messages(messages: Iterable[str]) -> str:
+    """Join the first few distinct wait messages of a phase, and count the others."""
+    descriptions = list(dict.fromkeys(messages))
     omitted = len(descriptions) - MAX_NAMES
     return "; ".join(descriptions[:MAX_NAMES]) + (f"; and {omitted} more" if omitted > 0 else "")
 

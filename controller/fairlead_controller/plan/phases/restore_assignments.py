@@ -110,7 +110,8 @@ def release(state: ClusterState, phased: PhasedOperation | None, node: NodeState
     unfinished = tuple(
         action
         for action in node.current.actions
-        if action.kind is ActionKind.DISCARD_STAGED_ETCD_DATA and not get_action_status(observed, action).is_settled
+        if action.kind is ActionKind.REBOOT
+        or (action.kind is ActionKind.DISCARD_STAGED_ETCD_DATA and not get_action_status(observed, action).is_settled)
     )
     return replace(stale_nodes.drop_removals(node.current), stopped=(), actions=unfinished)
 

@@ -53,13 +53,16 @@ def list_pending_drains(state: ClusterState, cluster_diff: ClusterDiff) -> tuple
 
 def find_pending_drain(state: ClusterState, cluster_diff: ClusterDiff, removal: NodeRemoval) -> PendingDrain | None:
     """Return a node's unfinished drain, or None if no drain is requested or its kubelet is already being removed."""
-    drainers = [node_diff for node_diff in cluster_diff.staying if _has_drain_request(node_diff, removal.node)]
-    if not drainers or removal.current.find_task(KUBELET) is None:
+    return check_drain(state, cluster_diff, removal.node) if removal.current.find_task(KUBELET) else None
+
+
+def check_drain(state: ClusterState, cluster_diff: ClusterDiff, node: Node) -> PendingDrain | None:
+    """Return a node's unfinished drain, or None if it has no pods left or no drain is requested."""
+    drainers = [node_diff for node_diff in cluster_diff.staying if _has_drain_request(node_diff, node)]
+    statuses = [_get_drain_status(state, node_diff, node) for node_diff in drainers]
+    if not statuses or any(status.is_settled for status in statuses):
         return None
-    statuses = [_get_drain_status(state, node_diff, removal.node) for node_diff in drainers]
-    if any(status.is_settled for status in statuses):
-        return None
-    return PendingDrain(removal.node, next((status.message for status in statuses if status.message), "").rstrip("."))
+    return PendingDrain(node, next((status.message for status in statuses if status.message), "").rstrip("."))
 
 
 def _has_drain_request(node_diff: NodeDiff, node: Node) -> bool:

@@ -28,6 +28,7 @@ from fairlead_controller.plan.observations import is_removed
 from fairlead_controller.plan.placement.etcd_members import plan_membership
 from fairlead_controller.plan.rollout.pruning import build_prune_request, explain_why_kept
 from fairlead_wire.kubernetes.annotations import get_object_policy
+from fairlead_wire.protocol.actions import ActionKind
 from fairlead_wire.protocol.assignment import (
     Assignment,
     CertificateSpec,
@@ -71,6 +72,10 @@ class NodeDiff:
     @property
     def is_control_plane(self) -> bool:
         return self.claim.role is NodeRole.CONTROL_PLANE
+
+    @property
+    def pool(self) -> str:
+        return ""
 
     @cached_property
     def added_tasks(self) -> tuple[TaskSpec, ...]:
@@ -117,6 +122,7 @@ class NodeDiff:
         paths_in_use = {
             task_input.path for task in self.current.tasks if task.component in outdated for task_input in task.inputs
         }
+        restore_actions = (action for action in self.current.actions if action.kind is not ActionKind.REBOOT)
         return normalize_assignment(
             replace(
                 self.current,
@@ -125,6 +131,7 @@ class NodeDiff:
                 objects=self.desired.objects,
                 removals=self._next_removals,
                 questions=self.desired.questions,
+                actions=(*restore_actions, *self.desired.actions),
             )
         )
 

@@ -4,6 +4,7 @@ A message completes the sentence "COMPONENT on NODE is ...".
 
 - Nothing starts until a restored database is confirmed.
 - Nothing starts while a multi-phase operation, such as a restore, is running.
+- During a rolling operation, such as a minor upgrade, only the moves of its current phase start.
 - Nothing starts on a node that is disconnected or has newer state than a restored database.
 - A node's replacements wait until it has all new images. An add-on waits until all nodes have its images.
 - Replacements run in waves, unless the rollout is paused.
@@ -25,6 +26,7 @@ from fairlead_controller.plan.rollout import prefetch
 from fairlead_controller.plan.rollout.draining import PendingDrain, list_pending_drains
 from fairlead_controller.plan.rollout.moves import HOST_COMPONENT, find_host_removal
 from fairlead_controller.plan.rollout.node_diff import ClusterDiff, NodeDiff, NodeRemoval
+from fairlead_controller.plan.rollout.phase_gate import find_phase_wait
 from fairlead_controller.plan.rollout.waves import NO_WAIT, Wait, WaveScheduler
 from fairlead_wire.protocol.assignment import Removal, RemovalKind
 
@@ -40,7 +42,9 @@ class MoveGate:
         self._state, self._cluster_diff = state, cluster_diff
         self._staying = {node_diff.node.id: node_diff for node_diff in cluster_diff.staying}
         self._leaving = {node_diff.node.id: node_diff for node_diff in cluster_diff.leaving}
-        replacements = [move for move in moves if move.action is MoveAction.REPLACE]
+        replacements = [
+            move for move in moves if move.action is MoveAction.REPLACE and not find_phase_wait(state, move)
+        ]
         self._waves = WaveScheduler(state, cluster_diff, replacements)
         self._first_removals = {move.node_id: move for move in reversed(moves) if move.action is MoveAction.REMOVE}
         self._bootstrap_wait = self._wait_for_initial_members()
@@ -60,7 +64,8 @@ class MoveGate:
         The result is falsy if the move can run now.
         """
         cluster_wait = self._wait_for_restore_confirmation() or self._wait_for_phased_operation()
-        return cluster_wait or self._wait_for_agent(move) or self._rules[move.action](move)
+        phase_wait = Wait(find_phase_wait(self._state, move))
+        return cluster_wait or phase_wait or self._wait_for_agent(move) or self._rules[move.action](move)
 
     def _wait_for_phased_operation(self) -> Wait:
         """Block all moves while a multi-phase operation controls the nodes."""

@@ -88,7 +88,7 @@ def _list_unhealthy_tasks(node_diff: NodeDiff, observed: NodeObservations) -> tu
 _UNHEALTHY_MEMO = Memo(_list_unhealthy_tasks)
 
 
-def compute_max_unavailable(state: ClusterState, workers: int) -> int:
+def compute_max_unavailable(state: ClusterState, workers: int, pool: str = "") -> int:
     """Return how many of `workers` may be unavailable at once during a rollout, at least one."""
     workers_spec = state.cluster.spec.spec.workers
     setting = workers_spec.max_unavailable if workers_spec is not None else DEFAULT_MAX_UNAVAILABLE

@@ -76,7 +76,7 @@ class RequestedChange:
         user, operation = self.event.principal, self.operation
         if operation.kind is OperationKind.DELETE:
             return f"{user} deleted cluster {operation.cluster}"
-        if operation.node or operation.kind.has_phases:
+        if operation.node or operation.kind is not OperationKind.APPLY:
             return f"{user} requested {operation.subject}"
         again = " again" if self.event.kind == REVISION_REAPPLIED else ""
         changes = f", which changes {join_names(self.paths)}" if self.paths else ""

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 from fairlead_controller.model.cluster_spec import ComponentOptions
 from fairlead_controller.model.node import NO_ETCD_MEMBER
@@ -26,6 +26,9 @@ from fairlead_controller.plan.desired.components import (
 )
 from fairlead_controller.plan.desired.components.component_spec import ComponentSpec
 from fairlead_controller.plan.desired.context import NodeContext
+from fairlead_controller.plan.rolling_tables import get_emulated_versions
+
+EMULATION_FLAG = "emulated-version"
 
 
 @dataclass(frozen=True)
@@ -76,4 +79,13 @@ def build_components(node: NodeContext) -> tuple[ComponentSpec, ...]:
     if network_policies.is_needed(node):
         names += (catalog.NETWORK_POLICIES,)
     selected = (name for name in names if name != catalog.ETCD or node.birth != NO_ETCD_MEMBER)
-    return tuple(COMPONENTS[name].build(node) for name in selected)
+    return tuple(_with_emulation(node, COMPONENTS[name].build(node)) for name in selected)
+
+
+def _with_emulation(node: NodeContext, component: ComponentSpec) -> ComponentSpec:
+    """Add the emulated version that the phase of an upgrade requires, unless the spec sets one."""
+    task = component.task
+    version = get_emulated_versions(node.cluster.cluster).get(task.component)
+    if version is None or EMULATION_FLAG in node.cluster.get_options(task.component).args:
+        return component
+    return replace(component, task=replace(task, args=(*task.args, f"--{EMULATION_FLAG}={version}")))

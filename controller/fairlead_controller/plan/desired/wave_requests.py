@@ -1,0 +1,33 @@
+"""The drain requests and reboot actions for the nodes in the current wave of a rolling operation."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+
+from fairlead_controller.model.cluster_state import Cluster
+from fairlead_controller.model.rolling_operation import RollingKind, WaveNode, WaveStage
+from fairlead_wire.protocol.actions import Action, ActionKind
+from fairlead_wire.protocol.assignment import ObjectSpec
+from fairlead_wire.protocol.draining import build_drain_spec
+
+
+def build_wave_drains(cluster: Cluster, names_by_id: Mapping[str, str]) -> tuple[ObjectSpec, ...]:
+    """Build the requests that keep the wave's nodes cordoned and drained. `names_by_id` has the nodes that stay."""
+    return tuple(
+        build_drain_spec(names_by_id[entry.node_id], f"{entry.node_id}/{entry.admitted_at}")
+        for entry in _get_wave(cluster)
+        if entry.drains and entry.stage is not WaveStage.UNCORDON and entry.node_id in names_by_id
+    )
+
+
+def build_reboot_actions(cluster: Cluster, node_id: str) -> tuple[Action, ...]:
+    """Build the action that reboots a node's server, if it is the node's turn."""
+    rolling = cluster.rolling
+    if rolling is None or rolling.kind is not RollingKind.REBOOT:
+        return ()
+    is_due = any(entry.node_id == node_id and entry.stage is WaveStage.WORK for entry in rolling.wave)
+    return (Action(ActionKind.REBOOT, rolling.id),) if is_due else ()
+
+
+def _get_wave(cluster: Cluster) -> tuple[WaveNode, ...]:
+    return cluster.rolling.wave if cluster.rolling else ()

@@ -1,0 +1,1 @@
+"""Evaluates the phases of rolling operations: minor upgrades, their rollback, and reboots."""

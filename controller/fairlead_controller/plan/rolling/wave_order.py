@@ -1,0 +1,86 @@
+"""Divides the nodes of an upgrade or a reboot into waves."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterable, Iterator
+from dataclasses import dataclass
+
+from fairlead_controller.model.cluster_state import ClusterState
+from fairlead_controller.model.rolling_operation import RollingKind, RollingOperation
+from fairlead_controller.plan import catalog
+from fairlead_controller.plan.observations import get_task_status
+from fairlead_controller.plan.rollout.node_diff import NodeDiff, compute_cluster_diff
+from fairlead_controller.plan.rollout.waves import compute_max_unavailable
+
+
+@dataclass(frozen=True)
+class Wave:
+    """Nodes that are out of service at the same time. `drained_ids` has those that are drained first."""
+
+    nodes: tuple[NodeDiff, ...]
+    drained_ids: frozenset[str]
+
+
+def list_remaining_waves(state: ClusterState) -> tuple[Wave, ...]:
+    """Return the waves that the cluster's rolling operation still has to start, if nothing fails.
+
+    Control plane nodes go first, one at a time. Unavailable workers count toward `maxUnavailable` and go last.
+    """
+    rolling = state.cluster.rolling
+    if rolling is None:
+        return ()
+    staying, admitted = compute_cluster_diff(state).staying, {entry.node_id for entry in rolling.wave}
+    remaining = sorted(
+        (node for node in staying if node.node.id not in admitted and _needs_turn(rolling, node)),
+        key=lambda node: (not _is_available(state, node), node.node.name),
+    )
+    workers = [node for node in staying if not node.is_control_plane]
+    groups = (
+        *((node,) for node in remaining if node.is_control_plane),
+        *_group_workers(state, workers, (node for node in remaining if not node.is_control_plane)),
+    )
+    return tuple(
+        Wave(group, frozenset(node.node.id for node in group if _needs_drain(state, rolling, node))) for group in groups
+    )
+
+
+def get_drain_seconds(state: ClusterState, rolling: RollingOperation) -> int:
+    """Return the time limit for draining one node, or 0 if the operation does not drain."""
+    is_reboot = rolling.kind is RollingKind.REBOOT
+    return rolling.reboot.drain_seconds if is_reboot else state.cluster.spec.spec.upgrade_options.drain_seconds
+
+
+def _group_workers(
+    state: ClusterState, workers: list[NodeDiff], remaining: Iterable[NodeDiff]
+) -> Iterator[tuple[NodeDiff, ...]]:
+    """Yield groups of workers from one pool that respect the pool's `maxUnavailable`."""
+    sizes = Counter(node.pool for node in workers)
+    unavailable = Counter(node.pool for node in workers if not _is_available(state, node))
+    by_pool: dict[tuple[bool, str], list[NodeDiff]] = {}
+    for node in remaining:
+        by_pool.setdefault((not _is_available(state, node), node.pool), []).append(node)
+    for (_, pool), nodes in sorted(by_pool.items()):
+        size = max(1, compute_max_unavailable(state, sizes[pool], pool) - unavailable[pool])
+        yield from (tuple(nodes[start : start + size]) for start in range(0, len(nodes), size))
+
+
+def _needs_turn(rolling: RollingOperation, node: NodeDiff) -> bool:
+    if rolling.kind is RollingKind.REBOOT:
+        return node.node.id in rolling.reboot.node_ids and node.node.id not in rolling.reboot.done_ids
+    return any(task.component not in catalog.CONTROL_PLANE for task in node.replacement_tasks)
+
+
+def _needs_drain(state: ClusterState, rolling: RollingOperation, node: NodeDiff) -> bool:
+    """Return whether a node is drained: for a reboot, or as a worker whose kubelet gets another image."""
+    current, desired = node.current.find_task(catalog.KUBELET), node.desired.find_task(catalog.KUBELET)
+    if current is None or desired is None or not get_drain_seconds(state, rolling):
+        return False
+    return rolling.kind is RollingKind.REBOOT or (not node.is_control_plane and current.image != desired.image)
+
+
+def _is_available(state: ClusterState, node: NodeDiff) -> bool:
+    observed = state.get_observations(node.node.id)
+    return node.node.id in state.fleet.reachable and all(
+        get_task_status(observed, task).is_settled for task in node.current.tasks
+    )

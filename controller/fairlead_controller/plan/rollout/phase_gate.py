@@ -1,0 +1,47 @@
+"""Holds back the moves that belong to a later phase or wave of a rolling operation."""
+
+from __future__ import annotations
+
+from fairlead_controller.model.cluster_state import ClusterState
+from fairlead_controller.model.move import Move, MoveAction
+from fairlead_controller.model.rolling_operation import RollingKind, RollingOperation, WaveStage
+from fairlead_controller.plan import catalog
+from fairlead_controller.plan import rolling_tables as tables
+from fairlead_controller.plan.observations import get_task_status
+from fairlead_wire.protocol.task import TaskState
+
+
+def find_phase_wait(state: ClusterState, move: Move) -> str:
+    """Return why the cluster's rolling operation does not allow a move yet, or an empty string."""
+    rolling = state.cluster.rolling
+    if rolling is None:
+        return ""
+    phase = tables.get_phase(rolling)
+    later = f"waiting for a later phase of the {rolling.kind}"
+    if move.action is not MoveAction.REPLACE:
+        return "" if phase.configures else later
+    if rolling.kind is RollingKind.REBOOT:
+        return ""
+    if rolling.error:
+        return f"waiting for the {rolling.kind} to be resumed"
+    if move.component in phase.replaces or _is_urgent_rollback(state, rolling, move):
+        return ""
+    if phase.awaits is not tables.Awaited.WAVES:
+        return later
+    stage = next((entry.stage for entry in rolling.wave if entry.node_id == move.node_id), None)
+    if stage is WaveStage.DRAIN:
+        return f"waiting for {move.node} to be drained"
+    return "" if stage is WaveStage.WORK else "waiting for a later wave"
+
+
+def _is_urgent_rollback(state: ClusterState, rolling: RollingOperation, move: Move) -> bool:
+    """Return whether a move rolls back a broken API server, which would block the controllers' rollback forever.
+
+    The controllers emulate the old version, so they do not become newer than this API server.
+    """
+    if rolling.kind is not RollingKind.ROLLBACK or move.component != catalog.APISERVER:
+        return False
+    task = state.assignments[move.node_id].find_task(catalog.APISERVER)
+    return (
+        task is not None and get_task_status(state.get_observations(move.node_id), task).state is not TaskState.HEALTHY
+    )
