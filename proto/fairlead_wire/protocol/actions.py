@@ -20,6 +20,7 @@ class ActionKind(StrEnum):
     SET_ASIDE_ETCD_DATA = "set-aside-etcd-data"
     DISCARD_STAGED_ETCD_DATA = "discard-staged-etcd-data"
     DISCARD_PREVIOUS_ETCD_DATA = "discard-previous-etcd-data"
+    REBOOT = "reboot"
 
 
 @dataclass(frozen=True)

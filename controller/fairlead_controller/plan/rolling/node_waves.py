@@ -65,7 +65,8 @@ def find_wave_failure(state: ClusterState, rolling: RollingOperation, now: float
         if (status := _get_reboot_status(state, node)) and status.failed:
             return f"{name} could not be rebooted: {status.message}"
         if now >= entry.since + seconds and (wait := _describe_stage_wait(state, rolling, entry, node)):
-            return f"{name} did not finish its {'drain' if entry.stage is WaveStage.DRAIN else rolling.kind} within {seconds} s ({wait})"
+            step = "drain" if entry.stage is WaveStage.DRAIN else rolling.kind
+            return f"{name} did not finish its {step} within {seconds} s ({wait})"
     return ""
 
 

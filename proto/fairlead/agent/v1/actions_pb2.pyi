@@ -39,6 +39,8 @@ class _ActionKindEnumTypeWrapper(_enum_type_wrapper._EnumTypeWrapper[_ActionKind
     """Deletes the staged data of all operations."""
     ACTION_KIND_DISCARD_PREVIOUS_ETCD_DATA: _ActionKind.ValueType  # 7
     """Deletes the staged data, and the previous data that restores have kept."""
+    ACTION_KIND_REBOOT: _ActionKind.ValueType  # 8
+    """Reboots the server once. The action is complete when the agent runs in a later boot."""
 
 class ActionKind(_ActionKind, metaclass=_ActionKindEnumTypeWrapper):
     """The type of an action. The agent performs the actions of an assignment in this order."""
@@ -59,6 +61,8 @@ ACTION_KIND_DISCARD_STAGED_ETCD_DATA: ActionKind.ValueType  # 6
 """Deletes the staged data of all operations."""
 ACTION_KIND_DISCARD_PREVIOUS_ETCD_DATA: ActionKind.ValueType  # 7
 """Deletes the staged data, and the previous data that restores have kept."""
+ACTION_KIND_REBOOT: ActionKind.ValueType  # 8
+"""Reboots the server once. The action is complete when the agent runs in a later boot."""
 Global___ActionKind: _TypeAlias = ActionKind  # noqa: Y015
 
 @_typing.final
