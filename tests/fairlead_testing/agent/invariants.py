@@ -142,6 +142,8 @@ def _check_discard(view: View, item: DiscardContainer) -> str:
     if discarded is None or discarded.cluster != view.assignment.cluster:
         return "it is not one of ours"
     if discarded == previous:
+        if current is not None and "etcd:3.6." in previous.image and "etcd:3.7." in current.image:
+            return ""  # the old version must not start on data that the new one may have migrated
         return "" if current is not None and _was_healthy(view, current) else "its successor was not seen to be well"
     task = view.assignment.find_task(item.component)
     replaceable = discarded.status is ContainerStatus.DEAD or (task is not None and task.kind is TaskKind.JOB)

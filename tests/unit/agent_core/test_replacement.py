@@ -65,6 +65,21 @@ def test_old_container_runs_until_new_image_and_files_are_ready() -> None:
     run_virtual(main())
 
 
+@pytest.mark.parametrize(("new_image", "is_rolled_back"), [("etcd:3.6.19-0", True), ("etcd:3.7.3-0", False)])
+def test_etcd_is_not_rolled_back_to_an_older_minor_version(new_image, is_rolled_back) -> None:
+    async def main() -> None:
+        async with run_agent("etcd:3.6.18-0", new_image) as agent:
+            old_id = await _start_old_container(agent, build_service("etcd", "etcd:3.6.18-0", port=2379))
+            agent.prober.unhealthy[2380] = "connection refused"
+            await agent.assign(build_assignment(build_service("etcd", new_image, port=2380), revision=2))
+            await agent.advance_time(120)
+            assert _list_container_names(agent) == {NAME}
+            assert (agent.runtime.get_container(NAME).id == old_id) is is_rolled_back
+            assert agent.get_observation("etcd").state is TaskState.FAILED
+
+    run_virtual(main())
+
+
 def test_unhealthy_replacement_is_rolled_back_and_not_retried() -> None:
     async def main() -> None:
         async with run_agent("etcd:1", "etcd:2") as agent:
