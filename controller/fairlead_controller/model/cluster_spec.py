@@ -64,6 +64,7 @@ class ControlPlane(_Part):
 
 
 DEFAULT_MAX_UNAVAILABLE = "10%"
+MaxUnavailable = Annotated[str, Field(pattern=r"^(\d{1,4}|\d{1,2}%|100%)$"), BeforeValidator(_coerce_to_str)]
 
 
 class Workers(_Part):
@@ -74,9 +75,7 @@ class Workers(_Part):
     """
 
     match: dict[str, str] = Field(default_factory=dict)
-    max_unavailable: Annotated[str, Field(pattern=r"^(\d{1,4}|\d{1,2}%|100%)$"), BeforeValidator(_coerce_to_str)] = (
-        DEFAULT_MAX_UNAVAILABLE
-    )
+    max_unavailable: MaxUnavailable = DEFAULT_MAX_UNAVAILABLE
 
 
 class Network(_Part):
@@ -115,6 +114,36 @@ class ComponentOptions(_Part):
 
     args: dict[str, str] = Field(default_factory=dict)
     config: dict[str, object] = Field(default_factory=dict)
+
+
+class Taint(_Part):
+    """A taint, with the same fields as in a Kubernetes Node."""
+
+    key: str
+    value: str = ""
+    effect: Literal["NoSchedule", "PreferNoSchedule", "NoExecute"]
+
+    def __str__(self) -> str:
+        """Return the taint in the syntax of `kubectl taint`."""
+        return f"{self.key}={self.value}:{self.effect}" if self.value else f"{self.key}:{self.effect}"
+
+
+class Pool(_Part):
+    """A node pool: the workers that have the fleet labels in `match`, and their settings.
+
+    `labels` and `taints` are set on the Kubernetes Nodes. `components` is merged over the cluster's.
+    """
+
+    match: Annotated[dict[str, str], Field(min_length=1)]
+    labels: dict[str, str] = Field(default_factory=dict)
+    taints: tuple[Taint, ...] = ()
+    max_unavailable: MaxUnavailable = DEFAULT_MAX_UNAVAILABLE
+    components: dict[str, ComponentOptions] = Field(default_factory=dict)
+
+    @property
+    def is_dedicated(self) -> bool:
+        """Whether a taint keeps pods without a toleration off the pool's nodes."""
+        return any(taint.effect != "PreferNoSchedule" for taint in self.taints)
 
 
 class Addon(_Part):
@@ -266,6 +295,7 @@ class ClusterConfig(_Part):
     proxy: Proxy | None = Field(default=None, exclude_if=lambda value: value is None)
     backups: BackupSettings | None = Field(default=None, exclude_if=lambda value: value is None)
     upgrades: UpgradeOptions | None = Field(default=None, exclude_if=lambda value: value is None)
+    pools: dict[Name, Pool] = Field(default_factory=dict, exclude_if=lambda value: not value)
     components: dict[str, ComponentOptions] = Field(default_factory=dict)
     addons: Addons = Field(default_factory=Addons)
     tenants: dict[Annotated[str, Field(pattern=NAME_PATTERN)], Tenant] = Field(default_factory=dict)

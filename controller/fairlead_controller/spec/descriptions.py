@@ -26,7 +26,14 @@ DESCRIPTIONS: Mapping[str, Mapping[str, str]] = {
             "Selects the control plane nodes, which run etcd and the API server. List them in `nodes`, or set `count` "
             "and optionally `match`."
         ),
-        "workers": "Selects the worker nodes. If omitted, the cluster has no workers.",
+        "workers": (
+            "Selects the worker nodes of the default pool. If omitted, the cluster has only the workers that `pools` "
+            "selects."
+        ),
+        "pools": (
+            "Node pools (node groups) by name. A pool selects workers by their fleet labels, and sets their "
+            "Kubernetes labels, taints and kubelet settings. Control plane nodes are never in a pool."
+        ),
         "endpoint": (
             "DNS name or external load balancer of the API server, as HOST:PORT, such as `api.example.com:6443`. "
             "The host is added to the API server's certificate as a subject alternative name (TLS SAN). If "
@@ -130,6 +137,34 @@ DESCRIPTIONS: Mapping[str, Mapping[str, str]] = {
             "Number of scheduled snapshots to keep, from 1 to 1000. Manual and imported snapshots do not count. "
             "The newest verified snapshot is always kept. While a storage is full or unreachable, the "
             "snapshots in it are kept too."
+        ),
+    },
+    "Pool": {
+        "match": (
+            "Fleet labels that a node must have to join the cluster in this pool, such as `gpu: a100`. If a node "
+            "matches several pools, the pool with the most `match` labels is used, and then the first name in "
+            "alphabetical order."
+        ),
+        "labels": (
+            "Kubernetes labels of the pool's Nodes. Each Node also gets `fairlead.dev/pool` with the name of the "
+            "pool. A change restarts nothing."
+        ),
+        "taints": "Taints of the pool's Nodes. A Node has them from its registration on. A change restarts nothing.",
+        "maxUnavailable": (
+            "Number or percentage of the pool's nodes that a rolling update changes at once, such as `2` or `25%`. "
+            "At least one node is always allowed."
+        ),
+        "components": (
+            "Flags and configuration overrides for the pool's nodes, merged over `spec.components`. Only `kubelet` "
+            "is supported. A change causes a rolling update of the pool's kubelets."
+        ),
+    },
+    "Taint": {
+        "key": "Key of the taint, such as `dedicated` or `nvidia.com/gpu`.",
+        "value": "Value of the taint.",
+        "effect": (
+            "Effect on pods that do not tolerate the taint. `NoSchedule` blocks new pods, `PreferNoSchedule` avoids "
+            "the node if possible, and `NoExecute` also evicts running pods."
         ),
     },
     "Network": {
