@@ -20,6 +20,8 @@ class Capability(StrEnum):
     """`DeleteSnapshot` and `CreateSnapshot.keep_all`."""
     SNAPSHOT_VERIFICATION = "snapshot-verification"
     """`VerifySnapshot` and `CompareSnapshot`."""
+    NODE_POOLS = "node-pools"
+    """Removes the labels and taints that a Node patch no longer lists in its `MANAGED_KEYS` annotation."""
 
 
 @dataclass(frozen=True)

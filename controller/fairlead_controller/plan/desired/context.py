@@ -12,6 +12,8 @@ from fairlead_controller.model.cluster_spec import ClusterSpec, ComponentOptions
 from fairlead_controller.model.cluster_state import Cluster, ClusterPki
 from fairlead_controller.model.edition import Edition
 from fairlead_controller.model.node import NO_ETCD_MEMBER, Claim, EtcdBootstrap, Node, NodeRole
+from fairlead_controller.model.pools.membership import DEFAULT_POOL, find_pool_name, is_dedicated_pool
+from fairlead_controller.model.pools.node_metadata import find_zone
 from fairlead_controller.plan import addresses, catalog
 from fairlead_controller.plan.desired.image_pins import resolve_addon_image, resolve_node_image
 from fairlead_controller.plan.rolling_tables import get_emulated_versions
@@ -72,6 +74,8 @@ class NodeContext:
     role: NodeRole
     range_index: int
     birth: EtcdBootstrap = NO_ETCD_MEMBER
+    pool: str = DEFAULT_POOL
+    zone: str = ""
 
     @property
     def address(self) -> str:
@@ -124,7 +128,9 @@ def build_cluster_context(
             key=lambda member: member.name,
         )
     )
-    has_workers = any(claim.role is NodeRole.WORKER for claim in claims)
+    # Workers in a tainted pool do not count, because ordinary pods would have no node left.
+    config, workers = cluster.spec.spec, (nodes[claim.node_id] for claim in claims if claim.role is NodeRole.WORKER)
+    has_workers = any(not is_dedicated_pool(config, find_pool_name(config, node)) for node in workers)
     release = catalog.get_release(cluster.spec.spec.kubernetes, cluster.edition)
     platforms = {nodes[claim.node_id].platform for claim in claims}
     addon_images = {
@@ -138,7 +144,10 @@ def build_cluster_context(
 
 def build_node_context(cluster: ClusterContext, node: Node, claim: Claim) -> NodeContext:
     """Build the inputs for one node's component specs."""
-    return NodeContext(cluster, node.name, node.facts, node.platform, claim.role, claim.range_index, claim.birth)
+    pool, zone = find_pool_name(cluster.spec.spec, node, claim.role), find_zone(node, cluster.cluster.edition)
+    return NodeContext(
+        cluster, node.name, node.facts, node.platform, claim.role, claim.range_index, claim.birth, pool, zone
+    )
 
 
 def _compute_cache_key(
