@@ -230,9 +230,9 @@ class RecipeCatalog:
         return releases.sort_releases((self.release, *others))
 
     def resolve_for_release(self, name: str, release: str) -> str:
-        """Return the name of a release's variant of a recipe or Go module, or `name` if all releases share it."""
-        variant = releases.add_release_suffix(name, release)
-        return variant if variant in self.recipes or variant in self.modules else name
+        """Return the name of a release's variant of a recipe or Go module, or `name` if it uses the default one."""
+        variants = (releases.add_release_suffix(name, each) for each in (release, releases.get_minor_version(release)))
+        return next((variant for variant in variants if variant in self.recipes or variant in self.modules), name)
 
     def get_recipe_dir(self, name: str) -> Path:
         """Return the directory with a recipe's files."""
@@ -243,9 +243,12 @@ class RecipeCatalog:
         return self.directory / GO_DIRECTORY / releases.strip_release_suffix(name)
 
     def resolve_name(self, query: str) -> str:
-        """Return the recipe name for a recipe name or an image reference. Raises Invalid if no recipe matches."""
+        """Return the recipe name for a recipe name, an image reference or NAME@RELEASE. Raises Invalid."""
         if query in self.recipes:
             return query
+        base, _, release = query.partition("@")
+        if release and base in self.recipes and release in self.releases:
+            return self.resolve_for_release(base, release)
         for name, recipe in self.recipes.items():
             if to_familiar_name(query) in map(to_familiar_name, recipe.images):
                 return name
@@ -272,6 +275,7 @@ def load_recipes(root: Path) -> RecipeCatalog:
     digests = {reference: digest for pin in pins for reference, digest in pin.digests.items()}
     downloads = tuple(download for pin in pins for download in pin.downloads)
     catalog = _add_release_variants(RecipeCatalog(directory, recipes, modules, digests, downloads))
+    catalog = _add_etcd_variants(catalog, problems)
     problems += list(_find_dangling_references(catalog))
     if problems:
         raise Invalid("The image recipes are invalid.", "Fix these errors and try again.", problems)
@@ -283,11 +287,27 @@ def _add_release_variants(catalog: RecipeCatalog) -> RecipeCatalog:
     if RELEASE_RECIPE not in catalog.recipes or releases.KUBERNETES not in catalog.modules:
         return catalog
     recipes, modules = dict(catalog.recipes), dict(catalog.modules)
-    pins = {path.stem for path in catalog.get_module_dir(releases.KUBERNETES).glob(releases.PINS_GLOB)} - {"go"}
+    pins = {path.stem for path in catalog.get_module_dir(releases.KUBERNETES).glob(releases.PINS_GLOB)}
     for release in releases.sort_releases(pins):
         module = releases.derive_module(catalog.modules[releases.KUBERNETES], catalog.release, release)
         modules[releases.add_release_suffix(releases.KUBERNETES, release)] = module
         recipes |= releases.derive_recipes(catalog.recipes, catalog.release, release)
+    return replace(catalog, recipes=recipes, modules=modules)
+
+
+def _add_etcd_variants(catalog: RecipeCatalog, problems: list[Problem]) -> RecipeCatalog:
+    """Return the catalog with an etcd recipe and Go module for each minor version that pins its own etcd."""
+    if releases.ETCD not in catalog.recipes or releases.ETCD not in catalog.modules:
+        return catalog
+    recipes, modules = dict(catalog.recipes), dict(catalog.modules)
+    for path in sorted(catalog.get_module_dir(releases.ETCD).glob(releases.PINS_GLOB)):
+        tag = releases.parse_etcd_tag(path.read_text(encoding="utf-8"))
+        if not tag:
+            problems.append(Problem(f"{releases.ETCD}/{path.name}", "go.etcd.io/etcd/server/v3 is not required"))
+            continue
+        name = releases.add_release_suffix(releases.ETCD, path.stem)
+        modules[name] = modules[releases.ETCD].model_copy(update={"pins": path.name})
+        recipes[name] = releases.retag_recipe(recipes[releases.ETCD], tag, releases.ETCD, path.stem)
     return replace(catalog, recipes=recipes, modules=modules)
 
 

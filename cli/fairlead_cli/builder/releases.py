@@ -1,11 +1,13 @@
 """Derives the recipes of additional Kubernetes releases, which differ only in image tag and Go module pins. No I/O.
 
 `go/kubernetes/go.mod` pins the default release. Each `vX.Y.Z.mod` next to it pins another one, whose recipes are named
-like `kubelet@vX.Y.Z`. All other images are shared by all releases.
+like `kubelet@vX.Y.Z`. A minor version that needs another etcd pins it in `go/etcd/vX.Y.mod`, which adds the recipe
+`etcd@vX.Y`. All other images are shared by all releases.
 """
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterable, Mapping
 from typing import TYPE_CHECKING
 
@@ -13,7 +15,9 @@ if TYPE_CHECKING:
     from fairlead_cli.builder.recipe import GoModule, Recipe
 
 KUBERNETES = "kubernetes"  # the Go module that has a variant for each release
-PINS_GLOB = "*.mod"
+ETCD = "etcd"  # the Go module and recipe that can have a variant for each minor version
+PINS_GLOB = "v*.mod"
+ETCD_PIN = re.compile(r"^(?:require)?\s*go\.etcd\.io/etcd/server/v3 v(\S+)", re.MULTILINE)
 
 
 def add_release_suffix(name: str, release: str) -> str:
@@ -26,19 +30,43 @@ def strip_release_suffix(name: str) -> str:
     return name.partition("@")[0]
 
 
+def get_minor_version(release: str) -> str:
+    """Return a release without its patch number, such as "v1.37" for "v1.37.2"."""
+    return release.rpartition(".")[0]
+
+
+def parse_etcd_tag(pins: str) -> str:
+    """Return the image tag of the etcd that a .mod file pins, such as "3.6.18-0", or "" if it pins none."""
+    match = ETCD_PIN.search(pins)
+    return f"{match[1]}-0" if match else ""
+
+
 def derive_recipes(recipes: Mapping[str, Recipe], default_release: str, release: str) -> dict[str, Recipe]:
     """Return a release's variants of the recipes that are tagged with the default release. They are built on demand."""
     versioned = {name: recipe for name, recipe in recipes.items() if _list_image_tags(recipe) == {default_release}}
     return {
-        add_release_suffix(name, release): _retag_recipe(recipe, default_release, release)
+        add_release_suffix(name, release): retag_recipe(recipe, release, KUBERNETES, release)
         for name, recipe in versioned.items()
     }
 
 
 def derive_module(module: GoModule, default_release: str, release: str) -> GoModule:
     """Return a release's variant of a Go module, with its own pins and its version in the linker flags."""
-    flags = tuple(flag.replace(default_release, release) for flag in module.ldflags)
+    minor = release.split(".")[1]
+    flags = tuple(
+        re.sub(r"(?<=\.gitMinor=)\d+", minor, flag.replace(default_release, release)) for flag in module.ldflags
+    )
     return module.model_copy(update={"pins": f"{release}.mod", "ldflags": flags})
+
+
+def retag_recipe(recipe: Recipe, tag: str, module: str, release: str) -> Recipe:
+    """Return an on-demand copy of a recipe that has another image tag and uses a release's variant of a Go module."""
+    images = tuple(f"{image.rpartition(':')[0]}:{tag}" for image in recipe.images)
+    binaries = tuple(
+        binary.model_copy(update={"module": add_release_suffix(module, release)}) if binary.module == module else binary
+        for binary in recipe.binaries
+    )
+    return recipe.model_copy(update={"images": images, "binaries": binaries, "on_demand": True})
 
 
 def sort_releases(releases: Iterable[str]) -> list[str]:
@@ -49,15 +77,3 @@ def sort_releases(releases: Iterable[str]) -> list[str]:
 def _list_image_tags(recipe: Recipe) -> set[str]:
     """Return the tags of a recipe's image references, such as "v1.37.2"."""
     return {image.rpartition(":")[2] for image in recipe.images}
-
-
-def _retag_recipe(recipe: Recipe, default_release: str, release: str) -> Recipe:
-    """Return an on-demand copy of a recipe that has another release's image tags and Go module."""
-    images = tuple(f"{image.removesuffix(default_release)}{release}" for image in recipe.images)
-    binaries = tuple(
-        binary.model_copy(update={"module": add_release_suffix(KUBERNETES, release)})
-        if binary.module == KUBERNETES
-        else binary
-        for binary in recipe.binaries
-    )
-    return recipe.model_copy(update={"images": images, "binaries": binaries, "on_demand": True})

@@ -107,12 +107,14 @@ def _build_release(version: str, etcd: str, coredns: str, pause: str) -> Release
 RELEASES: Mapping[str, Release] = {
     release.version: release
     for release in (
+        _build_release("v1.36.8", etcd="3.6.18-0", coredns="v1.14.7", pause="3.10.2"),
         _build_release("v1.37.2", etcd="3.7.3-0", coredns="v1.14.7", pause="3.10.2"),
         _build_release("v1.37.3", etcd="3.7.3-0", coredns="v1.14.7", pause="3.10.2"),
     )
 }
 """The supported releases by version, oldest first. To add one, see deploy/images/README.md."""
-
+DEFAULT_VERSION = "v1.37.2"
+"""The version of the default images and of the examples."""
 
 _IMAGES_BEFORE_EDITION: Mapping[Edition, Mapping[str, str]] = {
     Edition.REAL_HOSTS: {"traefik": "docker.io/library/traefik:v3.7.13", "gateway-api": "fairlead/gateway-api:v1.6.1"},
@@ -143,13 +145,25 @@ def get_minor_version(version: str) -> str:
     return version.rpartition(".")[0]
 
 
+def get_minor_number(version: str) -> int:
+    """Return the number of the minor version, such as 37 for "v1.37.2" or "v1.37"."""
+    return int(version.split(".")[1])
+
+
+def get_next_minor_version(version: str) -> str:
+    """Return the minor version that follows a version, such as "v1.38" for "v1.37.2". It may be unsupported."""
+    return f"{version.partition('.')[0]}.{get_minor_number(version) + 1}"
+
+
+def list_minor_releases(minor_version: str) -> tuple[str, ...]:
+    """Return the supported versions of a minor version such as "v1.37", oldest first."""
+    return tuple(version for version in RELEASES if get_minor_version(version) == minor_version)
+
+
 def list_patch_versions(version: str) -> tuple[str, ...]:
     """Return this version, followed by the other supported patch versions of the same minor version.
 
     They differ only in bug fixes. A cluster can move between them in both directions, and their components accept the
     same flags and settings.
     """
-    return (
-        version,
-        *(other for other in RELEASES if other != version and get_minor_version(other) == get_minor_version(version)),
-    )
+    return (version, *(other for other in list_minor_releases(get_minor_version(version)) if other != version))

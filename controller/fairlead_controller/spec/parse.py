@@ -10,7 +10,7 @@ import yaml
 from pydantic import ValidationError
 
 from fairlead_controller.model.cluster_spec import ClusterSpec
-from fairlead_controller.plan.catalog import RELEASES
+from fairlead_controller.plan.catalog import DEFAULT_VERSION
 from fairlead_controller.plan.desired.rendering import deep_merge
 from fairlead_controller.plan.validation import component_options, zone_text
 from fairlead_controller.spec.error_messages import explain_validation_error, find_unknown_keys
@@ -130,7 +130,7 @@ _MINIMAL_SPEC: Mapping[str, Any] = {
     "apiVersion": "fairlead/v1",
     "kind": "Cluster",
     "metadata": {"name": "cluster"},
-    "spec": {"kubernetes": next(iter(RELEASES))},
+    "spec": {"kubernetes": DEFAULT_VERSION},
 }
 
 

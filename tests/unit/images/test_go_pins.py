@@ -35,8 +35,10 @@ MIN_VERSIONS = {
     "google.golang.org/grpc": "v1.83.2",  # CVE-2026-84304 and CVE-2026-84445
 }
 """The oldest versions with known security fixes. `make vulncheck` looks for newer advisories."""
+BACKPORTS = {"go.etcd.io/etcd/client/pkg/v3": "v3.6.18"}
+"""The versions of an older release branch that are accepted instead."""
 NODE_MODULES = sorted(
-    {*DEFAULT_MODULES, *(name for name in CATALOG.modules if strip_release_suffix(name) == KUBERNETES)}
+    {*DEFAULT_MODULES, *(name for name in CATALOG.modules if strip_release_suffix(name) in DEFAULT_MODULES)}
 )
 
 
@@ -76,7 +78,7 @@ def test_libraries_have_known_security_fixes(name: str) -> None:
     outdated = {
         path: versions[path]
         for path, minimum in MIN_VERSIONS.items()
-        if parse_version(versions.get(path, minimum)) < parse_version(minimum)
+        if parse_version(versions.get(path, minimum)) < parse_version(minimum) and versions[path] != BACKPORTS.get(path)
     }
     assert not outdated
 

@@ -101,9 +101,11 @@ class CacheFirstImageSource(image_source.ImageSource):
     def _is_usable_from_bundle(self, name: str) -> bool:
         """Return whether the bundle's image can replace a local build: same release and, if required, same sources."""
         recipes = self._builder.recipes
-        other_releases = {release for release in recipes.releases if release != (self._release or recipes.release)}
+        others = {recipes.resolve_for_release(name, release) for release in recipes.releases}
+        others.remove(recipes.resolve_for_release(name, self._release or recipes.release))
+        other_tags = {image.rpartition(":")[2] for other in others for image in recipes.recipes[other].images}
         tags = {reference.rpartition(":")[2] for reference in self._bundle.get_references(name)}
-        matches_release = tags and not tags & other_releases
+        matches_release = tags and not tags & other_tags
         return bool(matches_release) and (
             name not in MUST_MATCH_CHECKOUT or self._bundle.get_cache_key(name) == self._builder.get_cache_key(name)
         )
