@@ -188,3 +188,17 @@ def test_reboot_drains_each_node_and_never_risks_quorum():
     assert rebooted == ["lab-1", "lab-2", "lab-4"]
     assert (world.cluster.rolling, world.list_cordoned()) == (None, set())
     assert ETCD not in list_replaced(world)
+
+
+def test_each_pool_has_its_own_max_unavailable():
+    pools = {"batch": {"match": {"kind": "batch"}, "maxUnavailable": "3"}}
+    world = build_rolling_world(pools=pools)
+    world.nodes += tuple(build_node(number, labels={"kind": "batch"}) for number in (6, 7, 8))
+    world.run()
+    world.submit(OLD_VERSION, components={"kubelet": {"args": {"v": "3"}}})
+    world.run_until(lambda: any(move.node == "lab-4" for move in world.ready()))
+    assert {move.node for move in world.ready()} == {"lab-4", "lab-6", "lab-7", "lab-8"}
+    world.run_until()
+    world.submit(NEW_VERSION)
+    waves = [[node.node.name for node in wave.nodes] for wave in list_remaining_waves(world.snapshot())]
+    assert waves[3:] == [["lab-4"], ["lab-5"], ["lab-6", "lab-7", "lab-8"]]

@@ -11,7 +11,7 @@ from fairlead_controller.model.rolling_operation import RollingKind, RollingOper
 from fairlead_controller.plan import catalog
 from fairlead_controller.plan.observations import get_task_status
 from fairlead_controller.plan.rollout.node_diff import NodeDiff, compute_cluster_diff
-from fairlead_controller.plan.rollout.waves import compute_max_unavailable
+from fairlead_controller.plan.rollout.waves import compute_max_unavailable, find_worker_pool
 
 
 @dataclass(frozen=True)
@@ -55,11 +55,11 @@ def _group_workers(
     state: ClusterState, workers: list[NodeDiff], remaining: Iterable[NodeDiff]
 ) -> Iterator[tuple[NodeDiff, ...]]:
     """Yield groups of workers from one pool that respect the pool's `maxUnavailable`."""
-    sizes = Counter(node.pool for node in workers)
-    unavailable = Counter(node.pool for node in workers if not _is_available(state, node))
+    sizes = Counter(find_worker_pool(state, node.node) for node in workers)
+    unavailable = Counter(find_worker_pool(state, node.node) for node in workers if not _is_available(state, node))
     by_pool: dict[tuple[bool, str], list[NodeDiff]] = {}
     for node in remaining:
-        by_pool.setdefault((not _is_available(state, node), node.pool), []).append(node)
+        by_pool.setdefault((not _is_available(state, node), find_worker_pool(state, node.node)), []).append(node)
     for (_, pool), nodes in sorted(by_pool.items()):
         size = max(1, compute_max_unavailable(state, sizes[pool], pool) - unavailable[pool])
         yield from (tuple(nodes[start : start + size]) for start in range(0, len(nodes), size))

@@ -73,10 +73,6 @@ class NodeDiff:
     def is_control_plane(self) -> bool:
         return self.claim.role is NodeRole.CONTROL_PLANE
 
-    @property
-    def pool(self) -> str:
-        return ""
-
     @cached_property
     def added_tasks(self) -> tuple[TaskSpec, ...]:
         """The desired tasks of components that the node does not run yet."""

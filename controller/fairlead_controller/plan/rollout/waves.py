@@ -3,21 +3,24 @@
 - On each node, components are replaced one at a time, each after the previous one is healthy.
 - Control plane nodes go first, one at a time: control plane components, then those that run on all nodes. A kubelet
   is therefore never newer than an API server.
-- Workers follow, several at a time. Unhealthy workers count toward the limit, but one more may always start.
+- Workers follow, several of each pool at a time. Unhealthy workers count toward the pool's limit, but one more may
+  always start.
 - If a component fails in its new version, its rollout stops. A component that was already unhealthy can be replaced
   as soon as its dependencies are healthy, because the replacement may fix it.
 """
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from functools import cached_property
+from math import ceil
 
-from fairlead_controller.model.cluster_spec import DEFAULT_MAX_UNAVAILABLE
 from fairlead_controller.model.cluster_state import ClusterState, NodeObservations
 from fairlead_controller.model.move import Move, MoveAction
-from fairlead_controller.model.node import NodeRole
+from fairlead_controller.model.node import Node, NodeRole
+from fairlead_controller.model.pools.membership import DEFAULT_POOL, find_pool_name, get_max_unavailable
 from fairlead_controller.plan import catalog
 from fairlead_controller.plan.memo import Memo
 from fairlead_controller.plan.observations import ObservedStatus, get_task_status
@@ -88,10 +91,14 @@ def _list_unhealthy_tasks(node_diff: NodeDiff, observed: NodeObservations) -> tu
 _UNHEALTHY_MEMO = Memo(_list_unhealthy_tasks)
 
 
-def compute_max_unavailable(state: ClusterState, workers: int, pool: str = "") -> int:
-    """Return how many of `workers` may be unavailable at once during a rollout, at least one."""
-    workers_spec = state.cluster.spec.spec.workers
-    setting = workers_spec.max_unavailable if workers_spec is not None else DEFAULT_MAX_UNAVAILABLE
+def find_worker_pool(state: ClusterState, node: Node) -> str:
+    """Return the name of a worker's node pool."""
+    return find_pool_name(state.cluster.spec.spec, node)
+
+
+def compute_max_unavailable(state: ClusterState, workers: int, pool: str = DEFAULT_POOL) -> int:
+    """Return how many of a pool's `workers` may be unavailable at once during a rollout, at least one."""
+    setting = get_max_unavailable(state.cluster.spec.spec, pool)
     count = int(setting.removesuffix("%")) * workers // 100 if setting.endswith("%") else int(setting)
     return max(1, count)
 
@@ -105,10 +112,16 @@ def count_waves(state: ClusterState, moves: Iterable[Move]) -> int:
         if move.action is MoveAction.REPLACE
     }
     control_plane_steps = {step for step in replaced if roles.get(step[0]) is NodeRole.CONTROL_PLANE}
-    workers = len({node_id for node_id, _ in replaced - control_plane_steps})
-    wave_size = compute_max_unavailable(state, sum(role is NodeRole.WORKER for role in roles.values()))
+    pools = {
+        node_id: find_worker_pool(state, state.fleet.get_node(node_id))
+        for node_id, role in roles.items()
+        if role is NodeRole.WORKER
+    }
+    sizes = Counter(pools.values())
+    workers = Counter(pools.get(id, DEFAULT_POOL) for id in {node_id for node_id, _ in replaced - control_plane_steps})
+    worker_waves = (ceil(count / compute_max_unavailable(state, sizes[pool], pool)) for pool, count in workers.items())
     has_one_control_plane = len({node_id for node_id, _ in control_plane_steps}) == 1
-    return (1 if has_one_control_plane else len(control_plane_steps)) - (-workers // wave_size)
+    return (1 if has_one_control_plane else len(control_plane_steps)) + max(worker_waves, default=0)
 
 
 def is_control_plane_component(component: str) -> bool:
@@ -285,21 +298,26 @@ class WaveScheduler:
 
         Workers in progress come first, followed by those with the fewest remaining replacements.
         """
-        reachable = self._state.fleet.reachable
-        workers = [node_diff.node for node_diff in self._cluster_diff.staying if not node_diff.is_control_plane]
+        by_pool: dict[str, list[Node]] = {}
+        for node_diff in self._cluster_diff.staying:
+            if not node_diff.is_control_plane:
+                by_pool.setdefault(find_worker_pool(self._state, node_diff.node), []).append(node_diff.node)
+        return dict.fromkeys(id for pool, workers in sorted(by_pool.items()) for id in self._choose_wave(pool, workers))
+
+    def _choose_wave(self, pool: str, workers: Sequence[Node]) -> list[str]:
+        """Return the IDs of one pool's workers that are in the current wave."""
+        reachable, worker_ids = self._state.fleet.reachable, {node.id for node in workers}
         down: set[str] = {node.id for node in workers if node.id not in reachable}
         in_progress: set[str] = set()
         for observed_task in self._unhealthy_tasks.values():
-            (down if observed_task.status.state in _DOWN_STATES else in_progress).add(observed_task.node_id)
-        in_progress -= down | self._control_plane_ids
-        free_slots = max(
-            1, compute_max_unavailable(self._state, len(workers)) - len(down - self._control_plane_ids)
-        ) - len(in_progress)
-        waiting = [
-            node for node in workers if node.id in self._moves_by_node and node.id in reachable - down - in_progress
-        ]
+            if observed_task.node_id in worker_ids:
+                (down if observed_task.status.state in _DOWN_STATES else in_progress).add(observed_task.node_id)
+        in_progress -= down
+        free_slots = max(1, compute_max_unavailable(self._state, len(workers), pool) - len(down)) - len(in_progress)
+        idle_ids = worker_ids - down - in_progress
+        waiting = [node for node in workers if node.id in self._moves_by_node and node.id in idle_ids]
         ordered = sorted(waiting, key=lambda node: (len(self._moves_by_node[node.id]), node.name))
-        return dict.fromkeys([*sorted(in_progress), *(node.id for node in ordered[: max(0, free_slots)])])
+        return [*sorted(in_progress), *(node.id for node in ordered[: max(0, free_slots)])]
 
     def _wait_for_quorum(self, move: Move) -> Wait:
         """Block the replacement of an etcd member if stopping it would lose quorum."""
