@@ -69,7 +69,7 @@ def test_only_emulating_components_change_before_the_point_of_no_return():
     with pytest.raises(Refused) as refusal:
         world.submit(OLD_VERSION, is_undo=True)
     assert refusal.value.reason == Reason.UPGRADE_IRREVERSIBLE
-    assert "snapshot restore second" in refusal.value.hint
+    assert "snapshot restore second" in refusal.value.next_step
 
 
 def test_workers_are_upgraded_only_while_drained_and_within_max_unavailable():
