@@ -89,7 +89,7 @@ def _build_release(version: str, etcd: str, coredns: str, pause: str) -> Release
             PAUSE: f"registry.k8s.io/pause:{pause}",
             FLANNEL: "ghcr.io/flannel-io/flannel:v0.28.10",
             KUBELET: f"fairlead/kubelet:{version}",
-            CRI_DOCKERD: "fairlead/cri-dockerd:0.4.0",
+            CRI_DOCKERD: "fairlead/cri-dockerd:0.4.0-1",
             API_PROXY: "fairlead/api-proxy:3.0",
             KEEPALIVED: "fairlead/keepalived:2.3",
             NETWORK_POLICIES: "fairlead/network-policies:1.1.1",
@@ -118,6 +118,8 @@ DEFAULT_VERSION = "v1.37.2"
 
 _IMAGES_BEFORE_EDITION: Mapping[Edition, Mapping[str, str]] = {
     Edition.REAL_HOSTS: {"traefik": "docker.io/library/traefik:v3.7.13", "gateway-api": "fairlead/gateway-api:v1.6.1"},
+    # Some builds with this tag return streaming URLs without a scheme, so the kubelet must not use WebSockets.
+    Edition.NODE_POOLS: {CRI_DOCKERD: "fairlead/cri-dockerd:0.4.0"},
 }
 """The images that an edition replaced. Older revisions keep them, so that a controller upgrade changes no image."""
 

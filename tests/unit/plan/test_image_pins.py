@@ -227,4 +227,4 @@ def test_older_editions_keep_their_traefik_until_a_plan_shows_the_change() -> No
     world.run()
     assert {old, old_crds} <= set(list_addon_images(world.assignments["id-lab-1"]))
     world.cluster = replace(cluster, revision=100)
-    assert list_changes(world) == {(old, new, ImageChangeKind.VERSION), (old_crds, new_crds, ImageChangeKind.VERSION)}
+    assert list_changes(world) >= {(old, new, ImageChangeKind.VERSION), (old_crds, new_crds, ImageChangeKind.VERSION)}

@@ -9,7 +9,7 @@ from typing import Any
 from fairlead_controller.model.cluster_spec import ComponentOptions
 from fairlead_controller.model.edition import Edition
 from fairlead_controller.plan import paths, ports
-from fairlead_controller.plan.catalog import KUBE_PROXY
+from fairlead_controller.plan.catalog import KUBE_PROXY, get_minor_number
 from fairlead_controller.plan.desired import certificates, kubeconfig
 from fairlead_controller.plan.desired.components.component_spec import (
     ComponentSpec,
@@ -33,6 +33,8 @@ CONFIG_PATH = f"{paths.get_config_dir(KUBE_PROXY)}/config.yaml"
 START_TIMEOUT_SECONDS = 180
 ADDRESS_KEYWORDS = ("primary", "localhost", "all")
 """Keywords that kube-proxy accepts in place of a CIDR."""
+MIN_MINOR_FOR_KEYWORD_LISTS = 37
+"""Older versions accept only the keyword `primary`, and only as the single entry."""
 
 
 def validate_options(options: ComponentOptions) -> Iterator[tuple[str, str]]:
@@ -47,6 +49,21 @@ def validate_options(options: ComponentOptions) -> Iterator[tuple[str, str]]:
             yield (
                 f"config.nodePortAddresses.{index}",
                 f"{entry!r} is not a CIDR (use a CIDR such as {example}, or primary for the node's IP address)",
+            )
+
+
+def validate_for_version(options: ComponentOptions, version: str) -> Iterator[tuple[str, str]]:
+    """Yield the spec path and message of each `nodePortAddresses` entry that needs a newer Kubernetes version."""
+    entries = options.config.get("nodePortAddresses")
+    if get_minor_number(version) >= MIN_MINOR_FOR_KEYWORD_LISTS or not isinstance(entries, list):
+        return
+    for index, entry in enumerate(entries):
+        if entry in ADDRESS_KEYWORDS and entries != ["primary"]:
+            subject = "'primary' together with other entries" if entry == "primary" else repr(entry)
+            yield (
+                f"config.nodePortAddresses.{index}",
+                f"{subject} requires Kubernetes 1.{MIN_MINOR_FOR_KEYWORD_LISTS} or later (with {version}, use either "
+                "[primary] or a list of CIDRs)",
             )
 
 

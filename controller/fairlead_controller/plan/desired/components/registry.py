@@ -37,12 +37,14 @@ class ComponentDefinition:
 
     Users cannot override `owned_flags` or `owned_config`. None means that the component accepts no flags or no
     configuration. `validate` yields the spec path and message of each other option that would break a cluster.
+    `validate_for_version` does the same for options that a supported Kubernetes version rejects.
     """
 
     build: Callable[[NodeContext], ComponentSpec]
     owned_flags: frozenset[str] | None = None
     owned_config: frozenset[str] | None = None
     validate: Callable[[ComponentOptions], Iterator[tuple[str, str]]] = lambda options: iter(())
+    validate_for_version: Callable[[ComponentOptions, str], Iterator[tuple[str, str]]] = lambda *_: iter(())
 
 
 COMPONENTS: Mapping[str, ComponentDefinition] = {
@@ -63,7 +65,7 @@ COMPONENTS: Mapping[str, ComponentDefinition] = {
         kubelet.build, kubelet.OWNED_FLAGS, kubelet.OWNED_CONFIG, kubelet_options.validate_options
     ),
     catalog.KUBE_PROXY: ComponentDefinition(
-        kube_proxy.build, None, kube_proxy.OWNED_CONFIG, kube_proxy.validate_options
+        kube_proxy.build, None, kube_proxy.OWNED_CONFIG, kube_proxy.validate_options, kube_proxy.validate_for_version
     ),
     catalog.FLANNEL: ComponentDefinition(flannel.build, flannel.OWNED_FLAGS),
     catalog.COREDNS: ComponentDefinition(coredns.build),

@@ -1,5 +1,5 @@
 component: cri-dockerd
-image: fairlead/cri-dockerd:0.4.0
+image: fairlead/cri-dockerd:0.4.0-1
 kind: service
 entrypoint:
 - /usr/local/bin/cri-dockerd
