@@ -16,6 +16,8 @@ class Capability(StrEnum):
 
     ETCD_RESTORE = "etcd-restore"
     """Stopped components, and the actions on etcd data."""
+    REHEARSAL = "rehearsal"
+    """`RehearseSnapshot`."""
     SNAPSHOT_DELETION = "snapshot-deletion"
     """`DeleteSnapshot` and `CreateSnapshot.keep_all`."""
     SNAPSHOT_VERIFICATION = "snapshot-verification"
