@@ -8,6 +8,7 @@ SERVICES = {
     "operations": "operations/OperationService",
     "fleet": "fleet/FleetService",
     "snapshots": "snapshots/SnapshotService",
+    "rehearsals": "rehearsals/RehearsalService",
     "restores": "restores/RestoreService",
     "relays": "relays/RelayService",
     "docker": "docker/DockerService",
