@@ -47,6 +47,10 @@ EDITION_CHANGES: Mapping[Edition, Mapping[str, str]] = {
         "coredns": "queries upstream DNS servers in order instead of at random, and uses systemd-resolved if the host "
         "does",
     },
+    Edition.NODE_POOLS: {
+        "cri-dockerd": "supports WebSockets for exec, attach and port-forward",
+        "kubelet": "no longer disables the ExtendWebSocketsToKubelet feature gate",
+    },
 }
 """Descriptions for the plan of what each edition changes and why, by edition and component."""
 

@@ -242,6 +242,9 @@ def _check_components(spec: ClusterSpec, files: Mapping[str, str]) -> Iterator[P
         yield from (
             Problem(f"{field_path}.{section}", message) for section, message in COMPONENTS[name].validate(options)
         )
+        if spec.spec.kubernetes in catalog.RELEASES:
+            errors = COMPONENTS[name].validate_for_version(options, spec.spec.kubernetes)
+            yield from (Problem(f"{field_path}.{section}", message) for section, message in errors)
 
 
 def _check_max_pods(spec: ClusterSpec, files: Mapping[str, str]) -> Iterator[Problem]:

@@ -186,8 +186,8 @@ def test_options_that_match_cri_dockerd_are_accepted() -> None:
 
 
 def test_cluster_breaking_setting_is_reported_once_with_reason() -> None:
-    [problem] = list_problems("kubelet", {"config": {"featureGates": {"ExtendWebSocketsToKubelet": True}}})
-    assert "kubectl exec" in problem
+    [problem] = list_problems("kubelet", {"config": {"registerNode": False}})
+    assert "register its Node" in problem
 
 
 def test_reserved_flags_are_rejected_with_underscores_too() -> None:

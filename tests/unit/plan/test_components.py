@@ -139,7 +139,7 @@ def test_user_flags_and_config_are_merged() -> None:
     ).decode()
     assert '"nodefs.available": "0%"' in content
     assert '"Mine": true' in content
-    assert '"ExtendWebSocketsToKubelet": false' in content, "merged, not replaced"
+    assert '"clientCAFile"' in content, "merged, not replaced"
 
 
 @pytest.mark.parametrize(

@@ -101,7 +101,6 @@ def test_max_pods_is_limited_by_node_prefix(prefix: int, most: int | None) -> No
         ("kubelet", "args.max-pods", "253", "252 or less"),
         ("kubelet", "config.maxPods", 253, "252 pods"),
         ("kubelet", "config.registerNode", False, "register its Node"),
-        ("kubelet", "config.featureGates.ExtendWebSocketsToKubelet", True, "kubectl exec"),
         ("kubelet", "config.containerLogMaxSize", "50MB", "50Mi"),
         ("kubelet", "config.systemReserved.memory", "1 GB", "500Mi"),
         ("kubelet", "config.kubeReserved.memory", "5%", "500Mi)"),
@@ -133,6 +132,7 @@ def test_cluster_breaking_option_is_rejected(component: str, where: str, value: 
             "kubelet",
             {"args": {"eviction-hard": "memory.available<1.5Gi,nodefs.inodesFree<5%", "kube-reserved": "cpu=100m"}},
         ),
+        ("kubelet", {"config": {"featureGates": {"ExtendWebSocketsToKubelet": True}}}),
         ("kube-proxy", {"config": {"nodePortAddresses": ["primary"]}}),
         ("kube-proxy", {"config": {"nodePortAddresses": ["192.0.2.1/24", "::/0"]}}),
     ],
@@ -167,3 +167,32 @@ def list_problems(component: str, options: dict[str, Any]) -> list[str]:
     with pytest.raises(Invalid) as caught:
         parse_spec(build_spec_text(component, options), {}, "cluster.yaml")
     return [str(problem) for problem in caught.value.problems]
+
+
+@pytest.mark.parametrize(
+    ("entries", "invalid"),
+    [(["primary"], []), (["::/0"], []), (["all"], [0]), (["::/0", "localhost"], [1]), (["primary", "::/0"], [0])],
+)
+def test_node_port_keywords_depend_on_the_minor_version(entries: list[str], invalid: list[int]) -> None:
+    text = build_spec_text("kube-proxy", {"config": {"nodePortAddresses": entries}})
+    parse_spec(text, {}, "cluster.yaml")
+    try:
+        parse_spec(text.replace("v1.37.2", "v1.36.8"), {}, "cluster.yaml")
+    except Invalid as error:
+        problems = [str(problem) for problem in error.problems]
+    else:
+        problems = []
+    assert len(problems) == len(invalid)
+    assert all(f"nodePortAddresses.{index}:" in problem for index, problem in zip(invalid, problems, strict=True))
+
+
+@pytest.mark.parametrize("edition", [Edition.FIRST, Edition.SCHEDULED_SNAPSHOTS, Edition.NODE_POOLS])
+def test_kubelet_uses_websockets_only_with_a_cri_dockerd_that_supports_them(edition: Edition) -> None:
+    world = World((build_node(),), replace(build_cluster(), edition=edition))
+    world.run()
+    assignment = world.assignments["id-lab-1"]
+    [config] = (json.loads(file.content) for file in assignment.files if file.path.endswith("kubelet/config.yaml"))
+    [image] = (task.image for task in assignment.tasks if task.component == "cri-dockerd")
+    old = ("fairlead/cri-dockerd:0.4.0", {"ExtendWebSocketsToKubelet": False})
+    new = ("fairlead/cri-dockerd:0.4.0-1", None)
+    assert (image, config.get("featureGates")) == (new if edition >= Edition.NODE_POOLS else old)

@@ -157,14 +157,18 @@ def _build_default_config(node: NodeContext) -> dict[str, Any]:
         "seccompDefault": True,
         # cri-dockerd cannot reopen a log file. With the limit that preflight recommends, Docker rotates logs first.
         "containerLogMaxSize": "50Mi",
-        # cri-dockerd's streaming URL has no scheme, so this feature would break exec, attach and port-forward.
-        "featureGates": {"ExtendWebSocketsToKubelet": False},
+        **_build_streaming_config(node),
         **_build_volume_plugin_config(node),
         **_build_limits_config(node),
         **build_reserve_config(node),
         **_build_cgroup_config(node),
         **({"registerWithTaints": [CONTROL_PLANE_TAINT]} if node.is_tainted else {}),
     }
+
+
+def _build_streaming_config(node: NodeContext) -> dict[str, Any]:
+    """Disable WebSockets for the cri-dockerd of older editions, with which they break exec, attach and port-forward."""
+    return {} if node.edition >= Edition.NODE_POOLS else {"featureGates": {"ExtendWebSocketsToKubelet": False}}
 
 
 def _build_volume_plugin_config(node: NodeContext) -> dict[str, Any]:

@@ -25,11 +25,4 @@ def validate_options(options: ComponentOptions) -> Iterator[tuple[str, str]]:
             yield f"args.{flag}", f"{reason} (remove this flag)"
     if options.config.get("registerNode") is False:
         yield "config.registerNode", f"{_NO_NODE_REASON} (remove this setting)"
-    gates = options.config.get("featureGates")
-    if isinstance(gates, Mapping) and gates.get("ExtendWebSocketsToKubelet"):
-        yield (
-            "config.featureGates.ExtendWebSocketsToKubelet",
-            "cri-dockerd does not support this feature gate, so kubectl exec, attach and port-forward would fail "
-            "(remove it)",
-        )
     yield from kubelet_quantities.validate_quantities(options)

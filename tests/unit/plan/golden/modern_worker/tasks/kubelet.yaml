@@ -18,7 +18,7 @@ args:
 inputs:
 - path: /etc/kubernetes/kubelet/config.yaml
   on_change: replace
-  digest: 24911049c593a114555732de3019fb5ed3c7831093c1a4ecdc4a659be24b3cec
+  digest: 7463fd1d358fb9c8b65f78fc37e442d08bcf5d4ac7c70b93d90c6655edd9ea16
 - path: /etc/kubernetes/kubelet/kubeconfig
   on_change: replace
   digest: bd830b71eabe47a2684d50324308d2582a9ec5e591c385389fdc65ac89aeecf6

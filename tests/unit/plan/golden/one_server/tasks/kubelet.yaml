@@ -18,7 +18,7 @@ args:
 inputs:
 - path: /etc/kubernetes/kubelet/config.yaml
   on_change: replace
-  digest: 48c6261b7a4714c8490bf387ebdfb5eec6ba031fbfd0b074c649dd3caa8761a9
+  digest: a7f950bfc6f5e0d67c3c6993b16f0c5508d06772ae8d5a3647c15aa1be36d185
 - path: /etc/kubernetes/kubelet/kubeconfig
   on_change: replace
   digest: bd830b71eabe47a2684d50324308d2582a9ec5e591c385389fdc65ac89aeecf6

@@ -22,9 +22,6 @@
   "containerLogMaxSize": "50Mi",
   "containerRuntimeEndpoint": "unix:///run/cri-dockerd.sock",
   "failSwapOn": false,
-  "featureGates": {
-    "ExtendWebSocketsToKubelet": false
-  },
   "healthzBindAddress": "127.0.0.1",
   "healthzPort": 10248,
   "kind": "KubeletConfiguration",

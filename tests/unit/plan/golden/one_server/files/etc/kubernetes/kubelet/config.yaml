@@ -23,9 +23,6 @@
   "containerRuntimeEndpoint": "unix:///run/cri-dockerd.sock",
   "failCgroupV1": false,
   "failSwapOn": false,
-  "featureGates": {
-    "ExtendWebSocketsToKubelet": false
-  },
   "healthzBindAddress": "127.0.0.1",
   "healthzPort": 10248,
   "kind": "KubeletConfiguration",
