@@ -15,6 +15,7 @@ from fairlead.api.v1 import (
     operations_pb2,
     people_pb2,
     registries_pb2,
+    rehearsals_pb2,
     relays_pb2,
     restores_pb2,
     snapshots_pb2,
@@ -348,6 +349,18 @@ class RegistryService(Service[Way]):
     """Deletes the fleet's HTTP proxy, if any. The change applies to a node when its Docker Engine restarts."""
 
 
+class RehearsalService(Service[Way]):
+    """Tests a spec change or a Kubernetes upgrade before it is applied."""
+
+    DESCRIPTOR = rehearsals_pb2.DESCRIPTOR.services_by_name["RehearsalService"]
+
+    rehearse_cluster = Call(
+        "RehearseCluster", rehearsals_pb2.RehearseClusterRequest, rehearsals_pb2.RehearseClusterResponse
+    )
+    """Starts the spec's control plane on a copy of an etcd snapshot, in temporary containers without network access.
+    The cluster does not change. The call succeeds if the rehearsal ran, even if it found problems."""
+
+
 class RelayService(Service[Way]):
     """Tunnels byte streams to nodes over the connections that their agents opened."""
 
@@ -435,6 +448,7 @@ class Services(Generic[Way]):
         self.operations = OperationService(way)
         self.people = PeopleService(way)
         self.registries = RegistryService(way)
+        self.rehearsals = RehearsalService(way)
         self.relays = RelayService(way)
         self.restores = RestoreService(way)
         self.snapshots = SnapshotService(way)

@@ -10,6 +10,7 @@ from fairlead.agent.v1 import enrollment_pb2 as _enrollment_pb2
 from fairlead.agent.v1 import images_pb2 as _images_pb2
 from fairlead.agent.v1 import inspection_pb2 as _inspection_pb2
 from fairlead.agent.v1 import listing_pb2 as _listing_pb2
+from fairlead.agent.v1 import rehearsal_pb2 as _rehearsal_pb2
 from fairlead.agent.v1 import snapshots_pb2 as _snapshots_pb2
 from fairlead.agent.v1 import task_pb2 as _task_pb2
 from fairlead.agent.v1 import verification_pb2 as _verification_pb2
@@ -473,6 +474,7 @@ class InstructionResult(_message.Message):
     PODS_LEFT_FIELD_NUMBER: _builtins.int
     OBJECT_PAGE_FIELD_NUMBER: _builtins.int
     VERIFICATION_FIELD_NUMBER: _builtins.int
+    REHEARSAL_FIELD_NUMBER: _builtins.int
     COMPARISON_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     """The ID of the instruction."""
@@ -507,6 +509,10 @@ class InstructionResult(_message.Message):
         """The result of `VerifySnapshot`."""
 
     @_builtins.property
+    def rehearsal(self) -> _rehearsal_pb2.RehearsalReport:
+        """The result of `RehearseSnapshot`."""
+
+    @_builtins.property
     def comparison(self) -> _verification_pb2.SnapshotComparison:
         """The result of `CompareSnapshot`."""
 
@@ -522,13 +528,14 @@ class InstructionResult(_message.Message):
         pods_left: _draining_pb2.PodsLeft | None = ...,
         object_page: _listing_pb2.ObjectPage | None = ...,
         verification: _verification_pb2.VerificationReport | None = ...,
+        rehearsal: _rehearsal_pb2.RehearsalReport | None = ...,
         comparison: _verification_pb2.SnapshotComparison | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["assignment", b"assignment", "comparison", b"comparison", "images", b"images", "inspection", b"inspection", "object_page", b"object_page", "pods_left", b"pods_left", "result", b"result", "snapshots", b"snapshots", "verification", b"verification"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["assignment", b"assignment", "comparison", b"comparison", "images", b"images", "inspection", b"inspection", "object_page", b"object_page", "pods_left", b"pods_left", "rehearsal", b"rehearsal", "result", b"result", "snapshots", b"snapshots", "verification", b"verification"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["assignment", b"assignment", "comparison", b"comparison", "error", b"error", "id", b"id", "images", b"images", "inspection", b"inspection", "object_page", b"object_page", "pods_left", b"pods_left", "result", b"result", "snapshots", b"snapshots", "verification", b"verification"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["assignment", b"assignment", "comparison", b"comparison", "error", b"error", "id", b"id", "images", b"images", "inspection", b"inspection", "object_page", b"object_page", "pods_left", b"pods_left", "rehearsal", b"rehearsal", "result", b"result", "snapshots", b"snapshots", "verification", b"verification"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    _WhichOneofReturnType_result: _TypeAlias = _typing.Literal["assignment", "snapshots", "inspection", "images", "pods_left", "object_page", "verification", "comparison"]  # noqa: Y015
+    _WhichOneofReturnType_result: _TypeAlias = _typing.Literal["assignment", "snapshots", "inspection", "images", "pods_left", "object_page", "verification", "rehearsal", "comparison"]  # noqa: Y015
     _WhichOneofArgType_result: _TypeAlias = _typing.Literal["result", b"result"]  # noqa: Y015
     def WhichOneof(self, oneof_group: _WhichOneofArgType_result) -> _WhichOneofReturnType_result | None: ...
 
@@ -821,6 +828,7 @@ class Instruction(_message.Message):
     LIST_OBJECTS_FIELD_NUMBER: _builtins.int
     DELETE_SNAPSHOT_FIELD_NUMBER: _builtins.int
     VERIFY_SNAPSHOT_FIELD_NUMBER: _builtins.int
+    REHEARSE_SNAPSHOT_FIELD_NUMBER: _builtins.int
     COMPARE_SNAPSHOT_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     """The ID of the instruction, which is returned in `InstructionResult.id`."""
@@ -869,6 +877,10 @@ class Instruction(_message.Message):
         """Starts an etcd snapshot in a temporary etcd and API server, and reads its objects."""
 
     @_builtins.property
+    def rehearse_snapshot(self) -> _rehearsal_pb2.RehearseSnapshot:
+        """Starts other control plane versions or flags on an etcd snapshot, in temporary containers."""
+
+    @_builtins.property
     def compare_snapshot(self) -> _verification_pb2.CompareSnapshot:
         """Compares an etcd snapshot with the node's etcd member."""
 
@@ -887,13 +899,14 @@ class Instruction(_message.Message):
         list_objects: _listing_pb2.ListObjects | None = ...,
         delete_snapshot: _snapshots_pb2.DeleteSnapshot | None = ...,
         verify_snapshot: _verification_pb2.VerifySnapshot | None = ...,
+        rehearse_snapshot: _rehearsal_pb2.RehearseSnapshot | None = ...,
         compare_snapshot: _verification_pb2.CompareSnapshot | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["compare_snapshot", b"compare_snapshot", "cordon_node", b"cordon_node", "create_snapshot", b"create_snapshot", "delete_snapshot", b"delete_snapshot", "drain_node", b"drain_node", "fetch_image", b"fetch_image", "find_images", b"find_images", "inspect_host", b"inspect_host", "instruction", b"instruction", "list_objects", b"list_objects", "list_snapshots", b"list_snapshots", "show_assignment", b"show_assignment", "verify_snapshot", b"verify_snapshot"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["compare_snapshot", b"compare_snapshot", "cordon_node", b"cordon_node", "create_snapshot", b"create_snapshot", "delete_snapshot", b"delete_snapshot", "drain_node", b"drain_node", "fetch_image", b"fetch_image", "find_images", b"find_images", "inspect_host", b"inspect_host", "instruction", b"instruction", "list_objects", b"list_objects", "list_snapshots", b"list_snapshots", "rehearse_snapshot", b"rehearse_snapshot", "show_assignment", b"show_assignment", "verify_snapshot", b"verify_snapshot"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["compare_snapshot", b"compare_snapshot", "cordon_node", b"cordon_node", "create_snapshot", b"create_snapshot", "delete_snapshot", b"delete_snapshot", "drain_node", b"drain_node", "fetch_image", b"fetch_image", "find_images", b"find_images", "id", b"id", "inspect_host", b"inspect_host", "instruction", b"instruction", "list_objects", b"list_objects", "list_snapshots", b"list_snapshots", "show_assignment", b"show_assignment", "verify_snapshot", b"verify_snapshot"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["compare_snapshot", b"compare_snapshot", "cordon_node", b"cordon_node", "create_snapshot", b"create_snapshot", "delete_snapshot", b"delete_snapshot", "drain_node", b"drain_node", "fetch_image", b"fetch_image", "find_images", b"find_images", "id", b"id", "inspect_host", b"inspect_host", "instruction", b"instruction", "list_objects", b"list_objects", "list_snapshots", b"list_snapshots", "rehearse_snapshot", b"rehearse_snapshot", "show_assignment", b"show_assignment", "verify_snapshot", b"verify_snapshot"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    _WhichOneofReturnType_instruction: _TypeAlias = _typing.Literal["show_assignment", "create_snapshot", "list_snapshots", "inspect_host", "find_images", "fetch_image", "cordon_node", "drain_node", "list_objects", "delete_snapshot", "verify_snapshot", "compare_snapshot"]  # noqa: Y015
+    _WhichOneofReturnType_instruction: _TypeAlias = _typing.Literal["show_assignment", "create_snapshot", "list_snapshots", "inspect_host", "find_images", "fetch_image", "cordon_node", "drain_node", "list_objects", "delete_snapshot", "verify_snapshot", "rehearse_snapshot", "compare_snapshot"]  # noqa: Y015
     _WhichOneofArgType_instruction: _TypeAlias = _typing.Literal["instruction", b"instruction"]  # noqa: Y015
     def WhichOneof(self, oneof_group: _WhichOneofArgType_instruction) -> _WhichOneofReturnType_instruction | None: ...
 
