@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import json
+import re
 from collections.abc import Mapping
 from typing import Any
 from urllib.parse import quote, urlencode
@@ -24,11 +25,14 @@ _RESOURCES_BY_API = {
     "/apis/apps/v1": "daemonsets deployments replicasets statefulsets",
     "/apis/batch/v1": "cronjobs jobs",
     "/apis/networking.k8s.io/v1": "ingresses networkpolicies",
+    "/apis/policy/v1": "poddisruptionbudgets",
     "/apis/rbac.authorization.k8s.io/v1": "rolebindings",
     "/apis/storage.k8s.io/v1": "storageclasses",
 }
 API_BY_RESOURCE = {resource: api for api, resources in _RESOURCES_BY_API.items() for resource in resources.split()}
 _LAST_APPLIED = "kubectl.kubernetes.io/last-applied-configuration"
+_DEPRECATED_API_SERIES = re.compile(r"^apiserver_requested_deprecated_apis\{(.*)\} 1$", re.MULTILINE)
+_LABEL = re.compile(r'(\w+)="([^"]*)"')
 
 
 class ObjectLister:
@@ -65,9 +69,31 @@ class ObjectLister:
             limit //= 4
         raise HostFailure(f"cannot list {query.resource}: one object is larger than {MAX_PAGE_BYTES} bytes")
 
+    async def list_deprecated_apis(self) -> listing_pb2.DeprecatedApis:
+        """Return the deprecated APIs that clients have requested from this API server. Raises HostFailure."""
+        status, body = await self._calls.request("GET", "/metrics", None, "text/plain", accept="text/plain")
+        if status != 200:
+            raise HostFailure(f"cannot read the API server's metrics: {extract_error_message(body) or status}")
+        return await asyncio.to_thread(parse_deprecated_apis, body)
+
     def close(self) -> None:
         """Stop the HTTP client's threads and close its connections."""
         self._calls.close()
+
+
+def parse_deprecated_apis(metrics: str) -> listing_pb2.DeprecatedApis:
+    """Extract the requested deprecated APIs from an API server's metrics in the Prometheus text format."""
+    series = (dict(_LABEL.findall(labels)) for labels in _DEPRECATED_API_SERIES.findall(metrics))
+    return listing_pb2.DeprecatedApis(
+        apis=[
+            listing_pb2.DeprecatedApi(
+                api_version=f"{labels.get('group', '')}/{labels.get('version', '')}".lstrip("/"),
+                resource=labels.get("resource", ""),
+                removed_release=labels.get("removed_release", ""),
+            )
+            for labels in series
+        ]
+    )
 
 
 def _build_target(query: listing_pb2.ListObjects, limit: int) -> str:

@@ -22,7 +22,7 @@ from fairlead_wire.protocol.facts import Capability, Facts, parse_version
 
 MIN_NFTABLES_KERNEL = (5, 13)
 """Required by kube-proxy's nftables mode (its README: "kernel 5.13 or later")."""
-CAPABILITIES = (Capability.ETCD_RESTORE, Capability.SNAPSHOT_DELETION, Capability.SNAPSHOT_VERIFICATION)
+CAPABILITIES = tuple(Capability)
 RESOLV_CONF = "/etc/resolv.conf"
 SYSTEMD_RESOLV_CONF = "/run/systemd/resolve/resolv.conf"
 """Lists the upstream DNS servers behind systemd-resolved's stub at 127.0.0.53."""

@@ -41,6 +41,7 @@ from fairlead_controller.plan.validation.preflight.checks import (
 )
 from fairlead_controller.plan.validation.preflight.context import ClusterPeer, PreflightContext
 from fairlead_controller.plan.validation.preflight.firewall import list_required_packets
+from fairlead_controller.plan.validation.upgrade.names import SKIPPABLE_CHECKS
 from fairlead_wire.errors import FairleadError, Invalid, Problem, Refused, Unreachable
 from fairlead_wire.images.proxy import ProxySettings
 from fairlead_wire.protocol.inspection import InspectHost
@@ -163,11 +164,11 @@ def _choose_checks(plan: Plan, target: PreflightTarget) -> tuple[str, ...]:
 
 
 def validate_check_names(names: Iterable[str]) -> None:
-    """Raise `Invalid` if any name is not the name of a preflight check."""
-    if unknown := list_unknown_checks(names):
+    """Raise `Invalid` if any name is not the name of a preflight check or of an upgrade check that can be skipped."""
+    if unknown := list_unknown_checks(name for name in names if name not in SKIPPABLE_CHECKS):
         raise Invalid(
             f"Unknown preflight check: {', '.join(unknown)}.",
-            f"Use any of: {', '.join(CHECK_NAMES)}.",
+            f"Use any of: {', '.join((*CHECK_NAMES, *SKIPPABLE_CHECKS))}.",
             [Problem("skip_checks", f"{name} is not a preflight check") for name in unknown],
         )
 
@@ -187,7 +188,7 @@ def require_checks_passed(cluster: str, all_findings: Iterable[Finding], skipped
 def describe_skipped_errors(all_findings: Iterable[Finding], skipped: Sequence[str]) -> str:
     """Return the event message that lists the skipped preflight errors, or "" if there are none."""
     descriptions = [
-        f"{finding.check} on {finding.node} ({finding.reason.rstrip('.')})"
+        f"{finding.check}{finding.node and f' on {finding.node}'} ({finding.reason.rstrip('.')})"
         for finding in all_findings
         if finding.is_error
     ]

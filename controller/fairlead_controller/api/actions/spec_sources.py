@@ -12,14 +12,17 @@ from fairlead_controller.api.access import get_caller, require_cluster_access
 from fairlead_controller.api.dependencies import ApiDependencies
 from fairlead_controller.model.cluster_spec import ClusterSpec, ComponentOptions
 from fairlead_controller.model.cluster_state import Cluster
+from fairlead_controller.plan.catalog import get_minor_version
 from fairlead_controller.plan.validation import zone_text
 from fairlead_controller.plan.validation.ineffective_options import find_ineffective_options
+from fairlead_controller.plan.validation.upgrade.options import check_removed_options
 from fairlead_controller.spec.cluster_name import find_cluster_name
 from fairlead_controller.spec.source import SpecSource, read_source
 from fairlead_wire.errors import Invalid, Problem
 from fairlead_wire.util.cancellation import run_shielded
 
 _ZONES_PREFIX, _COMPONENTS_PREFIX = "spec.dns.zones.", "spec.components."
+_TOLERATED_PREFIXES = (_ZONES_PREFIX, _COMPONENTS_PREFIX)
 
 
 async def parse_source(deps: ApiDependencies, message: clusters_pb2.ClusterSource) -> SpecSource:
@@ -30,11 +33,16 @@ async def parse_source(deps: ApiDependencies, message: clusters_pb2.ClusterSourc
     return await _parse_in_thread(deps, message, await _authorize_cluster(message), accepted=False)
 
 
-async def parse_next_revision(deps: ApiDependencies, message: clusters_pb2.ClusterSource) -> SpecSource:
+async def parse_next_revision(
+    deps: ApiDependencies, message: clusters_pb2.ClusterSource, is_reviewed: bool = False
+) -> SpecSource:
     """Parse the spec for a cluster's next revision, tolerating problems that the newest revision already has.
 
     An invalid flag, setting or zone file that is unchanged becomes a note. Otherwise a cluster that an older version
     accepted could not be changed at all.
+
+    A caller that passes the plan to `review_upgrade` sets `is_reviewed`. The options that a new minor version has
+    removed are then left to that review, which reports them together with all other problems.
     """
     name = await _authorize_cluster(message)
     try:
@@ -45,10 +53,13 @@ async def parse_next_revision(deps: ApiDependencies, message: clusters_pb2.Clust
         if (
             newest is not None
             and problems
-            and all(_get_field_path(problem).startswith((_ZONES_PREFIX, _COMPONENTS_PREFIX)) for problem in problems)
+            and all(_get_field_path(problem).startswith(_TOLERATED_PREFIXES) for problem in problems)
         ):
             with suppress(Invalid):
                 source = await _parse_in_thread(deps, message, name, accepted=True)
+                if is_reviewed:
+                    removed = await asyncio.to_thread(_list_removed_option_paths, deps, newest, source)
+                    problems = tuple(problem for problem in problems if _get_field_path(problem) not in removed)
                 if await asyncio.to_thread(all, (_was_accepted(newest, source, problem) for problem in problems)):
                     notes = (
                         "This spec error does not block the apply, because the cluster's current spec already has "
@@ -76,6 +87,14 @@ async def _parse_in_thread(
     if source.spec.name != authorized_name:
         require_cluster_access(source.spec.name)
     return source
+
+
+def _list_removed_option_paths(deps: ApiDependencies, newest: Cluster, source: SpecSource) -> set[str]:
+    """Return the paths of the options that the spec's minor version has removed since the newest revision's."""
+    old_version = newest.spec.spec.kubernetes
+    if get_minor_version(old_version) == get_minor_version(source.spec.spec.kubernetes):
+        return set()
+    return {finding.node for finding in check_removed_options(source.spec, old_version, deps.get_option_schema)}
 
 
 def _get_field_path(problem: Problem) -> str:

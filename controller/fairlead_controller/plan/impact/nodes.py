@@ -104,7 +104,7 @@ class _LeavingNode:
     def list_host_paths(self) -> Iterator[StrandedVolume]:
         """Yield the writable hostPath volumes whose files stay on the node."""
         users: dict[str, list[str]] = {}
-        for pod in filter(_is_evicted, self._pods):
+        for pod in filter(is_evicted, self._pods):
             for path in dict.fromkeys(_list_writable_host_paths(pod["spec"])):
                 users.setdefault(path, []).append(_format_name(pod["metadata"]))
         for path, pods in users.items():
@@ -113,7 +113,7 @@ class _LeavingNode:
 
     def list_pods(self) -> Iterator[AffectedPod]:
         """Yield the pods that are not recreated, cannot move or lose their emptyDir files."""
-        for pod in filter(_is_evicted, self._pods):
+        for pod in filter(is_evicted, self._pods):
             if (pod.get("status") or {}).get("phase") in ("Succeeded", "Failed"):
                 continue
             name = _format_name(pod["metadata"])
@@ -184,7 +184,7 @@ def _find_path(volume: Object) -> str:
     return str((volume["spec"].get("local") or volume["spec"].get("hostPath") or {}).get("path", ""))
 
 
-def _is_evicted(pod: Object) -> bool:
+def is_evicted(pod: Object) -> bool:
     """Return whether a drain evicts a pod.
 
     DaemonSet pods and static pods belong to their node, and so do their files.

@@ -31,6 +31,14 @@ def accepts_pod(node: Object, pod_spec: Object) -> bool:
     return is_tolerated and not spec.get("unschedulable")
 
 
+def matches_label_selector(labels: Mapping[str, str], selector: Object | None) -> bool:
+    """Return whether labels satisfy a LabelSelector. An empty selector matches all labels, and None matches none."""
+    if selector is None:
+        return False
+    has_labels = all(labels.get(key) == value for key, value in (selector.get("matchLabels") or {}).items())
+    return has_labels and all(_matches_requirement(labels, item) for item in selector.get("matchExpressions") or ())
+
+
 def _matches_term(node: Object, term: Object) -> bool:
     """Return whether a Node satisfies all requirements of a NodeSelectorTerm. An empty term matches no Node."""
     labels, fields = node["metadata"].get("labels") or {}, {"metadata.name": node["metadata"]["name"]}

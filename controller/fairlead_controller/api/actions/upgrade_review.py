@@ -1,0 +1,169 @@
+"""Reviews a change of the minor version of Kubernetes: queries the cluster, runs the checks and lists the steps."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Collection, Sequence
+from dataclasses import dataclass
+
+from fairlead.agent.v1 import listing_pb2, session_pb2
+from fairlead.api.v1 import clusters_pb2
+from fairlead_controller.api.actions.live_objects import list_objects
+from fairlead_controller.api.actions.planning import Plan
+from fairlead_controller.api.dependencies import ApiDependencies
+from fairlead_controller.api.views.upgrades import build_review_message
+from fairlead_controller.model.cluster_state import Cluster, ClusterState
+from fairlead_controller.model.impact import Impact, ImpactKind
+from fairlead_controller.model.node import Node, NodeRole
+from fairlead_controller.model.preflight import Finding
+from fairlead_controller.model.rolling_operation import RollingKind
+from fairlead_controller.plan.impact.nodes import ClusterObjects
+from fairlead_controller.plan.impact.scheduling import Object
+from fairlead_controller.plan.rolling.upgrade_requests import compare_minor_versions
+from fairlead_controller.plan.rolling.wave_order import Wave, list_remaining_waves
+from fairlead_controller.plan.validation.upgrade import names, readiness, removed_apis, versions
+from fairlead_controller.plan.validation.upgrade.disruption_budgets import check_budgets
+from fairlead_controller.plan.validation.upgrade.evictions import Eviction, list_eviction_impacts, list_evictions
+from fairlead_controller.plan.validation.upgrade.options import check_removed_options
+from fairlead_controller.spec.parse import add_line_numbers
+from fairlead_wire.errors import FairleadError, Problem, Refused
+from fairlead_wire.reasons import Reason
+
+METRICS_TIMEOUT_SECONDS = 15.0
+_QUERY_REMEDY = "Run `fairlead status` to check the control plane, then try again."
+
+
+@dataclass(frozen=True)
+class UpgradeReview:
+    """The result of an upgrade review that did not refuse the plan. It is empty if the plan is not a minor upgrade.
+
+    `findings` has the warnings and the errors of skipped checks.
+    """
+
+    message: clusters_pb2.UpgradeReview | None = None
+    findings: tuple[Finding, ...] = ()
+    impacts: tuple[Impact, ...] = ()
+
+
+@dataclass(frozen=True)
+class Drains:
+    """The pods that the drains evict, and the cluster's budgets. `error` is set if the cluster could not be queried."""
+
+    evictions: Sequence[Eviction] = ()
+    budgets: Sequence[Object] = ()
+    error: str = ""
+
+
+async def review_upgrade(deps: ApiDependencies, plan: Plan, skipped: Collection[str] = ()) -> UpgradeReview:
+    """Review a plan that starts or continues a minor upgrade.
+
+    Raises `Refused` with all problems if the minor version must not change. The checks do not run for an upgrade that
+    has started, because its cluster is expected to be partly upgraded or unhealthy.
+    """
+    previous, candidate = plan.previous, plan.state.cluster
+    if previous is None or plan.is_undo:
+        return UpgradeReview()
+    step = compare_minor_versions(previous, candidate)
+    if step < 0:
+        raise _build_refusal(plan, previous, [*versions.check_version_step(previous, candidate)])
+    if step == 0 and (candidate.rolling is None or candidate.rolling.kind is not RollingKind.UPGRADE):
+        return UpgradeReview()
+    waves = list_remaining_waves(plan.state)
+    if step == 0:
+        # A query would only delay the apply that retries or corrects an upgrade.
+        return UpgradeReview(build_review_message(plan.state, waves, ()))
+    current = await deps.reconciler.read_state(previous)
+    drains, api_findings = await asyncio.gather(
+        _inspect_drains(deps, current, waves), _check_requested_apis(deps, current, candidate)
+    )
+    findings = (
+        *versions.check_version_step(previous, candidate),
+        *versions.check_version_skew(current),
+        *check_removed_options(candidate.spec, previous.spec.spec.kubernetes, deps.get_option_schema),
+        *removed_apis.check_manifests(candidate),
+        *readiness.check_control_plane(current),
+        *readiness.check_agents(current),
+        *readiness.check_current_revision(current),
+        *api_findings,
+        *_check_drains(drains),
+    )
+    if blockers := names.list_blockers(findings, skipped):
+        raise _build_refusal(plan, previous, blockers)
+    impacts = [*list_eviction_impacts(drains.evictions)]
+    if drains.error:
+        impacts.append(Impact(ImpactKind.UNKNOWN, "", "Could not list the pods that the drains evict."))
+    return UpgradeReview(build_review_message(plan.state, waves, drains.evictions), findings, tuple(impacts))
+
+
+async def _check_requested_apis(deps: ApiDependencies, current: ClusterState, candidate: Cluster) -> list[Finding]:
+    """Query every API server for the deprecated APIs that clients have requested, and return the findings.
+
+    Unreachable nodes and old agents are left out, because a required check already refuses the upgrade.
+    """
+    requested: dict[str, list[removed_apis.RequestedApi]] = {}
+    failures: dict[str, str] = {}
+
+    async def query(node: Node) -> None:
+        instruction = session_pb2.Instruction(list_deprecated_apis=listing_pb2.ListDeprecatedApis())
+        try:
+            result = await deps.instructions.execute(node.id, instruction, METRICS_TIMEOUT_SECONDS)
+        except FairleadError as error:
+            failures[node.name] = f"Could not check which removed APIs are in use. {error.message}"
+        else:
+            requested[node.name] = [
+                removed_apis.RequestedApi(api.api_version, api.resource, api.removed_release)
+                for api in result.deprecated_apis.apis
+            ]
+
+    nodes = readiness.list_nodes(current, NodeRole.CONTROL_PLANE)
+    await asyncio.gather(
+        *(query(node) for node in nodes if node.id in current.fleet.reachable and readiness.is_agent_current(node))
+    )
+    return [
+        *removed_apis.check_requests(candidate, requested),
+        *(names.build_error(names.REMOVED_APIS, failures[node], _QUERY_REMEDY, node) for node in sorted(failures)),
+    ]
+
+
+async def _inspect_drains(deps: ApiDependencies, current: ClusterState, waves: Sequence[Wave]) -> Drains:
+    """Return what the upgrade drains. Old agents cannot list budgets, and a required check already refuses them."""
+    drained = [[diff.node.name for diff in wave.nodes if diff.node.id in wave.drained_ids] for wave in waves]
+    if not any(drained) or any(readiness.check_agents(current)):
+        return Drains()
+    return await query_drains(deps, current.cluster.name, drained)
+
+
+async def query_drains(deps: ApiDependencies, cluster: str, waves: Sequence[Sequence[str]]) -> Drains:
+    """Query a cluster for its PodDisruptionBudgets and the pods on the drained nodes, which are named per wave."""
+    resources = ("nodes", "persistentvolumes", "pods", "poddisruptionbudgets")
+    try:
+        nodes, volumes, pods, budgets = await asyncio.gather(
+            *(list_objects(deps, cluster, resource) for resource in resources)
+        )
+    except FairleadError as error:
+        return Drains(error=error.message)
+    return Drains(await asyncio.to_thread(list_evictions, waves, ClusterObjects(nodes, volumes, pods)), budgets)
+
+
+def _check_drains(drains: Drains) -> list[Finding]:
+    if drains.error:
+        reason = f"Could not check the PodDisruptionBudgets. {drains.error}"
+        return [names.build_error(names.DISRUPTION_BUDGETS, reason, _QUERY_REMEDY)]
+    return [*check_budgets(drains.evictions, drains.budgets)]
+
+
+def _build_refusal(plan: Plan, previous: Cluster, blockers: Sequence[Finding]) -> Refused:
+    """Return the error that lists all problems that block a change of the minor version."""
+    problems = [Problem(finding.node, f"[{finding.check}] {finding.reason} {finding.cure}") for finding in blockers]
+    in_spec = [problem for problem in problems if problem.where.startswith("spec.")]
+    located = add_line_numbers(in_spec, plan.source.spec_yaml, plan.source.file_name)
+    failed = {finding.check for finding in blockers}
+    options = " ".join(f"--skip-check {check}" for check in names.SKIPPABLE_CHECKS if check in failed)
+    return Refused(
+        f"Cannot change cluster {plan.cluster} from Kubernetes {previous.spec.spec.kubernetes} to "
+        f"{plan.source.spec.spec.kubernetes}. Nothing was changed.",
+        "Fix the listed problems and run the command again."
+        + (f" To skip checks at your own risk, add `{options}`." if options else ""),
+        [*located, *(problem for problem in problems if problem not in in_spec)],
+        Reason.UPGRADE_BLOCKED,
+    )

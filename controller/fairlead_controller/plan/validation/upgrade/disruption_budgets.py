@@ -1,0 +1,108 @@
+"""Finds the PodDisruptionBudgets that would block the drains of an upgrade, by the rules of the Eviction API."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterator, Sequence
+
+from fairlead_controller.model.preflight import Finding
+from fairlead_controller.plan.formatting import join_names
+from fairlead_controller.plan.impact.scheduling import Object, matches_label_selector
+from fairlead_controller.plan.validation.upgrade.evictions import Eviction
+from fairlead_controller.plan.validation.upgrade.names import DISRUPTION_BUDGETS, build_error, build_warning
+
+
+def check_budgets(
+    evictions: Sequence[Eviction], budgets: Sequence[Object], no_drain: str = "set `spec.upgrades.drain: false`"
+) -> Iterator[Finding]:
+    """Yield an error for each budget that never allows a drain, and a warning for each that allows none right now.
+
+    `no_drain` is the instruction that turns the drain off.
+    """
+    by_namespace: dict[str, dict[str, Object]] = {}
+    for budget in budgets:
+        metadata = budget["metadata"]
+        by_namespace.setdefault(metadata["namespace"], {})[f"{metadata['namespace']}/{metadata['name']}"] = budget
+    covered: dict[tuple[str, ...], list[Eviction]] = {}
+    for eviction in filter(_is_subject_to_budgets, evictions):
+        metadata = eviction.pod["metadata"]
+        names = sorted(
+            name
+            for name, budget in by_namespace.get(metadata["namespace"], {}).items()
+            if matches_label_selector(metadata.get("labels") or {}, budget["spec"].get("selector"))
+        )
+        covered.setdefault(tuple(names), []).append(eviction)
+    for budget_names, pods in sorted(covered.items()):
+        if len(budget_names) > 1:
+            yield build_error(
+                DISRUPTION_BUDGETS,
+                f"The PodDisruptionBudgets {join_names(budget_names)} all select {_join_pods(pods)}, and Kubernetes "
+                "never evicts a pod that has more than one budget.",
+                f"Change the selectors so that each pod has one budget, or {no_drain}.",
+            )
+        elif budget_names:
+            [name] = budget_names
+            yield from _check_budget(name, by_namespace[name.partition("/")[0]][name], pods, no_drain)
+
+
+def _check_budget(name: str, budget: Object, evictions: Sequence[Eviction], no_drain: str) -> Iterator[Finding]:
+    """Yield the most serious problem that one budget causes for the pods that only this budget selects."""
+    if budget["spec"].get("unhealthyPodEvictionPolicy") == "AlwaysAllow":
+        evictions = [eviction for eviction in evictions if _is_ready(eviction.pod)]
+    if not evictions:
+        return
+    status = budget.get("status") or {}
+    expected, required = status.get("expectedPods", 0), status.get("desiredHealthy", 0)
+    subject = f"PodDisruptionBudget {name}"
+    if expected == 0:
+        yield build_error(
+            DISRUPTION_BUDGETS,
+            f"{subject} allows no eviction of {_join_pods(evictions)}, because Kubernetes cannot count the replicas.",
+            f"Use an integer `minAvailable` for pods without a scalable controller, or {no_drain}.",
+        )
+    elif required >= expected:
+        yield build_error(
+            DISRUPTION_BUDGETS,
+            f"{subject} requires {required} of {expected} pods, so it never allows the eviction of "
+            f"{_join_pods(evictions)}.",
+            f"Add a replica, relax the budget, or {no_drain}.",
+        )
+    elif len(down := _list_pods_down_together(evictions)) > expected - required:
+        yield build_error(
+            DISRUPTION_BUDGETS,
+            f"{subject} requires {required} of {expected} pods, but {_join_pods(down)} cannot run on another node.",
+            f"Add a worker for these pods, lower `maxUnavailable`, relax the budget, or {no_drain}.",
+        )
+    elif not status.get("disruptionsAllowed"):
+        yield build_warning(
+            DISRUPTION_BUDGETS,
+            f"{subject} allows no eviction now, because only {status.get('currentHealthy', 0)} of {expected} pods are "
+            "healthy.",
+            "Repair the unhealthy pods, or the drain times out.",
+        )
+
+
+def _list_pods_down_together(evictions: Sequence[Eviction]) -> list[Eviction]:
+    """Return the largest set of pods that must be down at the same time for a drain to finish.
+
+    An unmanaged pod never returns. An immovable pod returns when its node is uncordoned, which each node of a wave is
+    on its own.
+    """
+    counts = Counter(eviction.node for eviction in evictions if eviction.is_immovable)
+    worst_node = max(counts, key=counts.__getitem__, default="")
+    return [pod for pod in evictions if pod.is_unmanaged or (pod.is_immovable and pod.node == worst_node)]
+
+
+def _is_subject_to_budgets(eviction: Eviction) -> bool:
+    """Return whether the Eviction API consults budgets for a pod. It ignores them for pending and terminating pods."""
+    pod = eviction.pod
+    return (pod.get("status") or {}).get("phase") != "Pending" and "deletionTimestamp" not in pod["metadata"]
+
+
+def _is_ready(pod: Object) -> bool:
+    conditions = (pod.get("status") or {}).get("conditions") or ()
+    return any(condition["type"] == "Ready" and condition["status"] == "True" for condition in conditions)
+
+
+def _join_pods(evictions: Sequence[Eviction]) -> str:
+    return join_names([eviction.name for eviction in evictions])

@@ -1,0 +1,74 @@
+"""Lists the pods that the drains of an upgrade evict, and what each eviction loses."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass, replace
+from itertools import groupby
+
+from fairlead_controller.model.impact import Impact, ImpactKind
+from fairlead_controller.model.node_impact import PodReason
+from fairlead_controller.plan.impact.nodes import ClusterObjects, assess_node, is_evicted
+from fairlead_controller.plan.impact.scheduling import Object
+
+_IMMOVABLE = frozenset({PodReason.LOCAL_VOLUME, PodReason.PINNED, PodReason.NO_OTHER_NODE})
+
+
+@dataclass(frozen=True)
+class Eviction:
+    """A pod that the drain of a node evicts. `name` is "NAMESPACE/NAME"."""
+
+    name: str
+    node: str
+    pod: Object
+    reasons: frozenset[PodReason]
+
+    @property
+    def is_unmanaged(self) -> bool:
+        """Whether no workload controller recreates the pod."""
+        return PodReason.NO_CONTROLLER in self.reasons
+
+    @property
+    def has_empty_dir(self) -> bool:
+        """Whether the eviction deletes the data of an emptyDir volume."""
+        return PodReason.EMPTY_DIR in self.reasons
+
+    @property
+    def is_immovable(self) -> bool:
+        """Whether the pod's replacement stays Pending until a node of the wave is uncordoned."""
+        return bool(self.reasons & _IMMOVABLE)
+
+
+def list_evictions(waves: Sequence[Sequence[str]], objects: ClusterObjects) -> list[Eviction]:
+    """Return the evictions of active pods, node by node. `waves` has the names of the drained nodes of each wave."""
+    pods_by_node: dict[str, list[Object]] = {}
+    for pod in objects.pods:
+        if is_evicted(pod) and (pod.get("status") or {}).get("phase") not in ("Succeeded", "Failed"):
+            pods_by_node.setdefault(pod["spec"].get("nodeName", ""), []).append(pod)
+    return [
+        eviction
+        for wave in waves
+        for node in wave
+        for eviction in _list_node_evictions(node, wave, replace(objects, pods=pods_by_node.get(node, ())))
+    ]
+
+
+def list_eviction_impacts(evictions: Sequence[Eviction]) -> Iterator[Impact]:
+    """Yield, for each node, the warnings about deleted emptyDir data and about pods that stay down."""
+    for node, group in groupby(evictions, key=lambda eviction: eviction.node):
+        pods, subject = list(group), f"node/{node}"
+        if names := ", ".join(pod.name for pod in pods if pod.is_unmanaged):
+            message = f"Draining {node} permanently deletes the pods that have no controller: {names}."
+            yield Impact(ImpactKind.POD_STRANDED, subject, message, outage=True)
+        if names := ", ".join(pod.name for pod in pods if pod.is_immovable):
+            message = f"These pods cannot move to another node, and are down while {node} is upgraded: {names}."
+            yield Impact(ImpactKind.POD_STRANDED, subject, message, outage=True)
+        if names := ", ".join(pod.name for pod in pods if pod.has_empty_dir):
+            yield Impact(ImpactKind.DATA_DELETED, subject, f"Draining {node} deletes the emptyDir data of {names}.")
+
+
+def _list_node_evictions(node: str, wave: Sequence[str], objects: ClusterObjects) -> Iterator[Eviction]:
+    affected = assess_node(node, objects, wave).pods
+    pods = {f"{pod['metadata']['namespace']}/{pod['metadata']['name']}": pod for pod in objects.pods}
+    for name in sorted(pods):
+        yield Eviction(name, node, pods[name], frozenset(pod.reason for pod in affected if pod.name == name))
