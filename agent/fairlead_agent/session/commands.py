@@ -174,12 +174,15 @@ def _build_drain_handlers(
 
 
 def _build_listing_handlers(lister: ObjectLister) -> Mapping[str, Callable[[ControllerCommand], Awaitable[Result]]]:
-    """Return the handler of the command that lists Kubernetes objects."""
+    """Return the handlers of the commands that list Kubernetes objects and requested deprecated APIs."""
 
     async def list_page(command: ControllerCommand) -> Result:
         return Result(object_page=await lister.list_page(command.instruction.list_objects))
 
-    return {"list_objects": list_page}
+    async def list_deprecated_apis(command: ControllerCommand) -> Result:
+        return Result(deprecated_apis=await lister.list_deprecated_apis())
+
+    return {"list_objects": list_page, "list_deprecated_apis": list_deprecated_apis}
 
 
 def _build_snapshots_result(*snapshots: Snapshot) -> Result:

@@ -18,6 +18,8 @@ class Capability(StrEnum):
     """Stopped components, and the actions on etcd data."""
     REHEARSAL = "rehearsal"
     """`RehearseSnapshot`."""
+    UPGRADE_REVIEW = "upgrade-review"
+    """`ListDeprecatedApis`, and PodDisruptionBudgets in `ListObjects`."""
     SNAPSHOT_DELETION = "snapshot-deletion"
     """`DeleteSnapshot` and `CreateSnapshot.keep_all`."""
     SNAPSHOT_VERIFICATION = "snapshot-verification"

@@ -183,6 +183,7 @@ class FakeAgent:
     objects: dict[str, list[dict[str, Any]]] = field(default_factory=dict)
     """The Kubernetes objects that it lists, by resource."""
     listing_error: str = ""
+    deprecated_apis: list[listing_pb2.DeprecatedApi] = field(default_factory=list)
     gate: asyncio.Event = field(default_factory=asyncio.Event)
     """Image pulls block while this event is clear."""
     usage: Usage | None = None
@@ -282,6 +283,9 @@ class FakeAgent:
         if instruction.HasField("list_objects"):
             result.error = self.listing_error
             result.object_page.items = json.dumps(self._list_objects(instruction.list_objects))
+        if instruction.HasField("list_deprecated_apis"):
+            result.error = self.listing_error
+            result.deprecated_apis.apis.extend(self.deprecated_apis)
         if instruction.HasField("inspect_host"):
             now = round((time.time() + self.ahead) * 1000)
             inspection, addresses = self.inspection or Inspection(self.facts), instruction.inspect_host.addresses

@@ -18,6 +18,7 @@ from fairlead_controller.api.actions.pausing import set_rollout_paused
 from fairlead_controller.api.actions.plan_impact import build_plan_impact_message, find_impacts
 from fairlead_controller.api.actions.planning import Plan, compute_plan
 from fairlead_controller.api.actions.spec_sources import parse_next_revision, parse_source
+from fairlead_controller.api.actions.upgrade_review import review_upgrade
 from fairlead_controller.api.dependencies import ApiDependencies
 from fairlead_controller.api.pagination import paginate
 from fairlead_controller.api.resource_names import (
@@ -64,7 +65,10 @@ class ClusterService(clusters_pb2_grpc.ClusterServiceServicer):
         self, request: clusters_pb2.PlanClusterRequest, context: Any
     ) -> clusters_pb2.PlanClusterResponse:
         """Return the moves, preflight findings and warnings for a spec, without changing anything."""
-        plan = await compute_plan(self._deps, await parse_next_revision(self._deps, request.source))
+        source = await parse_next_revision(self._deps, request.source, is_reviewed=True)
+        preflight.validate_check_names(request.skip_checks)
+        plan = await compute_plan(self._deps, source)
+        review = await review_upgrade(self._deps, plan, request.skip_checks)
         desired_assignments = assignments.build_desired_assignments(
             plan.state, etcd_members.plan_membership(plan.state)
         )
@@ -89,18 +93,21 @@ class ClusterService(clusters_pb2_grpc.ClusterServiceServicer):
                 for change in list_image_changes(plan.state)
             ],
             waves=count_waves(plan.state, plan.moves),
-            findings=map(preflight.build_finding_message, findings),
+            findings=map(preflight.build_finding_message, (*findings, *review.findings)),
             notes=plan.source.notes,
             impacts=map(
-                build_plan_impact_message, (*impacts, *list_schedule_impacts(plan.previous, plan.state.cluster))
+                build_plan_impact_message,
+                (*impacts, *review.impacts, *list_schedule_impacts(plan.previous, plan.state.cluster)),
             ),
+            upgrade=review.message,
         )
 
     async def ApplyCluster(
         self, request: clusters_pb2.ApplyClusterRequest, context: Any
     ) -> clusters_pb2.ApplyClusterResponse:
         """Plan a spec, run the preflight checks, and accept the spec as the cluster's next revision."""
-        source, skipped = await parse_next_revision(self._deps, request.source), tuple(request.skip_checks)
+        source = await parse_next_revision(self._deps, request.source, is_reviewed=True)
+        skipped = tuple(request.skip_checks)
         preflight.validate_check_names(skipped)
         acceptor = ChangeAcceptor(self._deps.clock, request.request_id)
         if previous_result := await self._deps.store.read(acceptor.find_previous_result):
@@ -108,9 +115,11 @@ class ClusterService(clusters_pb2_grpc.ClusterServiceServicer):
             return await self._build_apply_response(previous_result)
         plan = await compute_plan(self._deps, source)
         _check_pin(request.pin, plan)
+        review = await review_upgrade(self._deps, plan, skipped)
         findings = () if await self._is_being_applied(plan) else await preflight.run_plan_preflight(self._deps, plan)
         preflight.require_checks_passed(plan.cluster, findings, skipped)
         impacts = (*await find_impacts(self._deps, plan), *list_schedule_impacts(plan.previous, plan.state.cluster))
+        findings, impacts = (*findings, *review.findings), (*impacts, *review.impacts)
         deletions = _list_data_deletions(plan)
         final_acceptor = replace(acceptor, skipped_checks_message=preflight.describe_skipped_errors(findings, skipped))
         accepted = await mutations.commit_change(
@@ -118,6 +127,8 @@ class ClusterService(clusters_pb2_grpc.ClusterServiceServicer):
         )
         response = await self._build_apply_response(accepted, findings, source.notes, impacts)
         response.data_deletions.extend(deletions)
+        if review.message is not None:
+            response.upgrade.CopyFrom(review.message)
         return response
 
     async def _is_being_applied(self, plan: Plan) -> bool:
