@@ -3,8 +3,10 @@
 isort:skip_file
 Read-only queries for the Kubernetes objects of a running cluster."""
 
+from collections import abc as _abc
 from google.protobuf import descriptor as _descriptor
 from google.protobuf import message as _message
+from google.protobuf.internal import containers as _containers
 import builtins as _builtins
 import sys
 import typing as _typing
@@ -75,3 +77,74 @@ class ObjectPage(_message.Message):
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___ObjectPage: _TypeAlias = ObjectPage  # noqa: Y015
+
+@_typing.final
+class ListDeprecatedApis(_message.Message):
+    """Requests the deprecated APIs that clients have used since the API server on a control plane node started."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    def __init__(
+        self,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___ListDeprecatedApis: _TypeAlias = ListDeprecatedApis  # noqa: Y015
+
+@_typing.final
+class DeprecatedApi(_message.Message):
+    """One series of the API server's `apiserver_requested_deprecated_apis` metric."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    API_VERSION_FIELD_NUMBER: _builtins.int
+    RESOURCE_FIELD_NUMBER: _builtins.int
+    REMOVED_RELEASE_FIELD_NUMBER: _builtins.int
+    api_version: _builtins.str
+    """The API group and version, such as `networking.k8s.io/v1beta1`."""
+    resource: _builtins.str
+    """The plural resource name, such as `servicecidrs`."""
+    removed_release: _builtins.str
+    """The Kubernetes version that removes the API, such as `1.37`. Empty if no removal is planned."""
+    def __init__(
+        self,
+        *,
+        api_version: _builtins.str = ...,
+        resource: _builtins.str = ...,
+        removed_release: _builtins.str = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["api_version", b"api_version", "removed_release", b"removed_release", "resource", b"resource"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___DeprecatedApi: _TypeAlias = DeprecatedApi  # noqa: Y015
+
+@_typing.final
+class DeprecatedApis(_message.Message):
+    """The result of `ListDeprecatedApis`."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    APIS_FIELD_NUMBER: _builtins.int
+    @_builtins.property
+    def apis(self) -> _containers.RepeatedCompositeFieldContainer[Global___DeprecatedApi]:
+        """The requested APIs."""
+
+    def __init__(
+        self,
+        *,
+        apis: _abc.Iterable[Global___DeprecatedApi] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["apis", b"apis"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___DeprecatedApis: _TypeAlias = DeprecatedApis  # noqa: Y015

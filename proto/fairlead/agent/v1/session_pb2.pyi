@@ -473,6 +473,7 @@ class InstructionResult(_message.Message):
     IMAGES_FIELD_NUMBER: _builtins.int
     PODS_LEFT_FIELD_NUMBER: _builtins.int
     OBJECT_PAGE_FIELD_NUMBER: _builtins.int
+    DEPRECATED_APIS_FIELD_NUMBER: _builtins.int
     VERIFICATION_FIELD_NUMBER: _builtins.int
     REHEARSAL_FIELD_NUMBER: _builtins.int
     COMPARISON_FIELD_NUMBER: _builtins.int
@@ -505,6 +506,10 @@ class InstructionResult(_message.Message):
         """The result of `ListObjects`."""
 
     @_builtins.property
+    def deprecated_apis(self) -> _listing_pb2.DeprecatedApis:
+        """The result of `ListDeprecatedApis`."""
+
+    @_builtins.property
     def verification(self) -> _verification_pb2.VerificationReport:
         """The result of `VerifySnapshot`."""
 
@@ -527,15 +532,16 @@ class InstructionResult(_message.Message):
         images: _images_pb2.FoundImages | None = ...,
         pods_left: _draining_pb2.PodsLeft | None = ...,
         object_page: _listing_pb2.ObjectPage | None = ...,
+        deprecated_apis: _listing_pb2.DeprecatedApis | None = ...,
         verification: _verification_pb2.VerificationReport | None = ...,
         rehearsal: _rehearsal_pb2.RehearsalReport | None = ...,
         comparison: _verification_pb2.SnapshotComparison | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["assignment", b"assignment", "comparison", b"comparison", "images", b"images", "inspection", b"inspection", "object_page", b"object_page", "pods_left", b"pods_left", "rehearsal", b"rehearsal", "result", b"result", "snapshots", b"snapshots", "verification", b"verification"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["assignment", b"assignment", "comparison", b"comparison", "deprecated_apis", b"deprecated_apis", "images", b"images", "inspection", b"inspection", "object_page", b"object_page", "pods_left", b"pods_left", "rehearsal", b"rehearsal", "result", b"result", "snapshots", b"snapshots", "verification", b"verification"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["assignment", b"assignment", "comparison", b"comparison", "error", b"error", "id", b"id", "images", b"images", "inspection", b"inspection", "object_page", b"object_page", "pods_left", b"pods_left", "rehearsal", b"rehearsal", "result", b"result", "snapshots", b"snapshots", "verification", b"verification"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["assignment", b"assignment", "comparison", b"comparison", "deprecated_apis", b"deprecated_apis", "error", b"error", "id", b"id", "images", b"images", "inspection", b"inspection", "object_page", b"object_page", "pods_left", b"pods_left", "rehearsal", b"rehearsal", "result", b"result", "snapshots", b"snapshots", "verification", b"verification"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    _WhichOneofReturnType_result: _TypeAlias = _typing.Literal["assignment", "snapshots", "inspection", "images", "pods_left", "object_page", "verification", "rehearsal", "comparison"]  # noqa: Y015
+    _WhichOneofReturnType_result: _TypeAlias = _typing.Literal["assignment", "snapshots", "inspection", "images", "pods_left", "object_page", "deprecated_apis", "verification", "rehearsal", "comparison"]  # noqa: Y015
     _WhichOneofArgType_result: _TypeAlias = _typing.Literal["result", b"result"]  # noqa: Y015
     def WhichOneof(self, oneof_group: _WhichOneofArgType_result) -> _WhichOneofReturnType_result | None: ...
 
@@ -826,6 +832,7 @@ class Instruction(_message.Message):
     CORDON_NODE_FIELD_NUMBER: _builtins.int
     DRAIN_NODE_FIELD_NUMBER: _builtins.int
     LIST_OBJECTS_FIELD_NUMBER: _builtins.int
+    LIST_DEPRECATED_APIS_FIELD_NUMBER: _builtins.int
     DELETE_SNAPSHOT_FIELD_NUMBER: _builtins.int
     VERIFY_SNAPSHOT_FIELD_NUMBER: _builtins.int
     REHEARSE_SNAPSHOT_FIELD_NUMBER: _builtins.int
@@ -869,6 +876,10 @@ class Instruction(_message.Message):
         """Lists Kubernetes objects."""
 
     @_builtins.property
+    def list_deprecated_apis(self) -> _listing_pb2.ListDeprecatedApis:
+        """Lists the deprecated APIs that clients have requested from the API server."""
+
+    @_builtins.property
     def delete_snapshot(self) -> _snapshots_pb2.DeleteSnapshot:
         """Deletes an etcd snapshot from the node."""
 
@@ -897,16 +908,17 @@ class Instruction(_message.Message):
         cordon_node: _draining_pb2.CordonNode | None = ...,
         drain_node: _draining_pb2.DrainNode | None = ...,
         list_objects: _listing_pb2.ListObjects | None = ...,
+        list_deprecated_apis: _listing_pb2.ListDeprecatedApis | None = ...,
         delete_snapshot: _snapshots_pb2.DeleteSnapshot | None = ...,
         verify_snapshot: _verification_pb2.VerifySnapshot | None = ...,
         rehearse_snapshot: _rehearsal_pb2.RehearseSnapshot | None = ...,
         compare_snapshot: _verification_pb2.CompareSnapshot | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["compare_snapshot", b"compare_snapshot", "cordon_node", b"cordon_node", "create_snapshot", b"create_snapshot", "delete_snapshot", b"delete_snapshot", "drain_node", b"drain_node", "fetch_image", b"fetch_image", "find_images", b"find_images", "inspect_host", b"inspect_host", "instruction", b"instruction", "list_objects", b"list_objects", "list_snapshots", b"list_snapshots", "rehearse_snapshot", b"rehearse_snapshot", "show_assignment", b"show_assignment", "verify_snapshot", b"verify_snapshot"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["compare_snapshot", b"compare_snapshot", "cordon_node", b"cordon_node", "create_snapshot", b"create_snapshot", "delete_snapshot", b"delete_snapshot", "drain_node", b"drain_node", "fetch_image", b"fetch_image", "find_images", b"find_images", "inspect_host", b"inspect_host", "instruction", b"instruction", "list_deprecated_apis", b"list_deprecated_apis", "list_objects", b"list_objects", "list_snapshots", b"list_snapshots", "rehearse_snapshot", b"rehearse_snapshot", "show_assignment", b"show_assignment", "verify_snapshot", b"verify_snapshot"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["compare_snapshot", b"compare_snapshot", "cordon_node", b"cordon_node", "create_snapshot", b"create_snapshot", "delete_snapshot", b"delete_snapshot", "drain_node", b"drain_node", "fetch_image", b"fetch_image", "find_images", b"find_images", "id", b"id", "inspect_host", b"inspect_host", "instruction", b"instruction", "list_objects", b"list_objects", "list_snapshots", b"list_snapshots", "rehearse_snapshot", b"rehearse_snapshot", "show_assignment", b"show_assignment", "verify_snapshot", b"verify_snapshot"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["compare_snapshot", b"compare_snapshot", "cordon_node", b"cordon_node", "create_snapshot", b"create_snapshot", "delete_snapshot", b"delete_snapshot", "drain_node", b"drain_node", "fetch_image", b"fetch_image", "find_images", b"find_images", "id", b"id", "inspect_host", b"inspect_host", "instruction", b"instruction", "list_deprecated_apis", b"list_deprecated_apis", "list_objects", b"list_objects", "list_snapshots", b"list_snapshots", "rehearse_snapshot", b"rehearse_snapshot", "show_assignment", b"show_assignment", "verify_snapshot", b"verify_snapshot"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    _WhichOneofReturnType_instruction: _TypeAlias = _typing.Literal["show_assignment", "create_snapshot", "list_snapshots", "inspect_host", "find_images", "fetch_image", "cordon_node", "drain_node", "list_objects", "delete_snapshot", "verify_snapshot", "rehearse_snapshot", "compare_snapshot"]  # noqa: Y015
+    _WhichOneofReturnType_instruction: _TypeAlias = _typing.Literal["show_assignment", "create_snapshot", "list_snapshots", "inspect_host", "find_images", "fetch_image", "cordon_node", "drain_node", "list_objects", "list_deprecated_apis", "delete_snapshot", "verify_snapshot", "rehearse_snapshot", "compare_snapshot"]  # noqa: Y015
     _WhichOneofArgType_instruction: _TypeAlias = _typing.Literal["instruction", b"instruction"]  # noqa: Y015
     def WhichOneof(self, oneof_group: _WhichOneofArgType_instruction) -> _WhichOneofReturnType_instruction | None: ...
 

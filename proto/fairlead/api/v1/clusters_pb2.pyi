@@ -572,18 +572,24 @@ class PlanClusterRequest(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 
     SOURCE_FIELD_NUMBER: _builtins.int
+    SKIP_CHECKS_FIELD_NUMBER: _builtins.int
     @_builtins.property
     def source(self) -> Global___ClusterSource:
         """The cluster spec and the files that it references."""
+
+    @_builtins.property
+    def skip_checks(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """The names of the upgrade checks whose errors do not refuse the plan."""
 
     def __init__(
         self,
         *,
         source: Global___ClusterSource | None = ...,
+        skip_checks: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["source", b"source"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["source", b"source"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["skip_checks", b"skip_checks", "source", b"source"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -686,7 +692,7 @@ class UpgradeReview(_message.Message):
     """The name of the first phase that cannot be undone without restoring a snapshot."""
     @_builtins.property
     def phases(self) -> _containers.RepeatedCompositeFieldContainer[_operations_pb2.OperationPhase]:
-        """The phases, in order."""
+        """The phases that remain, in order."""
 
     @_builtins.property
     def waves(self) -> _containers.RepeatedCompositeFieldContainer[Global___NodeWave]:
@@ -900,7 +906,7 @@ class ApplyClusterRequest(_message.Message):
 
     @_builtins.property
     def skip_checks(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
-        """The names of the preflight checks whose errors are ignored."""
+        """The names of the preflight checks and upgrade checks whose errors are ignored."""
 
     def __init__(
         self,
@@ -931,6 +937,7 @@ class ApplyClusterResponse(_message.Message):
     NOTES_FIELD_NUMBER: _builtins.int
     DATA_DELETIONS_FIELD_NUMBER: _builtins.int
     IMPACTS_FIELD_NUMBER: _builtins.int
+    UPGRADE_FIELD_NUMBER: _builtins.int
     revision: _builtins.int
     """The revision of the cluster after this call."""
     changed: _builtins.bool
@@ -955,6 +962,10 @@ class ApplyClusterResponse(_message.Message):
     def impacts(self) -> _containers.RepeatedCompositeFieldContainer[Global___Impact]:
         """The effects on existing objects in the cluster, outages first."""
 
+    @_builtins.property
+    def upgrade(self) -> Global___UpgradeReview:
+        """The review of a minor upgrade. Unset if the change is not a minor upgrade."""
+
     def __init__(
         self,
         *,
@@ -965,10 +976,11 @@ class ApplyClusterResponse(_message.Message):
         notes: _abc.Iterable[_builtins.str] | None = ...,
         data_deletions: _abc.Iterable[Global___DataDeletion] | None = ...,
         impacts: _abc.Iterable[Global___Impact] | None = ...,
+        upgrade: Global___UpgradeReview | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["operation", b"operation"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["operation", b"operation", "upgrade", b"upgrade"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["changed", b"changed", "data_deletions", b"data_deletions", "findings", b"findings", "impacts", b"impacts", "notes", b"notes", "operation", b"operation", "revision", b"revision"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["changed", b"changed", "data_deletions", b"data_deletions", "findings", b"findings", "impacts", b"impacts", "notes", b"notes", "operation", b"operation", "revision", b"revision", "upgrade", b"upgrade"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
