@@ -1,0 +1,1 @@
+"""Returns a cluster to an earlier revision of its spec."""

@@ -1,0 +1,105 @@
+"""Selects the revision that `fairlead rollout undo` returns to, and refuses one of another minor version."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from dataclasses import dataclass
+
+from fairlead_controller.api.actions.operation_guard import check_no_phased_operation
+from fairlead_controller.api.actions.restore.reachability import require_active_cluster
+from fairlead_controller.model.backups.snapshot import SnapshotRecord
+from fairlead_controller.model.cluster_state import Cluster
+from fairlead_controller.model.rolling_operation import RollingKind
+from fairlead_controller.plan.catalog import get_minor_version
+from fairlead_controller.plan.rolling.upgrade_requests import compare_minor_versions
+from fairlead_controller.spec.source import SpecSource
+from fairlead_controller.store.port import Repositories
+from fairlead_wire.errors import Missing, Refused
+from fairlead_wire.reasons import Reason
+
+
+@dataclass(frozen=True)
+class RollbackTarget:
+    """An earlier revision, and its spec and files as the input of a plan."""
+
+    cluster: Cluster
+    source: SpecSource
+
+
+def read_target(repositories: Repositories, name: str, number: int) -> RollbackTarget:
+    """Return a cluster's revision by number, or the default target for 0. Raises `Missing` or `Refused`."""
+    newest = require_active_cluster(repositories, name)
+    check_no_phased_operation(newest, "undo a rollout")
+    number = number or choose_default_revision(newest)
+    is_earlier = 0 < number < newest.revision
+    target = repositories.clusters.get(name, number) if is_earlier else None
+    revision = repositories.clusters.get_revision(name, number) if is_earlier else None
+    if target is None or revision is None:
+        raise _build_not_found_error(newest, number)
+    check_minor_version(newest, target, repositories.snapshots.all(name))
+    return RollbackTarget(target, SpecSource(revision.spec_yaml, target.spec, target.files, f"revision {number}"))
+
+
+def choose_default_revision(cluster: Cluster) -> int:
+    """Return the revision from before the cluster's unfinished minor upgrade, or else its previous revision."""
+    rolling = cluster.rolling
+    is_upgrading = rolling is not None and rolling.kind is not RollingKind.REBOOT
+    return rolling.upgrade.previous_revision if rolling is not None and is_upgrading else cluster.revision - 1
+
+
+def check_minor_version(newest: Cluster, target: Cluster, snapshots: Iterable[SnapshotRecord]) -> None:
+    """Raise `Refused` if the target has another minor version, except the one that a running upgrade started from.
+
+    The plan checks the point of no return of a running upgrade.
+    """
+    minors_ahead, name, version = compare_minor_versions(newest, target), newest.name, target.spec.spec.kubernetes
+    is_upgrading = newest.rolling is not None and newest.rolling.kind is RollingKind.UPGRADE
+    if minors_ahead > 0:
+        raise Refused(
+            f"Revision {target.revision} of cluster {name} has the newer Kubernetes {version}, so returning to it is a "
+            "minor upgrade. Nothing was changed.",
+            f"Choose another revision with `--to N`. To upgrade, print the spec with `fairlead rollout history {name} "
+            f"--revision {target.revision}`, and review it with `fairlead plan`.",
+            reason=Reason.UPGRADE_BLOCKED,
+        )
+    if minors_ahead < (-1 if is_upgrading else 0):
+        raise Refused(
+            f"Revision {target.revision} of cluster {name} has Kubernetes {version}, and the upgrade from that version "
+            "has passed its point of no return. Nothing was changed.",
+            _describe_restore(name, get_minor_version(version), snapshots),
+            reason=Reason.UPGRADE_IRREVERSIBLE,
+        )
+
+
+def _describe_restore(cluster: str, minor: str, snapshots: Iterable[SnapshotRecord]) -> str:
+    """Return the command that restores the newest usable snapshot of a minor version."""
+    usable = (
+        record
+        for record in snapshots
+        if get_minor_version(record.kubernetes_version) == minor
+        and record.copies
+        and not (record.is_deleted or record.is_damaged)
+    )
+    if newest := max(usable, key=lambda record: record.created_at, default=None):
+        return (
+            f"To return to {minor}, run `fairlead snapshot restore {newest.name}`, which discards all changes to "
+            "Kubernetes objects since that snapshot."
+        )
+    return (
+        f"Returning to {minor} requires a snapshot of that version, and `fairlead snapshot ls {cluster}` has no usable "
+        "one. Correct the current spec and apply it instead."
+    )
+
+
+def _build_not_found_error(newest: Cluster, number: int) -> Missing:
+    if newest.revision == 1:
+        return Missing(
+            f"Cluster {newest.name} has only one revision, so there is no rollout to undo.",
+            "To change the cluster, edit its spec and run `fairlead apply`.",
+            reason=Reason.REVISION_NOT_FOUND,
+        )
+    return Missing(
+        f"Cluster {newest.name} has no earlier revision {number}. Its current revision is {newest.revision}.",
+        f"Choose an earlier revision from `fairlead rollout history {newest.name}`.",
+        reason=Reason.REVISION_NOT_FOUND,
+    )
