@@ -124,6 +124,7 @@ _RULES_BY_SERVICE: Mapping[str, Mapping[str, AccessRule]] = {
         "ConfirmRestore": AccessRule(ADMINS, NAMED, event="restore-confirmed"),
         "UndoRestore": AccessRule(ADMINS, NAMED, event="restore-undone"),
     },
+    "fairlead.api.v1.RollbackService": {"UndoRollout": AccessRule(ADMINS, NAMED, event="rollout-undone")},
     # Nodes run what is in the registry, so only admins may write. A blob is invisible until an image references it.
     "fairlead.api.v1.ImageService": {
         "ListFleetImages": AccessRule(VIEWERS),

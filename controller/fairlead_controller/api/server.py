@@ -19,6 +19,7 @@ from fairlead.api.v1 import (
     registries_pb2_grpc,
     relays_pb2_grpc,
     restores_pb2_grpc,
+    rollbacks_pb2_grpc,
     snapshots_pb2_grpc,
     web_pb2_grpc,
 )
@@ -36,6 +37,7 @@ from fairlead_controller.api.services.operations import OperationService
 from fairlead_controller.api.services.registries import RegistryService
 from fairlead_controller.api.services.relays import RelayService
 from fairlead_controller.api.services.restores import RestoreService
+from fairlead_controller.api.services.rollbacks import RollbackService
 from fairlead_controller.api.services.snapshots import SnapshotService
 from fairlead_controller.api.services.tokens import TokenService
 from fairlead_controller.api.services.users import InvitationService, UserService
@@ -63,6 +65,7 @@ def add_api_services(server: grpc.aio.Server, deps: ApiDependencies, dashboard: 
     images_pb2_grpc.add_ImageServiceServicer_to_server(ImageService(deps), server)
     snapshots_pb2_grpc.add_SnapshotServiceServicer_to_server(SnapshotService(deps), server)
     restores_pb2_grpc.add_RestoreServiceServicer_to_server(RestoreService(deps), server)
+    rollbacks_pb2_grpc.add_RollbackServiceServicer_to_server(RollbackService(deps), server)
     registries_pb2_grpc.add_RegistryServiceServicer_to_server(RegistryService(deps), server)
     backups_pb2_grpc.add_BackupServiceServicer_to_server(BackupService(deps), server)
     people_pb2_grpc.add_PeopleServiceServicer_to_server(UserService(deps), server)

@@ -10,6 +10,7 @@ SERVICES = {
     "snapshots": "snapshots/SnapshotService",
     "rehearsals": "rehearsals/RehearsalService",
     "restores": "restores/RestoreService",
+    "rollbacks": "rollbacks/RollbackService",
     "relays": "relays/RelayService",
     "docker": "docker/DockerService",
     "images": "images/ImageService",
