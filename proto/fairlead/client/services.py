@@ -18,6 +18,7 @@ from fairlead.api.v1 import (
     rehearsals_pb2,
     relays_pb2,
     restores_pb2,
+    rollbacks_pb2,
     snapshots_pb2,
     web_pb2,
 )
@@ -388,6 +389,17 @@ class RestoreService(Service[Way]):
     it."""
 
 
+class RollbackService(Service[Way]):
+    """Returns clusters to earlier revisions."""
+
+    DESCRIPTOR = rollbacks_pb2.DESCRIPTOR.services_by_name["RollbackService"]
+
+    undo_rollout = Call("UndoRollout", rollbacks_pb2.UndoRolloutRequest, rollbacks_pb2.UndoRolloutResponse)
+    """Stores a copy of an earlier revision as the next revision, and starts an operation that applies it. The copy has
+    the spec, DNS zone files, manifests and image builds of the original. Fails with the reason `UPGRADE_IRREVERSIBLE`
+    if the revision is from before the point of no return of a minor upgrade."""
+
+
 class SnapshotService(Service[Way]):
     """Creates, lists, downloads, imports, verifies and deletes etcd snapshots."""
 
@@ -451,5 +463,6 @@ class Services(Generic[Way]):
         self.rehearsals = RehearsalService(way)
         self.relays = RelayService(way)
         self.restores = RestoreService(way)
+        self.rollbacks = RollbackService(way)
         self.snapshots = SnapshotService(way)
         self.web = WebService(way)

@@ -1367,12 +1367,21 @@ class Revision(_message.Message):
     PRINCIPAL_FIELD_NUMBER: _builtins.int
     CHANGES_FIELD_NUMBER: _builtins.int
     SPEC_YAML_FIELD_NUMBER: _builtins.int
+    KUBERNETES_VERSION_FIELD_NUMBER: _builtins.int
+    RESULT_FIELD_NUMBER: _builtins.int
+    FILES_FIELD_NUMBER: _builtins.int
     number: _builtins.int
     """The revision number, starting at 1."""
     principal: _builtins.str
     """The user who applied the revision. Empty if unknown."""
     spec_yaml: _builtins.str
     """The cluster spec as submitted, in YAML. Set only by `GetRevision`."""
+    kubernetes_version: _builtins.str
+    """The Kubernetes version in the spec, such as `v1.37.2`."""
+    result: _builtins.str
+    """The state of the last operation that applied the revision: `running`, `succeeded`, `failed` or `superseded`. Empty
+    if no such operation is stored.
+    """
     @_builtins.property
     def create_time(self) -> _timestamp_pb2.Timestamp:
         """The time when the revision was accepted."""
@@ -1383,6 +1392,10 @@ class Revision(_message.Message):
         different image builds.
         """
 
+    @_builtins.property
+    def files(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """The paths of the revision's DNS zone files and manifests. Set only by `GetRevision`."""
+
     def __init__(
         self,
         *,
@@ -1391,10 +1404,13 @@ class Revision(_message.Message):
         principal: _builtins.str = ...,
         changes: _abc.Iterable[_builtins.str] | None = ...,
         spec_yaml: _builtins.str = ...,
+        kubernetes_version: _builtins.str = ...,
+        result: _builtins.str = ...,
+        files: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["create_time", b"create_time"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["changes", b"changes", "create_time", b"create_time", "number", b"number", "principal", b"principal", "spec_yaml", b"spec_yaml"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["changes", b"changes", "create_time", b"create_time", "files", b"files", "kubernetes_version", b"kubernetes_version", "number", b"number", "principal", b"principal", "result", b"result", "spec_yaml", b"spec_yaml"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
