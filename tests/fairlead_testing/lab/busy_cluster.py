@@ -31,7 +31,7 @@ class BusyClient:
     """Runs `busy_client` on a server against the given endpoints for `seconds`, or until the `with` block ends."""
 
     def __init__(self, servers: BareServers, node: str, endpoints: Mapping[str, str], seconds: float) -> None:
-        data = _read_kubeconfig_credentials(servers.lab.kubeconfig) | {"servers": dict(endpoints), "seconds": seconds}
+        data = read_kubeconfig_credentials(servers.lab.kubeconfig) | {"servers": dict(endpoints), "seconds": seconds}
         args = ["docker", "exec", "-i", node, "docker", "exec", "-i", "fairlead-agent"]
         python = ["/opt/fairlead/bin/python", "-c", _CLIENT_SOURCE]
         self._process = subprocess.Popen([*args, *python], stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True)
@@ -102,7 +102,7 @@ def wait_until_ready(servers: BareServers, seconds: float = 180) -> None:
         time.sleep(1)
 
 
-def _read_kubeconfig_credentials(path: Path) -> dict[str, str]:
+def read_kubeconfig_credentials(path: Path) -> dict[str, str]:
     """Return the CA, client certificate and key of a kubeconfig as PEM."""
     parsed = yaml.safe_load(path.read_text("utf-8"))
     user, cluster = parsed["users"][0]["user"], parsed["clusters"][0]["cluster"]

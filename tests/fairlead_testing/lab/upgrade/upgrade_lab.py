@@ -1,0 +1,186 @@
+"""A lab with three control plane nodes and two workers that runs the older of two minor versions.
+
+With FAIRLEAD_KEEP_LABS set, the lab is kept afterward, and the next run continues with it.
+"""
+
+from __future__ import annotations
+
+import json
+import os
+import ssl
+from collections.abc import Iterator
+from contextlib import AbstractContextManager, contextmanager
+from pathlib import Path
+from typing import Any
+
+from fairlead_cli.lab import down, product_cli
+from fairlead_cli.lab.host.processes import CommandResult, run_checked
+from fairlead_cli.lab.host.wait import wait_until
+from fairlead_cli.lab.names import Lab
+from fairlead_controller.plan import catalog, ports
+from fairlead_testing.images.engine_image import get_docker_socket
+from fairlead_testing.lab.bare_servers import BareServers
+from fairlead_testing.lab.busy_client import build_tls_context
+from fairlead_testing.lab.busy_cluster import read_kubeconfig_credentials, wait_until_ready
+from fairlead_testing.lab.upgrade import guide, load, objects
+from fairlead_testing.lab.workloads import KubectlUser, write_spec
+
+OLD, NEW = "v1.36.8", "v1.37.2"
+SERVERS, CONTROL_PLANES, OBJECT_COUNT = 5, 3, 5000
+UP_TIMEOUT_SECONDS, COMMAND_TIMEOUT_SECONDS = 2400.0, 900.0
+NEW_IMAGES = sorted(set(catalog.get_release(NEW).images.values()) - set(catalog.get_release(OLD).images.values()))
+_LIST_CONTAINERS = "docker ps --filter label=fairlead.component --format '{{.Label \"fairlead.component\"}} {{.ID}}'"
+_INSPECT_CONTAINERS = "docker inspect $(docker ps -q --filter label=fairlead.component)"
+
+
+class UpgradeLab(BareServers):
+    """The servers, the cluster and the test objects. `kube` runs kubectl in the default namespace."""
+
+    def __init__(self, name: str) -> None:
+        super().__init__(Lab(name, SERVERS, kubernetes=OLD, control_planes=CONTROL_PLANES))
+        self.name, self.kube = name, KubectlUser(self.lab, "default")
+        self._record = self.lab.directory / "before-upgrade.json"
+
+    @property
+    def control_planes(self) -> list[str]:
+        return self._read_record()["control_planes"]
+
+    @property
+    def workers(self) -> list[str]:
+        return [node for node in self.nodes if node not in self.control_planes]
+
+    @property
+    def recorded_objects(self) -> dict[str, Any]:
+        """The result of `read_objects` from before the first upgrade."""
+        return self._read_record()["objects"]
+
+    @property
+    def is_prepared(self) -> bool:
+        return self._record.exists()
+
+    def prepare(self) -> None:
+        """Create the lab, make the images of both versions available, and create and record the test objects."""
+        program = str(product_cli.find_executable("fairlead"))
+        size = ("--servers", str(SERVERS), "--control-planes", str(CONTROL_PLANES))
+        up = [program, "lab", "up", "--name", self.name, *size, "--kubernetes", OLD, "--addons", "none"]
+        run_checked(up, timeout=UP_TIMEOUT_SECONDS, advice="See the output above")
+        for image in NEW_IMAGES:
+            build = [program, "images", "build", image, "--engine", f"unix://{get_docker_socket()}"]
+            run_checked(build, timeout=UP_TIMEOUT_SECONDS, advice="See the output above")
+            self.run("images", "push", image)
+        control_planes = [node for node, ids in self.list_container_ids().items() if catalog.APISERVER in ids]
+        for namespace in (objects.NAMESPACE, load.NAMESPACE):
+            self.kube("create", "namespace", namespace)
+        self.kube.apply_objects(*objects.build_web_objects([node for node in self.nodes if node not in control_planes]))
+        url = ports.format_url(self.address(control_planes[0]), ports.APISERVER)
+        objects.create_stored_objects(url, self._build_tls_context(), OBJECT_COUNT)
+        self.wait_until_serving()
+        snapshot = self.json("snapshot", "create", self.name)["name"].rpartition("/")[2]
+        record = {"control_planes": control_planes, "objects": self.read_objects(), "snapshot": snapshot}
+        self._record.write_text(json.dumps(record))
+
+    def return_to_old_version(self) -> None:
+        """Restore the prepared state, unless the cluster runs the old version and has no unfinished upgrade."""
+        if self.get_phase() or self._get_cluster()["kubernetes_version"] != OLD:
+            self.restore(self._read_record()["snapshot"])
+        self.wait_until_serving()
+
+    # Commands
+
+    def run(self, *args: str) -> str:
+        """Run a `fairlead` command that must succeed, and return its output."""
+        return product_cli.run_fairlead(self.lab, *args, timeout=COMMAND_TIMEOUT_SECONDS)
+
+    def write_spec(self, **settings: Any) -> Path:
+        """Write the lab's spec with the new version and further settings."""
+        return write_spec(self.lab, kubernetes=NEW, **settings)
+
+    def follow_guide(self, command: str, *options: str, spec: Path | None = None, snapshot: str = "") -> CommandResult:
+        """Run the guide's command that starts with `fairlead COMMAND`, and print it with its output."""
+        values = {guide.SPEC_FILE: str(spec), guide.CLUSTER: self.name, guide.SNAPSHOT: snapshot}
+        args = [*guide.read_command(f"fairlead {command}", values), *options]
+        result = self.fairlead(*args, timeout=COMMAND_TIMEOUT_SECONDS)
+        print(f"$ fairlead {' '.join(args)}\n{result.output}{result.errors}", flush=True)
+        return result
+
+    def restore(self, snapshot: str) -> None:
+        """Restore a snapshot, confirm the restore and wait until the cluster is ready."""
+        result = self.follow_guide("snapshot restore", "--yes", self.name, snapshot=snapshot)
+        assert result.ok, result.errors
+        self.run("snapshot", "confirm", self.name)
+        self.wait_until_serving()
+
+    def run_load(self) -> AbstractContextManager[load.LoadResults]:
+        """Send API requests and HTTP requests from the last worker for the duration of a block."""
+        address = self.kube.read(f"service/{objects.WEB}", ".spec.clusterIP")
+        return load.run_load(self.workers[-1], self._build_tls_context(), address)
+
+    # Observations
+
+    def get_phase(self) -> str:
+        """Return the name of the running phase of the cluster's upgrade, or "" if there is none."""
+        phases = (self._get_cluster().get("phased_operation") or {}).get("phases", ())
+        return next((phase["name"] for phase in phases if phase["state"] == "running"), "")
+
+    def wait_for_phase(self, *names: str) -> None:
+        """Wait until one of these phases is running."""
+        wait_until(
+            lambda: self.get_phase() in names,
+            description=f"the upgrade is in phase {' or '.join(names)}",
+            timeout=COMMAND_TIMEOUT_SECONDS / 2,
+            advice=lambda: self.fairlead("status").output,
+            period=1.5,
+        )
+
+    def wait_until_serving(self) -> None:
+        """Wait until the cluster is ready and both replicas of the Deployment are available."""
+        wait_until_ready(self, COMMAND_TIMEOUT_SECONDS / 2)
+        self.kube("rollout", "status", f"deployment/{objects.WEB}", "--timeout=170s")
+
+    def read_objects(self) -> dict[str, Any]:
+        """Return the stored test objects by kind and name, with all fields including UIDs and resource versions."""
+        text = KubectlUser(self.lab, objects.NAMESPACE)("get", ",".join(objects.RESOURCES), "-o", "json")
+        return {f"{item['kind']}/{item['metadata']['name']}": item for item in json.loads(text)["items"]}
+
+    def list_changed_objects(self) -> list[str]:
+        """Return the test objects that were added, changed or deleted since they were recorded."""
+        before, after = self.recorded_objects, self.read_objects()
+        return sorted(name for name in before.keys() | after.keys() if before.get(name) != after.get(name))
+
+    def list_container_ids(self) -> dict[str, dict[str, str]]:
+        """Return the ID of each running component container, by node and component."""
+        return {node: dict(map(str.split, self.shell(node, _LIST_CONTAINERS).splitlines())) for node in self.nodes}
+
+    def list_mismatches(self, version: str) -> list[str]:
+        """Return the running containers that have an image of another release, or that emulate a version."""
+        release, mismatches = catalog.get_release(version), []
+        for node in self.nodes:
+            for container in json.loads(self.shell(node, _INSPECT_CONTAINERS)):
+                image, component = container["Config"]["Image"], container["Config"]["Labels"]["fairlead.component"]
+                emulation = [argument for argument in container["Args"] if "emulated-version" in argument]
+                if emulation or image.partition("-build.")[0] != release.get_image(component):
+                    mismatches.append(" ".join((node, image, *emulation)))
+        return mismatches
+
+    def _get_cluster(self) -> dict[str, Any]:
+        return dict(self.json("status")["clusters"][0])
+
+    def _read_record(self) -> dict[str, Any]:
+        return dict(json.loads(self._record.read_text()))
+
+    def _build_tls_context(self) -> ssl.SSLContext:
+        return build_tls_context(read_kubeconfig_credentials(self.lab.kubeconfig))
+
+
+@contextmanager
+def run_upgrade_lab(name: str) -> Iterator[UpgradeLab]:
+    """Run a prepared lab for the duration of the block."""
+    lab, keep = UpgradeLab(name), bool(os.environ.get("FAIRLEAD_KEEP_LABS"))
+    try:
+        if not (keep and lab.is_prepared):
+            down.remove_lab(lab.lab)
+            lab.prepare()
+        yield lab
+    finally:
+        if not keep:
+            down.remove_lab(lab.lab)
