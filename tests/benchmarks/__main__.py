@@ -1,7 +1,7 @@
-"""Measures every budget for `make bench` and writes the tables to docs/reference/benchmarks.md. Takes about 50 minutes.
+"""Measures every budget for `make bench` and writes the tables to docs/reference/benchmarks.md. Takes about 65 minutes.
 
-`python -m benchmarks planning commands` runs only the named benchmarks and writes nothing. Those in `OPT_IN` run only
-when they are named.
+`python -m benchmarks planning commands` runs only the named benchmarks and writes nothing. With `--write`, it writes
+each table whose benchmarks are all named. The benchmarks in `OPT_IN` run only when they are named.
 """
 
 from __future__ import annotations
@@ -28,6 +28,7 @@ from benchmarks import (
     planning,
     recovery,
     report,
+    upgrades,
 )
 from benchmarks.measurement import Measurement
 from fairlead_cli.lab.names import Lab
@@ -43,6 +44,7 @@ STANDALONE: Mapping[str, Callable[[], list[Measurement]]] = {
     "agents": many_agents.measure,
     "dashboard": dashboard.measure,
     "backups": backups.measure,
+    "upgrades": upgrades.measure,
 }
 OPT_IN: Mapping[str, Callable[[], list[Measurement]]] = {
     "kind": kind_comparison.measure,
@@ -67,6 +69,7 @@ TABLES: Mapping[str, Sequence[str]] = {
     "agents": ("agents",),
     "dashboard": ("dashboard",),
     "backups": ("backups",),
+    "upgrades": ("upgrades",),
     "kind": ("kind",),
 }
 """The benchmarks of each table. A table is written as soon as it is complete, so a later failure does not lose it."""
@@ -98,7 +101,7 @@ def measure_table(names: Sequence[str], keep: bool) -> str:
 def main(args: Sequence[str]) -> int:
     """Run the benchmarks named on the command line, or all of them, and return the exit code."""
     default_names = [*dict.fromkeys([*STANDALONE, *ON_SHARED_LAB])]
-    names = [arg for arg in args if arg != "--keep"]
+    names = [arg for arg in args if arg not in ("--keep", "--write")]
     valid_names = [*default_names, *OPT_IN]
     unknown = set(names) - set(valid_names)
     if unknown:
@@ -111,7 +114,7 @@ def main(args: Sequence[str]) -> int:
         if selected := [part for part in parts if part in (names or default_names)]:
             text = measure_table(selected, "--keep" in args)
             print(f"\n{text}\n", flush=True)
-            if not names:
+            if not names or ("--write" in args and len(selected) == len(parts)):
                 report.write_table(table, text)
     return 0
 

@@ -13,7 +13,8 @@ NONE = "-"
 class Measurement:
     """The repeated samples of one benchmark, where lower is better. A `budget` of 0 means informational.
 
-    `case` names the variant that was measured. Variants appear as table columns.
+    `case` names the variant that was measured. Variants appear as table columns. `must_be_zero` is the budget
+    of a count of failures.
     """
 
     name: str
@@ -22,18 +23,23 @@ class Measurement:
     values: tuple[float, ...]
     remark: str = ""
     case: str = ""
+    must_be_zero: bool = False
 
     @property
     def median_value(self) -> float:
         return median(self.values)
 
     @property
+    def has_budget(self) -> bool:
+        return self.must_be_zero or self.budget > 0
+
+    @property
     def is_within_budget(self) -> bool:
-        return not self.budget or self.median_value <= self.budget
+        return not self.has_budget or self.median_value <= self.budget
 
     @property
     def limit(self) -> str:
-        return f"≤ {self.budget:.3g} {self.unit}".rstrip() if self.budget else NONE
+        return f"≤ {self.budget:.3g} {self.unit}".rstrip() if self.has_budget else NONE
 
     @property
     def amount(self) -> str:
@@ -47,7 +53,7 @@ class Measurement:
             if len(self.values) > 1
             else "single run"
         )
-        mark = ("yes" if self.is_within_budget else "**no**") if self.budget else NONE
+        mark = ("yes" if self.is_within_budget else "**no**") if self.has_budget else NONE
         return f"| {self.name} | {self.limit} | {self.amount} | {spread} | {mark} | {self.remark} |"
 
 
