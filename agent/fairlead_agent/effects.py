@@ -168,6 +168,18 @@ class EtcdData(Protocol):
         ...
 
 
+class Rebooter(Protocol):
+    """Reboots the server. Every method may raise `HostFailure`."""
+
+    async def reboot_once(self, operation_id: str) -> None:
+        """Return if the server has rebooted for this operation. Otherwise reboot it, which ends this process."""
+        ...
+
+    async def end_boot(self, boot_id: str) -> None:
+        """Request a reboot unless the boot with this ID has already ended."""
+        ...
+
+
 class Policy(Protocol):
     """The limits on what any controller may request of this node."""
 

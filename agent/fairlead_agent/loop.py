@@ -30,6 +30,7 @@ from fairlead_agent.runtime.port import RuntimeFailure
 from fairlead_agent.session.event_queue import EventQueue, NodeEvent
 from fairlead_agent.session.reporter import Reporter
 from fairlead_agent.worker import Worker
+from fairlead_wire.protocol.actions import ActionKind
 from fairlead_wire.protocol.assignment import Assignment
 from fairlead_wire.protocol.etcd_members import MEMBERS_OBJECT_NAME, decode_members
 from fairlead_wire.util.backoff import generate_delays
@@ -254,6 +255,8 @@ class AgentLoop:
         refusals |= {file.key: self._policy.find_file_refusal(file.path) for file in assignment.files}
         refusals |= {spec.key: self._policy.find_file_refusal(spec.path) for spec in assignment.certificates}
         for action in assignment.actions:
+            if action.kind is ActionKind.REBOOT:
+                continue  # the rebooter checks the policy, because a completed reboot must not be reported as refused
             image_refusal = self._policy.find_image_refusal(action.etcd.image) if action.kind in NEEDS_IMAGE else ""
             refusals[get_action_key(action)] = image_refusal or self._policy.find_file_refusal(ETCD_DATA_DIRECTORY)
         refusals[REFUSAL_KEY] = self._policy.find_check_refusal()

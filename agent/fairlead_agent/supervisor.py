@@ -36,3 +36,14 @@ async def supervise(
                 "background task '%s' failed unexpectedly, restarting in %.0f s", name, RESTART_DELAY_SECONDS
             )
         await sleep(RESTART_DELAY_SECONDS)
+
+
+async def wait_for_first(*waits: Awaitable[None]) -> None:
+    """Wait until one of the awaitables completes or raises, and cancel the others."""
+    tasks = [asyncio.ensure_future(wait) for wait in waits]
+    try:
+        done, _ = await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
+        done.pop().result()
+    finally:
+        for task in tasks:
+            task.cancel()

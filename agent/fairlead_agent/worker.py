@@ -26,6 +26,7 @@ from fairlead_agent.effects import (
     ObjectApplier,
     PermanentFailure,
     Prober,
+    Rebooter,
 )
 from fairlead_agent.images.fetching import ImageFetcher
 from fairlead_agent.images.platform_check import check_image_platform
@@ -118,6 +119,7 @@ class Worker:
     image_fetcher: ImageFetcher
     checker: ConnectivityChecker
     etcd_data: EtcdData | None = None
+    rebooter: Rebooter | None = None
 
     async def perform(self, instruction: Instruction) -> Outcome:
         """Execute an action on Docker, the host or Kubernetes, log container changes, and return the outcome.
@@ -217,7 +219,12 @@ class Worker:
         await self.runtime.start(instruction.container_id)
 
     async def _perform_action(self, instruction: PerformAction) -> tuple[Snapshot, ...]:
-        """Perform an action on etcd's data, and return the snapshots to report."""
+        """Reboot the server or perform an action on etcd's data, and return the snapshots to report."""
+        if instruction.action.kind is ActionKind.REBOOT:
+            if self.rebooter is None:
+                raise PermanentFailure("this agent cannot reboot its server")
+            await self.rebooter.reboot_once(instruction.action.operation_id)
+            return ()
         if self.etcd_data is None:
             raise PermanentFailure("this agent cannot change etcd data")
         if instruction.action.kind is ActionKind.STAGE_ETCD_DATA:

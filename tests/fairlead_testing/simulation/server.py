@@ -12,7 +12,7 @@ from typing import Any
 from fairlead_agent.components.etcd_snapshots import EtcdSnapshots
 from fairlead_agent.components.listing import ObjectLister
 from fairlead_agent.components.snapshot_download import SnapshotSource
-from fairlead_agent.effects import EtcdData
+from fairlead_agent.effects import EtcdData, Rebooter
 from fairlead_agent.identity.enroll import Enroller
 from fairlead_agent.identity.renewer import IdentityRenewer
 from fairlead_agent.identity.store import Identity, IdentityStore
@@ -110,6 +110,7 @@ class SimulatedServer:
     some_apiserver: Callable[[], bool] = lambda: True
     on_assignment: Callable[[Assignment], None] = lambda assignment: None
     build_restore_parts: Callable[[Runtime, SnapshotSource], RestoreParts] = lambda runtime, source: RestoreParts()
+    rebooter: Rebooter | None = None
     skew: float = 0.0
     slowness: float = 1.0
     duplicating: bool = False
@@ -193,7 +194,13 @@ class SimulatedServer:
         prober = SimulatedProber(health_model)
         dependencies = engine, host, prober, objects, connection
         worker = Worker(
-            *dependencies, clock.wall, clock.monotonic, fetching, FakeConnectivityChecker(), parts.etcd_data
+            *dependencies,
+            clock.wall,
+            clock.monotonic,
+            fetching,
+            FakeConnectivityChecker(),
+            parts.etcd_data,
+            self.rebooter,
         )
         memory = decode_journal(encode_journal(self.disk.visible))
         process, disk = self.process, self.disk

@@ -131,6 +131,8 @@ def _describe_blocker(view: View, action: Action) -> str:
         return "waiting for Docker to respond"
     if action.kind in _NEEDS_CONTROLLER and not view.online:
         return "waiting for the agent to reconnect to the controller"
+    if action.kind is ActionKind.REBOOT and (not view.online or view.assignment.revision < view.announced_revision):
+        return "waiting for the controller to confirm the reboot"  # a user may have canceled it
     if _is_image_missing(view, action):
         backoff = view.backoffs.get(f"image/{action.etcd.image}")
         return f"fetching image {action.etcd.image}" + (f": {backoff.message}" if backoff is not None else "")
