@@ -55,7 +55,7 @@ class NodeDrainer:
     async def drain(self, node: str) -> tuple[PodLeft, ...]:
         """Cordon a Node, evict its pods, wait briefly, and return the pods that remain. Raises `HostFailure`."""
         live = await self._get_node(node)
-        if not is_cordoned(live):
+        if not is_cordoned(live) or _is_marked(live):  # a user's drain outlasts that of an assignment
             await self._set_cordon(node, True, for_assignment=False)
         return await self._evict_pods(node, is_ready(live))
 
@@ -65,7 +65,7 @@ class NodeDrainer:
         try:
             live = await self._get_node(node)
             if live and not is_cordoned(live):
-                await self._set_cordon(node, True, for_assignment=True)
+                await self._set_cordon(node, True, for_assignment=True, version=_get_version(live))
             remaining = await self._evict_pods(node, is_ready(live))
         except NoSuchNode:
             return ApplyResult(True)  # a Node that does not exist runs no pods
@@ -82,8 +82,8 @@ class NodeDrainer:
         """Uncordon a Node after a drain, unless it was already cordoned before the drain."""
         node = parse_node_name(path)
         try:
-            if CORDON_ANNOTATION in (await self._get_node(node))["metadata"].get("annotations", {}):
-                await self._set_cordon(node, False, for_assignment=True)
+            if _is_marked(live := await self._get_node(node)):
+                await self._set_cordon(node, False, for_assignment=True, version=_get_version(live))
         except NoSuchNode:
             return ApplyResult(True)
         except HostFailure as failure:
@@ -98,13 +98,15 @@ class NodeDrainer:
         response: dict[str, Any] = json.loads(await self._request("GET", _build_node_path(node)))
         return response
 
-    async def _set_cordon(self, node: str, cordoned: bool, for_assignment: bool) -> None:
+    async def _set_cordon(self, node: str, cordoned: bool, for_assignment: bool, version: str = "") -> None:
         """Set whether a Node is unschedulable, and mark it if an assignment cordons it.
 
-        Every uncordon removes the mark, so that Fairlead does not undo a later cordon by a user.
+        Every uncordon removes the mark, so that Fairlead does not undo a later cordon by a user. With the
+        resourceVersion in `version`, the request fails if a user or another agent has changed the Node since.
         """
         mark = "true" if cordoned and for_assignment else None
-        patch = {"metadata": {"annotations": {CORDON_ANNOTATION: mark}}, "spec": {"unschedulable": cordoned or None}}
+        metadata = {"annotations": {CORDON_ANNOTATION: mark}, **({"resourceVersion": version} if version else {})}
+        patch = {"metadata": metadata, "spec": {"unschedulable": cordoned or None}}
         await self._request("PATCH", f"{_build_node_path(node)}?fieldManager=fairlead", patch, MERGE)
 
     async def _evict_pods(self, node: str, ready: bool) -> tuple[PodLeft, ...]:
@@ -167,6 +169,14 @@ def _build_node_path(node: str) -> str:
 def _format_pod_name(pod: Pod) -> str:
     """Return "NAMESPACE/NAME" of a pod."""
     return f"{pod['metadata']['namespace']}/{pod['metadata']['name']}"
+
+
+def _is_marked(node: Mapping[str, Any]) -> bool:
+    return CORDON_ANNOTATION in node.get("metadata", {}).get("annotations", {})
+
+
+def _get_version(node: Mapping[str, Any]) -> str:
+    return str(node.get("metadata", {}).get("resourceVersion", ""))
 
 
 def is_cordoned(node: Mapping[str, Any]) -> bool:

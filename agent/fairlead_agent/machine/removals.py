@@ -13,6 +13,7 @@ from fairlead_agent.machine.instructions import ApplyObject, Instruction, Remove
 from fairlead_agent.machine.view import Moment, View
 from fairlead_agent.runtime.port import Container
 from fairlead_wire.kubernetes.annotations import get_object_policy
+from fairlead_wire.protocol import draining
 from fairlead_wire.protocol.assignment import ObjectSpec, Removal, RemovalKind
 from fairlead_wire.protocol.etcd_members import MEMBERS_OBJECT_NAME
 
@@ -34,7 +35,8 @@ def plan_object_applies(view: View, now: Moment) -> Iterator[Instruction]:
     for spec in view.assignment.objects:
         state = view.objects.get(spec.name)
         due = state is None or state.digest != spec.digest or state.due <= now.monotonic
-        if not view.online and (spec.name == MEMBERS_OBJECT_NAME or get_object_policy(spec).owner):
+        is_drain = spec.name.startswith(f"{draining.KIND}/")
+        if not view.online and (is_drain or spec.name == MEMBERS_OBJECT_NAME or get_object_policy(spec).owner):
             continue  # a disconnected agent may have missed a newer change
         if due and spec.path not in paths_being_removed and view.is_lane_free(spec.key, now):
             yield ApplyObject(spec)
