@@ -1,0 +1,1 @@
+"""Previews, starts and cancels reboots of nodes."""

@@ -1,0 +1,89 @@
+"""Describes the waves of a reboot and the pods that its drains evict."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+
+from fairlead.api.v1 import reboots_pb2
+from fairlead_controller.api.actions.reboot.selection import Selection
+from fairlead_controller.api.actions.upgrade_review import query_drains
+from fairlead_controller.api.dependencies import ApiDependencies
+from fairlead_controller.api.resource_names import CLUSTERS, NODES, format_resource_name
+from fairlead_controller.model.cluster_state import ClusterState
+from fairlead_controller.model.node import Node
+from fairlead_controller.plan.formatting import join_names
+from fairlead_controller.plan.rolling.wave_order import Wave, list_remaining_waves
+from fairlead_controller.plan.validation.reboots import has_api_outage
+from fairlead_controller.plan.validation.upgrade.disruption_budgets import check_budgets
+from fairlead_controller.plan.validation.upgrade.evictions import Eviction
+from fairlead_wire.errors import Problem, Refused
+from fairlead_wire.reasons import Reason
+
+
+def build_free_preview(selection: Selection) -> reboots_pb2.RebootPreview:
+    """Return the preview for free nodes, which all reboot at once."""
+    preview = _build_empty_preview(selection)
+    preview.nodes.extend(_build_node_message(node, 1, ()) for node in selection.nodes)
+    return preview
+
+
+async def build_cluster_preview(
+    deps: ApiDependencies, candidate: ClusterState, selection: Selection
+) -> reboots_pb2.RebootPreview:
+    """Return the preview of the reboot in `candidate`. Raises `Refused` if a drain could never finish."""
+    preview, waves = _build_empty_preview(selection), list_remaining_waves(candidate)
+    preview.outage = has_api_outage(candidate, selection.node_ids)
+    evictions, warnings = await _inspect_drains(deps, candidate.cluster.name, waves)
+    preview.warnings.extend((*warnings, *_describe_immovable_pods(evictions)))
+    for number, wave in enumerate(waves, start=1):
+        for diff in wave.nodes:
+            message = _build_node_message(diff.node, number, evictions)
+            message.role, message.drained = diff.claim.role, diff.node.id in wave.drained_ids
+            preview.nodes.append(message)
+    return preview
+
+
+async def _inspect_drains(
+    deps: ApiDependencies, cluster: str, waves: Sequence[Wave]
+) -> tuple[Sequence[Eviction], Sequence[str]]:
+    """Return the evictions of the waves, and warnings about their PodDisruptionBudgets."""
+    drained = [[diff.node.name for diff in wave.nodes if diff.node.id in wave.drained_ids] for wave in waves]
+    if not any(drained):
+        return (), ()
+    drains = await query_drains(deps, cluster, drained)
+    if drains.error:
+        return (), (f"Could not check the evicted pods and their PodDisruptionBudgets. {drains.error}",)
+    findings = list(check_budgets(drains.evictions, drains.budgets, no_drain="add `--no-drain`"))
+    if problems := [Problem("", f"{finding.reason} {finding.cure}") for finding in findings if finding.is_error]:
+        raise Refused(
+            f"Cannot drain the nodes of cluster {cluster}. Nothing was rebooted.",
+            "Fix the listed problems and run the command again.",
+            problems,
+            Reason.NODE_NOT_EMPTY,
+        )
+    return drains.evictions, [finding.reason for finding in findings]
+
+
+def _describe_immovable_pods(evictions: Sequence[Eviction]) -> Iterator[str]:
+    if names := [eviction.name for eviction in evictions if eviction.is_immovable]:
+        yield f"These pods cannot move to another node, and are down while their node reboots: {join_names(names)}."
+
+
+def _build_empty_preview(selection: Selection) -> reboots_pb2.RebootPreview:
+    return reboots_pb2.RebootPreview(
+        cluster=format_resource_name(CLUSTERS, selection.cluster.name if selection.cluster else ""),
+        skipped_nodes=[format_resource_name(NODES, node.name) for node in selection.skipped],
+        token=selection.token,
+    )
+
+
+def _build_node_message(node: Node, wave: int, evictions: Sequence[Eviction]) -> reboots_pb2.RebootedNode:
+    pods = [eviction for eviction in evictions if eviction.node == node.name]
+    return reboots_pb2.RebootedNode(
+        name=format_resource_name(NODES, node.name),
+        wave=wave,
+        evicted_pods=len(pods),
+        unmanaged_pods=[pod.name for pod in pods if pod.is_unmanaged],
+        empty_dir_pods=[pod.name for pod in pods if pod.has_empty_dir],
+        boot_id=node.facts.boot_id,
+    )

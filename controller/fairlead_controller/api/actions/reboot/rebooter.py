@@ -1,0 +1,200 @@
+"""Handles requests to reboot nodes and to cancel a reboot. The reconciler performs the reboot of a cluster's nodes."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable
+from dataclasses import dataclass, replace
+from functools import partial
+
+from fairlead.agent.v1 import reboot_pb2, session_pb2
+from fairlead.api.v1 import reboots_pb2
+from fairlead_controller.api import mutations
+from fairlead_controller.api.actions.accept_changes import AcceptedChange, ChangeAcceptor, notify_accepted
+from fairlead_controller.api.actions.drain_node import resolve_drain_timeout
+from fairlead_controller.api.actions.operation_guard import check_no_phased_operation, check_no_rolling_operation
+from fairlead_controller.api.actions.reboot.preview import build_cluster_preview, build_free_preview
+from fairlead_controller.api.actions.reboot.selection import Selection, select_nodes
+from fairlead_controller.api.actions.restore.reachability import require_active_cluster
+from fairlead_controller.api.dependencies import ApiDependencies
+from fairlead_controller.api.views.assessment import find_rolling_operation
+from fairlead_controller.model.cluster_state import Cluster, ClusterState
+from fairlead_controller.model.node import Node
+from fairlead_controller.model.operation import Operation, OperationState
+from fairlead_controller.model.rolling_operation import RebootSettings, RollingKind, RollingOperation
+from fairlead_controller.plan.rolling.upgrade_requests import start_reboot
+from fairlead_controller.plan.validation import reboots
+from fairlead_controller.store.port import Repositories
+from fairlead_wire.errors import FairleadError, Refused, Unreachable
+from fairlead_wire.reasons import Reason
+
+REBOOT_ACCEPTED, REBOOT_CANCELED = "reboot-accepted", "reboot-canceled"
+INSTRUCTION_TIMEOUT_SECONDS = 45.0
+Request = reboots_pb2.RebootNodesRequest
+
+
+@dataclass(frozen=True)
+class RebootResult:
+    """The operation and the preview of a reboot request. Each can be absent."""
+
+    operation: Operation | None = None
+    preview: reboots_pb2.RebootPreview | None = None
+
+
+class NodeRebooter:
+    """Previews, starts and cancels reboots."""
+
+    def __init__(self, deps: ApiDependencies) -> None:
+        self._deps = deps
+
+    async def reboot(self, request: Request) -> RebootResult:
+        """Start or preview a reboot. A request for nodes whose reboot is running returns that operation."""
+        store, acceptor = self._deps.store, ChangeAcceptor(self._deps.clock, request.request_id)
+        drain_seconds = resolve_drain_timeout(request.drain_seconds)
+        if not request.validate_only and (previous := await store.read(acceptor.find_previous_result)):
+            return RebootResult(previous.operation)
+        selection = await store.read(partial(select_nodes, request=request))
+        if selection.cluster is None:
+            return await self._reboot_free_nodes(request, selection)
+        if running := await store.read(partial(_find_same_reboot, selection=selection)):
+            return RebootResult(running)
+        await store.read(partial(_require_idle_cluster, name=selection.cluster.name))
+        state = await self._deps.reconciler.read_state(selection.cluster)
+        self._check_nodes(request, selection)
+        _check_may_change(state, selection)
+        settings = RebootSettings(selection.node_ids, drain_seconds=0 if request.skip_drain else drain_seconds)
+        rolling = start_reboot(self._deps.clock.random_bytes(6).hex(), settings, self._deps.clock.now())
+        candidate = replace(state, cluster=replace(state.cluster, rolling=rolling))
+        preview = await build_cluster_preview(self._deps, candidate, selection)
+        if request.validate_only or not selection.nodes:
+            return RebootResult(preview=preview)
+        if preview.outage and not request.allow_outage:
+            raise Refused(
+                f"Cluster {state.cluster.name} has fewer than three control plane nodes, so its Kubernetes API is "
+                "unavailable while one of them reboots. Nothing was rebooted.",
+                "Add `--allow-outage` to reboot anyway.",
+                reason=Reason.OUTAGE_NOT_ALLOWED,
+            )
+        transaction = partial(_store_reboot, acceptor=acceptor, name=state.cluster.name, rolling=rolling)
+        return RebootResult(await self._commit(transaction), preview)
+
+    async def cancel(self, cluster: str, request_id: str) -> Operation:
+        """Cancel a cluster's reboot, and return the operation that returns the current wave to service."""
+        acceptor = ChangeAcceptor(self._deps.clock, request_id)
+        return await self._commit(partial(_store_cancellation, acceptor=acceptor, name=cluster))
+
+    def _check_nodes(self, request: Request, selection: Selection) -> None:
+        """Raise `Refused` if a node cannot be rebooted, or if the nodes differ from the confirmed preview."""
+        reboots.check_nodes(selection.nodes, self._deps.sessions.get_connected_ids())
+        reboots.check_node_policies(selection.nodes)
+        if request.preview_token not in ("", selection.token):
+            raise Refused(
+                "The nodes to reboot have changed or have rebooted since the preview. Nothing was rebooted.",
+                "Run the command again and review the new preview.",
+                reason=Reason.PLAN_CHANGED,
+            )
+
+    async def _reboot_free_nodes(self, request: Request, selection: Selection) -> RebootResult:
+        """Reboot free nodes all at once, because they run no pods."""
+        self._check_nodes(request, selection)
+        if not request.validate_only:
+            errors = await asyncio.gather(*(self._reboot_free_node(node) for node in selection.nodes))
+            if error := next(filter(None, errors), None):
+                raise error
+        return RebootResult(preview=build_free_preview(selection))
+
+    async def _reboot_free_node(self, node: Node) -> FairleadError | None:
+        """Instruct a free node's agent to reboot, and return the error if it refuses."""
+        at, message = self._deps.clock.now(), f"Requested a reboot of {node.name}."
+        await mutations.commit_change(
+            self._deps,
+            lambda repositories: mutations.record_event(repositories, at, REBOOT_ACCEPTED, message, node=node.name),
+        )
+        instruction = session_pb2.Instruction(reboot_host=reboot_pb2.RebootHost(boot_id=node.facts.boot_id))
+        try:
+            await self._deps.instructions.execute(node.id, instruction, INSTRUCTION_TIMEOUT_SECONDS)
+        except Unreachable:
+            return None  # the shutdown can close the session before the agent responds
+        except Refused as error:
+            return Refused(f"Could not reboot {node.name}. {error.message}", error.next_step)
+        return None
+
+    async def _commit(self, transaction: Callable[[Repositories], AcceptedChange]) -> Operation:
+        notify = partial(notify_accepted, self._deps)
+        accepted: AcceptedChange = await mutations.commit_change(self._deps, transaction, notify)
+        return accepted.operation
+
+
+def _find_same_reboot(repositories: Repositories, selection: Selection) -> Operation | None:
+    """Return the running operation of a reboot that includes all selected nodes."""
+    cluster = selection.cluster
+    if cluster is None or cluster.rolling is None or cluster.rolling.kind is not RollingKind.REBOOT:
+        return None
+    operation = find_rolling_operation(repositories, cluster)
+    is_running = operation is not None and operation.state is OperationState.RUNNING
+    return operation if is_running and set(selection.node_ids) <= set(cluster.rolling.reboot.node_ids) else None
+
+
+def _require_idle_cluster(repositories: Repositories, name: str) -> Cluster:
+    """Return a cluster that has no other operation and is not paused. Raises `Missing` or `Refused`."""
+    cluster = require_active_cluster(repositories, name)
+    check_no_phased_operation(cluster, "reboot nodes")
+    check_no_rolling_operation(cluster, "start a reboot")
+    if running := repositories.operations.list_running(name):
+        raise Refused(
+            f"Cannot reboot nodes: {running[0].subject} is in progress.",
+            "Follow it with `fairlead status --watch`, and try again when it has finished.",
+            reason=Reason.OPERATION_IN_PROGRESS,
+        )
+    if cluster.paused:
+        raise Refused(
+            f"Cannot reboot nodes: the rollout of cluster {name} is paused.",
+            f"Run `fairlead rollout resume {name}`, and try again.",
+            reason=Reason.OPERATION_IN_PROGRESS,
+        )
+    return cluster
+
+
+def _check_may_change(state: ClusterState, selection: Selection) -> None:
+    """Raise `Refused` if the controller may not change the nodes, or if etcd is not healthy enough."""
+    if state.fleet.unconfirmed or not state.fleet.observed_only.isdisjoint(selection.node_ids):
+        raise Refused(
+            "The controller's database was restored from a backup, so the controller cannot change nodes yet.",
+            "Review the fleet with `fairlead fleet show`, run `fairlead fleet confirm`, and try again.",
+        )
+    reboots.check_etcd_health(state, selection.node_ids)
+
+
+def _store_reboot(
+    repositories: Repositories, acceptor: ChangeAcceptor, name: str, rolling: RollingOperation
+) -> AcceptedChange:
+    if previous := acceptor.find_previous_result(repositories):
+        return previous
+    cluster, count = _require_idle_cluster(repositories, name), len(rolling.reboot.node_ids)
+    message = f"Started rebooting {count} {'node' if count == 1 else 'nodes'} of cluster {name}."
+    event = mutations.record_event(repositories, rolling.started_at, REBOOT_ACCEPTED, message, name)
+    return acceptor.start_reboot(repositories, cluster, rolling, event)
+
+
+def _store_cancellation(repositories: Repositories, acceptor: ChangeAcceptor, name: str) -> AcceptedChange:
+    """Supersede the reboot's operation, so that a client that watches it does not see a success."""
+    if previous := acceptor.find_previous_result(repositories):
+        return previous
+    cluster, at = require_active_cluster(repositories, name), acceptor.clock.now()
+    check_no_phased_operation(cluster, "cancel the reboot")
+    if cluster.rolling is None or cluster.rolling.kind is not RollingKind.REBOOT:
+        raise Refused(
+            f"Cluster {name} has no reboot to cancel.",
+            f"Run `fairlead events --cluster {name}` to see how the last reboot finished.",
+            reason=Reason.NO_REBOOT,
+        )
+    last = find_rolling_operation(repositories, cluster)
+    superseded = [last] if last is not None and last.state is OperationState.RUNNING else []
+    for operation in superseded:
+        repositories.operations.put(replace(operation, state=OperationState.SUPERSEDED, ended_at=at))
+    repositories.clusters.set_paused(name, False)  # a reboot never starts while paused, so the pause was meant for it
+    event = mutations.record_event(repositories, at, REBOOT_CANCELED, f"Canceled the reboot of cluster {name}.", name)
+    accepted = acceptor.resume_rolling_operation(
+        repositories, cluster, reboots.cancel_reboot(cluster.rolling, at), event
+    )
+    return replace(accepted, superseded_ids=tuple(operation.id for operation in superseded))
