@@ -19,10 +19,12 @@ from fairlead_agent.components.manifest_objects import (
     BlockedError,
     ManifestApplier,
 )
+from fairlead_agent.components.node_patches import complete_node_patch, needs_live_node
 from fairlead_agent.components.readiness import build_pods_path, find_readiness_problem
 from fairlead_agent.effects import ApplyResult
 from fairlead_agent.host.paths import HostPaths
 from fairlead_wire.kubernetes.annotations import MANIFESTS, get_object_policy
+from fairlead_wire.kubernetes.managed_keys import MANAGED_KEYS
 from fairlead_wire.kubernetes.prune_rules import KEPT_BECAUSE
 from fairlead_wire.protocol.assignment import ObjectSpec
 from fairlead_wire.protocol.task import to_canonical_json
@@ -104,14 +106,21 @@ class KubernetesApplier:
         return ApplyResult(False, True, problem, unready=True) if problem else ApplyResult(True)
 
     async def _patch(self, path: str, patch: dict[str, Any]) -> ApplyResult:
-        """Send a merge patch for a Kubernetes object that Fairlead does not own, preserving others' Node taints."""
-        if "taints" in patch.get("spec", {}):
+        """Send a merge patch for a Node, and remove the labels and taints that Fairlead no longer manages."""
+        if needs_live_node(patch):
             status, body = await self._calls.request("GET", path, None, MERGE_TYPE)
-            if status != 200:
-                return interpret_response(status, body, path)
-            patch = merge_taints(patch, json.loads(body))
+            is_complete = status != 200
+        else:
+            # Most Nodes have no managed keys, which the response to the patch confirms without a second request.
+            status, body = await self._send_patch(path, patch)
+            is_complete = status != 200 or MANAGED_KEYS not in body
+        if not is_complete:
+            status, body = await self._send_patch(path, complete_node_patch(patch, json.loads(body)))
+        return interpret_response(status, body, path)
+
+    async def _send_patch(self, path: str, patch: Mapping[str, Any]) -> tuple[int, str]:
         target, content = f"{path}?fieldManager={MANAGER}", to_canonical_json(patch).encode()
-        return interpret_response(*await self._calls.request("PATCH", target, content, MERGE_TYPE), path)
+        return await self._calls.request("PATCH", target, content, MERGE_TYPE)
 
     async def remove(self, path: str) -> ApplyResult:
         """Delete an object. An object that is already gone counts as a success."""
@@ -131,22 +140,6 @@ class KubernetesApplier:
     def close(self) -> None:
         """Stop the HTTP client's threads and close its connections."""
         self._calls.close()
-
-
-def merge_taints(patch: Mapping[str, Any], live: Mapping[str, Any]) -> dict[str, Any]:
-    """Return a Node patch with the full list of taints, including those that users have set.
-
-    A merge patch can only replace the whole list. As in a strategic merge patch, a taint with "$patch": "delete" is
-    removed. The resource version makes the patch fail if the Node has changed in the meantime.
-    """
-    desired_taints = patch["spec"]["taints"]
-    managed_keys = {(taint["key"], taint["effect"]) for taint in desired_taints}
-    others = [
-        taint for taint in live["spec"].get("taints") or () if (taint["key"], taint["effect"]) not in managed_keys
-    ]
-    taints = [*others, *(taint for taint in desired_taints if "$patch" not in taint)]
-    metadata = {**patch.get("metadata", {}), "resourceVersion": live["metadata"]["resourceVersion"]}
-    return {**patch, "metadata": metadata, "spec": {**patch["spec"], "taints": taints}}
 
 
 def interpret_response(status: int, body: str, path: str) -> ApplyResult:

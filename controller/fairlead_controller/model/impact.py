@@ -22,6 +22,7 @@ class ImpactKind(StrEnum):
     OBJECT_KEPT = "object-kept"
     DATA_STRANDED = "data-stranded"
     POD_STRANDED = "pod-stranded"
+    PODS_EVICTED = "pods-evicted"
     BACKUP_SCHEDULE_CHANGED = "backup-schedule-changed"
     UNKNOWN = "unknown"
 

@@ -92,7 +92,7 @@ DESCRIPTIONS: Mapping[str, Mapping[str, str]] = {
         ),
         "schedulable": (
             "Whether workloads can be scheduled on control plane nodes. With `false`, the nodes are tainted. With "
-            "`auto`, they are schedulable only while the cluster has no workers."
+            "`auto`, they are schedulable only while the cluster has no workers outside tainted pools."
         ),
         "address": (
             "Virtual IP (VIP) of the API server, for high availability: an unused IPv4 address on the nodes' "

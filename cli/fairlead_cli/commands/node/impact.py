@@ -22,7 +22,7 @@ def confirm_node_removal(
     name: str, yes: str, action: str, summary: Sequence[str], impact: nodes_pb2.NodeImpact
 ) -> None:
     """Print the warnings on stderr and, without `yes`, prompt for the node's name. Raises Invalid if it is wrong."""
-    if not yes:
+    if summary and not yes:
         print_err("\n".join(summary))
     print_impact_warnings(impact)
     if impact.volumes or impact.snapshots:

@@ -12,7 +12,7 @@ from fairlead_controller.api.actions.planning import Plan
 from fairlead_controller.api.dependencies import ApiDependencies
 from fairlead_controller.model.impact import Impact, ImpactKind
 from fairlead_controller.model.node_impact import NodeImpact, PodReason
-from fairlead_controller.plan.impact import addons, addresses, pruning, tenants
+from fairlead_controller.plan.impact import addons, addresses, pools, pruning, tenants
 from fairlead_controller.plan.impact.check import ImpactCheck
 from fairlead_controller.plan.impact.nodes import describe_stranded_data
 from fairlead_controller.plan.rollout.node_diff import compute_cluster_diff
@@ -38,6 +38,7 @@ async def find_impacts(deps: ApiDependencies, plan: Plan) -> Sequence[Impact]:
     results = await asyncio.gather(_check_leaving_nodes(deps, plan), *checks)
     impacts = [
         *(impact for result in results for impact in result),
+        *pools.list_eviction_impacts(plan.previous, plan.state.cluster, plan.state.fleet),
         *addons.find_default_class_conflict(desired_objects),
     ]
     return sorted(dict.fromkeys(impacts), key=lambda impact: not impact.outage)

@@ -17,6 +17,8 @@ from fairlead_controller.api.actions.forget_node import NodeForgetter, describe_
 from fairlead_controller.api.actions.node_approval import JoinApprover
 from fairlead_controller.api.actions.node_checks import check_nodes
 from fairlead_controller.api.actions.node_impact import QUERY_TIMEOUT_SECONDS, build_impact_message, inspect_departure
+from fairlead_controller.api.actions.pools.label_node import NodeLabeler
+from fairlead_controller.api.actions.preflight import build_finding_message
 from fairlead_controller.api.actions.remove_node import NodeRemover
 from fairlead_controller.api.actions.replace_node import NodeReplacer
 from fairlead_controller.api.dependencies import ApiDependencies
@@ -26,7 +28,9 @@ from fairlead_controller.api.services.operations import load_operation_message
 from fairlead_controller.api.views.assessment import assess_cluster
 from fairlead_controller.api.views.cluster_status import compute_node_healths, resolve_node_health
 from fairlead_controller.api.views.messages import build_concern_message, build_node_message, to_timestamp
+from fairlead_controller.model.cluster_state import Cluster
 from fairlead_controller.model.node import Claim, Node, NodeRole
+from fairlead_controller.model.pools.membership import find_claimed_pool
 from fairlead_controller.plan.status.cordons import list_cordon_warnings, pick_cordoned
 from fairlead_controller.plan.status.fleet_concerns import list_disk_concerns
 from fairlead_controller.store.port import Repositories
@@ -37,11 +41,12 @@ from fairlead_wire.protocol.assignment import Subject
 
 @dataclass(frozen=True)
 class _NodeRecords:
-    """All nodes that are not revoked, with their claims and last-seen times by node ID."""
+    """All nodes that are not revoked, with their claims and last-seen times by node ID, and the clusters by name."""
 
     nodes: tuple[Node, ...]
     claims: Mapping[str, Claim]
     last_seen: Mapping[str, float]
+    clusters: Mapping[str, Cluster]
 
     def get_cluster_name(self, node: Node) -> str:
         """Return the name of the node's cluster, or "" if it has none."""
@@ -64,7 +69,8 @@ def _read_node_records(repositories: Repositories) -> _NodeRecords:
     """Read the nodes that are not revoked, with their cluster memberships and last-seen times."""
     claims = {claim.node_id: claim for claim in repositories.claims.all()}
     nodes = tuple(node for node in repositories.nodes.all() if not node.revoked)
-    return _NodeRecords(nodes, claims, repositories.nodes.get_last_seen())
+    clusters = {cluster.name: cluster for cluster in repositories.clusters.all()}
+    return _NodeRecords(nodes, claims, repositories.nodes.get_last_seen(), clusters)
 
 
 def _compute_query_timeout(context: Any) -> float:
@@ -74,7 +80,7 @@ def _compute_query_timeout(context: Any) -> float:
 
 
 class NodeService(nodes_pb2_grpc.NodeServiceServicer):
-    """Reads, checks, approves, drains, removes and replaces nodes."""
+    """Reads, checks, approves, labels, drains, removes and replaces nodes."""
 
     def __init__(self, deps: ApiDependencies) -> None:
         self._deps, self._forgetter = deps, NodeForgetter(deps)
@@ -207,6 +213,27 @@ class NodeService(nodes_pb2_grpc.NodeServiceServicer):
             impact=impact,
         )
 
+    async def LabelNode(self, request: nodes_pb2.LabelNodeRequest, context: Any) -> nodes_pb2.LabelNodeResponse:
+        """Change a node's fleet labels, or preview that with `validate_only`."""
+        labeler = NodeLabeler(self._deps)
+        records = await self._deps.store.read(_read_node_records)
+        result = await labeler.preview(parse_resource_name(NODES, request.name), request)
+        findings, impact = await asyncio.gather(
+            labeler.run_preflight(result), labeler.inspect_impact(result, _compute_query_timeout(context))
+        )
+        if not request.validate_only:
+            request.id = result.node.id
+            result = await labeler.store(result, request, findings)
+        return nodes_pb2.LabelNodeResponse(
+            node=self._build_node_message(result.node, records),
+            changed=result.is_changed,
+            consequences=result.describe_effects(),
+            pin=result.pin,
+            impact=build_impact_message(impact),
+            findings=map(build_finding_message, findings),
+            operations=[await load_operation_message(self._deps, operation) for operation in result.operations],
+        )
+
     async def ReplaceNode(self, request: nodes_pb2.ReplaceNodeRequest, context: Any) -> nodes_pb2.ReplaceNodeResponse:
         """Start replacing a node with another server, or preview that with `validate_only`."""
         name = parse_resource_name(NODES, request.name)
@@ -240,6 +267,7 @@ class NodeService(nodes_pb2_grpc.NodeServiceServicer):
             last_seen,
             sessions.get_usage(node.id),
         )
+        message.pool = find_claimed_pool(node, records.claims.get(node.id), records.clusters)
         observed = self._deps.observations.get_for_node(node.id)
         message.orphans.extend(sorted(name for subject, name in observed if subject is Subject.ORPHAN))
         reporters = (

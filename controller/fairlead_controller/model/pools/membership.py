@@ -2,8 +2,11 @@
 
 from __future__ import annotations
 
+from collections.abc import Mapping
+
 from fairlead_controller.model.cluster_spec import DEFAULT_MAX_UNAVAILABLE, ClusterConfig
-from fairlead_controller.model.node import Node, NodeRole
+from fairlead_controller.model.cluster_state import Cluster
+from fairlead_controller.model.node import Claim, Node, NodeRole
 
 DEFAULT_POOL = ""
 """The name of the pool that `spec.workers` selects."""
@@ -23,6 +26,13 @@ def find_pool_name(config: ClusterConfig, node: Node, role: NodeRole = NodeRole.
     if not config.pools or role is NodeRole.CONTROL_PLANE:
         return DEFAULT_POOL
     return next(iter(list_matching_pools(config, node)), DEFAULT_POOL)
+
+
+def find_claimed_pool(node: Node, claim: Claim | None, clusters: Mapping[str, Cluster]) -> str:
+    """Return the name of a node's pool in its current cluster, or `DEFAULT_POOL` if the node is in no cluster."""
+    if claim is None or claim.cluster not in clusters:
+        return DEFAULT_POOL
+    return find_pool_name(clusters[claim.cluster].spec.spec, node, claim.role)
 
 
 def get_max_unavailable(config: ClusterConfig, pool_name: str) -> str:

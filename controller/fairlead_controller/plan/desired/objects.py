@@ -19,9 +19,11 @@ from fairlead_controller.model.addons import RUNTIME_CLASSES
 from fairlead_controller.model.cluster_spec import NAME_PATTERN
 from fairlead_controller.model.cluster_state import Cluster
 from fairlead_controller.model.node import Node
+from fairlead_controller.model.pools.node_metadata import build_node_labels
 from fairlead_controller.plan import addresses
 from fairlead_controller.plan.desired import certificates
 from fairlead_controller.plan.desired.context import ClusterContext, NodeContext
+from fairlead_controller.plan.desired.pool_settings import build_pool_taints
 from fairlead_controller.plan.k8s_objects import (
     READ_VERBS,
     Document,
@@ -33,6 +35,7 @@ from fairlead_controller.plan.k8s_objects import (
     to_object_spec,
 )
 from fairlead_wire.kubernetes.annotations import get_object_policy
+from fairlead_wire.kubernetes.managed_keys import MANAGED_KEYS, ManagedKeys
 from fairlead_wire.protocol import draining
 from fairlead_wire.protocol.assignment import Assignment, ObjectSpec, Removal, RemovalKind
 from fairlead_wire.protocol.task import to_canonical_json
@@ -154,10 +157,10 @@ def _build_dns_endpoint_slice(node: NodeContext) -> ObjectSpec:
 
 @lru_cache(maxsize=8192)
 def _build_node_patch(node: NodeContext, runtimes: tuple[str, ...]) -> ObjectSpec:
-    """Build the merge patch that sets a Node's pod CIDR, role label, taint and runtime labels.
+    """Build the merge patch that sets a Node's pod CIDR, labels and taints.
 
-    Server-side apply would create a missing Node. The kubelet sets the taint only when it registers, but the taint must
-    change as workers come and go. The agent leaves all other taints unchanged.
+    Server-side apply would create a missing Node. The kubelet sets taints only when it registers, but they must follow
+    the spec. The agent removes the keys that `MANAGED_KEYS` no longer lists, and leaves all other keys unchanged.
     """
     pods = str(node.pod_cidr)
     labels = {CONTROL_PLANE_LABEL: "" if node.is_control_plane else None}
@@ -165,7 +168,15 @@ def _build_node_patch(node: NodeContext, runtimes: tuple[str, ...]) -> ObjectSpe
     spec: dict[str, Any] = {"podCIDR": pods, "podCIDRs": [pods]}
     if node.is_control_plane:
         spec["taints"] = [CONTROL_PLANE_TAINT if node.is_tainted else {**CONTROL_PLANE_TAINT, "$patch": "delete"}]
-    manifest = {"metadata": {"labels": labels}, "spec": spec}
+    config = node.cluster.spec.spec
+    pool_labels, taints = build_node_labels(config, node.pool, node.zone), build_pool_taints(config, node.pool)
+    metadata: dict[str, Any] = {"labels": labels | pool_labels}
+    if taints:
+        spec["taints"] = taints
+    if pool_labels:
+        keys = ManagedKeys(frozenset(pool_labels), frozenset((taint["key"], taint["effect"]) for taint in taints))
+        metadata["annotations"] = {MANAGED_KEYS: keys.to_annotation()}
+    manifest = {"metadata": metadata, "spec": spec}
     return ObjectSpec.from_manifest(
         f"{PATCH_PREFIX}node/{node.name}", f"/api/v1/nodes/{node.name}", to_canonical_json(manifest)
     )

@@ -14,6 +14,7 @@ from fairlead_controller.model.addons import read_addon_switches
 from fairlead_controller.model.cluster_spec import ControlPlane
 from fairlead_controller.model.cluster_state import Cluster, ClusterPhase
 from fairlead_controller.model.node import NO_ETCD_MEMBER, Claim, EtcdBootstrap, Fleet, Node, NodeRecovery, NodeRole
+from fairlead_controller.model.pools.membership import find_pool_name
 from fairlead_controller.plan import addresses, catalog
 from fairlead_controller.plan.formatting import join_names
 from fairlead_controller.plan.memo import Memo
@@ -42,6 +43,12 @@ def list_control_plane_candidates(cluster: Cluster, fleet: Fleet, is_usable: Cal
     return _PlacementBuilder(cluster, fleet).list_candidates(is_usable)
 
 
+def select_roles(cluster: Cluster, fleet: Fleet) -> dict[str, NodeRole]:
+    """Return the roles of the nodes that the spec selects by node ID, even if problems block the placement."""
+    control_planes, workers = _PlacementBuilder(cluster, fleet).select_nodes()
+    return {node.id: NodeRole.CONTROL_PLANE for node in control_planes} | {node.id: NodeRole.WORKER for node in workers}
+
+
 def _compute_placement(cluster: Cluster, fleet: Fleet) -> Placement:
     """Select a cluster's nodes and their roles, bypassing the cache of `place_nodes`.
 
@@ -67,8 +74,7 @@ class _PlacementBuilder:
 
     def build(self) -> Placement:
         """Select the cluster's nodes and roles, or return its current members and the problems that prevent that."""
-        control_planes = self._select_control_planes()
-        workers = self._select_workers({node.id for node in control_planes})
+        control_planes, workers = self.select_nodes()
         self._check_node_requirements([*control_planes, *workers])
         self._check_vip_support(control_planes)
         self._check_addon_support([*control_planes, *workers])
@@ -76,6 +82,11 @@ class _PlacementBuilder:
         if self._problems:
             return Placement(self._list_existing_claims(), tuple(self._problems))
         return Placement(claims)
+
+    def select_nodes(self) -> tuple[list[Node], list[Node]]:
+        """Return the control plane nodes and the workers that the spec selects."""
+        control_planes = self._select_control_planes()
+        return control_planes, self._select_workers({node.id for node in control_planes})
 
     def list_candidates(self, is_usable: Callable[[Node], bool]) -> list[Node]:
         """Return the usable nodes that the spec names, or else choose them by count and labels."""
@@ -177,17 +188,20 @@ class _PlacementBuilder:
             self._problems.append(_describe_control_plane_shortage(selector, count, matching))
         return sorted(selected, key=lambda node: node.name)
 
-    def _rank_for_addition(self, node: Node, spread: str, selected: list[Node]) -> tuple[int, bool, bool, bool, str]:
+    def _rank_for_addition(
+        self, node: Node, spread: str, selected: list[Node]
+    ) -> tuple[bool, int, bool, bool, bool, str]:
         """Return the sort key of a control plane candidate. The lowest key is chosen.
 
-        In order, prefer a rare `spread` value, a token for this cluster, a node that is not yet a worker, a connected
-        node, and the first name.
+        In order, prefer a node that matches no pool, a rare `spread` value, a token for this cluster, a node that is
+        not yet a worker, a connected node, and the first name.
         """
         same_spread_count = (
             Counter(other.get_label(spread) for other in selected)[node.get_label(spread)] if spread else 0
         )
         is_reserved = node.wanted_cluster == self._cluster.name
         return (
+            bool(find_pool_name(self._spec, node)),
             same_spread_count,
             not is_reserved,
             self._is_in_cluster(node),
@@ -212,7 +226,9 @@ class _PlacementBuilder:
         return [
             node
             for node in others
-            if self._is_recovered_worker(node) or (selector and self._can_be_worker(node, selector.match))
+            if self._is_recovered_worker(node)
+            or (selector and self._can_be_worker(node, selector.match))
+            or (find_pool_name(self._spec, node) and self._is_available(node))
         ]
 
     def _is_recovered_worker(self, node: Node) -> bool:

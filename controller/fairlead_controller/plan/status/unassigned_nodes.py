@@ -7,6 +7,7 @@ from collections.abc import Iterable
 from fairlead_controller.model.cluster_state import Cluster
 from fairlead_controller.model.explanation import Explanation, Fact
 from fairlead_controller.model.node import Node
+from fairlead_controller.model.pools.membership import find_pool_name
 from fairlead_controller.plan.placement.nodes import matches_labels
 from fairlead_controller.plan.status.concerns import UNREACHABLE_REMEDY
 
@@ -35,15 +36,17 @@ def _find_reason_and_remedy(node: Node, target_cluster: Cluster | None) -> tuple
     if not node.wanted_cluster:
         return (
             "its join token did not specify a cluster, and no cluster spec selects its labels",
-            "To add the node to a cluster, select its labels with `workers.match` in the cluster spec.",
+            "To add the node to a cluster, select its labels with `workers.match` or a pool in the cluster spec, or "
+            "change its labels with `fairlead node label`.",
         )
     if target_cluster is None:
         reason = f"its join token was for cluster {node.wanted_cluster}, which does not exist"
         return reason, "Run `fairlead apply -f cluster.yaml` to create the cluster."
     workers, spec_name = target_cluster.spec.spec.workers, f"the spec of cluster {target_cluster.name}"
-    if workers is None:
+    is_in_pool = bool(find_pool_name(target_cluster.spec.spec, node))
+    if workers is None and not is_in_pool:
         return f"{spec_name} has no `workers` section", "Add `workers: {}` to the spec, then run `fairlead apply`."
-    if not matches_labels(node, workers.match):
+    if workers is not None and not is_in_pool and not matches_labels(node, workers.match):
         labels = ", ".join(f"{name}={value}" for name, value in sorted(workers.match.items()))
         return (
             f"{spec_name} selects only workers labeled {labels}",

@@ -1,4 +1,4 @@
-"""Finds kubelet options that the kubelet accepts but that have no effect with cri-dockerd.
+"""Finds kubelet options that the kubelet accepts but that have no effect, most of them because of cri-dockerd.
 
 The kubelet sends cgroup v2 settings in the `Unified` field of a container's resources, which cri-dockerd never reads
 (`core/helpers_linux.go`). Options that the kubelet applies to the pod's cgroup itself do work.
@@ -30,6 +30,13 @@ def find_ineffective_options(spec: ClusterSpec) -> Iterator[Problem]:
             f"spec.components.{KUBELET}.{path}",
             f"{setting} has no effect on containers, because cri-dockerd {limitation}. Remove this setting.",
         )
+    for flag in ("node-labels", "node_labels"):
+        if flag in options.args:
+            yield Problem(
+                f"spec.components.{KUBELET}.args.{flag}",
+                f"--{flag}={options.args[flag]} has no effect on existing nodes, because a kubelet sets labels only "
+                "when it registers. Use `labels` in spec.pools instead (see docs/guides/node-pools.md).",
+            )
 
 
 def _check_memory_config(config: Mapping[str, object]) -> Iterator[tuple[str, str, str]]:

@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any
 
+from fairlead_controller.model.cluster_spec import ComponentOptions
 from fairlead_controller.model.edition import Edition
 from fairlead_controller.plan import addresses, paths, ports
 from fairlead_controller.plan.catalog import KUBELET
@@ -24,6 +25,7 @@ from fairlead_controller.plan.desired.components.kubelet_legacy import to_legacy
 from fairlead_controller.plan.desired.components.kubelet_reserves import build_reserve_config
 from fairlead_controller.plan.desired.context import NodeContext
 from fairlead_controller.plan.desired.objects import CONTROL_PLANE_TAINT
+from fairlead_controller.plan.desired.pool_settings import build_pool_taints, merge_kubelet_options
 from fairlead_controller.plan.desired.rendering import deep_merge, render_config, render_flags
 from fairlead_wire.protocol.assignment import FileSpec
 from fairlead_wire.protocol.task import Footprint, Probe, ProbeKind, TaskSpec
@@ -38,6 +40,9 @@ OWNED_CONFIG = split_names(
     rotateCertificates serverTLSBootstrap healthzBindAddress healthzPort port registerWithTaints"""
 )
 CONFIG_PATH = f"{paths.get_config_dir(KUBELET)}/config.yaml"
+DROP_IN_DIR = f"{paths.get_config_dir(KUBELET)}/conf.d"
+TAINTS_PATH = f"{DROP_IN_DIR}/taints.conf"
+_CONFIG_TYPE = {"apiVersion": "kubelet.config.k8s.io/v1beta1", "kind": "KubeletConfiguration"}
 RESOLV_CONF = f"{paths.get_config_dir(KUBELET)}/resolv.conf"
 ENTRYPOINT = ("/usr/bin/nsenter", "--target=1", "--mount", "--wd=.", "--", "./usr/local/bin/kubelet")
 """The working directory stays the image's root, where the binary is opened.
@@ -56,7 +61,10 @@ POD_CONTAINER_LABELS = ("io.kubernetes.docker.type=container", "io.kubernetes.do
 def build(node: NodeContext) -> ComponentSpec:
     """Build the kubelet component for a node."""
     kubeconfig_file = kubeconfig.build_kubeconfig(KUBELET, node)
-    content = deep_merge(_build_default_config(node), node.cluster.get_options(KUBELET).config)
+    options = merge_kubelet_options(node.cluster.spec.spec, node.pool)
+    drop_ins = _build_drop_ins(node, options)
+    content = deep_merge(_build_default_config(node), options.config) | ({} if drop_ins else _build_taint_config(node))
+    flags = _build_default_flags(node) | ({"config-dir": DROP_IN_DIR} if drop_ins else {})
     configuration = FileSpec.from_content(CONFIG_PATH, render_config(content))
     ca = build_ca_files(node, certificates.CLUSTER)
     resolv_conf_files = _build_resolv_conf(node)
@@ -65,11 +73,11 @@ def build(node: NodeContext) -> ComponentSpec:
         KUBELET,
         node.get_image(KUBELET),
         entrypoint=ENTRYPOINT,
-        args=render_flags(_build_default_flags(node), node.cluster.get_options(KUBELET).args),
+        args=render_flags(flags, options.args),
         inputs=(
             replace_on_change(configuration),
             replace_on_change(kubeconfig_file),
-            *reread_on_change((*resolv_conf_files, *ca, *certs)),
+            *reread_on_change((*drop_ins, *resolv_conf_files, *ca, *certs)),
         ),
         privileged=True,
         host_pid=True,
@@ -83,7 +91,23 @@ def build(node: NodeContext) -> ComponentSpec:
     )
     if node.edition < Edition.ORDINARY_SERVERS:
         task = to_legacy_task(task, node)
-    return ComponentSpec(task, (configuration, kubeconfig_file, *resolv_conf_files, *ca), certs)
+    return ComponentSpec(task, (configuration, kubeconfig_file, *drop_ins, *resolv_conf_files, *ca), certs)
+
+
+def _build_drop_ins(node: NodeContext, options: ComponentOptions) -> tuple[FileSpec, ...]:
+    """Build the drop-in file with the taints that the Node is registered with, unless the user has set `--config-dir`.
+
+    The file is not part of the task hash, because the kubelet only needs it to create its Node at startup. The Node
+    patch updates an existing Node. A node without taints also has the file, so that its first taint changes no flag.
+    """
+    if node.edition < Edition.NODE_POOLS or {"config-dir", "config_dir"} & options.args.keys():
+        return ()
+    return (FileSpec.from_content(TAINTS_PATH, render_config(_CONFIG_TYPE | _build_taint_config(node))),)
+
+
+def _build_taint_config(node: NodeContext) -> dict[str, Any]:
+    taints = [CONTROL_PLANE_TAINT] if node.is_tainted else build_pool_taints(node.cluster.spec.spec, node.pool)
+    return {"registerWithTaints": taints} if taints else {}
 
 
 def _build_resolv_conf(node: NodeContext) -> tuple[FileSpec, ...]:
@@ -134,8 +158,7 @@ def _build_default_config(node: NodeContext) -> dict[str, Any]:
     """Return the default content of the kubelet's configuration file."""
     network, serving = node.cluster.spec.spec.network, certificates.get_serving_cert_path(KUBELET)
     return {
-        "apiVersion": "kubelet.config.k8s.io/v1beta1",
-        "kind": "KubeletConfiguration",
+        **_CONFIG_TYPE,
         "containerRuntimeEndpoint": f"unix://{paths.CRI_SOCKET}",
         "authentication": {
             "anonymous": {"enabled": False},
@@ -162,7 +185,6 @@ def _build_default_config(node: NodeContext) -> dict[str, Any]:
         **_build_limits_config(node),
         **build_reserve_config(node),
         **_build_cgroup_config(node),
-        **({"registerWithTaints": [CONTROL_PLANE_TAINT]} if node.is_tainted else {}),
     }
 
 

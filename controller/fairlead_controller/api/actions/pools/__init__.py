@@ -1,0 +1,1 @@
+"""Actions for node pools and the fleet labels that select their nodes."""

@@ -1,0 +1,235 @@
+"""Validates and stores a change of a node's fleet labels. The planner then moves the node, if the labels require it."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, replace
+
+from fairlead.api.v1 import nodes_pb2
+from fairlead_controller.api import mutations
+from fairlead_controller.api.actions import preflight
+from fairlead_controller.api.actions.accept_changes import ChangeAcceptor
+from fairlead_controller.api.actions.forget_node import NodeMembership, read_membership
+from fairlead_controller.api.actions.image_checks import check_planned_images
+from fairlead_controller.api.actions.node_impact import inspect_workloads
+from fairlead_controller.api.actions.operation_guard import (
+    check_no_phased_operation,
+    check_no_rolling_operation,
+    check_node_change_allowed,
+)
+from fairlead_controller.api.actions.pools.agent_support import check_pool_support
+from fairlead_controller.api.actions.pools.label_effects import describe_label_effects
+from fairlead_controller.api.dependencies import ApiDependencies
+from fairlead_controller.model.cluster_state import Cluster
+from fairlead_controller.model.labels import is_valid_label
+from fairlead_controller.model.node import Fleet, Node
+from fairlead_controller.model.node_impact import NodeImpact
+from fairlead_controller.model.operation import Operation
+from fairlead_controller.model.pools.node_metadata import find_zone
+from fairlead_controller.model.preflight import Finding
+from fairlead_controller.plan.formatting import join_names
+from fairlead_controller.plan.phases import progress
+from fairlead_controller.plan.placement.nodes import select_roles
+from fairlead_controller.plan.placement.relabeling import PlacementChange, list_placement_changes
+from fairlead_controller.store.port import Repositories
+from fairlead_wire.errors import Invalid, Problem, Refused
+from fairlead_wire.protocol.task import compute_digest
+from fairlead_wire.reasons import Reason
+
+MAX_LABELS = 100
+
+
+@dataclass(frozen=True)
+class Relabeling:
+    """A node before the change (`membership`) and after it (`node`), with the resulting placement changes.
+
+    `operations` has one entry for each cluster that has work to do. It is empty in a preview.
+    """
+
+    membership: NodeMembership
+    node: Node
+    changes: tuple[PlacementChange, ...] = ()
+    operations: tuple[Operation, ...] = ()
+
+    @property
+    def is_changed(self) -> bool:
+        """Whether the new labels differ from the old ones."""
+        return dict(self.node.labels) != dict(self.membership.node.labels)
+
+    @property
+    def pin(self) -> str:
+        """A digest of the placement changes, which the caller sends back to confirm them, or "" if there are none."""
+        entries = [(change.cluster.name, change.node.id, change.old, change.new) for change in self.changes]
+        return compute_digest(repr(entries).encode()) if entries else ""
+
+    def describe_effects(self) -> tuple[str, ...]:
+        """Return one message for each consequence of the change."""
+        return tuple(describe_label_effects(self.membership, self.node, self.changes))
+
+
+class NodeLabeler:
+    """Handles requests to change a node's fleet labels."""
+
+    def __init__(self, deps: ApiDependencies) -> None:
+        self._deps = deps
+
+    async def preview(self, name: str, request: nodes_pb2.LabelNodeRequest) -> Relabeling:
+        """Return the change that would be made. Raises `Invalid`, `Missing` or `Refused`."""
+        _validate_request(request)
+        connected = self._deps.sessions.get_reachable_ids()
+        return await self._deps.store.read(lambda repositories: _plan_change(repositories, name, request, connected))
+
+    async def run_preflight(self, relabeling: Relabeling) -> tuple[Finding, ...]:
+        """Run the preflight checks on the nodes that would join a cluster, and return the findings."""
+        findings: list[Finding] = []
+        for change in relabeling.changes:
+            if change.old is not None or change.new is None:
+                continue
+            cluster, fleet = change.cluster, change.fleet
+            members = tuple((fleet.get_node(node_id), role) for node_id, role in select_roles(cluster, fleet).items())
+            # A node that comes from another cluster still has that cluster's ports and files.
+            is_claimed = change.node.id == relabeling.node.id and relabeling.membership.cluster is not None
+            target = preflight.PreflightTarget(change.node, change.new.role, cluster, is_claimed, cluster_nodes=members)
+            [result] = await preflight.run_preflight(self._deps, [target], fleet)
+            state = replace(await self._deps.reconciler.read_state(cluster), fleet=fleet)
+            images = check_planned_images(state, self._deps.images.inventory)
+            findings += (*(item for item in images if item.node == change.node.name), *result.findings)
+        return tuple(findings)
+
+    async def inspect_impact(self, relabeling: Relabeling, timeout_seconds: float) -> NodeImpact:
+        """Return the volumes and pods that the node strands if it leaves its cluster."""
+        for change in relabeling.changes:
+            if change.new is None and change.node.id == relabeling.node.id:
+                return (await inspect_workloads(self._deps, change.cluster, [change.node.name], timeout_seconds))[0]
+        return NodeImpact(relabeling.node.name)
+
+    async def store(
+        self, preview: Relabeling, request: nodes_pb2.LabelNodeRequest, findings: tuple[Finding, ...]
+    ) -> Relabeling:
+        """Store the labels and start the operations. Raises `Refused` for unconfirmed changes and failed checks."""
+        name, connected = preview.node.name, self._deps.sessions.get_reachable_ids()
+        joined = next((change.cluster.name for change in preview.changes if change.old is None), "")
+        preflight.require_checks_passed(joined, findings, request.skip_checks)
+        _check_pin(preview, request.pin)
+        skipped = preflight.describe_skipped_errors(findings, request.skip_checks)
+
+        def store_labels(repositories: Repositories) -> Relabeling:
+            result = _plan_change(repositories, name, request, connected)
+            _check_pin(result, request.pin)
+            if not result.is_changed:
+                return result
+            repositories.nodes.put(result.node)
+            at, own = self._deps.clock.now(), result.membership.cluster
+            message = " ".join((_describe_labels(result), *result.describe_effects()))
+            event = mutations.record_event(repositories, at, "node-labeled", message, own.name if own else joined, name)
+            if skipped:
+                mutations.record_event(repositories, at, "checks-skipped", skipped, joined, name)
+            acceptor = ChangeAcceptor(self._deps.clock)
+            operations = (acceptor.start_convergence(repositories, item, event) for item in _list_affected(result))
+            return replace(result, operations=tuple(operations))
+
+        return await mutations.commit_change(self._deps, store_labels, self._notify)
+
+    async def _notify(self, result: Relabeling) -> None:
+        """Wake the reconciler for the node's own cluster and for the clusters that have an operation."""
+        if result.membership.cluster is not None:
+            self._deps.reconciler.wake(result.membership.cluster.name)
+        for operation in result.operations:
+            self._deps.reconciler.wake(operation.cluster, operation.cause_id)
+
+
+def _validate_request(request: nodes_pb2.LabelNodeRequest) -> None:
+    """Raise `Invalid` unless the request sets or removes at least one label, and all of them are valid."""
+    preflight.validate_check_names(request.skip_checks)
+    invalid = [f"{key}={value}" for key, value in sorted(request.labels.items()) if not is_valid_label(key, value)]
+    invalid += [f"{key}-" for key in request.remove_labels if not is_valid_label(key)]
+    if invalid:
+        raise Invalid(
+            f"Invalid label: {', '.join(invalid)}.",
+            "Use the Kubernetes label syntax: at most 63 letters, digits, hyphens, underscores and dots in the key "
+            "and in the value, such as disk=ssd.",
+        )
+    if both := sorted(set(request.labels) & set(request.remove_labels)):
+        raise Invalid(f"The label {both[0]} is both set and removed.", "Specify each label once.")
+    if not request.labels and not request.remove_labels:
+        raise Invalid("No label was specified.", "Use KEY=VALUE to set a label, or KEY- to remove one.")
+
+
+def _plan_change(
+    repositories: Repositories, name: str, request: nodes_pb2.LabelNodeRequest, connected: frozenset[str]
+) -> Relabeling:
+    """Return the result of a request without storing it. Raises `Missing`, `Invalid` or `Refused`."""
+    membership = read_membership(repositories, name, request.id)
+    labels = {key: value for key, value in membership.node.labels if key not in request.remove_labels}
+    labels |= request.labels
+    if len(labels) > max(MAX_LABELS, len(membership.node.labels)):
+        raise Invalid(f"A node can have at most {MAX_LABELS} labels.", "Remove unused labels with KEY-.")
+    result = Relabeling(membership, replace(membership.node, labels=tuple(sorted(labels.items()))))
+    if not result.is_changed:
+        return result
+    if (record := repositories.fleets.get()) is not None and record.restored_at > 0:
+        raise Refused(
+            f"Cannot label {name}: the controller was restored from a backup, and the restore is not confirmed yet.",
+            "Run `fairlead fleet confirm` first.",
+            reason=Reason.OPERATION_IN_PROGRESS,
+        )
+    fleet = Fleet(repositories.nodes.all(), repositories.claims.all(), connected)
+    changes = tuple(list_placement_changes(repositories.clusters.all(), fleet, result.node))
+    if changes:
+        check_node_change_allowed(repositories, membership.node, "move")
+        _check_changes(name, changes)
+    return replace(result, changes=changes)
+
+
+def _check_changes(name: str, changes: tuple[PlacementChange, ...]) -> None:
+    """Raise `Refused` if a cluster cannot make its change now, or if several clusters would compete for the node."""
+    joined = [change.cluster.name for change in changes if change.old is None and change.node.name == name]
+    if len(joined) > 1:
+        raise Refused(
+            f"The new labels of {name} match the clusters {join_names(joined)}. Nothing was changed.",
+            "Use labels that only one cluster selects, or change `match` in the specs.",
+            reason=Reason.LABELS_AMBIGUOUS,
+        )
+    for change in changes:
+        check_no_phased_operation(change.cluster, f"move {change.node.name}")
+        check_no_rolling_operation(change.cluster, f"move {change.node.name}")
+        if change.problems:
+            raise Refused(
+                f"Cluster {change.cluster.name} cannot use {name} with the new labels. Nothing was changed.",
+                "Fix the listed problems and run the command again.",
+                [Problem("", problem) for problem in change.problems],
+                Reason.NODES_LACKING,
+            )
+        check_pool_support(change.cluster, change.fleet)
+
+
+def _check_pin(relabeling: Relabeling, pin: str) -> None:
+    """Raise `Refused` unless the caller has confirmed exactly the placement changes that the labels cause."""
+    if relabeling.changes and relabeling.pin != pin:
+        raise Refused(
+            f"The labels change the cluster, role or pool of {relabeling.changes[0].node.name} in a way that was not "
+            "confirmed. Nothing was changed.",
+            "Run the command again to review the changes. An API client sends the `pin` from a dry run.",
+            [Problem("", effect) for effect in relabeling.describe_effects()],
+            Reason.PLAN_CHANGED,
+        )
+
+
+def _list_affected(relabeling: Relabeling) -> list[Cluster]:
+    """Return the clusters that need an operation: those with a placement change, and the node's own for a new zone.
+
+    A restore, an upgrade or a reboot applies a new zone as part of its own operation.
+    """
+    clusters = {change.cluster.name: change.cluster for change in relabeling.changes}
+    membership, own = relabeling.membership, relabeling.membership.cluster
+    if own is not None and membership.is_cluster_active and own.rolling is None and not progress.is_running(own):
+        has_new_zone = find_zone(membership.node, own.edition) != find_zone(relabeling.node, own.edition)
+        clusters |= {own.name: own} if has_new_zone else {}
+    return list(clusters.values())
+
+
+def _describe_labels(relabeling: Relabeling) -> str:
+    """Return the first sentence of the event, which lists the changed labels in the syntax of the command."""
+    old, new = dict(relabeling.membership.node.labels), dict(relabeling.node.labels)
+    changed = [f"{key}={value}" for key, value in new.items() if old.get(key) != value]
+    removed = [f"{key}-" for key in old if key not in new]
+    return f"Changed the labels of node {relabeling.node.name}: {', '.join((*changed, *removed))}."
