@@ -49,6 +49,7 @@ from fairlead_agent.host.facts import RESOLV_CONF, FactsReader
 from fairlead_agent.host.forwarding import ForwardingReconciler
 from fairlead_agent.host.linux_host import LinuxHost
 from fairlead_agent.host.paths import HostPaths, resolve_engine_url
+from fairlead_agent.host.reboot import HostRebooter, run_on_host
 from fairlead_agent.host.usage import UsageMeter
 from fairlead_agent.identity.enroll import Enroller
 from fairlead_agent.identity.renewer import IdentityRenewer
@@ -79,7 +80,7 @@ from fairlead_agent.session.event_queue import EventQueue
 from fairlead_agent.session.relay_targets import AllowedTargets
 from fairlead_agent.session.reporter import Reporter
 from fairlead_agent.session.session import HelloInfo, Outbox, SessionServices
-from fairlead_agent.supervisor import supervise
+from fairlead_agent.supervisor import supervise, wait_for_first
 from fairlead_agent.verification.etcd_reader import connect_to_live_member
 from fairlead_agent.verification.sandbox import Sandbox
 from fairlead_agent.verification.verifier import SnapshotVerifier
@@ -212,12 +213,14 @@ async def _build_agent(config: AgentSettings, exit_stack: AsyncExitStack) -> _Ag
     )
     guard = policy.find_removal_refusal if isinstance(policy, NodePolicy) else policy.find_file_refusal
     host = LinuxHost(reader, guard, paths, state=config.state)
+    refusal = policy.find_reboot_refusal() if isinstance(policy, NodePolicy) else policy.find_check_refusal()
+    rebooter = HostRebooter(paths, config.state / "last-reboot", host.read_boot_id, refusal, run_on_host)
     clock = Clock(time.monotonic, time.time, random.SystemRandom().random)
     reporter, event_queue, store = Reporter(), EventQueue(), IdentityStore(config.state)
     store.load()  # fail on an unreadable identity before anything runs
 
     async def read_facts() -> Facts:
-        return await host.read_facts(runtime)
+        return rebooter.add_facts(await host.read_facts(runtime))
 
     async def collect_hello_info() -> HelloInfo:
         """Collect the host information for the hello message of the next session."""
@@ -225,7 +228,7 @@ async def _build_agent(config: AgentSettings, exit_stack: AsyncExitStack) -> _Ag
 
     async def wait_for_new_facts(reported: Facts) -> Facts:
         """Wait until the host differs from the reported facts, and return the current ones."""
-        await reader.wait_for_network_change(reported)
+        await wait_for_first(reader.wait_for_network_change(reported), rebooter.wait_for_change(reported))
         return await read_facts()
 
     inspection = HostInspection(runtime, read_facts, reader.find_address, paths, state=config.state)
@@ -263,7 +266,14 @@ async def _build_agent(config: AgentSettings, exit_stack: AsyncExitStack) -> _Ag
         SessionServices(
             AllowedTargets(snapshots=snapshots),
             CommandHandlers(
-                inspector, snapshots, fetching, drains, lister, lambda: conditions.check_cordons(), verifier
+                inspector,
+                snapshots,
+                fetching,
+                drains,
+                lister,
+                lambda: conditions.check_cordons(),
+                verifier,
+                rebooter=rebooter,
             ),
             {RELAY_TARGET: calls},
             fetching,
@@ -284,7 +294,17 @@ async def _build_agent(config: AgentSettings, exit_stack: AsyncExitStack) -> _Ag
     exit_stack.callback(check_runner.close)
     etcd_data = HostEtcdData(paths, snapshots, ContainerEtcdutl(user_docker), guard)
     worker = Worker(
-        runtime, host, prober, objects, connection, clock.wall, clock.monotonic, fetching, check_runner, etcd_data
+        runtime,
+        host,
+        prober,
+        objects,
+        connection,
+        clock.wall,
+        clock.monotonic,
+        fetching,
+        check_runner,
+        etcd_data,
+        rebooter,
     )
     loop = AgentLoop(worker, policy, persistent, save_state, reporter, event_queue, clock)
     etcd = EtcdMaintainer(

@@ -10,7 +10,7 @@ from fairlead.agent.v1 import draining_pb2, images_pb2, session_pb2, snapshots_p
 from fairlead_agent.components.draining import NodeDrainer
 from fairlead_agent.components.etcd_snapshots import EtcdSnapshots
 from fairlead_agent.components.listing import ObjectLister
-from fairlead_agent.effects import HostFailure
+from fairlead_agent.effects import HostFailure, Rebooter
 from fairlead_agent.images.fetching import ImageFetcher
 from fairlead_agent.inspection.response import InspectionResponder
 from fairlead_agent.machine.view import PersistentState
@@ -47,6 +47,7 @@ class CommandHandlers:
         lister: ObjectLister | None = None,
         report_cordons: Callable[[], Awaitable[None]] | None = None,
         verifier: SnapshotVerifier | None = None,
+        rebooter: Rebooter | None = None,
     ) -> None:
         self._handlers: dict[str, Callable[[ControllerCommand], Awaitable[Result]]] = {
             "show_assignment": _show_assignment
@@ -59,6 +60,8 @@ class CommandHandlers:
             self._handlers |= _build_image_handlers(image_fetcher)
         if drains is not None:
             self._handlers |= _build_drain_handlers(drains, report_cordons)
+        if rebooter is not None:
+            self._handlers |= _build_reboot_handlers(rebooter)
         if lister is not None:
             self._handlers |= _build_listing_handlers(lister)
         if verifier is not None:
@@ -171,6 +174,18 @@ def _build_drain_handlers(
         )
 
     return {"cordon_node": cordon_node, "drain_node": drain_node}
+
+
+def _build_reboot_handlers(rebooter: Rebooter) -> Mapping[str, Callable[[ControllerCommand], Awaitable[Result]]]:
+    """Return the handler of the command that reboots the server of a free node."""
+
+    async def reboot_host(command: ControllerCommand) -> Result:
+        if command.persistent.assignment.tasks:
+            raise HostFailure("the node has joined a cluster since the request")
+        await rebooter.end_boot(command.instruction.reboot_host.boot_id)
+        return Result()
+
+    return {"reboot_host": reboot_host}
 
 
 def _build_listing_handlers(lister: ObjectLister) -> Mapping[str, Callable[[ControllerCommand], Awaitable[Result]]]:

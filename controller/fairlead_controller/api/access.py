@@ -91,6 +91,10 @@ _RULES_BY_SERVICE: Mapping[str, Mapping[str, AccessRule]] = {
         "RemoveNode": AccessRule(ADMINS, event="removal-accepted"),
         "ReplaceNode": AccessRule(ADMINS, event="replacement-accepted"),
     },
+    "fairlead.api.v1.RebootService": {
+        "RebootNodes": AccessRule(OPERATORS, NAMED, event="reboot-accepted"),
+        "CancelReboot": AccessRule(OPERATORS, NAMED, event="reboot-canceled"),
+    },
     "fairlead.api.v1.TokenService": {
         "CreateToken": AccessRule(ADMINS, event="token-created"),
         "ListTokens": AccessRule(OPERATORS),

@@ -16,6 +16,7 @@ from fairlead.api.v1 import (
     nodes_pb2_grpc,
     operations_pb2_grpc,
     people_pb2_grpc,
+    reboots_pb2_grpc,
     registries_pb2_grpc,
     relays_pb2_grpc,
     restores_pb2_grpc,
@@ -34,6 +35,7 @@ from fairlead_controller.api.services.fleet import FleetService
 from fairlead_controller.api.services.images import ImageService
 from fairlead_controller.api.services.nodes import NodeService
 from fairlead_controller.api.services.operations import OperationService
+from fairlead_controller.api.services.reboots import RebootService
 from fairlead_controller.api.services.registries import RegistryService
 from fairlead_controller.api.services.relays import RelayService
 from fairlead_controller.api.services.restores import RestoreService
@@ -58,6 +60,7 @@ def add_api_services(server: grpc.aio.Server, deps: ApiDependencies, dashboard: 
     clusters_pb2_grpc.add_ClusterServiceServicer_to_server(ClusterService(deps), server)
     operations_pb2_grpc.add_OperationServiceServicer_to_server(OperationService(deps), server)
     nodes_pb2_grpc.add_NodeServiceServicer_to_server(NodeService(deps), server)
+    reboots_pb2_grpc.add_RebootServiceServicer_to_server(RebootService(deps), server)
     nodes_pb2_grpc.add_TokenServiceServicer_to_server(TokenService(deps), server)
     events_pb2_grpc.add_EventServiceServicer_to_server(EventService(deps), server)
     relays_pb2_grpc.add_RelayServiceServicer_to_server(RelayService(deps), server)

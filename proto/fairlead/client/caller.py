@@ -26,6 +26,7 @@ _TIMEOUT_OVERRIDES = {
     "VerifySnapshot": 3600.0,
     "RestoreSnapshot": 1800.0,
     "UndoRestore": 1800.0,
+    "RebootNodes": 90.0,
 }
 _NEWEST_PAGE_FIRST = ("ListEvents", "ListAudit")
 

@@ -11,6 +11,7 @@ SERVICES = {
     "rehearsals": "rehearsals/RehearsalService",
     "restores": "restores/RestoreService",
     "rollbacks": "rollbacks/RollbackService",
+    "reboots": "reboots/RebootService",
     "relays": "relays/RelayService",
     "docker": "docker/DockerService",
     "images": "images/ImageService",

@@ -20,6 +20,8 @@ class Capability(StrEnum):
     """`RehearseSnapshot`."""
     UPGRADE_REVIEW = "upgrade-review"
     """`ListDeprecatedApis`, and PodDisruptionBudgets in `ListObjects`."""
+    REBOOT = "reboot"
+    """The reboot action, `RebootHost`, and the facts about reboots."""
     SNAPSHOT_DELETION = "snapshot-deletion"
     """`DeleteSnapshot` and `CreateSnapshot.keep_all`."""
     SNAPSHOT_VERIFICATION = "snapshot-verification"
@@ -67,6 +69,9 @@ class Facts:
     libc: str = ""
     stub_resolvers: tuple[str, ...] = ()
     capabilities: tuple[str, ...] = ()
+    boot_id: str = ""
+    reboot_required: bool = False
+    reboot_refusal: str = ""
 
 
 def parse_version(version: str) -> tuple[int, ...]:

@@ -1,4 +1,4 @@
-"""`fairlead node`: ls, show, check, cordon, uncordon, drain, remove, replace, forget; waiting, accept, refuse."""
+"""`fairlead node`: the commands that list, check, drain, reboot, remove and approve nodes."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from typing import Annotated
 import typer
 
 from fairlead.api.v1 import nodes_pb2
-from fairlead_cli.commands.node import approval, check, drain, forget, remove, replace
+from fairlead_cli.commands.node import approval, check, drain, forget, reboot, remove, replace
 from fairlead_cli.framework import output as printing
 from fairlead_cli.framework.options import create_group_app, format_examples, run_with_client
 from fairlead_cli.framework.output import ListFormat, ListOutputOption, OutputFormat, OutputOption, print_list
@@ -22,6 +22,7 @@ app.command("check", epilog=check.EXAMPLES)(check.check)
 app.command("cordon", epilog=drain.CORDON_EXAMPLES)(drain.cordon)
 app.command("uncordon", epilog=drain.UNCORDON_EXAMPLES)(drain.uncordon)
 app.command("drain", epilog=drain.DRAIN_EXAMPLES)(drain.drain)
+app.command("reboot", epilog=reboot.EXAMPLES)(reboot.reboot)
 app.command("remove", epilog=remove.EXAMPLES)(remove.remove)
 app.command("replace", epilog=replace.EXAMPLES)(replace.replace)
 app.command("forget", epilog=forget.EXAMPLES)(forget.forget)

@@ -151,6 +151,8 @@ def build_node_message(
         usage=_build_usage_message(usage) if usage else None,
         leaving=node.leaves,
         lost=node.lost,
+        reboot_required=facts.reboot_required,
+        boot_id=facts.boot_id,
     )
 
 

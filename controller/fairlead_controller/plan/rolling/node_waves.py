@@ -46,7 +46,10 @@ def advance_wave(state: ClusterState, rolling: RollingOperation, now: float) -> 
         return _start_wave(state, rolling, now) if may_start else rolling
     wave, finished = [], []
     for entry, node in _list_wave_nodes(state, rolling):
-        if _describe_stage_wait(state, rolling, entry, node) or (entry.stage is WaveStage.DRAIN and not may_start):
+        if rolling.error and (status := _get_reboot_status(state, node)) and status.failed:
+            # Withdraw the action, so that the agent does not retry until a resume has checked quorum again.
+            wave.append(replace(entry, stage=WaveStage.DRAIN))
+        elif _describe_stage_wait(state, rolling, entry, node) or (entry.stage is WaveStage.DRAIN and not may_start):
             wave.append(entry)
         elif entry.stage is WaveStage.DRAIN:
             wave.append(replace(entry, stage=WaveStage.WORK, since=now))
