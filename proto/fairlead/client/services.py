@@ -14,6 +14,7 @@ from fairlead.api.v1 import (
     nodes_pb2,
     operations_pb2,
     people_pb2,
+    reboots_pb2,
     registries_pb2,
     rehearsals_pb2,
     relays_pb2,
@@ -327,6 +328,18 @@ class PeopleService(Service[Way]):
     invited users can renew. A certificate from `fairlead-controller admin-cert` cannot be renewed."""
 
 
+class RebootService(Service[Way]):
+    """Reboots the servers of nodes."""
+
+    DESCRIPTOR = reboots_pb2.DESCRIPTOR.services_by_name["RebootService"]
+
+    reboot_nodes = Call("RebootNodes", reboots_pb2.RebootNodesRequest, reboots_pb2.RebootNodesResponse)
+    """Drains, reboots and uncordons nodes in waves. The node policy of each node must allow reboots."""
+    cancel_reboot = Call("CancelReboot", reboots_pb2.CancelRebootRequest, reboots_pb2.CancelRebootResponse)
+    """Cancels a cluster's reboot and uncordons its nodes. A node that is already rebooting is uncordoned when it
+    returns."""
+
+
 class RegistryService(Service[Way]):
     """Manages mirrors, credentials, CA certificates and the HTTP proxy for upstream registries."""
 
@@ -459,6 +472,7 @@ class Services(Generic[Way]):
         self.tokens = TokenService(way)
         self.operations = OperationService(way)
         self.people = PeopleService(way)
+        self.reboots = RebootService(way)
         self.registries = RegistryService(way)
         self.rehearsals = RehearsalService(way)
         self.relays = RelayService(way)

@@ -10,6 +10,7 @@ from fairlead.agent.v1 import enrollment_pb2 as _enrollment_pb2
 from fairlead.agent.v1 import images_pb2 as _images_pb2
 from fairlead.agent.v1 import inspection_pb2 as _inspection_pb2
 from fairlead.agent.v1 import listing_pb2 as _listing_pb2
+from fairlead.agent.v1 import reboot_pb2 as _reboot_pb2
 from fairlead.agent.v1 import rehearsal_pb2 as _rehearsal_pb2
 from fairlead.agent.v1 import snapshots_pb2 as _snapshots_pb2
 from fairlead.agent.v1 import task_pb2 as _task_pb2
@@ -831,6 +832,7 @@ class Instruction(_message.Message):
     FETCH_IMAGE_FIELD_NUMBER: _builtins.int
     CORDON_NODE_FIELD_NUMBER: _builtins.int
     DRAIN_NODE_FIELD_NUMBER: _builtins.int
+    REBOOT_HOST_FIELD_NUMBER: _builtins.int
     LIST_OBJECTS_FIELD_NUMBER: _builtins.int
     LIST_DEPRECATED_APIS_FIELD_NUMBER: _builtins.int
     DELETE_SNAPSHOT_FIELD_NUMBER: _builtins.int
@@ -872,6 +874,10 @@ class Instruction(_message.Message):
         """Evicts the pods of a Node."""
 
     @_builtins.property
+    def reboot_host(self) -> _reboot_pb2.RebootHost:
+        """Reboots the server of a free node."""
+
+    @_builtins.property
     def list_objects(self) -> _listing_pb2.ListObjects:
         """Lists Kubernetes objects."""
 
@@ -907,6 +913,7 @@ class Instruction(_message.Message):
         fetch_image: _images_pb2.FetchImage | None = ...,
         cordon_node: _draining_pb2.CordonNode | None = ...,
         drain_node: _draining_pb2.DrainNode | None = ...,
+        reboot_host: _reboot_pb2.RebootHost | None = ...,
         list_objects: _listing_pb2.ListObjects | None = ...,
         list_deprecated_apis: _listing_pb2.ListDeprecatedApis | None = ...,
         delete_snapshot: _snapshots_pb2.DeleteSnapshot | None = ...,
@@ -914,11 +921,11 @@ class Instruction(_message.Message):
         rehearse_snapshot: _rehearsal_pb2.RehearseSnapshot | None = ...,
         compare_snapshot: _verification_pb2.CompareSnapshot | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["compare_snapshot", b"compare_snapshot", "cordon_node", b"cordon_node", "create_snapshot", b"create_snapshot", "delete_snapshot", b"delete_snapshot", "drain_node", b"drain_node", "fetch_image", b"fetch_image", "find_images", b"find_images", "inspect_host", b"inspect_host", "instruction", b"instruction", "list_deprecated_apis", b"list_deprecated_apis", "list_objects", b"list_objects", "list_snapshots", b"list_snapshots", "rehearse_snapshot", b"rehearse_snapshot", "show_assignment", b"show_assignment", "verify_snapshot", b"verify_snapshot"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["compare_snapshot", b"compare_snapshot", "cordon_node", b"cordon_node", "create_snapshot", b"create_snapshot", "delete_snapshot", b"delete_snapshot", "drain_node", b"drain_node", "fetch_image", b"fetch_image", "find_images", b"find_images", "inspect_host", b"inspect_host", "instruction", b"instruction", "list_deprecated_apis", b"list_deprecated_apis", "list_objects", b"list_objects", "list_snapshots", b"list_snapshots", "reboot_host", b"reboot_host", "rehearse_snapshot", b"rehearse_snapshot", "show_assignment", b"show_assignment", "verify_snapshot", b"verify_snapshot"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["compare_snapshot", b"compare_snapshot", "cordon_node", b"cordon_node", "create_snapshot", b"create_snapshot", "delete_snapshot", b"delete_snapshot", "drain_node", b"drain_node", "fetch_image", b"fetch_image", "find_images", b"find_images", "id", b"id", "inspect_host", b"inspect_host", "instruction", b"instruction", "list_deprecated_apis", b"list_deprecated_apis", "list_objects", b"list_objects", "list_snapshots", b"list_snapshots", "rehearse_snapshot", b"rehearse_snapshot", "show_assignment", b"show_assignment", "verify_snapshot", b"verify_snapshot"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["compare_snapshot", b"compare_snapshot", "cordon_node", b"cordon_node", "create_snapshot", b"create_snapshot", "delete_snapshot", b"delete_snapshot", "drain_node", b"drain_node", "fetch_image", b"fetch_image", "find_images", b"find_images", "id", b"id", "inspect_host", b"inspect_host", "instruction", b"instruction", "list_deprecated_apis", b"list_deprecated_apis", "list_objects", b"list_objects", "list_snapshots", b"list_snapshots", "reboot_host", b"reboot_host", "rehearse_snapshot", b"rehearse_snapshot", "show_assignment", b"show_assignment", "verify_snapshot", b"verify_snapshot"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    _WhichOneofReturnType_instruction: _TypeAlias = _typing.Literal["show_assignment", "create_snapshot", "list_snapshots", "inspect_host", "find_images", "fetch_image", "cordon_node", "drain_node", "list_objects", "list_deprecated_apis", "delete_snapshot", "verify_snapshot", "rehearse_snapshot", "compare_snapshot"]  # noqa: Y015
+    _WhichOneofReturnType_instruction: _TypeAlias = _typing.Literal["show_assignment", "create_snapshot", "list_snapshots", "inspect_host", "find_images", "fetch_image", "cordon_node", "drain_node", "reboot_host", "list_objects", "list_deprecated_apis", "delete_snapshot", "verify_snapshot", "rehearse_snapshot", "compare_snapshot"]  # noqa: Y015
     _WhichOneofArgType_instruction: _TypeAlias = _typing.Literal["instruction", b"instruction"]  # noqa: Y015
     def WhichOneof(self, oneof_group: _WhichOneofArgType_instruction) -> _WhichOneofReturnType_instruction | None: ...
 

@@ -225,6 +225,8 @@ class Node(_message.Message):
     HEALTH_FIELD_NUMBER: _builtins.int
     CORDONED_FIELD_NUMBER: _builtins.int
     LOST_FIELD_NUMBER: _builtins.int
+    REBOOT_REQUIRED_FIELD_NUMBER: _builtins.int
+    BOOT_ID_FIELD_NUMBER: _builtins.int
     name: _builtins.str
     """The resource name of the node, in the format `nodes/NAME`."""
     id: _builtins.str
@@ -263,6 +265,10 @@ class Node(_message.Message):
     """Whether the node is a former etcd member that a restore or recovery left out because it was unreachable. The node
     becomes free when its agent has reconnected and removed the old components.
     """
+    reboot_required: _builtins.bool
+    """Whether the server has installed an update that takes effect only after a reboot."""
+    boot_id: _builtins.str
+    """An ID that changes with every boot of the server. Empty if the agent is too old to report it."""
     @_builtins.property
     def labels(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]:
         """The labels that the node received from its join token."""
@@ -319,10 +325,12 @@ class Node(_message.Message):
         health: Global___NodeHealth.ValueType = ...,
         cordoned: _builtins.bool = ...,
         lost: _builtins.bool = ...,
+        reboot_required: _builtins.bool = ...,
+        boot_id: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["certificate_expire_time", b"certificate_expire_time", "create_time", b"create_time", "last_seen_time", b"last_seen_time", "usage", b"usage"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["address", b"address", "agent_version", b"agent_version", "architecture", b"architecture", "certificate_expire_time", b"certificate_expire_time", "cluster", b"cluster", "concerns", b"concerns", "cordoned", b"cordoned", "cpus", b"cpus", "create_time", b"create_time", "docker_version", b"docker_version", "health", b"health", "id", b"id", "kernel", b"kernel", "labels", b"labels", "last_seen_time", b"last_seen_time", "leaving", b"leaving", "lost", b"lost", "memory_bytes", b"memory_bytes", "name", b"name", "orphans", b"orphans", "os", b"os", "role", b"role", "state", b"state", "usage", b"usage", "wanted_cluster", b"wanted_cluster"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["address", b"address", "agent_version", b"agent_version", "architecture", b"architecture", "boot_id", b"boot_id", "certificate_expire_time", b"certificate_expire_time", "cluster", b"cluster", "concerns", b"concerns", "cordoned", b"cordoned", "cpus", b"cpus", "create_time", b"create_time", "docker_version", b"docker_version", "health", b"health", "id", b"id", "kernel", b"kernel", "labels", b"labels", "last_seen_time", b"last_seen_time", "leaving", b"leaving", "lost", b"lost", "memory_bytes", b"memory_bytes", "name", b"name", "orphans", b"orphans", "os", b"os", "reboot_required", b"reboot_required", "role", b"role", "state", b"state", "usage", b"usage", "wanted_cluster", b"wanted_cluster"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
