@@ -63,6 +63,7 @@ class Reason(StrEnum):
     NODE_NOT_EMPTY = auto()
     NODE_FREE = auto()
     NODE_LEAVING = auto()
+    LABELS_AMBIGUOUS = auto()
     NODE_REMOVED = auto()
     NODE_AWAY = auto()
     NODE_LOST = auto()

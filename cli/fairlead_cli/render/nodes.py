@@ -41,7 +41,7 @@ def format_nodes_table(nodes: Sequence[nodes_pb2.Node], now: float, wide: bool =
         for node in nodes
     ]
     if wide:
-        headers = (*headers, "KERNEL", "ARCHITECTURE", "CPUS", "MEMORY", "LABELS")
+        headers = (*headers, "KERNEL", "ARCHITECTURE", "CPUS", "MEMORY", "POOL", "LABELS")
         rows = [(*row, *_format_wide_columns(node)) for row, node in zip(rows, nodes, strict=True)]
     return format_table(headers, rows)
 
@@ -56,7 +56,8 @@ def _format_node_state(node: nodes_pb2.Node) -> str:
 
 def _format_wide_columns(node: nodes_pb2.Node) -> tuple[str, ...]:
     """Return the cells that `-o wide` adds to a node's row."""
-    return node.kernel, node.architecture, str(node.cpus), format_size(node.memory_bytes), format_labels(node.labels)
+    memory = format_size(node.memory_bytes)
+    return node.kernel, node.architecture, str(node.cpus), memory, node.pool, format_labels(node.labels)
 
 
 def format_waiting_servers_table(servers: Sequence[nodes_pb2.WaitingServer], now: float, wide: bool = False) -> str:
@@ -104,6 +105,7 @@ def format_node(node: nodes_pb2.Node, now: float) -> str:
             ("Last seen", last_seen),
             ("Cluster", get_short_name(node.cluster)),
             ("Role", node.role),
+            ("Pool", node.pool),
             ("Intended cluster", node.wanted_cluster),
             ("Labels", format_labels(node.labels)),
             ("Address", node.address),

@@ -88,6 +88,7 @@ _RULES_BY_SERVICE: Mapping[str, Mapping[str, AccessRule]] = {
         "CordonNode": AccessRule(OPERATORS, NAMED, event="node-cordoned"),
         "UncordonNode": AccessRule(OPERATORS, NAMED, event="node-uncordoned"),
         "DrainNode": AccessRule(OPERATORS, NAMED, event="drain-begun"),
+        "LabelNode": AccessRule(ADMINS, event="node-labeled"),
         "RemoveNode": AccessRule(ADMINS, event="removal-accepted"),
         "ReplaceNode": AccessRule(ADMINS, event="replacement-accepted"),
     },

@@ -49,7 +49,8 @@ EDITION_CHANGES: Mapping[Edition, Mapping[str, str]] = {
     },
     Edition.NODE_POOLS: {
         "cri-dockerd": "supports WebSockets for exec, attach and port-forward",
-        "kubelet": "no longer disables the ExtendWebSocketsToKubelet feature gate",
+        "kubelet": "no longer disables the ExtendWebSocketsToKubelet feature gate, and reads its taints from a drop-in "
+        "file so that later changes to taints need no restart",
     },
 }
 """Descriptions for the plan of what each edition changes and why, by edition and component."""

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterable, Iterator, Mapping
+from functools import partial
 from typing import Any
 
 import yaml
@@ -13,6 +14,7 @@ from fairlead_controller.model.cluster_spec import ClusterSpec
 from fairlead_controller.plan.catalog import DEFAULT_VERSION
 from fairlead_controller.plan.desired.rendering import deep_merge
 from fairlead_controller.plan.validation import component_options, zone_text
+from fairlead_controller.spec import pool_rules
 from fairlead_controller.spec.error_messages import explain_validation_error, find_unknown_keys
 from fairlead_controller.spec.line_numbers import LineIndex, UnsupportedYamlError, load_yaml_with_lines
 from fairlead_controller.spec.rules import find_problems as cross_field_problems
@@ -92,14 +94,9 @@ def _validate_content(
             file_name, lines.sort_by_line([*problems, Problem(lines.format_location("spec.dns.zones"), problem)])
         )
     files = {**files, **normalize_zone_files(spec, files)}
-    rule_problems = [*cross_field_problems(spec, files)]
+    apply_rules = partial(_apply_rules, files=files, schema_lookup=schema_lookup)
+    rule_problems = [*apply_rules(spec), *pool_rules.find_option_problems(spec, apply_rules)]
     if schema_lookup is not None:
-        reported = {problem.where for problem in rule_problems}  # a rule's message is more specific than the schema's
-        rule_problems += [
-            candidate
-            for candidate in component_options.find_problems(spec, schema_lookup(spec.spec.kubernetes))
-            if candidate.where not in reported
-        ]
         rule_problems += find_zone_record_problems(spec, files)
     rule_locations = {lines.format_location(problem.where) for problem in rule_problems}
     # An unquoted flag value may also be invalid with quotes. In that case, report only the invalid value.
@@ -108,6 +105,18 @@ def _validate_content(
     if problems:
         raise _build_invalid_error(file_name, lines.sort_by_line(problems))
     return spec
+
+
+def _apply_rules(
+    spec: ClusterSpec, files: Mapping[str, str], schema_lookup: component_options.SchemaLookup | None
+) -> list[Problem]:
+    """Return the problems that the cross-field rules and the option schemas find in a spec."""
+    problems = [*cross_field_problems(spec, files)]
+    if schema_lookup is None:
+        return problems
+    reported = {problem.where for problem in problems}  # a rule's message is more specific than the schema's
+    candidates = component_options.find_problems(spec, schema_lookup(spec.spec.kubernetes))
+    return [*problems, *(candidate for candidate in candidates if candidate.where not in reported)]
 
 
 def _build_partial_spec(content: Any, problems: list[Problem], lines: LineIndex) -> ClusterSpec | None:
@@ -125,7 +134,7 @@ def _build_partial_spec(content: Any, problems: list[Problem], lines: LineIndex)
         return None
 
 
-_FLAG_PATH = re.compile(r"spec\.components\.[^.]+\.args\.")
+_FLAG_PATH = re.compile(r"spec\.(pools\.[^.]+\.)?components\.[^.]+\.args\.")
 _MINIMAL_SPEC: Mapping[str, Any] = {
     "apiVersion": "fairlead/v1",
     "kind": "Cluster",

@@ -9,6 +9,7 @@ import typer
 
 from fairlead.api.v1 import nodes_pb2
 from fairlead_cli.commands.node import approval, check, drain, forget, reboot, remove, replace
+from fairlead_cli.commands.node import approval, check, drain, forget, label, remove, replace
 from fairlead_cli.framework import output as printing
 from fairlead_cli.framework.options import create_group_app, format_examples, run_with_client
 from fairlead_cli.framework.output import ListFormat, ListOutputOption, OutputFormat, OutputOption, print_list
@@ -19,6 +20,7 @@ from fairlead_wire.display.formatting import get_short_name
 
 app = create_group_app("node", "Manage nodes.")
 app.command("check", epilog=check.EXAMPLES)(check.check)
+app.command("label", epilog=label.EXAMPLES)(label.label)
 app.command("cordon", epilog=drain.CORDON_EXAMPLES)(drain.cordon)
 app.command("uncordon", epilog=drain.UNCORDON_EXAMPLES)(drain.uncordon)
 app.command("drain", epilog=drain.DRAIN_EXAMPLES)(drain.drain)

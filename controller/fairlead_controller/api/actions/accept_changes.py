@@ -118,6 +118,16 @@ class ChangeAcceptor:
         kind, revision = OperationKind.APPLY, cluster.revision
         return self._start_operation(repositories, cluster.name, kind, revision, event, event.node, successor).operation
 
+    def start_convergence(self, repositories: Repositories, cluster: Cluster, event: Event) -> Operation:
+        """Return the operation that applies the cluster's current revision to a changed fleet.
+
+        Start one unless it is running already.
+        """
+        for running in repositories.operations.list_running(cluster.name):
+            if not running.node:
+                return running
+        return self._start_operation(repositories, cluster.name, OperationKind.APPLY, cluster.revision, event).operation
+
     def start_phased_operation(
         self, repositories: Repositories, cluster: Cluster, phased: PhasedOperation, event: Event
     ) -> AcceptedChange:

@@ -125,7 +125,7 @@ class ClusterService(clusters_pb2_grpc.ClusterServiceServicer):
         accepted = await mutations.commit_change(
             self._deps, lambda repositories: final_acceptor.accept_revision(repositories, plan), self._notify
         )
-        response = await self._build_apply_response(accepted, findings, source.notes, impacts)
+        response = await self._build_apply_response(accepted, findings, plan.source.notes, impacts)
         response.data_deletions.extend(deletions)
         if review.message is not None:
             response.upgrade.CopyFrom(review.message)

@@ -17,6 +17,7 @@ from fairlead_controller.model.cluster_state import ClusterState
 from fairlead_controller.model.concern import Concern
 from fairlead_controller.model.node import Claim, Node
 from fairlead_controller.model.operation import Operation, OperationState
+from fairlead_controller.model.pools.membership import find_claimed_pool
 from fairlead_controller.plan.memo import Memo
 from fairlead_controller.plan.status import fleet_concerns
 from fairlead_controller.plan.status.backup_concerns import list_lost_node_concerns
@@ -70,6 +71,7 @@ class FleetStatusCollector:
             if node.id not in connected
         }
         cordoned = {name: find_cordoned(assessment.state) for name, assessment in assessments.items()}
+        clusters_by_name = {cluster.name: cluster for cluster in clusters}
 
         def get_node_inputs(node: Node) -> tuple[object, ...]:
             """Return the arguments of `_build_node_status` for a node, which are also its cache key."""
@@ -82,6 +84,7 @@ class FleetStatusCollector:
                 deps.sessions.get_usage(node.id),
                 health.get(node.id),
                 is_cordoned,
+                find_claimed_pool(node, claim, clusters_by_name),
             )
 
         node_statuses = self._nodes.get_many("", ((node.name, get_node_inputs(node)) for node in nodes))
@@ -167,10 +170,11 @@ def _build_node_status(
     usage: Usage | None,
     health: nodes_pb2.NodeHealth.ValueType | None,
     cordoned: bool,
+    pool: str,
 ) -> tuple[nodes_pb2.Node, list[tuple[str, Concern]]]:
     """Return a node's API message and its disk warnings, each paired with the cluster name."""
     message = build_node_message(node, claim, unreachable_since is None, unreachable_since or 0.0, usage)
-    message.health, message.cordoned = resolve_node_health(message, health), cordoned
+    message.health, message.cordoned, message.pool = resolve_node_health(message, health), cordoned, pool
     return message, [
         (claim.cluster if claim else "", concern) for concern in fleet_concerns.list_disk_concerns(node.name, usage)
     ]
