@@ -30,6 +30,14 @@ groups:
         annotations:
           summary: "Cluster {{ $labels.cluster }} has been {{ $labels.state }} for more than 2 hours."
           description: "Run `fairlead why {{ $labels.cluster }}` to see what is blocking the operation."
+      - alert: FairleadUpgradeStalled
+        # A new phase or wave has other labels, which restarts the hour.
+        expr: max without (state) (fairlead_cluster_rolling_phase{state!="paused"}) == 1
+        for: 1h
+        labels: {severity: warning}
+        annotations:
+          summary: "The {{ $labels.kind }} of cluster {{ $labels.cluster }} has not progressed in phase {{ $labels.phase }} for 1 hour."
+          description: "Run `fairlead why {{ $labels.cluster }}` to see what the phase waits for, and how to resume or undo it."
       - alert: FairleadSnapshotMissing
         expr: fairlead_cluster_snapshot_timestamp_seconds == 0
         for: 2h

@@ -27,8 +27,10 @@ from fairlead_cli.render.concerns import add_concerns_heading, format_concerns
 from fairlead_cli.render.console import colorize, print_err, print_out
 from fairlead_cli.render.findings import format_findings
 from fairlead_cli.render.impacts import format_impacts
-from fairlead_cli.render.plans import format_data_deletions
+from fairlead_cli.render.phases import format_pause
+from fairlead_cli.render.plans import format_data_deletions, format_upgrade
 from fairlead_wire.display.formatting import format_duration, get_short_name, to_epoch_seconds
+from fairlead_wire.display.rolling import is_awaiting_approval
 from fairlead_wire.errors import Unreachable
 
 EXIT_INTERRUPTED = 130
@@ -59,7 +61,11 @@ def apply(
     ] = "",
     skip_checks: Annotated[
         list[str] | None,
-        typer.Option("--skip-check", metavar="NAME", help="Ignore errors from this preflight check. Can be repeated."),
+        typer.Option(
+            "--skip-check",
+            metavar="NAME",
+            help="Ignore errors from this preflight check or upgrade check. Can be repeated.",
+        ),
     ] = None,
     wait: Annotated[bool, typer.Option("--wait/--no-wait", help="Wait for the change to complete.")] = True,
 ) -> None:
@@ -67,6 +73,8 @@ def apply(
 
     Use this command to create a cluster, scale it, upgrade Kubernetes or change its configuration. Applying an
     unchanged spec does nothing.
+
+    With `spec.upgrades.pauseBeforeFinalize`, the command exits with code 0 when a minor upgrade pauses for approval.
 
     Ctrl-C stops watching the progress but does not cancel the change. Run the same command to resume watching.
     """
@@ -111,11 +119,16 @@ async def _report_and_follow(client: Client, response: Response, program: str, r
         print_out("\n\n".join(filter(None, (summary, await _describe_concerns(client, name)))))
         return
     print_out(f"Cluster {colorize(name, 'bold')}: revision {response.revision} accepted.")
+    if response.HasField("upgrade"):
+        print_out("\n".join(("", *format_upgrade(response.upgrade), "")))
     if not wait:
         print_out(f"The change is in progress. To watch it, run `{retry_command}` or `{program} status --watch`.")
         return
-    operation = await follow_operation(client, response.operation)
+    operation = await follow_operation(client, response.operation, until=is_awaiting_approval)
     check_succeeded(operation, retry_command)
+    if is_awaiting_approval(operation):
+        print_out(format_pause(operation))
+        return
     print_out(_format_completion(program, name, operation, await _describe_concerns(client, name)))
 
 

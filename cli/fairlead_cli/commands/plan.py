@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+from typing import Annotated
 
 import typer
 
@@ -27,6 +28,7 @@ EXAMPLES = format_examples(
     "fairlead plan -f cluster.yaml",
     "fairlead plan -f cluster.yaml -o json | jq .pin",
     "fairlead plan -f cluster.yaml -o json | jq '[.missing_images.images[].size_bytes] | add'",
+    "fairlead plan -f cluster.yaml --skip-check removed-apis",
     "fairlead plan -f cluster.yaml > /dev/null || test $? -eq 2  # fail only on errors",
 )
 
@@ -34,11 +36,26 @@ app = create_command_app()
 
 
 @app.command(epilog=EXAMPLES)
-def plan(context: typer.Context, file: SpecFileOption, output: OutputOption = OutputFormat.TABLE) -> None:
+def plan(
+    context: typer.Context,
+    file: SpecFileOption,
+    skip_checks: Annotated[
+        list[str] | None,
+        typer.Option(
+            "--skip-check",
+            metavar="NAME",
+            help="Ignore errors from this upgrade check or preflight check. Can be repeated.",
+        ),
+    ] = None,
+    output: OutputOption = OutputFormat.TABLE,
+) -> None:
     """Preview the changes that a spec would make (dry run).
 
     Shows the difference (diff) between the spec and the cluster without changing anything. Also reports the images that
     nodes need to pull, with their size if they are in the fleet's registry.
+
+    For a minor upgrade of Kubernetes, the plan lists the phases, the point of no return, the waves and the evicted
+    pods. The command fails if an upgrade check finds a problem, such as a removed API that is still in use.
 
     The output ends with a `fairlead apply` command that applies exactly this plan, or fails if the cluster has changed
     since.
@@ -48,7 +65,7 @@ def plan(context: typer.Context, file: SpecFileOption, output: OutputOption = Ou
     source = read_source(file)
 
     async def fetch_plan(client: Client) -> tuple[clusters_pb2.PlanClusterResponse, MissingImagesResult]:
-        request = clusters_pb2.PlanClusterRequest(source=source)
+        request = clusters_pb2.PlanClusterRequest(source=source, skip_checks=skip_checks)
         # Run both calls in parallel, so an unresponsive node delays the command only once.
         plan_call = client.call(client.clusters.PlanCluster, request, PLAN_TIMEOUT_SECONDS)
         plan, missing = await asyncio.gather(plan_call, find_missing_images(client, source))
@@ -59,6 +76,6 @@ def plan(context: typer.Context, file: SpecFileOption, output: OutputOption = Ou
     images = format_missing_images(missing.response, missing.reason, file, program)
     fields = to_plain(response)
     data = {"data_deletions": fields["data_deletions"], **fields, "missing_images": missing.document}
-    print_result(output, data, lambda: format_plan(response, file, program, images))
+    print_result(output, data, lambda: format_plan(response, file, program, images, skip_checks or ()))
     if has_changes(response):
         raise typer.Exit(EXIT_HAS_CHANGES)

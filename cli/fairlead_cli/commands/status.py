@@ -22,6 +22,7 @@ from fairlead_cli.render.concerns import add_concerns_heading, format_concerns, 
 from fairlead_cli.render.console import is_terminal, print_err, print_out
 from fairlead_cli.render.escaping import trusted_sequence
 from fairlead_cli.render.nodes import format_nodes_table
+from fairlead_cli.render.phases import format_rolling_summary
 from fairlead_cli.render.plain_values import to_plain
 from fairlead_wire.errors import Unreachable
 
@@ -42,7 +43,7 @@ class StatusReport:
         return {name: [to_plain(item) for item in items] for name, items in vars(self).items()}
 
     def as_text(self) -> str:
-        """Return the report as tables, followed by any restores and the concerns."""
+        """Return the report as tables, followed by any restores, upgrades and reboots, and the concerns."""
         problems = add_concerns_heading(
             [
                 *format_concerns(self.concerns),
@@ -56,7 +57,8 @@ class StatusReport:
             format_backups_table(self.clusters, time.time()),
         )
         restores = map(format_restore_summary, self.clusters)
-        return "\n\n".join(filter(None, (*tables, *restores, "\n".join(problems))))
+        rolling = (format_rolling_summary(cluster.phased_operation) for cluster in self.clusters)
+        return "\n\n".join(filter(None, (*tables, *restores, *rolling, "\n".join(problems))))
 
     def without_volatile_fields(self) -> object:
         """Return the report without the fields that every heartbeat changes, so that a pipe gets only real changes."""
@@ -82,7 +84,8 @@ def status(
 ) -> None:
     """Show the health of clusters and nodes.
 
-    Also lists add-ons, etcd snapshots, running restores and any problems that need attention (concerns).
+    Also lists add-ons, etcd snapshots, the phase of a restore, upgrade or reboot, and any problems that need attention
+    (concerns).
     """
 
     async def work(client: Client) -> None:

@@ -15,6 +15,7 @@ from fairlead_wire.display.backups import (
 )
 from fairlead_wire.display.fleet_summary import describe_change
 from fairlead_wire.display.formatting import format_time_ago, format_time_until, get_short_name, to_epoch_seconds
+from fairlead_wire.display.rolling import is_rolling
 
 
 def format_backups_table(clusters: Sequence[clusters_pb2.Cluster], now: float) -> str:
@@ -61,9 +62,13 @@ def format_restore_summary(cluster: clusters_pb2.Cluster) -> str:
 
 
 def format_phases_table(cluster: clusters_pb2.Cluster) -> str:
-    """Format a table of the phases of a cluster's running restore, or return "" if none is running."""
+    """Format a table of the phases of a cluster's running restore, upgrade or reboot, or return "" if it has none."""
     rows = [(phase.title, phase.state, " ".join(phase.message.split())) for phase in cluster.phased_operation.phases]
-    return format_table(("PHASE", "STATE", "MESSAGE"), rows) if rows and is_restoring(cluster) else ""
+    return (
+        format_table(("PHASE", "STATE", "MESSAGE"), rows)
+        if rows and (is_restoring(cluster) or is_rolling(cluster))
+        else ""
+    )
 
 
 def _format_schedule(backups: clusters_pb2.BackupSummary, now: float) -> str:

@@ -7,10 +7,12 @@ from collections.abc import Sequence
 from fairlead.api.v1 import clusters_pb2
 from fairlead_cli.render.cluster_backups import format_phases_table, format_restore_summary, list_backup_fields
 from fairlead_cli.render.concerns import add_concerns_heading, format_concerns
+from fairlead_cli.render.phases import format_pause, format_rolling_summary
 from fairlead_cli.render.plain_values import format_enum_field
 from fairlead_cli.render.tables import Row, format_fields, format_table
 from fairlead_wire.display.component_counts import describe_counts
 from fairlead_wire.display.formatting import format_local_time, format_time_ago, get_short_name
+from fairlead_wire.display.rolling import get_rolling_state
 
 _HEALTHY_STATES = ("healthy", "completed")
 
@@ -44,9 +46,11 @@ def format_cluster(cluster: clusters_pb2.Cluster, now: float) -> str:
             *list_backup_fields(cluster, now),
         ]
     )
+    operation = cluster.phased_operation
     sections = [
         summary,
         format_restore_summary(cluster),
+        format_pause(operation) if get_rolling_state(operation) == "paused" else format_rolling_summary(operation),
         format_phases_table(cluster),
         "\n".join(add_concerns_heading(format_concerns([*cluster.concerns, *cluster.backups.concerns]))),
         format_components_table(cluster) if cluster.components else "",

@@ -66,6 +66,6 @@ def _format_finding(
 ) -> Iterator[str]:
     """Yield two aligned lines for a preflight finding: its severity, check and reason, then its remedy."""
     label, color = _SEVERITY_STYLES.get(finding.severity, ("finding", ""))
-    reason = f"{finding.node}: {finding.reason}" if with_node else finding.reason
+    reason = f"{finding.node}: {finding.reason}" if with_node and finding.node else finding.reason
     yield f"{indent}{colorize(label.ljust(7), color, stream)}  {finding.check.ljust(width)}  {reason}"
     yield f"{indent}{' ' * 7}  {' ' * width}  → {finding.cure}"

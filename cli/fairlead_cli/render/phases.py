@@ -1,4 +1,4 @@
-"""Shows the phases of a restore or recovery: a live table on a terminal, plain lines elsewhere."""
+"""Shows the phases of a restore, an upgrade or a reboot: a live table on a terminal, plain lines elsewhere."""
 
 from __future__ import annotations
 
@@ -6,13 +6,37 @@ from collections.abc import Callable
 from typing import TYPE_CHECKING
 
 from fairlead.api.v1 import operations_pb2
-from fairlead_cli.render.display import LineDisplay, TableDisplay
+from fairlead_cli.render.console import is_terminal, print_out
+from fairlead_cli.render.display import LineDisplay, ProgressDisplay, TableDisplay
+from fairlead_wire.display.backups import describe_current_phase
+from fairlead_wire.display.fleet_summary import describe_change
 from fairlead_wire.display.formatting import format_duration, to_epoch_seconds
+from fairlead_wire.display.rolling import get_rolling_state
 
 if TYPE_CHECKING:
     from rich.table import Table
 
 MESSAGE_INTERVAL_SECONDS = 10.0
+
+
+def create_phase_display(now: Callable[[], float]) -> ProgressDisplay[operations_pb2.Operation]:
+    """Create the display of phases that suits standard output. `now` returns a Unix timestamp."""
+    return PhaseTableDisplay() if is_terminal() else PhaseLineDisplay(now, print_out)
+
+
+def format_rolling_summary(operation: operations_pb2.Operation) -> str:
+    """Format the current phase of an upgrade, a rollback or a reboot, or return "" for any other operation."""
+    if not operation.HasField("rolling"):
+        return ""
+    state = get_rolling_state(operation)
+    if state == "running":
+        return f"{describe_change(operation)} is in {describe_current_phase(operation)}."
+    return f"{describe_change(operation)} is {state} in {describe_current_phase(operation, with_message=False)}."
+
+
+def format_pause(operation: operations_pb2.Operation) -> str:
+    """Format the phase in which an upgrade, a rollback or a reboot is paused, and the commands that end the pause."""
+    return f"{format_rolling_summary(operation)}\n  → {operation.rolling.next_step}"
 
 
 class PhaseLineDisplay(LineDisplay):
@@ -31,8 +55,10 @@ class PhaseLineDisplay(LineDisplay):
                 self._started.add(phase.name)
                 self._write_line(operation, phase.title)
             is_due = self._now() - self._written_at >= MESSAGE_INTERVAL_SECONDS
-            # An unreachable node or a missing server causes no further updates, so its message cannot be delayed.
-            needs_user = any(step.component in ("agent", "placement") for step in operation.steps)
+            # A pause, an unreachable node or a missing server causes no further updates, so do not delay its message.
+            needs_user = operation.rolling.paused or any(
+                step.component in ("agent", "placement") for step in operation.steps
+            )
             if phase.message not in ("", self._last_message) and (is_due or needs_user):
                 self._last_message = phase.message
                 self._write_line(operation, f"  {phase.message}")
@@ -49,12 +75,19 @@ class PhaseTableDisplay(TableDisplay):
     def __init__(self) -> None:
         self._phases: list[operations_pb2.OperationPhase] = []
         self._is_running = True
+        self._is_rolling = self._is_complete = False
+        self._rolling_state = "running"
         super().__init__()
 
     def show(self, operation: operations_pb2.Operation) -> None:
         """Store the phases for the next refresh. An operation that has rolled back no longer lists any."""
         self._phases = list(operation.phases) or self._phases
         self._is_running = operation.state == operations_pb2.OPERATION_STATE_RUNNING
+        self._is_rolling |= operation.HasField("rolling")
+        self._rolling_state = get_rolling_state(operation)
+        # An upgrade or a reboot lists no phases after its last one.
+        has_succeeded = operation.state == operations_pb2.OPERATION_STATE_SUCCEEDED
+        self._is_complete |= self._is_rolling and not operation.phases and (self._is_running or has_succeeded)
 
     def _build_table(self) -> Table:
         from rich.table import Table
@@ -62,8 +95,10 @@ class PhaseTableDisplay(TableDisplay):
 
         grid = Table.grid(padding=(0, 2))
         for phase in self._phases:
-            if phase.state == "done":
+            if phase.state == "done" or self._is_complete:
                 grid.add_row(self._format_result_mark("green"), Text(phase.title))
+            elif phase.state == "running" and self._rolling_state == "stopped":
+                grid.add_row(self._format_result_mark("red"), Text(phase.title))
             elif phase.state == "running" and self._is_running:
                 grid.add_row(self._spinner, Text(phase.title), Text(phase.message, style="dim"))
             else:

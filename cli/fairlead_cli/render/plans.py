@@ -4,13 +4,14 @@ from __future__ import annotations
 
 import shlex
 from collections import Counter
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Sequence
 from itertools import groupby
 
 from fairlead.api.v1 import clusters_pb2
 from fairlead_cli.render.console import colorize
 from fairlead_cli.render.findings import format_finding_counts, format_findings, has_errors
 from fairlead_cli.render.impacts import BACKUP_SCHEDULE_CHANGED, format_impacts
+from fairlead_wire.display.fleet_summary import format_count
 from fairlead_wire.display.formatting import get_short_name
 
 # For each action: its sign, its color, its label in the summary, and the text for a move without a component.
@@ -24,45 +25,74 @@ _ACTIONS = {
 }
 _DETAIL_COLORS = {"+": "green", "-": "red", "~": "yellow"}
 _MAX_DETAIL_LINES = 12
+_MAX_WAVES, _MAX_NAMES = 12, 3
 _COLLAPSIBLE_SIGNS = ("+", "~")
 
 
 def has_changes(plan: clusters_pb2.PlanClusterResponse) -> bool:
-    """Return whether applying the plan changes a node or the snapshot schedule."""
-    return bool(plan.moves) or any(impact.kind == BACKUP_SCHEDULE_CHANGED for impact in plan.impacts)
+    """Return whether applying the plan changes a node or the snapshot schedule, or continues an upgrade."""
+    return (
+        bool(plan.moves)
+        or plan.HasField("upgrade")
+        or any(impact.kind == BACKUP_SCHEDULE_CHANGED for impact in plan.impacts)
+    )
 
 
 def format_plan(
-    plan: clusters_pb2.PlanClusterResponse, file: str, program: str = "fairlead", missing: Iterable[str] = ()
+    plan: clusters_pb2.PlanClusterResponse,
+    file: str,
+    program: str = "fairlead",
+    missing: Iterable[str] = (),
+    skipped: Sequence[str] = (),
 ) -> str:
     """Format the output of `fairlead plan`: each node's planned changes, a summary and the command to apply them.
 
     `file` is the spec's path as the user typed it. `program` is the command that runs the CLI. `missing` has the lines
-    about images that nodes are missing.
+    about images that nodes are missing. `skipped` has the checks that the user has skipped.
     """
     name = get_short_name(plan.cluster)
     if not has_changes(plan):
         return f"No changes. Cluster {name} matches {file} (revision {plan.base_revision})."
     current = f"currently at revision {plan.base_revision}" if plan.base_revision else "new"
-    lines = [f"Plan for cluster {colorize(name, 'bold')} ({current})"]
+    heading = f"Plan for cluster {colorize(name, 'bold')} ({current})"
+    return "\n".join(
+        [heading, *format_plan_changes(plan), *missing, "", *_format_apply_hint(plan, file, program, skipped)]
+    )
+
+
+def format_plan_changes(plan: clusters_pb2.PlanClusterResponse) -> list[str]:
+    """Format the body of a plan: data deletions, each node's changes, a summary, warnings and preflight findings."""
+    lines, is_upgrade = [], plan.HasField("upgrade")
     if plan.data_deletions:
         lines += ["", *(colorize(line, "red") for line in format_data_deletions(plan.data_deletions))]
-    for node, moves in _group_moves_by_node(plan.moves):
+    for node, moves in (_group_identical_nodes if is_upgrade else _group_moves_by_node)(plan.moves):
         lines += ["", f"  {colorize(node, 'bold')}", *(line for move in moves for line in _format_move(move))]
-    return "\n".join(
-        [
-            *lines,
-            *_format_image_changes(plan.image_changes),
-            "",
-            format_plan_summary(plan.moves, plan.waves) if plan.moves else "No changes on the nodes.",
-            *format_impacts(plan.impacts),
-            *plan.notes,
-            *_format_preflight(plan),
-            *missing,
-            "",
-            *_format_apply_hint(plan, file, program),
-        ]
-    )
+    return [
+        *lines,
+        *_format_image_changes(plan.image_changes),
+        *(("", *format_upgrade(plan.upgrade)) if is_upgrade else ()),
+        "",
+        format_plan_summary(plan.moves, 0 if is_upgrade else plan.waves) if plan.moves else "No changes on the nodes.",
+        *format_impacts(plan.impacts),
+        *plan.notes,
+        *_format_preflight(plan),
+    ]
+
+
+def format_upgrade(review: clusters_pb2.UpgradeReview) -> list[str]:
+    """Format the review of a minor upgrade: its phases with the point of no return, and its waves."""
+    lines = [colorize(f"Minor upgrade from {review.from_version} to {review.to_version}:", "bold")]
+    for number, phase in enumerate(review.phases, 1):
+        if phase.name == review.point_of_no_return:
+            lines.append(colorize("  --- Point of no return: from here, a rollback requires a snapshot ---", "yellow"))
+        lines.append(f"  {number:>2}. {phase.title}")
+    if review.waves:
+        lines += ["", colorize("Waves (batches of nodes):", "bold")]
+    for number, wave in enumerate(review.waves[:_MAX_WAVES], 1):
+        lines.append(f"  {number:>2}. {_join_shortened(wave.nodes)}: {_describe_drain(wave)}")
+    if len(review.waves) > _MAX_WAVES:
+        lines.append(f"      … and {len(review.waves) - _MAX_WAVES} more (use -o json to show all)")
+    return lines
 
 
 def format_data_deletions(deletions: Iterable[clusters_pb2.DataDeletion]) -> list[str]:
@@ -114,11 +144,15 @@ def _format_preflight(plan: clusters_pb2.PlanClusterResponse) -> Iterator[str]:
         )
 
 
-def _format_apply_hint(plan: clusters_pb2.PlanClusterResponse, file: str, program: str) -> Iterator[str]:
+def _format_apply_hint(
+    plan: clusters_pb2.PlanClusterResponse, file: str, program: str, skipped: Sequence[str]
+) -> Iterator[str]:
     """Yield the closing lines of `fairlead plan`, with the command that applies the planned changes."""
-    prefix = "Fix the errors first. Then, to" if has_errors(plan.findings) else "To"
+    is_blocked = has_errors(finding for finding in plan.findings if finding.check not in skipped)
+    prefix = "Fix the errors first. Then, to" if is_blocked else "To"
+    options = "".join(f" --skip-check {shlex.quote(check)}" for check in skipped)
     yield from (f"{prefix} apply exactly this plan, run:", "")
-    yield f"  {colorize(format_apply_command(file, plan.pin, program), 'cyan')}"
+    yield f"  {colorize(format_apply_command(file, plan.pin, program) + options, 'cyan')}"
 
 
 def _group_moves_by_node(moves: Iterable[clusters_pb2.Move]) -> Iterator[tuple[str, list[clusters_pb2.Move]]]:
@@ -127,6 +161,33 @@ def _group_moves_by_node(moves: Iterable[clusters_pb2.Move]) -> Iterator[tuple[s
     ordered = sorted(moves, key=lambda move: order.index(move.node))
     for node, group in groupby(ordered, key=lambda move: move.node):
         yield node, list(group)
+
+
+def _describe_drain(wave: clusters_pb2.NodeWave) -> str:
+    if not wave.drains:
+        return "no drain"
+    pods = [eviction.pod for eviction in wave.evictions]
+    return f"drain, evicts {format_count(len(pods), 'pod')} ({_join_shortened(pods)})" if pods else "drain"
+
+
+def _join_shortened(names: Sequence[str]) -> str:
+    omitted = len(names) - _MAX_NAMES
+    return ", ".join([*names[:_MAX_NAMES], f"{omitted} others"] if omitted > 1 else names)
+
+
+def _group_identical_nodes(moves: Iterable[clusters_pb2.Move]) -> Iterator[tuple[str, list[clusters_pb2.Move]]]:
+    """Yield the changes of an upgrade once for all nodes that have the same ones, without what each one waits for.
+
+    Nearly every change waits for its phase, which the list of phases already shows.
+    """
+    groups: dict[tuple[bytes, ...], tuple[list[str], list[clusters_pb2.Move]]] = {}
+    for node, node_moves in _group_moves_by_node(moves):
+        shown = [
+            clusters_pb2.Move(action=move.action, component=move.component, details=move.details, outage=move.outage)
+            for move in node_moves
+        ]
+        groups.setdefault(tuple(move.SerializeToString() for move in shown), ([], shown))[0].append(node)
+    return ((_join_shortened(nodes), shown) for nodes, shown in groups.values())
 
 
 def _format_move(move: clusters_pb2.Move) -> Iterator[str]:

@@ -10,7 +10,7 @@ from jinja2 import Environment, PackageLoader, StrictUndefined
 from markupsafe import Markup
 
 from fairlead_controller.plan.catalog import REMOVAL_ORDER
-from fairlead_wire.display import backups, component_counts, fleet_summary, formatting
+from fairlead_wire.display import backups, component_counts, fleet_summary, formatting, rolling
 
 
 def _render_code_spans(text: str) -> Markup:
@@ -50,6 +50,8 @@ TEMPLATES.filters |= {
     "change": fleet_summary.describe_change,
     "current_phase": backups.describe_current_phase,
     "restoring": backups.is_restoring,
+    "rolling": rolling.is_rolling,
+    "rolling_state": rolling.get_rolling_state,
     "undoable": backups.has_state_to_return_to,
     "schedule": backups.describe_schedule,
     "copies": backups.describe_copies,

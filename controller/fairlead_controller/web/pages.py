@@ -192,6 +192,7 @@ class Pages:
                 "troubles": _COMMON.troubles(survey.concerns),
                 "changes": _COMMON.changes(survey.changes, None),
                 "map": fleet_map.render(survey),
+                "rolling": _CLUSTER.rolling(cluster),
                 "restore": _BACKUPS.restore(cluster),
                 "backups": _BACKUPS.backups(cluster, self.collector.get_snapshots(view.name)[:MAX_SNAPSHOTS]),
                 "revisions": _CLUSTER.revisions(view.name, recent_revisions),

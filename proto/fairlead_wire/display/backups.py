@@ -23,7 +23,8 @@ def describe_copies(backups: clusters_pb2.BackupSummary) -> str:
 
 def is_restoring(cluster: clusters_pb2.Cluster) -> bool:
     """Return whether a restore or a recovery of the cluster is running."""
-    return cluster.phased_operation.state == operations_pb2.OPERATION_STATE_RUNNING
+    operation = cluster.phased_operation
+    return operation.state == operations_pb2.OPERATION_STATE_RUNNING and not operation.HasField("rolling")
 
 
 def has_state_to_return_to(cluster: clusters_pb2.Cluster) -> bool:
@@ -32,10 +33,10 @@ def has_state_to_return_to(cluster: clusters_pb2.Cluster) -> bool:
     return details.undo_snapshot not in ("", details.snapshot)
 
 
-def describe_current_phase(operation: operations_pb2.Operation) -> str:
+def describe_current_phase(operation: operations_pb2.Operation, with_message: bool = True) -> str:
     """Return the running phase of an operation and what it waits for, or "" if no phase is running."""
     for number, phase in enumerate(operation.phases, 1):
         if phase.state == "running":
-            waits_for = f" ({' '.join(phase.message.split()).rstrip('.')})" if phase.message else ""
+            waits_for = f" ({' '.join(phase.message.split()).rstrip('.')})" if phase.message and with_message else ""
             return f"phase {number} of {len(operation.phases)}: {phase.title}{waits_for}"
     return ""

@@ -203,9 +203,13 @@ def describe_change(operation: operations_pb2.Operation) -> str:
         operations_pb2.OPERATION_KIND_DELETE: "Deletion",
         operations_pb2.OPERATION_KIND_RESTORE: "Restore",
         operations_pb2.OPERATION_KIND_RECOVER: "Recovery",
+        operations_pb2.OPERATION_KIND_REBOOT: "Reboot",
     }.get(operation.kind, f"Revision {operation.revision}")
     title = f"{action} of {get_short_name(operation.cluster)}"
-    if operation.successor:
+    if (rolling := operation.rolling).to_version:
+        version = rolling.from_version if rolling.kind == "rollback" else rolling.to_version
+        title = f"{rolling.kind.capitalize()} of {get_short_name(operation.cluster)} to {version}"
+    elif operation.successor:
         title = f"Replacement of {operation.node} with {operation.successor} in {get_short_name(operation.cluster)}"
     elif operation.node:
         title = f"Removal of {operation.node} from {get_short_name(operation.cluster)}"

@@ -17,10 +17,11 @@ from fairlead_controller.model.node import Claim, Node
 from fairlead_controller.model.operation import Operation, OperationKind
 from fairlead_controller.plan.phases.progress import is_running
 from fairlead_controller.plan.status.backup_concerns import list_backup_concerns, list_lost_node_concerns
-from fairlead_controller.plan.status.blockers import ExplainScope, find_blocking_concerns
+from fairlead_controller.plan.status.blockers import WATCH_HINT, ExplainScope, find_blocking_concerns
 from fairlead_controller.plan.status.causes import EventHistory, Place, RequestedChange
 from fairlead_controller.plan.status.explain import EXPLAINABLE_SUBJECTS, build_explanations, list_places_to_explain
 from fairlead_controller.plan.status.restore_explanations import add_warnings, explain_concern, explain_running_restore
+from fairlead_controller.plan.status.rolling_status import explain_phase, list_stop_concerns
 from fairlead_controller.plan.status.spec_changes import list_changed_paths
 from fairlead_controller.plan.status.unassigned_nodes import explain_unassigned_node
 from fairlead_controller.store.port import Repositories
@@ -126,6 +127,12 @@ async def _explain_cluster(deps: ApiDependencies, cluster: Cluster, target: Expl
     problems = find_blocking_concerns(assessment.state, assessment.operation, assessment.concerns, steps, target)[
         :MAX_EXPLANATIONS
     ]
+    phases: list[Explanation] = []
+    if cluster.rolling is not None and assessment.operation is not None and not (target.node or target.component):
+        # The phase explains its own error, and why the remaining changes wait.
+        phases = [*explain_phase(assessment.state, assessment.operation, WATCH_HINT)]
+        other_concerns = set(assessment.concerns).difference(list_stop_concerns(cluster))
+        problems = tuple(problem for problem in problems if problem.concern in other_concerns)
     locations = list_places_to_explain(assessment.state, problems, target)
     explanations = build_explanations(
         assessment.state,
@@ -135,6 +142,8 @@ async def _explain_cluster(deps: ApiDependencies, cluster: Cluster, target: Expl
     )
     if target.node or target.component:
         return explanations
+    if phases:
+        explanations = (*phases, *(explanations if problems else ()))
     return add_warnings(explanations, cluster.name, list_backup_concerns(cluster, assessment.backups, deps.clock.now()))
 
 

@@ -10,7 +10,7 @@ from fairlead_controller.api.views.assessment import ClusterAssessment
 from fairlead_controller.api.views.cluster_status import compute_node_healths, load_cluster_view, resolve_node_health
 from fairlead_controller.api.views.messages import build_concern_message, build_node_message, build_operation_message
 from fairlead_controller.api.views.pending_nodes import list_waiting_servers
-from fairlead_controller.api.views.phases import add_phases
+from fairlead_controller.api.views.phases import add_phases, add_rolling_phases
 from fairlead_controller.api.views.shared_cache import SharedCache
 from fairlead_controller.model.backups.snapshot import SnapshotRecord
 from fairlead_controller.model.cluster_state import ClusterState
@@ -23,6 +23,7 @@ from fairlead_controller.plan.status import fleet_concerns
 from fairlead_controller.plan.status.backup_concerns import list_lost_node_concerns
 from fairlead_controller.plan.status.cordons import find_cordoned, list_cordon_warnings
 from fairlead_controller.plan.status.image_builds import list_image_warnings
+from fairlead_controller.plan.status.rolling_status import list_pause_warnings
 from fairlead_wire.display.fleet_summary import FleetSummary
 from fairlead_wire.protocol.usage import Usage
 
@@ -129,7 +130,7 @@ class FleetStatusCollector:
         """Return the concerns that leave a cluster ready: cordoned nodes, and new or missing image builds."""
         images = self._deps.images
         image_warnings = list_image_warnings(state, images.get_platform_images) if images.registry else ()
-        return (*list_cordon_warnings(state), *image_warnings)
+        return (*list_pause_warnings(state.cluster), *list_cordon_warnings(state), *image_warnings)
 
     async def _list_fleet_concerns(
         self, unreachable: Sequence[Node], last_seen: Mapping[str, float]
@@ -151,8 +152,11 @@ class FleetStatusCollector:
         )
 
     async def _summarize_operation(self, operation: Operation, state: ClusterState) -> fleet_pb2.Change:
-        """Return an operation's step counts and its first unfinished steps. The steps of a restore are its phases."""
-        if (message := add_phases(build_operation_message(operation), state)).phases:
+        """Return an operation's step counts and its first unfinished steps. Phases, if it has any, count as steps."""
+        message = add_phases(build_operation_message(operation), state)
+        if not operation.node and not operation.kind.has_phases:
+            message = add_rolling_phases(message, state)
+        if message.phases:
             done = sum(phase.state == "done" for phase in message.phases)
             return fleet_pb2.Change(operation=message, steps=len(message.phases), done_steps=done)
         operation, steps = await self._deps.reconciler.get_operation_progress(operation)

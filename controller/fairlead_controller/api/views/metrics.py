@@ -23,6 +23,7 @@ from fairlead_wire.display.backups import is_restoring
 from fairlead_wire.display.component_counts import split_counts
 from fairlead_wire.display.fleet_summary import FleetSummary, get_cluster_state, get_node_health
 from fairlead_wire.display.formatting import format_enum_value, get_short_name, to_epoch_seconds
+from fairlead_wire.display.rolling import get_rolling_state, get_running_phase, is_rolling
 from fairlead_wire.protocol.usage import Usage
 
 Samples = Iterable[tuple[Iterable[str], float]]
@@ -47,6 +48,7 @@ async def render_metrics(deps: ApiDependencies, full_survey: FleetSummary) -> st
     usages = {name: usage for name, node in survey.nodes.items() if (usage := deps.sessions.get_usage(node.id))}
     registry.register(_StaticCollector(_collect_cluster_metrics(survey)))
     registry.register(_StaticCollector(_collect_backup_metrics(survey)))
+    registry.register(_StaticCollector(_collect_rolling_metrics(survey)))
     registry.register(_StaticCollector(_collect_node_metrics(survey, usages)))
     if not get_caller().clusters:
         registry.register(
@@ -140,6 +142,20 @@ def _collect_cluster_metrics(survey: FleetSummary) -> Iterator[Metric]:
     nodes = Counter({(name, health): 0 for name in clusters for health in _NODE_HEALTHS})
     nodes.update((get_short_name(node.cluster), get_node_health(node)) for node in survey.nodes.values())
     yield _build_metric_family("nodes", "Number of nodes by health.", "cluster health", nodes.items())
+
+
+def _collect_rolling_metrics(survey: FleetSummary) -> Iterator[Metric]:
+    operations = {get_short_name(item.name): item.phased_operation for item in survey.clusters if is_rolling(item)}
+    label_values = (
+        (name, item.rolling.kind, get_running_phase(item), get_rolling_state(item), min(item.rolling.wave, default=""))
+        for name, item in operations.items()
+    )
+    yield _build_metric_family(
+        "cluster_rolling_phase",
+        "1 for the current phase of an unfinished minor upgrade, rollback or reboot. Absent if there is none.",
+        "cluster kind phase state wave",
+        ((values, 1) for values in label_values),
+    )
 
 
 _BACKUP_METRICS: Mapping[str, tuple[str, Callable[[clusters_pb2.Cluster], float]]] = {

@@ -32,6 +32,7 @@ from fairlead_controller.plan.status.quorum_loss import (
     find_quorum_loss,
     find_split_brain,
 )
+from fairlead_controller.plan.status.rolling_status import list_stop_concerns
 from fairlead_controller.plan.status.unreachable_advice import advise_on_unreachable
 from fairlead_wire.protocol.assignment import Assignment, ObservationReason
 from fairlead_wire.protocol.released_wording import shorten_log_excerpt
@@ -88,6 +89,7 @@ def list_concerns(
     addon_concerns = () if quorum_loss else tuple(_list_addon_concerns(state, is_changing))
     return (
         *filter(None, (quorum_loss, find_split_brain(state))),
+        *list_stop_concerns(state.cluster),
         *_list_placement_concerns(state),
         *unreachable_concerns,
         *node_concerns,
@@ -96,7 +98,7 @@ def list_concerns(
         *addon_concerns,
         *(
             ()
-            if node_concerns or quorum_loss or addon_concerns
+            if node_concerns or quorum_loss or addon_concerns or state.cluster.rolling
             else _list_failed_change_concerns(state, latest_operation)
         ),
     )

@@ -20,7 +20,7 @@ from fairlead_controller.plan.validation.upgrade.names import (
 )
 from fairlead_wire.protocol.facts import Capability
 
-REQUIRED_CAPABILITIES = (Capability.UPGRADE_REVIEW,)
+REQUIRED_CAPABILITIES = (Capability.UPGRADE_REVIEW, Capability.REHEARSAL)
 """The features that an upgrade requires of the agents on control plane nodes."""
 
 

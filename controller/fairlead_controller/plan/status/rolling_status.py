@@ -1,0 +1,49 @@
+"""Reports an unfinished minor upgrade, rollback or reboot as concerns and as a `fairlead why` explanation."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from fairlead_controller.model.cluster_state import Cluster, ClusterState
+from fairlead_controller.model.concern import Concern
+from fairlead_controller.model.explanation import Explanation, Fact
+from fairlead_controller.model.operation import Operation
+from fairlead_controller.plan.rolling.progress import describe_next_step, describe_wait
+from fairlead_controller.plan.rolling_tables import get_phase, list_phases
+
+
+def list_stop_concerns(cluster: Cluster) -> Iterator[Concern]:
+    """Yield an error if a failure has stopped the cluster's rolling operation."""
+    rolling = cluster.rolling
+    if rolling is not None and rolling.error:
+        reason = f"The {rolling.kind} of cluster {cluster.name} stopped in phase {rolling.phase}: {rolling.error}."
+        yield Concern((), rolling.kind.value, reason, cure=describe_next_step(cluster, rolling))
+
+
+def list_pause_warnings(cluster: Cluster) -> Iterator[Concern]:
+    """Yield a warning if the cluster's rolling operation is paused, because it blocks most other changes."""
+    rolling = cluster.rolling
+    if rolling is not None and cluster.paused and not rolling.error:
+        reason = f"The {rolling.kind} of cluster {cluster.name} is paused in phase {rolling.phase}."
+        yield Concern((), rolling.kind.value, reason, cure=describe_next_step(cluster, rolling), warning=True)
+
+
+def explain_phase(state: ClusterState, operation: Operation, default_remedy: str) -> Iterator[Explanation]:
+    """Yield the current phase of the cluster's rolling operation, with what it waits for and who requested it."""
+    cluster, rolling = state.cluster, state.cluster.rolling
+    if rolling is None:
+        return
+    phases, phase = list_phases(cluster), get_phase(rolling)
+    position = f"phase {phases.index(phase) + 1} of {len(phases)}: {phase.title}"
+    verb = "stopped" if rolling.error else "is paused" if cluster.paused else "is"
+    request = f"{operation.principal or 'a user'} requested {operation.subject}"
+    cause = rolling.error or ("" if cluster.paused else describe_wait(state, rolling))
+    yield Explanation(
+        cluster.name,
+        (
+            Fact(f"The {rolling.kind} of cluster {cluster.name} {verb} in {position}", rolling.phase_started_at, True),
+            Fact(request, operation.created_at, event_id=operation.cause_id),
+        ),
+        describe_next_step(cluster, rolling) or default_remedy,
+        cause and f"{'Error' if rolling.error else 'Status'}: {cause.rstrip('.')}.",
+    )
