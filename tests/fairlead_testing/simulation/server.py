@@ -28,6 +28,7 @@ from fairlead_agent.session.event_queue import EventQueue
 from fairlead_agent.session.relay_targets import AllowedTargets
 from fairlead_agent.session.reporter import Reporter
 from fairlead_agent.session.session import HelloInfo, Outbox, SessionServices
+from fairlead_agent.verification.verifier import SnapshotVerifier
 from fairlead_agent.worker import Worker
 from fairlead_testing.agent.fake_host import FakeConnectivityChecker, FakeFile, FakeHost, FakeObjects, FakePolicy
 from fairlead_testing.agent.fake_runtime import FakeContainer
@@ -88,6 +89,7 @@ class RestoreParts:
     etcd_data: EtcdData | None = None
     lister: ObjectLister | None = None
     monitor: Callable[[AgentLoop], Coroutine[Any, Any, None]] | None = None
+    verifier: SnapshotVerifier | None = None
 
 
 @dataclass
@@ -177,7 +179,9 @@ class SimulatedServer:
 
         fetching = SimulatedImageFetcher(engine)
         parts = self.build_restore_parts(engine, lambda name: connection.download_snapshot(name))
-        commands = CommandHandlers(snapshots=parts.snapshots, image_fetcher=fetching, lister=parts.lister)
+        commands = CommandHandlers(
+            snapshots=parts.snapshots, image_fetcher=fetching, lister=parts.lister, verifier=parts.verifier
+        )
         connection: ControllerConnection = ControllerConnection(
             Enroller(ENDPOINT, store, collect_facts, clock.random),
             IdentityRenewer(store, clock.wall, clock.random),
