@@ -54,6 +54,10 @@ class TemporaryRuntime(Protocol):
         """Return the last lines of a container's stdout and stderr."""
         ...
 
+    async def remove(self, container_id: str) -> None:
+        """Force-remove a container, ignoring one that no longer exists."""
+        ...
+
     async def remove_labelled(self, label: str) -> int:
         """Force-remove every container that has the label "key=value", and return the number removed."""
         ...

@@ -21,6 +21,12 @@ _NODE_ERRORS = re.compile(
     "connection reset|context canceled|conversion webhook",
     re.IGNORECASE,
 )
+_KILLED_EXIT_CODES = (137, 143)
+_RESOURCE_ERRORS = re.compile("no space left|disk quota|cannot allocate memory|out of memory|input/output error")
+_KLOG_LINE = re.compile(r"([EF])\d{4} [\d:.]+ +\d+ \S+\] (.*)")
+_KLOG_ERROR = re.compile(r'"command failed" err="(.*)"')
+_FLAG_ERRORS = ("flag provided but not defined", "invalid value ", "invalid boolean ")
+MAX_STARTUP_ERROR_LENGTH = 500
 _FILE_ERRORS = {
     "missing hash": "the snapshot file is truncated, or it was not saved with `etcdctl snapshot save`",
     "expected sha256": "the snapshot file is corrupted, because its content does not match its embedded checksum",
@@ -37,6 +43,10 @@ class SnapshotUnusable(Exception):
     """The snapshot cannot be restored because of its content. The message is the reason."""
 
 
+class StartupFailed(Exception):
+    """A program does not start with its version and flags. The message is the decisive log line."""
+
+
 def explain_exit(program: str, state: ProcessState, log: str) -> Exception:
     """Return the exception for a program of the sandbox that exited with an error."""
     if state.is_oom_killed:
@@ -49,6 +59,18 @@ def explain_exit(program: str, state: ProcessState, log: str) -> Exception:
         return HostFailure(f"the temporary {program} exited with code {state.exit_code}: {reason}. {RETRY_ADVICE}")
     meanings = (meaning for error, meaning in _FILE_ERRORS.items() if error in reason)
     return SnapshotUnusable(next(meanings, f"{program} cannot read the snapshot: {reason}"))
+
+
+def explain_startup_failure(program: str, state: ProcessState, log: str) -> Exception:
+    """Return the exception for a program that exited in a rehearsal, or that is still not ready."""
+    reason = _find_startup_error(log)
+    if state.is_oom_killed:
+        return explain_exit(program, state, log)
+    if state.exit_code in _KILLED_EXIT_CODES or _RESOURCE_ERRORS.search(reason):
+        return HostFailure(f"the temporary {program} exited with code {state.exit_code}: {reason}. {RETRY_ADVICE}")
+    if state.pid:
+        return StartupFailed(f"not ready within its start timeout. Last error: {reason or 'none'}")
+    return StartupFailed(reason or f"exit code {state.exit_code}")
 
 
 def explain_response(action: str, status: int, body: str) -> Exception:
@@ -71,3 +93,22 @@ def _find_error_line(log: str) -> str:
         entry = json.loads(line)
         line = f"{entry['msg']}: {entry['error']}" if "error" in entry else str(entry["msg"])
     return shorten_to_line(line).rstrip(".")
+
+
+def _find_startup_error(log: str) -> str:
+    """Return the log line that best explains a failed start: a fatal error, else the last error, else the last line."""
+    fatal, errors, lines = [], [], [line.strip() for line in log.splitlines() if line.strip()]
+    for line in lines:
+        if line.startswith((*_ERROR_PREFIXES, *_FLAG_ERRORS)):
+            fatal.append(line.removeprefix("Error: "))
+        elif klog := _KLOG_LINE.match(line):
+            failed = _KLOG_ERROR.match(klog[2])
+            (fatal if failed or klog[1] == "F" else errors).append(failed[1].replace('\\"', '"') if failed else klog[2])
+        elif line.startswith("{") and ('"err' in line or '"fatal"' in line):
+            with suppress(ValueError, KeyError):
+                entry = json.loads(line)
+                errors.append(
+                    ": ".join(filter(None, (entry["msg"], str(entry.get("error") or entry.get("err") or ""))))
+                )
+    line = (fatal[:1] or errors or lines or [""])[-1]
+    return " ".join(_QUOTED_OBJECT.sub("", line).split())[:MAX_STARTUP_ERROR_LENGTH].rstrip(".")

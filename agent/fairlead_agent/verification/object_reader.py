@@ -42,7 +42,11 @@ _TRANSIENT_STATUSES = (404, 429, 503, 504)
 
 
 class ObjectReader:
-    """Reads and counts the objects at one etcd revision. `wait_until` polls a condition until it is true."""
+    """Reads and counts the objects at one etcd revision. `wait_until` polls a condition until it is true.
+
+    `counts` has the number of objects of each resource that was read. With `is_tolerant`, a resource that cannot be
+    read is added to `unreadable` with the reason, and the other resources are still read.
+    """
 
     def __init__(
         self,
@@ -50,8 +54,12 @@ class ObjectReader:
         revision: int,
         wait_until: Callable[[Callable[[], Awaitable[bool]]], Awaitable[None]],
         sleep: Callable[[float], Awaitable[None]] = asyncio.sleep,
+        is_tolerant: bool = False,
     ) -> None:
         self._client, self._revision, self._wait_until, self._sleep = client, revision, wait_until, sleep
+        self._is_tolerant = is_tolerant
+        self.counts: dict[str, int] = {}
+        self.unreadable: dict[str, str] = {}
 
     async def read_all(self) -> int:
         """Read every object and return their number. Raises `SnapshotUnusable` or `HostFailure`."""
@@ -65,8 +73,13 @@ class ObjectReader:
         counted = {API_SERVICES.name, CRDS.name, *custom}
         built_in = [resource for resource in await self._discover() if resource.name not in counted]
         for resource in (*built_in, *filter(None, custom.values())):
-            total += await self._count(resource)
-        return total + len(custom)
+            try:
+                self.counts[resource.name] = await self._count(resource)
+            except SnapshotUnusable as failure:
+                if not self._is_tolerant:
+                    raise
+                self.unreadable[resource.name] = str(failure).removeprefix(f"cannot read {resource.name}: ")
+        return total + len(custom) + sum(self.counts.values())
 
     async def _prepare_custom_resource(self, crd: dict[str, Any]) -> Resource | None:
         """Change the sandbox's copy of a CRD so that its objects can be read, and return its resource."""

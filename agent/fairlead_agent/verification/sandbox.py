@@ -10,11 +10,13 @@ import asyncio
 import shutil
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
+from dataclasses import dataclass
+from pathlib import Path
 
 from fairlead_agent.config import ETCD_DIRECTORY
 from fairlead_agent.effects import HostFailure, Policy
 from fairlead_agent.host.paths import HostPaths
-from fairlead_agent.runtime.temporary import TEMPORARY_LABEL, TemporaryRuntime
+from fairlead_agent.runtime.temporary import TEMPORARY_LABEL, ProcessState, TemporaryRuntime
 from fairlead_agent.verification import tasks
 from fairlead_agent.verification.capacity import MemoryLimits, choose_memory_limits, measure_capacity
 from fairlead_agent.verification.credentials import SandboxCredentials, write_credentials
@@ -26,6 +28,16 @@ SCRATCH_DIRECTORY = f"{ETCD_DIRECTORY}/sandbox"
 OWNER = "sandbox"
 MIN_POLL_SECONDS, MAX_POLL_SECONDS = 0.03, 0.5
 LOG_LINES = 30
+FULL_LOG_LINES = 600
+"""A program may print its usage after an error in a flag."""
+
+
+@dataclass(frozen=True)
+class Server:
+    """A container that the caller of `Sandbox.start_server` monitors and stops, and a client for its port."""
+
+    container_id: str
+    client: PrivateHttpClient
 
 
 class Sandbox:
@@ -48,6 +60,15 @@ class Sandbox:
         self._servers: dict[str, str] = {}
         self._clients: list[PrivateHttpClient] = []
 
+    @property
+    def scratch(self) -> str:
+        """The host path of the scratch directory."""
+        return self._scratch
+
+    def resolve(self, path: str) -> Path:
+        """Return the path at which the agent sees a host path."""
+        return self._paths.resolve(path)
+
     async def prepare(self, snapshot: str, with_apiserver: bool) -> MemoryLimits:
         """Check that the node has the capacity for a snapshot file, and create an empty scratch directory."""
         if refusal := self._policy.find_file_refusal(self._scratch):
@@ -55,11 +76,16 @@ class Sandbox:
         await self.remove()
         return await asyncio.to_thread(self._prepare_directory, snapshot, with_apiserver)
 
-    async def start_etcd(self, etcd: TaskSpec, snapshot: str, memory_bytes: int) -> HttpClient:
-        """Restore a snapshot file, start etcd on the data, and return a client as soon as etcd is ready."""
+    async def start_etcd(
+        self, etcd: TaskSpec, snapshot: str, memory_bytes: int, flags: tuple[str, ...] = ()
+    ) -> HttpClient:
+        """Restore a snapshot file, start etcd on the data, and return a client as soon as etcd is ready.
+
+        `flags` are added to the sandbox's own.
+        """
         restore = await self._create(tasks.build_restore_task(etcd, snapshot, self._scratch, memory_bytes))
         await self._runtime.start(restore)
-        server = await self._create(tasks.build_etcd_task(etcd, self._scratch, memory_bytes))
+        server = await self._create(tasks.build_etcd_task(etcd, self._scratch, memory_bytes, flags))
         await self.wait_until(lambda: self._has_succeeded(tasks.ETCDUTL, restore))
         await self._start_server(tasks.ETCD, server)
         client = await self._connect(tasks.ETCD_PORT)
@@ -78,6 +104,26 @@ class Sandbox:
         client = await self._connect(tasks.APISERVER_PORT, credentials)
         await self.wait_until(lambda: _responds(client, "/version"))
         return client
+
+    async def start_server(self, task: TaskSpec, port: int, credentials: SandboxCredentials) -> Server:
+        """Start a container in the network namespace of the sandbox's etcd, without waiting for it."""
+        container_id = await self._create(task, network_of=self._servers[tasks.ETCD])
+        await self._runtime.start(container_id)
+        return Server(container_id, await self._connect(port, credentials))
+
+    async def stop_server(self, server: Server) -> None:
+        """Remove a container, so that its name and port can be used again."""
+        server.client.close()
+        await self._runtime.remove(server.container_id)
+
+    async def inspect(self, server: Server | None = None) -> ProcessState | None:
+        """Return the state of a server or, by default, of the sandbox's etcd. Return None if etcd was not started."""
+        container_id = server.container_id if server else self._servers.get(tasks.ETCD)
+        return await self._runtime.inspect_process(container_id) if container_id else None
+
+    async def read_log(self, server: Server | None = None) -> str:
+        """Return the end of the log of a server or, by default, of the sandbox's etcd."""
+        return await self._runtime.logs(server.container_id if server else self._servers[tasks.ETCD], FULL_LOG_LINES)
 
     async def wait_until(self, condition: Callable[[], Awaitable[bool]]) -> None:
         """Poll a condition until it is true, or until a server of the sandbox exits."""
@@ -121,7 +167,7 @@ class Sandbox:
         await self._runtime.start(container_id)
         self._servers[program] = container_id
 
-    async def _connect(self, port: int, credentials: SandboxCredentials | None = None) -> HttpClient:
+    async def _connect(self, port: int, credentials: SandboxCredentials | None = None) -> PrivateHttpClient:
         """Return a client for a port in the sandbox's network namespace, which belongs to its etcd."""
         client = PrivateHttpClient(port, credentials)
         self._clients.append(client)

@@ -34,15 +34,15 @@ _COPIED_FLAGS = (
     "--service-node-port-range",
     "--storage-media-type",
 )
-_DISABLED_ADMISSION_PLUGINS = (
+DISABLED_ADMISSION_PLUGINS = (
     "MutatingAdmissionPolicy",
     "MutatingAdmissionWebhook",
     "ValidatingAdmissionPolicy",
     "ValidatingAdmissionWebhook",
 )
-_DATA_PATH, _CREDENTIALS_PATH, _SNAPSHOT_PATH = "/sandbox", "/credentials", "/snapshot.db"
+_DATA_PATH, CREDENTIALS_PATH, _SNAPSHOT_PATH = "/sandbox", "/credentials", "/snapshot.db"
 _PEER_URL = f"http://{LOCALHOST}:{ETCD_PORT + 1}"
-_CLIENT_URL = f"http://{LOCALHOST}:{ETCD_PORT}"
+CLIENT_URL = f"http://{LOCALHOST}:{ETCD_PORT}"
 _MEMBER_FLAGS = (
     "--name=sandbox",
     f"--data-dir={_DATA_PATH}/data",
@@ -57,45 +57,46 @@ def build_restore_task(etcd: TaskSpec, snapshot: str, scratch: str, memory_bytes
     """Build the job that checks a snapshot file's hash and restores it into the scratch directory."""
     args = ("snapshot", "restore", _SNAPSHOT_PATH, *_MEMBER_FLAGS)
     mounts = (Mount(snapshot, _SNAPSHOT_PATH, read_only=True), Mount(f"{scratch}/{DATA_DIRECTORY}", _DATA_PATH))
-    return _build_task(ETCDUTL, etcd.image, args, mounts, memory_bytes)
+    return build_task(ETCDUTL, etcd.image, args, mounts, memory_bytes)
 
 
-def build_etcd_task(etcd: TaskSpec, scratch: str, memory_bytes: int) -> TaskSpec:
-    """Build a single etcd member that serves the restored data."""
+def build_etcd_task(etcd: TaskSpec, scratch: str, memory_bytes: int, flags: tuple[str, ...] = ()) -> TaskSpec:
+    """Build a single etcd member that serves the restored data. The sandbox's own flags override `flags`."""
+    # The member elects itself after one election timeout.
+    has_timing = _find_flag_value(flags, "--heartbeat-interval") or _find_flag_value(flags, "--election-timeout")
     args = (
+        *flags,
+        *(() if has_timing else ("--heartbeat-interval=10", "--election-timeout=100")),
         *_MEMBER_FLAGS,
         f"--listen-peer-urls={_PEER_URL}",
-        f"--listen-client-urls={_CLIENT_URL}",
-        f"--advertise-client-urls={_CLIENT_URL}",
+        f"--listen-client-urls={CLIENT_URL}",
+        f"--advertise-client-urls={CLIENT_URL}",
         f"--quota-backend-bytes={_QUOTA_BYTES}",
         "--unsafe-no-fsync",
-        # The member elects itself after one election timeout.
-        "--heartbeat-interval=10",
-        "--election-timeout=100",
         "--log-level=error",
     )
-    return _build_task(ETCD, etcd.image, args, (Mount(f"{scratch}/{DATA_DIRECTORY}", _DATA_PATH),), memory_bytes)
+    return build_task(ETCD, etcd.image, args, (Mount(f"{scratch}/{DATA_DIRECTORY}", _DATA_PATH),), memory_bytes)
 
 
 def build_apiserver_task(apiserver: TaskSpec, scratch: str, memory_bytes: int) -> TaskSpec:
     """Build an API server that reads from the sandbox's etcd and accepts only the sandbox's token."""
     args = (
         *(argument for argument in apiserver.args if argument.partition("=")[0] in _COPIED_FLAGS),
-        f"--etcd-servers={_CLIENT_URL}",
+        f"--etcd-servers={CLIENT_URL}",
         f"--bind-address={LOCALHOST}",
         f"--secure-port={APISERVER_PORT}",
         # The API server requires an address that is not a loopback address. This one is reserved for documentation.
         "--advertise-address=192.0.2.1",
         "--endpoint-reconciler-type=none",
-        f"--tls-cert-file={_CREDENTIALS_PATH}/{CERTIFICATE_FILE}",
-        f"--tls-private-key-file={_CREDENTIALS_PATH}/{KEY_FILE}",
-        f"--token-auth-file={_CREDENTIALS_PATH}/{TOKEN_FILE}",
+        f"--tls-cert-file={CREDENTIALS_PATH}/{CERTIFICATE_FILE}",
+        f"--tls-private-key-file={CREDENTIALS_PATH}/{KEY_FILE}",
+        f"--token-auth-file={CREDENTIALS_PATH}/{TOKEN_FILE}",
         "--anonymous-auth=false",
         "--authorization-mode=AlwaysAllow",
         "--service-account-issuer=https://sandbox.invalid",
-        f"--service-account-key-file={_CREDENTIALS_PATH}/{CERTIFICATE_FILE}",
-        f"--service-account-signing-key-file={_CREDENTIALS_PATH}/{KEY_FILE}",
-        f"--disable-admission-plugins={','.join(_DISABLED_ADMISSION_PLUGINS)}",
+        f"--service-account-key-file={CREDENTIALS_PATH}/{CERTIFICATE_FILE}",
+        f"--service-account-signing-key-file={CREDENTIALS_PATH}/{KEY_FILE}",
+        f"--disable-admission-plugins={','.join(DISABLED_ADMISSION_PLUGINS)}",
         # The watch cache would keep every object in memory.
         "--watch-cache=false",
         # Objects are listed at the snapshot's revision, which must not be compacted.
@@ -104,9 +105,9 @@ def build_apiserver_task(apiserver: TaskSpec, scratch: str, memory_bytes: int) -
         "--enable-priority-and-fairness=false",
         "--profiling=false",
     )
-    credentials = Mount(f"{scratch}/{CREDENTIALS_DIRECTORY}", _CREDENTIALS_PATH, read_only=True)
-    mounts = (credentials, *_find_file_mount(apiserver, _find_flag_value(apiserver.args, _ENCRYPTION_FLAG)))
-    return _build_task(APISERVER, apiserver.image, args, mounts, memory_bytes)
+    credentials = Mount(f"{scratch}/{CREDENTIALS_DIRECTORY}", CREDENTIALS_PATH, read_only=True)
+    mounts = (credentials, *find_file_mount(apiserver, _find_flag_value(apiserver.args, _ENCRYPTION_FLAG)))
+    return build_task(APISERVER, apiserver.image, args, mounts, memory_bytes)
 
 
 def get_key_prefix(apiserver: TaskSpec | None) -> str:
@@ -115,7 +116,7 @@ def get_key_prefix(apiserver: TaskSpec | None) -> str:
     return f"/{prefix.strip('/')}/"
 
 
-def _build_task(
+def build_task(
     program: str, image: str, args: tuple[str, ...], mounts: tuple[Mount, ...], memory_bytes: int
 ) -> TaskSpec:
     # Go collects garbage more often near GOMEMLIMIT. Without a traceback, a panic's message is the last log line.
@@ -128,7 +129,7 @@ def _find_flag_value(args: Iterable[str], flag: str) -> str:
     return next((argument.partition("=")[2] for argument in args if argument.startswith(f"{flag}=")), "")
 
 
-def _find_file_mount(task: TaskSpec, path: str) -> tuple[Mount, ...]:
+def find_file_mount(task: TaskSpec, path: str) -> tuple[Mount, ...]:
     """Return a read-only mount of one file that a task sees at `path`, or nothing if the task does not mount it."""
     mounts = [mount for mount in task.mounts if path and is_within(path, mount.target)]
     if not mounts:

@@ -1,4 +1,4 @@
-"""Executes the `VerifySnapshot` and `CompareSnapshot` instructions, one at a time."""
+"""Executes the `VerifySnapshot`, `CompareSnapshot` and `RehearseSnapshot` instructions, one at a time."""
 
 from __future__ import annotations
 
@@ -15,15 +15,22 @@ from fairlead_agent.verification.etcd_reader import EtcdReader
 from fairlead_agent.verification.failures import RETRY_ADVICE, SnapshotUnusable, explain_response
 from fairlead_agent.verification.object_reader import ObjectReader
 from fairlead_agent.verification.private_http import HttpClient
+from fairlead_agent.verification.rehearsal import run_rehearsal
 from fairlead_agent.verification.sandbox import Sandbox
 from fairlead_agent.verification.tasks import APISERVER, ETCD, get_key_prefix
 from fairlead_wire.protocol.task import TaskSpec
-from fairlead_wire.protocol.verification import SnapshotComparison, VerificationReport
+from fairlead_wire.protocol.verification import (
+    RehearsalProblem,
+    RehearsalReport,
+    RehearsalRequest,
+    SnapshotComparison,
+    VerificationReport,
+)
 
 TIMEOUT_SECONDS = 840.0
 """The limit for one instruction, including the download. It allows for a snapshot of several gigabytes."""
 YIELD_SECONDS = 20.0
-"""How long a verification may delay a comparison, which a user who wants to restore is waiting for."""
+"""How long a verification may delay a comparison or a rehearsal, which a user is waiting for."""
 CLEANUP_DELAY_SECONDS = 5.0
 _log = logging.getLogger(__name__)
 
@@ -53,6 +60,7 @@ class SnapshotVerifier:
         self._timeout_seconds, self._yield_seconds = timeout_seconds, yield_seconds
         self._lock = asyncio.Lock()
         self._verification_deadline: asyncio.Timeout | None = None
+        self._is_rehearsing = False
         self._needs_cleanup = asyncio.Event()
         self._needs_cleanup.set()
 
@@ -84,6 +92,19 @@ class SnapshotVerifier:
                 return await self._compare_with_live_member(data, prefix)
         except SnapshotUnusable as failure:
             return SnapshotComparison(failure=str(failure))
+
+    async def rehearse(self, request: RehearsalRequest) -> RehearsalReport:
+        """Start the requested control plane on a snapshot, and report its startup errors and unreadable objects."""
+        etcd = _require_task(request.tasks, ETCD)
+        _require_task(request.tasks, APISERVER)
+        if not self._is_rehearsing:
+            self._shorten_verification()
+        try:
+            async with self._use_sandbox(can_yield=True, is_rehearsal=True):
+                snapshot = await self._fetch_inputs(request.name, request.sha256, *request.tasks)
+                return await run_rehearsal(self._sandbox, request, etcd, snapshot)
+        except SnapshotUnusable as failure:
+            return RehearsalReport(problems=(RehearsalProblem(ETCD, str(failure)),))
 
     async def remove_leftovers_forever(self) -> None:
         """Remove the sandbox after the agent starts, and after each test that was interrupted or could not clean up."""
@@ -122,7 +143,7 @@ class SnapshotVerifier:
             deadline.reschedule(min(deadline.when() or latest, latest))
 
     @asynccontextmanager
-    async def _use_sandbox(self, can_yield: bool) -> AsyncIterator[None]:
+    async def _use_sandbox(self, can_yield: bool, is_rehearsal: bool = False) -> AsyncIterator[None]:
         """Reserve the sandbox for a limited time, and remove its containers and data afterward."""
         async with self._lock:
             end = asyncio.get_running_loop().time() + self._timeout_seconds
@@ -130,11 +151,12 @@ class SnapshotVerifier:
             try:
                 async with deadline, self._explain_failures():
                     self._verification_deadline = deadline if can_yield else None
+                    self._is_rehearsing = is_rehearsal
                     yield
             except TimeoutError:
                 self._needs_cleanup.set()
                 if deadline.when() != end:
-                    raise HostFailure("the verification was interrupted to prepare a restore. Try again") from None
+                    raise HostFailure("the test was interrupted for a restore or a rehearsal. Try again") from None
                 raise HostFailure(
                     f"testing the snapshot timed out after {self._timeout_seconds:.0f} s. {RETRY_ADVICE}"
                 ) from None
@@ -142,7 +164,7 @@ class SnapshotVerifier:
                 self._needs_cleanup.set()
                 raise
             finally:
-                self._verification_deadline = None
+                self._verification_deadline, self._is_rehearsing = None, False
                 await self._remove_sandbox()
 
     @asynccontextmanager
