@@ -13,6 +13,7 @@ from fairlead_controller.backups.members import (
 )
 from fairlead_controller.backups.policy.retention import count_files_to_keep
 from fairlead_controller.backups.policy.state import build_node_copy
+from fairlead_controller.backups.policy.upgrades import get_data_version
 from fairlead_controller.backups.records import SYSTEM, SnapshotRecords
 from fairlead_controller.model.backups.snapshot import SnapshotKind, SnapshotRecord
 from fairlead_controller.model.cluster_state import Cluster
@@ -45,14 +46,16 @@ class SnapshotCreator:
         cluster = require_running_cluster(cluster_name, await self._records.read_state(cluster_name))
         members = await list_connected_members(self._deps, cluster)
         members.sort(key=lambda member: (not member.is_healthy, not _can_delete(member.node)))
-        if kind is SnapshotKind.SCHEDULED and not (members := [member for member in members if member.is_healthy]):
-            raise await self._explain_no_healthy_member(cluster_name)
+        is_automatic = kind in (SnapshotKind.SCHEDULED, SnapshotKind.PRE_UPGRADE)
+        if is_automatic and not (members := [member for member in members if member.is_healthy]):
+            raise await self._explain_no_healthy_member(cluster_name, kind)
         return await run_with_failover(
             cluster_name, members, lambda node: self._create_on(node, cluster, kind, principal)
         )
 
-    async def _explain_no_healthy_member(self, cluster: str) -> Exception:
-        if await self._deps.store.read(lambda repositories: repositories.operations.list_running(cluster)):
+    async def _explain_no_healthy_member(self, cluster: str, kind: SnapshotKind) -> Exception:
+        running = await self._deps.store.read(lambda repositories: repositories.operations.list_running(cluster))
+        if running and kind is SnapshotKind.SCHEDULED:
             return NotReadyError()
         return Unreachable(
             f"Cluster {cluster} has no connected control plane node with a healthy etcd member.",
@@ -68,8 +71,10 @@ class SnapshotCreator:
             snapshot = await self._request_snapshot(
                 node, snapshots_pb2.CreateSnapshot(name=name, keep=keep, keep_all=True)
             )
-            copies, version = (build_node_copy(node),), cluster.spec.spec.kubernetes
-            record = SnapshotRecord(snapshot, cluster.name, kind, node.name, cluster.revision, version, copies)
+            revision, version = get_data_version(cluster)
+            record = SnapshotRecord(
+                snapshot, cluster.name, kind, node.name, revision, version, (build_node_copy(node),)
+            )
             message = f"Created {kind} etcd snapshot {name} on {node.name} at etcd revision {snapshot.revision}."
             await self._records.add(
                 record, Event("snapshot-created", message, cluster.name, node.name, principal=principal)

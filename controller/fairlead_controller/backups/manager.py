@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 import asyncio
+import operator
 from collections.abc import AsyncIterator, Awaitable, Iterable
 from contextlib import suppress
 from dataclasses import dataclass, replace
+from functools import partial
 
 import structlog
 
@@ -19,15 +21,19 @@ from fairlead_controller.backups.loop import BackupLoop, LoopServices
 from fairlead_controller.backups.members import require_cluster
 from fairlead_controller.backups.policy.jobs import COPY_STEPS, Job, JobKind
 from fairlead_controller.backups.policy.state import BackupState
+from fairlead_controller.backups.policy.upgrades import find_newest_snapshot
 from fairlead_controller.backups.records import SnapshotRecords, build_not_found_error, describe_place
+from fairlead_controller.backups.rehearsal import Rehearsal, Rehearser
 from fairlead_controller.backups.status import BackupStatusReader
+from fairlead_controller.backups.upgrade_worker import UpgradeServices, UpgradeWorker
 from fairlead_controller.backups.verification import SnapshotResult, SnapshotVerifier
 from fairlead_controller.model.backups.snapshot import BackupStatus, SnapshotCopy, SnapshotKind, SnapshotRecord
 from fairlead_controller.model.cluster_state import Cluster
 from fairlead_controller.store.port import Repositories
-from fairlead_wire.errors import FairleadError
+from fairlead_wire.errors import FairleadError, Invalid, Refused, Unreachable
 from fairlead_wire.protocol.snapshots import parse_cluster_name
 from fairlead_wire.protocol.verification import SnapshotComparison
+from fairlead_wire.reasons import Reason
 
 _log = structlog.get_logger(__name__)
 
@@ -35,6 +41,7 @@ MIN_CHECK_SECONDS, MAX_CHECK_SECONDS = 10.0, 300.0
 """All clusters are checked after any event, within these intervals. The first wait also lets the agents reconnect."""
 COPY_WAIT_SECONDS = 0.5
 """How long a request for a new snapshot waits for its copies. Slower copies continue in the background."""
+UPGRADE_COPY_WAIT_SECONDS = 900.0
 CLEANUP_WAIT_SECONDS = 10.0
 SEARCH_TIMEOUT_SECONDS = 25.0
 
@@ -59,13 +66,18 @@ class SnapshotManager:
         self._verifier = SnapshotVerifier(deps, records, self._copies, self._node_scanner, self._background)
         self._importer, self._status = SnapshotImporter(deps, records, self._copies), BackupStatusReader(deps)
         self._services = LoopServices(deps.clock, records, self._node_scanner, self._background, self._run_job)
+        self._rehearser = Rehearser(deps, records, self._node_scanner)
+        self._upgrade_worker = UpgradeWorker(
+            deps, UpgradeServices(records, self._creator, self._rehearser, self._copy_off_node, self._background)
+        )
         self._loops: dict[str, BackupLoop] = {}
         self._is_closed = False
 
     async def start(self) -> None:
-        """Start the schedules, and look for snapshots in the storages."""
+        """Start the schedules and the work for running upgrades, and look for snapshots in the storages."""
         self._storage_scanner.start_due_scans()
         self._background.start(self._check_clusters_forever(), "check backups")
+        self._background.start(self._upgrade_worker.run(), "check upgrades")
 
     async def close(self) -> None:
         """Stop all loops and their jobs."""
@@ -145,6 +157,19 @@ class SnapshotManager:
         repaired = await self._wait_for_copies(result.record, CLEANUP_WAIT_SECONDS if result.warnings else 0.0)
         return replace(repaired, warnings=(*result.warnings, *repaired.warnings))
 
+    async def rehearse(self, target: Cluster, name: str, principal: str) -> Rehearsal:
+        """Rehearse a revision on a snapshot. Without `name`, use the newest snapshot, or create the first one."""
+        await self._rehearser.list_capable_members(target.name)  # a refused request must not create a snapshot
+        if name and parse_cluster_name(name) not in ("", target.name):
+            raise Invalid(
+                f"Snapshot {name} does not belong to cluster {target.name}.",
+                f"Run `fairlead snapshot ls {target.name}` to list its snapshots.",
+                reason=Reason.SNAPSHOT_INCOMPATIBLE,
+            )
+        record = await self.find(name) if name else find_newest_snapshot(await self._records.read_state(target.name))
+        record = record or (await self.create(target.name, SnapshotKind.MANUAL, principal)).record
+        return await self._rehearser.rehearse(target, record, principal)
+
     async def delete(self, name: str, principal: str) -> tuple[SnapshotCopy, ...]:
         """Delete a snapshot, and return the copies that will be deleted when their location becomes reachable."""
         await self.find(name)
@@ -169,6 +194,22 @@ class SnapshotManager:
                 if (message := failures.get(COPY_STEPS[location]))
             ),
         )
+
+    async def _copy_off_node(self, record: SnapshotRecord) -> None:
+        """Wait until a snapshot is in one of the storages, if there are any. Raises `FairleadError` if all fail."""
+        loop, locations = self._get_loop(record.cluster), sorted(await self._deps.get_storages())
+        loop.retry_now()
+        for location in locations:
+            job = Job(JobKind.COPY, record.name, SnapshotCopy(location))
+            await loop.wait_for_jobs(partial(operator.eq, job), UPGRADE_COPY_WAIT_SECONDS)
+            if (current := await self._records.get(record.name)) and current.off_node_locations:
+                return
+        if locations:
+            reason = next((failure.message for failure in loop.failures if failure.step in COPY_STEPS.values()), "")
+            message = f"Snapshot {record.name} could not be copied off node {record.node}."
+            if reason:
+                raise Unreachable(message, reason)
+            raise Refused(message, f"Run `fairlead snapshot ls {record.cluster}` to check its copies.")
 
     def _wake_loop(self, cluster: str) -> None:
         self._get_loop(cluster).wake()

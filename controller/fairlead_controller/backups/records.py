@@ -210,9 +210,15 @@ def _require_unused(state: BackupState, record: SnapshotRecord) -> None:
             f"When the restore has finished, run `fairlead snapshot confirm {record.cluster}` and try again.",
             reason=Reason.SNAPSHOT_IN_USE,
         )
+    if record.name in state.upgrade_names:
+        raise Refused(
+            f"Snapshot {record.name} cannot be deleted, because the upgrade of cluster {record.cluster} needs it.",
+            "Try again when the upgrade has completed or has been rolled back.",
+            reason=Reason.SNAPSHOT_IN_USE,
+        )
     if record.name in state.in_use:
         raise Refused(
-            f"Snapshot {record.name} cannot be deleted while a node is verifying it.",
+            f"Snapshot {record.name} cannot be deleted while a node is testing it.",
             "Try again in a minute.",
             reason=Reason.SNAPSHOT_IN_USE,
         )

@@ -87,6 +87,13 @@ class SnapshotVerifier:
                 f"Create the cluster again, or run `fairlead snapshot export {record.name} --out FILE`.",
                 reason=Reason.CLUSTER_NOT_FOUND,
             )
+        if state.is_from_later_minor(record):
+            raise Refused(
+                f"Snapshot {record.name} cannot be verified, because it is from Kubernetes "
+                f"{record.kubernetes_version} and cluster {record.cluster} runs an earlier minor version.",
+                f"Run `fairlead rehearse -f FILE --snapshot {record.name}` with a spec for that version.",
+                reason=Reason.SNAPSHOT_INCOMPATIBLE,
+            )
         members = await list_connected_members(self._deps, require_running_cluster(record.cluster, state))
         capable = [member for member in members if Capability.SNAPSHOT_VERIFICATION in member.node.facts.capabilities]
         if members and not capable:

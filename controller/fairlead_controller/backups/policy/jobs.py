@@ -56,7 +56,7 @@ def _plan_schedule(state: BackupState) -> Iterator[Job]:
     if state.due_at <= state.period.now:
         yield Job(JobKind.CREATE)
     for record in state.period.select(state.records, SnapshotKind.SCHEDULED):
-        if record.verification is None:
+        if record.verification is None and not state.is_from_later_minor(record):
             yield Job(JobKind.VERIFY, record.name)
 
 

@@ -12,6 +12,8 @@ from fairlead_wire.protocol.snapshots import RETAINED_SNAPSHOTS
 SCHEDULED_ON_NODES = 3
 """The number of newest scheduled snapshots that stay on the nodes, for a restore without the controller."""
 PRE_RESTORE_RETENTION = 5
+PRE_UPGRADE_RETENTION = 6
+"""Three upgrades with two snapshots each."""
 MANUAL_RETENTION = 100
 """Keeps a cron job that runs `fairlead snapshot create` from filling the disks."""
 
@@ -20,14 +22,18 @@ def list_expired(state: BackupState) -> list[SnapshotRecord]:
     """Return the snapshots that enough newer snapshots of the same kind have replaced."""
     if state.cluster is None or state.is_suspended:
         return []
-    limits = {SnapshotKind.PRE_RESTORE: PRE_RESTORE_RETENTION, SnapshotKind.MANUAL: MANUAL_RETENTION}
+    limits = {
+        SnapshotKind.PRE_RESTORE: PRE_RESTORE_RETENTION,
+        SnapshotKind.PRE_UPGRADE: PRE_UPGRADE_RETENTION,
+        SnapshotKind.MANUAL: MANUAL_RETENTION,
+    }
     if schedule := state.schedule:
         limits[SnapshotKind.SCHEDULED] = schedule.retention
     return [
         record
         for kind, limit in limits.items()
         for record in _list_replaced(state.period.select(state.records, kind), limit)
-        if record.name not in state.restore_names | state.in_use
+        if record.name not in state.protected_names
     ]
 
 
@@ -72,7 +78,7 @@ def count_files_to_keep(state: BackupState, files: Sequence[str]) -> int:
 
 
 def _can_leave_nodes(state: BackupState, record: SnapshotRecord) -> bool:
-    is_needed = state.is_unconfirmed or record.name in state.restore_names | state.in_use
+    is_needed = state.is_unconfirmed or record.name in state.protected_names
     return not is_needed and bool(record.off_node_locations & state.locations)
 
 

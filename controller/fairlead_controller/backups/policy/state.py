@@ -11,7 +11,7 @@ from fairlead_controller.model.cluster_spec import BackupSettings
 from fairlead_controller.model.cluster_state import Cluster, ClusterPhase
 from fairlead_controller.model.node import Node
 from fairlead_controller.plan.phases.progress import is_running
-from fairlead_wire.protocol.facts import Capability
+from fairlead_wire.protocol.facts import Capability, parse_version
 
 
 @dataclass(frozen=True)
@@ -22,7 +22,7 @@ class BackupState:
     - `records`, `deleted`: the snapshots, and the deleted snapshots that still have copies. Newest first.
     - `nodes`: the fleet's nodes by ID.
     - `locations`: the configured storages off the nodes.
-    - `in_use`: the snapshots that a node is verifying or comparing.
+    - `in_use`: the snapshots that a node is verifying, comparing or using for a rehearsal.
     - `is_unconfirmed`: whether the controller's database was restored, so that the records may be outdated.
     """
 
@@ -66,6 +66,23 @@ class BackupState:
             names |= {phased.restore.snapshot, phased.restore.undo_snapshot, phased.restore.source_snapshot}
             phased = phased.unconfirmed
         return frozenset(names)
+
+    @property
+    def upgrade_names(self) -> frozenset[str]:
+        """The snapshots of a running upgrade or its rollback."""
+        rolling = self.cluster.rolling if self.cluster else None
+        return frozenset(filter(None, (rolling.upgrade.snapshot, rolling.upgrade.final_snapshot) if rolling else ()))
+
+    @property
+    def protected_names(self) -> frozenset[str]:
+        """The snapshots that retention must keep, including their copies on nodes."""
+        return self.restore_names | self.upgrade_names | self.in_use
+
+    def is_from_later_minor(self, record: SnapshotRecord) -> bool:
+        """Return whether a snapshot is too new for the cluster's etcd and API server, as after a rollback."""
+        if self.cluster is None:
+            return False
+        return parse_version(record.kubernetes_version)[:2] > parse_version(self.cluster.spec.spec.kubernetes)[:2]
 
     def can_delete_on(self, node_id: str) -> bool:
         """Return whether the node exists and its agent can delete a single snapshot."""

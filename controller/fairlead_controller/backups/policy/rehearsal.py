@@ -1,0 +1,30 @@
+"""Builds the request for a rehearsal from the revision to test."""
+
+from __future__ import annotations
+
+from fairlead_controller.model.backups.snapshot import SnapshotRecord
+from fairlead_controller.model.cluster_state import ClusterState
+from fairlead_controller.plan import catalog
+from fairlead_controller.plan.desired.components.registry import COMPONENTS
+from fairlead_controller.plan.desired.context import build_cluster_context, build_node_context
+from fairlead_controller.plan.rolling_tables import get_emulated_versions
+from fairlead_wire.protocol.verification import RehearsalRequest
+
+REHEARSED_COMPONENTS = (catalog.ETCD, catalog.APISERVER, catalog.CONTROLLER_MANAGER, catalog.SCHEDULER)
+
+
+def build_rehearsal_request(state: ClusterState, node_id: str, record: SnapshotRecord) -> RehearsalRequest:
+    """Return the request with the tasks that a control plane node has after the revision is completely applied."""
+    cluster, claims = state.cluster, state.fleet.list_claims(state.cluster.name)
+    context = build_cluster_context(cluster, state.pki, {node.id: node for node in state.fleet.nodes}, claims)
+    claim = next(claim for claim in claims if claim.node_id == node_id)
+    node = build_node_context(context, state.fleet.get_node(node_id), claim)
+    components = [COMPONENTS[name].build(node) for name in REHEARSED_COMPONENTS]
+    files = {file.path: file for component in components for file in component.files if not file.secret}
+    return RehearsalRequest(
+        record.name,
+        record.snapshot.sha256,
+        tuple(component.task for component in components),
+        tuple(files.values()),
+        get_emulated_versions(cluster).get(catalog.APISERVER, ""),
+    )
