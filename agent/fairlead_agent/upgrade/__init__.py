@@ -1,0 +1,1 @@
+"""Replaces the agent's own container, with an automatic rollback."""

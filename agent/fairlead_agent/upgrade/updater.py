@@ -1,0 +1,115 @@
+"""The updater, which replaces the agent's container and rolls back if the new agent fails.
+
+The updater runs in a separate container from the old image, which is known to work. Docker restarts it after a crash
+or a reboot, and it continues from the record and Docker's state.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+import time
+from collections.abc import Callable
+from dataclasses import replace
+
+from fairlead_agent.runtime.port import EngineUnavailable, NameTaken, NoSuchContainer, RuntimeFailure
+from fairlead_agent.upgrade.containers import AgentContainers
+from fairlead_agent.upgrade.record import Phase, UpgradeFiles, UpgradeRecord
+from fairlead_agent.upgrade.steps import Action, NodeState, Step, choose_step
+
+POLL_SECONDS = 1.0
+STOP_TIMEOUT_SECONDS = 20
+_log = logging.getLogger(__name__)
+
+
+class Updater:
+    """Executes the steps of one agent upgrade. `clock` returns monotonic seconds."""
+
+    def __init__(
+        self,
+        containers: AgentContainers,
+        files: UpgradeFiles,
+        record: UpgradeRecord,
+        clock: Callable[[], float] = time.monotonic,
+    ) -> None:
+        self._containers, self._files, self._clock = containers, files, clock
+        self._record = self._saved = record
+        self._phase_started = clock()
+
+    async def run(self) -> None:
+        """Execute steps until the upgrade has finished, then remove the updater's own container."""
+        while (action := await self.advance()) is not Action.FINISH:
+            if action is Action.WAIT:
+                await asyncio.sleep(POLL_SECONDS)
+
+    async def advance(self) -> Action:
+        """Execute the next step and return its action. A step that failed counts as `WAIT` and is chosen again."""
+        try:
+            step = choose_step(self._record, await self._observe())
+            if step.action is not Action.WAIT:
+                _log.info("%s %s %s", step.action.name.lower().replace("_", " "), step.target, step.value)
+            await self._execute(step)
+        except (EngineUnavailable, NameTaken, NoSuchContainer, OSError) as failure:
+            _log.warning("retrying after an error: %s", failure)
+        except RuntimeFailure as failure:
+            _log.warning("Docker rejected a request: %s", failure)
+            if self._record.phase is Phase.SWITCH:
+                await self._enter_phase(Phase.ROLLBACK, f"Docker cannot start the new agent: {failure}")
+        else:
+            return step.action
+        return Action.WAIT
+
+    async def _observe(self) -> NodeState:
+        record, runtime = self._record, self._containers.runtime
+        tags = record.final_tags if record.phase is Phase.COMMIT else ()
+        return NodeState(
+            await self._containers.find(record.name),
+            await self._containers.find(record.previous_name),
+            {tag: await runtime.image_id(tag) for tag in tags},
+            self._files.has_passed(record.id),
+            self._clock() - self._phase_started,
+        )
+
+    async def _execute(self, step: Step) -> None:
+        runtime = self._containers.runtime
+        match step.action:
+            case Action.ENTER_PHASE:
+                await self._enter_phase(Phase(step.target), step.value)
+            case Action.SET_RESTART_POLICY:
+                await self._containers.set_restart_policy(step.target, step.value)
+            case Action.STOP:
+                await runtime.stop(step.target, STOP_TIMEOUT_SECONDS)
+            case Action.RENAME:
+                await runtime.rename(step.target, step.value)
+            case Action.CREATE:
+                await self._containers.create(step.target, step.value, self._record.body)
+            case Action.START:
+                await runtime.start(step.target)
+            case Action.REMOVE:
+                await runtime.remove(step.target)
+            case Action.TAG:
+                await runtime.tag(step.target, step.value)
+            case Action.FINISH:
+                self._save()
+                await runtime.remove(self._record.updater_name)
+
+    async def _enter_phase(self, phase: Phase, reason: str) -> None:
+        """Change the phase. A full disk does not block a rollback, because only the last phase must be saved."""
+        record = replace(self._record, phase=phase)
+        if phase is Phase.ROLLBACK:
+            record = replace(record, reason=reason, log=await self._read_new_agent_log())
+        self._record, self._phase_started = record, self._clock()
+        try:
+            self._save()
+        except OSError as error:
+            _log.warning("cannot save the upgrade's state: %s", error)
+
+    async def _read_new_agent_log(self) -> str:
+        agent = await self._containers.find(self._record.name)
+        is_new = agent is not None and agent.image_id == self._record.new_image_id
+        return await self._containers.read_log(self._record.name) if is_new else ""
+
+    def _save(self) -> None:
+        if self._saved != self._record:
+            self._files.save(self._record)
+            self._saved = self._record
