@@ -18,6 +18,7 @@ SERVICES = {
     "registries": "registries/RegistryService",
     "backups": "backups/BackupService",
     "people": "people/PeopleService",
+    "agents": "agents/AgentService",
     "audit": "audit/AuditService",
     "web": "web/WebService",
 }

@@ -3,6 +3,7 @@
 from typing import Generic
 
 from fairlead.api.v1 import (
+    agents_pb2,
     audit_pb2,
     backups_pb2,
     clusters_pb2,
@@ -24,6 +25,21 @@ from fairlead.api.v1 import (
     web_pb2,
 )
 from fairlead.client.methods import Call, Exchange, Listing, Service, Stream, Way
+
+
+class AgentService(Service[Way]):
+    """Upgrades agents: one canary first, then waves, with automatic rollback on each node."""
+
+    DESCRIPTOR = agents_pb2.DESCRIPTOR.services_by_name["AgentService"]
+
+    upgrade_agents = Call("UpgradeAgents", agents_pb2.UpgradeAgentsRequest, agents_pb2.UpgradeAgentsResponse)
+    """Starts an agent upgrade. Fails with `OPERATION_IN_PROGRESS` if another agent upgrade is running."""
+    get_agent_upgrade = Call("GetAgentUpgrade", agents_pb2.GetAgentUpgradeRequest, agents_pb2.GetAgentUpgradeResponse)
+    """Returns the latest agent upgrade."""
+    cancel_agent_upgrade = Call(
+        "CancelAgentUpgrade", agents_pb2.CancelAgentUpgradeRequest, agents_pb2.CancelAgentUpgradeResponse
+    )
+    """Stops the running agent upgrade after its current wave."""
 
 
 class AuditService(Service[Way]):
@@ -268,6 +284,9 @@ class NodeService(Service[Way]):
     """Cordons a node, evicts its pods and streams the progress. Respects PodDisruptionBudgets."""
     remove_node = Call("RemoveNode", nodes_pb2.RemoveNodeRequest, nodes_pb2.RemoveNodeResponse)
     """Removes a running node from its cluster and the fleet, and cleans up what Fairlead installed on the server."""
+    label_node = Call("LabelNode", nodes_pb2.LabelNodeRequest, nodes_pb2.LabelNodeResponse)
+    """Changes the fleet labels of a node. As a result, the node can join or leave a cluster, or change its role or
+    pool."""
     replace_node = Call("ReplaceNode", nodes_pb2.ReplaceNodeRequest, nodes_pb2.ReplaceNodeResponse)
     """Replaces a running or failed node with another node, and removes the old node from the fleet."""
 
@@ -461,6 +480,7 @@ class WebService(Service[Way]):
 class Services(Generic[Way]):
     def __init__(self, way: Way) -> None:
         self._way = way
+        self.agents = AgentService(way)
         self.audit = AuditService(way)
         self.backups = BackupService(way)
         self.clusters = ClusterService(way)

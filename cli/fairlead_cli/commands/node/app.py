@@ -8,8 +8,7 @@ from typing import Annotated
 import typer
 
 from fairlead.api.v1 import nodes_pb2
-from fairlead_cli.commands.node import approval, check, drain, forget, reboot, remove, replace
-from fairlead_cli.commands.node import approval, check, drain, forget, label, remove, replace
+from fairlead_cli.commands.node import approval, check, drain, forget, label, reboot, remove, replace
 from fairlead_cli.framework import output as printing
 from fairlead_cli.framework.options import create_group_app, format_examples, run_with_client
 from fairlead_cli.framework.output import ListFormat, ListOutputOption, OutputFormat, OutputOption, print_list

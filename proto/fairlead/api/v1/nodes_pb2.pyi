@@ -227,6 +227,7 @@ class Node(_message.Message):
     LOST_FIELD_NUMBER: _builtins.int
     REBOOT_REQUIRED_FIELD_NUMBER: _builtins.int
     BOOT_ID_FIELD_NUMBER: _builtins.int
+    POOL_FIELD_NUMBER: _builtins.int
     name: _builtins.str
     """The resource name of the node, in the format `nodes/NAME`."""
     id: _builtins.str
@@ -269,9 +270,11 @@ class Node(_message.Message):
     """Whether the server has installed an update that takes effect only after a reboot."""
     boot_id: _builtins.str
     """An ID that changes with every boot of the server. Empty if the agent is too old to report it."""
+    pool: _builtins.str
+    """The name of the node's pool in `spec.pools`. Empty for the default pool, a control plane node or a free node."""
     @_builtins.property
     def labels(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]:
-        """The labels that the node received from its join token."""
+        """The fleet labels, which cluster specs select nodes by. They come from the join token and from `LabelNode`."""
 
     @_builtins.property
     def last_seen_time(self) -> _timestamp_pb2.Timestamp:
@@ -327,10 +330,11 @@ class Node(_message.Message):
         lost: _builtins.bool = ...,
         reboot_required: _builtins.bool = ...,
         boot_id: _builtins.str = ...,
+        pool: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["certificate_expire_time", b"certificate_expire_time", "create_time", b"create_time", "last_seen_time", b"last_seen_time", "usage", b"usage"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["address", b"address", "agent_version", b"agent_version", "architecture", b"architecture", "boot_id", b"boot_id", "certificate_expire_time", b"certificate_expire_time", "cluster", b"cluster", "concerns", b"concerns", "cordoned", b"cordoned", "cpus", b"cpus", "create_time", b"create_time", "docker_version", b"docker_version", "health", b"health", "id", b"id", "kernel", b"kernel", "labels", b"labels", "last_seen_time", b"last_seen_time", "leaving", b"leaving", "lost", b"lost", "memory_bytes", b"memory_bytes", "name", b"name", "orphans", b"orphans", "os", b"os", "reboot_required", b"reboot_required", "role", b"role", "state", b"state", "usage", b"usage", "wanted_cluster", b"wanted_cluster"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["address", b"address", "agent_version", b"agent_version", "architecture", b"architecture", "boot_id", b"boot_id", "certificate_expire_time", b"certificate_expire_time", "cluster", b"cluster", "concerns", b"concerns", "cordoned", b"cordoned", "cpus", b"cpus", "create_time", b"create_time", "docker_version", b"docker_version", "health", b"health", "id", b"id", "kernel", b"kernel", "labels", b"labels", "last_seen_time", b"last_seen_time", "leaving", b"leaving", "lost", b"lost", "memory_bytes", b"memory_bytes", "name", b"name", "orphans", b"orphans", "os", b"os", "pool", b"pool", "reboot_required", b"reboot_required", "role", b"role", "state", b"state", "usage", b"usage", "wanted_cluster", b"wanted_cluster"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -1308,6 +1312,134 @@ class RemoveNodeResponse(_message.Message):
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___RemoveNodeResponse: _TypeAlias = RemoveNodeResponse  # noqa: Y015
+
+@_typing.final
+class LabelNodeRequest(_message.Message):
+    """Request message for `NodeService.LabelNode`."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    @_typing.final
+    class LabelsEntry(_message.Message):
+        DESCRIPTOR: _descriptor.Descriptor
+
+        KEY_FIELD_NUMBER: _builtins.int
+        VALUE_FIELD_NUMBER: _builtins.int
+        key: _builtins.str
+        value: _builtins.str
+        def __init__(
+            self,
+            *,
+            key: _builtins.str = ...,
+            value: _builtins.str = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["key", b"key", "value", b"value"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+    NAME_FIELD_NUMBER: _builtins.int
+    ID_FIELD_NUMBER: _builtins.int
+    VALIDATE_ONLY_FIELD_NUMBER: _builtins.int
+    LABELS_FIELD_NUMBER: _builtins.int
+    REMOVE_LABELS_FIELD_NUMBER: _builtins.int
+    PIN_FIELD_NUMBER: _builtins.int
+    SKIP_CHECKS_FIELD_NUMBER: _builtins.int
+    name: _builtins.str
+    """The resource name of the node, in the format `nodes/NAME`."""
+    id: _builtins.str
+    """The expected `Node.id`, which prevents acting on a newer node with the same name. Empty to skip this check."""
+    validate_only: _builtins.bool
+    """Whether to perform a dry run, which returns the consequences or the error and changes nothing."""
+    pin: _builtins.str
+    """The `pin` from a dry run. Required if a node would join or leave a cluster, or change its role or pool."""
+    @_builtins.property
+    def labels(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]:
+        """The fleet labels to add or overwrite."""
+
+    @_builtins.property
+    def remove_labels(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """The keys of the fleet labels to remove. Keys that the node does not have are ignored."""
+
+    @_builtins.property
+    def skip_checks(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """The names of the preflight checks whose errors do not block a node from joining a cluster."""
+
+    def __init__(
+        self,
+        *,
+        name: _builtins.str = ...,
+        id: _builtins.str = ...,
+        validate_only: _builtins.bool = ...,
+        labels: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
+        remove_labels: _abc.Iterable[_builtins.str] | None = ...,
+        pin: _builtins.str = ...,
+        skip_checks: _abc.Iterable[_builtins.str] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["id", b"id", "labels", b"labels", "name", b"name", "pin", b"pin", "remove_labels", b"remove_labels", "skip_checks", b"skip_checks", "validate_only", b"validate_only"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___LabelNodeRequest: _TypeAlias = LabelNodeRequest  # noqa: Y015
+
+@_typing.final
+class LabelNodeResponse(_message.Message):
+    """Response message for `NodeService.LabelNode`."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    NODE_FIELD_NUMBER: _builtins.int
+    CHANGED_FIELD_NUMBER: _builtins.int
+    CONSEQUENCES_FIELD_NUMBER: _builtins.int
+    PIN_FIELD_NUMBER: _builtins.int
+    IMPACT_FIELD_NUMBER: _builtins.int
+    FINDINGS_FIELD_NUMBER: _builtins.int
+    OPERATIONS_FIELD_NUMBER: _builtins.int
+    changed: _builtins.bool
+    """Whether the new labels differ from the previous labels."""
+    pin: _builtins.str
+    """A digest of the changes to clusters, roles and pools. Empty if there are none, so no confirmation is required."""
+    @_builtins.property
+    def node(self) -> Global___Node:
+        """The node with its new labels. Its cluster and role change later, during the operations."""
+
+    @_builtins.property
+    def consequences(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """The consequences of the request."""
+
+    @_builtins.property
+    def impact(self) -> Global___NodeImpact:
+        """The data and pods that are tied to the node, if the node leaves its cluster."""
+
+    @_builtins.property
+    def findings(self) -> _containers.RepeatedCompositeFieldContainer[Global___Finding]:
+        """The findings of the preflight checks, if a node joins a cluster."""
+
+    @_builtins.property
+    def operations(self) -> _containers.RepeatedCompositeFieldContainer[_operations_pb2.Operation]:
+        """The operations that apply the change, one for each affected cluster. Empty in a dry run."""
+
+    def __init__(
+        self,
+        *,
+        node: Global___Node | None = ...,
+        changed: _builtins.bool = ...,
+        consequences: _abc.Iterable[_builtins.str] | None = ...,
+        pin: _builtins.str = ...,
+        impact: Global___NodeImpact | None = ...,
+        findings: _abc.Iterable[Global___Finding] | None = ...,
+        operations: _abc.Iterable[_operations_pb2.Operation] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["impact", b"impact", "node", b"node"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["changed", b"changed", "consequences", b"consequences", "findings", b"findings", "impact", b"impact", "node", b"node", "operations", b"operations", "pin", b"pin"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___LabelNodeResponse: _TypeAlias = LabelNodeResponse  # noqa: Y015
 
 @_typing.final
 class ReplaceNodeRequest(_message.Message):

@@ -90,6 +90,11 @@ class NodeServiceStub:
                 request_serializer=fairlead_dot_api_dot_v1_dot_nodes__pb2.RemoveNodeRequest.SerializeToString,
                 response_deserializer=fairlead_dot_api_dot_v1_dot_nodes__pb2.RemoveNodeResponse.FromString,
                 _registered_method=True)
+        self.LabelNode = channel.unary_unary(
+                '/fairlead.api.v1.NodeService/LabelNode',
+                request_serializer=fairlead_dot_api_dot_v1_dot_nodes__pb2.LabelNodeRequest.SerializeToString,
+                response_deserializer=fairlead_dot_api_dot_v1_dot_nodes__pb2.LabelNodeResponse.FromString,
+                _registered_method=True)
         self.ReplaceNode = channel.unary_unary(
                 '/fairlead.api.v1.NodeService/ReplaceNode',
                 request_serializer=fairlead_dot_api_dot_v1_dot_nodes__pb2.ReplaceNodeRequest.SerializeToString,
@@ -178,6 +183,13 @@ class NodeServiceServicer:
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def LabelNode(self, request, context):
+        """Changes the fleet labels of a node. As a result, the node can join or leave a cluster, or change its role or pool.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
     def ReplaceNode(self, request, context):
         """Replaces a running or failed node with another node, and removes the old node from the fleet.
         """
@@ -242,6 +254,11 @@ def add_NodeServiceServicer_to_server(servicer, server):
                     servicer.RemoveNode,
                     request_deserializer=fairlead_dot_api_dot_v1_dot_nodes__pb2.RemoveNodeRequest.FromString,
                     response_serializer=fairlead_dot_api_dot_v1_dot_nodes__pb2.RemoveNodeResponse.SerializeToString,
+            ),
+            'LabelNode': grpc.unary_unary_rpc_method_handler(
+                    servicer.LabelNode,
+                    request_deserializer=fairlead_dot_api_dot_v1_dot_nodes__pb2.LabelNodeRequest.FromString,
+                    response_serializer=fairlead_dot_api_dot_v1_dot_nodes__pb2.LabelNodeResponse.SerializeToString,
             ),
             'ReplaceNode': grpc.unary_unary_rpc_method_handler(
                     servicer.ReplaceNode,
@@ -547,6 +564,33 @@ class NodeService:
             '/fairlead.api.v1.NodeService/RemoveNode',
             fairlead_dot_api_dot_v1_dot_nodes__pb2.RemoveNodeRequest.SerializeToString,
             fairlead_dot_api_dot_v1_dot_nodes__pb2.RemoveNodeResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def LabelNode(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/fairlead.api.v1.NodeService/LabelNode',
+            fairlead_dot_api_dot_v1_dot_nodes__pb2.LabelNodeRequest.SerializeToString,
+            fairlead_dot_api_dot_v1_dot_nodes__pb2.LabelNodeResponse.FromString,
             options,
             channel_credentials,
             insecure,

@@ -55,6 +55,8 @@ class NodeServiceStub:
     """Cordons a node, evicts its pods and streams the progress. Respects PodDisruptionBudgets."""
     RemoveNode: _grpc.UnaryUnaryMultiCallable[_nodes_pb2.RemoveNodeRequest, _nodes_pb2.RemoveNodeResponse]
     """Removes a running node from its cluster and the fleet, and cleans up what Fairlead installed on the server."""
+    LabelNode: _grpc.UnaryUnaryMultiCallable[_nodes_pb2.LabelNodeRequest, _nodes_pb2.LabelNodeResponse]
+    """Changes the fleet labels of a node. As a result, the node can join or leave a cluster, or change its role or pool."""
     ReplaceNode: _grpc.UnaryUnaryMultiCallable[_nodes_pb2.ReplaceNodeRequest, _nodes_pb2.ReplaceNodeResponse]
     """Replaces a running or failed node with another node, and removes the old node from the fleet."""
 
@@ -85,6 +87,8 @@ class NodeServiceAsyncStub(NodeServiceStub):
     """Cordons a node, evicts its pods and streams the progress. Respects PodDisruptionBudgets."""
     RemoveNode: _aio.UnaryUnaryMultiCallable[_nodes_pb2.RemoveNodeRequest, _nodes_pb2.RemoveNodeResponse]  # type: ignore[assignment]
     """Removes a running node from its cluster and the fleet, and cleans up what Fairlead installed on the server."""
+    LabelNode: _aio.UnaryUnaryMultiCallable[_nodes_pb2.LabelNodeRequest, _nodes_pb2.LabelNodeResponse]  # type: ignore[assignment]
+    """Changes the fleet labels of a node. As a result, the node can join or leave a cluster, or change its role or pool."""
     ReplaceNode: _aio.UnaryUnaryMultiCallable[_nodes_pb2.ReplaceNodeRequest, _nodes_pb2.ReplaceNodeResponse]  # type: ignore[assignment]
     """Replaces a running or failed node with another node, and removes the old node from the fleet."""
 
@@ -178,6 +182,14 @@ class NodeServiceServicer(metaclass=_abc_1.ABCMeta):
         context: _ServicerContext,
     ) -> _typing.Union[_nodes_pb2.RemoveNodeResponse, _abc.Awaitable[_nodes_pb2.RemoveNodeResponse]]:
         """Removes a running node from its cluster and the fleet, and cleans up what Fairlead installed on the server."""
+
+    @_abc_1.abstractmethod
+    def LabelNode(
+        self,
+        request: _nodes_pb2.LabelNodeRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_nodes_pb2.LabelNodeResponse, _abc.Awaitable[_nodes_pb2.LabelNodeResponse]]:
+        """Changes the fleet labels of a node. As a result, the node can join or leave a cluster, or change its role or pool."""
 
     @_abc_1.abstractmethod
     def ReplaceNode(
