@@ -34,6 +34,9 @@ SECTIONS = {
     },
     "Clusters": {
         "plan": LazyCommand("fairlead_cli.commands.plan:app", "Preview the changes that a spec would make (dry run)."),
+        "rehearse": LazyCommand(
+            "fairlead_cli.commands.rehearse:app", "Test an upgrade or new flags on an etcd snapshot."
+        ),
         "apply": LazyCommand("fairlead_cli.commands.apply:app", "Create or update a cluster from a spec."),
         "cluster": LazyCommand("fairlead_cli.commands.clusters:app", "Manage clusters."),
         "rollout": LazyCommand("fairlead_cli.commands.rollout:app", "Pause and resume rolling updates."),

@@ -6,7 +6,7 @@ import logging
 from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import dataclass
 
-from fairlead.agent.v1 import draining_pb2, images_pb2, session_pb2, snapshots_pb2, verification_pb2
+from fairlead.agent.v1 import draining_pb2, images_pb2, rehearsal_pb2, session_pb2, snapshots_pb2, verification_pb2
 from fairlead_agent.components.draining import NodeDrainer
 from fairlead_agent.components.etcd_snapshots import EtcdSnapshots
 from fairlead_agent.components.listing import ObjectLister
@@ -17,8 +17,9 @@ from fairlead_agent.machine.view import PersistentState
 from fairlead_agent.runtime.port import RuntimeFailure
 from fairlead_agent.verification.verifier import SnapshotVerifier
 from fairlead_wire.protocol.assignment_messages import encode_assignment
-from fairlead_wire.protocol.codec import to_message
+from fairlead_wire.protocol.codec import from_message, to_message
 from fairlead_wire.protocol.snapshots import Snapshot
+from fairlead_wire.protocol.verification import RehearsalRequest
 
 _log = logging.getLogger(__name__)
 Result = session_pb2.InstructionResult
@@ -134,7 +135,15 @@ def _build_verification_handlers(
         comparison = await verifier.compare(request.name, request.sha256, command.persistent.assignment.tasks)
         return Result(comparison=to_message(comparison, verification_pb2.SnapshotComparison))
 
-    return {"verify_snapshot": verify_snapshot, "compare_snapshot": compare_snapshot}
+    async def rehearse_snapshot(command: ControllerCommand) -> Result:
+        report = await verifier.rehearse(from_message(command.instruction.rehearse_snapshot, RehearsalRequest))
+        return Result(rehearsal=to_message(report, rehearsal_pb2.RehearsalReport))
+
+    return {
+        "verify_snapshot": verify_snapshot,
+        "compare_snapshot": compare_snapshot,
+        "rehearse_snapshot": rehearse_snapshot,
+    }
 
 
 def _build_image_handlers(

@@ -123,6 +123,7 @@ _RULES_BY_SERVICE: Mapping[str, Mapping[str, AccessRule]] = {
         "VerifySnapshot": AccessRule(ADMINS, NAMED, event="snapshot-verified"),
         "DeleteSnapshot": AccessRule(ADMINS, NAMED, event="snapshot-deleted"),
     },
+    "fairlead.api.v1.RehearsalService": {"RehearseCluster": AccessRule(ADMINS, SPEC, event="rehearsal-completed")},
     "fairlead.api.v1.RestoreService": {
         "RestoreSnapshot": AccessRule(ADMINS, NAMED, event="restore-accepted"),
         "RecoverCluster": AccessRule(ADMINS, NAMED, event="recovery-accepted"),

@@ -18,6 +18,7 @@ from fairlead.api.v1 import (
     people_pb2_grpc,
     reboots_pb2_grpc,
     registries_pb2_grpc,
+    rehearsals_pb2_grpc,
     relays_pb2_grpc,
     restores_pb2_grpc,
     rollbacks_pb2_grpc,
@@ -37,6 +38,7 @@ from fairlead_controller.api.services.nodes import NodeService
 from fairlead_controller.api.services.operations import OperationService
 from fairlead_controller.api.services.reboots import RebootService
 from fairlead_controller.api.services.registries import RegistryService
+from fairlead_controller.api.services.rehearsals import RehearsalService
 from fairlead_controller.api.services.relays import RelayService
 from fairlead_controller.api.services.restores import RestoreService
 from fairlead_controller.api.services.rollbacks import RollbackService
@@ -67,6 +69,7 @@ def add_api_services(server: grpc.aio.Server, deps: ApiDependencies, dashboard: 
     fleet_pb2_grpc.add_FleetServiceServicer_to_server(FleetService(deps), server)
     images_pb2_grpc.add_ImageServiceServicer_to_server(ImageService(deps), server)
     snapshots_pb2_grpc.add_SnapshotServiceServicer_to_server(SnapshotService(deps), server)
+    rehearsals_pb2_grpc.add_RehearsalServiceServicer_to_server(RehearsalService(deps), server)
     restores_pb2_grpc.add_RestoreServiceServicer_to_server(RestoreService(deps), server)
     rollbacks_pb2_grpc.add_RollbackServiceServicer_to_server(RollbackService(deps), server)
     registries_pb2_grpc.add_RegistryServiceServicer_to_server(RegistryService(deps), server)
