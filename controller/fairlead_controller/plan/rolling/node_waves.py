@@ -128,11 +128,15 @@ def _get_reboot_status(state: ClusterState, node: NodeDiff) -> ObservedStatus | 
 
 
 def _has_drain_request(state: ClusterState, node: NodeDiff) -> bool:
-    """Return whether a reachable control plane node still has the request to drain a node, or its pending removal."""
+    """Return whether a reachable control plane node still has the request to drain a node, or its pending removal.
+
+    While none is reachable, as after a restart of the controller, nothing shows that the Node was uncordoned.
+    """
     name = build_drain_name(node.node.name)
-    return any(
+    staying = compute_cluster_diff(state).staying
+    drainers = [other for other in staying if other.is_control_plane and other.node.id in state.fleet.reachable]
+    return not drainers or any(
         any(spec.name == name for spec in other.current.objects)
         or any(removal.name == name for removal in other.pending_removals)
-        for other in compute_cluster_diff(state).staying
-        if other.is_control_plane and other.node.id in state.fleet.reachable
+        for other in drainers
     )
