@@ -108,7 +108,7 @@ def test_rehearsal_catches_a_bad_flag_before_anything_is_replaced(old: UpgradeLa
         assert failed.code == 1
         assert BAD_FLAG in failed.output + failed.errors
     assert old.get_phase() == "rehearsal"
-    assert old.follow_guide("rollout undo").ok
+    assert old.follow_guide("rollout undo", "--yes").ok
     assert old.list_container_ids() == containers
 
 
@@ -120,7 +120,7 @@ def test_undo_halfway_returns_to_the_old_version_and_fails_no_request(old: Upgra
         assert old.follow_guide("rollout pause").ok
         version = json.loads(old.kube("get", "--raw", "/version"))
         assert (version["gitVersion"], version["emulationMinor"]) == (NEW, OLD.split(".")[1])
-        assert old.follow_guide("rollout undo").ok
+        assert old.follow_guide("rollout undo", "--yes").ok
     assert_cluster_works(old, OLD)
     assert_load_was_served(old, results)
     assert results.api.failures == []
@@ -147,7 +147,7 @@ def test_upgrade_completes_after_a_node_and_the_controller_are_killed(old: Upgra
 
 
 def test_undo_after_the_upgrade_names_a_snapshot_that_restores_the_old_version(upgraded: UpgradeLab) -> None:
-    refused = upgraded.follow_guide("rollout undo")
+    refused = upgraded.follow_guide("rollout undo", "--yes")
     assert refused.code == 1
     assert upgraded.list_mismatches(NEW) == []
     snapshot = re.search(r"snapshot\s+restore\s+([\w.-]+)", refused.errors)
