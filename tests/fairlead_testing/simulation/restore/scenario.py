@@ -6,7 +6,7 @@ import asyncio
 from collections.abc import Awaitable, Callable, Iterator
 from dataclasses import replace
 from pathlib import Path
-from typing import Any
+from typing import Any, TypeVar
 
 import grpc
 from grpc.aio import AioRpcError
@@ -39,6 +39,7 @@ CLUSTER_NAME = f"clusters/{CLUSTER}"
 _TRACE_LINES = 80
 
 Writes = tuple[int, ...]
+ScenarioT = TypeVar("ScenarioT", bound="RestoreScenario")
 
 
 class RestoreScenario:
@@ -48,8 +49,11 @@ class RestoreScenario:
         intent = SpecOptions(servers, workers="all" if has_workers else "none").to_intent(0.0)
         self.intent = replace(intent, spec_yaml=intent.spec_yaml.replace("nodes: [lab-1]", f"count: {control_planes}"))
         schedule = Schedule(seed, (0.0,) * servers, (self.intent,), ())
-        self.fleet = RestoreFleet(schedule, TableStore(), directory=directory)
+        self.fleet = self._create_fleet(schedule, directory)
         self._control_planes, self._request_count = control_planes, 0
+
+    def _create_fleet(self, schedule: Schedule, directory: Path) -> RestoreFleet:
+        return RestoreFleet(schedule, TableStore(), directory=directory)
 
     def get_node(self, name: str) -> EtcdNode:
         return next(node for node in self.fleet.nodes if node.name == name)
@@ -158,6 +162,7 @@ class RestoreScenario:
             except AioRpcError as error:
                 can_retry = error.code() is grpc.StatusCode.UNAVAILABLE or from_rpc_error(error).reason in retried
                 if not can_retry or asyncio.get_running_loop().time() > deadline:
+                    error.add_note(f"Problems: {from_rpc_error(error).problems}")
                     raise
             await self.fleet.advance_time(1.0)
 
@@ -256,10 +261,17 @@ def run_restore_scenario(
     has_workers: bool = True,
     seed: int = 1,
 ) -> None:
-    """Create a cluster and run a test on it in virtual time. After a failure, `directory` has the trace.txt file."""
+    """Create a cluster and run a test on it in virtual time."""
+    run_scenario(lambda: RestoreScenario(directory, servers, control_planes, has_workers, seed), test, directory)
+
+
+def run_scenario(
+    create_scenario: Callable[[], ScenarioT], test: Callable[[ScenarioT], Awaitable[None]], directory: Path
+) -> None:
+    """Create a scenario and its cluster, and run a test on it. After a failure, `directory` has the trace.txt file."""
 
     async def run() -> None:
-        scenario = RestoreScenario(directory, servers, control_planes, has_workers, seed)
+        scenario = create_scenario()
         fleet = scenario.fleet
         fleet.start()
         writer = asyncio.create_task(fleet.write_forever())
