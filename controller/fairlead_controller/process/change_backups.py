@@ -1,4 +1,4 @@
-"""Backs up the database after nodes, their roles or a cluster's spec have changed."""
+"""Backs up the database after nodes, their labels, their roles or a cluster's spec have changed."""
 
 from __future__ import annotations
 
@@ -48,7 +48,7 @@ async def back_up_changes(
 
 
 def read_fingerprint(repositories: Repositories) -> str:
-    """Return a digest of the nodes, their roles and the spec revisions to detect changes, or "" to skip the backup.
+    """Return a digest of the nodes, their labels and roles, and the spec revisions to detect changes, or "" to skip the backup.
 
     An unconfirmed restore is not backed up: it would look like the newest backup while a better one is being chosen.
     """
@@ -56,7 +56,7 @@ def read_fingerprint(repositories: Repositories) -> str:
     if fleet is None or fleet.restored_at or not nodes:
         return ""
     state = (
-        [(node.id, node.revoked, node.leaves) for node in nodes],
+        [(node.id, node.revoked, node.leaves, node.labels) for node in nodes],
         [
             (claim.node_id, claim.cluster, claim.role.value, claim.range_index, claim.birth)
             for claim in repositories.claims.all()

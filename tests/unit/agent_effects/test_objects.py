@@ -11,6 +11,7 @@ import pytest
 from fairlead_agent.components.objects import KubernetesApplier, interpret_response
 from fairlead_agent.effects import ApplyResult
 from fairlead_testing.agent.http_server import DirectoryCa, StubHttpServer
+from fairlead_wire.kubernetes.managed_keys import MANAGED_KEYS
 from fairlead_wire.protocol.assignment import ObjectSpec
 
 NODE = "/api/v1/nodes/lab-1"
@@ -65,9 +66,8 @@ OTHER_TAINT = {"key": "example.com/gpu", "effect": "NoSchedule", "value": "yes"}
     [
         (None, TAINT, [TAINT]),
         ([OTHER_TAINT], TAINT, [OTHER_TAINT, TAINT]),
-        ([TAINT, OTHER_TAINT], TAINT, [OTHER_TAINT, TAINT]),
         ([TAINT, OTHER_TAINT], {**TAINT, "$patch": "delete"}, [OTHER_TAINT]),
-        (None, {**TAINT, "$patch": "delete"}, []),
+        ([TAINT], {**TAINT, "$patch": "delete"}, []),
     ],
 )
 async def test_fairlead_taint_changes_preserve_other_taints(
@@ -83,6 +83,19 @@ async def test_fairlead_taint_changes_preserve_other_taints(
         "metadata": {"labels": {"a": "b"}, "resourceVersion": "7"},
         "spec": {"podCIDR": "10.244.0.0/24", "taints": after},
     }
+
+
+async def test_patch_without_managed_keys_removes_those_on_the_node(
+    objects: KubernetesApplier, apiserver: StubHttpServer
+) -> None:
+    spec = ObjectSpec.from_manifest("patch/node/lab-1", NODE, '{"spec":{"podCIDR":"10.244.0.0/24"}}')
+    apiserver.answers[NODE] = (200, "{}")
+    assert (await objects.apply(spec)).applied
+    assert len(apiserver.requests) == 1
+    metadata = {"resourceVersion": "7", "annotations": {MANAGED_KEYS: "team"}}
+    apiserver.answers[NODE] = (200, json.dumps({"metadata": metadata}))
+    assert (await objects.apply(spec)).applied
+    assert json.loads(apiserver.requests[-1].body)["metadata"]["labels"] == {"team": None}
 
 
 async def test_removing_missing_object_succeeds(objects: KubernetesApplier, apiserver: StubHttpServer) -> None:

@@ -42,13 +42,15 @@ MAX_LABELS = 100
 class Relabeling:
     """A node before the change (`membership`) and after it (`node`), with the resulting placement changes.
 
-    `operations` has one entry for each cluster that has work to do. It is empty in a preview.
+    `operations` has one entry for each cluster that has work to do. It is empty in a preview. `is_deferred` is set
+    while a restored controller database awaits confirmation.
     """
 
     membership: NodeMembership
     node: Node
     changes: tuple[PlacementChange, ...] = ()
     operations: tuple[Operation, ...] = ()
+    is_deferred: bool = False
 
     @property
     def is_changed(self) -> bool:
@@ -63,6 +65,8 @@ class Relabeling:
 
     def describe_effects(self) -> tuple[str, ...]:
         """Return one message for each consequence of the change."""
+        if self.is_deferred:
+            return ("The labels take effect with `fairlead fleet confirm`. Review them with `fairlead fleet show`.",)
         return tuple(describe_label_effects(self.membership, self.node, self.changes))
 
 
@@ -167,11 +171,8 @@ def _plan_change(
     if not result.is_changed:
         return result
     if (record := repositories.fleets.get()) is not None and record.restored_at > 0:
-        raise Refused(
-            f"Cannot label {name}: the controller was restored from a backup, and the restore is not confirmed yet.",
-            "Run `fairlead fleet confirm` first.",
-            reason=Reason.OPERATION_IN_PROGRESS,
-        )
+        # Labels that the backup is missing must be set again before the confirmation, which reviews all moves.
+        return replace(result, is_deferred=True)
     fleet = Fleet(repositories.nodes.all(), repositories.claims.all(), connected)
     changes = tuple(list_placement_changes(repositories.clusters.all(), fleet, result.node))
     if changes:
@@ -219,6 +220,8 @@ def _list_affected(relabeling: Relabeling) -> list[Cluster]:
 
     A restore, an upgrade or a reboot applies a new zone as part of its own operation.
     """
+    if relabeling.is_deferred:
+        return []
     clusters = {change.cluster.name: change.cluster for change in relabeling.changes}
     membership, own = relabeling.membership, relabeling.membership.cluster
     if own is not None and membership.is_cluster_active and own.rolling is None and not progress.is_running(own):
