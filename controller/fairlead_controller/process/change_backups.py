@@ -48,7 +48,7 @@ async def back_up_changes(
 
 
 def read_fingerprint(repositories: Repositories) -> str:
-    """Return a digest of the nodes, their labels and roles, and the spec revisions to detect changes, or "" to skip the backup.
+    """Return a digest of the nodes with their labels and roles, and of the spec revisions, or "" to skip the backup.
 
     An unconfirmed restore is not backed up: it would look like the newest backup while a better one is being chosen.
     """
