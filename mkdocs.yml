@@ -37,6 +37,7 @@ nav:
       - getting-started/faq.md
   - Guides:
       - guides/manage-nodes.md
+      - guides/node-pools.md
       - guides/provisioning.md
       - guides/cluster-access.md
       - guides/high-availability.md
