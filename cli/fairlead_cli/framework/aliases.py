@@ -59,6 +59,7 @@ _HINTS = {
     ("join",): _JOIN_HINT,
     ("upgrade",): _EDIT_SPEC_HINT,
     ("edit",): _EDIT_SPEC_HINT,
+    ("rollback",): "Run `fairlead rollout undo CLUSTER` to return to an earlier revision.",
     ("restore",): _RESTORE_HINT,
     ("recover",): _RECOVER_HINT,
     ("cluster-reset",): _RECOVER_HINT,
@@ -84,7 +85,7 @@ _HINTS |= {
         ("node", "taint", "Set `taints` in `spec.pools` and run `fairlead apply`. See docs/guides/node-pools.md."),
         ("node", "add create join", _JOIN_HINT),
         ("node", "exec logs", "Run `fairlead docker exec` or `fairlead docker logs` for containers on a node."),
-        ("rollout", "history restart status undo", _KUBECTL_HINT),
+        ("rollout", "restart status", _KUBECTL_HINT),
         ("user", "add create", "Run `fairlead user invite NAME --role viewer` to add a user."),
         ("registry", "add login", "Run `fairlead registry set` to configure a registry's mirror or credentials."),
     )

@@ -5,6 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 
 from fairlead_controller.model.operation import OperationKind
+from fairlead_controller.model.rolling_operation import RollingOperation
 
 ROLLING_BACK = "roll-back"
 """The phase that follows a failure or a cancellation before the point of no return."""
@@ -45,12 +46,39 @@ class RestoreSettings:
 
 
 @dataclass(frozen=True)
+class DataVersion:
+    """The revision and the Kubernetes version that etcd data belongs to."""
+
+    revision: int
+    kubernetes: str
+
+
+@dataclass(frozen=True)
+class VersionChange:
+    """The part of a restore that replaces the control plane with the version of the snapshot.
+
+    - `source_revision`: the revision whose copy was stored when the restore was accepted.
+    - `previous_revision`, `rolling`, `was_paused`: the state before the restore, which a rollback returns to.
+    - `data`: the version of the data that the restore replaces.
+    - `is_switched`: the restore has passed its point of no return.
+    """
+
+    source_revision: int
+    previous_revision: int
+    data: DataVersion
+    rolling: RollingOperation | None = None
+    was_paused: bool = False
+    is_switched: bool = False
+
+
+@dataclass(frozen=True)
 class PhasedOperation:
     """A cluster's multi-phase operation and its current phase. Times are Unix times.
 
     - `irreversible`: there is no working previous state, so no phase can be rolled back.
     - `failed_phase`, `error`: where and why the operation failed or was canceled.
     - `unconfirmed`: an earlier operation that awaited confirmation, and does so again after a rollback.
+    - `version_change`: set for a restore across minor versions, or during a minor upgrade.
     """
 
     operation_id: str
@@ -63,6 +91,7 @@ class PhasedOperation:
     failed_phase: str = ""
     error: str = ""
     unconfirmed: PhasedOperation | None = None
+    version_change: VersionChange | None = None
 
     @property
     def is_running(self) -> bool:

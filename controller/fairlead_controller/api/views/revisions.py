@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterator, Mapping
 from difflib import unified_diff
 
 from fairlead.api.v1 import clusters_pb2 as pb
 from fairlead_controller.api.pagination import decode_numeric_page_token, encode_page_token, resolve_page_size
 from fairlead_controller.api.resource_names import CLUSTERS, build_not_found_error, parse_resource_name
 from fairlead_controller.api.views.messages import to_timestamp
+from fairlead_controller.model.operation import Operation, OperationKind
 from fairlead_controller.plan.status.spec_changes import list_changed_paths
 from fairlead_controller.store.port import Repositories, Revision
 from fairlead_wire.errors import Missing
@@ -21,10 +23,9 @@ def list_revisions(request: pb.ListRevisionsRequest, repositories: Repositories)
     name = parse_resource_name(CLUSTERS, request.cluster, "cluster")
     first = _require_revision(repositories, name, decode_numeric_page_token(_LISTING, request.page_token)).number
     next_number = max(0, first - resolve_page_size(request.page_size))
-    messages = (
-        _build_revision_message(repositories, _require_revision(repositories, name, number))
-        for number in range(first, next_number, -1)
-    )
+    revisions = [_require_revision(repositories, name, number) for number in range(first, next_number, -1)]
+    results = _read_results(repositories, revisions[-1])
+    messages = (_build_revision_message(repositories, revision, results) for revision in revisions)
     return pb.ListRevisionsResponse(
         revisions=messages, next_page_token=encode_page_token(_LISTING, next_number) if next_number else ""
     )
@@ -38,8 +39,10 @@ def get_revision(request: pb.GetRevisionRequest, repositories: Repositories) -> 
     revision = _require_revision(
         repositories, parse_resource_name(CLUSTERS, request.cluster, "cluster"), request.number
     )
-    number, message = revision.number, _build_revision_message(repositories, revision)
+    number = revision.number
+    message = _build_revision_message(repositories, revision, _read_results(repositories, revision))
     message.spec_yaml = revision.spec_yaml
+    message.files.extend(sorted(revision.files))
     previous_yaml = _require_revision(repositories, revision.cluster, number - 1).spec_yaml if number > 1 else ""
     lines = unified_diff(
         previous_yaml.splitlines(),
@@ -61,7 +64,32 @@ def _require_revision(repositories: Repositories, cluster: str, number: int) -> 
     raise build_not_found_error(CLUSTERS, cluster)
 
 
-def _build_revision_message(repositories: Repositories, revision: Revision) -> pb.Revision:
+def _read_results(repositories: Repositories, oldest: Revision) -> Mapping[int, str]:
+    """Return the result of each revision since `oldest`, by number.
+
+    This is the state of its last apply, or else of the restore or node operation that stored it.
+    """
+    applies: dict[int, str] = {}
+    others: dict[int, str] = {}
+    for operation in _iter_operations(repositories, oldest.cluster):
+        if operation.created_at < oldest.accepted_at:
+            break
+        if operation.kind is OperationKind.APPLY and not operation.node:
+            applies.setdefault(operation.revision, operation.state.value)
+        elif operation.kind in (OperationKind.APPLY, OperationKind.RESTORE):
+            others[operation.revision] = operation.state.value
+    return others | applies
+
+
+def _iter_operations(repositories: Repositories, cluster: str) -> Iterator[Operation]:
+    """Yield all operations of a cluster, newest first."""
+    page = repositories.operations.all(cluster)
+    while page:
+        yield from page
+        page = repositories.operations.all(cluster, before=page[-1].created_at, last=page[-1].id)
+
+
+def _build_revision_message(repositories: Repositories, revision: Revision, results: Mapping[int, str]) -> pb.Revision:
     after = repositories.clusters.get(revision.cluster, revision.number)
     before = repositories.clusters.get(revision.cluster, revision.number - 1) if revision.number > 1 else None
     return pb.Revision(
@@ -69,4 +97,6 @@ def _build_revision_message(repositories: Repositories, revision: Revision) -> p
         create_time=to_timestamp(revision.accepted_at),
         principal=revision.principal,
         changes=list_changed_paths(before, after) if before and after else (),
+        kubernetes_version=after.spec.spec.kubernetes if after else "",
+        result=results.get(revision.number, ""),
     )

@@ -73,6 +73,7 @@ def _build_plan_message(
             for change in list_image_changes(state)
         ],
         waves=count_waves(state, plan.moves),
+        notes=plan.source.notes,
         findings=map(build_finding_message, findings),
         impacts=map(build_plan_impact_message, (*impacts, *list_schedule_impacts(plan.previous, state.cluster))),
     )

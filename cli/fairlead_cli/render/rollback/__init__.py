@@ -1,0 +1,1 @@
+"""Formats the output of `fairlead rollout history` and `fairlead rollout undo`."""
