@@ -34,7 +34,9 @@ def format_preview(preview: restores_pb2.RestorePreview, now: float) -> str:
     return "\n\n".join("\n".join(lines) for lines in sections if lines)
 
 
-def format_completion(operation: operations_pb2.Operation, program: str) -> str:
+def format_completion(
+    operation: operations_pb2.Operation, program: str, preview: restores_pb2.RestorePreview | None = None
+) -> str:
     """Format the final message of a successful restore or recovery, with its lost nodes and the next steps."""
     cluster, details = get_short_name(operation.cluster), operation.restore
     elapsed = format_duration(to_epoch_seconds(operation.end_time) - to_epoch_seconds(operation.create_time))
@@ -42,6 +44,11 @@ def format_completion(operation: operations_pb2.Operation, program: str) -> str:
     source = f" from snapshot {get_short_name(details.snapshot)}" if details.snapshot and not is_recovery else ""
     verb = "Recovered" if is_recovery else "Restored"
     sections = [colorize(f"==> {verb} cluster {cluster}{source} in {elapsed}.", "green")]
+    if preview is not None and preview.spec_revision:
+        sections.append(
+            f"The control plane runs Kubernetes {preview.to_version} with revision {preview.spec_revision}.\n"
+            f"The kubelets and kube-proxy follow in a rolling update. To watch it, run `{program} status --watch`."
+        )
     if details.lost_nodes:
         sections.append(
             f"These unreachable nodes have left the cluster: {', '.join(details.lost_nodes)}.\n"
@@ -66,6 +73,9 @@ def _list_facts(preview: restores_pb2.RestorePreview, now: float) -> Iterator[tu
         yield "Created:", f"{format_local_time(preview.snapshot_time)} ({format_time_ago(preview.snapshot_time, now)})"
         verified = format_time_ago(preview.verify_time, now)
         yield "Verified:", f"{verified}, {preview.verified_objects:,} objects" if verified else "never"
+    if preview.from_version != preview.to_version:
+        yield "Kubernetes:", f"returns from {preview.from_version} to {preview.to_version}"
+        yield "Spec:", f"returns to revision {preview.spec_revision}"
     yield "etcd members:", ", ".join(preview.members) or "none available yet"
     if preview.lost_nodes:
         yield "Lost nodes:", ", ".join(preview.lost_nodes)

@@ -19,6 +19,7 @@ from fairlead_controller.plan.phases.advance import PhasePlan, advance_phase
 from fairlead_controller.plan.phases.phase import Transition
 from fairlead_controller.reconcile.lost_nodes import mark_node_lost
 from fairlead_controller.reconcile.operations import make_operation_end_event
+from fairlead_controller.reconcile.restored_versions import revert_version_change
 from fairlead_controller.store.port import Repositories
 
 
@@ -40,10 +41,12 @@ def write_transition(
     if transition.snapshot is not None:
         repositories.snapshots.put(transition.snapshot)
     repositories.clusters.set_phased_operation(name, transition.phased)
-    if phased.phase == DISCARDING:
+    if phased.phase == ROLLING_BACK:
+        revert_version_change(repositories, name, phased, cause_id, at)
+    elif phased.phase == DISCARDING:
         message = f"Deleted the etcd data from before the {phased.noun} of cluster {name}."
         repositories.events.append(Event("phase-completed", message, name, cause_id=cause_id), at)
-    elif phased.phase != ROLLING_BACK and transition.phased is not None:
+    elif transition.phased is not None:
         repositories.events.append(
             Event("phase-started", _describe_start(transition.phased), name, cause_id=cause_id), at
         )

@@ -65,6 +65,8 @@ def restore(
     control plane nodes. If none is reachable, other servers become the control plane. The snapshot can be on a node, on
     the controller or in S3. The contents of volumes are not restored.
 
+    A snapshot of another minor version also returns the cluster to the snapshot's Kubernetes version and spec.
+
     Afterward, run `fairlead snapshot confirm` to keep the result, or `fairlead snapshot undo` to return to the previous
     state.
 

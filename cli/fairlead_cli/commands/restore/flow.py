@@ -68,7 +68,7 @@ class RestoreFlow:
         cluster = get_short_name((preview or response.operation).cluster)
         if preview is not None:
             # Prompt outside the event loop, where Ctrl-C can interrupt it.
-            confirm_by_name("cluster", cluster, self.yes, "changed")
+            confirm_by_name("cluster", cluster, self.yes, "changed", _describe_consent(preview))
         try:
             run_with_client(self.context, lambda client: self._execute(client, preview, response))
         except KeyboardInterrupt:
@@ -92,7 +92,7 @@ class RestoreFlow:
             self._print_result(preview, operation, message)
             return
         _check_succeeded(operation)
-        self._print_result(preview, operation, format_completion(operation, self._program))
+        self._print_result(preview, operation, format_completion(operation, self._program, preview))
 
     async def _send(self, client: Client, is_retried: bool = False) -> Any:
         """Send the request, and repeat it while the controller waits for control plane nodes to reconnect."""
@@ -151,6 +151,13 @@ def _describe_preview(response: Any) -> str:
         f"This will abort the {noun} of cluster {get_short_name(response.preview.cluster)}. The etcd data has not been "
         "replaced yet, so the control plane restarts with its current data."
     )
+
+
+def _describe_consent(preview: restores_pb2.RestorePreview) -> str:
+    """Return the end of the confirmation prompt."""
+    if preview.from_version == preview.to_version:
+        return "to confirm"
+    return f"to restore the data and return to Kubernetes {preview.to_version} and revision {preview.spec_revision}"
 
 
 def _check_succeeded(operation: Operation) -> None:

@@ -33,10 +33,13 @@ def keep_assignment(state: ClusterState, phased: PhasedOperation, node: NodeStat
 
 
 def stage(state: ClusterState, phased: PhasedOperation, node: NodeState) -> Assignment:
-    """Restore the snapshot into a new directory on each member."""
+    """Restore the snapshot into a new directory on each member, with the tools of the etcd that will use the data."""
     restore = phased.restore
     members = build_restored_bootstrap(list_members(state, phased)).members if _is_member(phased, node) else ""
-    parameters = EtcdDataParameters("", restore.snapshot, restore.sha256, members, restore.revision)
+    etcd = node.desired.find_task(ETCD) if phased.version_change and isinstance(node, NodeDiff) else None
+    parameters = EtcdDataParameters(
+        etcd.image if etcd else "", restore.snapshot, restore.sha256, members, restore.revision
+    )
     return _with_action(phased, node, _hold(state, phased, node), ActionKind.STAGE_ETCD_DATA, parameters)
 
 
@@ -142,7 +145,10 @@ def _hold(state: ClusterState, phased: PhasedOperation, node: NodeState, stop: I
 
 
 def _reconfigure(state: ClusterState, phased: PhasedOperation, node: NodeState) -> Assignment:
-    """Return a node's assignment after the switch. Of all containers, only the members' etcd is replaced.
+    """Return a node's assignment after the switch.
+
+    Only the members' etcd is replaced. A version change also replaces the components that were stopped with it, so
+    that none of them starts on the data of another version.
 
     The operation ID is part of each object's digest. The agents therefore apply all objects to the restored data, and
     their reports about objects and etcd members cannot be confused with earlier ones.
@@ -150,9 +156,24 @@ def _reconfigure(state: ClusterState, phased: PhasedOperation, node: NodeState) 
     is_member = _is_member(phased, node)
     if not isinstance(node, NodeDiff) or not (is_member or node.node.id in state.fleet.reachable):
         return node.current
-    assignment = stale_nodes.drop_removals(assign_tasks(node, [ETCD] if is_member else []))
+    components = [ETCD] if is_member else []
+    if phased.version_change:
+        components += (name for name in API_COMPONENTS if node.current.find_task(name) and node.desired.find_task(name))
+    assignment = stale_nodes.drop_removals(assign_tasks(_keep_etcd_image(state, node), components))
     objects = tuple(stamp_object(spec, phased.operation_id) for spec in assignment.objects)
     return replace(assignment, objects=objects, actions=())
+
+
+def _keep_etcd_image(state: ClusterState, node: NodeDiff) -> NodeDiff:
+    """Return a node's diff with its current etcd image, if a recovery has interrupted a rolling operation.
+
+    A newer etcd would raise the storage version, after which the upgrade could no longer be undone.
+    """
+    current = node.current.find_task(ETCD)
+    if state.cluster.rolling is None or current is None:
+        return node
+    tasks = (replace(task, image=current.image) if task.component == ETCD else task for task in node.desired.tasks)
+    return replace(node, desired=replace(node.desired, tasks=tuple(tasks)))
 
 
 def _start(assignment: Assignment, components: tuple[str, ...]) -> Assignment:
@@ -170,5 +191,6 @@ def _with_action(
     etcd = assignment.find_task(ETCD)
     if etcd is None or not _is_member(phased, node):
         return assignment
-    action = Action(kind, phased.operation_id, replace(parameters or EtcdDataParameters(), image=etcd.image))
+    parameters = parameters or EtcdDataParameters()
+    action = Action(kind, phased.operation_id, replace(parameters, image=parameters.image or etcd.image))
     return replace(assignment, actions=(action,))

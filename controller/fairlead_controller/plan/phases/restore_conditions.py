@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator
 
-from fairlead_controller.model.cluster_state import ClusterState
+from fairlead_controller.model.cluster_state import ClusterState, NodeImages
 from fairlead_controller.model.node import Node
 from fairlead_controller.model.operation import Step
 from fairlead_controller.model.phased_operation import PhasedOperation
@@ -24,6 +24,8 @@ from fairlead_controller.plan.phases.restore_members import (
     list_survivors,
     supports_restore,
 )
+from fairlead_controller.plan.rollout.node_diff import compute_cluster_diff
+from fairlead_wire.images.references import normalize_reference
 from fairlead_wire.protocol.actions import ActionKind
 from fairlead_wire.protocol.assignment import Assignment, ObservationReason, Subject
 from fairlead_wire.protocol.etcd_members import MEMBERS_OBJECT_NAME
@@ -53,8 +55,13 @@ def wait_for_server(state: ClusterState, phased: PhasedOperation) -> Iterator[St
 
 
 def wait_for_stage(state: ClusterState, phased: PhasedOperation) -> Iterator[Step]:
-    """Wait until every member has the restored data in a new directory."""
-    return _wait_for_members(state, phased, lambda node: _wait_for_action(state, node, ActionKind.STAGE_ETCD_DATA))
+    """Wait until every member has the restored data in a new directory, and the images of a version change."""
+
+    def wait_for_member(node: Node) -> Iterator[Step]:
+        yield from _wait_for_images(state, node) if phased.version_change else ()
+        yield from _wait_for_action(state, node, ActionKind.STAGE_ETCD_DATA)
+
+    return _wait_for_members(state, phased, wait_for_member)
 
 
 def wait_for_stopped_components(state: ClusterState, phased: PhasedOperation) -> Iterator[Step]:
@@ -201,6 +208,23 @@ def _wait_for_action(state: ClusterState, node: Node, kind: ActionKind) -> Itera
     status = get_action_status(state.get_observations(node.id), action) if action else NOT_OBSERVED
     if status.state is not TaskState.COMPLETED:
         yield _build_step(node, kind.value, status)
+
+
+def _wait_for_images(state: ClusterState, node: Node) -> Iterator[Step]:
+    """Wait until a member has pulled the control plane images that replace its current ones."""
+    if state.images is None:  # images are not prefetched
+        return
+    status = state.images.get(node.id, NodeImages())
+    node_diffs = (node_diff for node_diff in compute_cluster_diff(state).staying if node_diff.node.id == node.id)
+    current = {task.image for task in _get_assignment(state, node).tasks}
+    for task in (task for node_diff in node_diffs for task in node_diff.replacement_tasks):
+        image = normalize_reference(task.image)
+        if task.component not in CONTROL_PLANE or task.image in current or image in status.available:
+            continue
+        if image == status.failed:
+            yield Step(node.name, task.component, TaskState.FAILED.word, f"cannot pull image {image}: {status.error}")
+        else:
+            yield _wait(node.name, task.component, f"waiting for {node.name} to pull {image}")
 
 
 def _wait_for_stop(state: ClusterState, node: Node) -> Iterator[Step]:

@@ -10,6 +10,7 @@ from fairlead_controller.model.cluster_state import ClusterState
 from fairlead_controller.model.operation import OperationKind
 from fairlead_controller.plan.phases import restore_members
 from fairlead_controller.plan.phases.phase import PhaseEnd, Transition
+from fairlead_controller.plan.phases.restore_versions import get_data_version
 from fairlead_wire.protocol.actions import ActionKind
 from fairlead_wire.protocol.assignment import Subject
 from fairlead_wire.protocol.snapshots import Snapshot, build_snapshot_name
@@ -66,13 +67,14 @@ def record_saved_state(end: PhaseEnd) -> Transition:
     snapshot = next((snapshot for snapshot in reported if snapshot.name == phased.restore.source_snapshot), None)
     if snapshot is None:
         return Transition(phased, error=f"the agent on {node.name} did not report the snapshot that it saved")
+    version = get_data_version(cluster)
     record = SnapshotRecord(
         snapshot,
         cluster.name,
         SnapshotKind.PRE_RESTORE,
         node.name,
-        cluster.revision,
-        cluster.spec.spec.kubernetes,
+        version.revision,
+        version.kubernetes,
         (SnapshotCopy(CopyLocation.NODE, node.id, node.name),),
     )
     restore = replace(phased.restore, undo_snapshot=snapshot.name)
@@ -86,8 +88,9 @@ def set_members(end: PhaseEnd) -> Transition:
     """Remove the lost nodes from the cluster, and give each member the new member list."""
     restore, claims = end.phased.restore, end.state.fleet.list_claims(end.state.cluster.name)
     birth = restore_members.build_restored_bootstrap(restore_members.list_members(end.state, end.phased))
+    change = end.phased.version_change
     return Transition(
-        end.phased,
+        replace(end.phased, version_change=replace(change, is_switched=True) if change else None),
         tuple(replace(claim, birth=birth) for claim in claims if claim.node_id in restore.member_ids),
         tuple(claim.node_id for claim in claims if claim.node_id in restore.lost_ids),
     )

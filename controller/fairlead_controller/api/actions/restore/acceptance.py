@@ -10,8 +10,10 @@ from fairlead_controller.api.actions.restore.preview import PlannedRestore
 from fairlead_controller.api.actions.restore.reachability import require_active_cluster
 from fairlead_controller.api.resource_names import OPERATIONS, SNAPSHOTS, build_not_found_error
 from fairlead_controller.model.cluster_state import ClusterState
+from fairlead_controller.model.event import Event
 from fairlead_controller.model.operation import Operation
 from fairlead_controller.model.phased_operation import PhasedOperation
+from fairlead_controller.reconcile.restored_versions import copy_revision
 from fairlead_controller.store.port import Repositories
 from fairlead_wire.errors import Refused
 from fairlead_wire.reasons import Reason
@@ -46,7 +48,22 @@ def store_restore(
         else f"Started recovering cluster {cluster.name} from quorum loss."
     )
     event = mutations.record_event(repositories, acceptor.clock.now(), event_kind, message, cluster.name)
-    return acceptor.start_phased_operation(repositories, cluster, planned.phased, event)
+    _store_restored_cluster(repositories, planned, event)
+    return acceptor.start_phased_operation(repositories, planned.restored, planned.phased, event)
+
+
+def _store_restored_cluster(repositories: Repositories, planned: PlannedRestore, event: Event) -> None:
+    """Store the revision, the pause and the rolling operation that the cluster has during the operation."""
+    restored, change = planned.restored, planned.phased.version_change
+    repositories.clusters.set_rolling_operation(restored.name, restored.rolling)
+    repositories.clusters.set_paused(restored.name, restored.paused)
+    if change is not None and restored.revision != planned.state.cluster.revision:
+        copy_revision(repositories, restored.name, change.source_revision, event.at, event.principal)
+        message = (
+            f"Stored revision {change.source_revision} of cluster {restored.name} again as revision "
+            f"{restored.revision}, to run Kubernetes {restored.spec.spec.kubernetes} on the restored data."
+        )
+        mutations.record_event(repositories, event.at, "revision-accepted", message, restored.name)
 
 
 def store_phase_change(repositories: Repositories, change: PhaseChange, at: float) -> AcceptedChange:
@@ -73,7 +90,7 @@ def is_undo(repositories: Repositories, operation: Operation) -> bool:
 
 
 def _check_unchanged(repositories: Repositories, state: ClusterState, phased: PhasedOperation) -> None:
-    """Raise `Refused` if the cluster's revision, phase or nodes, or the new members, differ from those in `state`."""
+    """Raise `Refused` if the cluster or its nodes, or the new members, differ from those in `state`."""
     name, member_ids = state.cluster.name, phased.restore.member_ids
     cluster = require_active_cluster(repositories, name)
     planned_claims, claims = (
@@ -81,11 +98,7 @@ def _check_unchanged(repositories: Repositories, state: ClusterState, phased: Ph
         for fleet_claims in (state.fleet.claims, repositories.claims.all())
     )
     has_lost_member = any(node.id in member_ids and not repositories.nodes.get(node.id) for node in state.fleet.nodes)
-    if has_lost_member or (cluster.revision, cluster.phased, claims) != (
-        state.cluster.revision,
-        state.cluster.phased,
-        planned_claims,
-    ):
+    if has_lost_member or (cluster, claims) != (state.cluster, planned_claims):
         raise Refused(
             f"Cluster {name} changed during the request. Nothing was changed by this request.",
             "Run the command again.",

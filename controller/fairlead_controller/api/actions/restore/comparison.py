@@ -7,6 +7,7 @@ from fairlead_controller.api.dependencies import ApiDependencies
 from fairlead_controller.model.backups.snapshot import SnapshotRecord
 from fairlead_controller.model.cluster_state import ClusterState
 from fairlead_controller.plan.phases.restore_members import list_survivors
+from fairlead_controller.plan.phases.restore_versions import get_data_version, is_newer_minor
 from fairlead_controller.plan.placement.quorum import get_healthy_member_ids
 from fairlead_wire.errors import FairleadError, Refused
 from fairlead_wire.protocol.codec import to_message
@@ -21,6 +22,10 @@ async def compare_with_cluster(
 
     Raises `Refused` if the snapshot is damaged. A node without a healthy etcd member can still detect that.
     """
+    running = get_data_version(state.cluster).kubernetes
+    if record.kubernetes_version and is_newer_minor(record.kubernetes_version, running):
+        reason = f"The etcd of Kubernetes {running} cannot read a snapshot of {record.kubernetes_version}."
+        return restores_pb2.RestoreChanges(unavailable_reason=reason)
     healthy_ids = get_healthy_member_ids(state)
     nodes = [node for node in list_survivors(state) if Capability.SNAPSHOT_VERIFICATION in node.facts.capabilities]
     if not nodes:

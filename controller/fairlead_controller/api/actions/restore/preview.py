@@ -7,11 +7,12 @@ from dataclasses import dataclass, replace
 from functools import cached_property
 
 from fairlead.api.v1 import operations_pb2, restores_pb2
+from fairlead_controller.api.actions.restore.versions import describe_version_effects
 from fairlead_controller.api.resource_names import CLUSTERS, format_resource_name
 from fairlead_controller.api.views.messages import to_timestamp
 from fairlead_controller.api.views.phases import build_phase_messages, build_restore_details
 from fairlead_controller.model.backups.snapshot import SnapshotRecord
-from fairlead_controller.model.cluster_state import ClusterState
+from fairlead_controller.model.cluster_state import Cluster, ClusterState
 from fairlead_controller.model.phased_operation import PhasedOperation
 from fairlead_controller.plan.formatting import choose_verb, join_names
 from fairlead_controller.plan.phases import progress, restore_members
@@ -22,22 +23,31 @@ _VOLUME_KINDS = {"persistentvolumeclaims": "PersistentVolumeClaims", "persistent
 
 @dataclass(frozen=True)
 class PlannedRestore:
-    """A restore that has not been stored, with the state that it was planned from. A recovery has no `record`."""
+    """A restore that has not been stored, with the state that it was planned from. A recovery has no `record`.
+
+    `restored` is the cluster once the operation is accepted, which can have another revision.
+    """
 
     state: ClusterState
     phased: PhasedOperation
+    restored: Cluster
     record: SnapshotRecord | None = None
+
+    @cached_property
+    def restored_state(self) -> ClusterState:
+        """The state once the operation is accepted."""
+        return replace(self.state, cluster=replace(self.restored, phased=self.phased))
 
     @cached_property
     def member_ids(self) -> tuple[str, ...]:
         """The surviving etcd members or, if there are none, the servers that the first phase would choose."""
-        chosen = () if self.phased.restore.member_ids else restore_members.claim_new_members(self.state)
+        chosen = () if self.phased.restore.member_ids else restore_members.claim_new_members(self.restored_state)
         return self.phased.restore.member_ids or tuple(claim.node_id for claim in chosen)
 
     @property
     def token(self) -> str:
-        """The hash of the choices that a user confirms: the data, the members and the lost nodes."""
-        settings = self.phased.restore
+        """The hash of the choices that a user confirms: the data, the members, the lost nodes and the revision."""
+        settings, change = self.phased.restore, self.phased.version_change
         choices = [
             self.state.cluster.name,
             self.phased.kind.value,
@@ -45,6 +55,7 @@ class PlannedRestore:
             settings.sha256,
             sorted(self.member_ids),
             sorted(settings.lost_ids),
+            *((change.source_revision, change.previous_revision) if change else ()),
         ]
         return compute_digest(to_canonical_json(choices).encode())
 
@@ -52,7 +63,7 @@ class PlannedRestore:
 def build_preview(planned: PlannedRestore, changes: restores_pb2.RestoreChanges | None) -> restores_pb2.RestorePreview:
     """Return the preview of a restore, or of a recovery, which has no `changes`."""
     cluster, record = planned.state.cluster, planned.record
-    started = replace(planned.state, cluster=replace(cluster, phased=planned.phased))
+    started, change = planned.restored_state, planned.phased.version_change
     details, verification = build_restore_details(started), record.verification if record else None
     details.members[:] = sorted(planned.state.fleet.get_node(node_id).name for node_id in planned.member_ids)
     return restores_pb2.RestorePreview(
@@ -71,11 +82,15 @@ def build_preview(planned: PlannedRestore, changes: restores_pb2.RestoreChanges 
             for phase in build_phase_messages(started)
         ],
         effects=(
+            *describe_version_effects(planned.state, planned.restored, planned.phased),
             *_describe_data_effects(planned),
             *(_describe_volume_effects(changes) if changes is not None else ()),
             *_describe_node_effects(planned.state, details),
         ),
         token=planned.token,
+        from_version=cluster.spec.spec.kubernetes,
+        to_version=planned.restored.spec.spec.kubernetes,
+        spec_revision=change.source_revision if change else 0,
     )
 
 
@@ -97,7 +112,8 @@ def _describe_data_effects(planned: PlannedRestore) -> Iterator[str]:
     else:
         yield "The current state cannot be saved, because no etcd member is reachable. The restore cannot be undone."
     yield "The Kubernetes API is unavailable while etcd is stopped. Existing pods keep running during that time."
-    if record is not None and record.spec_revision not in (0, cluster.revision):
+    keeps_spec = planned.restored.revision == cluster.revision
+    if record is not None and keeps_spec and record.spec_revision not in (0, cluster.revision):
         yield (
             f"The snapshot was created at revision {record.spec_revision} of the cluster spec. The spec stays at "
             f"revision {cluster.revision}, and its add-ons, tenants and manifests are applied again."

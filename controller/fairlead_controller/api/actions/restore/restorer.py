@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import partial
 from typing import TypeVar
 
@@ -15,13 +15,14 @@ from fairlead_controller.api.actions.restore.acceptance import PhaseChange
 from fairlead_controller.api.actions.restore.comparison import compare_with_cluster
 from fairlead_controller.api.actions.restore.preview import PlannedRestore, build_preview
 from fairlead_controller.api.actions.restore.reachability import NodeProber
+from fairlead_controller.api.actions.restore.versions import read_source_revision
 from fairlead_controller.api.dependencies import ApiDependencies
 from fairlead_controller.api.resource_names import CLUSTERS, format_resource_name
 from fairlead_controller.model.backups.snapshot import SnapshotRecord
 from fairlead_controller.model.cluster_state import ClusterState
 from fairlead_controller.model.operation import Operation, OperationKind, OperationState
 from fairlead_controller.model.phased_operation import PhasedOperation
-from fairlead_controller.plan.phases import progress, restore_requests
+from fairlead_controller.plan.phases import progress, restore_requests, restore_versions
 from fairlead_controller.store.port import Repositories
 from fairlead_wire.errors import Invalid, Missing, Refused
 from fairlead_wire.reasons import Reason
@@ -154,12 +155,20 @@ class Restorer:
 
     async def _plan(self, state: ClusterState, record: SnapshotRecord | None) -> PlannedRestore:
         """Choose the members and the first phase of a restore, or of a recovery if `record` is None."""
-        records = await self._deps.store.read(lambda repositories: repositories.snapshots.all(state.cluster.name))
+        cluster = state.cluster
+        records = await self._deps.store.read(lambda repositories: repositories.snapshots.all(cluster.name))
         revision = max((stored.snapshot.revision for stored in records), default=0)
         operation_id, now = self._deps.clock.random_bytes(6).hex(), self._deps.clock.now()
         if record is None:
-            return PlannedRestore(state, restore_requests.plan_recovery(state, revision, operation_id, now))
-        return PlannedRestore(state, restore_requests.plan_restore(state, record, revision, operation_id, now), record)
+            phased = restore_requests.plan_recovery(state, revision, operation_id, now)
+            rolling = restore_versions.interrupt(cluster.rolling, phased) if cluster.rolling else None
+            return PlannedRestore(state, phased, replace(cluster, rolling=rolling))
+        source = await self._deps.store.read(partial(read_source_revision, cluster=cluster, record=record))
+        restore_versions.check_source(cluster, source, state.fleet, record.name)
+        change = restore_versions.plan_version_change(cluster, source)
+        restored = restore_versions.build_restored_cluster(cluster, source, change)
+        phased = restore_requests.plan_restore(replace(state, cluster=restored), record, revision, operation_id, now)
+        return PlannedRestore(state, replace(phased, version_change=change), restored, record)
 
     async def _check_target(self, record: SnapshotRecord, cluster: str) -> None:
         """Raise `Invalid` for a snapshot of another cluster, and `Missing` if its cluster no longer exists."""
@@ -223,7 +232,7 @@ def _check_token(options: RequestOptions, token: str) -> None:
     cause = (
         "The operation has passed its point of no return or was superseded"
         if options.preview_token.startswith(ABORT_TOKEN_PREFIX)
-        else "The snapshot, the members or the lost nodes have changed"
+        else "The snapshot, the members, the lost nodes or the revision have changed"
     )
     raise Refused(
         f"{cause} since the preview. Nothing was changed.",

@@ -1,0 +1,102 @@
+"""Decides how a restore changes a cluster's revision and Kubernetes version.
+
+An API server cannot use the data of a newer minor version, and neither can etcd. The version therefore follows the
+snapshot.
+"""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+from fairlead_controller.model.cluster_state import Cluster
+from fairlead_controller.model.node import Fleet
+from fairlead_controller.model.phased_operation import DataVersion, PhasedOperation, VersionChange
+from fairlead_controller.model.rolling_operation import RollingKind, RollingOperation
+from fairlead_controller.plan import rolling_tables
+from fairlead_controller.plan.catalog import get_minor_number
+from fairlead_controller.plan.validation import immutable_fields
+from fairlead_wire.errors import Refused
+from fairlead_wire.reasons import Reason
+
+
+def get_data_version(cluster: Cluster) -> DataVersion:
+    """Return the revision and version that the cluster's etcd data belongs to.
+
+    Until its point of no return, an upgrade writes the data of the previous version.
+    """
+    if change := _find_pending_change(cluster):
+        return change.data
+    upgrade = _find_upgrade(cluster)
+    if upgrade and (upgrade.kind is RollingKind.ROLLBACK or rolling_tables.get_phase(upgrade).can_roll_back):
+        return DataVersion(upgrade.upgrade.previous_revision, upgrade.upgrade.from_version)
+    return DataVersion(cluster.revision, cluster.spec.spec.kubernetes)
+
+
+def plan_version_change(cluster: Cluster, source: Cluster) -> VersionChange | None:
+    """Return the change for a restore that runs the revision `source`, or None if the control plane already runs it."""
+    if pending := _find_pending_change(cluster):
+        return replace(pending, source_revision=source.revision)
+    phased = cluster.phased
+    is_changing = phased is not None and phased.is_running and phased.version_change is not None
+    upgrade = _find_upgrade(cluster)
+    if source.revision == cluster.revision and upgrade is None and not is_changing:
+        return None
+    return VersionChange(source.revision, cluster.revision, get_data_version(cluster), upgrade, cluster.paused)
+
+
+def build_restored_cluster(cluster: Cluster, source: Cluster, change: VersionChange | None) -> Cluster:
+    """Return the cluster as it is stored once a restore is accepted. A restore ends an upgrade or a reboot.
+
+    A version change also ends a pause, which would leave the kubelets newer than the API servers.
+    """
+    return replace(
+        source,
+        revision=cluster.revision + (source.revision != cluster.revision),
+        phased=cluster.phased,
+        paused=cluster.paused and change is None,
+        rolling=None,
+    )
+
+
+def interrupt(rolling: RollingOperation, phased: PhasedOperation) -> RollingOperation:
+    """Return a rolling operation that is stopped until a user resumes it, because `phased` has superseded it."""
+    return replace(rolling, error=rolling.error or f"interrupted by a {phased.noun}")
+
+
+def is_newer_minor(version: str, other: str) -> bool:
+    """Return whether a Kubernetes version has a newer minor version than `other`."""
+    return get_minor_number(version) > get_minor_number(other)
+
+
+def check_source(cluster: Cluster, source: Cluster, fleet: Fleet, snapshot: str) -> None:
+    """Raise `Refused` if the cluster cannot return to the revision `source` together with a snapshot."""
+    version, data_version = source.spec.spec.kubernetes, get_data_version(cluster).kubernetes
+    if (upgrade := _find_upgrade(cluster)) and is_newer_minor(version, data_version):
+        raise Refused(
+            f"Cannot restore snapshot {snapshot}: it is from Kubernetes {version}, and the data of cluster "
+            f"{cluster.name} stays at {data_version} during this phase of its {upgrade.kind}.",
+            f"Choose a snapshot of {data_version} from `fairlead snapshot ls {cluster.name}`, or wait until the "
+            f"{upgrade.kind} has finished.",
+            reason=Reason.OPERATION_IN_PROGRESS,
+        )
+    indexes = [claim.range_index for claim in fleet.list_claims(cluster.name)]
+    if problems := immutable_fields.find_problems(cluster.spec, source.spec, indexes):
+        raise Refused(
+            f"Cannot restore snapshot {snapshot}: it requires revision {source.revision} of cluster {cluster.name}, "
+            "which differs from the current spec in immutable fields.",
+            f"Choose a newer snapshot from `fairlead snapshot ls {cluster.name}`.",
+            problems,
+            Reason.SNAPSHOT_INCOMPATIBLE,
+        )
+
+
+def _find_upgrade(cluster: Cluster) -> RollingOperation | None:
+    """Return the cluster's unfinished minor upgrade or the rollback of one."""
+    rolling = cluster.rolling
+    return rolling if rolling is not None and rolling.kind is not RollingKind.REBOOT else None
+
+
+def _find_pending_change(cluster: Cluster) -> VersionChange | None:
+    """Return the version change of a running restore that has not started to switch the data."""
+    change = cluster.phased.version_change if cluster.phased is not None and cluster.phased.is_running else None
+    return change if change is not None and not change.is_switched else None
