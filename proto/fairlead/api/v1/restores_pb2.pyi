@@ -109,6 +109,9 @@ class RestorePreview(_message.Message):
     PHASES_FIELD_NUMBER: _builtins.int
     EFFECTS_FIELD_NUMBER: _builtins.int
     TOKEN_FIELD_NUMBER: _builtins.int
+    FROM_VERSION_FIELD_NUMBER: _builtins.int
+    TO_VERSION_FIELD_NUMBER: _builtins.int
+    SPEC_REVISION_FIELD_NUMBER: _builtins.int
     cluster: _builtins.str
     """The resource name of the cluster, in the format `clusters/NAME`."""
     snapshot: _builtins.str
@@ -117,6 +120,12 @@ class RestorePreview(_message.Message):
     """The number of Kubernetes objects that the verification read."""
     token: _builtins.str
     """The value to send as `preview_token`, so that the request fails if this preview is out of date."""
+    from_version: _builtins.str
+    """The Kubernetes version in the cluster's current spec."""
+    to_version: _builtins.str
+    """The Kubernetes version in the spec after the restore. It differs for a snapshot of another minor version."""
+    spec_revision: _builtins.int
+    """The revision that the cluster runs after a restore across minor versions or during a minor upgrade. Otherwise 0."""
     @_builtins.property
     def snapshot_time(self) -> _timestamp_pb2.Timestamp:
         """The time when the snapshot was created."""
@@ -159,10 +168,13 @@ class RestorePreview(_message.Message):
         phases: _abc.Iterable[_operations_pb2.OperationPhase] | None = ...,
         effects: _abc.Iterable[_builtins.str] | None = ...,
         token: _builtins.str = ...,
+        from_version: _builtins.str = ...,
+        to_version: _builtins.str = ...,
+        spec_revision: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["changes", b"changes", "snapshot_time", b"snapshot_time", "verify_time", b"verify_time"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["changes", b"changes", "cluster", b"cluster", "effects", b"effects", "lost_nodes", b"lost_nodes", "members", b"members", "phases", b"phases", "snapshot", b"snapshot", "snapshot_time", b"snapshot_time", "token", b"token", "verified_objects", b"verified_objects", "verify_time", b"verify_time"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["changes", b"changes", "cluster", b"cluster", "effects", b"effects", "from_version", b"from_version", "lost_nodes", b"lost_nodes", "members", b"members", "phases", b"phases", "snapshot", b"snapshot", "snapshot_time", b"snapshot_time", "spec_revision", b"spec_revision", "to_version", b"to_version", "token", b"token", "verified_objects", b"verified_objects", "verify_time", b"verify_time"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
