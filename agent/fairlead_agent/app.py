@@ -9,7 +9,7 @@ import random
 import signal
 import sys
 import time
-from contextlib import AsyncExitStack, suppress
+from contextlib import AsyncExitStack, closing, suppress
 from dataclasses import dataclass, replace
 from functools import partial
 from pathlib import Path
@@ -73,6 +73,7 @@ from fairlead_agent.machine.view import PersistentState
 from fairlead_agent.pod_network.endpoint import PodNetworkEndpoint
 from fairlead_agent.policy import NodePolicy, load_policy
 from fairlead_agent.runtime.docker_engine import DockerEngine
+from fairlead_agent.runtime.port import RuntimeFailure
 from fairlead_agent.runtime.user_engine import DockerUserEngine
 from fairlead_agent.session.commands import CommandHandlers
 from fairlead_agent.session.connection import ControllerConnection
@@ -81,11 +82,17 @@ from fairlead_agent.session.relay_targets import AllowedTargets
 from fairlead_agent.session.reporter import Reporter
 from fairlead_agent.session.session import HelloInfo, Outbox, SessionServices
 from fairlead_agent.supervisor import supervise, wait_for_first
+from fairlead_agent.upgrade.container_settings import find_container_id
+from fairlead_agent.upgrade.containers import AgentContainers
+from fairlead_agent.upgrade.handler import AgentInstallation, UpgradeHandler
+from fairlead_agent.upgrade.record import UpgradeFiles
+from fairlead_agent.upgrade.state_lock import lock_state_directory
+from fairlead_agent.upgrade.updater import Updater
 from fairlead_agent.verification.etcd_reader import connect_to_live_member
 from fairlead_agent.verification.sandbox import Sandbox
 from fairlead_agent.verification.verifier import SnapshotVerifier
 from fairlead_agent.worker import Worker
-from fairlead_wire.errors import FairleadError
+from fairlead_wire.errors import FairleadError, Refused
 from fairlead_wire.protocol import draining, usage
 from fairlead_wire.protocol.docker_calls import RELAY_TARGET
 from fairlead_wire.protocol.facts import Facts
@@ -106,11 +113,31 @@ def run_agent(
     address: Annotated[
         str, typer.Option(help="IPv4 address that other nodes use to reach this node. Default: detected automatically.")
     ] = "",
+    *,
+    dry_run: Annotated[
+        bool, typer.Option("--dry-run", help="Check that the agent can read its state and reach Docker, then exit.")
+    ] = False,
 ) -> None:
     """Join this server to the fleet and manage it as a node."""
     os.environ.setdefault("GRPC_VERBOSITY", "NONE")  # the agent logs gRPC failures itself
     logs.configure_logging()
-    asyncio.run(serve(parse_settings(controller, Path(state), host_root, docker, address)))
+    config = parse_settings(controller, Path(state), host_root, docker, address)
+    asyncio.run(check_startup(config) if dry_run else serve(config))
+
+
+@app.command("update", hidden=True)
+def run_updater(
+    state: Annotated[str, typer.Option(help="The agent's state directory.")],
+    docker: Annotated[str, typer.Option(help="URL of the Docker Engine socket.")],
+) -> None:
+    """Replace the agent's container, as the agent has recorded for `fairlead agents upgrade`."""
+    logs.configure_logging()
+    files = UpgradeFiles(Path(state))
+    with closing(DockerEngine(docker)) as runtime, closing(DockerUserEngine(docker)) as engine:
+        if (record := files.load()) is not None:
+            asyncio.run(Updater(AgentContainers(runtime, engine), files, record).run())
+        else:  # Docker would restart this container forever if it only exited.
+            asyncio.run(runtime.remove(_find_own_container_id()))
 
 
 @app.command("version")
@@ -130,10 +157,22 @@ def run() -> int:
     return 0
 
 
+async def check_startup(config: AgentSettings) -> None:
+    """Read everything that the agent needs at startup, and change nothing. Raises `Refused`."""
+    Journal(config.state).load()
+    IdentityStore(config.state).load()
+    try:
+        load_policy(config.state / "policy.json")
+        with closing(DockerEngine(resolve_engine_url(config.docker, HostPaths(config.host_root)))) as runtime:
+            await runtime.engine()
+    except (HostFailure, RuntimeFailure) as failure:
+        raise Refused(f"The agent cannot run on this server: {failure}") from None
+
+
 async def serve(config: AgentSettings) -> None:
     """Run the agent until SIGTERM or SIGINT.
 
-    Raises `Refused` if the journal or the identity cannot be read.
+    Raises `Refused` if the journal or the identity cannot be read, or if another agent uses the state directory.
     """
     agent_task = asyncio.create_task(_run_services(config))
     for signal_number in (signal.SIGTERM, signal.SIGINT):
@@ -145,6 +184,7 @@ async def serve(config: AgentSettings) -> None:
 async def _run_services(config: AgentSettings) -> None:
     """Build the agent and run its main loop and supervised background tasks."""
     async with AsyncExitStack() as exit_stack:
+        await exit_stack.enter_async_context(lock_state_directory(config.state))
         agent = await _build_agent(config, exit_stack)
         async with asyncio.TaskGroup() as tasks:
             tasks.create_task(agent.loop.run())
@@ -256,6 +296,15 @@ async def _build_agent(config: AgentSettings, exit_stack: AsyncExitStack) -> _Ag
     calls = DockerCallServer(
         user_docker, get_docker_permission(policy, config.state / "policy.json"), is_empty=paths.is_empty
     )
+    installation = AgentInstallation(
+        _find_own_container_id(),
+        paths,
+        ("update", "--state", str(config.state), "--docker", engine),
+        partial(_find_upgrade_refusal, policy),
+    )
+    upgrades = UpgradeHandler(
+        AgentContainers(runtime, user_docker), UpgradeFiles(config.state), installation, fetching.fetch_if_allowed
+    )
     seed_files = SeedFiles(
         config.state / "seed", store.load, lambda request: connection.issue_seed_certificate(request), clock.wall
     )
@@ -274,6 +323,7 @@ async def _build_agent(config: AgentSettings, exit_stack: AsyncExitStack) -> _Ag
                 lambda: conditions.check_cordons(),
                 verifier,
                 rebooter=rebooter,
+                upgrades=upgrades,
             ),
             {RELAY_TARGET: calls},
             fetching,
@@ -318,6 +368,17 @@ async def _build_agent(config: AgentSettings, exit_stack: AsyncExitStack) -> _Ag
     pod_logins = PodLoginReconciler(host, sources.get_pod_logins, has_kubelet)
     former_member = FormerMemberMonitor(lambda: loop.view, partial(query_peer, paths), loop.report_former_member)
     return _Agent(loop, connection, keeper, fetching, pod_logins, etcd, conditions, former_member, verifier)
+
+
+def _find_own_container_id() -> str:
+    """Return the ID of the container that this process runs in, or "" if there is none."""
+    return find_container_id(Path("/proc/self/mountinfo").read_text(encoding="utf-8", errors="replace"))
+
+
+def _find_upgrade_refusal(policy: Policy, image: str) -> str:
+    """Return why the node policy forbids an agent upgrade to an image, or "" if it is allowed."""
+    refusal = policy.find_agent_upgrade_refusal() if isinstance(policy, NodePolicy) else ""
+    return refusal or policy.find_image_refusal(image)
 
 
 def _list_data_directories(policy: Policy, persistent: PersistentState) -> dict[str, str]:

@@ -15,6 +15,7 @@ from fairlead_agent.images.fetching import ImageFetcher
 from fairlead_agent.inspection.response import InspectionResponder
 from fairlead_agent.machine.view import PersistentState
 from fairlead_agent.runtime.port import RuntimeFailure
+from fairlead_agent.upgrade.handler import UpgradeHandler
 from fairlead_agent.verification.verifier import SnapshotVerifier
 from fairlead_wire.protocol.assignment_messages import encode_assignment
 from fairlead_wire.protocol.codec import from_message, to_message
@@ -49,6 +50,8 @@ class CommandHandlers:
         report_cordons: Callable[[], Awaitable[None]] | None = None,
         verifier: SnapshotVerifier | None = None,
         rebooter: Rebooter | None = None,
+        *,
+        upgrades: UpgradeHandler | None = None,
     ) -> None:
         self._handlers: dict[str, Callable[[ControllerCommand], Awaitable[Result]]] = {
             "show_assignment": _show_assignment
@@ -59,6 +62,8 @@ class CommandHandlers:
             self._handlers |= _build_snapshot_handlers(snapshots)
         if image_fetcher is not None:
             self._handlers |= _build_image_handlers(image_fetcher)
+        if upgrades is not None:
+            self._handlers |= _build_upgrade_handlers(upgrades)
         if drains is not None:
             self._handlers |= _build_drain_handlers(drains, report_cordons)
         if rebooter is not None:
@@ -160,6 +165,15 @@ def _build_image_handlers(
         return Result()
 
     return {"find_images": find_images, "fetch_image": fetch_image}
+
+
+def _build_upgrade_handlers(upgrades: UpgradeHandler) -> Mapping[str, Callable[[ControllerCommand], Awaitable[Result]]]:
+    """Return the handler of the command that replaces the agent."""
+
+    async def upgrade_agent(command: ControllerCommand) -> Result:
+        return Result(agent_upgrade=await upgrades.handle(command.instruction.upgrade_agent))
+
+    return {"upgrade_agent": upgrade_agent}
 
 
 def _build_drain_handlers(

@@ -96,6 +96,11 @@ _RULES_BY_SERVICE: Mapping[str, Mapping[str, AccessRule]] = {
         "RebootNodes": AccessRule(OPERATORS, NAMED, event="reboot-accepted"),
         "CancelReboot": AccessRule(OPERATORS, NAMED, event="reboot-canceled"),
     },
+    "fairlead.api.v1.AgentService": {
+        "UpgradeAgents": AccessRule(ADMINS, event="agent-upgrade-accepted"),
+        "GetAgentUpgrade": AccessRule(VIEWERS),
+        "CancelAgentUpgrade": AccessRule(OPERATORS, event="agent-upgrade-stopping"),
+    },
     "fairlead.api.v1.TokenService": {
         "CreateToken": AccessRule(ADMINS, event="token-created"),
         "ListTokens": AccessRule(OPERATORS),

@@ -26,6 +26,7 @@ from fairlead_controller.ports import (
     Relays,
     Sessions,
 )
+from fairlead_controller.reconcile.agent_upgrades import AgentUpgrader
 from fairlead_controller.store.port import Store
 
 
@@ -72,3 +73,8 @@ class ApiDependencies:
     def authorizer(self) -> Authorizer:
         """The authorizer that the gRPC API and the dashboard share."""
         return Authorizer(self.store, self.feed, self.clock)
+
+    @cached_property
+    def agent_upgrader(self) -> AgentUpgrader:
+        """The background worker that runs the fleet's agent upgrade."""
+        return AgentUpgrader(self.store, self.feed, self.clock, self.sessions, self.instructions)

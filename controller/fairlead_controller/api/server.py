@@ -7,6 +7,7 @@ from collections.abc import Sequence
 import grpc
 
 from fairlead.api.v1 import (
+    agents_pb2_grpc,
     audit_pb2_grpc,
     backups_pb2_grpc,
     clusters_pb2_grpc,
@@ -27,6 +28,7 @@ from fairlead.api.v1 import (
 )
 from fairlead_controller.api.dependencies import ApiDependencies
 from fairlead_controller.api.interceptor import AccessInterceptor
+from fairlead_controller.api.services.agents import AgentService
 from fairlead_controller.api.services.audit import AuditService
 from fairlead_controller.api.services.backups import BackupService
 from fairlead_controller.api.services.clusters import ClusterService
@@ -64,6 +66,7 @@ def add_api_services(server: grpc.aio.Server, deps: ApiDependencies, dashboard: 
     nodes_pb2_grpc.add_NodeServiceServicer_to_server(NodeService(deps), server)
     reboots_pb2_grpc.add_RebootServiceServicer_to_server(RebootService(deps), server)
     nodes_pb2_grpc.add_TokenServiceServicer_to_server(TokenService(deps), server)
+    agents_pb2_grpc.add_AgentServiceServicer_to_server(AgentService(deps), server)
     events_pb2_grpc.add_EventServiceServicer_to_server(EventService(deps), server)
     relays_pb2_grpc.add_RelayServiceServicer_to_server(RelayService(deps), server)
     fleet_pb2_grpc.add_FleetServiceServicer_to_server(FleetService(deps), server)

@@ -32,6 +32,7 @@ class Subsystems:
         await self.dispatch.start(self.reconciler)
         await self.reconciler.start()
         await self.deps.backups.start()
+        self.deps.agent_upgrader.wake()
 
     async def close(self) -> None:
         """Stop the dashboard, the backups and the reconciler, and write pending agent updates.
@@ -39,6 +40,7 @@ class Subsystems:
         Call after the listeners are closed.
         """
         await self.site.close()
+        await self.deps.agent_upgrader.close()
         await self.deps.backups.close()
         await self.reconciler.close()
         await self.dispatch.close()

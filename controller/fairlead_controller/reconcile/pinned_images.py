@@ -49,3 +49,6 @@ def list_kept_revisions(cluster: Cluster, snapshots: Iterable[SnapshotRecord]) -
         ),
     }
     return {number for number in numbers if number > 0}
+    upgrade = repositories.agent_upgrades.get()
+    agents = [build.reference for build in upgrade.builds.values()] if upgrade and upgrade.is_running else []
+    return frozenset(map(normalize_reference, filter(has_build_tag, {*agents, *pinned, *assigned})))

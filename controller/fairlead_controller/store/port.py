@@ -10,6 +10,7 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Protocol, TypeVar
 
+from fairlead_controller.model.agents.upgrade import AgentUpgrade
 from fairlead_controller.model.backups.s3_settings import S3Settings
 from fairlead_controller.model.backups.snapshot import SnapshotRecord
 from fairlead_controller.model.cluster_spec import ClusterSpec
@@ -342,6 +343,13 @@ class S3SettingsRepository(Protocol):
     def remove(self) -> None: ...
 
 
+class AgentUpgradeRepository(Protocol):
+    """Stores the latest agent upgrade."""
+
+    def get(self) -> AgentUpgrade | None: ...
+    def put(self, upgrade: AgentUpgrade) -> None: ...
+
+
 class Repositories(Protocol):
     """The repositories that share one transaction."""
 
@@ -363,6 +371,7 @@ class Repositories(Protocol):
     audit: AuditRepository
     snapshots: SnapshotRepository
     s3_settings: S3SettingsRepository
+    agent_upgrades: AgentUpgradeRepository
 
 
 class Store(Protocol):

@@ -347,3 +347,11 @@ class S3SettingsRow(Row, table=True):
     __tablename__ = "s3_settings"
     row: int = Field(primary_key=True)
     sealed: bytes = Field(sa_type=LargeBinary)
+
+
+class AgentUpgradeRow(Row, table=True):
+    """The latest agent upgrade. The table has at most one row."""
+
+    __tablename__ = "agent_upgrade"
+    row: int = Field(primary_key=True)
+    upgrade_json: str

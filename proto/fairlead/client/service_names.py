@@ -3,6 +3,7 @@
 SERVICES = {
     "clusters": "clusters/ClusterService",
     "nodes": "nodes/NodeService",
+    "agents": "agents/AgentService",
     "tokens": "nodes/TokenService",
     "events": "events/EventService",
     "operations": "operations/OperationService",

@@ -14,6 +14,8 @@ GLIBC, MUSL, NO_LIBC = "glibc", "musl", "none"
 class Capability(StrEnum):
     """An optional feature that an agent lists in `Facts.capabilities`."""
 
+    AGENT_UPGRADE = "agent-upgrade"
+    """`UpgradeAgent`."""
     ETCD_RESTORE = "etcd-restore"
     """Stopped components, and the actions on etcd data."""
     REHEARSAL = "rehearsal"

@@ -229,6 +229,7 @@ async def run_fleet_server(
         await enrollment.stop(None)
         await fleet.stop(None)
         await controller.site.close()
+        await controller.deps.agent_upgrader.close()
         await controller.backups.close()
         await controller.dispatch.close()
         await controller.reconciler.close()

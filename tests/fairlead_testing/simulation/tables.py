@@ -440,6 +440,13 @@ class EmptyS3Settings:
         return None
 
 
+class EmptyAgentUpgrades:
+    """The agent upgrades of a fleet that has never had one."""
+
+    def get(self) -> None:
+        return None
+
+
 class TableRepositories:
     """All repositories over one set of tables."""
 
@@ -458,3 +465,4 @@ class TableRepositories:
         self.registries: port.RegistryRepository = EmptyRegistries()
         self.users, self.audit = TableUsers(tables), TableAudit(tables)
         self.snapshots, self.s3_settings = TableSnapshots(tables), EmptyS3Settings()
+        self.agent_upgrades = EmptyAgentUpgrades()

@@ -17,6 +17,7 @@ from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily
 from fairlead.api.v1 import clusters_pb2, concerns_pb2, nodes_pb2
 from fairlead_controller.api.access import get_caller
 from fairlead_controller.api.dependencies import ApiDependencies
+from fairlead_controller.model.agents.upgrade import AgentUpgrade, NodeState
 from fairlead_controller.model.backups.snapshot import BackupStep, CopyLocation
 from fairlead_controller.model.disk_usage import ControllerBackupStatus, ControllerDisk
 from fairlead_wire.display.backups import is_restoring
@@ -58,6 +59,8 @@ async def render_metrics(deps: ApiDependencies, full_survey: FleetSummary) -> st
         )
         if deps.controller_backups is not None:
             registry.register(_StaticCollector(_collect_s3_backup_metrics(deps.controller_backups.get_status())))
+        upgrade = await deps.store.read(lambda repositories: repositories.agent_upgrades.get())
+        registry.register(_StaticCollector(_collect_agent_upgrade_metrics(upgrade)))
         ProcessCollector(registry=registry)
     return (await asyncio.to_thread(generate_latest, registry)).decode()
 
@@ -89,6 +92,13 @@ def _collect_controller_metrics(disk_usage: ControllerDisk, calls: Mapping[tuple
         "Completed API calls by method and outcome, excluding calls from agents.",
         "method outcome",
         calls.items(),
+    )
+
+
+def _collect_agent_upgrade_metrics(upgrade: AgentUpgrade | None) -> Iterator[Metric]:
+    counts = (([state.value], len(upgrade.list_nodes(state)) if upgrade else 0) for state in NodeState)
+    yield _build_metric_family(
+        "agent_upgrade_nodes", "Number of nodes by their state in the latest agent upgrade.", "state", counts
     )
 
 

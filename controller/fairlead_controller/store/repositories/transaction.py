@@ -6,6 +6,7 @@ from sqlmodel import Session
 
 from fairlead_controller.store import port
 from fairlead_controller.store.encryption import ValueCipher
+from fairlead_controller.store.repositories.agent_upgrades import SqlAgentUpgrades
 from fairlead_controller.store.repositories.assignments import SqlAssignments
 from fairlead_controller.store.repositories.audit import SqlAudit
 from fairlead_controller.store.repositories.certificate_authorities import SqlCas
@@ -49,3 +50,4 @@ class SqlRepositories:
         self.audit: port.AuditRepository = SqlAudit(session, cipher)
         self.snapshots: port.SnapshotRepository = SqlSnapshots(session)
         self.s3_settings: port.S3SettingsRepository = SqlS3Settings(session, cipher)
+        self.agent_upgrades: port.AgentUpgradeRepository = SqlAgentUpgrades(session)
