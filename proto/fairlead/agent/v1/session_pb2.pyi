@@ -5,6 +5,7 @@ Agent sessions, certificates and relays, served at the fleet endpoint. All metho
 
 from collections import abc as _abc
 from fairlead.agent.v1 import actions_pb2 as _actions_pb2
+from fairlead.agent.v1 import agent_upgrades_pb2 as _agent_upgrades_pb2
 from fairlead.agent.v1 import draining_pb2 as _draining_pb2
 from fairlead.agent.v1 import enrollment_pb2 as _enrollment_pb2
 from fairlead.agent.v1 import images_pb2 as _images_pb2
@@ -472,6 +473,7 @@ class InstructionResult(_message.Message):
     SNAPSHOTS_FIELD_NUMBER: _builtins.int
     INSPECTION_FIELD_NUMBER: _builtins.int
     IMAGES_FIELD_NUMBER: _builtins.int
+    AGENT_UPGRADE_FIELD_NUMBER: _builtins.int
     PODS_LEFT_FIELD_NUMBER: _builtins.int
     OBJECT_PAGE_FIELD_NUMBER: _builtins.int
     DEPRECATED_APIS_FIELD_NUMBER: _builtins.int
@@ -497,6 +499,10 @@ class InstructionResult(_message.Message):
     @_builtins.property
     def images(self) -> _images_pb2.FoundImages:
         """The result of `FindImages`."""
+
+    @_builtins.property
+    def agent_upgrade(self) -> _agent_upgrades_pb2.UpgradeReport:
+        """The result of `UpgradeAgent`."""
 
     @_builtins.property
     def pods_left(self) -> _draining_pb2.PodsLeft:
@@ -531,6 +537,7 @@ class InstructionResult(_message.Message):
         snapshots: _snapshots_pb2.Snapshots | None = ...,
         inspection: _inspection_pb2.InspectionReport | None = ...,
         images: _images_pb2.FoundImages | None = ...,
+        agent_upgrade: _agent_upgrades_pb2.UpgradeReport | None = ...,
         pods_left: _draining_pb2.PodsLeft | None = ...,
         object_page: _listing_pb2.ObjectPage | None = ...,
         deprecated_apis: _listing_pb2.DeprecatedApis | None = ...,
@@ -538,11 +545,11 @@ class InstructionResult(_message.Message):
         rehearsal: _rehearsal_pb2.RehearsalReport | None = ...,
         comparison: _verification_pb2.SnapshotComparison | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["assignment", b"assignment", "comparison", b"comparison", "deprecated_apis", b"deprecated_apis", "images", b"images", "inspection", b"inspection", "object_page", b"object_page", "pods_left", b"pods_left", "rehearsal", b"rehearsal", "result", b"result", "snapshots", b"snapshots", "verification", b"verification"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["agent_upgrade", b"agent_upgrade", "assignment", b"assignment", "comparison", b"comparison", "deprecated_apis", b"deprecated_apis", "images", b"images", "inspection", b"inspection", "object_page", b"object_page", "pods_left", b"pods_left", "rehearsal", b"rehearsal", "result", b"result", "snapshots", b"snapshots", "verification", b"verification"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["assignment", b"assignment", "comparison", b"comparison", "deprecated_apis", b"deprecated_apis", "error", b"error", "id", b"id", "images", b"images", "inspection", b"inspection", "object_page", b"object_page", "pods_left", b"pods_left", "rehearsal", b"rehearsal", "result", b"result", "snapshots", b"snapshots", "verification", b"verification"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["agent_upgrade", b"agent_upgrade", "assignment", b"assignment", "comparison", b"comparison", "deprecated_apis", b"deprecated_apis", "error", b"error", "id", b"id", "images", b"images", "inspection", b"inspection", "object_page", b"object_page", "pods_left", b"pods_left", "rehearsal", b"rehearsal", "result", b"result", "snapshots", b"snapshots", "verification", b"verification"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    _WhichOneofReturnType_result: _TypeAlias = _typing.Literal["assignment", "snapshots", "inspection", "images", "pods_left", "object_page", "deprecated_apis", "verification", "rehearsal", "comparison"]  # noqa: Y015
+    _WhichOneofReturnType_result: _TypeAlias = _typing.Literal["assignment", "snapshots", "inspection", "images", "agent_upgrade", "pods_left", "object_page", "deprecated_apis", "verification", "rehearsal", "comparison"]  # noqa: Y015
     _WhichOneofArgType_result: _TypeAlias = _typing.Literal["result", b"result"]  # noqa: Y015
     def WhichOneof(self, oneof_group: _WhichOneofArgType_result) -> _WhichOneofReturnType_result | None: ...
 
@@ -830,6 +837,7 @@ class Instruction(_message.Message):
     INSPECT_HOST_FIELD_NUMBER: _builtins.int
     FIND_IMAGES_FIELD_NUMBER: _builtins.int
     FETCH_IMAGE_FIELD_NUMBER: _builtins.int
+    UPGRADE_AGENT_FIELD_NUMBER: _builtins.int
     CORDON_NODE_FIELD_NUMBER: _builtins.int
     DRAIN_NODE_FIELD_NUMBER: _builtins.int
     REBOOT_HOST_FIELD_NUMBER: _builtins.int
@@ -864,6 +872,10 @@ class Instruction(_message.Message):
     @_builtins.property
     def fetch_image(self) -> _images_pb2.FetchImage:
         """Pulls an image."""
+
+    @_builtins.property
+    def upgrade_agent(self) -> _agent_upgrades_pb2.UpgradeAgent:
+        """Starts to replace the agent's container, or reports the progress."""
 
     @_builtins.property
     def cordon_node(self) -> _draining_pb2.CordonNode:
@@ -911,6 +923,7 @@ class Instruction(_message.Message):
         inspect_host: _inspection_pb2.InspectHost | None = ...,
         find_images: _images_pb2.FindImages | None = ...,
         fetch_image: _images_pb2.FetchImage | None = ...,
+        upgrade_agent: _agent_upgrades_pb2.UpgradeAgent | None = ...,
         cordon_node: _draining_pb2.CordonNode | None = ...,
         drain_node: _draining_pb2.DrainNode | None = ...,
         reboot_host: _reboot_pb2.RebootHost | None = ...,
@@ -921,11 +934,11 @@ class Instruction(_message.Message):
         rehearse_snapshot: _rehearsal_pb2.RehearseSnapshot | None = ...,
         compare_snapshot: _verification_pb2.CompareSnapshot | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["compare_snapshot", b"compare_snapshot", "cordon_node", b"cordon_node", "create_snapshot", b"create_snapshot", "delete_snapshot", b"delete_snapshot", "drain_node", b"drain_node", "fetch_image", b"fetch_image", "find_images", b"find_images", "inspect_host", b"inspect_host", "instruction", b"instruction", "list_deprecated_apis", b"list_deprecated_apis", "list_objects", b"list_objects", "list_snapshots", b"list_snapshots", "reboot_host", b"reboot_host", "rehearse_snapshot", b"rehearse_snapshot", "show_assignment", b"show_assignment", "verify_snapshot", b"verify_snapshot"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["compare_snapshot", b"compare_snapshot", "cordon_node", b"cordon_node", "create_snapshot", b"create_snapshot", "delete_snapshot", b"delete_snapshot", "drain_node", b"drain_node", "fetch_image", b"fetch_image", "find_images", b"find_images", "inspect_host", b"inspect_host", "instruction", b"instruction", "list_deprecated_apis", b"list_deprecated_apis", "list_objects", b"list_objects", "list_snapshots", b"list_snapshots", "reboot_host", b"reboot_host", "rehearse_snapshot", b"rehearse_snapshot", "show_assignment", b"show_assignment", "upgrade_agent", b"upgrade_agent", "verify_snapshot", b"verify_snapshot"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["compare_snapshot", b"compare_snapshot", "cordon_node", b"cordon_node", "create_snapshot", b"create_snapshot", "delete_snapshot", b"delete_snapshot", "drain_node", b"drain_node", "fetch_image", b"fetch_image", "find_images", b"find_images", "id", b"id", "inspect_host", b"inspect_host", "instruction", b"instruction", "list_deprecated_apis", b"list_deprecated_apis", "list_objects", b"list_objects", "list_snapshots", b"list_snapshots", "reboot_host", b"reboot_host", "rehearse_snapshot", b"rehearse_snapshot", "show_assignment", b"show_assignment", "verify_snapshot", b"verify_snapshot"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["compare_snapshot", b"compare_snapshot", "cordon_node", b"cordon_node", "create_snapshot", b"create_snapshot", "delete_snapshot", b"delete_snapshot", "drain_node", b"drain_node", "fetch_image", b"fetch_image", "find_images", b"find_images", "id", b"id", "inspect_host", b"inspect_host", "instruction", b"instruction", "list_deprecated_apis", b"list_deprecated_apis", "list_objects", b"list_objects", "list_snapshots", b"list_snapshots", "reboot_host", b"reboot_host", "rehearse_snapshot", b"rehearse_snapshot", "show_assignment", b"show_assignment", "upgrade_agent", b"upgrade_agent", "verify_snapshot", b"verify_snapshot"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    _WhichOneofReturnType_instruction: _TypeAlias = _typing.Literal["show_assignment", "create_snapshot", "list_snapshots", "inspect_host", "find_images", "fetch_image", "cordon_node", "drain_node", "reboot_host", "list_objects", "list_deprecated_apis", "delete_snapshot", "verify_snapshot", "rehearse_snapshot", "compare_snapshot"]  # noqa: Y015
+    _WhichOneofReturnType_instruction: _TypeAlias = _typing.Literal["show_assignment", "create_snapshot", "list_snapshots", "inspect_host", "find_images", "fetch_image", "upgrade_agent", "cordon_node", "drain_node", "reboot_host", "list_objects", "list_deprecated_apis", "delete_snapshot", "verify_snapshot", "rehearse_snapshot", "compare_snapshot"]  # noqa: Y015
     _WhichOneofArgType_instruction: _TypeAlias = _typing.Literal["instruction", b"instruction"]  # noqa: Y015
     def WhichOneof(self, oneof_group: _WhichOneofArgType_instruction) -> _WhichOneofReturnType_instruction | None: ...
 
