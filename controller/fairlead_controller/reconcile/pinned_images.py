@@ -27,7 +27,9 @@ def list_pinned_images(repositories: Repositories) -> frozenset[str]:
     pinned = (build for revision in revisions if revision for build in iter_pinned_builds(revision.image_pins))
     assignments = (repositories.assignments.get(claim.node_id) for claim in repositories.claims.all())
     assigned = (image for assignment in assignments for image in list_required_images(assignment))
-    return frozenset(map(normalize_reference, filter(has_build_tag, {*pinned, *assigned})))
+    upgrade = repositories.agent_upgrades.get()
+    agents = [build.reference for build in upgrade.builds.values()] if upgrade and upgrade.is_running else []
+    return frozenset(map(normalize_reference, filter(has_build_tag, {*agents, *pinned, *assigned})))
 
 
 def list_kept_revisions(cluster: Cluster, snapshots: Iterable[SnapshotRecord]) -> set[int]:
@@ -49,6 +51,3 @@ def list_kept_revisions(cluster: Cluster, snapshots: Iterable[SnapshotRecord]) -
         ),
     }
     return {number for number in numbers if number > 0}
-    upgrade = repositories.agent_upgrades.get()
-    agents = [build.reference for build in upgrade.builds.values()] if upgrade and upgrade.is_running else []
-    return frozenset(map(normalize_reference, filter(has_build_tag, {*agents, *pinned, *assigned})))
