@@ -7,7 +7,7 @@ from dataclasses import dataclass, replace
 from fairlead_controller.backups.policy.state import BackupState
 from fairlead_controller.model.backups.snapshot import SnapshotKind, SnapshotRecord
 from fairlead_controller.model.cluster_state import Cluster, ClusterPhase
-from fairlead_controller.model.rolling_operation import RollingOperation
+from fairlead_controller.model.rolling_operation import RollingKind, RollingOperation
 from fairlead_controller.plan.phases.progress import is_running
 from fairlead_controller.plan.rolling.upgrade_requests import can_undo
 from fairlead_controller.plan.rolling_tables import Awaited, get_phase
@@ -86,6 +86,6 @@ def get_data_version(cluster: Cluster) -> tuple[int, str]:
     Until an upgrade passes its point of no return, the API servers store objects as the previous version does.
     """
     rolling = cluster.rolling
-    if rolling is not None and can_undo(rolling):
+    if rolling is not None and (can_undo(rolling) or rolling.kind is RollingKind.ROLLBACK):
         return rolling.upgrade.previous_revision, rolling.upgrade.from_version
     return cluster.revision, cluster.spec.spec.kubernetes
