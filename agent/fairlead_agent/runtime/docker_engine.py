@@ -45,7 +45,7 @@ from fairlead_agent.runtime.port import (
     RuntimeFailure,
 )
 from fairlead_agent.runtime.streams import ThreadedStream
-from fairlead_agent.runtime.temporary import ProcessState, build_temporary_body, parse_process_state
+from fairlead_agent.runtime.temporary import MIN_CPU_SHARES, ProcessState, build_temporary_body, parse_process_state
 from fairlead_wire.images.proxy import remove_credentials
 from fairlead_wire.protocol.task import TaskSpec, get_container_name
 
@@ -152,9 +152,12 @@ class DockerEngine:
         created = await self._client.call(partial(_create_container, body=body, name=name))
         return str(created["Id"])
 
-    async def create_temporary(self, spec: TaskSpec, owner: str, network_of: str = "") -> str:
+    async def create_temporary(
+        self, spec: TaskSpec, owner: str, network_of: str = "", cpu_shares: int = MIN_CPU_SHARES
+    ) -> str:
         """Create an isolated, low-priority container without starting it, and return its ID."""
-        body, name = build_temporary_body(spec, owner, network_of), get_container_name(f"{owner}-{spec.component}")
+        body = build_temporary_body(spec, owner, network_of, cpu_shares)
+        name = get_container_name(f"{owner}-{spec.component}")
         created = await self._client.call(partial(_create_container, body=body, name=name))
         return str(created["Id"])
 

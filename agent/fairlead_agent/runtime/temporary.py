@@ -4,7 +4,7 @@ Reasons for the configuration:
 
 - No component label: the agent never mistakes a temporary container for a component or an orphan.
 - No network: a program that runs on a copy of the cluster's data must not reach the cluster, webhooks or the host.
-- Lowest CPU weight, a memory limit and the highest OOM score: components and pods have priority.
+- A low CPU weight, a memory limit and the highest OOM score: components and pods have priority.
 - NET_BIND_SERVICE only: upstream's kube-apiserver has this file capability, and cannot be executed without it.
 """
 
@@ -19,6 +19,8 @@ from fairlead_wire.protocol.task import TaskSpec
 
 TEMPORARY_LABEL = "fairlead.temporary"
 MIN_CPU_SHARES = 2
+REHEARSAL_CPU_SHARES = 512
+"""Half the weight of a component. With the minimum, a busy node would fail a rehearsal by starving it."""
 MAX_OOM_SCORE = 1000
 
 
@@ -34,7 +36,9 @@ class ProcessState:
 class TemporaryRuntime(Protocol):
     """The Docker operations for temporary containers. Every method has a deadline and can raise RuntimeFailure."""
 
-    async def create_temporary(self, spec: TaskSpec, owner: str, network_of: str = "") -> str:
+    async def create_temporary(
+        self, spec: TaskSpec, owner: str, network_of: str = "", cpu_shares: int = MIN_CPU_SHARES
+    ) -> str:
         """Create a temporary container without starting it, and return its ID.
 
         `owner` is the value of `TEMPORARY_LABEL`. The container has only a loopback interface, which it shares with the
@@ -63,14 +67,16 @@ class TemporaryRuntime(Protocol):
         ...
 
 
-def build_temporary_body(spec: TaskSpec, owner: str, network_of: str) -> dict[str, Any]:
+def build_temporary_body(
+    spec: TaskSpec, owner: str, network_of: str, cpu_shares: int = MIN_CPU_SHARES
+) -> dict[str, Any]:
     """Build the body of POST /containers/create for a temporary container."""
     body = build_create_body("", spec)
     body["Labels"] = {TEMPORARY_LABEL: owner}
     body["HostConfig"] |= {
         "NetworkMode": f"container:{network_of}" if network_of else "none",
         "RestartPolicy": {"Name": "no"},
-        "CpuShares": MIN_CPU_SHARES,
+        "CpuShares": cpu_shares,
         "MemorySwap": spec.limits.memory_bytes,
         "OomScoreAdj": MAX_OOM_SCORE,
         "ReadonlyRootfs": True,

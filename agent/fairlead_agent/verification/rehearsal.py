@@ -13,6 +13,7 @@ from dataclasses import dataclass, field, replace
 from functools import partial
 
 from fairlead_agent.effects import HostFailure
+from fairlead_agent.runtime.temporary import REHEARSAL_CPU_SHARES
 from fairlead_agent.verification import rehearsal_tasks, tasks
 from fairlead_agent.verification.credentials import SandboxCredentials, write_credentials
 from fairlead_agent.verification.etcd_reader import EtcdReader
@@ -43,7 +44,7 @@ class PassResult:
 
 async def run_rehearsal(sandbox: Sandbox, request: RehearsalRequest, etcd: TaskSpec, snapshot: str) -> RehearsalReport:
     """Rehearse on the snapshot file at a host path. The caller sets the deadline and removes the sandbox."""
-    limits = await sandbox.prepare(snapshot, with_apiserver=True)
+    limits = await sandbox.prepare(snapshot, with_apiserver=True, cpu_shares=REHEARSAL_CPU_SHARES)
     try:
         client = await sandbox.start_etcd(etcd, snapshot, limits.etcd_bytes, rehearsal_tasks.list_etcd_flags(etcd))
     except (HostFailure, SnapshotUnusable):

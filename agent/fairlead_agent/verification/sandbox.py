@@ -16,7 +16,7 @@ from pathlib import Path
 from fairlead_agent.config import ETCD_DIRECTORY
 from fairlead_agent.effects import HostFailure, Policy
 from fairlead_agent.host.paths import HostPaths
-from fairlead_agent.runtime.temporary import TEMPORARY_LABEL, ProcessState, TemporaryRuntime
+from fairlead_agent.runtime.temporary import MIN_CPU_SHARES, TEMPORARY_LABEL, ProcessState, TemporaryRuntime
 from fairlead_agent.verification import tasks
 from fairlead_agent.verification.capacity import MemoryLimits, choose_memory_limits, measure_capacity
 from fairlead_agent.verification.credentials import SandboxCredentials, write_credentials
@@ -57,6 +57,7 @@ class Sandbox:
     ) -> None:
         self._runtime, self._paths, self._policy = runtime, paths, policy
         self._scratch, self._owner = scratch, owner
+        self._cpu_shares = MIN_CPU_SHARES
         self._servers: dict[str, str] = {}
         self._clients: list[PrivateHttpClient] = []
 
@@ -69,11 +70,12 @@ class Sandbox:
         """Return the path at which the agent sees a host path."""
         return self._paths.resolve(path)
 
-    async def prepare(self, snapshot: str, with_apiserver: bool) -> MemoryLimits:
+    async def prepare(self, snapshot: str, with_apiserver: bool, cpu_shares: int = MIN_CPU_SHARES) -> MemoryLimits:
         """Check that the node has the capacity for a snapshot file, and create an empty scratch directory."""
         if refusal := self._policy.find_file_refusal(self._scratch):
             raise HostFailure(refusal)
         await self.remove()
+        self._cpu_shares = cpu_shares
         return await asyncio.to_thread(self._prepare_directory, snapshot, with_apiserver)
 
     async def start_etcd(
@@ -161,7 +163,7 @@ class Sandbox:
     async def _create(self, task: TaskSpec, network_of: str = "") -> str:
         if refusal := self._policy.find_task_refusal(task):
             raise HostFailure(refusal)
-        return await self._runtime.create_temporary(task, self._owner, network_of)
+        return await self._runtime.create_temporary(task, self._owner, network_of, self._cpu_shares)
 
     async def _start_server(self, program: str, container_id: str) -> None:
         await self._runtime.start(container_id)

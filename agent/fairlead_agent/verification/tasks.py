@@ -73,7 +73,9 @@ def build_etcd_task(etcd: TaskSpec, scratch: str, memory_bytes: int, flags: tupl
         f"--advertise-client-urls={CLIENT_URL}",
         f"--quota-backend-bytes={_QUOTA_BYTES}",
         "--unsafe-no-fsync",
-        "--log-level=error",
+        # etcd logs an invalid flag as a warning.
+        f"--log-level={'warn' if flags else 'error'}",
+        "--auto-compaction-retention=0",
     )
     return build_task(ETCD, etcd.image, args, (Mount(f"{scratch}/{DATA_DIRECTORY}", _DATA_PATH),), memory_bytes)
 
