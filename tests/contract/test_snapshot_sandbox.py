@@ -1,4 +1,4 @@
-"""Verification and comparison of snapshots with a real etcd and API server. A second sandbox plays the live cluster."""
+"""Verification, comparison and rehearsal of snapshots with real components. A second sandbox plays the live cluster."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ import secrets
 import shutil
 from base64 import b64encode
 from collections.abc import AsyncIterator
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import partial
 from pathlib import Path
 from typing import Any
@@ -27,11 +27,13 @@ from fairlead_agent.verification.private_http import JSON, HttpClient
 from fairlead_agent.verification.sandbox import Sandbox
 from fairlead_agent.verification.verifier import SnapshotVerifier
 from fairlead_cli.builder.builder import ImageBuilder
+from fairlead_controller.backups.policy.rehearsal import REHEARSED_COMPONENTS
 from fairlead_testing.images.engine_image import get_docker_socket
+from fairlead_testing.planner.rehearsals import build_request
 from fairlead_wire.protocol.task import TaskSpec
-from fairlead_wire.protocol.verification import ObjectGroup, VerificationReport
+from fairlead_wire.protocol.verification import ObjectGroup, RehearsalReport, VerificationReport
 
-pytestmark = [pytest.mark.engine, pytest.mark.root, pytest.mark.asyncio(loop_scope="module")]
+pytestmark = [pytest.mark.engine, pytest.mark.root, pytest.mark.timeout(300), pytest.mark.asyncio(loop_scope="module")]
 
 MEMORY_BYTES = 1024**3
 CONFIG_MAPS = "/api/v1/namespaces/default/configmaps"
@@ -64,6 +66,11 @@ class Bench:
         request = {"key": b64encode(key.encode()).decode(), "value": b64encode(value).decode()}
         assert (await self.etcd.request("POST", "/v3/kv/put", json.dumps(request).encode(), JSON))[0] == 200
 
+    async def rehearse(self, name: str, flags: dict[str, dict[str, str]], is_upgrade: bool = False) -> RehearsalReport:
+        report = await self.verifier.rehearse(replace(build_request(flags, is_upgrade), name=name))
+        await self.require_no_leftovers()
+        return report
+
     async def require_no_leftovers(self) -> None:
         assert await self.engine.remove_labelled(f"{TEMPORARY_LABEL}={self.owner}") == 0
         assert not (self.directory / "scratch").exists()
@@ -91,7 +98,7 @@ async def _succeeds(client: HttpClient, target: str) -> bool:
 
 @pytest_asyncio.fixture(scope="module", loop_scope="module")
 async def bench(tmp_path_factory: pytest.TempPathFactory) -> AsyncIterator[Bench]:
-    images = ImageBuilder().load(["etcd", "kube-apiserver"])
+    images = ImageBuilder().load(REHEARSED_COMPONENTS)
     etcd = TaskSpec("etcd", images["etcd"].images[0])
     flags = ("--service-cluster-ip-range=10.96.0.0/12",)
     apiserver = TaskSpec("kube-apiserver", images["kube-apiserver"].images[0], args=flags)
@@ -107,12 +114,12 @@ async def bench(tmp_path_factory: pytest.TempPathFactory) -> AsyncIterator[Bench
 
     try:
         empty = await _create_empty_snapshot(engine, etcd, directory, owner)
-        await live.prepare(empty, with_apiserver=True)
+        await live.prepare(empty, with_apiserver=True, cpu_shares=1024)
         member = await live.start_etcd(etcd, empty, MEMORY_BYTES)
         client = await live.start_apiserver(apiserver, MEMORY_BYTES)
         await live.wait_until(partial(_succeeds, client, "/readyz"))
         sandbox = Sandbox(engine, HostPaths(), policy, f"{directory}/scratch", owner)
-        verifier = SnapshotVerifier(sandbox, find_snapshot, ensure_image, member, timeout_seconds=100)
+        verifier = SnapshotVerifier(sandbox, find_snapshot, ensure_image, member, timeout_seconds=200)
         bench = Bench(engine, directory, owner, (etcd, apiserver), member, client, verifier)
         await _create_objects(bench, live)
         await bench.save("intact")
@@ -202,3 +209,51 @@ async def test_undecodable_object_fails_without_revealing_its_content(bench: Ben
     assert "secrets" in report.failure
     assert "hunter2" not in report.failure
     await bench.require_no_leftovers()
+
+
+async def test_rehearsal_of_an_upgrade_reads_every_object(bench: Bench) -> None:
+    flags = {"kube-apiserver": {"anonymous-auth": "false", "audit-log-path": "/var/log/audit.log"}}
+
+    report = await bench.rehearse("intact", flags, is_upgrade=True)
+
+    assert report.problems == ()
+    assert report.objects > CONFIG_MAP_COUNT
+
+
+async def test_rehearsal_reports_each_component_that_does_not_start(bench: Bench) -> None:
+    flags = {
+        "kube-apiserver": {"service-account-max-token-expiration": "1s"},
+        "kube-controller-manager": {"controllers": "*,no-such-controller"},
+        "kube-scheduler": {"leader-elect-retry-period": "soon"},
+    }
+
+    apiserver, manager, scheduler = (await bench.rehearse("intact", flags, is_upgrade=True)).problems
+
+    assert (apiserver.component, "max-token-expiration" in apiserver.message) == ("kube-apiserver", True), apiserver
+    assert "no-such-controller" in manager.message
+    assert "soon" in scheduler.message
+
+
+async def test_rehearsal_finds_a_flag_that_fails_only_with_emulation(bench: Bench) -> None:
+    report = await bench.rehearse("intact", {"kube-apiserver": {"min-compatibility-version": "1.37"}}, is_upgrade=True)
+
+    assert [(problem.component, problem.emulated_version) for problem in report.problems] == [
+        ("kube-apiserver", "1.36")
+    ]
+
+
+async def test_rehearsal_reports_a_bad_etcd_flag(bench: Bench) -> None:
+    [problem] = (await bench.rehearse("intact", {"etcd": {"election-timeout": "150"}})).problems
+
+    assert (problem.component, "election-timeout" in problem.message) == ("etcd", True), problem
+
+
+async def test_rehearsal_lists_all_unreadable_resources_without_their_content(bench: Bench) -> None:
+    for resource in ("secrets", "deployments"):
+        await bench.put(f"/registry/{resource}/default/broken", b'{"password": "hunter2"')
+    await bench.save("unreadable")
+
+    report = await bench.rehearse("unreadable", {})
+
+    assert [problem.resource for problem in report.problems] == ["deployments.apps", "secrets"]
+    assert "hunter2" not in repr(report)

@@ -10,11 +10,12 @@ from dataclasses import dataclass, field, replace
 
 import grpc
 
-from fairlead.agent.v1 import session_pb2, snapshots_pb2, verification_pb2
+from fairlead.agent.v1 import rehearsal_pb2, session_pb2, snapshots_pb2, verification_pb2
 from fairlead_testing.controller.fake_agent import AgentSession, FakeAgent, report_all_healthy
-from fairlead_wire.protocol.codec import to_message
+from fairlead_wire.protocol.codec import from_message, to_message
 from fairlead_wire.protocol.facts import Capability
 from fairlead_wire.protocol.snapshots import Snapshot, parse_snapshot_time
+from fairlead_wire.protocol.verification import RehearsalProblem, RehearsalReport, RehearsalRequest
 
 OBJECTS = 412
 Result = session_pb2.InstructionResult
@@ -36,6 +37,8 @@ class SnapshotAgent:
     - `error`, `verification_error`: the error of all instructions, or of verifications.
     - `failure`: the damage that verifications report.
     - `content`: the data that downloads return.
+    - `problems`, `rehearsals`: the problems that rehearsals report, and the requests received so far.
+    - `missing_images`: the parts of the names of the images that cannot be pulled.
     """
 
     agent: FakeAgent
@@ -46,6 +49,9 @@ class SnapshotAgent:
     failure: str = ""
     content: bytes = CONTENT
     targets: list[str] = field(default_factory=list)
+    problems: tuple[RehearsalProblem, ...] = ()
+    rehearsals: list[RehearsalRequest] = field(default_factory=list)
+    missing_images: tuple[str, ...] = ()
 
     @property
     def names(self) -> list[str]:
@@ -77,6 +83,14 @@ class SnapshotAgent:
             case "verify_snapshot" if self.is_current:
                 report = verification_pb2.VerificationReport(objects=OBJECTS, failure=self.failure)
                 return Result(error=self.verification_error) if self.verification_error else Result(verification=report)
+            case "rehearse_snapshot" if self.is_current:
+                self.rehearsals.append(from_message(instruction.rehearse_snapshot, RehearsalRequest))
+                return Result(
+                    rehearsal=to_message(RehearsalReport(OBJECTS, self.problems), rehearsal_pb2.RehearsalReport)
+                )
+            case "fetch_image" if self.is_current:
+                is_missing = any(name in instruction.fetch_image.reference for name in self.missing_images)
+                return Result(error="Cannot pull the image." if is_missing else "")
             case "compare_snapshot" if self.is_current:
                 return Result(comparison=verification_pb2.SnapshotComparison(failure=self.failure, is_complete=True))
         return Result(error="The agent does not support this command.")
