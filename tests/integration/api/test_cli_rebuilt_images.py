@@ -92,7 +92,18 @@ def test_a_paused_rollout_keeps_the_old_and_the_new_build_pinned(beside, fairlea
     assert beside.store(list_pinned_images) & {old, new} == {old, new}
     assert fairlead("rollout", "resume", cluster).code == 0
     assert fairlead(*APPLY).code == 0
-    assert beside.store(list_pinned_images) & {old, new} == {new}
+    assert beside.store(list_pinned_images) & {old, new} == {old, new}  # for `fairlead rollout undo`
+
+
+def test_undo_returns_to_the_previous_build_or_reports_that_it_is_missing(beside, fairlead: Run, cluster: str) -> None:
+    old, new = (import_image(beside, API_PROXY, build) for build in ("", "2"))
+    assert fairlead(*APPLY).code == 0
+    assert fairlead("rollout", "undo", cluster, "--yes").code == 0
+    assert list_running_images(fairlead) & {old, new} == {old}
+
+    import_image(beside, API_PROXY, "3")
+    assert fairlead("images", "rm", new, "--force").code == 0
+    fairlead("rollout", "undo", cluster, "--yes").expect_error(new, "fairlead bundle import")
 
 
 def test_a_stopped_registry_changes_no_pin(beside, fairlead: Run, cluster: str) -> None:

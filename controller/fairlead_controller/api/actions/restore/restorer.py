@@ -167,6 +167,8 @@ class Restorer:
         restore_versions.check_source(cluster, source, state.fleet, record.name)
         change = restore_versions.plan_version_change(cluster, source)
         restored = restore_versions.build_restored_cluster(cluster, source, change)
+        if restore_versions.is_newer_minor(restored.spec.spec.kubernetes, cluster.spec.spec.kubernetes):
+            record = replace(record, verification=None)  # The cluster's older etcd may have failed to read it.
         phased = restore_requests.plan_restore(replace(state, cluster=restored), record, revision, operation_id, now)
         return PlannedRestore(state, replace(phased, version_change=change), restored, record)
 
