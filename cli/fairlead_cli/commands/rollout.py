@@ -172,7 +172,7 @@ def undo(
     request.request_id = request_id.allocate_for_mutation()
     try:
         operation = run_with_client(context, partial(_request_undo, request=request)).operation
-        if wait:
+        if wait and operation.state == operations_pb2.OPERATION_STATE_RUNNING:
             display = _create_stderr_display(operation) if output is not OutputFormat.TABLE else None
             operation = run_with_client(context, partial(follow_operation, operation=operation, progress=display))
     except KeyboardInterrupt:

@@ -46,7 +46,7 @@ def build_preview(
         target_revision=target_revision,
         from_version=current.spec.spec.kubernetes,
         to_version=candidate.spec.spec.kubernetes,
-        changes=() if plan.unchanged else list_changed_paths(current, candidate),
+        changes=() if plan.unchanged else list_changed_paths(current, candidate) or ("defaults",),
         plan=_build_plan_message(plan, findings, impacts),
         cancels_upgrade=candidate.rolling is not None and candidate.rolling.kind is RollingKind.ROLLBACK,
     )
