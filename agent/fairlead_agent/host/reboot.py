@@ -22,7 +22,7 @@ REBOOT_PROGRAMS = ("/sbin/reboot", "/usr/sbin/reboot", "/usr/local/sbin/reboot")
 """SysVinit, OpenRC, runit and BusyBox all provide a `reboot` program that shuts down cleanly."""
 SHUTDOWN_TIMEOUT_SECONDS = 600.0
 ERROR_GRACE_SECONDS = 15.0
-"""The shutdown can kill the command that requested it. An error counts only if the agent outlives it by this time."""
+"""The shutdown can kill the command that requested it. An error counts only if the agent still runs after this time."""
 POLL_INTERVAL_SECONDS = 10.0
 _IN_HOST_MOUNT_NAMESPACE = ("nsenter", "-t", "1", "-m", "--")
 _log = logging.getLogger(__name__)

@@ -8,6 +8,7 @@ from dataclasses import replace
 import pytest
 
 from fairlead_agent.effects import DiskFull, DownloadInterrupted, HostFailure, SnapshotDamaged
+from fairlead_agent.machine.instructions import ApplyObject, PerformAction
 from fairlead_agent.machine.restore.actions import MAX_ATTEMPTS
 from fairlead_agent.runtime.port import EngineUnavailable
 from fairlead_testing.agent.harness import AgentHarness, run_agent
@@ -15,12 +16,13 @@ from fairlead_testing.agent.tasks import build_assignment, build_service
 from fairlead_testing.virtual_time import run_virtual
 from fairlead_wire.protocol.actions import Action, ActionKind, EtcdDataParameters
 from fairlead_wire.protocol.assignment import Observation, Removal, RemovalKind, Subject
+from fairlead_wire.protocol.draining import build_drain_spec
 from fairlead_wire.protocol.snapshots import Snapshot
 from fairlead_wire.protocol.task import Footprint, TaskState
 
 ETCD = build_service("etcd", port=2379)
 INSPECT, SAVE, STAGE, SWITCH, SET_ASIDE, DISCARD_STAGED, DISCARD = (
-    Action(kind, "op", EtcdDataParameters("etcd:1")) for kind in list(ActionKind)[1:]
+    Action(kind, "op", EtcdDataParameters("etcd:1")) for kind in ActionKind if "etcd" in kind
 )
 
 
@@ -175,5 +177,21 @@ def test_removal_of_etcd_deletes_copies_only_with_its_data(destroy_data: bool) -
         await agent.assign(replace(build_assignment(revision=2), removals=(removal,), actions=(SET_ASIDE,)))
         await wait_for(agent, SET_ASIDE, TaskState.COMPLETED)
         assert ("delete_copies" in agent.etcd_data.calls) is destroy_data
+
+    run_scenario(scenario)
+
+
+def test_reboot_and_drain_wait_for_the_controller_to_confirm_them() -> None:
+    async def scenario(agent: AgentHarness) -> None:
+        apiserver, drain = build_service("kube-apiserver", port=6443, image="etcd:1"), build_drain_spec("web-1", "1")
+        assignment = build_assignment(ETCD, apiserver, revision=5)
+        agent.offline()
+        await agent.assign(replace(assignment, actions=(Action(ActionKind.REBOOT, "op"),), objects=(drain,)))
+        for announced_revision in (6, 5):
+            await agent.advance_time(30)
+            assert not any(isinstance(item, PerformAction | ApplyObject) for item in agent.instructions)
+            await agent.online(revision=announced_revision)
+        await agent.advance_time(5)
+        assert {PerformAction, ApplyObject} <= {type(item) for item in agent.instructions}
 
     run_scenario(scenario)

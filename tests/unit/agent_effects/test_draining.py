@@ -167,3 +167,29 @@ def test_blocking_pods_message_is_abbreviated() -> None:
     assert "shop/web-0, shop/web-1, shop/web-2, and 2 more are " in describe_remaining_pods(terminating)
     assert describe_remaining_pods((*terminating, PodLeft("shop/db", "because"))) == "cannot evict pod shop/db: because"
     assert describe_remaining_pods(terminating[:1]) == "pod shop/web-0 is still terminating"
+
+
+async def test_node_that_a_user_cordoned_is_not_marked(drains: NodeDrainer, apiserver: StubHttpServer) -> None:
+    set_pods(apiserver)
+    apiserver.answers[NODE] = (200, json.dumps(build_node_object(cordoned=True)))
+    assert (await drains.apply(SPEC)).applied
+    assert list_request_paths(apiserver, "PATCH") == []
+
+
+async def test_assignment_changes_only_the_version_that_it_read(drains: NodeDrainer, apiserver: StubHttpServer) -> None:
+    set_pods(apiserver)
+    node = build_node_object(False, "True", **{CORDON_ANNOTATION: "true"})
+    node["metadata"]["resourceVersion"] = "7"
+    apiserver.answers[NODE] = (200, json.dumps(node))
+    await drains.apply(SPEC)
+    await drains.remove(SPEC.path)
+    patches = [json.loads(request.body) for request in apiserver.requests if request.method == "PATCH"]
+    assert [patch["metadata"]["resourceVersion"] for patch in patches] == ["7", "7"]
+
+
+async def test_user_drain_removes_the_mark_of_an_assignment(drains: NodeDrainer, apiserver: StubHttpServer) -> None:
+    set_pods(apiserver)
+    apiserver.answers[NODE] = (200, json.dumps(build_node_object(True, "True", **{CORDON_ANNOTATION: "true"})))
+    await drains.drain("web-2")
+    patch = json.loads(apiserver.requests[1].body)
+    assert patch == {"metadata": {"annotations": {CORDON_ANNOTATION: None}}, "spec": {"unschedulable": True}}

@@ -30,7 +30,8 @@ from fairlead_wire.reasons import Reason
 CALL_TIMEOUT_SECONDS = 90.0
 RETURN_TIMEOUT_SECONDS, POLL_INTERVAL_SECONDS = 20 * 60.0, 2.0
 """How long the command waits for free nodes to return, and how often it checks."""
-Operation, Preview = operations_pb2.Operation, reboots_pb2.RebootPreview
+Operation = operations_pb2.Operation
+Preview = reboots_pb2.RebootPreview
 
 EXAMPLES = format_examples(
     "fairlead node reboot web-2",

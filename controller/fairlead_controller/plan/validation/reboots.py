@@ -74,7 +74,7 @@ def has_api_outage(state: ClusterState, node_ids: Collection[str]) -> bool:
 def cancel_reboot(rolling: RollingOperation, now: float) -> RollingOperation:
     """Return a reboot that only returns the nodes of its current wave to service.
 
-    A server that was told to reboot can look healthy for a while. Its node stays in the wave, so that a new reboot
+    A server that is shutting down can look healthy for a while. Its node stays in the wave, so that a new reboot
     cannot stop a second etcd member in the meantime. After a failure, the reboot no longer waits for that node.
     """
     wave = tuple(
