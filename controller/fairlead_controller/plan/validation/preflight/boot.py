@@ -24,6 +24,6 @@ def check_automatic_reboots(context: PreflightContext) -> Iterator[PreflightIssu
         yield build_warning(
             "Flatcar reboots the server after each update without draining it. Several nodes can reboot at the same "
             f"time, so {consequence}.",
-            "Run `systemctl mask --now locksmithd.service` on the server. Then reboot the nodes one at a time after "
-            "updates, manually or with a reboot manager such as kured.",
+            "Run `systemctl mask --now locksmithd.service` on the server. Then reboot the nodes after updates with "
+            "`fairlead node reboot`.",
         )
