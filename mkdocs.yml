@@ -54,6 +54,7 @@ nav:
       - guides/http-proxy.md
       - guides/docker.md
       - guides/upgrades.md
+      - guides/maintenance.md
       - guides/backup-and-restore.md
       - guides/disaster-recovery.md
       - guides/restore-etcd-manually.md

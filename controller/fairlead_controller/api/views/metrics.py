@@ -232,6 +232,7 @@ _NODE_METRICS: Mapping[str, tuple[str, Callable[[nodes_pb2.Node], float]]] = {
         lambda node: node.state == nodes_pb2.NODE_STATE_REACHABLE,
     ),
     "node_cordoned": ("1 if the node is cordoned, otherwise 0.", lambda node: node.cordoned),
+    "node_reboot_required": ("1 if an OS update requires a reboot, otherwise 0.", lambda node: node.reboot_required),
     "node_memory_size_bytes": ("Total memory of the node, in bytes.", lambda node: node.memory_bytes),
     "agent_certificate_end_timestamp_seconds": (
         "Unix time at which the agent's certificate expires.",
