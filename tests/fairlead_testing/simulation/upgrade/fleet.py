@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 import asyncio
+from collections.abc import Iterator
 from dataclasses import dataclass, field, replace
 from math import inf
 
 from fairlead_agent.components.snapshot_download import SnapshotSource
 from fairlead_agent.runtime.port import ContainerStatus, Runtime
+from fairlead_controller.model.operation import Operation
 from fairlead_controller.model.rolling_operation import RollingOperation
 from fairlead_controller.plan.catalog import APISERVER, ETCD, KUBELET
 from fairlead_testing.agent.fake_runtime import FakeContainer
@@ -87,6 +89,11 @@ class UpgradeFleet(RestoreFleet):
             self.on_phase(self.rolling.phase)
 
     # Invariants
+
+    def _find_wrong_objects(self, operation: Operation) -> Iterator[str]:
+        """Ignore the last assignment of a lost node, also if its replacement ends before the upgrade."""
+        lost = next((node.name for node in self.nodes if not node.is_powered), "")
+        return super()._find_wrong_objects(replace(operation, node=operation.node or lost))
 
     def _check_start(self, node: EtcdNode, container: FakeContainer) -> None:
         assert container.spec is not None

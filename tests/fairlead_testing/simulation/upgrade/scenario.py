@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Mapping
 from contextvars import Context
 from dataclasses import replace
 from pathlib import Path
@@ -93,12 +93,12 @@ class UpgradeScenario(RestoreScenario):
         self._faults_end = loop.time() + fault.at + fault.seconds
         loop.call_later(fault.at, self._start_fault, fault, context=Context())
 
-    def inject_in_phase(self, phase: str, fault: Fault) -> None:
-        """Inject a fault `fault.at` seconds after a phase first starts."""
+    def inject_in_phases(self, faults: Mapping[str, Fault]) -> None:
+        """Inject each fault `fault.at` seconds after its phase first starts."""
 
-        def on_phase(started: str) -> None:
-            if started == phase and self.fleet.rolling_phases.count(phase) == 1:
-                self.inject(fault)
+        def on_phase(phase: str) -> None:
+            if phase in faults and self.fleet.rolling_phases.count(phase) == 1:
+                self.inject(faults[phase])
 
         self.fleet.on_phase = on_phase
 
