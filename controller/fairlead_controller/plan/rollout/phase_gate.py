@@ -8,6 +8,7 @@ from fairlead_controller.model.rolling_operation import RollingKind, RollingOper
 from fairlead_controller.plan import catalog
 from fairlead_controller.plan import rolling_tables as tables
 from fairlead_controller.plan.observations import get_task_status
+from fairlead_controller.plan.rollout.node_diff import compute_cluster_diff
 from fairlead_wire.protocol.task import TaskState
 
 
@@ -24,6 +25,8 @@ def find_phase_wait(state: ClusterState, move: Move) -> str:
         return ""
     if rolling.error:
         return f"waiting for the {rolling.kind} to be resumed"
+    if move.component == catalog.ETCD and (joining := _find_joining_member(state)):
+        return f"waiting for {joining} to join etcd"
     if move.component in phase.replaces or _is_urgent_rollback(state, rolling, move):
         return ""
     if phase.awaits is not tables.Awaited.WAVES:
@@ -32,6 +35,15 @@ def find_phase_wait(state: ClusterState, move: Move) -> str:
     if stage is WaveStage.DRAIN:
         return f"waiting for {move.node} to be drained"
     return "" if stage is WaveStage.WORK else "waiting for a later wave"
+
+
+def _find_joining_member(state: ClusterState) -> str:
+    """Return the name of a control plane node that has no etcd member yet, or an empty string.
+
+    While a lost node is being replaced, two members remain, and the quorum check would allow restarting them.
+    """
+    nodes = compute_cluster_diff(state).staying
+    return next((node.node.name for node in nodes if node.is_control_plane and not node.claim.has_etcd_member), "")
 
 
 def _is_urgent_rollback(state: ClusterState, rolling: RollingOperation, move: Move) -> bool:
