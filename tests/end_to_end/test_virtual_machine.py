@@ -10,6 +10,7 @@ import json
 from collections.abc import Iterator
 from functools import partial
 from pathlib import Path
+from typing import Any
 
 import pytest
 
@@ -18,7 +19,8 @@ from fairlead_cli.lab import network, servers
 from fairlead_cli.lab.host.wait import wait_until
 from fairlead_cli.lab.images import image_source
 from fairlead_cli.render.provisioning import JOIN_SCRIPT_PATH, JOIN_UNIT
-from fairlead_testing.lab.bare_servers import NGINX_GREETING, BareServers, run_bare_servers
+from fairlead_testing.lab.agent_images import push_agent_variant
+from fairlead_testing.lab.bare_servers import CONNECTED_LOG_LINE, NGINX_GREETING, BareServers, run_bare_servers
 from fairlead_testing.lab.virtual_machine import (
     VirtualMachine,
     get_machine_address,
@@ -33,6 +35,13 @@ NAME = "metal"
 JOIN_TIMEOUT_SECONDS, REBOOT_TIMEOUT_SECONDS = 1800.0, 900.0
 NODE_RECIPES = ("api-proxy", "coredns", "cri-dockerd", "flannel", "kube-proxy", "kubelet", "pause", image_source.AGENT)
 ADDON_RECIPES = ("network-policies", "local-path-provisioner", "busybox")
+INSTALL_UNIT_SCRIPT = """\
+cat > /etc/systemd/system/fairlead-agent.service <<'END'
+{unit}
+END
+docker inspect --format 'CONTROLLER={{{{index .Args 2}}}}' fairlead-agent > /etc/fairlead/agent.env
+systemctl enable --now fairlead-agent.service
+"""
 # Ignores the empty chains that iptables creates and the modules that the kernel loads, because they have no owner.
 HOST_STATE_SCRIPT = r"""
 docker ps --all --format '{{.Names}}'; docker volume ls --quiet; docker network ls --format '{{.Name}}'
@@ -144,6 +153,40 @@ def test_vm_joins_at_first_boot_with_ignition(tmp_path_factory: pytest.TempPathF
             assert machine.shell(f"find /etc -path {JOIN_SCRIPT_PATH}") == "", (
                 "the script with the join token was not deleted"
             )
+
+
+def test_agent_upgrade_survives_a_reboot_under_the_systemd_unit(tmp_path_factory: pytest.TempPathFactory) -> None:
+    directory = tmp_path_factory.mktemp("machine")
+    with run_bare_servers("unit", count=1) as fleet:
+        push_images(fleet, image_source.AGENT)
+        image = push_agent_variant(fleet, "next")
+        seed = build_cloud_init_seed(fleet, fleet.fairlead("provision", "cloud-init").output)
+        with run_virtual_machine(directory, fleet.lab.bridge, prepare_cloud_init_boot(directory, seed)) as machine:
+            wait_until_joined(fleet, machine)
+            unit = fleet.fairlead("files", "fairlead-agent.service").output
+            machine.shell(INSTALL_UNIT_SCRIPT.format(unit=unit))
+            old = wait_for_agent(fleet, machine)
+            result = fleet.fairlead("agents", "upgrade", "--image", image, "--yes", timeout=REBOOT_TIMEOUT_SECONDS)
+            assert result.ok, result.output + result.errors
+            upgraded = wait_for_agent(fleet, machine)
+            assert upgraded["Image"] != old["Image"]
+            machine.reboot()
+            recreated = wait_for_agent(fleet, machine)
+            assert recreated["Id"] != upgraded["Id"], "the unit did not recreate the container"
+            assert recreated["Image"] == upgraded["Image"]
+
+
+def wait_for_agent(fleet: BareServers, machine: VirtualMachine) -> Any:
+    """Wait until the machine's current agent container has connected, and return Docker's description of it."""
+    script = f"docker logs fairlead-agent 2>&1 | grep -qF '{CONNECTED_LOG_LINE}'"
+    wait_until(
+        lambda: machine.attempt(script)[0] == 0 and fleet.is_agent_connected(NAME),
+        description="the agent has connected",
+        timeout=REBOOT_TIMEOUT_SECONDS,
+        advice=lambda: machine.attempt("docker logs --tail 20 fairlead-agent 2>&1")[1],
+        period=2,
+    )
+    return json.loads(machine.shell("docker inspect fairlead-agent"))[0]
 
 
 def is_healthy(fleet: BareServers) -> bool:
