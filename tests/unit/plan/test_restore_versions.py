@@ -6,6 +6,7 @@ from dataclasses import replace
 
 import pytest
 
+from fairlead_controller.api.actions.restore.versions import check_source
 from fairlead_controller.api.actions.rollback.targets import check_minor_version, choose_default_revision
 from fairlead_controller.model.backups.snapshot import (
     CopyLocation,
@@ -47,9 +48,9 @@ def test_data_has_the_old_version_until_the_point_of_no_return() -> None:
 def test_snapshot_of_the_new_version_is_restored_only_after_the_point_of_no_return() -> None:
     early, late = build_rolling_cluster("apiservers"), build_rolling_cluster("etcd")
     with pytest.raises(Refused) as refusal:
-        versions.check_source(early, early, build_fleet(()), "new")
+        check_source(early, early, build_fleet(()), "new")
     assert refusal.value.reason == Reason.OPERATION_IN_PROGRESS
-    versions.check_source(late, late, build_fleet(()), "new")
+    check_source(late, late, build_fleet(()), "new")
     assert versions.build_restored_cluster(late, late, versions.plan_version_change(late, late)) == AFTER
 
 

@@ -9,14 +9,10 @@ from __future__ import annotations
 from dataclasses import replace
 
 from fairlead_controller.model.cluster_state import Cluster
-from fairlead_controller.model.node import Fleet
 from fairlead_controller.model.phased_operation import DataVersion, PhasedOperation, VersionChange
 from fairlead_controller.model.rolling_operation import RollingKind, RollingOperation
 from fairlead_controller.plan import rolling_tables
 from fairlead_controller.plan.catalog import get_minor_number
-from fairlead_controller.plan.validation import immutable_fields
-from fairlead_wire.errors import Refused
-from fairlead_wire.reasons import Reason
 
 
 def get_data_version(cluster: Cluster) -> DataVersion:
@@ -26,7 +22,7 @@ def get_data_version(cluster: Cluster) -> DataVersion:
     """
     if change := _find_pending_change(cluster):
         return change.data
-    upgrade = _find_upgrade(cluster)
+    upgrade = find_upgrade(cluster)
     if upgrade and (upgrade.kind is RollingKind.ROLLBACK or rolling_tables.get_phase(upgrade).can_roll_back):
         return DataVersion(upgrade.upgrade.previous_revision, upgrade.upgrade.from_version)
     return DataVersion(cluster.revision, cluster.spec.spec.kubernetes)
@@ -38,7 +34,7 @@ def plan_version_change(cluster: Cluster, source: Cluster) -> VersionChange | No
         return replace(pending, source_revision=source.revision)
     phased = cluster.phased
     is_changing = phased is not None and phased.is_running and phased.version_change is not None
-    upgrade = _find_upgrade(cluster)
+    upgrade = find_upgrade(cluster)
     if source.revision == cluster.revision and upgrade is None and not is_changing:
         return None
     return VersionChange(source.revision, cluster.revision, get_data_version(cluster), upgrade, cluster.paused)
@@ -68,29 +64,7 @@ def is_newer_minor(version: str, other: str) -> bool:
     return get_minor_number(version) > get_minor_number(other)
 
 
-def check_source(cluster: Cluster, source: Cluster, fleet: Fleet, snapshot: str) -> None:
-    """Raise `Refused` if the cluster cannot return to the revision `source` together with a snapshot."""
-    version, data_version = source.spec.spec.kubernetes, get_data_version(cluster).kubernetes
-    if (upgrade := _find_upgrade(cluster)) and is_newer_minor(version, data_version):
-        raise Refused(
-            f"Cannot restore snapshot {snapshot}: it is from Kubernetes {version}, and the data of cluster "
-            f"{cluster.name} stays at {data_version} during this phase of its {upgrade.kind}.",
-            f"Choose a snapshot of {data_version} from `fairlead snapshot ls {cluster.name}`, or wait until the "
-            f"{upgrade.kind} has finished.",
-            reason=Reason.OPERATION_IN_PROGRESS,
-        )
-    indexes = [claim.range_index for claim in fleet.list_claims(cluster.name)]
-    if problems := immutable_fields.find_problems(cluster.spec, source.spec, indexes):
-        raise Refused(
-            f"Cannot restore snapshot {snapshot}: it requires revision {source.revision} of cluster {cluster.name}, "
-            "which differs from the current spec in immutable fields.",
-            f"Choose a newer snapshot from `fairlead snapshot ls {cluster.name}`.",
-            problems,
-            Reason.SNAPSHOT_INCOMPATIBLE,
-        )
-
-
-def _find_upgrade(cluster: Cluster) -> RollingOperation | None:
+def find_upgrade(cluster: Cluster) -> RollingOperation | None:
     """Return the cluster's unfinished minor upgrade or the rollback of one."""
     rolling = cluster.rolling
     return rolling if rolling is not None and rolling.kind is not RollingKind.REBOOT else None

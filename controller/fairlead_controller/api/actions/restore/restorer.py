@@ -15,7 +15,7 @@ from fairlead_controller.api.actions.restore.acceptance import PhaseChange
 from fairlead_controller.api.actions.restore.comparison import compare_with_cluster
 from fairlead_controller.api.actions.restore.preview import PlannedRestore, build_preview
 from fairlead_controller.api.actions.restore.reachability import NodeProber
-from fairlead_controller.api.actions.restore.versions import read_source_revision
+from fairlead_controller.api.actions.restore.versions import check_source, read_source_revision
 from fairlead_controller.api.dependencies import ApiDependencies
 from fairlead_controller.api.resource_names import CLUSTERS, format_resource_name
 from fairlead_controller.model.backups.snapshot import SnapshotRecord
@@ -164,7 +164,7 @@ class Restorer:
             rolling = restore_versions.interrupt(cluster.rolling, phased) if cluster.rolling else None
             return PlannedRestore(state, phased, replace(cluster, rolling=rolling))
         source = await self._deps.store.read(partial(read_source_revision, cluster=cluster, record=record))
-        restore_versions.check_source(cluster, source, state.fleet, record.name)
+        check_source(cluster, source, state.fleet, record.name)
         change = restore_versions.plan_version_change(cluster, source)
         restored = restore_versions.build_restored_cluster(cluster, source, change)
         if restore_versions.is_newer_minor(restored.spec.spec.kubernetes, cluster.spec.spec.kubernetes):

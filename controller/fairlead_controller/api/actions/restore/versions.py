@@ -6,13 +6,17 @@ from collections.abc import Iterator
 
 from fairlead_controller.model.backups.snapshot import SnapshotRecord
 from fairlead_controller.model.cluster_state import Cluster, ClusterState
+from fairlead_controller.model.node import Fleet
 from fairlead_controller.model.phased_operation import PhasedOperation, VersionChange
 from fairlead_controller.plan.catalog import get_minor_version
 from fairlead_controller.plan.formatting import join_names
-from fairlead_controller.plan.phases.restore_versions import get_data_version
+from fairlead_controller.plan.phases.restore_versions import find_upgrade, get_data_version, is_newer_minor
 from fairlead_controller.plan.placement.nodes import place_nodes
 from fairlead_controller.plan.status.spec_changes import list_changed_paths
+from fairlead_controller.plan.validation import immutable_fields
 from fairlead_controller.store.port import Repositories
+from fairlead_wire.errors import Refused
+from fairlead_wire.reasons import Reason
 
 
 def read_source_revision(repositories: Repositories, cluster: Cluster, record: SnapshotRecord) -> Cluster:
@@ -34,6 +38,28 @@ def read_source_revision(repositories: Repositories, cluster: Cluster, record: S
         if source is not None and get_minor_version(source.spec.spec.kubernetes) == minor:
             return source
     return repositories.clusters.get(cluster.name, data.revision) or cluster
+
+
+def check_source(cluster: Cluster, source: Cluster, fleet: Fleet, snapshot: str) -> None:
+    """Raise `Refused` if the cluster cannot return to the revision `source` together with a snapshot."""
+    version, data_version = source.spec.spec.kubernetes, get_data_version(cluster).kubernetes
+    if (upgrade := find_upgrade(cluster)) and is_newer_minor(version, data_version):
+        raise Refused(
+            f"Cannot restore snapshot {snapshot}: it is from Kubernetes {version}, and the data of cluster "
+            f"{cluster.name} stays at {data_version} during this phase of its {upgrade.kind}.",
+            f"Choose a snapshot of {data_version} from `fairlead snapshot ls {cluster.name}`, or wait until the "
+            f"{upgrade.kind} has finished.",
+            reason=Reason.OPERATION_IN_PROGRESS,
+        )
+    indexes = [claim.range_index for claim in fleet.list_claims(cluster.name)]
+    if problems := immutable_fields.find_problems(cluster.spec, source.spec, indexes):
+        raise Refused(
+            f"Cannot restore snapshot {snapshot}: it requires revision {source.revision} of cluster {cluster.name}, "
+            "which differs from the current spec in immutable fields.",
+            f"Choose a newer snapshot from `fairlead snapshot ls {cluster.name}`.",
+            problems,
+            Reason.SNAPSHOT_INCOMPATIBLE,
+        )
 
 
 def describe_version_effects(state: ClusterState, restored: Cluster, phased: PhasedOperation) -> Iterator[str]:

@@ -12,7 +12,7 @@ from fairlead_wire.reasons import Reason
 
 
 def list_missing_builds(state: ClusterState, images: FleetImages) -> tuple[str, ...]:
-    """Return the builds that a node would have to pull for the state's revision, and that the registry lacks."""
+    """Return the builds that a node would have to pull for the state's revision, and that the registry is missing."""
     if not images.registry:
         return ()
     missing = {
