@@ -36,6 +36,7 @@ from fairlead_wire.protocol.verification import ObjectGroup, RehearsalReport, Ve
 pytestmark = [pytest.mark.engine, pytest.mark.root, pytest.mark.timeout(300), pytest.mark.asyncio(loop_scope="module")]
 
 MEMORY_BYTES = 1024**3
+CPU_SHARES = 1024
 CONFIG_MAPS = "/api/v1/namespaces/default/configmaps"
 CONFIG_MAP_COUNT = 300
 """More than one page."""
@@ -83,7 +84,8 @@ async def _save_snapshot(engine: DockerEngine, container: str, name: str) -> boo
 
 async def _create_empty_snapshot(engine: DockerEngine, etcd: TaskSpec, directory: Path, owner: str) -> str:
     (directory / "etcd").mkdir()
-    container = await engine.create_temporary(tasks.build_etcd_task(etcd, str(directory), MEMORY_BYTES), owner)
+    task = tasks.build_etcd_task(etcd, str(directory), MEMORY_BYTES)
+    container = await engine.create_temporary(task, owner, cpu_shares=CPU_SHARES)
     try:
         await engine.start(container)
         assert await _save_snapshot(engine, container, "empty")
@@ -114,7 +116,7 @@ async def bench(tmp_path_factory: pytest.TempPathFactory) -> AsyncIterator[Bench
 
     try:
         empty = await _create_empty_snapshot(engine, etcd, directory, owner)
-        await live.prepare(empty, with_apiserver=True, cpu_shares=1024)
+        await live.prepare(empty, with_apiserver=True, cpu_shares=CPU_SHARES)
         member = await live.start_etcd(etcd, empty, MEMORY_BYTES)
         client = await live.start_apiserver(apiserver, MEMORY_BYTES)
         await live.wait_until(partial(_succeeds, client, "/readyz"))

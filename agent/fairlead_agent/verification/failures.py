@@ -97,7 +97,9 @@ def _find_error_line(log: str) -> str:
 
 def _find_startup_error(log: str) -> str:
     """Return the log line that best explains a failed start: a fatal error, else the last error, else the last line."""
-    fatal, errors, lines = [], [], [line.strip() for line in log.splitlines() if line.strip()]
+    fatal: list[str] = []
+    errors: list[str] = []
+    lines = [line.strip() for line in log.splitlines() if line.strip()]
     for line in lines:
         if line.startswith((*_ERROR_PREFIXES, *_FLAG_ERRORS)):
             fatal.append(line.removeprefix("Error: "))
