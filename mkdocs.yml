@@ -54,7 +54,11 @@ nav:
       - guides/http-proxy.md
       - guides/docker.md
       - guides/upgrades.md
+<<<<<<< Updated upstream
       - guides/maintenance.md
+=======
+      - guides/rollback.md
+>>>>>>> Stashed changes
       - guides/backup-and-restore.md
       - guides/disaster-recovery.md
       - guides/restore-etcd-manually.md

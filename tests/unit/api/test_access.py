@@ -27,6 +27,7 @@ from fairlead.api.v1 import (
     rehearsals_pb2,
     relays_pb2,
     restores_pb2,
+    rollbacks_pb2,
     snapshots_pb2,
     web_pb2,
 )
@@ -54,6 +55,7 @@ FILES: tuple[Any, ...] = (
     rehearsals_pb2,
     relays_pb2,
     restores_pb2,
+    rollbacks_pb2,
     snapshots_pb2,
     enrollment_pb2,
     session_pb2,
