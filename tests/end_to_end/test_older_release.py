@@ -111,6 +111,7 @@ def test_no_container_is_replaced_while_one_side_is_newer(lab: MixedLab) -> None
     assert (get_container_ids(lab.wait_for_health()), lab.created_since(since)) == (containers, [])
 
     lab.run_agent(lab.newer_agent)
+    docker.load_archive(lab.node, ImageBuilder().build(["cri-dockerd"])["cri-dockerd"].archive, BUILD_TIMEOUT_SECONDS)
     apply_spec(lab.lab)  # the current edition replaces components, and no pod
     assert lab.script_succeeds(f"docker ps -q --no-trunc | grep {pod_container_id.removeprefix('docker://')}")
     assert (get_addon_states(lab.lab), user("get", "pods,storageclasses", "-A", "-o=name")) == ({}, "pod/stays")

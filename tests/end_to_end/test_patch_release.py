@@ -26,7 +26,7 @@ from fairlead_controller.spec.option_schemas import load_option_schemas
 
 from .conftest import RunningLab, lab_command, push_images
 
-# These tests compile both releases.
+# These tests compile all releases.
 
 OLD, NEW = "v1.37.2", "v1.37.3"
 APPLY_TIMEOUT_SECONDS, WAIT_TIMEOUT_SECONDS = 600.0, 120.0
@@ -128,7 +128,7 @@ def address(fleet: RunningLab) -> Iterator[str]:
     fleet.kubectl("delete", "pod", "serves", "--timeout=60s", timeout=70)
 
 
-@pytest.mark.parametrize("release", [OLD, NEW])
+@pytest.mark.parametrize("release", catalog.RELEASES)
 def test_shipped_option_schemas_match_the_binaries(release: str) -> None:
     shipped = load_option_schemas(release)
     generated = generate_release_schemas(ImageBuilder(), release)

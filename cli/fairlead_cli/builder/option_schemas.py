@@ -92,6 +92,11 @@ def generate_release_schemas(builder: ImageBuilder, release: str) -> dict[str, A
         return generate_schemas(images, configuration, scratch, step)
 
 
+def format_schemas(schemas: Mapping[str, Any]) -> str:
+    """Return the content of a schema file."""
+    return json.dumps(schemas, indent=1, sort_keys=True) + "\n"
+
+
 def map_recipes_to_components(recipes: RecipeCatalog, release: str) -> Mapping[str, str]:
     """Return the name of each component that has an option schema, keyed by its recipe name for the release."""
     return {recipes.resolve_for_release(component, release): component for component in PROGRAMS}
@@ -198,4 +203,4 @@ def _collect_logged_flags(program: Path, failing_flag: str) -> set[str]:
 
 
 if __name__ == "__main__":
-    sys.stdout.write(json.dumps(generate_release_schemas(ImageBuilder(), sys.argv[1]), indent=1, sort_keys=True) + "\n")
+    sys.stdout.write(format_schemas(generate_release_schemas(ImageBuilder(), sys.argv[1])))

@@ -1,0 +1,156 @@
+"""Adds a Kubernetes release to this checkout: its Go module pins and, for a new minor version, its option schemas.
+
+    python -m fairlead_cli.builder.add_release v1.37.4
+    python -m fairlead_cli.builder.add_release v1.36.8 --etcd v3.6.18
+
+Existing files are kept, so you can run the command again after an interruption.
+"""
+
+from __future__ import annotations
+
+import argparse
+import json
+import re
+import shutil
+import sys
+from collections.abc import Callable, Sequence
+from pathlib import Path
+
+from fairlead_cli.builder import option_schemas
+from fairlead_cli.builder.builder import ImageBuilder
+from fairlead_cli.builder.go import build, release_pins
+from fairlead_cli.builder.go.pins import read_requirements
+from fairlead_cli.builder.go.toolchain import ENVIRONMENT
+from fairlead_cli.builder.recipe import RecipeCatalog, load_recipes
+from fairlead_cli.builder.releases import ETCD, KUBERNETES, get_minor_version
+from fairlead_cli.images.process import run_tool
+from fairlead_cli.shipped_files import ROOT
+from fairlead_wire.errors import FairleadError, Invalid
+
+SCHEMA_DIRECTORY = Path("controller/fairlead_controller/spec/schemas")
+CATALOG = "controller/fairlead_controller/plan/catalog.py"
+ADVICE = (
+    "Check that the version exists and that the Go module proxy is reachable. If the version requires a newer Go, see "
+    '"Upgrade Go" in deploy/images/README.md.'
+)
+INTERRUPTED_EXIT_CODE = 130
+
+RunGo = Callable[[Path, Sequence[str]], str]
+"""Runs `go` in a directory and returns its output. Raises ImageError."""
+
+
+def add_pins(recipes: RecipeCatalog, release: str, etcd: str, run_go: RunGo) -> None:
+    """Write the missing .mod and .sum files of a release. `etcd` is empty for the default etcd.
+
+    Raises Invalid or ImageError, and then leaves no new file.
+    """
+    _validate_versions(recipes, release, etcd)
+    if release in recipes.releases:
+        return
+    minor = get_minor_version(release)
+    template_release = ([other for other in recipes.releases if get_minor_version(other) == minor] or recipes.releases)[
+        -1
+    ]
+    module = recipes.modules[recipes.resolve_for_release(KUBERNETES, template_release)]
+    directory = recipes.get_module_dir(KUBERNETES)
+    template = directory / module.pins
+    listing = run_go(directory, ("list", "-m", "-json", f"k8s.io/kubernetes@{release}"))
+    upstream = Path(json.loads(listing[listing.index("{") :])["GoMod"]).read_text(encoding="utf-8")
+    drafts = {
+        directory / f"{release}.mod": release_pins.render_kubernetes_pins(
+            release, upstream, *_read_template(template), module.binaries.values()
+        )
+    }
+    if etcd:
+        template = recipes.get_module_dir(ETCD) / build.DEFAULT_PINS
+        drafts[template.with_name(f"{minor}.mod")] = release_pins.render_etcd_pins(
+            etcd, *_read_template(template), recipes.modules[ETCD].binaries.values()
+        )
+    _write_tidy_pins(drafts, run_go)
+
+
+def format_catalog_entry(recipes: RecipeCatalog, release: str) -> str:
+    """Return the line for `RELEASES` in the controller's catalog."""
+    tags = (
+        f'{name}="{recipes.recipes[recipes.resolve_for_release(name, release)].images[0].rpartition(":")[2]}"'
+        for name in (ETCD, "coredns", "pause")
+    )
+    return f'_build_release("{release}", {", ".join(tags)}),'
+
+
+def _validate_versions(recipes: RecipeCatalog, release: str, etcd: str) -> None:
+    """Raise Invalid for a malformed version, or if `etcd` would change the etcd of an existing release."""
+    if not re.fullmatch(r"v1\.\d+\.\d+", release):
+        raise Invalid(f"`{release}` is not a final Kubernetes version.", f"Use a version such as {recipes.release}.")
+    if etcd and not re.fullmatch(r"v3\.\d+\.\d+", etcd):
+        raise Invalid(f"`{etcd}` is not a final etcd version.", "Use a version such as v3.6.18.")
+    minor = get_minor_version(release)
+    if etcd and minor in map(get_minor_version, recipes.releases):
+        [image, *_] = recipes.recipes[recipes.resolve_for_release(ETCD, release)].images
+        if release not in recipes.releases or not image.endswith(f":{etcd.removeprefix('v')}-0"):
+            raise Invalid(f"All patch versions of Kubernetes {minor} use {image}.", "Remove --etcd.")
+
+
+def _read_template(path: Path) -> tuple[str, dict[str, str]]:
+    """Return the text and the requirements of a .mod file."""
+    return path.read_text(encoding="utf-8"), read_requirements(path.parent, path.name)
+
+
+def _write_tidy_pins(drafts: dict[Path, str], run_go: RunGo) -> None:
+    """Write and tidy .mod files. On any failure, remove all of them, because each file adds recipes."""
+    try:
+        for path, draft in drafts.items():
+            path.write_text(draft, encoding="utf-8")
+            shutil.copyfile(path.with_name("go.sum"), path.with_suffix(".sum"))
+            run_go(path.parent, ("mod", "tidy", f"-modfile={path.name}"))
+    except BaseException:
+        for path in drafts:
+            path.unlink(missing_ok=True)
+            path.with_suffix(".sum").unlink(missing_ok=True)
+        raise
+
+
+def _add_release(release: str, etcd: str) -> None:
+    """Write all files of a release, and print the remaining step."""
+    schemas = ROOT / SCHEMA_DIRECTORY
+    if not schemas.is_dir():
+        raise Invalid(
+            "This installation is not a checkout of Fairlead.", "Run the command in a clone of the repository."
+        )
+
+    def run_go(directory: Path, arguments: Sequence[str]) -> str:
+        command = [ImageBuilder().ensure_toolchain().program, *arguments]
+        return run_tool(command, timeout=build.LIST_TIMEOUT_SECONDS, advice=ADVICE, cwd=directory, env=ENVIRONMENT)
+
+    print(f"Pinning the Go modules of Kubernetes {release}", file=sys.stderr)
+    add_pins(load_recipes(ROOT), release, etcd, run_go)
+    if not any(schemas.glob(f"{get_minor_version(release)}.*.json")):
+        print("Building the components to generate their option schemas. This can take 20 minutes.", file=sys.stderr)
+        text = option_schemas.format_schemas(option_schemas.generate_release_schemas(ImageBuilder(), release))
+        (schemas / f"{release}.json").write_text(text, encoding="utf-8")
+    print(f"Add this entry to RELEASES in {CATALOG}:\n\n    {format_catalog_entry(load_recipes(ROOT), release)}")
+
+
+def main(arguments: Sequence[str]) -> int:
+    """Run the command and return its exit code."""
+    parser = argparse.ArgumentParser(
+        "python -m fairlead_cli.builder.add_release",
+        description=__doc__,
+        formatter_class=argparse.RawDescriptionHelpFormatter,
+    )
+    parser.add_argument("release", help="Kubernetes version, such as v1.37.4.")
+    parser.add_argument("--etcd", default="", help="etcd version of a new minor version. Default: the default etcd.")
+    options = parser.parse_args(arguments)
+    try:
+        _add_release(options.release, options.etcd)
+    except FairleadError as error:
+        print(f"error: {error.message}\n{error.next_step}", file=sys.stderr)
+        return 1
+    except KeyboardInterrupt:
+        print("Interrupted. Run the command again to continue.", file=sys.stderr)
+        return INTERRUPTED_EXIT_CODE
+    return 0
+
+
+if __name__ == "__main__":
+    sys.exit(main(sys.argv[1:]))
