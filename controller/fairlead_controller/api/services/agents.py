@@ -161,12 +161,12 @@ def _build_message(upgrade: AgentUpgrade) -> agents_pb2.AgentUpgrade:
     message = agents_pb2.AgentUpgrade(
         id=upgrade.id,
         image=upgrade.image,
-        state=f"AGENT_UPGRADE_STATE_{upgrade.state.name}",
+        state=agents_pb2.AgentUpgradeState.Value(f"AGENT_UPGRADE_STATE_{upgrade.state.name}"),
         cancel_requested=upgrade.cancel_requested,
         nodes=[
             agents_pb2.NodeUpgrade(
                 node=format_resource_name(NODES, node.name),
-                state=f"NODE_UPGRADE_STATE_{node.state.name}",
+                state=agents_pb2.NodeUpgradeState.Value(f"NODE_UPGRADE_STATE_{node.state.name}"),
                 wave=node.wave,
                 reason=node.reason,
                 message=node.message,
