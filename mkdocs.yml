@@ -54,11 +54,9 @@ nav:
       - guides/http-proxy.md
       - guides/docker.md
       - guides/upgrades.md
-<<<<<<< Updated upstream
+      - guides/agent-upgrades.md
       - guides/maintenance.md
-=======
       - guides/rollback.md
->>>>>>> Stashed changes
       - guides/backup-and-restore.md
       - guides/disaster-recovery.md
       - guides/restore-etcd-manually.md
