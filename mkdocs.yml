@@ -55,6 +55,7 @@ nav:
       - guides/docker.md
       - guides/upgrades.md
       - guides/agent-upgrades.md
+      - guides/rollback.md
       - guides/maintenance.md
       - guides/rollback.md
       - guides/backup-and-restore.md
