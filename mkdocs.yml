@@ -71,6 +71,7 @@ nav:
       - reference/cli.md
       - reference/cluster-spec.md
       - reference/spec-files.md
+      - reference/kubernetes-versions.md
       - reference/configuration.md
       - reference/ports.md
       - reference/preflight-checks.md
