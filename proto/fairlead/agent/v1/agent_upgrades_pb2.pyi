@@ -75,12 +75,17 @@ class UpgradeAgent(_message.Message):
     IMAGE_FIELD_NUMBER: _builtins.int
     IMAGE_IDS_FIELD_NUMBER: _builtins.int
     VALIDATE_ONLY_FIELD_NUMBER: _builtins.int
+    WAIT_FOR_FIELD_NUMBER: _builtins.int
     upgrade_id: _builtins.str
     """The ID of the upgrade. An agent attempts each upgrade once."""
     image: _builtins.str
     """The reference of the new image for the node's platform."""
     validate_only: _builtins.bool
     """Whether to only report if the upgrade is necessary and allowed."""
+    wait_for: _builtins.str
+    """The operation that the agent must not be interrupted in, such as a restore. While it is set, the agent prepares the
+    upgrade but does not start to replace its container.
+    """
     @_builtins.property
     def image_ids(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """The IDs that Docker may report for the image: the digests of its configuration and of its manifest."""
@@ -92,10 +97,11 @@ class UpgradeAgent(_message.Message):
         image: _builtins.str = ...,
         image_ids: _abc.Iterable[_builtins.str] | None = ...,
         validate_only: _builtins.bool = ...,
+        wait_for: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["image", b"image", "image_ids", b"image_ids", "upgrade_id", b"upgrade_id", "validate_only", b"validate_only"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["image", b"image", "image_ids", b"image_ids", "upgrade_id", b"upgrade_id", "validate_only", b"validate_only", "wait_for", b"wait_for"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
