@@ -19,7 +19,6 @@ SERVICES = {
     "registries": "registries/RegistryService",
     "backups": "backups/BackupService",
     "people": "people/PeopleService",
-    "agents": "agents/AgentService",
     "audit": "audit/AuditService",
     "web": "web/WebService",
 }

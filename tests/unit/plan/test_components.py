@@ -205,7 +205,9 @@ def test_control_plane_taint_depends_on_workers_and_schedulable(workers: bool, s
         (build_node(1), build_node(2)), build_cluster(controlPlane=control_plane, workers={} if workers else None)
     )
     world.run()
-    content = next(file.content for file in get_assignment(world).files if file.path.endswith("kubelet/conf.d/taints.conf"))
+    content = next(
+        file.content for file in get_assignment(world).files if file.path.endswith("kubelet/conf.d/taints.conf")
+    )
     assert (b"registerWithTaints" in content) == tainted
 
 
