@@ -75,12 +75,12 @@ class UpgradeHandler:
             own = await self._containers.inspect(self._installation.container_id)
             record = await asyncio.to_thread(self._files.load)
             if record is not None and record.id == request.upgrade_id:
-                report = await self._follow(record, own["Image"])
+                report = await self._follow(record, own["Image"], request.wait_for)
             else:
                 report = await self._start(request, own, record)
         return pb.UpgradeReport(status=report.status, message=report.message, log=report.log, image_id=own["Image"])
 
-    async def _follow(self, record: UpgradeRecord, own_image_id: str) -> pb.UpgradeReport:
+    async def _follow(self, record: UpgradeRecord, own_image_id: str, wait_for: str) -> pb.UpgradeReport:
         """Return the status of an upgrade that was handed to the updater, and pass the trial when it is time."""
         if record.phase is Phase.ROLLED_BACK:
             return pb.UpgradeReport(status=pb.UPGRADE_STATUS_ROLLED_BACK, message=record.reason, log=record.log)
@@ -91,6 +91,8 @@ class UpgradeHandler:
             if self._clock() - first_contact >= TRIAL_SECONDS:
                 await asyncio.to_thread(self._files.mark_passed, record.id)
         if not await self._is_updater_running(record):
+            if wait_for and record.phase is Phase.SWITCH:
+                return _report_progress(f"Waiting for {wait_for}.")
             await self._start_updater(record)
         return _report_progress(_PHASE_MESSAGES[record.phase])
 

@@ -102,7 +102,8 @@ class AgentUpgrader:
         # The upgrade in a restored database may be long outdated, and would then downgrade agents.
         is_restored = fleet is not None and bool(fleet.restored_at)
         wave = () if is_restored else upgrade.list_nodes(NodeState.UPGRADING)
-        polled = await asyncio.gather(*(self._poll(upgrade, node) for node in wave))
+        busy = (await self._store.read(lambda stored: self.read_fleet(stored, frozenset()))).busy
+        polled = await asyncio.gather(*(self._poll(upgrade, node, busy.get(node.node_id, "")) for node in wave))
         now, reachable = self._clock.now(), self._sessions.get_reachable_ids()
         idle_seconds = now - self._changed_at if all(node.state is NodeState.UPGRADING for node in polled) else 0.0
 
@@ -128,11 +129,11 @@ class AgentUpgrader:
             self._feed.publish("events")
         return result.is_running
 
-    async def _poll(self, upgrade: AgentUpgrade, node: NodeUpgrade) -> NodeUpgrade:
+    async def _poll(self, upgrade: AgentUpgrade, node: NodeUpgrade, wait_for: str) -> NodeUpgrade:
         """Return the progress of a node in the current wave. The agent is unreachable while it is replaced."""
         self._reported_at.setdefault(node.node_id, self._clock.now())
         try:
-            node = await self._instruct(upgrade, node)
+            node = await self._instruct(upgrade, node, wait_for)
             self._reported_at[node.node_id] = self._clock.now()
         except Unreachable:
             node = replace(node, message="Waiting for the agent to connect.")
@@ -148,7 +149,7 @@ class AgentUpgrader:
             return replace(node, state=NodeState.FAILED, message=message)
         return node
 
-    async def _instruct(self, upgrade: AgentUpgrade, node: NodeUpgrade) -> NodeUpgrade:
+    async def _instruct(self, upgrade: AgentUpgrade, node: NodeUpgrade, wait_for: str = "") -> NodeUpgrade:
         """Send the instruction and return the node's progress. A pending node is only queried."""
         build = upgrade.builds[node.platform]
         request = pb.UpgradeAgent(
@@ -156,6 +157,7 @@ class AgentUpgrader:
             image=build.reference,
             image_ids=build.image_ids,
             validate_only=node.state is NodeState.PENDING,
+            wait_for=wait_for,
         )
         instruction = session_pb2.Instruction(upgrade_agent=request)
         result = await self._instructions.execute(node.node_id, instruction, INSTRUCTION_TIMEOUT_SECONDS)
