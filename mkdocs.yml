@@ -57,7 +57,6 @@ nav:
       - guides/agent-upgrades.md
       - guides/rollback.md
       - guides/maintenance.md
-      - guides/rollback.md
       - guides/backup-and-restore.md
       - guides/disaster-recovery.md
       - guides/restore-etcd-manually.md
