@@ -54,6 +54,7 @@ nav:
       - guides/http-proxy.md
       - guides/docker.md
       - guides/upgrades.md
+      - guides/rehearse.md
       - guides/agent-upgrades.md
       - guides/rollback.md
       - guides/maintenance.md
