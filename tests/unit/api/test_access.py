@@ -13,6 +13,7 @@ from grpc_reflection.v1alpha import reflection_pb2
 from fairlead.agent.v1 import enrollment_pb2, session_pb2
 from fairlead.agent.v1 import snapshots_pb2 as agent_snapshots_pb2
 from fairlead.api.v1 import (
+    agents_pb2,
     audit_pb2,
     backups_pb2,
     clusters_pb2,
@@ -40,6 +41,7 @@ from fairlead_wire.security.identity import Principal, Role
 ROLES = {method: rule.roles for method, rule in RULES.items()}
 MUTATING = {method for method, rule in RULES.items() if rule.event}
 FILES: tuple[Any, ...] = (
+    agents_pb2,
     audit_pb2,
     backups_pb2,
     people_pb2,
