@@ -38,16 +38,25 @@ class ApiServerClient:
         connection = self._connection or self.connect()
         self._connection = None
         headers = {"Content-Type": "application/json"}
-        connection.request(method, path, None if content is None else json.dumps(content), headers)
-        response = connection.getresponse()
-        body = response.read()
-        if response.status >= 300:
-            raise OSError(f"{response.status} {body[:120].decode(errors='replace')}")
+        try:
+            connection.request(method, path, None if content is None else json.dumps(content), headers)
+            response = connection.getresponse()
+            body = response.read()
+            if response.status >= 300:
+                raise OSError(f"{response.status} {body[:120].decode(errors='replace')}")
+        except BaseException:
+            connection.close()
+            raise
         if self._keep_alive:
             self._connection = connection
         else:
             connection.close()
         return json.loads(body)
+
+    def close(self) -> None:
+        """Close the connection that is kept for the next request."""
+        if self._connection is not None:
+            self._connection.close()
 
     def connect(self) -> http.client.HTTPSConnection:
         return http.client.HTTPSConnection(

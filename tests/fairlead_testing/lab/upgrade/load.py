@@ -8,7 +8,7 @@ import threading
 import time
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import contextmanager
+from contextlib import closing, contextmanager
 from dataclasses import dataclass, field
 from uuid import uuid4
 
@@ -76,7 +76,7 @@ def run_load(node: str, tls_context: ssl.SSLContext, service_address: str) -> It
             step()
 
     steps = (write_and_list, lambda: results.pages.send(lambda: _fetch_page(service_address), retries=0))
-    with ThreadPoolExecutor(len(steps)) as pool:
+    with closing(client), ThreadPoolExecutor(len(steps)) as pool:
         workers = [pool.submit(repeat, step) for step in steps]
         try:
             yield results

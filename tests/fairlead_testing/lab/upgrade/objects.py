@@ -32,6 +32,7 @@ def create_stored_objects(url: str, tls_context: ssl.SSLContext, count: int) -> 
             resource, (api, content) = RESOURCES[number % len(RESOURCES)], _KINDS[number % len(RESOURCES)]
             body = {"metadata": {"name": f"n{number}"}, **content}
             client.request_json("POST", f"/{api}/namespaces/{NAMESPACE}/{resource}", body)
+        client.close()
 
     with ThreadPoolExecutor(_CONNECTIONS) as pool:
         list(pool.map(create_every_nth, range(_CONNECTIONS)))
