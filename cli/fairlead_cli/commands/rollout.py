@@ -21,7 +21,7 @@ from fairlead_cli.render.findings import has_errors
 from fairlead_cli.render.phases import PhaseLineDisplay, format_pause
 from fairlead_cli.render.plain_values import to_plain
 from fairlead_cli.render.progress import OperationDisplay, OperationLineDisplay
-from fairlead_cli.render.rollback.revisions import format_history, format_revision, format_rollback, list_data_losses
+from fairlead_cli.render.rollouts.revisions import format_history, format_revision, format_rollback, list_data_losses
 from fairlead_wire.display.formatting import format_duration, get_short_name, to_epoch_seconds
 from fairlead_wire.display.rolling import is_awaiting_approval
 from fairlead_wire.errors import Invalid

@@ -22,8 +22,8 @@ def render_kubernetes_pins(
     is kept only within a minor version, because its API differs between minor versions of etcd.
     """
     is_patch = get_minor_version(template_versions["k8s.io/kubernetes"]) == get_minor_version(release)
-    kept = (*RAISED_LIBRARIES, ETCD_LIBRARIES) if is_patch else RAISED_LIBRARIES
-    versions = {"k8s.io/kubernetes": release} | _filter_versions(template_versions, kept)
+    shared_libraries = (*RAISED_LIBRARIES, ETCD_LIBRARIES) if is_patch else RAISED_LIBRARIES
+    versions = {"k8s.io/kubernetes": release} | _filter_versions(template_versions, shared_libraries)
     staging_version = release.replace("v1.", "v0.", 1)
     replacements = [f"{path} => {path} {staging_version}" for path in STAGING_MODULE.findall(upstream)]
     return _render_pins(template, versions, replacements, packages)

@@ -22,7 +22,7 @@ from fairlead_cli.framework.prompts import confirm_by_name, run_prompt
 from fairlead_cli.lookup import list_nodes
 from fairlead_cli.render.console import print_err, print_out
 from fairlead_cli.render.plain_values import to_plain
-from fairlead_cli.render.reboots import RebootDisplay, format_node_count, format_preview
+from fairlead_cli.render.rollouts.reboots import RebootDisplay, format_node_count, format_preview
 from fairlead_wire.display.formatting import format_duration, get_short_name
 from fairlead_wire.errors import FairleadError, Invalid, Overdue, Refused
 from fairlead_wire.reasons import Reason

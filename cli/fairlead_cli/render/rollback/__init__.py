@@ -1,1 +1,0 @@
-"""Formats the output of `fairlead rollout history` and `fairlead rollout undo`."""

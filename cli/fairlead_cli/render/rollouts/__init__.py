@@ -1,0 +1,1 @@
+"""Formats the output of `fairlead rollout` and `fairlead node reboot`."""
