@@ -93,13 +93,13 @@ _RULES_BY_SERVICE: Mapping[str, Mapping[str, AccessRule]] = {
         "ReplaceNode": AccessRule(ADMINS, event="replacement-accepted"),
     },
     "fairlead.api.v1.RebootService": {
-        "RebootNodes": AccessRule(OPERATORS, NAMED, event="reboot-accepted"),
-        "CancelReboot": AccessRule(OPERATORS, NAMED, event="reboot-canceled"),
+        "RebootNodes": AccessRule(ADMINS, NAMED, event="reboot-accepted"),
+        "CancelReboot": AccessRule(ADMINS, NAMED, event="reboot-canceled"),
     },
     "fairlead.api.v1.AgentService": {
         "UpgradeAgents": AccessRule(ADMINS, event="agent-upgrade-accepted"),
         "GetAgentUpgrade": AccessRule(VIEWERS),
-        "CancelAgentUpgrade": AccessRule(OPERATORS, event="agent-upgrade-stopping"),
+        "CancelAgentUpgrade": AccessRule(ADMINS, event="agent-upgrade-stopping"),
     },
     "fairlead.api.v1.TokenService": {
         "CreateToken": AccessRule(ADMINS, event="token-created"),

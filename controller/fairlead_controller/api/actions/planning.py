@@ -16,6 +16,7 @@ from fairlead_controller.model.cluster_state import Cluster, ClusterPhase, Clust
 from fairlead_controller.model.edition import LATEST_EDITION, Edition
 from fairlead_controller.model.move import Move
 from fairlead_controller.model.operation import OperationKind, OperationState
+from fairlead_controller.model.rolling_operation import RollingKind
 from fairlead_controller.plan import catalog
 from fairlead_controller.plan.desired.addons.custom_resources import inherit_definitions
 from fairlead_controller.plan.desired.image_pins import choose_pins
@@ -80,7 +81,9 @@ async def compute_plan(deps: ApiDependencies, source: SpecSource, undo_of: Clust
     image_pins = undo_of.image_pins if undo_of else _choose_image_pins(deps.images, source.spec, newest)
     candidate, unchanged = _build_candidate(source, newest, image_pins, undo_of.edition if undo_of else LATEST_EDITION)
     is_undo = undo_of is not None
-    candidate = replace(candidate, rolling=derive_rolling_operation(newest, candidate, is_undo, deps.clock.now()))
+    rolling = derive_rolling_operation(newest, candidate, is_undo, deps.clock.now())
+    ends_pause = is_undo and rolling is not None and rolling.kind is RollingKind.ROLLBACK
+    candidate = replace(candidate, rolling=rolling, paused=candidate.paused and not ends_pause)
     source = replace(source, files=candidate.files)
     state = await deps.reconciler.read_state(candidate)
     if last_applied is not None:
