@@ -69,10 +69,10 @@ def format_plan_changes(plan: clusters_pb2.PlanClusterResponse) -> list[str]:
         lines += ["", f"  {colorize(node, 'bold')}", *(line for move in moves for line in _format_move(move))]
     return [
         *lines,
-        *_format_image_changes(plan.image_changes),
+        *_format_image_changes(_list_unshown_image_changes(plan) if is_upgrade else plan.image_changes),
         *(("", *format_upgrade(plan.upgrade)) if is_upgrade else ()),
         "",
-        format_plan_summary(plan.moves, 0 if is_upgrade else plan.waves) if plan.moves else "No changes on the nodes.",
+        _summarize_moves(plan),
         *format_impacts(plan.impacts),
         *plan.notes,
         *_format_preflight(plan),
@@ -82,10 +82,12 @@ def format_plan_changes(plan: clusters_pb2.PlanClusterResponse) -> list[str]:
 def format_upgrade(review: clusters_pb2.UpgradeReview) -> list[str]:
     """Format the review of a minor upgrade: its phases with the point of no return, and its waves."""
     lines = [colorize(f"Minor upgrade from {review.from_version} to {review.to_version}:", "bold")]
-    for number, phase in enumerate(review.phases, 1):
+    for phase in review.phases:
         if phase.name == review.point_of_no_return:
-            lines.append(colorize("  --- Point of no return: from here, a rollback requires a snapshot ---", "yellow"))
-        lines.append(f"  {number:>2}. {phase.title}")
+            lines.append(
+                colorize("  Point of no return: from here, a rollback requires restoring a snapshot", "yellow")
+            )
+        lines.append(f"  - {phase.title}")
     if review.waves:
         lines += ["", colorize("Waves (batches of nodes):", "bold")]
     for number, wave in enumerate(review.waves[:_MAX_WAVES], 1):
@@ -104,14 +106,13 @@ def format_data_deletions(deletions: Iterable[clusters_pb2.DataDeletion]) -> lis
     return ["Warning: this change permanently deletes data.", *lines] if lines else []
 
 
-def format_plan_summary(moves: Iterable[clusters_pb2.Move], waves: int = 0) -> str:
+def format_plan_summary(moves: Iterable[clusters_pb2.Move], waves: int = 0, drains: bool = False) -> str:
     """Summarize planned changes in one line: the count of each action, the rollout waves, and any API server outage."""
     all_moves = list(moves)
     counts = Counter(_ACTIONS[move.action][2] for move in all_moves)
     counts_text = ", ".join(f"{counts[label]} {label}" for _, _, label, _ in _ACTIONS.values() if counts[label])
-    outage_text = (
-        " The API server will be unavailable for a few seconds. Pods keep running." if _has_outage(all_moves) else ""
-    )
+    pods_text = "" if drains else " Pods keep running."
+    outage_text = f" The API server will be unavailable for a few seconds.{pods_text}" if _has_outage(all_moves) else ""
     waves_text = f", rolled out in {waves} waves (batches of nodes)" if waves > 1 else ""
     return f"{counts_text}{waves_text}.{outage_text}"
 
@@ -119,6 +120,20 @@ def format_plan_summary(moves: Iterable[clusters_pb2.Move], waves: int = 0) -> s
 def format_apply_command(file: str, pin: str, program: str = "fairlead") -> str:
     """Return the `fairlead apply` command line whose `--pin` restricts it to the plan that the user reviewed."""
     return f"{program} apply -f {shlex.quote(file)} --pin {pin}"
+
+
+def _summarize_moves(plan: clusters_pb2.PlanClusterResponse) -> str:
+    if not plan.moves:
+        return "No changes on the nodes."
+    if plan.HasField("upgrade"):  # its waves have their own section
+        return format_plan_summary(plan.moves, drains=any(wave.drains for wave in plan.upgrade.waves))
+    return format_plan_summary(plan.moves, plan.waves)
+
+
+def _list_unshown_image_changes(plan: clusters_pb2.PlanClusterResponse) -> list[clusters_pb2.ImageChange]:
+    """Return the image changes that no node's changes list, such as those of add-ons."""
+    details = "\n".join({line for move in plan.moves for line in move.details})
+    return [change for change in plan.image_changes if f"{change.old_image} → {change.new_image}" not in details]
 
 
 def _format_image_changes(changes: Iterable[clusters_pb2.ImageChange]) -> list[str]:

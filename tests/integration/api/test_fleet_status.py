@@ -66,6 +66,7 @@ def test_promtool_accepts_metrics_alert_rules_and_grafana_queries(beside, fairle
     grafana = fairlead("files", "fairlead-grafana.json").out
     used = set(re.findall(r"\b(?:fairlead|process)_\w+", grafana + fairlead("files", ALERTS.name).out))
     used.remove("fairlead_controller_s3_backup_timestamp_seconds")  # exported only with S3 storage
+    used.remove("fairlead_cluster_rolling_phase")  # exported only during an upgrade or a reboot
     assert used <= set(re.findall(r"^\w+", metrics, re.MULTILINE))
     # Repeat the current metrics for an hour. Every panel must have data, and only the expected alerts may fire.
     samples = [line.rsplit(" ", 1) for line in [*metrics.splitlines(), "up 1"] if not line.startswith("#")]
@@ -134,6 +135,32 @@ def test_snapshot_alerts_fire_only_for_the_affected_clusters(tmp_path):
     test = {"interval": "5m", "input_series": inputs, "promql_expr_test": [case]}
     content = {"rule_files": [str(ALERTS)], "evaluation_interval": "15m", "tests": [test]}
     (tmp_path / "test.yaml").write_text(yaml.safe_dump(content))
+    run_promtool("test", "rules", tmp_path / "test.yaml")
+
+
+@pytest.mark.slow  # needs promtool
+def test_stalled_upgrade_alert_ignores_pauses_and_progressing_waves(tmp_path):
+    series = {
+        ("stalled", "running", "a"): "1x20",
+        ("stopped", "stopped", "a"): "1x20",
+        ("paused", "paused", "a"): "1x20",
+        ("progressing", "running", "a"): "1x9 stale",
+        ("progressing", "running", "b"): "_x10 1x10",
+    }
+    inputs = [
+        {
+            "series": f'fairlead_cluster_rolling_phase{{cluster="{name}",state="{state}",wave="{wave}"}}',
+            "values": values,
+        }
+        for (name, state, wave), values in series.items()
+    ]
+    case = {
+        "expr": 'count by (cluster) (ALERTS{alertstate="firing",alertname="FairleadUpgradeStalled"})',
+        "eval_time": "95m",
+        "exp_samples": [{"labels": f'{{cluster="{name}"}}', "value": 1} for name in ("stalled", "stopped")],
+    }
+    test = {"interval": "5m", "input_series": inputs, "promql_expr_test": [case]}
+    (tmp_path / "test.yaml").write_text(yaml.safe_dump({"rule_files": [str(ALERTS)], "tests": [test]}))
     run_promtool("test", "rules", tmp_path / "test.yaml")
 
 

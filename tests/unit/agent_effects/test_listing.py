@@ -63,3 +63,22 @@ async def test_a_page_over_the_size_limit_is_requested_smaller_and_never_sent(li
     with pytest.raises(HostFailure):
         await lister.list_page(ListObjects(resource="pods"))
     assert [read_query(request)["limit"] for request in apiserver.requests] == ["200", "50", "12", "3"]
+
+
+async def test_requested_deprecated_apis_come_from_the_metrics(lister, apiserver):
+    apiserver.answers["/metrics"] = (
+        200,
+        "# TYPE apiserver_requested_deprecated_apis gauge\n"
+        'apiserver_requested_deprecated_apis{group="",removed_release="",resource="endpoints",version="v1"} 1\n'
+        'apiserver_requested_deprecated_apis{group="storage.k8s.io",removed_release="1.37",'
+        'resource="volumeattributesclasses",subresource="",version="v1beta1"} 1\n'
+        'apiserver_request_total{group="apps",resource="deployments",version="v1"} 1\n',
+    )
+    apis = (await lister.list_deprecated_apis()).apis
+    assert [(api.api_version, api.resource, api.removed_release) for api in apis] == [
+        ("v1", "endpoints", ""),
+        ("storage.k8s.io/v1beta1", "volumeattributesclasses", "1.37"),
+    ]
+    apiserver.answers["/metrics"] = (403, '{"message": "forbidden"}')
+    with pytest.raises(HostFailure):
+        await lister.list_deprecated_apis()

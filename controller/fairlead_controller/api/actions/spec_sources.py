@@ -22,7 +22,7 @@ from fairlead_wire.errors import Invalid, Problem
 from fairlead_wire.util.cancellation import run_shielded
 
 _ZONES_PREFIX, _COMPONENTS_PREFIX = "spec.dns.zones.", "spec.components."
-_TOLERATED_PREFIXES = (_ZONES_PREFIX, _COMPONENTS_PREFIX)
+_TOLERATED_PREFIXES = (_ZONES_PREFIX, _COMPONENTS_PREFIX, "spec.pools.")
 
 
 async def parse_source(deps: ApiDependencies, message: clusters_pb2.ClusterSource) -> SpecSource:
@@ -108,7 +108,7 @@ def _was_accepted(newest: Cluster, source: SpecSource, problem: Problem) -> bool
     if Problem(path, problem.what) in find_ineffective_options(newest.spec):
         return True  # The option is harmless, so it must not block other changes, such as an upgrade.
     if not path.startswith(_ZONES_PREFIX):
-        return _get_components(newest.spec) == _get_components(source.spec)
+        return path.startswith(_COMPONENTS_PREFIX) and _get_components(newest.spec) == _get_components(source.spec)
     zone = path.removeprefix(_ZONES_PREFIX)
     return _read_zone_records(newest.spec, newest.files, zone) == _read_zone_records(source.spec, source.files, zone)
 
