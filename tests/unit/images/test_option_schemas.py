@@ -21,6 +21,7 @@ from fairlead_controller.plan.catalog import RELEASES, list_patch_versions
 from fairlead_controller.plan.desired.components.registry import COMPONENTS
 from fairlead_controller.plan.validation.component_options import OptionSchema
 from fairlead_controller.spec.option_schemas import load_option_schemas
+from fairlead_testing.planner.world import build_converged_world
 
 HELP_LINES = {
     # kube-apiserver, with pflag
@@ -138,3 +139,18 @@ def test_shipped_schemas_cover_every_component_of_every_release(version: str) ->
 @pytest.mark.parametrize("version", ["v1.2.3", "../v1.37.2", ""])
 def test_unsupported_version_has_no_schemas(version: str) -> None:
     assert load_option_schemas(version) == {}
+
+
+@pytest.mark.parametrize("version", RELEASES)
+def test_every_version_accepts_the_flags_that_fairlead_sets(version: str) -> None:
+    schemas = load_option_schemas(version)
+    tasks = build_converged_world(kubernetes=version).assignments["id-lab-1"].tasks
+    flags = {
+        (task.component, argument.removeprefix("--").partition("=")[0])
+        for task in tasks
+        if task.component in schemas
+        for argument in task.args
+        if argument.startswith("--")
+    }
+    assert {component for component, _ in flags} == schemas.keys()
+    assert not {(component, flag) for component, flag in flags if flag not in schemas[component].flags}
