@@ -9,6 +9,7 @@
 /etc/kubernetes/kube-proxy/config.yaml: '0644'
 /etc/kubernetes/kube-proxy/kubeconfig: '0600'
 /etc/kubernetes/kube-scheduler/kubeconfig: '0600'
+/etc/kubernetes/kubelet/conf.d/taints.conf: '0644'
 /etc/kubernetes/kubelet/config.yaml: '0644'
 /etc/kubernetes/kubelet/kubeconfig: '0600'
 /etc/kubernetes/kubelet/resolv.conf: '0644'
