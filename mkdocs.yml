@@ -75,6 +75,7 @@ nav:
       - reference/configuration.md
       - reference/ports.md
       - reference/preflight-checks.md
+      - reference/upgrade-checks.md
       - reference/permissions.md
       - reference/node-policy.md
       - reference/bundle-format.md
