@@ -15,6 +15,7 @@ args:
 - --node-ip=172.30.0.11
 - --root-dir=/var/lib/kubelet
 - --cert-dir=/var/lib/kubelet/pki
+- --config-dir=/etc/kubernetes/kubelet/conf.d
 inputs:
 - path: /etc/kubernetes/kubelet/config.yaml
   on_change: replace
@@ -22,6 +23,8 @@ inputs:
 - path: /etc/kubernetes/kubelet/kubeconfig
   on_change: replace
   digest: bd830b71eabe47a2684d50324308d2582a9ec5e591c385389fdc65ac89aeecf6
+- path: /etc/kubernetes/kubelet/conf.d/taints.conf
+  on_change: none
 - path: /etc/kubernetes/kubelet/resolv.conf
   on_change: none
 - path: /etc/kubernetes/pki/authorities/ca.crt
