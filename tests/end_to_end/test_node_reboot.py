@@ -10,6 +10,7 @@ import pytest
 
 from fairlead_cli.lab.host import docker
 from fairlead_cli.lab.host.wait import wait_until
+from fairlead_cli.lab.product_cli import try_fairlead
 from fairlead_testing.doc_pages import ROOT, list_code_lines
 from fairlead_testing.lab.bare_servers import BareServers, run_bare_servers
 from fairlead_testing.lab.busy_cluster import apply_control_plane, list_voting_members, wait_until_ready
@@ -42,9 +43,10 @@ def read_command(text: str) -> str:
 def run_guide_command(servers: BareServers, text: str) -> str:
     """Run a `fairlead` command of the guide against the lab's cluster, and return its output."""
     command = read_command(text).replace("prod", servers.lab.name)
-    result = servers.fairlead(*shlex.split(command)[1:], timeout=REBOOT_TIMEOUT_SECONDS)
-    print(f"\n$ {command}\n{result.errors}{result.output}")
-    assert result.ok
+    print(f"\n$ {command}")
+    show = partial(print, flush=True)
+    result = try_fairlead(servers.lab, *shlex.split(command)[1:], timeout=REBOOT_TIMEOUT_SECONDS, on_line=show)
+    assert result.ok, result.errors
     return result.output
 
 

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from dataclasses import replace
+from math import inf
 
 from fairlead_agent.machine.inputs import get_desired_files, list_pending_images
 from fairlead_agent.machine.instructions import (
@@ -33,6 +34,7 @@ from fairlead_agent.machine.view import (
     View,
 )
 from fairlead_wire.kubernetes.annotations import get_object_policy
+from fairlead_wire.protocol import draining
 from fairlead_wire.protocol.assignment import Removal
 
 # Objects are reapplied at this interval, which reverts changes that others made to Fairlead's fields.
@@ -88,6 +90,8 @@ def record_object_apply(view: View, instruction: ApplyObject, value: ApplyResult
     retry = _RETRY_SECONDS[min(failures, len(_RETRY_SECONDS)) - 1]
     interval = READY_INTERVAL_SECONDS if get_object_policy(spec).is_awaited else REAPPLY_INTERVAL_SECONDS
     due = now.monotonic + retry if value.retry and not value.applied else now.compute_next_tick(interval)
+    if value.applied and spec.name.startswith(f"{draining.KIND}/"):
+        due = inf  # An agent that has not noticed a partition yet would drain a node that is back in service.
     state = ObjectState(spec.digest, value.applied, value.retry, value.message, due, failures)
     baseline = previous if previous and previous.digest == spec.digest else state
     state = replace(state, payload=value.payload or baseline.payload, was_healthy=value.applied or baseline.was_healthy)

@@ -96,7 +96,8 @@ class UpgradeFleet(RestoreFleet):
         return super()._find_wrong_objects(replace(operation, node=operation.node or lost))
 
     def _check_start(self, node: EtcdNode, container: FakeContainer) -> None:
-        assert container.spec is not None
+        if container.spec is None:
+            return  # After a reboot, Docker also starts the containers that are not components.
         self.starts.append((node.name, container.component))
         for violation in list_skew_violations(self.list_instances()):
             self.record_violation(violation)
