@@ -39,7 +39,7 @@ SECTIONS = {
         ),
         "apply": LazyCommand("fairlead_cli.commands.apply:app", "Create or update a cluster from a spec."),
         "cluster": LazyCommand("fairlead_cli.commands.clusters:app", "Manage clusters."),
-        "rollout": LazyCommand("fairlead_cli.commands.rollout:app", "Pause and resume rolling updates."),
+        "rollout": LazyCommand("fairlead_cli.commands.rollout:app", "Pause, resume and undo rolling updates."),
         "snapshot": LazyCommand("fairlead_cli.commands.snapshots:app", "Back up and restore etcd with snapshots."),
         "tunnel": LazyCommand("fairlead_cli.commands.tunnel:app", "Forward a local port to a cluster's API server."),
     },

@@ -7,12 +7,14 @@ from typing import Any
 
 DESTRUCTIVE_COMMANDS = frozenset(
     (
+        "cancel",
         "delete",
         "down",
         "drain",
         "forget",
         "kill",
         "prune",
+        "reboot",
         "remove",
         "replace",
         "restart",

@@ -4,8 +4,8 @@ import json
 
 import pytest
 
+from fairlead_controller.api.actions import planning
 from fairlead_controller.model.edition import Edition
-from fairlead_controller.store.repositories import clusters
 from fairlead_testing.controller.cli_runner import SPEC
 from fairlead_testing.planner.cluster_objects import HOSTNAME, build_pod, build_selector, build_volume
 
@@ -159,7 +159,7 @@ def test_unprotected_ingresses_are_named_when_the_ingress_is_turned_on(plan_chan
 def test_unprotected_ingresses_are_named_by_the_first_plan_after_an_upgrade(fairlead, spec, agent, monkeypatch):
     spec.write_text(f"{SPEC}  {WITH_INGRESS}\n")
     with monkeypatch.context() as earlier:
-        earlier.setattr(clusters, "LATEST_EDITION", Edition.LIGHT_ADDONS)
+        earlier.setattr(planning, "LATEST_EDITION", Edition.LIGHT_ADDONS)
         assert fairlead("apply", "-f", "cluster.yaml").code == 0
     agent.objects = {"ingresses": INGRESSES}
     assert "Ingress a/open" in fairlead("plan", "-f", "cluster.yaml").out

@@ -11,10 +11,10 @@ import pytest
 from fairlead.api.v1 import clusters_pb2, nodes_pb2
 from fairlead.api.v1.clusters_pb2_grpc import ClusterServiceStub
 from fairlead.api.v1.nodes_pb2_grpc import NodeServiceStub
+from fairlead_controller.api.actions import planning
 from fairlead_controller.model.edition import Edition
 from fairlead_controller.model.node import NodeRole
 from fairlead_controller.plan.validation.preflight.checks import CHECK_NAMES
-from fairlead_controller.store.repositories import clusters
 from fairlead_testing.controller.api_server import (
     add_ready_node,
     open_user_channel,
@@ -205,7 +205,7 @@ async def test_data_in_the_kubelet_image_is_reported_before_it_is_lost(
     """A cluster of the first edition does not change until a user applies a spec, and that apply is checked first."""
     async with run_responsive_agent(server, "web-1") as agent:
         with monkeypatch.context() as earlier:
-            earlier.setattr(clusters, "LATEST_EDITION", Edition.FIRST)
+            earlier.setattr(planning, "LATEST_EDITION", Edition.FIRST)
             await anna.apply()
         await wait_on_feed(server.feed, "events", lambda: bool(server.events("operation-succeeded")))
         [kubelet] = [move for move in (await anna.plan()).moves if move.component == "kubelet"]

@@ -31,7 +31,7 @@ SHA256 = hashlib.sha256(CONTENT).hexdigest()
 LIVE = {"revision": 70, "objects": "live"}
 PARAMETERS = EtcdDataParameters("etcd:1", NAME, SHA256, "a=https://192.0.2.1:2380,b=https://192.0.2.2:2380", 1000)
 INSPECT, SAVE, STAGE, SWITCH, SET_ASIDE, DISCARD_STAGED, DISCARD = (
-    Action(kind, "op", PARAMETERS) for kind in list(ActionKind)[1:]
+    Action(kind, "op", PARAMETERS) for kind in ActionKind if kind.endswith("-etcd-data")
 )
 
 

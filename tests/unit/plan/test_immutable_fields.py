@@ -7,7 +7,6 @@ from typing import Any
 import pytest
 
 from fairlead_controller.plan.validation.immutable_fields import find_problems
-from fairlead_testing.planner.terms import assert_mentions
 from fairlead_testing.planner.world import build_spec
 
 ETCD_PREFIX_PATH = "spec.components.kube-apiserver.args.etcd-prefix"
@@ -62,12 +61,6 @@ def test_etcd_prefix_is_immutable() -> None:
     assert list_problems(other, other) == list_problems({}, same) == []
 
 
-def test_only_patch_version_changes_are_allowed() -> None:
-    assert (
-        list_problems({}, {"kubernetes": "v1.37.3"})
-        == list_problems({"kubernetes": "v1.37.3"}, {"kubernetes": "v1.37.2"})
-        == []
-    )
-    for other in ("v1.36.9", "v1.38.0", "v2.37.2"):
-        (problem,) = list_problems({"kubernetes": "v1.37.3"}, {"kubernetes": other})
-        assert_mentions(problem, "spec.kubernetes: ... v1.37.3 ... v1.37.2, v1.37.3")
+@pytest.mark.parametrize("version", ["v1.36.8", "v1.37.3"])
+def test_kubernetes_version_is_not_immutable(version) -> None:
+    assert list_problems({"kubernetes": version}, {"kubernetes": "v1.37.2"}) == []
