@@ -22,6 +22,7 @@ from .conftest import RunningLab
 GUIDE = ROOT / "docs/guides/node-pools.md"
 NODE = "lab-3"
 TIMEOUT_SECONDS = 300.0
+PLAN_HAS_CHANGES = 2
 TAINT = {"key": "dedicated", "value": "gpu", "effect": "NoSchedule"}
 
 
@@ -39,7 +40,8 @@ class Reader:
         if program == "kubectl":
             return self.lab.kubectl(*args, timeout=TIMEOUT_SECONDS)
         result = self.lab.fairlead(*args, timeout=TIMEOUT_SECONDS)
-        assert result.ok, result.output + result.errors
+        expected_code = PLAN_HAS_CHANGES if args[0] == "plan" else 0
+        assert result.code == expected_code, result.output + result.errors
         return result.output + result.errors
 
     def follow(self, heading: str) -> None:
