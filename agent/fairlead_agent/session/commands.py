@@ -76,7 +76,9 @@ class CommandHandlers:
     async def execute(self, command: ControllerCommand) -> Result:
         """Run a command and return its result. A failure is returned as a result with an error message."""
         kind = command.instruction.WhichOneof("instruction") or ""
-        _log.info("received command %s from the controller", kind or "(unknown)")
+        # The controller repeats `upgrade_agent` every second, which would hide the log lines that explain a rollback.
+        level = logging.DEBUG if kind == "upgrade_agent" else logging.INFO
+        _log.log(level, "received command %s from the controller", kind or "(unknown)")
         try:
             if kind not in self._handlers:
                 raise HostFailure("the agent does not support this command. Upgrade it to the controller's version")
