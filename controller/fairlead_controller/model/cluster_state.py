@@ -12,6 +12,7 @@ from fairlead_controller.model.edition import LATEST_EDITION, Edition
 from fairlead_controller.model.node import Fleet
 from fairlead_controller.model.phased_operation import PhasedOperation
 from fairlead_controller.model.rolling_operation import RollingOperation
+from fairlead_controller.model.security.keys import KeyName, KeyRing, KeyVersion
 from fairlead_wire.protocol.assignment import Assignment, Observation, Subject
 
 ImagePins = Mapping[str, Mapping[str, str]]
@@ -29,13 +30,32 @@ class ClusterPhase(StrEnum):
 class ClusterPki:
     """A cluster's CA certificates and the keys that its control plane nodes share.
 
-    `authorities` maps "cluster", "front-proxy" and "etcd" to a PEM certificate. `secrets` maps "sa.key", "sa.pub" and
-    "ca.key" to a PEM key. `issuers` maps a CA name to its hexadecimal key identifier.
+    `authorities` maps "cluster", "front-proxy" and "etcd" to the trusted PEM certificates. `secrets` maps "sa.key",
+    "sa.pub" and "ca.key" to PEM keys. `issuers` maps a CA name to the hexadecimal key identifier of the version that
+    signs. These three are derived from `rings`, which has no encryption key if the cluster has never had one.
     """
 
     authorities: Mapping[str, bytes] = field(default_factory=dict)
     secrets: Mapping[str, bytes] = field(default_factory=dict, repr=False)
     issuers: Mapping[str, str] = field(default_factory=dict)
+    rings: Mapping[KeyName, KeyRing] = field(default_factory=dict, repr=False)
+
+    @staticmethod
+    def from_rings(rings: Mapping[KeyName, KeyRing]) -> ClusterPki:
+        """Return the PKI of a cluster with these keys."""
+        cas = {name.value: ring for name, ring in rings.items() if name.is_ca}
+        secrets: dict[str, bytes] = {}
+        if ring := rings.get(KeyName.SERVICE_ACCOUNT):
+            secrets |= {"sa.key": ring.active.secret, "sa.pub": ring.bundle}
+        if ring := rings.get(KeyName.CLUSTER):
+            secrets |= {"ca.key": ring.active.secret}
+        bundles = {name: ring.bundle for name, ring in cas.items()}
+        return ClusterPki(bundles, secrets, {name: ring.active.id for name, ring in cas.items()}, rings)
+
+    def get_original(self, name: KeyName) -> KeyVersion:
+        """Return the version that the cluster was created with. It is empty in the plan for a new cluster."""
+        ring = self.rings.get(name)
+        return ring.original if ring else KeyVersion("", b"", b"")
 
 
 @dataclass(frozen=True)
@@ -45,7 +65,8 @@ class Cluster:
     `files` maps the paths in the spec (zone files, manifests) to their content. While `paused` is set, no component is
     replaced. `born_with_addons` is set if the default add-ons apply to the cluster. `image_pins` has the builds
     that the fleet had when the revision was accepted. `phased` is the multi-phase operation that is running or awaits
-    confirmation. `rolling` is the unfinished minor upgrade or reboot.
+    confirmation. `rolling` is the unfinished minor upgrade, reboot or rotation. `born_secure` is set if the secure
+    defaults apply to the cluster without a `security` section.
     """
 
     name: str
@@ -60,6 +81,7 @@ class Cluster:
     image_pins: ImagePins = field(default_factory=dict, repr=False)
     phased: PhasedOperation | None = None
     rolling: RollingOperation | None = None
+    born_secure: bool = False
 
 
 @dataclass(frozen=True)

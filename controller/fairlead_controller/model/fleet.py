@@ -32,7 +32,7 @@ class CaRecord:
     """A stored CA certificate and its private key.
 
     `scope` is "fleet" or a cluster name. `name` is "fleet", "cluster", "front-proxy", "etcd" or "service-account". The
-    last has a PEM public key in place of a certificate.
+    last has a PEM public key in place of a certificate. `pki.key_rings` describes the names of a cluster's other keys.
     """
 
     scope: str

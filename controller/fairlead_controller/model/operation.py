@@ -14,6 +14,7 @@ class OperationKind(StrEnum):
     RESTORE = "restore"
     RECOVER = "recover"
     REBOOT = "reboot"
+    ROTATE = "rotate"
 
     @property
     def has_phases(self) -> bool:
@@ -79,6 +80,8 @@ class Operation:
             return f"the recovery of cluster {self.cluster}"
         if self.kind is OperationKind.REBOOT:
             return f"the reboot of nodes in cluster {self.cluster}"
+        if self.kind is OperationKind.ROTATE:
+            return f"the rotation in cluster {self.cluster}"
         if self.successor:
             return f"the replacement of {self.node} with {self.successor} in cluster {self.cluster}"
         if self.node:

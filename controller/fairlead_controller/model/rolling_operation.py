@@ -9,6 +9,7 @@ from dataclasses import dataclass
 from enum import StrEnum
 
 from fairlead_controller.model.node import DEFAULT_DRAIN_SECONDS
+from fairlead_controller.model.security.keys import KeyName
 
 
 class RollingKind(StrEnum):
@@ -18,6 +19,12 @@ class RollingKind(StrEnum):
     ROLLBACK = "rollback"
     """The return from an upgrade that has not passed its point of no return."""
     REBOOT = "reboot"
+    ROTATION = "rotation"
+
+    @property
+    def changes_version(self) -> bool:
+        """Whether this is a minor upgrade or its rollback."""
+        return self in (RollingKind.UPGRADE, RollingKind.ROLLBACK)
 
 
 class WaveStage(StrEnum):
@@ -69,6 +76,21 @@ class RebootSettings:
 
 
 @dataclass(frozen=True)
+class RotationSettings:
+    """The CAs and keys to rotate. Without any, only the nodes' certificates are reissued.
+
+    - `pauses`: whether the rotation waits for `rollout resume` before it drops the old versions.
+    - `is_undo`: whether the rotation is returning to the old versions.
+    - `min_not_before`: the Unix time that the `notBefore` field of each reissued certificate has at least.
+    """
+
+    keys: tuple[KeyName, ...] = ()
+    pauses: bool = False
+    is_undo: bool = False
+    min_not_before: int = 0
+
+
+@dataclass(frozen=True)
 class RollingOperation:
     """A cluster's rolling operation and its current phase. Times are Unix times.
 
@@ -85,3 +107,4 @@ class RollingOperation:
     wave: tuple[WaveNode, ...] = ()
     upgrade: UpgradeSettings = UpgradeSettings()
     reboot: RebootSettings = RebootSettings()
+    rotation: RotationSettings = RotationSettings()

@@ -95,6 +95,13 @@ def list_failed_files(observed: NodeObservations, assignment: Assignment) -> tup
     )
 
 
+def count_unwritten_files(observed: NodeObservations, assignment: Assignment) -> int:
+    """Return how many of the assigned files and certificates the agent has not reported as written."""
+    files: tuple[FileSpec | CertificateSpec, ...] = (*assignment.files, *assignment.certificates)
+    reports = ((observed.get((Subject.FILE, file.path)), file.digest) for file in files)
+    return sum(report is None or not report.state.is_settled or report.hash != digest for report, digest in reports)
+
+
 def _get_status_for_hash(observation: Observation | None, expected_hash: str) -> ObservedStatus:
     """Return the status in an agent's report, or `NOT_OBSERVED` if the report is missing or about another version."""
     if observation is None or observation.hash != expected_hash:

@@ -5,13 +5,16 @@ from __future__ import annotations
 from collections.abc import Mapping
 from dataclasses import dataclass
 from enum import Enum, auto
+from functools import partial
 
 from fairlead_controller.model.cluster_state import Cluster
 from fairlead_controller.model.rolling_operation import RollingKind, RollingOperation
+from fairlead_controller.model.security.keys import KeyName, KeyStep
 from fairlead_controller.plan.catalog import (
     APISERVER,
     CONTROL_PLANE,
     CONTROLLER_MANAGER,
+    REPLACEMENT_ORDER,
     SCHEDULER,
     get_minor_version,
 )
@@ -27,6 +30,8 @@ class Awaited(Enum):
     RESUME = auto()
     FINAL_SNAPSHOT = auto()
     WAVES = auto()
+    KEYS = auto()
+    """Every node has written the files and certificates of the phase, and has completed its actions."""
 
 
 @dataclass(frozen=True)
@@ -36,6 +41,9 @@ class RollingPhase:
     - `replaces`: the components that may be replaced. The phase ends when all of them are up to date and healthy.
     - `emulates`: the components that run with `--emulated-version` of the previous minor version.
     - `configures`: whether nodes may join and leave, and files and Kubernetes objects may change.
+    - `key_step`: the change to the rotated keys at the start of the phase.
+    - `rewrites`: whether the data in etcd that depends on the rotated keys is written again.
+    - `holds_serving_certificate`: whether the previous cluster CA still signs the API servers' serving certificates.
     """
 
     name: str
@@ -45,6 +53,9 @@ class RollingPhase:
     emulates: tuple[str, ...] = ()
     configures: bool = False
     can_roll_back: bool = False
+    key_step: KeyStep | None = None
+    rewrites: bool = False
+    holds_serving_certificate: bool = False
 
 
 _CONTROLLERS = (CONTROLLER_MANAGER, SCHEDULER)
@@ -75,6 +86,24 @@ UNDO_CONTROLLERS = RollingPhase(
 UNDO_APISERVERS = RollingPhase("undo-apiservers", "Roll back the API servers", replaces=_API, configures=True)
 REBOOT = RollingPhase("reboot", "Reboot the nodes in waves", Awaited.WAVES, configures=True)
 
+_rotation = partial(RollingPhase, awaits=Awaited.KEYS, replaces=REPLACEMENT_ORDER, configures=True)
+_before_switch = partial(_rotation, can_roll_back=True, holds_serving_certificate=True)
+
+RENEW = _rotation("renew", "Reissue the certificates of all nodes")
+TRUST = _before_switch("trust", "Trust both the old and the new keys")
+REISSUE = _before_switch(
+    "reissue", "Use the new keys in the control plane", replaces=CONTROL_PLANE, key_step=KeyStep.ACTIVATE
+)
+REFRESH = _before_switch("refresh", "Use the new keys on the nodes and for stored data", rewrites=True)
+AWAIT_DROP = _before_switch("await-drop", "Wait for approval", awaits=Awaited.RESUME)
+SWITCH = _rotation("switch", "Serve the Kubernetes API with the new CA", can_roll_back=True)
+DROP = _rotation("drop", "Drop the old keys", key_step=KeyStep.DROP)
+UNDO_REISSUE = _rotation(
+    "undo-reissue", "Use the old keys in the control plane", replaces=CONTROL_PLANE, key_step=KeyStep.DEACTIVATE
+)
+UNDO_REFRESH = _rotation("undo-refresh", "Use the old keys on the nodes and for stored data", rewrites=True)
+UNDO_DROP = _rotation("undo-drop", "Drop the new keys", key_step=KeyStep.DROP)
+
 POINT_OF_NO_RETURN = FINALIZE_APISERVERS
 _TABLES: Mapping[RollingKind, tuple[RollingPhase, ...]] = {
     RollingKind.UPGRADE: (
@@ -92,12 +121,20 @@ _TABLES: Mapping[RollingKind, tuple[RollingPhase, ...]] = {
     ),
     RollingKind.ROLLBACK: (UNDO_CONTROLLERS, UNDO_APISERVERS),
     RollingKind.REBOOT: (REBOOT,),
+    RollingKind.ROTATION: (TRUST, REISSUE, REFRESH, AWAIT_DROP, SWITCH, DROP),
 }
+_UNDO_ROTATION = (UNDO_REISSUE, UNDO_REFRESH, UNDO_DROP)
+
+
+def _get_table(rolling: RollingOperation) -> tuple[RollingPhase, ...]:
+    if rolling.kind is RollingKind.ROTATION and not rolling.rotation.keys:
+        return (RENEW,)
+    return _UNDO_ROTATION if rolling.rotation.is_undo else _TABLES[rolling.kind]
 
 
 def get_phase(rolling: RollingOperation) -> RollingPhase:
     """Return the definition of the phase that an operation is in."""
-    return next(phase for phase in _TABLES[rolling.kind] if phase.name == rolling.phase)
+    return next(phase for phase in _get_table(rolling) if phase.name == rolling.phase)
 
 
 def list_phases(cluster: Cluster) -> tuple[RollingPhase, ...]:
@@ -105,8 +142,12 @@ def list_phases(cluster: Cluster) -> tuple[RollingPhase, ...]:
     rolling = cluster.rolling
     if rolling is None:
         return ()
-    pauses = cluster.spec.spec.upgrade_options.pause_before_finalize or rolling.phase == AWAIT_FINALIZE.name
-    return tuple(phase for phase in _TABLES[rolling.kind] if pauses or phase is not AWAIT_FINALIZE)
+    is_needed = {
+        AWAIT_FINALIZE: cluster.spec.spec.upgrade_options.pause_before_finalize,
+        AWAIT_DROP: rolling.rotation.pauses,
+        SWITCH: KeyName.CLUSTER in rolling.rotation.keys,
+    }
+    return tuple(phase for phase in _get_table(rolling) if is_needed.get(phase, True) or phase.name == rolling.phase)
 
 
 def get_emulated_versions(cluster: Cluster) -> dict[str, str]:

@@ -23,7 +23,7 @@ def advance_operation(operation: Operation, cluster: Cluster, done: bool, failur
         return replace(operation, state=OperationState.SUPERSEDED, ended_at=now)
     if failure:
         return replace(operation, state=OperationState.FAILED, error=failure, ended_at=now)
-    if done and operation.kind in (OperationKind.APPLY, OperationKind.REBOOT):
+    if done and operation.kind in (OperationKind.APPLY, OperationKind.REBOOT, OperationKind.ROTATE):
         return replace(operation, state=OperationState.SUCCEEDED, ended_at=now)
     return operation
 

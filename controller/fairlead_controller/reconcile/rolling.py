@@ -9,10 +9,12 @@ from fairlead_controller.model.cluster_state import ClusterState
 from fairlead_controller.model.event import Event
 from fairlead_controller.model.operation import Step
 from fairlead_controller.model.rolling_operation import RollingKind, RollingOperation, WaveStage
+from fairlead_controller.pki.key_rings import apply_key_step
 from fairlead_controller.plan import rolling_tables as tables
 from fairlead_controller.plan.rolling.advance import advance_rolling_operation
 from fairlead_controller.plan.rolling.node_waves import find_wave_failure
 from fairlead_controller.plan.rolling.progress import describe_failure, describe_wait
+from fairlead_controller.plan.rolling.rotation_waits import find_action_failure
 from fairlead_controller.plan.status.progress import WAITING, Progress
 from fairlead_controller.store.port import Repositories
 
@@ -40,16 +42,26 @@ def write_rolling_operation(
     rolling, name = state.cluster.rolling, state.cluster.name
     if rolling is None or is_retrying or (state.cluster.phased is not None and state.cluster.phased.is_running):
         return rolling
-    error = "" if rolling.error else failure or find_wave_failure(state, rolling, at)
+    error = (
+        "" if rolling.error else failure or find_wave_failure(state, rolling, at) or find_action_failure(state, rolling)
+    )
     updated = replace(rolling, error=error.rstrip(".")) if error else advance_rolling_operation(state, rolling, at)
     if updated == rolling:
         return rolling
     repositories.clusters.set_rolling_operation(name, updated)
-    if updated is not None and updated.phase == tables.AWAIT_FINALIZE.name != rolling.phase:
-        repositories.clusters.set_paused(name, True)
+    if updated is not None and updated.phase != rolling.phase:
+        _enter_phase(repositories, name, updated)
     for event in _list_events(state, rolling, updated):
         repositories.events.append(replace(event, cluster=name, cause_id=cause_id), at)
     return updated
+
+
+def _enter_phase(repositories: Repositories, cluster: str, rolling: RollingOperation) -> None:
+    phase = tables.get_phase(rolling)
+    if phase.awaits is tables.Awaited.RESUME:
+        repositories.clusters.set_paused(cluster, True)
+    if phase.key_step is not None:
+        apply_key_step(repositories, cluster, rolling.rotation.keys, phase.key_step)
 
 
 def get_operation_failure(state: ClusterState, rolling: RollingOperation) -> str:

@@ -14,6 +14,7 @@ from fairlead_controller.model.operation import Operation, OperationKind, Operat
 from fairlead_controller.model.rolling_operation import RollingOperation
 from fairlead_controller.plan.catalog import ETCD
 from fairlead_controller.plan.memo import Memo
+from fairlead_controller.plan.observations import count_unwritten_files
 from fairlead_controller.plan.phases.advance import PhasePlan, plan_phase
 from fairlead_controller.plan.phases.phase import Transition
 from fairlead_controller.plan.phases.progress import is_running
@@ -49,7 +50,7 @@ from fairlead_controller.reconcile.retries import (
 )
 from fairlead_controller.reconcile.rolling import add_rolling_progress, get_operation_failure, write_rolling_operation
 from fairlead_controller.store.port import Repositories
-from fairlead_wire.protocol.assignment import Assignment, CertificateSpec, FileSpec, Subject
+from fairlead_wire.protocol.assignment import Assignment
 
 PLACEMENT_STEP, FILES_STEP = "placement", "files"
 
@@ -210,15 +211,8 @@ def _list_file_steps(state: ClusterState) -> Iterator[Step]:
 
 def _compute_node_file_steps(node: str, assignment: Assignment, observed: NodeObservations) -> tuple[Step, ...]:
     """Return a waiting step if the node has not written all files and certificates of its assignment."""
-    specs: tuple[FileSpec | CertificateSpec, ...] = (*assignment.files, *assignment.certificates)
-    pairs = ((spec, observed.get((Subject.FILE, spec.path))) for spec in specs)
-    written = sum(
-        observation is not None and observation.state.is_settled and observation.hash == spec.digest
-        for spec, observation in pairs
-    )
-    if written == len(specs):
-        return ()
-    return (Step(node, FILES_STEP, WAITING, f"{written} of {len(specs)} files written"),)
+    total, unwritten = len(assignment.files) + len(assignment.certificates), count_unwritten_files(observed, assignment)
+    return (Step(node, FILES_STEP, WAITING, f"{total - unwritten} of {total} files written"),) if unwritten else ()
 
 
 _FILE_STEPS_MEMO = Memo(_compute_node_file_steps)

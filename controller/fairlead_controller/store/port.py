@@ -57,7 +57,14 @@ class CaRepository(Protocol):
     """Stores certificate authorities (CAs) and signing keys by scope and name. A scope is the fleet or a cluster."""
 
     def get(self, scope: str, name: str) -> CaRecord | None: ...
+    def list_scope(self, scope: str) -> tuple[CaRecord, ...]:
+        """Return all CAs and keys of a scope, sorted by name."""
+        ...
+
     def put(self, ca: CaRecord) -> None: ...
+    def remove(self, scope: str, name: str) -> None:
+        """Delete one CA or key, if it exists."""
+
     def remove_scope(self, scope: str) -> None:
         """Delete all CAs and signing keys of a scope, such as a cluster."""
 
@@ -139,8 +146,12 @@ class ClusterRepository(Protocol):
         principal: str = "",
         image_pins: ImagePins | None = None,
         edition: Edition = LATEST_EDITION,
+        born_secure: bool = False,
     ) -> Cluster:
-        """Store the spec as the cluster's next revision and return the cluster. A new cluster starts at revision 1."""
+        """Store the spec as the cluster's next revision and return the cluster.
+
+        A new cluster starts at revision 1. `born_secure` is ignored for an existing cluster.
+        """
         ...
 
     def set_phase(self, name: str, phase: ClusterPhase, destroy_data: bool) -> None: ...

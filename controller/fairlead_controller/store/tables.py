@@ -137,6 +137,7 @@ class ClusterRow(Row, table=True):
     first_accepted_at: float
     paused: bool = False
     born_with_addons: bool = False
+    born_secure: bool = False
     phased_json: str = "null"
     rolling_json: str = "null"
 

@@ -204,6 +204,7 @@ def describe_change(operation: operations_pb2.Operation) -> str:
         operations_pb2.OPERATION_KIND_RESTORE: "Restore",
         operations_pb2.OPERATION_KIND_RECOVER: "Recovery",
         operations_pb2.OPERATION_KIND_REBOOT: "Reboot",
+        operations_pb2.OPERATION_KIND_ROTATE: "Rotation",
     }.get(operation.kind, f"Revision {operation.revision}")
     title = f"{action} of {get_short_name(operation.cluster)}"
     if (rolling := operation.rolling).to_version:

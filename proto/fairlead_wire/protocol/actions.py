@@ -21,6 +21,13 @@ class ActionKind(StrEnum):
     DISCARD_STAGED_ETCD_DATA = "discard-staged-etcd-data"
     DISCARD_PREVIOUS_ETCD_DATA = "discard-previous-etcd-data"
     REBOOT = "reboot"
+    REWRITE_SECRETS = "rewrite-secrets"
+    RENEW_TOKEN_SECRETS = "renew-token-secrets"  # noqa: S105
+
+    @property
+    def is_rolling(self) -> bool:
+        """Whether the action belongs to a rolling operation, and not to a restore."""
+        return self in (ActionKind.REBOOT, ActionKind.REWRITE_SECRETS, ActionKind.RENEW_TOKEN_SECRETS)
 
 
 @dataclass(frozen=True)
@@ -41,6 +48,7 @@ class Action:
     kind: ActionKind
     operation_id: str
     etcd: EtcdDataParameters = field(default_factory=EtcdDataParameters)
+    key_id: str = ""
 
     @cached_property
     def digest(self) -> str:

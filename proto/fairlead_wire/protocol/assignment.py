@@ -96,7 +96,7 @@ class CertificateSpec:
 
     `authority` names the CA. `issuer` is the CA's key identifier in hexadecimal, or empty to accept any. It is needed
     because every cluster has CAs with the same names, so a certificate from a deleted cluster would otherwise look
-    valid.
+    valid. A certificate whose `notBefore` field is earlier than `min_not_before` must be reissued.
     """
 
     path: str
@@ -109,6 +109,7 @@ class CertificateSpec:
     client: bool = False
     days: int = 365
     issuer: str = ""
+    min_not_before: int = 0
 
     @property
     def key_path(self) -> str:

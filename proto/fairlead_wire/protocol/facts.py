@@ -30,6 +30,10 @@ class Capability(StrEnum):
     """`VerifySnapshot` and `CompareSnapshot`."""
     NODE_POOLS = "node-pools"
     """Removes the labels and taints that a Node patch no longer lists in its `MANAGED_KEYS` annotation."""
+    ROTATION = "rotation"
+    """`CertificateSpec.min_not_before`, and the actions of a key rotation."""
+    SECURE_DEFAULTS = "secure-defaults"
+    """Containers that run as a non-root user, and snapshots with encrypted Secrets."""
 
 
 @dataclass(frozen=True)

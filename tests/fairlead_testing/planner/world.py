@@ -10,6 +10,7 @@ from fairlead_controller.model.cluster_spec import ClusterSpec
 from fairlead_controller.model.cluster_state import Cluster, ClusterPhase, ClusterPki, ClusterState, NodeImages
 from fairlead_controller.model.move import Move
 from fairlead_controller.model.node import Claim, Fleet, Node
+from fairlead_controller.model.security.keys import KeyName, KeyRing, KeyVersion
 from fairlead_controller.plan.catalog import ETCD, KUBELET
 from fairlead_controller.plan.placement.etcd_bootstrap import format_peer_url
 from fairlead_controller.plan.rollout import moves, schedule
@@ -38,9 +39,16 @@ spec:
   dns: {zones: {example.internal: zones/example.internal.zone}}
 """
 FILES = {"zones/example.internal.zone": ZONE}
-CLUSTER_PKI = ClusterPki(
-    {name: f"(certificate of the {name} authority)\n".encode() for name in ("cluster", "front-proxy", "etcd")},
-    {"sa.key": b"(service-account key)\n", "sa.pub": b"(its public key)\n", "ca.key": b"(cluster authority's key)\n"},
+CLUSTER_PKI = ClusterPki.from_rings(
+    {
+        name: KeyRing(KeyVersion("", f"(certificate of the {name} authority)\n".encode(), key))
+        for name, key in (
+            (KeyName.CLUSTER, b"(cluster authority's key)\n"),
+            (KeyName.FRONT_PROXY, b""),
+            (KeyName.ETCD, b""),
+        )
+    }
+    | {KeyName.SERVICE_ACCOUNT: KeyRing(KeyVersion("", b"(its public key)\n", b"(service-account key)\n"))}
 )
 
 Key = tuple[Subject, str]

@@ -79,6 +79,12 @@ class TableCas:
     def put(self, ca: CaRecord) -> None:
         self.tables.authorities[ca.scope, ca.name] = ca
 
+    def list_scope(self, scope: str) -> tuple[CaRecord, ...]:
+        return tuple(record for key, record in sorted(self.tables.authorities.items()) if key[0] == scope)
+
+    def remove(self, scope: str, name: str) -> None:
+        self.tables.authorities.pop((scope, name), None)
+
     def remove_scope(self, scope: str) -> None:
         self.tables.authorities = {key: value for key, value in self.tables.authorities.items() if key[0] != scope}
 
@@ -200,8 +206,9 @@ class TableClusters:
         principal: str = "",
         image_pins: ImagePins | None = None,
         edition: Edition = LATEST_EDITION,
+        born_secure: bool = False,
     ) -> Cluster:
-        before = self.tables.clusters.get(spec.name) or Cluster(spec.name, 0, spec)
+        before = self.tables.clusters.get(spec.name) or Cluster(spec.name, 0, spec, born_secure=born_secure)
         first = self.tables.revisions.get((spec.name, 1))
         cluster = replace(
             before,

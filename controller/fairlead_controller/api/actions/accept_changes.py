@@ -15,14 +15,21 @@ from fairlead_controller.model.cluster_state import Cluster, ClusterPhase
 from fairlead_controller.model.event import Event
 from fairlead_controller.model.operation import Operation, OperationKind, OperationState
 from fairlead_controller.model.phased_operation import PhasedOperation
-from fairlead_controller.model.rolling_operation import RollingKind, RollingOperation
+from fairlead_controller.model.rolling_operation import RollingKind, RollingOperation, RotationSettings
+from fairlead_controller.model.security.keys import KeyName
 from fairlead_controller.pki.cluster import ensure_cluster_pki
+from fairlead_controller.pki.key_rings import add_next_keys, apply_key_step, generate_version
+from fairlead_controller.pki.signing import BACKDATE_PERIOD
+from fairlead_controller.plan.rolling.rotation_requests import start_rotation, start_rotation_undo
 from fairlead_controller.plan.rolling.upgrade_requests import resume
+from fairlead_controller.plan.rolling_tables import get_phase
 from fairlead_controller.plan.status.connectivity_results import find_failed_checks
 from fairlead_controller.ports import Clock
 from fairlead_controller.store.port import Repositories
 from fairlead_wire.errors import Refused
 from fairlead_wire.reasons import Reason
+
+_OPERATION_KINDS = {RollingKind.REBOOT: OperationKind.REBOOT, RollingKind.ROTATION: OperationKind.ROTATE}
 
 
 @dataclass(frozen=True)
@@ -75,6 +82,7 @@ class ChangeAcceptor:
             self.call.principal.name,
             candidate.image_pins,
             candidate.edition,
+            candidate.born_secure,
         )
         ensure_cluster_pki(repositories, cluster.name, self.clock)
         message = f"Accepted revision {cluster.revision} of cluster {cluster.name} ({_format_move_count(plan)})."
@@ -150,15 +158,43 @@ class ChangeAcceptor:
             repositories, cluster.name, OperationKind.REBOOT, cluster.revision, event, operation_id=rolling.id
         )
 
+    def start_rotation(
+        self, repositories: Repositories, cluster: Cluster, keys: tuple[KeyName, ...], pauses: bool, event: Event
+    ) -> AcceptedChange:
+        """Generate new versions of the keys and start their rotation. The cluster must have no rolling operation.
+
+        Without keys, the rotation reissues the nodes' certificates.
+        """
+        min_not_before = 0 if keys else int(event.at - BACKDATE_PERIOD.total_seconds())
+        settings = RotationSettings(keys, pauses, min_not_before=min_not_before)
+        rolling = start_rotation(self.clock.random_bytes(6).hex(), settings, event.at)
+        versions = {name: generate_version(cluster.name, name, self.clock) for name in keys}
+        add_next_keys(repositories, cluster.name, versions)
+        repositories.clusters.set_rolling_operation(cluster.name, rolling)
+        return self._start_operation(
+            repositories, cluster.name, OperationKind.ROTATE, cluster.revision, event, operation_id=rolling.id
+        )
+
+    def undo_rotation(
+        self, repositories: Repositories, cluster: Cluster, rolling: RollingOperation, event: Event
+    ) -> AcceptedChange:
+        """Start the return to the old keys, and end a pause. `can_undo` must be true for the rotation."""
+        undo = start_rotation_undo(rolling, event.at)
+        if step := get_phase(undo).key_step:
+            apply_key_step(repositories, cluster.name, undo.rotation.keys, step)
+        repositories.clusters.set_rolling_operation(cluster.name, undo)
+        repositories.clusters.set_paused(cluster.name, False)
+        return self._start_operation(repositories, cluster.name, OperationKind.ROTATE, cluster.revision, event)
+
     def resume_rolling_operation(
         self, repositories: Repositories, cluster: Cluster, rolling: RollingOperation, event: Event
     ) -> AcceptedChange:
-        """Clear the error of an upgrade or a reboot, and return its running operation or else a new one."""
+        """Clear the error of a rolling operation, and return its running operation or else a new one."""
         repositories.clusters.set_rolling_operation(cluster.name, resume(rolling, event.at))
         last = find_rolling_operation(repositories, cluster)
         if last is not None and last.state is OperationState.RUNNING:
             return AcceptedChange(last)
-        kind = OperationKind.REBOOT if rolling.kind is RollingKind.REBOOT else OperationKind.APPLY
+        kind = _OPERATION_KINDS.get(rolling.kind, OperationKind.APPLY)
         return self._start_operation(repositories, cluster.name, kind, cluster.revision, event)
 
     def _reapply_revision(self, repositories: Repositories, plan: Plan) -> AcceptedChange:

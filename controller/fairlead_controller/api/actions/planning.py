@@ -9,6 +9,7 @@ from itertools import takewhile
 from fairlead_controller.api.actions.operation_guard import check_no_phased_operation
 from fairlead_controller.api.actions.pools.agent_support import check_pool_support
 from fairlead_controller.api.actions.rolling_changes import derive_rolling_operation
+from fairlead_controller.api.actions.security.agent_support import supports_secure_defaults
 from fairlead_controller.api.dependencies import ApiDependencies
 from fairlead_controller.model.addons import get_enabled_addons, has_always_pull_images
 from fairlead_controller.model.cluster_spec import ClusterSpec
@@ -86,6 +87,9 @@ async def compute_plan(deps: ApiDependencies, source: SpecSource, undo_of: Clust
     candidate = replace(candidate, rolling=rolling, paused=candidate.paused and not ends_pause)
     source = replace(source, files=candidate.files)
     state = await deps.reconciler.read_state(candidate)
+    if newest is None and supports_secure_defaults(candidate, state.fleet):
+        candidate = replace(candidate, born_secure=True)
+        state = replace(state, cluster=candidate)
     if last_applied is not None:
         _check_immutable_fields(source, last_applied.spec, state)
     _check_placement(candidate, state)
@@ -196,6 +200,7 @@ def _build_candidate(
         paused=newest.paused if newest else False,
         phased=newest.phased if newest else None,
         born_with_addons=newest.born_with_addons if newest else not has_always_pull_images(source.spec.spec),
+        born_secure=newest is not None and newest.born_secure,
     )
     if newest is not None:
         candidate = inherit_definitions(candidate, newest)

@@ -41,6 +41,8 @@ def _build_rolling_details(state: ClusterState, rolling: RollingOperation) -> op
         error=rolling.error,
         wave=_list_node_names(state, {entry.node_id for entry in rolling.wave}),
         next_step=rolling_progress.describe_next_step(state.cluster, rolling),
+        keys=rolling.rotation.keys,
+        undoing=rolling.rotation.is_undo,
     )
 
 

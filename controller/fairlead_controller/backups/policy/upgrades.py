@@ -86,6 +86,10 @@ def get_data_version(cluster: Cluster) -> tuple[int, str]:
     Until an upgrade passes its point of no return, the API servers store objects as the previous version does.
     """
     rolling = cluster.rolling
-    if rolling is not None and (can_undo(rolling) or rolling.kind is RollingKind.ROLLBACK):
+    if (
+        rolling is not None
+        and rolling.kind.changes_version
+        and (can_undo(rolling) or rolling.kind is RollingKind.ROLLBACK)
+    ):
         return rolling.upgrade.previous_revision, rolling.upgrade.from_version
     return cluster.revision, cluster.spec.spec.kubernetes

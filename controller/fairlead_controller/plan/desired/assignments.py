@@ -14,6 +14,7 @@ from fairlead_controller.plan.desired.components.component_spec import build_ca_
 from fairlead_controller.plan.desired.components.registry import build_components
 from fairlead_controller.plan.desired.connectivity_checks import build_checks
 from fairlead_controller.plan.desired.context import NodeContext, build_cluster_context, build_node_context
+from fairlead_controller.plan.desired.key_rotation import assign_issuer, build_rewrite_actions, build_trust_patches
 from fairlead_controller.plan.desired.object_writers import compute_writer_stamp, stamp_object
 from fairlead_controller.plan.desired.objects import build_core_objects, build_drain_requests
 from fairlead_controller.plan.desired.wave_requests import build_reboot_actions, build_wave_drains
@@ -63,6 +64,8 @@ def _compute_assignments(
     ]
     leaving = [build_node_context(context, nodes_by_id[claim.node_id], claim) for claim in leaving_claims]
     objects = [stamp_object(spec, stamp) for spec in build_core_objects(context, (*contexts.values(), *leaving))]
+    objects += (stamp_object(spec, stamp) for spec in build_trust_patches(cluster, pki))
+    rewriter = next((member.name for member in context.control_planes if member.has_etcd), "")
     addon_specs = [stamp_object(spec, stamp) for spec in build_addon_objects(context, tuple(contexts.values()))]
     drains = build_drain_requests(cluster, (nodes_by_id[claim.node_id] for claim in leaving_claims))
     drains += build_wave_drains(cluster, {node_id: node.name for node_id, node in contexts.items()})
@@ -84,6 +87,7 @@ def _compute_assignments(
     def build_for_node(node_id: str, node: NodeContext) -> Assignment:
         assignment = _build_assignment(node, select_objects(node), checks.get(node.name, ()))
         actions = build_reboot_actions(cluster, node_id)
+        actions += build_rewrite_actions(cluster, pki) if node.name == rewriter else ()
         return replace(assignment, actions=actions) if actions else assignment
 
     return {node_id: build_for_node(node_id, node) for node_id, node in contexts.items()}
@@ -106,12 +110,6 @@ def _build_assignment(node: NodeContext, objects: tuple[ObjectSpec, ...], checks
     )
 
 
-def _with_issuer(spec: CertificateSpec, pki: ClusterPki) -> CertificateSpec:
-    """Return a certificate spec with the key identifier of its CA, if that is known."""
-    issuer = pki.issuers.get(spec.authority, "")
-    return replace(spec, issuer=issuer) if issuer else spec
-
-
 @lru_cache(maxsize=8192)
 def _build_base_assignment(node: NodeContext) -> Assignment:
     """Build the tasks, files and certificates of a node, which depend only on its `NodeContext`."""
@@ -132,6 +130,8 @@ def _build_base_assignment(node: NodeContext) -> Assignment:
             node.name,
             tasks=tuple(component.task for component in components),
             files=tuple(files.values()),
-            certificates=tuple(_with_issuer(certificate, node.cluster.pki) for certificate in certificates.values()),
+            certificates=tuple(
+                assign_issuer(spec, node.cluster.cluster, node.cluster.pki) for spec in certificates.values()
+            ),
         )
     )

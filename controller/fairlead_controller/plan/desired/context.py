@@ -14,6 +14,7 @@ from fairlead_controller.model.edition import Edition
 from fairlead_controller.model.node import NO_ETCD_MEMBER, Claim, EtcdBootstrap, Node, NodeRole
 from fairlead_controller.model.pools.membership import DEFAULT_POOL, find_pool_name, is_dedicated_pool
 from fairlead_controller.model.pools.node_metadata import find_zone
+from fairlead_controller.model.rolling_operation import RollingKind
 from fairlead_controller.plan import addresses, catalog
 from fairlead_controller.plan.desired.image_pins import resolve_addon_image, resolve_node_image
 from fairlead_controller.plan.rolling_tables import get_emulated_versions
@@ -158,6 +159,7 @@ def _compute_cache_key(
     addon_images: Mapping[str, str],
 ) -> str:
     """Return a digest of all inputs of a `ClusterContext`."""
+    rolling = cluster.rolling
     inputs = [
         cluster.spec.model_dump(mode="json"),
         dict(cluster.files),
@@ -169,5 +171,8 @@ def _compute_cache_key(
         cluster.image_pins,
         addon_images,
         get_emulated_versions(cluster),
+        cluster.born_secure,
+        {name: [[version.id for version in ring.trusted], ring.first is None] for name, ring in pki.rings.items()},
+        [rolling.phase, rolling.rotation.min_not_before] if rolling and rolling.kind is RollingKind.ROTATION else None,
     ]
     return compute_digest(to_canonical_json(inputs).encode())

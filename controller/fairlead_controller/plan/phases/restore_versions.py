@@ -50,8 +50,16 @@ def build_restored_cluster(cluster: Cluster, source: Cluster, change: VersionCha
         revision=cluster.revision + (source.revision != cluster.revision),
         phased=cluster.phased,
         paused=cluster.paused and change is None,
-        rolling=None,
+        rolling=_rewind_rotation(cluster.rolling),
     )
+
+
+def _rewind_rotation(rolling: RollingOperation | None) -> RollingOperation | None:
+    """Return the rotation that continues after a restore, whose data may depend on the old keys again."""
+    if rolling is None or rolling.kind is not RollingKind.ROTATION:
+        return None
+    has_rewritten = rolling.phase in (rolling_tables.AWAIT_DROP.name, rolling_tables.SWITCH.name)
+    return replace(rolling, phase=rolling_tables.REFRESH.name) if has_rewritten else rolling
 
 
 def interrupt(rolling: RollingOperation, phased: PhasedOperation) -> RollingOperation:
@@ -67,7 +75,7 @@ def is_newer_minor(version: str, other: str) -> bool:
 def find_upgrade(cluster: Cluster) -> RollingOperation | None:
     """Return the cluster's unfinished minor upgrade or the rollback of one."""
     rolling = cluster.rolling
-    return rolling if rolling is not None and rolling.kind is not RollingKind.REBOOT else None
+    return rolling if rolling is not None and rolling.kind.changes_version else None
 
 
 def _find_pending_change(cluster: Cluster) -> VersionChange | None:

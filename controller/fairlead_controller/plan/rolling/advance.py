@@ -10,6 +10,7 @@ from fairlead_controller.model.rolling_operation import RollingOperation
 from fairlead_controller.plan import rolling_tables as tables
 from fairlead_controller.plan.rolling.node_health import describe_disconnection, describe_unfinished_component
 from fairlead_controller.plan.rolling.node_waves import advance_wave, list_wave_waits
+from fairlead_controller.plan.rolling.rotation_waits import list_key_waits
 from fairlead_controller.plan.rolling_tables import Awaited
 from fairlead_controller.plan.rollout.node_diff import compute_cluster_diff
 from fairlead_controller.plan.rollout.prefetch import describe_image_waits
@@ -59,3 +60,5 @@ def _list_awaited(state: ClusterState, rolling: RollingOperation) -> Iterator[st
             yield f"waiting for `fairlead rollout resume {state.cluster.name}`"
         case Awaited.WAVES:
             yield from list_wave_waits(state, rolling)
+        case Awaited.KEYS:
+            yield from list_key_waits(state, rolling)

@@ -44,7 +44,7 @@ def get_newest_snapshot(rolling: RollingOperation) -> str:
 
 
 def describe_failure(cluster: Cluster, rolling: RollingOperation) -> str:
-    """Return the error of the operation that a stopped upgrade or reboot fails with."""
+    """Return the error of the operation that a stopped rolling operation fails with."""
     next_step = describe_next_step(cluster, rolling).removesuffix(".")
     return f"the {rolling.kind} stopped in phase {rolling.phase}: {rolling.error}. {next_step}"
 
@@ -53,7 +53,7 @@ def describe_next_step(cluster: Cluster, rolling: RollingOperation) -> str:
     """Return the commands that continue or undo a paused or stopped operation, or nothing while it is running."""
     command = f"`fairlead rollout resume {cluster.name}`"
     if rolling.error:
-        alternative = "" if rolling.kind is RollingKind.REBOOT else ", or apply a corrected spec"
+        alternative = ", or apply a corrected spec" if rolling.kind.changes_version else ""
         return f"Fix the cause and run {command}{alternative}.{describe_undo(cluster, rolling)}"
     return f"Run {command} to continue.{describe_undo(cluster, rolling)}" if cluster.paused else ""
 
@@ -63,6 +63,8 @@ def describe_undo(cluster: Cluster, rolling: RollingOperation) -> str:
     version = rolling.upgrade.from_version
     if rolling.kind is RollingKind.REBOOT:
         return f" To cancel the reboot, run `fairlead node reboot --cluster {cluster.name} --cancel`."
+    if rolling.kind is RollingKind.ROTATION:
+        return f" To return to the old keys, run `fairlead rollout undo {cluster.name}`." if can_undo(rolling) else ""
     if rolling.kind is RollingKind.ROLLBACK:
         return ""
     if can_undo(rolling):

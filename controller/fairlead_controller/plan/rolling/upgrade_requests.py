@@ -39,7 +39,7 @@ def start_reboot(operation_id: str, settings: RebootSettings, now: float) -> Rol
 
 
 def can_undo(rolling: RollingOperation) -> bool:
-    """Return whether an operation is an upgrade that has not passed its point of no return."""
+    """Return whether an operation is an upgrade or a rotation that has not passed its point of no return."""
     return tables.get_phase(rolling).can_roll_back
 
 
@@ -50,7 +50,12 @@ def start_undo(rolling: RollingOperation, now: float) -> RollingOperation:
 
 
 def resume(rolling: RollingOperation, now: float) -> RollingOperation:
-    """Return an operation without its error, and with new time limits for its wave."""
+    """Return an operation without its error, and with new time limits for its wave.
+
+    A stopped rotation starts its phase again, which repeats the phase's actions.
+    """
+    if rolling.kind is RollingKind.ROTATION and rolling.error:
+        return replace(rolling, error="", phase_started_at=now)
     return replace(rolling, error="", wave=tuple(replace(entry, since=now) for entry in rolling.wave))
 
 

@@ -58,7 +58,7 @@ def build_fleet_view(
 def _describe_operation(cluster: Cluster) -> str:
     if cluster.phased is not None and cluster.phased.is_running:
         return f"the {cluster.phased.noun} of cluster {cluster.name}"
-    return f"the upgrade or reboot of cluster {cluster.name}" if cluster.rolling is not None else ""
+    return f"the {cluster.rolling.kind} of cluster {cluster.name}" if cluster.rolling is not None else ""
 
 
 def select_node(node: Node, builds: Mapping[str, AgentBuild], reachable: Collection[str]) -> NodeUpgrade:

@@ -28,7 +28,6 @@ from fairlead_controller.plan.observations import is_removed
 from fairlead_controller.plan.placement.etcd_members import plan_membership
 from fairlead_controller.plan.rollout.pruning import build_prune_request, explain_why_kept
 from fairlead_wire.kubernetes.annotations import get_object_policy
-from fairlead_wire.protocol.actions import ActionKind
 from fairlead_wire.protocol.assignment import (
     Assignment,
     CertificateSpec,
@@ -118,7 +117,7 @@ class NodeDiff:
         paths_in_use = {
             task_input.path for task in self.current.tasks if task.component in outdated for task_input in task.inputs
         }
-        restore_actions = (action for action in self.current.actions if action.kind is not ActionKind.REBOOT)
+        restore_actions = (action for action in self.current.actions if not action.kind.is_rolling)
         return normalize_assignment(
             replace(
                 self.current,

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from sqlmodel import Session, col, delete
+from sqlmodel import Session, col, delete, select
 
 from fairlead_controller.model.fleet import FLEET, CaRecord
 from fairlead_controller.store.encryption import ValueCipher
@@ -20,14 +20,23 @@ class SqlCas(Repository):
 
     def get(self, scope: str, name: str) -> CaRecord | None:
         row = self._session.get(CaRow, (scope, name))
-        if row is None:
-            return None
-        return CaRecord(scope, name, row.certificate, self._cipher.decrypt(row.sealed_key, _format_owner(scope, name)))
+        return None if row is None else self._decrypt_row(row)
+
+    def list_scope(self, scope: str) -> tuple[CaRecord, ...]:
+        rows = self._session.exec(select(CaRow).where(CaRow.scope == scope).order_by(col(CaRow.name)))
+        return tuple(map(self._decrypt_row, rows))
+
+    def _decrypt_row(self, row: CaRow) -> CaRecord:
+        key = self._cipher.decrypt(row.sealed_key, _format_owner(row.scope, row.name))
+        return CaRecord(row.scope, row.name, row.certificate, key)
 
     def put(self, ca: CaRecord) -> None:
         scope, name = ca.scope, ca.name
         encrypted_key = self._cipher.encrypt(ca.key, _format_owner(scope, name))
         self._put_row(CaRow(scope=scope, name=name, certificate=ca.certificate, sealed_key=encrypted_key))
+
+    def remove(self, scope: str, name: str) -> None:
+        self._session.exec(delete(CaRow).where(col(CaRow.scope) == scope, col(CaRow.name) == name))
 
     def remove_scope(self, scope: str) -> None:
         """Delete all CAs of a cluster. Raises `Refused` for the fleet's scope, whose CA is needed for all renewals."""

@@ -68,6 +68,7 @@ class SqlClusters(Repository):
         principal: str = "",
         image_pins: ImagePins | None = None,
         edition: Edition = LATEST_EDITION,
+        born_secure: bool = False,
     ) -> Cluster:
         row = self._session.get(ClusterRow, spec.name) or ClusterRow(
             name=spec.name,
@@ -76,6 +77,7 @@ class SqlClusters(Repository):
             destroy_data=False,
             first_accepted_at=at,
             born_with_addons=not has_always_pull_images(spec.spec),
+            born_secure=born_secure,
         )
         row.revision += 1
         self._put_row(row)
@@ -154,6 +156,7 @@ class SqlClusters(Repository):
             json.loads(revision_row.image_pins_json),
             _PHASED.validate_json(row.phased_json),
             _ROLLING.validate_json(row.rolling_json),
+            row.born_secure,
         )
 
     def _decode_files(self, revision_row: RevisionRow) -> dict[str, str]:

@@ -41,6 +41,10 @@ class _ActionKindEnumTypeWrapper(_enum_type_wrapper._EnumTypeWrapper[_ActionKind
     """Deletes the staged data, and the previous data that restores have kept."""
     ACTION_KIND_REBOOT: _ActionKind.ValueType  # 8
     """Reboots the server once. The action is complete when the agent runs in a later boot."""
+    ACTION_KIND_REWRITE_SECRETS: _ActionKind.ValueType  # 9
+    """Writes every Secret again, and checks that etcd stores each of them with the key `key_id`."""
+    ACTION_KIND_RENEW_TOKEN_SECRETS: _ActionKind.ValueType  # 10
+    """Replaces the tokens in all Secrets of the type `kubernetes.io/service-account-token`."""
 
 class ActionKind(_ActionKind, metaclass=_ActionKindEnumTypeWrapper):
     """The type of an action. The agent performs the actions of an assignment in this order."""
@@ -63,6 +67,10 @@ ACTION_KIND_DISCARD_PREVIOUS_ETCD_DATA: ActionKind.ValueType  # 7
 """Deletes the staged data, and the previous data that restores have kept."""
 ACTION_KIND_REBOOT: ActionKind.ValueType  # 8
 """Reboots the server once. The action is complete when the agent runs in a later boot."""
+ACTION_KIND_REWRITE_SECRETS: ActionKind.ValueType  # 9
+"""Writes every Secret again, and checks that etcd stores each of them with the key `key_id`."""
+ACTION_KIND_RENEW_TOKEN_SECRETS: ActionKind.ValueType  # 10
+"""Replaces the tokens in all Secrets of the type `kubernetes.io/service-account-token`."""
 Global___ActionKind: _TypeAlias = ActionKind  # noqa: Y015
 
 @_typing.final
@@ -112,10 +120,13 @@ class Action(_message.Message):
     KIND_FIELD_NUMBER: _builtins.int
     OPERATION_ID_FIELD_NUMBER: _builtins.int
     ETCD_FIELD_NUMBER: _builtins.int
+    KEY_ID_FIELD_NUMBER: _builtins.int
     kind: Global___ActionKind.ValueType
     """The type of the action. An assignment has at most one action of each type."""
     operation_id: _builtins.str
     """The ID of the operation that the action belongs to."""
+    key_id: _builtins.str
+    """The ID of the active key, for the actions of a rotation. The encryption key `identity` means unencrypted."""
     @_builtins.property
     def etcd(self) -> Global___EtcdDataParameters:
         """The parameters of an action on etcd data."""
@@ -126,10 +137,11 @@ class Action(_message.Message):
         kind: Global___ActionKind.ValueType = ...,
         operation_id: _builtins.str = ...,
         etcd: Global___EtcdDataParameters | None = ...,
+        key_id: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["etcd", b"etcd"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["etcd", b"etcd", "kind", b"kind", "operation_id", b"operation_id"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["etcd", b"etcd", "key_id", b"key_id", "kind", b"kind", "operation_id", b"operation_id"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

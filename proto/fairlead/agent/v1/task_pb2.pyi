@@ -603,6 +603,7 @@ class CertificateSpec(_message.Message):
     CLIENT_FIELD_NUMBER: _builtins.int
     DAYS_FIELD_NUMBER: _builtins.int
     ISSUER_FIELD_NUMBER: _builtins.int
+    MIN_NOT_BEFORE_FIELD_NUMBER: _builtins.int
     path: _builtins.str
     """The absolute path of the certificate, ending in `.crt`."""
     authority: _builtins.str
@@ -619,6 +620,8 @@ class CertificateSpec(_message.Message):
     """The lifetime of the certificate, in days."""
     issuer: _builtins.str
     """The key identifier of the signing CA (RFC 5280, section 4.2.1.2), in hexadecimal. Empty to accept any issuer."""
+    min_not_before: _builtins.int
+    """A Unix time. A certificate whose `notBefore` field is earlier must be reissued."""
     @_builtins.property
     def dns_names(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """The DNS subject alternative names (SANs)."""
@@ -640,10 +643,11 @@ class CertificateSpec(_message.Message):
         client: _builtins.bool = ...,
         days: _builtins.int = ...,
         issuer: _builtins.str = ...,
+        min_not_before: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["authority", b"authority", "client", b"client", "common_name", b"common_name", "days", b"days", "dns_names", b"dns_names", "ip_addresses", b"ip_addresses", "issuer", b"issuer", "organization", b"organization", "path", b"path", "server", b"server"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["authority", b"authority", "client", b"client", "common_name", b"common_name", "days", b"days", "dns_names", b"dns_names", "ip_addresses", b"ip_addresses", "issuer", b"issuer", "min_not_before", b"min_not_before", "organization", b"organization", "path", b"path", "server", b"server"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -38,6 +38,8 @@ class _OperationKindEnumTypeWrapper(_enum_type_wrapper._EnumTypeWrapper[_Operati
     """Recovers a cluster from the loss of its etcd quorum."""
     OPERATION_KIND_REBOOT: _OperationKind.ValueType  # 5
     """Drains and reboots nodes of a cluster."""
+    OPERATION_KIND_ROTATE: _OperationKind.ValueType  # 6
+    """Rotates certificates, CAs or keys of a cluster, or undoes a rotation."""
 
 class OperationKind(_OperationKind, metaclass=_OperationKindEnumTypeWrapper):
     """The kind of change that an operation makes."""
@@ -54,6 +56,8 @@ OPERATION_KIND_RECOVER: OperationKind.ValueType  # 4
 """Recovers a cluster from the loss of its etcd quorum."""
 OPERATION_KIND_REBOOT: OperationKind.ValueType  # 5
 """Drains and reboots nodes of a cluster."""
+OPERATION_KIND_ROTATE: OperationKind.ValueType  # 6
+"""Rotates certificates, CAs or keys of a cluster, or undoes a rotation."""
 Global___OperationKind: _TypeAlias = OperationKind  # noqa: Y015
 
 class _OperationState:
@@ -210,7 +214,7 @@ Global___RestoreDetails: _TypeAlias = RestoreDetails  # noqa: Y015
 
 @_typing.final
 class RollingDetails(_message.Message):
-    """The details of a minor upgrade, its rollback, or a reboot."""
+    """The details of a minor upgrade, its rollback, a reboot or a rotation."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -223,25 +227,33 @@ class RollingDetails(_message.Message):
     ERROR_FIELD_NUMBER: _builtins.int
     WAVE_FIELD_NUMBER: _builtins.int
     NEXT_STEP_FIELD_NUMBER: _builtins.int
+    KEYS_FIELD_NUMBER: _builtins.int
+    UNDOING_FIELD_NUMBER: _builtins.int
     kind: _builtins.str
-    """The type of the operation: `upgrade`, `rollback` or `reboot`. Later versions can add types."""
+    """The type of the operation: `upgrade`, `rollback`, `reboot` or `rotation`. Later versions can add types."""
     from_version: _builtins.str
-    """The Kubernetes version from before the upgrade. Empty for a reboot."""
+    """The Kubernetes version from before the upgrade. Empty for a reboot or a rotation."""
     to_version: _builtins.str
-    """The target version of the upgrade. Empty for a reboot."""
+    """The target version of the upgrade. Empty for a reboot or a rotation."""
     snapshot: _builtins.str
     """The resource name of the newest snapshot that the upgrade has created. Empty if there is none yet."""
     can_undo: _builtins.bool
-    """Whether the upgrade can still be undone without restoring a snapshot."""
+    """Whether the upgrade or rotation can still be undone without restoring a snapshot."""
     paused: _builtins.bool
     """Whether the rollout is paused."""
     error: _builtins.str
     """The reason that the operation has stopped. Empty unless it has failed and was not resumed."""
     next_step: _builtins.str
     """The commands that continue or undo a paused or stopped operation, as human-readable text. Otherwise empty."""
+    undoing: _builtins.bool
+    """Whether a rotation is being undone."""
     @_builtins.property
     def wave(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """The names of the nodes in the current wave."""
+
+    @_builtins.property
+    def keys(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """The CAs and keys that a rotation replaces: `cluster`, `etcd`, `front-proxy`, `service-account` or `encryption`."""
 
     def __init__(
         self,
@@ -255,10 +267,12 @@ class RollingDetails(_message.Message):
         error: _builtins.str = ...,
         wave: _abc.Iterable[_builtins.str] | None = ...,
         next_step: _builtins.str = ...,
+        keys: _abc.Iterable[_builtins.str] | None = ...,
+        undoing: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["can_undo", b"can_undo", "error", b"error", "from_version", b"from_version", "kind", b"kind", "next_step", b"next_step", "paused", b"paused", "snapshot", b"snapshot", "to_version", b"to_version", "wave", b"wave"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["can_undo", b"can_undo", "error", b"error", "from_version", b"from_version", "keys", b"keys", "kind", b"kind", "next_step", b"next_step", "paused", b"paused", "snapshot", b"snapshot", "to_version", b"to_version", "undoing", b"undoing", "wave", b"wave"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -319,8 +333,8 @@ class Operation(_message.Message):
 
     @_builtins.property
     def phases(self) -> _containers.RepeatedCompositeFieldContainer[Global___OperationPhase]:
-        """The phases of a restore, recovery, minor upgrade or reboot, in order. Empty after a restore is confirmed, rolled back
-        or superseded, and after the last phase of an upgrade or reboot.
+        """The phases of a restore, recovery, minor upgrade, reboot or rotation, in order. Empty after a restore is confirmed,
+        rolled back or superseded, and after the last phase of the other operations.
         """
 
     @_builtins.property
@@ -329,7 +343,7 @@ class Operation(_message.Message):
 
     @_builtins.property
     def rolling(self) -> Global___RollingDetails:
-        """The details of a minor upgrade, its rollback, or a reboot. Set only while `phases` is not empty."""
+        """The details of a minor upgrade, its rollback, a reboot or a rotation. Set only while `phases` is not empty."""
 
     def __init__(
         self,

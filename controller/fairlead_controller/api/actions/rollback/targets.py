@@ -43,7 +43,7 @@ def read_target(repositories: Repositories, name: str, number: int) -> RollbackT
 def choose_default_revision(cluster: Cluster) -> int:
     """Return the revision from before the cluster's unfinished minor upgrade, or else its previous revision."""
     rolling = cluster.rolling
-    is_upgrading = rolling is not None and rolling.kind is not RollingKind.REBOOT
+    is_upgrading = rolling is not None and rolling.kind.changes_version
     return rolling.upgrade.previous_revision if rolling is not None and is_upgrading else cluster.revision - 1
 
 

@@ -8,6 +8,7 @@ from base64 import b64encode
 from collections.abc import Iterator, Sequence
 
 from fairlead_controller.model.cluster_spec import Workers
+from fairlead_controller.model.security.keys import KeyName
 from fairlead_controller.plan import ports
 from fairlead_controller.plan.addresses import get_load_balancer_ranges
 from fairlead_controller.plan.desired.addons.workload import (
@@ -127,7 +128,7 @@ def _build_speaker_objects(cluster: ClusterContext) -> Iterator[Document]:
         NAMESPACE, SPEAKER, cluster.get_addon_image(SPEAKER), container, {"hostNetwork": True, "volumes": volumes}
     )
     # MetalLB could generate this key, but speakers that wait for it retry with a growing backoff.
-    key = hmac.digest(cluster.pki.secrets.get("sa.key", b""), b"memberlist", "sha256").hex()
+    key = hmac.digest(cluster.pki.get_original(KeyName.SERVICE_ACCOUNT).secret, b"memberlist", "sha256").hex()
     yield build_document(
         "v1", "Secret", f"{NAMESPACE}/memberlist", data={"secretkey": b64encode(key.encode()).decode()}
     )

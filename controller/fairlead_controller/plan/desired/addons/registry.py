@@ -11,6 +11,7 @@ from fairlead_controller.model.edition import Edition
 from fairlead_controller.plan.desired import certificates
 from fairlead_controller.plan.desired.addons import ingress, load_balancer, manifests, memory, metrics, storage, tenants
 from fairlead_controller.plan.desired.context import ClusterContext, NodeContext
+from fairlead_controller.plan.desired.key_rotation import stamp_workload
 from fairlead_controller.plan.desired.objects import RUNTIME_LABEL, list_runtime_classes
 from fairlead_controller.plan.k8s_objects import (
     Document,
@@ -81,6 +82,8 @@ def _build_addon_documents(
 ) -> Iterable[Document]:
     """Build the manifests of one add-on, with the memory savings of `Edition.LIGHT_ADDONS` if they apply."""
     documents = addon.build(cluster, nodes)
+    if addon.images:
+        documents = (stamp_workload(document, cluster.pki) for document in documents)
     reduces_memory = addon.images and cluster.cluster.edition >= Edition.LIGHT_ADDONS
     return map(memory.reduce_memory_use, documents) if reduces_memory else documents
 

@@ -24,6 +24,7 @@ from fairlead_controller.plan.desired.components.component_spec import (
     reread_on_change,
 )
 from fairlead_controller.plan.desired.context import ControlPlaneNode, NodeContext
+from fairlead_controller.plan.desired.key_rotation import compute_stamp
 from fairlead_wire.protocol.assignment import FileSpec
 from fairlead_wire.protocol.task import Input, OnChange, Probe, ProbeKind, TaskSpec
 
@@ -116,6 +117,9 @@ def build(node: NodeContext) -> ComponentSpec:
     ca = build_ca_files(node, certificates.CLUSTER)
     etcd = _render_etcd_section(node) if node.is_control_plane and node.edition >= Edition.ORDINARY_SERVERS else ""
     configuration = _build_haproxy_config(node.cluster.control_planes, node.edition, etcd)
+    if stamp := compute_stamp(node.cluster.pki, API_PROXY):
+        # HAProxy reads its CA file only on a reload, which a change of its configuration triggers.
+        configuration = FileSpec.from_content(CONFIG_PATH, configuration.content + f"# CA versions: {stamp}\n".encode())
     task = TaskSpec(
         API_PROXY,
         node.get_image(API_PROXY),

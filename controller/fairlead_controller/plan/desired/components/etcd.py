@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from fairlead_controller.model.edition import Edition
+from fairlead_controller.model.security.keys import KeyName
 from fairlead_controller.plan import paths, ports
 from fairlead_controller.plan.catalog import ETCD
 from fairlead_controller.plan.desired import certificates
@@ -91,5 +92,5 @@ def _build_default_flags(node: NodeContext) -> dict[str, str]:
 
 def _compute_cluster_token(node: NodeContext) -> str:
     """Return `--initial-cluster-token`. It includes a CA digest to differ from an earlier cluster of the same name."""
-    name, ca = node.cluster.cluster.name, node.cluster.pki.authorities.get(certificates.ETCD, b"")
+    name, ca = node.cluster.cluster.name, node.cluster.pki.get_original(KeyName.ETCD).public
     return name if node.edition < Edition.ORDINARY_SERVERS else f"{name}-{compute_digest(ca)[:8]}"

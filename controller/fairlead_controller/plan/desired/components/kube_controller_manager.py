@@ -6,6 +6,7 @@ from collections.abc import Iterator
 
 from fairlead_controller.model.cluster_spec import ComponentOptions
 from fairlead_controller.model.edition import Edition
+from fairlead_controller.model.security.keys import KeyName
 from fairlead_controller.plan import paths, ports
 from fairlead_controller.plan.catalog import CONTROLLER_MANAGER
 from fairlead_controller.plan.desired import certificates, kubeconfig
@@ -24,6 +25,7 @@ from fairlead_controller.plan.desired.components.component_spec import (
 from fairlead_controller.plan.desired.components.kube_apiserver import SIGNING_KEY, build_service_account_key_files
 from fairlead_controller.plan.desired.context import NodeContext
 from fairlead_controller.plan.desired.rendering import render_flags, split_flag_list
+from fairlead_wire.protocol.assignment import FileSpec
 from fairlead_wire.protocol.task import TaskSpec
 
 OWNED_FLAGS = split_names(
@@ -40,6 +42,7 @@ With the default burst of 30, it waits 5 seconds for its own rate limiter. The s
 """
 SIGNER_KEY = f"{paths.get_cert_dir(CONTROLLER_MANAGER)}/ca.key"
 """The cluster CA key, in a directory that only this component mounts."""
+SIGNER_CERTIFICATE = f"{paths.get_cert_dir(CONTROLLER_MANAGER)}/ca.crt"
 
 
 def validate_options(options: ComponentOptions) -> Iterator[tuple[str, str]]:
@@ -56,6 +59,7 @@ def build(node: NodeContext) -> ComponentSpec:
         *build_ca_files(node, certificates.CLUSTER, certificates.FRONT_PROXY),
         *build_service_account_key_files(node),
         build_secret_file(node, SIGNER_KEY),
+        *_build_signer_certificate(node),
     )
     certs = (
         certificates.build_client_cert(CONTROLLER_MANAGER, "system:kube-controller-manager"),
@@ -72,6 +76,12 @@ def build(node: NodeContext) -> ComponentSpec:
         probe=build_https_probe(ports.CONTROLLER_MANAGER, "/healthz", START_TIMEOUT_SECONDS),
     )
     return ComponentSpec(task, (kubeconfig_file, *keys), certs)
+
+
+def _build_signer_certificate(node: NodeContext) -> tuple[FileSpec, ...]:
+    """Build a file with only the active CA from the first rotation on, because the signer rejects a bundle."""
+    ring = node.cluster.pki.rings.get(KeyName.CLUSTER)
+    return (FileSpec.from_content(SIGNER_CERTIFICATE, ring.active.public),) if ring and ring.first else ()
 
 
 def _build_default_flags(node: NodeContext) -> dict[str, str]:
@@ -92,7 +102,7 @@ def _build_default_flags(node: NodeContext) -> dict[str, str]:
         "client-ca-file": paths.CLUSTER_CA,
         "requestheader-client-ca-file": paths.FRONT_PROXY_CA,
         "root-ca-file": paths.CLUSTER_CA,
-        "cluster-signing-cert-file": paths.CLUSTER_CA,
+        "cluster-signing-cert-file": SIGNER_CERTIFICATE if _build_signer_certificate(node) else paths.CLUSTER_CA,
         "cluster-signing-key-file": SIGNER_KEY,
         "service-account-private-key-file": SIGNING_KEY,
         "tls-cert-file": serving,

@@ -26,6 +26,7 @@ from fairlead_controller.plan.desired.components import (
 )
 from fairlead_controller.plan.desired.components.component_spec import ComponentSpec
 from fairlead_controller.plan.desired.context import NodeContext
+from fairlead_controller.plan.desired.key_rotation import stamp_task
 from fairlead_controller.plan.rolling_tables import get_emulated_versions
 
 EMULATION_FLAG = "emulated-version"
@@ -81,7 +82,19 @@ def build_components(node: NodeContext) -> tuple[ComponentSpec, ...]:
     if network_policies.is_needed(node):
         names += (catalog.NETWORK_POLICIES,)
     selected = (name for name in names if name != catalog.ETCD or node.birth != NO_ETCD_MEMBER)
-    return tuple(_with_emulation(node, COMPONENTS[name].build(node)) for name in selected)
+    return tuple(_build_component(node, name) for name in selected)
+
+
+def _build_component(node: NodeContext, name: str) -> ComponentSpec:
+    component = COMPONENTS[name].build(node)
+    for add_feature in _FEATURES:
+        component = add_feature(node, component)
+    return component
+
+
+def _with_key_stamp(node: NodeContext, component: ComponentSpec) -> ComponentSpec:
+    task = stamp_task(component.task, node.cluster.pki)
+    return component if task is component.task else replace(component, task=task)
 
 
 def _with_emulation(node: NodeContext, component: ComponentSpec) -> ComponentSpec:
@@ -91,3 +104,10 @@ def _with_emulation(node: NodeContext, component: ComponentSpec) -> ComponentSpe
     if version is None or EMULATION_FLAG in node.cluster.get_options(task.component).args:
         return component
     return replace(component, task=replace(task, args=(*task.args, f"--{EMULATION_FLAG}={version}")))
+
+
+_FEATURES: tuple[Callable[[NodeContext, ComponentSpec], ComponentSpec], ...] = (
+    _with_emulation,
+    _with_key_stamp,
+)
+"""Each function adds one feature to the components that need it, and returns the others unchanged."""

@@ -1,0 +1,1 @@
+"""Actions on a cluster's security settings, certificates and keys."""

@@ -1,0 +1,1 @@
+"""A cluster's security settings and keys."""

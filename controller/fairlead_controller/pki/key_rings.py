@@ -1,0 +1,100 @@
+"""Generates, stores and rotates the versions of a cluster's CAs and keys.
+
+Each version is one record. The active version has the key's name, such as `etcd`. The others have a suffix:
+`etcd.next`, `etcd.previous` and `etcd.first`.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping
+from dataclasses import replace
+
+from fairlead_controller.model.fleet import CaRecord
+from fairlead_controller.model.security.keys import IDENTITY, KeyName, KeyRing, KeyStep, KeyVersion
+from fairlead_controller.pki.signing import (
+    MAX_NAME_LENGTH,
+    IssueStamp,
+    encode_public_key,
+    generate_ca,
+    read_key_identifier,
+)
+from fairlead_controller.ports import Clock
+from fairlead_controller.store.port import Repositories
+from fairlead_wire.protocol.task import compute_digest
+from fairlead_wire.security.identity import encode_key_pem, generate_key
+
+ENCRYPTION_KEY_BYTES = 32
+_SUFFIXES = ("", ".next", ".previous", ".first")
+"""The suffix of each record's name, in the order of the fields of `KeyRing`."""
+
+
+def generate_record(cluster: str, name: KeyName, clock: Clock) -> CaRecord:
+    """Generate a new version of a cluster's CA or key. All versions of a CA have the same subject."""
+    if name.is_ca:
+        subject = f"Fairlead {name} {cluster}"[:MAX_NAME_LENGTH]
+        return generate_ca(cluster, name.value, subject, IssueStamp.generate(clock))
+    if name is KeyName.ENCRYPTION:
+        key_id = clock.random_bytes(8).hex()
+        return CaRecord(cluster, name.value, key_id.encode(), clock.random_bytes(ENCRYPTION_KEY_BYTES))
+    key_pair = generate_key()
+    return CaRecord(cluster, name.value, encode_public_key(key_pair.public_key()), encode_key_pem(key_pair))
+
+
+def generate_version(cluster: str, name: KeyName, clock: Clock) -> KeyVersion:
+    """Generate a new version of a cluster's CA or key, as for `add_next_keys`."""
+    return _to_version(name, generate_record(cluster, name, clock))
+
+
+def build_rings(records: Iterable[CaRecord]) -> dict[KeyName, KeyRing]:
+    """Group the records of one cluster into key rings."""
+    by_name = {record.name: record for record in records}
+    rings: dict[KeyName, KeyRing] = {}
+    for name in KeyName:
+        found = (by_name.get(name + suffix) for suffix in _SUFFIXES)
+        active, *others = (_to_version(name, record) if record else None for record in found)
+        if active is not None:
+            rings[name] = KeyRing(active, *others)
+    return rings
+
+
+def read_rings(repositories: Repositories, cluster: str) -> dict[KeyName, KeyRing]:
+    """Return the key rings of a cluster."""
+    return build_rings(repositories.cas.list_scope(cluster))
+
+
+def with_next_key(name: KeyName, ring: KeyRing | None, version: KeyVersion) -> KeyRing:
+    """Return a ring that also trusts `version`. Only the encryption key can be without a ring."""
+    ring = ring or KeyRing(IDENTITY)
+    # The MetalLB memberlist key is derived from the first service account key. No other old secret is needed.
+    first = ring.original if name is KeyName.SERVICE_ACCOUNT else replace(ring.original, secret=b"")
+    return replace(ring, next=version, first=first)
+
+
+def add_next_keys(repositories: Repositories, cluster: str, versions: Mapping[KeyName, KeyVersion]) -> None:
+    """Store the new versions at the start of a rotation."""
+    rings = read_rings(repositories, cluster)
+    for name, version in versions.items():
+        _store_ring(repositories, cluster, name, with_next_key(name, rings.get(name), version))
+
+
+def apply_key_step(repositories: Repositories, cluster: str, names: Iterable[KeyName], step: KeyStep) -> None:
+    """Change the roles of the stored versions when a rotation enters a phase."""
+    rings = read_rings(repositories, cluster)
+    for name in names:
+        _store_ring(repositories, cluster, name, rings[name].apply_step(step))
+
+
+def _store_ring(repositories: Repositories, cluster: str, name: KeyName, ring: KeyRing) -> None:
+    for suffix, version in zip(_SUFFIXES, (ring.active, ring.next, ring.previous, ring.first), strict=True):
+        if version is None:
+            repositories.cas.remove(cluster, name + suffix)
+        else:
+            repositories.cas.put(CaRecord(cluster, name + suffix, version.public, version.secret))
+
+
+def _to_version(name: KeyName, record: CaRecord) -> KeyVersion:
+    if name.is_ca:
+        key_id = read_key_identifier(record.certificate)
+    else:
+        key_id = record.certificate.decode() if name is KeyName.ENCRYPTION else compute_digest(record.certificate)[:16]
+    return KeyVersion(key_id, record.certificate, record.key)
