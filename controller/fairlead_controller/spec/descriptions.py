@@ -53,6 +53,11 @@ DESCRIPTIONS: Mapping[str, Mapping[str, str]] = {
             "controller and to the fleet's S3 storage, if any. Snapshots do not include the contents of volumes."
         ),
         "upgrades": "Settings for minor upgrades of Kubernetes. A patch upgrade does not drain nodes.",
+        "security": (
+            "Security hardening: encryption of Secrets, audit log, anonymous access, Pod Security and OIDC. New "
+            "clusters have the secure defaults without this section. In an older cluster, add `security: {}` to "
+            "enable them."
+        ),
         "components": (
             "Extra flags and configuration overrides, by component name, such as `kube-apiserver`, `etcd` or "
             "`kubelet`. A change causes a rolling update of the component."
@@ -139,6 +144,71 @@ DESCRIPTIONS: Mapping[str, Mapping[str, str]] = {
             "snapshots in it are kept too."
         ),
     },
+    "Security": {
+        "profile": (
+            "Hardening profile. `cis` follows the CIS Kubernetes Benchmark: it also enforces the `baseline` Pod "
+            "Security Standard, and blocks connections from pods to etcd, the kubelets and the controller."
+        ),
+        "secretsEncryption": "Whether Secrets are encrypted at rest, in etcd and in its snapshots. Default: `true`.",
+        "audit": (
+            "Audit log of the API server, in `/var/log/kubernetes/audit` on each control plane node. Set it to `true`, "
+            "`false` or a map of its settings. Enabled by default."
+        ),
+        "anonymousAccess": (
+            "Access for requests without credentials. `health` allows only `/healthz`, `/livez` and `/readyz`. `rbac` "
+            "allows everything that RBAC grants to `system:unauthenticated`. Default: `health`."
+        ),
+        "maxTokenLifetime": (
+            "Maximum lifetime of a requested service account token, in hours or days, such as `12h` or `30d`. The "
+            "tokens that are mounted in pods expire after 1 hour, and the kubelet renews them. `unlimited` removes "
+            "both limits. Default: `24h`."
+        ),
+        "modernCiphers": (
+            "Whether the API server, controller manager, scheduler and kubelet accept only TLS cipher suites with "
+            "forward secrecy and authenticated encryption (ECDHE with AES-GCM or ChaCha20). Default: `true`."
+        ),
+        "nonRootEtcd": "Whether etcd runs as a non-root user without Linux capabilities. Default: `true`.",
+        "podSecurity": (
+            "Default Pod Security Admission (PSA) levels. The `pod-security.kubernetes.io` labels of a namespace "
+            "override them."
+        ),
+        "oidc": "OpenID Connect (OIDC) provider for single sign-on (SSO). The API server accepts its ID tokens.",
+    },
+    "AuditSettings": {
+        "enabled": "Whether the API server writes an audit log. The shorthand is `audit: false`.",
+        "maxAge": "Number of days to keep rotated audit log files.",
+        "maxBackups": "Number of rotated audit log files to keep on each control plane node.",
+        "maxSize": "Size in MiB at which the audit log is rotated.",
+    },
+    "PodSecurity": {
+        "enforce": (
+            "Pods that violate this Pod Security Standard are rejected. Default: `privileged`, which allows all pods, "
+            "or `baseline` with `profile: cis`."
+        ),
+        "warn": (
+            "Pods that violate this Pod Security Standard cause a warning and an audit log annotation. Default: "
+            "`baseline`, or `restricted` with `profile: cis`."
+        ),
+        "exemptNamespaces": (
+            "Namespaces in which pods are never checked. `kube-system` and the namespaces of the built-in add-ons "
+            "are always exempt. A tenant's namespace cannot be exempt."
+        ),
+    },
+    "Oidc": {
+        "issuerUrl": (
+            "HTTPS URL of the provider, such as `https://dex.example.com`. It must equal the `iss` claim of the tokens."
+        ),
+        "clientId": "Client ID that a token must have in its `aud` claim. Required unless `audiences` is set.",
+        "audiences": "Other accepted values of the `aud` claim. A token needs only one of them.",
+        "usernameClaim": "Claim that has the user name, such as `email`.",
+        "usernamePrefix": "Prefix for user names, so that the provider cannot impersonate other users.",
+        "groupsClaim": "Claim that has the user's groups. A token without this claim has no groups.",
+        "groupsPrefix": "Prefix for group names, so that the provider cannot grant groups such as `system:masters`.",
+        "certificateAuthority": (
+            "Certificate authority (CA) of the provider's HTTPS certificate, as PEM text. If omitted, the public CAs "
+            "in the API server's image are trusted."
+        ),
+    },
     "Pool": {
         "match": (
             "Fleet labels that a node must have to join the cluster in this pool, such as `gpu: a100`. If a node "
@@ -206,6 +276,10 @@ DESCRIPTIONS: Mapping[str, Mapping[str, str]] = {
             "Settings that are merged into the configuration file of the kubelet (KubeletConfiguration) or kube-proxy "
             "(KubeProxyConfiguration), such as `maxPods` or `nodePortAddresses`. Use the upstream field names. "
             "Settings that Fairlead manages are rejected."
+        ),
+        "files": (
+            "Extra files for the component, such as an audit policy, as a map from the file name in the container to "
+            "a path relative to the spec file. A change causes a rolling update of the component."
         ),
     },
     "Addons": {
