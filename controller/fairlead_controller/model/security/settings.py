@@ -15,7 +15,7 @@ from fairlead_controller.model.cluster_spec import (
 )
 from fairlead_controller.model.cluster_state import Cluster
 
-DEFAULT_TOKEN_LIFETIME = "24h"
+DEFAULT_MAX_LIFETIME = "24h"
 UNLIMITED = "unlimited"
 OVERRIDING_FLAGS: Mapping[str, tuple[str, ...]] = {
     "secretsEncryption": ("encryption-provider-config",),
@@ -78,7 +78,7 @@ def resolve_spec_security(config: ClusterConfig, *, born_secure: bool) -> Securi
         runs_etcd_as_non_root=security.non_root_etcd is not False,
         audit=audit if audit.enabled else None,
         restricts_anonymous=security.anonymous_access != "rbac" and "anonymousAccess" not in replaced,
-        max_token_hours=_parse_hours(security.max_token_lifetime or DEFAULT_TOKEN_LIFETIME),
+        max_token_hours=_parse_hours(security.max_token_lifetime or DEFAULT_MAX_LIFETIME),
         has_modern_ciphers=security.modern_ciphers is not False,
         pod_security=_resolve_pod_security(security) if has_pod_security else None,
         oidc=None if "oidc" in replaced else security.oidc,
