@@ -30,6 +30,7 @@ from fairlead_agent.components.probes import HostProber
 from fairlead_agent.components.restore.etcd_data import HostEtcdData
 from fairlead_agent.components.restore.etcdutl import ContainerEtcdutl
 from fairlead_agent.components.restore.former_member import FormerMemberMonitor, query_peer
+from fairlead_agent.components.secret_rewrites.rewriter import ClusterSecretRewriter
 from fairlead_agent.config import (
     APISERVER_CA,
     APISERVER_CLIENT_CERTIFICATE,
@@ -90,6 +91,7 @@ from fairlead_agent.upgrade.state_lock import lock_state_directory
 from fairlead_agent.upgrade.updater import Updater
 from fairlead_agent.verification.etcd_reader import connect_to_live_member
 from fairlead_agent.verification.sandbox import Sandbox
+from fairlead_agent.verification.tasks import find_key_prefix
 from fairlead_agent.verification.verifier import SnapshotVerifier
 from fairlead_agent.worker import Worker
 from fairlead_wire.errors import FairleadError, Refused
@@ -343,6 +345,12 @@ async def _build_agent(config: AgentSettings, exit_stack: AsyncExitStack) -> _Ag
     check_runner = PodNetworkEndpoint(lambda: asyncio.to_thread(reader.read_resolvers))
     exit_stack.callback(check_runner.close)
     etcd_data = HostEtcdData(paths, snapshots, ContainerEtcdutl(user_docker), guard)
+    secrets = ClusterSecretRewriter(
+        exit_stack.enter_context(closing(connect_to_apiserver(APISERVER_CLIENT_CERTIFICATE, APISERVER_CA, paths))),
+        exit_stack.enter_context(closing(connect_to_live_member(paths))),
+        lambda: loop.view.assignment,
+        lambda assignment: find_key_prefix(assignment.tasks),
+    )
     worker = Worker(
         runtime,
         host,
@@ -355,6 +363,7 @@ async def _build_agent(config: AgentSettings, exit_stack: AsyncExitStack) -> _Ag
         check_runner,
         etcd_data,
         rebooter,
+        secrets,
     )
     loop = AgentLoop(worker, policy, persistent, save_state, reporter, event_queue, clock)
     etcd = EtcdMaintainer(

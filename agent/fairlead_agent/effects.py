@@ -180,6 +180,14 @@ class Rebooter(Protocol):
         ...
 
 
+class SecretRewriter(Protocol):
+    """Writes the cluster's Secrets again during a key rotation."""
+
+    async def perform(self, action: Action) -> None:
+        """Perform `REWRITE_SECRETS` or `RENEW_TOKEN_SECRETS`. Both are idempotent. Raises `HostFailure`."""
+        ...
+
+
 class Policy(Protocol):
     """The limits on what any controller may request of this node."""
 

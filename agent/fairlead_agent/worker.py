@@ -27,6 +27,7 @@ from fairlead_agent.effects import (
     PermanentFailure,
     Prober,
     Rebooter,
+    SecretRewriter,
 )
 from fairlead_agent.images.fetching import ImageFetcher
 from fairlead_agent.images.platform_check import check_image_platform
@@ -120,6 +121,7 @@ class Worker:
     checker: ConnectivityChecker
     etcd_data: EtcdData | None = None
     rebooter: Rebooter | None = None
+    secrets: SecretRewriter | None = None
 
     async def perform(self, instruction: Instruction) -> Outcome:
         """Execute an action on Docker, the host or Kubernetes, log container changes, and return the outcome.
@@ -219,11 +221,16 @@ class Worker:
         await self.runtime.start(instruction.container_id)
 
     async def _perform_action(self, instruction: PerformAction) -> tuple[Snapshot, ...]:
-        """Reboot the server or perform an action on etcd's data, and return the snapshots to report."""
+        """Reboot the server, rewrite Secrets or change etcd's data, and return the snapshots to report."""
         if instruction.action.kind is ActionKind.REBOOT:
             if self.rebooter is None:
                 raise PermanentFailure("this agent cannot reboot its server")
             await self.rebooter.reboot_once(instruction.action.operation_id)
+            return ()
+        if instruction.action.kind in (ActionKind.REWRITE_SECRETS, ActionKind.RENEW_TOKEN_SECRETS):
+            if self.secrets is None:
+                raise PermanentFailure("this agent cannot rewrite Secrets")
+            await self.secrets.perform(instruction.action)
             return ()
         if self.etcd_data is None:
             raise PermanentFailure("this agent cannot change etcd data")

@@ -118,6 +118,11 @@ def get_key_prefix(apiserver: TaskSpec | None) -> str:
     return f"/{prefix.strip('/')}/"
 
 
+def find_key_prefix(tasks: Iterable[TaskSpec]) -> str:
+    """Return the prefix of the etcd keys of Kubernetes objects for the API server among a node's tasks."""
+    return get_key_prefix(next((task for task in tasks if task.component == APISERVER), None))
+
+
 def build_task(
     program: str, image: str, args: tuple[str, ...], mounts: tuple[Mount, ...], memory_bytes: int
 ) -> TaskSpec:

@@ -46,9 +46,11 @@ from fairlead_testing.simulation.host import (
 )
 from fairlead_testing.simulation.network import Link, Peer, SimulatedChannel, SimulatedGrpcServer
 from fairlead_testing.simulation.process import SimulatedProcess
+from fairlead_testing.simulation.secrets import SimulatedSecretRewriter
 from fairlead_testing.simulation.ticks import TICK, round_up_to_tick
 from fairlead_testing.simulation.trace import SimulationTrace
 from fairlead_wire.images.own_images import is_own_image
+from fairlead_wire.protocol.actions import Action
 from fairlead_wire.protocol.assignment import Assignment
 from fairlead_wire.protocol.facts import Facts
 from fairlead_wire.protocol.task import TaskSpec
@@ -113,6 +115,7 @@ class SimulatedServer:
     on_assignment: Callable[[Assignment], None] = lambda assignment: None
     build_restore_parts: Callable[[Runtime, SnapshotSource], RestoreParts] = lambda runtime, source: RestoreParts()
     rebooter: Rebooter | None = None
+    on_rewrite: Callable[[Action], None] = lambda action: None
     skew: float = 0.0
     slowness: float = 1.0
     duplicating: bool = False
@@ -205,6 +208,7 @@ class SimulatedServer:
             FakeConnectivityChecker(),
             parts.etcd_data,
             self.rebooter,
+            SimulatedSecretRewriter(self.engine, self.process, self._report_rewrite),
         )
         memory = decode_journal(encode_journal(self.disk.visible))
         process, disk = self.process, self.disk
@@ -231,6 +235,10 @@ class SimulatedServer:
         self.running = False
         self.process.kill()
         self.link.break_connections(0.0, notice)
+
+    def _report_rewrite(self, action: Action) -> None:
+        self.trace.add_line(self.name, f"completes {action.kind} for key {action.key_id}")
+        self.on_rewrite(action)
 
     def _dial(self, endpoint: str, credentials: Credentials) -> SimulatedChannel:
         peer = Peer(credentials.chain, self.facts.address)

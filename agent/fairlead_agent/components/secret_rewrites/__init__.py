@@ -1,0 +1,1 @@
+"""The actions of a key rotation that write Secrets again."""
