@@ -28,6 +28,7 @@ from benchmarks import (
     planning,
     recovery,
     report,
+    rotations,
     upgrades,
 )
 from benchmarks.measurement import Measurement
@@ -45,6 +46,7 @@ STANDALONE: Mapping[str, Callable[[], list[Measurement]]] = {
     "dashboard": dashboard.measure,
     "backups": backups.measure,
     "upgrades": upgrades.measure,
+    "rotations": rotations.measure,
 }
 OPT_IN: Mapping[str, Callable[[], list[Measurement]]] = {
     "kind": kind_comparison.measure,
@@ -70,6 +72,7 @@ TABLES: Mapping[str, Sequence[str]] = {
     "dashboard": ("dashboard",),
     "backups": ("backups",),
     "upgrades": ("upgrades",),
+    "rotations": ("rotations",),
     "kind": ("kind",),
 }
 """The benchmarks of each table. A table is written as soon as it is complete, so a later failure does not lose it."""

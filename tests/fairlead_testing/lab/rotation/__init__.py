@@ -1,0 +1,1 @@
+"""Helpers for the lab tests and benchmarks of key rotation."""
