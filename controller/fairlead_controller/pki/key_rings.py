@@ -6,8 +6,13 @@ Each version is one record. The active version has the key's name, such as `etcd
 
 from __future__ import annotations
 
+from base64 import urlsafe_b64encode
 from collections.abc import Iterable, Mapping
 from dataclasses import replace
+from functools import lru_cache
+from hashlib import sha256
+
+from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat, load_pem_public_key
 
 from fairlead_controller.model.fleet import CaRecord
 from fairlead_controller.model.security.keys import IDENTITY, KeyName, KeyRing, KeyStep, KeyVersion
@@ -20,7 +25,6 @@ from fairlead_controller.pki.signing import (
 )
 from fairlead_controller.ports import Clock
 from fairlead_controller.store.port import Repositories
-from fairlead_wire.protocol.task import compute_digest
 from fairlead_wire.security.identity import encode_key_pem, generate_key
 
 ENCRYPTION_KEY_BYTES = 32
@@ -93,8 +97,15 @@ def _store_ring(repositories: Repositories, cluster: str, name: KeyName, ring: K
 
 
 def _to_version(name: KeyName, record: CaRecord) -> KeyVersion:
-    if name.is_ca:
-        key_id = read_key_identifier(record.certificate)
+    if name is KeyName.ENCRYPTION:
+        key_id = record.certificate.decode()
     else:
-        key_id = record.certificate.decode() if name is KeyName.ENCRYPTION else compute_digest(record.certificate)[:16]
+        key_id = (read_key_identifier if name.is_ca else _compute_token_key_id)(record.certificate)
     return KeyVersion(key_id, record.certificate, record.key)
+
+
+@lru_cache(maxsize=1024)
+def _compute_token_key_id(public_key_pem: bytes) -> str:
+    """Return the `kid` header that Kubernetes writes into the tokens that this key verifies."""
+    der = load_pem_public_key(public_key_pem).public_bytes(Encoding.DER, PublicFormat.SubjectPublicKeyInfo)
+    return urlsafe_b64encode(sha256(der).digest()).rstrip(b"=").decode()

@@ -42,7 +42,8 @@ class RollingPhase:
     - `emulates`: the components that run with `--emulated-version` of the previous minor version.
     - `configures`: whether nodes may join and leave, and files and Kubernetes objects may change.
     - `key_step`: the change to the rotated keys at the start of the phase.
-    - `rewrites`: whether the data in etcd that depends on the rotated keys is written again.
+    - `rewrites`: the key whose Secrets are written again, if it is rotated. Renewing a service account token Secret
+      revokes its old token, so that happens only after the point of no return.
     - `holds_serving_certificate`: whether the previous cluster CA still signs the API servers' serving certificates.
     """
 
@@ -54,7 +55,7 @@ class RollingPhase:
     configures: bool = False
     can_roll_back: bool = False
     key_step: KeyStep | None = None
-    rewrites: bool = False
+    rewrites: KeyName | None = None
     holds_serving_certificate: bool = False
 
 
@@ -94,15 +95,17 @@ TRUST = _before_switch("trust", "Trust both the old and the new keys")
 REISSUE = _before_switch(
     "reissue", "Use the new keys in the control plane", replaces=CONTROL_PLANE, key_step=KeyStep.ACTIVATE
 )
-REFRESH = _before_switch("refresh", "Use the new keys on the nodes and for stored data", rewrites=True)
+REFRESH = _before_switch("refresh", "Use the new keys on the nodes and for stored data", rewrites=KeyName.ENCRYPTION)
 AWAIT_DROP = _before_switch("await-drop", "Wait for approval", awaits=Awaited.RESUME)
 SWITCH = _rotation("switch", "Serve the Kubernetes API with the new CA", can_roll_back=True)
-DROP = _rotation("drop", "Drop the old keys", key_step=KeyStep.DROP)
+DROP = _rotation("drop", "Drop the old keys", key_step=KeyStep.DROP, rewrites=KeyName.SERVICE_ACCOUNT)
 UNDO_REISSUE = _rotation(
     "undo-reissue", "Use the old keys in the control plane", replaces=CONTROL_PLANE, key_step=KeyStep.DEACTIVATE
 )
-UNDO_REFRESH = _rotation("undo-refresh", "Use the old keys on the nodes and for stored data", rewrites=True)
-UNDO_DROP = _rotation("undo-drop", "Drop the new keys", key_step=KeyStep.DROP)
+UNDO_REFRESH = _rotation(
+    "undo-refresh", "Use the old keys on the nodes and for stored data", rewrites=KeyName.ENCRYPTION
+)
+UNDO_DROP = _rotation("undo-drop", "Drop the new keys", key_step=KeyStep.DROP, rewrites=KeyName.SERVICE_ACCOUNT)
 
 POINT_OF_NO_RETURN = FINALIZE_APISERVERS
 _TABLES: Mapping[RollingKind, tuple[RollingPhase, ...]] = {

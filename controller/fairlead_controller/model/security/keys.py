@@ -42,7 +42,8 @@ class KeyVersion:
     """One version of a CA or key.
 
     `public` is the PEM certificate of a CA, the PEM public key for service accounts, or the ID of an encryption key.
-    `id` is not secret. For a CA, it is the subject key identifier in hexadecimal.
+    `id` is not secret. For a CA, it is the subject key identifier in hexadecimal. For a service account key, it is
+    the `kid` header of its tokens.
     """
 
     id: str

@@ -117,12 +117,12 @@ def build_trust_patches(cluster: Cluster, pki: ClusterPki) -> tuple[ObjectSpec, 
 def build_rewrite_actions(cluster: Cluster, pki: ClusterPki) -> tuple[Action, ...]:
     """Build the actions with which one control plane node rewrites the Secrets that depend on the rotated keys."""
     rolling = cluster.rolling
-    if rolling is None or not get_phase(rolling).rewrites:
+    name = get_phase(rolling).rewrites if rolling else None
+    if rolling is None or name is None or name not in rolling.rotation.keys:
         return ()
     # The time makes an agent repeat the action if the phase is resumed or entered again.
     attempt = f"{rolling.id}/{rolling.phase}/{rolling.phase_started_at}"
-    rotated = (name for name in _REWRITES if name in rolling.rotation.keys)
-    return tuple(Action(_REWRITES[name], attempt, key_id=pki.rings[name].active.id) for name in rotated)
+    return (Action(_REWRITES[name], attempt, key_id=pki.rings[name].active.id),)
 
 
 def _digest(parts: Iterable[str]) -> str:

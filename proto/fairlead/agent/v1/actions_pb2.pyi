@@ -44,7 +44,7 @@ class _ActionKindEnumTypeWrapper(_enum_type_wrapper._EnumTypeWrapper[_ActionKind
     ACTION_KIND_REWRITE_SECRETS: _ActionKind.ValueType  # 9
     """Writes every Secret again, and checks that etcd stores each of them with the key `key_id`."""
     ACTION_KIND_RENEW_TOKEN_SECRETS: _ActionKind.ValueType  # 10
-    """Replaces the tokens in all Secrets of the type `kubernetes.io/service-account-token`."""
+    """Replaces the tokens that the key `key_id` has not signed, in all `kubernetes.io/service-account-token` Secrets."""
 
 class ActionKind(_ActionKind, metaclass=_ActionKindEnumTypeWrapper):
     """The type of an action. The agent performs the actions of an assignment in this order."""
@@ -70,7 +70,7 @@ ACTION_KIND_REBOOT: ActionKind.ValueType  # 8
 ACTION_KIND_REWRITE_SECRETS: ActionKind.ValueType  # 9
 """Writes every Secret again, and checks that etcd stores each of them with the key `key_id`."""
 ACTION_KIND_RENEW_TOKEN_SECRETS: ActionKind.ValueType  # 10
-"""Replaces the tokens in all Secrets of the type `kubernetes.io/service-account-token`."""
+"""Replaces the tokens that the key `key_id` has not signed, in all `kubernetes.io/service-account-token` Secrets."""
 Global___ActionKind: _TypeAlias = ActionKind  # noqa: Y015
 
 @_typing.final
