@@ -25,6 +25,7 @@ from fairlead_controller.model.pending_node import WaitingServer
 from fairlead_controller.model.phased_operation import PhasedOperation
 from fairlead_controller.model.registry import FleetProxy, UpstreamRegistry
 from fairlead_controller.model.rolling_operation import RollingOperation
+from fairlead_controller.model.security.issued_kubeconfig import IssuedKubeconfig
 from fairlead_controller.model.user import User, WebSession
 from fairlead_wire.images.proxy import ProxySettings
 from fairlead_wire.protocol.assignment import Assignment, Observation
@@ -313,6 +314,17 @@ class WebSessionRepository(Protocol):
     def remove(self, sessions: Iterable[WebSession]) -> None: ...
 
 
+class KubeconfigRepository(Protocol):
+    """Stores the records of issued static kubeconfigs."""
+
+    def add(self, record: IssuedKubeconfig) -> None:
+        """Store a record and delete expired ones. Above `MAX_RECORDS_PER_REQUESTER`, delete the first to expire."""
+
+    def list_unexpired(self, now: float, cluster: str = "") -> tuple[IssuedKubeconfig, ...]:
+        """Return the records of one cluster, or of all clusters, newest first. Their CA may have been dropped."""
+        ...
+
+
 class AuditRepository(Protocol):
     """Stores the append-only, hash-chained audit log."""
 
@@ -379,6 +391,7 @@ class Repositories(Protocol):
     registries: RegistryRepository
     users: UserRepository
     web_sessions: WebSessionRepository
+    kubeconfigs: KubeconfigRepository
     audit: AuditRepository
     snapshots: SnapshotRepository
     s3_settings: S3SettingsRepository

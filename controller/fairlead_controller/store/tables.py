@@ -307,6 +307,23 @@ class WebSessionRow(Row, table=True):
     code_ends_at: float
 
 
+class KubeconfigRow(Row, table=True):
+    """An issued static kubeconfig. The row is kept until the certificate expires, even if its cluster is deleted."""
+
+    __tablename__ = "kubeconfig"
+    serial: str = Field(primary_key=True)
+    cluster: str = Field(index=True)
+    user: str
+    subject: str
+    groups_json: str
+    issuer: str
+    issued_at: float
+    expires_at: float
+    requester: str
+    requester_epoch: int = Field(sa_type=BigInteger)
+    fingerprint: str
+
+
 class AuditRow(Row, table=True):
     """A line of the hash-chained audit log."""
 

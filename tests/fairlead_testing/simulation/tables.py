@@ -447,6 +447,13 @@ class EmptyS3Settings:
         return None
 
 
+class EmptyKubeconfigs:
+    """The records of a fleet that has never issued a static kubeconfig."""
+
+    def list_unexpired(self, now: float, cluster: str = "") -> tuple[()]:
+        return ()
+
+
 class EmptyAgentUpgrades:
     """The agent upgrades of a fleet that has never had one."""
 
@@ -472,4 +479,5 @@ class TableRepositories:
         self.registries: port.RegistryRepository = EmptyRegistries()
         self.users, self.audit = TableUsers(tables), TableAudit(tables)
         self.snapshots, self.s3_settings = TableSnapshots(tables), EmptyS3Settings()
+        self.kubeconfigs = EmptyKubeconfigs()
         self.agent_upgrades = EmptyAgentUpgrades()

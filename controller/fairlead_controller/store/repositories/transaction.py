@@ -14,6 +14,7 @@ from fairlead_controller.store.repositories.claims import SqlClaims
 from fairlead_controller.store.repositories.clusters import SqlClusters
 from fairlead_controller.store.repositories.events import SqlEvents
 from fairlead_controller.store.repositories.fleets import SqlFleets
+from fairlead_controller.store.repositories.kubeconfigs import SqlKubeconfigs
 from fairlead_controller.store.repositories.moves import SqlMoves
 from fairlead_controller.store.repositories.nodes import SqlNodes
 from fairlead_controller.store.repositories.observations import SqlObservations
@@ -47,6 +48,7 @@ class SqlRepositories:
         self.registries: port.RegistryRepository = SqlRegistries(session, cipher)
         self.users: port.UserRepository = SqlUsers(session)
         self.web_sessions: port.WebSessionRepository = SqlWebSessions(session)
+        self.kubeconfigs: port.KubeconfigRepository = SqlKubeconfigs(session)
         self.audit: port.AuditRepository = SqlAudit(session, cipher)
         self.snapshots: port.SnapshotRepository = SqlSnapshots(session)
         self.s3_settings: port.S3SettingsRepository = SqlS3Settings(session, cipher)
