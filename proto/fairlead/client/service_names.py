@@ -18,6 +18,7 @@ SERVICES = {
     "images": "images/ImageService",
     "registries": "registries/RegistryService",
     "backups": "backups/BackupService",
+    "kubeconfigs": "kubeconfigs/KubeconfigService",
     "people": "people/PeopleService",
     "audit": "audit/AuditService",
     "web": "web/WebService",
