@@ -12,6 +12,7 @@ from fairlead.api.v1 import (
     events_pb2,
     fleet_pb2,
     images_pb2,
+    kubeconfigs_pb2,
     nodes_pb2,
     operations_pb2,
     people_pb2,
@@ -249,6 +250,35 @@ class ImageService(Service[Way]):
     """Pulls the images for a cluster spec to the nodes in parallel and streams the progress. Changes nothing else."""
 
 
+class KubeconfigService(Service[Way]):
+    """Issues client certificates for the Kubernetes API, and lists those that cannot be revoked."""
+
+    DESCRIPTOR = kubeconfigs_pb2.DESCRIPTOR.services_by_name["KubeconfigService"]
+
+    issue_credential = Call(
+        "IssueCredential", kubeconfigs_pb2.IssueCredentialRequest, kubeconfigs_pb2.IssueCredentialResponse
+    )
+    """Issues a client certificate that is valid for 10 minutes, for a client-go credential plugin. An admin can request
+    any access. An operator can request read-only access. A tenant admin with any role can request access to the
+    tenant."""
+    issue_static_credential = Call(
+        "IssueStaticCredential",
+        kubeconfigs_pb2.IssueStaticCredentialRequest,
+        kubeconfigs_pb2.IssueStaticCredentialResponse,
+    )
+    """Issues and records a long-lived client certificate. Unlike `ClusterService.IssueKubeconfig`, this method also
+    supports read-only access and groups."""
+    list_kubeconfigs = Call(
+        "ListKubeconfigs", kubeconfigs_pb2.ListKubeconfigsRequest, kubeconfigs_pb2.ListKubeconfigsResponse
+    )
+    """Lists the static kubeconfigs that have not expired. Kubeconfigs that an older controller issued are not
+    listed."""
+    all_kubeconfigs = Listing(
+        "ListKubeconfigs", kubeconfigs_pb2.ListKubeconfigsRequest, kubeconfigs_pb2.IssuedKubeconfig, "kubeconfigs"
+    )
+    """Returns the results from all pages of `list_kubeconfigs`."""
+
+
 class NodeService(Service[Way]):
     """Lists, checks, approves, drains, removes and replaces nodes."""
 
@@ -339,7 +369,8 @@ class PeopleService(Service[Way]):
     all_people = Listing("ListPeople", people_pb2.ListPeopleRequest, people_pb2.Person, "people")
     """Returns the results from all pages of `list_people`."""
     revoke_person = Call("RevokePerson", people_pb2.RevokePersonRequest, people_pb2.RevokePersonResponse)
-    """Revokes all certificates, dashboard sessions and invitations of a user, and terminates the user's open calls."""
+    """Revokes all certificates, dashboard sessions, invitations and join tokens of a user, and terminates the user's
+    open calls."""
     renew_certificate = Call(
         "RenewCertificate", people_pb2.RenewCertificateRequest, people_pb2.RenewCertificateResponse
     )
@@ -488,6 +519,7 @@ class Services(Generic[Way]):
         self.events = EventService(way)
         self.fleet = FleetService(way)
         self.images = ImageService(way)
+        self.kubeconfigs = KubeconfigService(way)
         self.nodes = NodeService(way)
         self.tokens = TokenService(way)
         self.operations = OperationService(way)

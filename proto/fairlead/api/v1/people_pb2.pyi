@@ -4,6 +4,7 @@ isort:skip_file
 Users of the API, with their roles, invitations and client certificates."""
 
 from collections import abc as _abc
+from fairlead.api.v1 import kubeconfigs_pb2 as _kubeconfigs_pb2
 from google.protobuf import descriptor as _descriptor
 from google.protobuf import message as _message
 from google.protobuf import timestamp_pb2 as _timestamp_pb2
@@ -245,21 +246,39 @@ class RevokePersonResponse(_message.Message):
 
     PERSON_FIELD_NUMBER: _builtins.int
     ENDED_CALLS_FIELD_NUMBER: _builtins.int
+    REVOKED_TOKENS_FIELD_NUMBER: _builtins.int
+    VALID_KUBECONFIGS_FIELD_NUMBER: _builtins.int
+    CREDENTIAL_TTL_SECONDS_FIELD_NUMBER: _builtins.int
     ended_calls: _builtins.int
     """The number of the user's open calls that were terminated."""
+    credential_ttl_seconds: _builtins.int
+    """The maximum time in seconds until the user's short-lived Kubernetes credentials expire. Older controllers return 0.
+    They also do not revoke join tokens or record kubeconfigs.
+    """
     @_builtins.property
     def person(self) -> Global___Person:
         """The revoked user."""
+
+    @_builtins.property
+    def revoked_tokens(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """The resource names of the user's join tokens that were revoked, in the format `tokens/ID`."""
+
+    @_builtins.property
+    def valid_kubeconfigs(self) -> _containers.RepeatedCompositeFieldContainer[_kubeconfigs_pb2.IssuedKubeconfig]:
+        """The static kubeconfigs that were issued for or requested by the user and remain valid, newest first."""
 
     def __init__(
         self,
         *,
         person: Global___Person | None = ...,
         ended_calls: _builtins.int = ...,
+        revoked_tokens: _abc.Iterable[_builtins.str] | None = ...,
+        valid_kubeconfigs: _abc.Iterable[_kubeconfigs_pb2.IssuedKubeconfig] | None = ...,
+        credential_ttl_seconds: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["person", b"person"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["ended_calls", b"ended_calls", "person", b"person"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["credential_ttl_seconds", b"credential_ttl_seconds", "ended_calls", b"ended_calls", "person", b"person", "revoked_tokens", b"revoked_tokens", "valid_kubeconfigs", b"valid_kubeconfigs"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -76,7 +76,8 @@ class PeopleServiceServicer:
         raise NotImplementedError('Method not implemented!')
 
     def RevokePerson(self, request, context):
-        """Revokes all certificates, dashboard sessions and invitations of a user, and terminates the user's open calls.
+        """Revokes all certificates, dashboard sessions, invitations and join tokens of a user, and terminates the user's open
+        calls.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')

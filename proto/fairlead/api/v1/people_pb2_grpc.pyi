@@ -38,7 +38,9 @@ class PeopleServiceStub:
     ListPeople: _grpc.UnaryUnaryMultiCallable[_people_pb2.ListPeopleRequest, _people_pb2.ListPeopleResponse]
     """Lists all known users."""
     RevokePerson: _grpc.UnaryUnaryMultiCallable[_people_pb2.RevokePersonRequest, _people_pb2.RevokePersonResponse]
-    """Revokes all certificates, dashboard sessions and invitations of a user, and terminates the user's open calls."""
+    """Revokes all certificates, dashboard sessions, invitations and join tokens of a user, and terminates the user's open
+    calls.
+    """
     RenewCertificate: _grpc.UnaryUnaryMultiCallable[_people_pb2.RenewCertificateRequest, _people_pb2.RenewCertificateResponse]
     """Issues a new client certificate to the caller. The previous certificate stays valid until it expires. Only invited
     users can renew. A certificate from `fairlead-controller admin-cert` cannot be renewed.
@@ -54,7 +56,9 @@ class PeopleServiceAsyncStub(PeopleServiceStub):
     ListPeople: _aio.UnaryUnaryMultiCallable[_people_pb2.ListPeopleRequest, _people_pb2.ListPeopleResponse]  # type: ignore[assignment]
     """Lists all known users."""
     RevokePerson: _aio.UnaryUnaryMultiCallable[_people_pb2.RevokePersonRequest, _people_pb2.RevokePersonResponse]  # type: ignore[assignment]
-    """Revokes all certificates, dashboard sessions and invitations of a user, and terminates the user's open calls."""
+    """Revokes all certificates, dashboard sessions, invitations and join tokens of a user, and terminates the user's open
+    calls.
+    """
     RenewCertificate: _aio.UnaryUnaryMultiCallable[_people_pb2.RenewCertificateRequest, _people_pb2.RenewCertificateResponse]  # type: ignore[assignment]
     """Issues a new client certificate to the caller. The previous certificate stays valid until it expires. Only invited
     users can renew. A certificate from `fairlead-controller admin-cert` cannot be renewed.
@@ -85,7 +89,9 @@ class PeopleServiceServicer(metaclass=_abc_1.ABCMeta):
         request: _people_pb2.RevokePersonRequest,
         context: _ServicerContext,
     ) -> _typing.Union[_people_pb2.RevokePersonResponse, _abc.Awaitable[_people_pb2.RevokePersonResponse]]:
-        """Revokes all certificates, dashboard sessions and invitations of a user, and terminates the user's open calls."""
+        """Revokes all certificates, dashboard sessions, invitations and join tokens of a user, and terminates the user's open
+        calls.
+        """
 
     @_abc_1.abstractmethod
     def RenewCertificate(
