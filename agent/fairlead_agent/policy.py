@@ -181,7 +181,7 @@ class NodePolicy:
         yield from (
             self._find_mount_refusal(mount, task) for mount in task.mounts if self._find_mount_refusal(mount, task)
         )
-        for spec in task.directories:
+        for spec in (*task.directories, *task.owned_directories):
             if refusal := self._find_path_refusal(spec.partition(":")[0], "created", LEVELS[1:], WRITE):
                 yield refusal
 

@@ -29,7 +29,8 @@ from fairlead_wire.util.atomic_files import replace_file, sync_directory
 
 STATE_DIRECTORY = Path("/var/lib/fairlead")
 BOOT_MARKER = "/run/fairlead/boot"
-PROPAGATION = "rshared"
+PROPAGATION, PRIVATE_MODE = "rshared", "0700"
+"""The suffixes that a directory of a task can have."""
 CERTIFICATE_MODE, KEY_MODE = 0o644, 0o600
 
 Result = TypeVar("Result")
@@ -84,16 +85,16 @@ class LinuxHost:
             return f"{kernel_boot_id}/{marker.read_text().strip()}"
 
     async def make_directory(self, spec: str, cluster: str) -> None:
-        path, _, propagation = spec.partition(":")
-        if propagation not in ("", PROPAGATION):
-            raise HostFailure(
-                f"unsupported mount propagation {propagation!r} in {spec!r} (only {PROPAGATION} is supported)"
-            )
+        path, _, suffix = spec.partition(":")
+        if suffix not in ("", PROPAGATION, PRIVATE_MODE):
+            raise HostFailure(f"unsupported mount propagation {suffix!r} in {spec!r} (only {PROPAGATION} is supported)")
         async with self._change_lock:
             await self._run_with_ledger(
                 path, lambda ledger: self._make_directories(self._paths.canonicalize(path), ledger), cluster
             )
-            if propagation:
+            if suffix == PRIVATE_MODE:
+                await self._run_in_thread(path, lambda: self._paths.resolve(path).chmod(int(PRIVATE_MODE, 8)))
+            if suffix == PROPAGATION:
                 await self._ensure_shared_mount(self._paths.canonicalize(path), cluster)
 
     async def watch_changes(self) -> AsyncIterator[str]:

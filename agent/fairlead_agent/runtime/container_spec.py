@@ -4,7 +4,7 @@ Reasons for the configuration:
 
 - Host network: components are part of the host and need none of Docker's networks or firewall rules.
 - Bind `Mounts`, never `Binds`: a missing source must be an error, not a directory that Docker creates.
-- User 0:0: keys have mode 0600 and belong to root, and some upstream images default to another user.
+- User 0:0 by default: keys have mode 0600 and belong to root, and some upstream images default to another user.
 - No health check: the agent runs the probes, and the images have no shell to run one.
 - No SELinux label: components read the host's files, which have different labels.
 - Low OOM score: the kernel kills pods before components.
@@ -42,7 +42,7 @@ def build_create_body(cluster: str, spec: TaskSpec) -> dict[str, Any]:
     """Build the body of POST /containers/create for a task. Requires API version 1.41 or later."""
     body: dict[str, Any] = {
         "Image": spec.image,
-        "User": "0:0",
+        "User": f"{spec.user}:{spec.user}",
         "Cmd": list(spec.args),
         "Env": [f"{variable.name}={variable.value}" for variable in spec.env],
         "Labels": build_labels(cluster, spec),
@@ -122,6 +122,9 @@ def _build_host_config(spec: TaskSpec) -> dict[str, Any]:
     }
     if spec.kind is TaskKind.SERVICE:
         config["OomScoreAdj"] = OOM_SCORE
+    if spec.user:
+        config["CapDrop"] = ["ALL"]
+        config["SecurityOpt"].append("no-new-privileges")
     if spec.capabilities:
         config["CapAdd"] = list(spec.capabilities)
     if spec.host_pid:

@@ -191,7 +191,7 @@ class DockerEngine:
         return bytes(raw)[-MAX_LOG_BYTES:].decode(errors="replace")
 
     async def run_inside(self, container_id: str, argv: tuple[str, ...], timeout: float) -> tuple[int, str]:
-        exec_instance = await self._client.call(lambda client: client.exec_create(container_id, list(argv)))
+        exec_instance = await self._client.call(lambda client: client.exec_create(container_id, list(argv), user="0:0"))
         output = bytearray()
         try:
             async with aclosing(

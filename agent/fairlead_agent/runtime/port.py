@@ -238,7 +238,9 @@ class Runtime(Protocol):
         ...
 
     async def run_inside(self, container_id: str, argv: tuple[str, ...], timeout: float) -> tuple[int, str]:
-        """Run a command in a running container and return its exit code and output.
+        """Run a command as root in a running container and return its exit code and output.
+
+        The command has only the container's capabilities. Without any, it can access only what root owns.
 
         `docker kill -s` cannot replace this, because it disables the restart policy (moby, daemon/kill.go).
         """

@@ -28,6 +28,9 @@ CORDONED_NODES = "cordoned-nodes"
 ADMISSION = "admission"
 """From control plane nodes. The message is "RESOURCE/NAME: REASON" of a webhook or policy that rejects every pod."""
 
+POD_FIREWALL = "pod-firewall"
+"""The message is the error that keeps the agent from writing the rules of the pod firewall. Pods still start."""
+
 SEPARATOR = ", "
 
 

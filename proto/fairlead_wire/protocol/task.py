@@ -156,6 +156,9 @@ class TaskSpec:
     """The desired container of one component on one node.
 
     This is never a raw Docker request. The agent translates it, subject to its node policy.
+
+    `user` is a numeric user and group ID. A user other than root has none of Docker's default capabilities, and owns
+    the `owned_directories` with all their content.
     """
 
     component: str
@@ -173,6 +176,8 @@ class TaskSpec:
     footprint: Footprint = field(default_factory=Footprint)
     directories: tuple[str, ...] = ()
     capabilities: tuple[str, ...] = ()
+    user: int = 0
+    owned_directories: tuple[str, ...] = ()
 
     @cached_property
     def hash(self) -> str:

@@ -71,8 +71,8 @@ def find_startup_blockers(state: ClusterState, is_changing: bool) -> tuple[Conce
 
 
 def _check_node(node: str, observed: NodeObservations) -> tuple[Concern, ...]:
-    """Return the concerns about one node's conditions and CNI configuration."""
-    return (*_check_node_conditions(node, observed), *_check_cni(node, observed))
+    """Return the concerns about one node's conditions, CNI configuration and pod firewall."""
+    return (*_check_node_conditions(node, observed), *_check_cni(node, observed), *_check_pod_firewall(node, observed))
 
 
 _NODE_CONCERNS_MEMO = Memo(_check_node)
@@ -100,6 +100,20 @@ def _check_cni(node: str, observed: NodeObservations) -> Iterator[Concern]:
             "its file name sorts first.",
             f"Move that file out of its directory on {node}, then recreate the pods that started after the file was "
             "added.",
+            observation.observed_ms / 1000,
+        )
+
+
+def _check_pod_firewall(node: str, observed: NodeObservations) -> Iterator[Concern]:
+    """Yield a concern if an agent cannot write the firewall rules of `profile: cis`."""
+    if observation := _get_active_condition(observed, conditions.POD_FIREWALL):
+        yield Concern(
+            (node,),
+            conditions.POD_FIREWALL,
+            f"Pods on {node} may be able to connect to etcd, the kubelets and the controller.",
+            f"The agent cannot update the pod firewall: {observation.message.rstrip('.')}.",
+            f"Check that the kernel of {node} supports nftables with the `inet` family. The agent retries "
+            "automatically.",
             observation.observed_ms / 1000,
         )
 

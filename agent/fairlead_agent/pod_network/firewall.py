@@ -1,0 +1,130 @@
+"""Maintains the pod firewall of `profile: cis`, and removes it when the assignment no longer has one."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+import socket
+from collections.abc import Callable, Collection, Iterable
+from contextlib import suppress
+from ipaddress import IPv4Address
+from pathlib import Path
+
+from fairlead_agent.effects import HostFailure
+from fairlead_agent.host.commands import run_checked, run_command
+from fairlead_agent.host.packet_filter import Firewall
+from fairlead_agent.host.paths import HostPaths
+from fairlead_agent.machine.view import PersistentState
+from fairlead_agent.pod_network.firewall_rules import TABLE, ControllerEndpoints, parse_cni_result, render_rules
+from fairlead_wire.protocol.conditions import POD_FIREWALL
+from fairlead_wire.protocol.pod_firewall import find_pod_firewall
+
+CNI_RESULTS_DIRECTORY = "/var/lib/cni/cache/results"
+"""cri-dockerd stores a pod's result here before the pod's first container starts."""
+POLL_INTERVAL_SECONDS, RESYNC_INTERVAL_SECONDS = 1.0, 10.0
+_RESOLVE_TIMEOUT_SECONDS = 2.0
+_log = logging.getLogger(__name__)
+
+
+class PodFirewallReconciler:
+    """Keeps the node's nftables rules in step with the assigned pod firewall and with the pods that are exempt.
+
+    `list_endpoints` returns the controller's listeners as HOST:PORT. `report` receives the name and message of a
+    condition. `prefix` is the command prefix that enters the host's network namespace, if the agent is not in it.
+    """
+
+    def __init__(
+        self,
+        paths: HostPaths,
+        get_state: Callable[[], PersistentState],
+        list_endpoints: Callable[[], Iterable[str]],
+        report: Callable[[str, str], None],
+        prefix: tuple[str, ...] = (),
+    ) -> None:
+        self._paths, self._get_state, self._list_endpoints, self._report = paths, get_state, list_endpoints, report
+        self._prefix = prefix
+        self._controller = ControllerEndpoints()
+        self._pods_by_file: dict[Path, tuple[str, str]] = {}
+        self._written: str | None = None
+        """The rules that were last written, "" after their removal, or None if the host's state is unknown."""
+        self._listed = ""
+        self._next_resync = 0.0
+
+    async def run(self) -> None:
+        """Reconcile the rules until canceled, and report a condition while that fails."""
+        last_error = ""
+        while True:
+            try:
+                await self.reconcile()
+                error = ""
+            except (HostFailure, ValueError) as failure:
+                error = str(failure)
+            if error and error != last_error:
+                _log.warning("cannot update the pod firewall: %s", error)
+            if error or last_error:
+                self._report(POD_FIREWALL, error)
+            last_error = error
+            await asyncio.sleep(RESYNC_INTERVAL_SECONDS if error else POLL_INTERVAL_SECONDS)
+
+    async def reconcile(self) -> None:
+        """Write the rules if they changed or another program altered them. Raises `HostFailure` or `ValueError`."""
+        firewall, now = find_pod_firewall(self._get_state().assignment), asyncio.get_running_loop().time()
+        if firewall is None:
+            await self._remove_rules()
+            return
+        if not self._written or now >= self._next_resync:
+            self._next_resync = now + RESYNC_INTERVAL_SECONDS
+            self._controller = await self._resolve_controller()
+            if self._written and await self._list_rules() != self._listed:
+                self._written = None
+        interfaces = await asyncio.to_thread(self._list_pod_interfaces, firewall.kubelet_clients)
+        rules = render_rules(firewall, self._controller, interfaces)
+        if rules != self._written:
+            self._written = None
+            await run_checked((*self._prefix, "nft", "--file", "-"), rules)
+            self._written, self._listed = rules, await self._list_rules()
+
+    async def _remove_rules(self) -> None:
+        """Delete the table once. A host without nftables support cannot have it."""
+        if self._written == "":
+            return
+        try:
+            await Firewall(self._prefix).remove_tables((TABLE,))
+        except HostFailure:
+            if self._written is not None:
+                raise
+        self._written = ""
+
+    async def _list_rules(self) -> str:
+        """Return the table's rules without their counters, or "" if the table does not exist."""
+        return (await run_command((*self._prefix, "nft", "--stateless", "list", "table", *TABLE.split()))).out
+
+    async def _resolve_controller(self) -> ControllerEndpoints:
+        """Return the controller's addresses and ports. Earlier results remain while DNS or the controller is down."""
+        endpoints = [endpoint.rpartition(":") for endpoint in self._list_endpoints()]
+        ports = self._controller.ports | {int(port) for _, _, port in endpoints}
+        results = await asyncio.gather(*map(_resolve_ipv4, {host for host, _, _ in endpoints}))
+        addresses = frozenset[IPv4Address]().union(*results)
+        return ControllerEndpoints(addresses if all(results) else addresses | self._controller.addresses, ports)
+
+    def _list_pod_interfaces(self, namespaces: Collection[str]) -> list[str]:
+        """Return the host's network interfaces of the pods in these namespaces."""
+        pods: dict[Path, tuple[str, str]] = {}
+        for path in self._paths.resolve(CNI_RESULTS_DIRECTORY).glob("*-eth0"):
+            with suppress(OSError):
+                if pod := self._pods_by_file.get(path) or parse_cni_result(path.read_bytes()):
+                    pods[path] = pod
+        self._pods_by_file = pods
+        return [interface for namespace, interface in pods.values() if namespace in namespaces]
+
+
+async def _resolve_ipv4(host: str) -> frozenset[IPv4Address]:
+    """Return the IPv4 addresses of a hostname or an IP address, or nothing if the lookup fails."""
+    with suppress(ValueError):
+        return frozenset((IPv4Address(host),))
+    try:
+        async with asyncio.timeout(_RESOLVE_TIMEOUT_SECONDS):
+            records = await asyncio.get_running_loop().getaddrinfo(host, None, family=socket.AF_INET)
+    except (OSError, UnicodeError):
+        return frozenset()
+    return frozenset(IPv4Address(record[4][0]) for record in records)
