@@ -49,6 +49,7 @@ from fairlead_agent.host.docker_root import find_docker_root
 from fairlead_agent.host.facts import RESOLV_CONF, FactsReader
 from fairlead_agent.host.forwarding import ForwardingReconciler
 from fairlead_agent.host.linux_host import LinuxHost
+from fairlead_agent.host.ownership import OwnershipReconciler
 from fairlead_agent.host.paths import HostPaths, resolve_engine_url
 from fairlead_agent.host.reboot import HostRebooter, run_on_host
 from fairlead_agent.host.usage import UsageMeter
@@ -72,6 +73,7 @@ from fairlead_agent.loop import AgentLoop, Clock
 from fairlead_agent.machine.restore.stopping import APISERVER
 from fairlead_agent.machine.view import PersistentState
 from fairlead_agent.pod_network.endpoint import PodNetworkEndpoint
+from fairlead_agent.pod_network.firewall import PodFirewallReconciler
 from fairlead_agent.policy import NodePolicy, load_policy
 from fairlead_agent.runtime.docker_engine import DockerEngine
 from fairlead_agent.runtime.port import RuntimeFailure
@@ -209,6 +211,8 @@ async def _run_services(config: AgentSettings) -> None:
             tasks.create_task(supervise("node condition monitor", agent.conditions.run))
             tasks.create_task(supervise("etcd cluster ID check", agent.former_member.run))
             tasks.create_task(supervise("snapshot sandbox cleanup", agent.verifier.remove_leftovers_forever))
+            tasks.create_task(supervise("file ownership", agent.ownership.run))
+            tasks.create_task(supervise("pod firewall", agent.pod_firewall.run))
             tasks.create_task(supervise("memory trimming", memory_trim.trim_memory_forever))
             tasks.create_task(
                 supervise("pod traffic forwarding", ForwardingReconciler(HostPaths(config.host_root)).run)
@@ -228,6 +232,8 @@ class _Agent:
     conditions: ConditionMonitor
     former_member: FormerMemberMonitor
     verifier: SnapshotVerifier
+    ownership: OwnershipReconciler
+    pod_firewall: PodFirewallReconciler
 
 
 async def _build_agent(config: AgentSettings, exit_stack: AsyncExitStack) -> _Agent:
@@ -351,6 +357,7 @@ async def _build_agent(config: AgentSettings, exit_stack: AsyncExitStack) -> _Ag
         lambda: loop.view.assignment,
         lambda assignment: find_key_prefix(assignment.tasks),
     )
+    ownership = OwnershipReconciler(paths, policy, lambda: loop.get_persistent_state())
     worker = Worker(
         runtime,
         host,
@@ -364,6 +371,7 @@ async def _build_agent(config: AgentSettings, exit_stack: AsyncExitStack) -> _Ag
         etcd_data,
         rebooter,
         secrets,
+        ownership=ownership,
     )
     loop = AgentLoop(worker, policy, persistent, save_state, reporter, event_queue, clock)
     etcd = EtcdMaintainer(
@@ -376,7 +384,16 @@ async def _build_agent(config: AgentSettings, exit_stack: AsyncExitStack) -> _Ag
 
     pod_logins = PodLoginReconciler(host, sources.get_pod_logins, has_kubelet)
     former_member = FormerMemberMonitor(lambda: loop.view, partial(query_peer, paths), loop.report_former_member)
-    return _Agent(loop, connection, keeper, fetching, pod_logins, etcd, conditions, former_member, verifier)
+
+    def list_controller_endpoints() -> tuple[str, ...]:
+        """Return the controller's listeners as HOST:PORT. Its registry comes after the zone's seed."""
+        identity = store.load()
+        return (config.controller, *([identity.fleet_endpoint] if identity else ()), *sources.current.registries[-1:])
+
+    firewall = PodFirewallReconciler(paths, loop.get_persistent_state, list_controller_endpoints, loop.report_condition)
+    return _Agent(
+        loop, connection, keeper, fetching, pod_logins, etcd, conditions, former_member, verifier, ownership, firewall
+    )
 
 
 def _find_own_container_id() -> str:

@@ -29,6 +29,7 @@ from fairlead_agent.effects import (
     Rebooter,
     SecretRewriter,
 )
+from fairlead_agent.host.ownership import OwnershipReconciler
 from fairlead_agent.images.fetching import ImageFetcher
 from fairlead_agent.images.platform_check import check_image_platform
 from fairlead_agent.machine.instructions import (
@@ -122,6 +123,7 @@ class Worker:
     etcd_data: EtcdData | None = None
     rebooter: Rebooter | None = None
     secrets: SecretRewriter | None = None
+    ownership: OwnershipReconciler | None = None
 
     async def perform(self, instruction: Instruction) -> Outcome:
         """Execute an action on Docker, the host or Kubernetes, log container changes, and return the outcome.
@@ -247,6 +249,8 @@ class Worker:
         for directory in task.directories:
             await self.host.make_directory(directory, cluster)
         await self._finish_data_switch(task.component)
+        if self.ownership is not None:
+            await self.ownership.prepare(task)
 
     async def _finish_data_switch(self, component: str) -> None:
         """Complete an interrupted switch of etcd's data, whose action may no longer be assigned."""

@@ -96,7 +96,8 @@ class CertificateSpec:
 
     `authority` names the CA. `issuer` is the CA's key identifier in hexadecimal, or empty to accept any. It is needed
     because every cluster has CAs with the same names, so a certificate from a deleted cluster would otherwise look
-    valid. A certificate whose `notBefore` field is earlier than `min_not_before` must be reissued.
+    valid. A certificate whose `notBefore` field is earlier than `min_not_before` must be reissued. `owner` is
+    the numeric user and group ID of both files.
     """
 
     path: str
@@ -110,6 +111,7 @@ class CertificateSpec:
     days: int = 365
     issuer: str = ""
     min_not_before: int = 0
+    owner: int = 0
 
     @property
     def key_path(self) -> str:

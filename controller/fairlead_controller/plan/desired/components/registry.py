@@ -23,6 +23,7 @@ from fairlead_controller.plan.desired.components import (
     kubelet,
     kubelet_options,
     network_policies,
+    node_hardening,
 )
 from fairlead_controller.plan.desired.components.component_spec import ComponentSpec
 from fairlead_controller.plan.desired.context import NodeContext
@@ -109,5 +110,7 @@ def _with_emulation(node: NodeContext, component: ComponentSpec) -> ComponentSpe
 _FEATURES: tuple[Callable[[NodeContext, ComponentSpec], ComponentSpec], ...] = (
     _with_emulation,
     _with_key_stamp,
+    node_hardening.restrict_file_modes,
+    node_hardening.add_pod_firewall,
 )
 """Each function adds one feature to the components that need it, and returns the others unchanged."""
