@@ -466,6 +466,8 @@ class TaskSpec(_message.Message):
     FOOTPRINT_FIELD_NUMBER: _builtins.int
     DIRECTORIES_FIELD_NUMBER: _builtins.int
     CAPABILITIES_FIELD_NUMBER: _builtins.int
+    USER_FIELD_NUMBER: _builtins.int
+    OWNED_DIRECTORIES_FIELD_NUMBER: _builtins.int
     component: _builtins.str
     """The name of the component, such as `kube-apiserver`. Unique per node and cluster."""
     kind: Global___TaskKind.ValueType
@@ -476,6 +478,10 @@ class TaskSpec(_message.Message):
     """Whether the container is privileged. The node policy must allow this for the component."""
     host_pid: _builtins.bool
     """Whether the container uses the host's PID namespace."""
+    user: _builtins.int
+    """The numeric user and group ID of the container. A user other than root (0) has none of Docker's default
+    capabilities. Requires the agent capability `secure-defaults`.
+    """
     @_builtins.property
     def entrypoint(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """The entrypoint of the container. Always set explicitly."""
@@ -511,12 +517,18 @@ class TaskSpec(_message.Message):
     @_builtins.property
     def directories(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """The host directories to create before the container. A path with the suffix `:rshared` also becomes a shared mount
-        point.
+        point. A path with the suffix `:0700` gets that mode, which requires the agent capability `secure-defaults`.
         """
 
     @_builtins.property
     def capabilities(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """The Linux capabilities to add to Docker's defaults, such as `NET_ADMIN`. The node policy must allow them."""
+
+    @_builtins.property
+    def owned_directories(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """The host directories that `user` owns with all their content, and that other users cannot access. The parent of
+        each must exist.
+        """
 
     def __init__(
         self,
@@ -536,10 +548,12 @@ class TaskSpec(_message.Message):
         footprint: Global___Footprint | None = ...,
         directories: _abc.Iterable[_builtins.str] | None = ...,
         capabilities: _abc.Iterable[_builtins.str] | None = ...,
+        user: _builtins.int = ...,
+        owned_directories: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["footprint", b"footprint", "limits", b"limits", "probe", b"probe"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["args", b"args", "capabilities", b"capabilities", "component", b"component", "directories", b"directories", "entrypoint", b"entrypoint", "env", b"env", "footprint", b"footprint", "host_pid", b"host_pid", "image", b"image", "inputs", b"inputs", "kind", b"kind", "limits", b"limits", "mounts", b"mounts", "privileged", b"privileged", "probe", b"probe"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["args", b"args", "capabilities", b"capabilities", "component", b"component", "directories", b"directories", "entrypoint", b"entrypoint", "env", b"env", "footprint", b"footprint", "host_pid", b"host_pid", "image", b"image", "inputs", b"inputs", "kind", b"kind", "limits", b"limits", "mounts", b"mounts", "owned_directories", b"owned_directories", "privileged", b"privileged", "probe", b"probe", "user", b"user"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -604,6 +618,7 @@ class CertificateSpec(_message.Message):
     DAYS_FIELD_NUMBER: _builtins.int
     ISSUER_FIELD_NUMBER: _builtins.int
     MIN_NOT_BEFORE_FIELD_NUMBER: _builtins.int
+    OWNER_FIELD_NUMBER: _builtins.int
     path: _builtins.str
     """The absolute path of the certificate, ending in `.crt`."""
     authority: _builtins.str
@@ -622,6 +637,8 @@ class CertificateSpec(_message.Message):
     """The key identifier of the signing CA (RFC 5280, section 4.2.1.2), in hexadecimal. Empty to accept any issuer."""
     min_not_before: _builtins.int
     """A Unix time. A certificate whose `notBefore` field is earlier must be reissued."""
+    owner: _builtins.int
+    """The numeric user and group ID that owns the certificate and key files. 0 for root."""
     @_builtins.property
     def dns_names(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """The DNS subject alternative names (SANs)."""
@@ -644,10 +661,11 @@ class CertificateSpec(_message.Message):
         days: _builtins.int = ...,
         issuer: _builtins.str = ...,
         min_not_before: _builtins.int = ...,
+        owner: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["authority", b"authority", "client", b"client", "common_name", b"common_name", "days", b"days", "dns_names", b"dns_names", "ip_addresses", b"ip_addresses", "issuer", b"issuer", "min_not_before", b"min_not_before", "organization", b"organization", "path", b"path", "server", b"server"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["authority", b"authority", "client", b"client", "common_name", b"common_name", "days", b"days", "dns_names", b"dns_names", "ip_addresses", b"ip_addresses", "issuer", b"issuer", "min_not_before", b"min_not_before", "organization", b"organization", "owner", b"owner", "path", b"path", "server", b"server"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
