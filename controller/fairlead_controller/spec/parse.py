@@ -13,8 +13,8 @@ from pydantic import ValidationError
 from fairlead_controller.model.cluster_spec import ClusterSpec
 from fairlead_controller.plan.catalog import DEFAULT_VERSION
 from fairlead_controller.plan.desired.rendering import deep_merge
-from fairlead_controller.plan.validation import component_options, zone_text
-from fairlead_controller.spec import pool_rules
+from fairlead_controller.plan.validation import component_options, file_options, zone_text
+from fairlead_controller.spec import file_rules, pool_rules
 from fairlead_controller.spec.error_messages import explain_validation_error, find_unknown_keys
 from fairlead_controller.spec.line_numbers import LineIndex, UnsupportedYamlError, load_yaml_with_lines
 from fairlead_controller.spec.rules import find_problems as cross_field_problems
@@ -111,11 +111,14 @@ def _apply_rules(
     spec: ClusterSpec, files: Mapping[str, str], schema_lookup: component_options.SchemaLookup | None
 ) -> list[Problem]:
     """Return the problems that the cross-field rules and the option schemas find in a spec."""
-    problems = [*cross_field_problems(spec, files)]
+    problems = [*cross_field_problems(spec, files), *file_rules.find_problems(spec, files)]
     if schema_lookup is None:
         return problems
     reported = {problem.where for problem in problems}  # a rule's message is more specific than the schema's
-    candidates = component_options.find_problems(spec, schema_lookup(spec.spec.kubernetes))
+    candidates = (
+        *component_options.find_problems(spec, schema_lookup(spec.spec.kubernetes)),
+        *file_options.find_unreachable_files(spec),
+    )
     return [*problems, *(candidate for candidate in candidates if candidate.where not in reported)]
 
 

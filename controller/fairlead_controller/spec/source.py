@@ -15,6 +15,7 @@ from fairlead_controller.model.cluster_spec import ClusterSpec
 from fairlead_controller.plan.desired.addons.manifests import find_default_namespaces, list_manifest_files
 from fairlead_controller.plan.validation.component_options import SchemaLookup, describe_unchecked_options
 from fairlead_controller.spec import addon_rules
+from fairlead_controller.spec.file_rules import collect_component_files
 from fairlead_controller.spec.manifests import read_manifests
 from fairlead_controller.spec.parse import normalize_zone_files, parse_spec
 from fairlead_wire.errors import Invalid
@@ -57,7 +58,7 @@ def read_source(message: clusters_pb2.ClusterSource, schema_lookup: SchemaLookup
     files = normalize_zone_files(spec, message.files)
     texts = {path: message.files[path] for path in list_manifest_files(spec.spec, message.files)}
     manifests = read_manifests(texts, find_default_namespaces(spec.spec, texts))
-    files |= manifests.files
+    files |= manifests.files | collect_component_files(spec.spec, message.files)
     notes = (
         *describe_unchecked_options(spec, schema_lookup(spec.spec.kubernetes)),
         *addon_rules.list_notes(spec),

@@ -1,4 +1,4 @@
-"""Reads a cluster spec with the zone files and manifests that it references, for sending to the controller."""
+"""Reads a cluster spec and the zone files, manifests and component files that it references."""
 
 from __future__ import annotations
 
@@ -33,9 +33,11 @@ def read_source(file: str | Path) -> clusters_pb2.ClusterSource:
         path = directory / relative_path
         try:
             if path.is_file() and (remaining_bytes := remaining_bytes - path.stat().st_size) >= 0:
-                files[relative_path] = _read_referenced_file(path, comment)
+                files[relative_path] = read_text(path, comment)
         except Invalid as error:
             problems.append(Problem("", str(error)))
+        except OSError as error:
+            problems.append(Problem("", str(_build_read_error(path, error))))
     if problems:
         raise Invalid(
             "Cannot read some of the files referenced in the cluster spec.",
@@ -70,16 +72,8 @@ def _read_spec(file: str | Path) -> str:
     return text
 
 
-def _read_referenced_file(path: Path, comment: str) -> str:
-    """Return the text of a zone file or manifest. Raises `Invalid` if it cannot be read."""
-    try:
-        return read_text(path, comment)
-    except OSError as error:
-        raise _build_read_error(path, error) from None
-
-
 def _find_referenced_files(text: str, directory: Path) -> Iterator[tuple[str, str]]:
-    """Yield the path and comment prefix of each zone file and manifest in a spec, which may be malformed."""
+    """Yield the path and comment prefix of each file that a spec references. The spec may be malformed."""
     try:
         content = yaml.safe_load(normalize_invisible(text))
     except (yaml.YAMLError, ValueError, RecursionError):  # the controller reports this with a line number
@@ -87,10 +81,25 @@ def _find_referenced_files(text: str, directory: Path) -> Iterator[tuple[str, st
     zones, manifests = _get_nested(content, "spec", "dns", "zones"), _get_nested(content, "spec", "manifests")
     if isinstance(zones, dict):
         yield from ((path, ";") for path in sorted({path for path in zones.values() if isinstance(path, str)}))
+    yield from ((path, "#") for path in sorted({*_list_component_files(_get_nested(content, "spec"))}))
     for item in manifests if isinstance(manifests, list) else ():
         entry = item.get("path") if isinstance(item, dict) else item
         if entry and isinstance(entry, str):
             yield from ((path, "#") for path in _expand_manifest_entry(entry, directory))
+
+
+def _list_component_files(spec: object) -> Iterator[str]:
+    """Yield the paths in `files` of the components of a cluster and of its pools."""
+    for section in (spec, *_list_values(spec, "pools")):
+        for options in _list_values(section, "components"):
+            # A value with a line break is inline content, which the controller rejects.
+            yield from (path for path in _list_values(options, "files") if isinstance(path, str) and "\n" not in path)
+
+
+def _list_values(section: object, key: str) -> list[object]:
+    """Return the values of the map at `key`, or nothing if there is no such map."""
+    values = _get_nested(section, key)
+    return list(values.values()) if isinstance(values, dict) else []
 
 
 def _get_nested(content: object, *keys: str) -> object:

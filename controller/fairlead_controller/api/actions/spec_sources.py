@@ -14,6 +14,7 @@ from fairlead_controller.model.cluster_spec import ClusterSpec, ComponentOptions
 from fairlead_controller.model.cluster_state import Cluster
 from fairlead_controller.plan.catalog import get_minor_version
 from fairlead_controller.plan.validation import zone_text
+from fairlead_controller.plan.validation.file_options import find_unreachable_files
 from fairlead_controller.plan.validation.ineffective_options import find_ineffective_options
 from fairlead_controller.plan.validation.upgrade.options import check_removed_options
 from fairlead_controller.spec.cluster_name import find_cluster_name
@@ -105,8 +106,8 @@ def _get_field_path(problem: Problem) -> str:
 def _was_accepted(newest: Cluster, source: SpecSource, problem: Problem) -> bool:
     """Return whether a validation problem is in a part of the spec that is unchanged from the newest revision."""
     path = _get_field_path(problem)
-    if Problem(path, problem.what) in find_ineffective_options(newest.spec):
-        return True  # The option is harmless, so it must not block other changes, such as an upgrade.
+    if Problem(path, problem.what) in (*find_ineffective_options(newest.spec), *find_unreachable_files(newest.spec)):
+        return True  # The cluster already has this option, so it must not block other changes, such as an upgrade.
     if not path.startswith(_ZONES_PREFIX):
         return path.startswith(_COMPONENTS_PREFIX) and _get_components(newest.spec) == _get_components(source.spec)
     zone = path.removeprefix(_ZONES_PREFIX)

@@ -21,7 +21,8 @@ def merge_kubelet_options(config: ClusterConfig, pool_name: str) -> ComponentOpt
     args = {**base.args, **overrides.args}
     if _GATES_FLAG in base.args and _GATES_FLAG in overrides.args:
         args[_GATES_FLAG] = merge_flag_lists(base.args[_GATES_FLAG], overrides.args[_GATES_FLAG])
-    return ComponentOptions(args=args, config=deep_merge(base.config, overrides.config))
+    files = {**base.files, **overrides.files}
+    return ComponentOptions(args=args, config=deep_merge(base.config, overrides.config), files=files)
 
 
 def build_pool_taints(config: ClusterConfig, pool_name: str) -> list[dict[str, str]]:
