@@ -1,23 +1,31 @@
 """Stores the assignment and the rest of the state that must survive a restart of the agent.
 
 The journal is one JSON document, so that users can read it when troubleshooting. Assignments use the protobuf JSON
-mapping. The file has mode 0600 because assignments contain secrets. Keys and field names are stable, and an agent
-refuses a journal in another format.
+mapping. Keys and field names are stable, and an agent refuses a journal in another format.
+
+Secret files, Secrets and the objects of manifests and add-ons are stored under the key `encrypted`, with AES-256-GCM
+and the key in journal.key. The rest of the document is a valid journal without them, at the previous revision. An older
+agent, or one that has lost the key, therefore keeps every container and receives the whole assignment again.
 """
 
 from __future__ import annotations
 
 import json
-from dataclasses import asdict
+import os
+from base64 import b64decode, b64encode
+from dataclasses import asdict, replace
 from pathlib import Path
 from typing import Any
 
+from cryptography.exceptions import InvalidTag
+from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 from google.protobuf import json_format
 
 from fairlead.agent.v1 import session_pb2, task_pb2
 from fairlead_agent.machine.view import FailedReplacement, Fallback, PersistentState
 from fairlead_wire.errors import Refused
-from fairlead_wire.protocol.assignment import FileSpec
+from fairlead_wire.kubernetes.annotations import get_object_policy
+from fairlead_wire.protocol.assignment import Assignment, FileSpec, ObjectSpec, normalize_assignment
 from fairlead_wire.protocol.assignment_messages import decode_assignment, encode_assignment
 from fairlead_wire.protocol.codec import from_message, to_message
 from fairlead_wire.protocol.snapshots import Snapshot
@@ -25,14 +33,21 @@ from fairlead_wire.protocol.task import TaskSpec
 from fairlead_wire.util.atomic_files import read_or_empty, write_private
 
 FORMAT = 1
-FILE_NAME = "journal.json"
+FILE_NAME, KEY_FILE_NAME = "journal.json", "journal.key"
+_KEY_BYTES, _NONCE_BYTES = 32, 12
+_ENCRYPTED = "encrypted"
 
 
 class Journal:
-    """Loads and saves the `PersistentState` as journal.json in the agent's state directory."""
+    """Loads and saves the `PersistentState` as journal.json in the agent's state directory.
+
+    After `load`, `warning` explains why the state is incomplete, or is empty.
+    """
 
     def __init__(self, state: Path) -> None:
-        self._path = state / FILE_NAME
+        self._path, self._key_path = state / FILE_NAME, state / KEY_FILE_NAME
+        self._has_plaintext = False
+        self.warning = ""
 
     def load(self) -> PersistentState:
         """Return the last saved state, or an empty state if there is none. Raises `Refused` for an unreadable file."""
@@ -40,26 +55,62 @@ class Journal:
         if not content:
             return PersistentState()
         try:
-            return decode_journal(content)
+            readable = decode_journal(content)
         except ValueError as error:
             raise Refused(
                 f"The agent's state file {self._path} {error}. Nothing was changed.",
                 "Run the agent version that wrote the file. Alternatively, move the file elsewhere and restart the "
                 "agent, and the controller will resend the node's configuration.",
             ) from None
+        encrypted = json.loads(content).get(_ENCRYPTED)
+        self._has_plaintext = _split_secrets(readable)[1] is not None
+        if encrypted is None:
+            return readable
+        try:
+            return _merge_secrets(readable, self._decrypt(encrypted))
+        except (InvalidTag, ValueError, TypeError):
+            self.warning = (
+                f"Cannot decrypt the secrets in {self._path}, because {self._key_path} is missing or one of the files "
+                "is damaged. The components keep running. No action is needed: the controller resends the secrets, "
+                "and the agent saves them with a valid key."
+            )
+            return readable
+
+    def encrypt_plaintext(self, persistent: PersistentState) -> None:
+        """Save the loaded state again if an older agent stored its secrets unencrypted. Raises `OSError`."""
+        if self._has_plaintext:
+            self.save(persistent)
 
     def save(self, persistent: PersistentState) -> None:
         """Write the state durably. Raises `OSError`, in which case the previous journal is intact."""
-        write_private(self._path, encode_journal(persistent))
+        readable, secrets = _split_secrets(persistent)
+        document = _to_document(readable)
+        if secrets is not None:
+            document[_ENCRYPTED] = self._encrypt(secrets)
+        write_private(self._path, json.dumps(document, sort_keys=True).encode())
+        self._has_plaintext = False
+
+    def _encrypt(self, secrets: PersistentState) -> str:
+        """Return the nonce and the ciphertext as base64. A missing or damaged key is replaced first."""
+        key, nonce = read_or_empty(self._key_path), os.urandom(_NONCE_BYTES)
+        if len(key) != _KEY_BYTES:
+            key = os.urandom(_KEY_BYTES)
+            write_private(self._key_path, key)
+        return b64encode(nonce + AESGCM(key).encrypt(nonce, encode_journal(secrets), FILE_NAME.encode())).decode()
+
+    def _decrypt(self, encrypted: str) -> PersistentState:
+        """Reverse `_encrypt`. Raises `InvalidTag` or `ValueError` if the key or the text is wrong."""
+        raw, cipher = b64decode(encrypted), AESGCM(read_or_empty(self._key_path))
+        return decode_journal(cipher.decrypt(raw[:_NONCE_BYTES], raw[_NONCE_BYTES:], FILE_NAME.encode()))
 
 
 def encode_journal(persistent: PersistentState) -> bytes:
-    """Serialize the persistent state to the journal's JSON."""
+    """Serialize the persistent state to the journal's JSON, without encryption."""
     return json.dumps(_to_document(persistent), sort_keys=True).encode()
 
 
 def decode_journal(content: bytes) -> PersistentState:
-    """Parse the journal's JSON. Raises `ValueError` if it is damaged or has another format."""
+    """Parse the unencrypted part of the journal. Raises `ValueError` if it is damaged or has another format."""
     try:
         document = json.loads(content)
         format_version = document["format"]
@@ -71,6 +122,49 @@ def decode_journal(content: bytes) -> PersistentState:
         return _from_document(document)
     except (ValueError, KeyError, TypeError, json_format.ParseError) as error:
         raise ValueError(f"is corrupt ({error})") from None
+
+
+def _split_secrets(persistent: PersistentState) -> tuple[PersistentState, PersistentState | None]:
+    """Return the state without its secrets, and a state with only the secrets, or None if there are none."""
+    assignment = persistent.assignment
+    files = tuple(file for file in assignment.files if file.secret)
+    objects = tuple(filter(_may_contain_secret, assignment.objects))
+    fallbacks = {name: item for name, item in persistent.fallbacks.items() if any(file.secret for file in item.files)}
+    if not (files or objects or fallbacks):
+        return persistent, None
+    readable_assignment = replace(
+        assignment,
+        # The controller sends the whole assignment to an agent that reports an earlier revision.
+        revision=max(0, assignment.revision - 1) if files or objects else assignment.revision,
+        files=tuple(file for file in assignment.files if not file.secret),
+        objects=tuple(spec for spec in assignment.objects if not _may_contain_secret(spec)),
+    )
+    readable_fallbacks = {
+        name: replace(item, files=tuple(file for file in item.files if not file.secret))
+        for name, item in persistent.fallbacks.items()
+    }
+    secrets = Assignment(revision=assignment.revision, files=files, objects=objects)
+    return (
+        replace(persistent, assignment=readable_assignment, fallbacks=readable_fallbacks),
+        PersistentState(secrets, fallbacks=fallbacks),
+    )
+
+
+def _merge_secrets(readable: PersistentState, secrets: PersistentState) -> PersistentState:
+    """Reverse `_split_secrets`."""
+    assignment = replace(
+        readable.assignment,
+        revision=secrets.assignment.revision,
+        files=readable.assignment.files + secrets.assignment.files,
+        objects=readable.assignment.objects + secrets.assignment.objects,
+    )
+    fallbacks = {**readable.fallbacks, **secrets.fallbacks}
+    return replace(readable, assignment=normalize_assignment(assignment), fallbacks=fallbacks)
+
+
+def _may_contain_secret(spec: ObjectSpec) -> bool:
+    """Return whether an object is a Secret or comes from the spec, where any kind of object can have a password."""
+    return "/secrets/" in spec.path or bool(get_object_policy(spec).owner)
 
 
 def _to_document(persistent: PersistentState) -> dict[str, Any]:
