@@ -17,6 +17,7 @@ from fairlead_agent.machine.instructions import (
 )
 from fairlead_agent.machine.task_phase import TaskPhase, get_task_phase, has_rollback_hash, needs_image
 from fairlead_agent.machine.view import CertificateState, Fallback, Moment, View
+from fairlead_wire.kubernetes import encryption
 from fairlead_wire.protocol.assignment import CertificateSpec, FileSpec
 from fairlead_wire.protocol.task import OnChange, TaskSpec, compute_digest, to_canonical_json
 
@@ -40,8 +41,24 @@ def get_desired_files(view: View) -> Mapping[str, FileSpec]:
     for task in view.assignment.tasks:
         fallback = view.persistent.fallbacks.get(task.component)
         if fallback is not None and needs_old_files(view, task) and has_rollback_hash(view, task, fallback.hash):
-            desired |= {file.path: file for file in fallback.files}
+            desired |= {file.path: file for file in list_fallback_files(view, fallback)}
     return desired
+
+
+def list_fallback_files(view: View, fallback: Fallback) -> list[FileSpec]:
+    """Return the files for an old container: its own, except that the list of encryption keys never goes back."""
+    assigned = next((file for file in view.assignment.files if file.path == encryption.CONFIG_PATH), None)
+    return [_choose_keys(file, assigned) if file.path == encryption.CONFIG_PATH else file for file in fallback.files]
+
+
+def _choose_keys(old: FileSpec, assigned: FileSpec | None) -> FileSpec:
+    """Return the newer list of encryption keys. Other API servers may already write with a key that is not in `old`.
+
+    A rotation never drops the key that encrypts in a single step. An assigned list without that key is therefore the
+    older one, for example from a restored controller database.
+    """
+    writing_ids = set(encryption.list_key_ids(old.content)[:1])
+    return assigned if assigned and writing_ids <= set(encryption.list_key_ids(assigned.content)) else old
 
 
 def needs_old_files(view: View, task: TaskSpec) -> bool:
@@ -109,7 +126,7 @@ def _list_missing_certificates(view: View, task: TaskSpec) -> list[CertificateSp
 
 def describe_missing_fallback_file(view: View, fallback: Fallback | None) -> str:
     """Return which file an old container needs before it can be restored, or "" if all are present."""
-    files = fallback.files if fallback is not None else ()
+    files = list_fallback_files(view, fallback) if fallback is not None else ()
     return next((f"waiting for file {file.path}" for file in files if not is_file_current(view, file)), "")
 
 

@@ -11,7 +11,7 @@ from cryptography import x509
 from cryptography.hazmat.primitives import hashes
 from cryptography.x509.oid import NameOID
 
-from fairlead_agent.verification.tasks import CERTIFICATE_FILE, KEY_FILE, TOKEN_FILE
+from fairlead_agent.verification.tasks import CERTIFICATE_FILE, ENCRYPTION_FILE, KEY_FILE, TOKEN_FILE
 from fairlead_wire.security.identity import encode_certificate_pem, encode_key_pem, generate_key
 
 
@@ -23,8 +23,8 @@ class SandboxCredentials:
     token: str = field(repr=False)
 
 
-def write_credentials(directory: Path) -> SandboxCredentials:
-    """Create a private directory with a new key, certificate and token file. Raises OSError."""
+def write_credentials(directory: Path, encryption_config: bytes = b"") -> SandboxCredentials:
+    """Create a private directory with a new key, certificate and token file, and any encryption keys. Raises OSError."""
     key, token = generate_key(), secrets.token_hex(32)
     name = x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, "sandbox")])
     # The client checks only the fingerprint, so the validity period does not have to depend on the clock.
@@ -40,4 +40,6 @@ def write_credentials(directory: Path) -> SandboxCredentials:
     (directory / KEY_FILE).write_bytes(encode_key_pem(key))
     (directory / CERTIFICATE_FILE).write_bytes(encode_certificate_pem(certificate))
     (directory / TOKEN_FILE).write_text(f"{token},sandbox,sandbox,system:masters\n")
+    if encryption_config:
+        (directory / ENCRYPTION_FILE).write_bytes(encryption_config)
     return SandboxCredentials(certificate.fingerprint(hashes.SHA256()).hex(), token)

@@ -31,8 +31,8 @@ _REPLACED_VALUES = {
         for prefix in ("", "authentication-", "authorization-")
     },
     "--etcd-servers": tasks.CLIENT_URL,
-    # The container's file system is read-only.
-    "--audit-log-path": "-",
+    # The container's file system is read-only, and audit events in the log would hide a startup error.
+    "--audit-log-path": "/dev/null",
 }
 _OMITTED_FLAGS = ("--etcd-cafile", "--etcd-certfile", "--etcd-keyfile", "--etcd-servers-overrides")
 _OMITTED_ETCD_FLAGS = frozenset(

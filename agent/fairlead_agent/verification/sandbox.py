@@ -94,14 +94,16 @@ class Sandbox:
         await self.wait_until(lambda: _responds(client, "/version"))
         return client
 
-    async def start_apiserver(self, apiserver: TaskSpec, memory_bytes: int) -> HttpClient:
+    async def start_apiserver(
+        self, apiserver: TaskSpec, memory_bytes: int, encryption_config: bytes = b""
+    ) -> HttpClient:
         """Start an API server on the sandbox's etcd, and return a client as soon as the server responds.
 
         The server may never become ready, because its informers cannot sync if an object is damaged.
         """
         directory = self._paths.resolve(f"{self._scratch}/{tasks.CREDENTIALS_DIRECTORY}")
-        credentials = await asyncio.to_thread(write_credentials, directory)
-        task = tasks.build_apiserver_task(apiserver, self._scratch, memory_bytes)
+        credentials = await asyncio.to_thread(write_credentials, directory, encryption_config)
+        task = tasks.build_apiserver_task(apiserver, self._scratch, memory_bytes, bool(encryption_config))
         await self._start_server(tasks.APISERVER, await self._create(task, network_of=self._servers[tasks.ETCD]))
         client = await self._connect(tasks.APISERVER_PORT, credentials)
         await self.wait_until(lambda: _responds(client, "/version"))

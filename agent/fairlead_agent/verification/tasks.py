@@ -1,6 +1,7 @@
 """Derives the containers of a sandbox from the tasks of the live etcd and API server. No I/O.
 
-Only the image and the flags that affect how objects are read are copied. A sandbox never has the cluster's keys.
+Only the image and the flags that affect how objects are read are copied. A sandbox has none of the cluster's keys, except
+those that decrypt the snapshot's Secrets.
 """
 
 from __future__ import annotations
@@ -8,6 +9,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 
 from fairlead_agent.host.paths import is_within
+from fairlead_wire.kubernetes.encryption import CONFIG_FLAG, set_config_flag
 from fairlead_wire.protocol.task import Limits, Mount, TaskKind, TaskSpec, Variable
 
 ETCD, ETCDUTL, APISERVER = "etcd", "etcdutl", "kube-apiserver"
@@ -17,9 +19,10 @@ ETCD_PORT, APISERVER_PORT = 12379, 16443
 DATA_DIRECTORY, CREDENTIALS_DIRECTORY = "etcd", "credentials"
 """The subdirectories of the scratch directory."""
 CERTIFICATE_FILE, KEY_FILE, TOKEN_FILE = "server.crt", "server.key", "tokens.csv"
+ENCRYPTION_FILE = "encryption.yaml"
 DEFAULT_KEY_PREFIX = "/registry"
 
-_ENCRYPTION_FLAG = "--encryption-provider-config"
+_ENCRYPTION_FLAG = f"--{CONFIG_FLAG}"
 _COPIED_FLAGS = (
     "--allow-privileged",
     "--emulated-version",
@@ -80,8 +83,11 @@ def build_etcd_task(etcd: TaskSpec, scratch: str, memory_bytes: int, flags: tupl
     return build_task(ETCD, etcd.image, args, (Mount(f"{scratch}/{DATA_DIRECTORY}", _DATA_PATH),), memory_bytes)
 
 
-def build_apiserver_task(apiserver: TaskSpec, scratch: str, memory_bytes: int) -> TaskSpec:
-    """Build an API server that reads from the sandbox's etcd and accepts only the sandbox's token."""
+def build_apiserver_task(apiserver: TaskSpec, scratch: str, memory_bytes: int, has_keys: bool = False) -> TaskSpec:
+    """Build an API server that reads from the sandbox's etcd and accepts only the sandbox's token.
+
+    With `has_keys`, it decrypts Secrets with the keys among the sandbox's credentials, and not with the live ones.
+    """
     args = (
         *(argument for argument in apiserver.args if argument.partition("=")[0] in _COPIED_FLAGS),
         f"--etcd-servers={CLIENT_URL}",
@@ -108,6 +114,9 @@ def build_apiserver_task(apiserver: TaskSpec, scratch: str, memory_bytes: int) -
         "--profiling=false",
     )
     credentials = Mount(f"{scratch}/{CREDENTIALS_DIRECTORY}", CREDENTIALS_PATH, read_only=True)
+    if has_keys:
+        with_keys = set_config_flag(args, f"{CREDENTIALS_PATH}/{ENCRYPTION_FILE}")
+        return build_task(APISERVER, apiserver.image, with_keys, (credentials,), memory_bytes)
     mounts = (credentials, *find_file_mount(apiserver, _find_flag_value(apiserver.args, _ENCRYPTION_FLAG)))
     return build_task(APISERVER, apiserver.image, args, mounts, memory_bytes)
 

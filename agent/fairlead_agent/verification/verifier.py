@@ -64,8 +64,13 @@ class SnapshotVerifier:
         self._needs_cleanup = asyncio.Event()
         self._needs_cleanup.set()
 
-    async def verify(self, name: str, sha256: str, tasks: Sequence[TaskSpec]) -> VerificationReport:
-        """Read every object of a snapshot with the etcd and API server versions in `tasks`."""
+    async def verify(
+        self, name: str, sha256: str, tasks: Sequence[TaskSpec], encryption_config: bytes = b""
+    ) -> VerificationReport:
+        """Read every object of a snapshot with the etcd and API server versions in `tasks`.
+
+        `encryption_config` replaces the live API server's keys, unless it is empty.
+        """
         etcd, apiserver = _require_task(tasks, ETCD), _require_task(tasks, APISERVER)
         try:
             async with self._use_sandbox(can_yield=True):
@@ -74,7 +79,7 @@ class SnapshotVerifier:
                 data = EtcdReader(await self._sandbox.start_etcd(etcd, snapshot, limits.etcd_bytes), explain_response)
                 revision = await data.read_revision()
                 await data.disarm_space_alarms()
-                client = await self._sandbox.start_apiserver(apiserver, limits.apiserver_bytes)
+                client = await self._sandbox.start_apiserver(apiserver, limits.apiserver_bytes, encryption_config)
                 objects = await ObjectReader(client, revision, self._sandbox.wait_until).read_all()
         except SnapshotUnusable as failure:
             return VerificationReport(failure=str(failure))
