@@ -31,6 +31,7 @@ class Reason(StrEnum):
     SNAPSHOT_DAMAGED = auto()
     SNAPSHOT_INCOMPATIBLE = auto()
     SNAPSHOT_IN_USE = auto()
+    SNAPSHOT_KEY_MISSING = auto()
     NO_RESTORE = auto()
     NO_REBOOT = auto()
     MEMBER_UNHEALTHY = auto()

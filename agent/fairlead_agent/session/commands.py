@@ -134,7 +134,8 @@ def _build_verification_handlers(
 
     async def verify_snapshot(command: ControllerCommand) -> Result:
         request = command.instruction.verify_snapshot
-        report = await verifier.verify(request.name, request.sha256, command.persistent.assignment.tasks)
+        tasks = command.persistent.assignment.tasks
+        report = await verifier.verify(request.name, request.sha256, tasks, request.encryption_config)
         return Result(verification=to_message(report, verification_pb2.VerificationReport))
 
     async def compare_snapshot(command: ControllerCommand) -> Result:

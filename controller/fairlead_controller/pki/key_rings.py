@@ -1,7 +1,7 @@
 """Generates, stores and rotates the versions of a cluster's CAs and keys.
 
 Each version is one record. The active version has the key's name, such as `etcd`. The others have a suffix:
-`etcd.next`, `etcd.previous` and `etcd.first`.
+`etcd.next`, `etcd.previous` and `etcd.first`. A restored encryption key is `encryption.restored.ID`.
 """
 
 from __future__ import annotations
@@ -16,6 +16,7 @@ from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat,
 
 from fairlead_controller.model.fleet import CaRecord
 from fairlead_controller.model.security.keys import IDENTITY, KeyName, KeyRing, KeyStep, KeyVersion
+from fairlead_controller.pki.key_archive import archive_keys
 from fairlead_controller.pki.signing import (
     MAX_NAME_LENGTH,
     IssueStamp,
@@ -25,11 +26,13 @@ from fairlead_controller.pki.signing import (
 )
 from fairlead_controller.ports import Clock
 from fairlead_controller.store.port import Repositories
+from fairlead_wire.kubernetes.encryption import compute_key_id
 from fairlead_wire.security.identity import encode_key_pem, generate_key
 
 ENCRYPTION_KEY_BYTES = 32
 _SUFFIXES = ("", ".next", ".previous", ".first")
 """The suffix of each record's name, in the order of the fields of `KeyRing`."""
+_RESTORED = ".restored."
 
 
 def generate_record(cluster: str, name: KeyName, clock: Clock) -> CaRecord:
@@ -38,8 +41,8 @@ def generate_record(cluster: str, name: KeyName, clock: Clock) -> CaRecord:
         subject = f"Fairlead {name} {cluster}"[:MAX_NAME_LENGTH]
         return generate_ca(cluster, name.value, subject, IssueStamp.generate(clock))
     if name is KeyName.ENCRYPTION:
-        key_id = clock.random_bytes(8).hex()
-        return CaRecord(cluster, name.value, key_id.encode(), clock.random_bytes(ENCRYPTION_KEY_BYTES))
+        secret = clock.random_bytes(ENCRYPTION_KEY_BYTES)
+        return CaRecord(cluster, name.value, compute_key_id(secret).encode(), secret)
     key_pair = generate_key()
     return CaRecord(cluster, name.value, encode_public_key(key_pair.public_key()), encode_key_pem(key_pair))
 
@@ -55,9 +58,10 @@ def build_rings(records: Iterable[CaRecord]) -> dict[KeyName, KeyRing]:
     rings: dict[KeyName, KeyRing] = {}
     for name in KeyName:
         found = (by_name.get(name + suffix) for suffix in _SUFFIXES)
-        active, *others = (_to_version(name, record) if record else None for record in found)
+        active, upcoming, previous, first = (_to_version(name, record) if record else None for record in found)
         if active is not None:
-            rings[name] = KeyRing(active, *others)
+            restored = (_to_version(name, by_name[key]) for key in sorted(by_name) if key.startswith(name + _RESTORED))
+            rings[name] = KeyRing(active, upcoming, previous, first, tuple(restored))
     return rings
 
 
@@ -78,17 +82,25 @@ def add_next_keys(repositories: Repositories, cluster: str, versions: Mapping[Ke
     """Store the new versions at the start of a rotation."""
     rings = read_rings(repositories, cluster)
     for name, version in versions.items():
-        _store_ring(repositories, cluster, name, with_next_key(name, rings.get(name), version))
+        store_ring(repositories, cluster, name, with_next_key(name, rings.get(name), version))
 
 
 def apply_key_step(repositories: Repositories, cluster: str, names: Iterable[KeyName], step: KeyStep) -> None:
     """Change the roles of the stored versions when a rotation enters a phase."""
     rings = read_rings(repositories, cluster)
     for name in names:
-        _store_ring(repositories, cluster, name, rings[name].apply_step(step))
+        store_ring(repositories, cluster, name, rings[name].apply_step(step))
 
 
-def _store_ring(repositories: Repositories, cluster: str, name: KeyName, ring: KeyRing) -> None:
+def store_ring(repositories: Repositories, cluster: str, name: KeyName, ring: KeyRing) -> None:
+    """Replace the stored versions of a key. Encryption keys are also archived for the cluster's snapshots."""
+    if name is KeyName.ENCRYPTION:
+        archive_keys(repositories, cluster, ring.trusted)
+        for record in repositories.cas.list_scope(cluster):
+            if record.name.startswith(name + _RESTORED):
+                repositories.cas.remove(cluster, record.name)
+        for key in ring.restored:
+            repositories.cas.put(CaRecord(cluster, name + _RESTORED + key.id, key.public, key.secret))
     for suffix, version in zip(_SUFFIXES, (ring.active, ring.next, ring.previous, ring.first), strict=True):
         if version is None:
             repositories.cas.remove(cluster, name + suffix)

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from enum import StrEnum
 
 
@@ -61,17 +61,20 @@ class KeyRing:
 
     `first` is the version from before the first rotation, or None if no rotation has ever started. It is not trusted.
     Values that must never change, such as etcd's cluster token, are derived from it.
+
+    `restored` has the encryption keys that a restored snapshot needs. They are trusted until a rotation completes.
     """
 
     active: KeyVersion
     next: KeyVersion | None = None
     previous: KeyVersion | None = None
     first: KeyVersion | None = None
+    restored: tuple[KeyVersion, ...] = ()
 
     @property
     def trusted(self) -> tuple[KeyVersion, ...]:
         """The versions that are accepted, with the active one first."""
-        return tuple(version for version in (self.active, self.next, self.previous) if version is not None)
+        return tuple(dict.fromkeys(filter(None, (self.active, self.next, self.previous, *self.restored))))
 
     @property
     def original(self) -> KeyVersion:
@@ -86,7 +89,10 @@ class KeyRing:
     def apply_step(self, step: KeyStep) -> KeyRing:
         """Return the ring after a step. A step that has already been applied changes nothing."""
         if step is KeyStep.ACTIVATE and self.next is not None:
-            return KeyRing(self.next, previous=self.active, first=self.first)
+            return replace(self, active=self.next, next=None, previous=self.active)
         if step is KeyStep.DEACTIVATE and self.previous is not None:
-            return KeyRing(self.previous, next=self.active, first=self.first)
-        return KeyRing(self.active, first=self.first) if step is KeyStep.DROP else self
+            return replace(self, active=self.previous, next=self.active, previous=None)
+        if step is KeyStep.DROP:
+            # An undo has no previous version, and may not have written the Secrets again.
+            return KeyRing(self.active, first=self.first, restored=() if self.previous else self.restored)
+        return self
