@@ -42,7 +42,7 @@ class RehearseSnapshot(_message.Message):
 
     @_builtins.property
     def files(self) -> _containers.RepeatedCompositeFieldContainer[_task_pb2.FileSpec]:
-        """The configuration files that the tasks' flags refer to. They contain no secrets."""
+        """The configuration files that the tasks' flags refer to. The only keys in them are those that decrypt Secrets."""
 
     def __init__(
         self,

@@ -26,19 +26,23 @@ class VerifySnapshot(_message.Message):
 
     NAME_FIELD_NUMBER: _builtins.int
     SHA256_FIELD_NUMBER: _builtins.int
+    ENCRYPTION_CONFIG_FIELD_NUMBER: _builtins.int
     name: _builtins.str
     """The name of the snapshot. The agent downloads the snapshot unless it has an intact copy."""
     sha256: _builtins.str
     """The SHA-256 checksum of the snapshot file, in hexadecimal."""
+    encryption_config: _builtins.bytes
+    """The EncryptionConfiguration that decrypts the snapshot's Secrets. If empty, the live API server's file is used."""
     def __init__(
         self,
         *,
         name: _builtins.str = ...,
         sha256: _builtins.str = ...,
+        encryption_config: _builtins.bytes = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["name", b"name", "sha256", b"sha256"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["encryption_config", b"encryption_config", "name", b"name", "sha256", b"sha256"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

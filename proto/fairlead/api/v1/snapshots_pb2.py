@@ -25,7 +25,7 @@ _sym_db = _symbol_database.Default()
 from google.protobuf import timestamp_pb2 as google_dot_protobuf_dot_timestamp__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1f\x66\x61irlead/api/v1/snapshots.proto\x12\x0f\x66\x61irlead.api.v1\x1a\x1fgoogle/protobuf/timestamp.proto\".\n\x0cSnapshotCopy\x12\x10\n\x08location\x18\x01 \x01(\t\x12\x0c\n\x04node\x18\x02 \x01(\t\"b\n\x14SnapshotVerification\x12(\n\x04time\x18\x01 \x01(\x0b\x32\x1a.google.protobuf.Timestamp\x12\x0f\n\x07objects\x18\x02 \x01(\x03\x12\x0f\n\x07\x66\x61ilure\x18\x03 \x01(\t\"\x8b\x03\n\x08Snapshot\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x0f\n\x07\x63luster\x18\x02 \x01(\t\x12\x0c\n\x04node\x18\x03 \x01(\t\x12\x0c\n\x04path\x18\x04 \x01(\t\x12\x0e\n\x06sha256\x18\x05 \x01(\t\x12\x0c\n\x04hash\x18\x06 \x01(\x03\x12\x10\n\x08revision\x18\x07 \x01(\x03\x12\x0c\n\x04keys\x18\x08 \x01(\x03\x12\x12\n\nsize_bytes\x18\t \x01(\x03\x12/\n\x0b\x63reate_time\x18\n \x01(\x0b\x32\x1a.google.protobuf.Timestamp\x12\x14\n\x0c\x65tcd_version\x18\x0b \x01(\t\x12\x0c\n\x04kind\x18\x0c \x01(\t\x12-\n\x06\x63opies\x18\r \x03(\x0b\x32\x1d.fairlead.api.v1.SnapshotCopy\x12;\n\x0cverification\x18\x0e \x01(\x0b\x32%.fairlead.api.v1.SnapshotVerification\x12\x1a\n\x12kubernetes_version\x18\x0f \x01(\t\x12\x15\n\rspec_revision\x18\x10 \x01(\x03\"(\n\x15\x43reateSnapshotRequest\x12\x0f\n\x07\x63luster\x18\x01 \x01(\t\"W\n\x16\x43reateSnapshotResponse\x12+\n\x08snapshot\x18\x01 \x01(\x0b\x32\x19.fairlead.api.v1.Snapshot\x12\x10\n\x08warnings\x18\x02 \x03(\t\"\'\n\x14ListSnapshotsRequest\x12\x0f\n\x07\x63luster\x18\x01 \x01(\t\"`\n\x15ListSnapshotsResponse\x12,\n\tsnapshots\x18\x01 \x03(\x0b\x32\x19.fairlead.api.v1.Snapshot\x12\x19\n\x11unreachable_nodes\x18\x02 \x03(\t\"%\n\x15\x45xportSnapshotRequest\x12\x0c\n\x04name\x18\x01 \x01(\t\"_\n\x16\x45xportSnapshotResponse\x12-\n\x08snapshot\x18\x01 \x01(\x0b\x32\x19.fairlead.api.v1.SnapshotH\x00\x12\x0e\n\x04\x64\x61ta\x18\x02 \x01(\x0cH\x00\x42\x06\n\x04part\"Z\n\x15ImportSnapshotRequest\x12\x0f\n\x07\x63luster\x18\x01 \x01(\t\x12\x12\n\nsize_bytes\x18\x02 \x01(\x03\x12\x0e\n\x06sha256\x18\x03 \x01(\t\x12\x0c\n\x04\x64\x61ta\x18\x04 \x01(\x0c\"E\n\x16ImportSnapshotResponse\x12+\n\x08snapshot\x18\x01 \x01(\x0b\x32\x19.fairlead.api.v1.Snapshot\"%\n\x15VerifySnapshotRequest\x12\x0c\n\x04name\x18\x01 \x01(\t\"W\n\x16VerifySnapshotResponse\x12+\n\x08snapshot\x18\x01 \x01(\x0b\x32\x19.fairlead.api.v1.Snapshot\x12\x10\n\x08warnings\x18\x02 \x03(\t\"%\n\x15\x44\x65leteSnapshotRequest\x12\x0c\n\x04name\x18\x01 \x01(\t\"Q\n\x16\x44\x65leteSnapshotResponse\x12\x37\n\x10remaining_copies\x18\x01 \x03(\x0b\x32\x1d.fairlead.api.v1.SnapshotCopy2\xe4\x04\n\x0fSnapshotService\x12\x61\n\x0e\x43reateSnapshot\x12&.fairlead.api.v1.CreateSnapshotRequest\x1a\'.fairlead.api.v1.CreateSnapshotResponse\x12^\n\rListSnapshots\x12%.fairlead.api.v1.ListSnapshotsRequest\x1a&.fairlead.api.v1.ListSnapshotsResponse\x12\x63\n\x0e\x45xportSnapshot\x12&.fairlead.api.v1.ExportSnapshotRequest\x1a\'.fairlead.api.v1.ExportSnapshotResponse0\x01\x12\x63\n\x0eImportSnapshot\x12&.fairlead.api.v1.ImportSnapshotRequest\x1a\'.fairlead.api.v1.ImportSnapshotResponse(\x01\x12\x61\n\x0eVerifySnapshot\x12&.fairlead.api.v1.VerifySnapshotRequest\x1a\'.fairlead.api.v1.VerifySnapshotResponse\x12\x61\n\x0e\x44\x65leteSnapshot\x12&.fairlead.api.v1.DeleteSnapshotRequest\x1a\'.fairlead.api.v1.DeleteSnapshotResponseb\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1f\x66\x61irlead/api/v1/snapshots.proto\x12\x0f\x66\x61irlead.api.v1\x1a\x1fgoogle/protobuf/timestamp.proto\".\n\x0cSnapshotCopy\x12\x10\n\x08location\x18\x01 \x01(\t\x12\x0c\n\x04node\x18\x02 \x01(\t\"b\n\x14SnapshotVerification\x12(\n\x04time\x18\x01 \x01(\x0b\x32\x1a.google.protobuf.Timestamp\x12\x0f\n\x07objects\x18\x02 \x01(\x03\x12\x0f\n\x07\x66\x61ilure\x18\x03 \x01(\t\"\xa3\x03\n\x08Snapshot\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x0f\n\x07\x63luster\x18\x02 \x01(\t\x12\x0c\n\x04node\x18\x03 \x01(\t\x12\x0c\n\x04path\x18\x04 \x01(\t\x12\x0e\n\x06sha256\x18\x05 \x01(\t\x12\x0c\n\x04hash\x18\x06 \x01(\x03\x12\x10\n\x08revision\x18\x07 \x01(\x03\x12\x0c\n\x04keys\x18\x08 \x01(\x03\x12\x12\n\nsize_bytes\x18\t \x01(\x03\x12/\n\x0b\x63reate_time\x18\n \x01(\x0b\x32\x1a.google.protobuf.Timestamp\x12\x14\n\x0c\x65tcd_version\x18\x0b \x01(\t\x12\x0c\n\x04kind\x18\x0c \x01(\t\x12-\n\x06\x63opies\x18\r \x03(\x0b\x32\x1d.fairlead.api.v1.SnapshotCopy\x12;\n\x0cverification\x18\x0e \x01(\x0b\x32%.fairlead.api.v1.SnapshotVerification\x12\x1a\n\x12kubernetes_version\x18\x0f \x01(\t\x12\x15\n\rspec_revision\x18\x10 \x01(\x03\x12\x16\n\x0esecret_key_ids\x18\x11 \x03(\t\"(\n\x15\x43reateSnapshotRequest\x12\x0f\n\x07\x63luster\x18\x01 \x01(\t\"W\n\x16\x43reateSnapshotResponse\x12+\n\x08snapshot\x18\x01 \x01(\x0b\x32\x19.fairlead.api.v1.Snapshot\x12\x10\n\x08warnings\x18\x02 \x03(\t\"\'\n\x14ListSnapshotsRequest\x12\x0f\n\x07\x63luster\x18\x01 \x01(\t\"`\n\x15ListSnapshotsResponse\x12,\n\tsnapshots\x18\x01 \x03(\x0b\x32\x19.fairlead.api.v1.Snapshot\x12\x19\n\x11unreachable_nodes\x18\x02 \x03(\t\";\n\x15\x45xportSnapshotRequest\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x14\n\x0cinclude_keys\x18\x02 \x01(\x08\"|\n\x16\x45xportSnapshotResponse\x12-\n\x08snapshot\x18\x01 \x01(\x0b\x32\x19.fairlead.api.v1.SnapshotH\x00\x12\x0e\n\x04\x64\x61ta\x18\x02 \x01(\x0cH\x00\x12\x1b\n\x11\x65ncryption_config\x18\x03 \x01(\x0cH\x00\x42\x06\n\x04part\"u\n\x15ImportSnapshotRequest\x12\x0f\n\x07\x63luster\x18\x01 \x01(\t\x12\x12\n\nsize_bytes\x18\x02 \x01(\x03\x12\x0e\n\x06sha256\x18\x03 \x01(\t\x12\x0c\n\x04\x64\x61ta\x18\x04 \x01(\x0c\x12\x19\n\x11\x65ncryption_config\x18\x05 \x01(\x0c\"E\n\x16ImportSnapshotResponse\x12+\n\x08snapshot\x18\x01 \x01(\x0b\x32\x19.fairlead.api.v1.Snapshot\"%\n\x15VerifySnapshotRequest\x12\x0c\n\x04name\x18\x01 \x01(\t\"W\n\x16VerifySnapshotResponse\x12+\n\x08snapshot\x18\x01 \x01(\x0b\x32\x19.fairlead.api.v1.Snapshot\x12\x10\n\x08warnings\x18\x02 \x03(\t\"%\n\x15\x44\x65leteSnapshotRequest\x12\x0c\n\x04name\x18\x01 \x01(\t\"Q\n\x16\x44\x65leteSnapshotResponse\x12\x37\n\x10remaining_copies\x18\x01 \x03(\x0b\x32\x1d.fairlead.api.v1.SnapshotCopy2\xe4\x04\n\x0fSnapshotService\x12\x61\n\x0e\x43reateSnapshot\x12&.fairlead.api.v1.CreateSnapshotRequest\x1a\'.fairlead.api.v1.CreateSnapshotResponse\x12^\n\rListSnapshots\x12%.fairlead.api.v1.ListSnapshotsRequest\x1a&.fairlead.api.v1.ListSnapshotsResponse\x12\x63\n\x0e\x45xportSnapshot\x12&.fairlead.api.v1.ExportSnapshotRequest\x1a\'.fairlead.api.v1.ExportSnapshotResponse0\x01\x12\x63\n\x0eImportSnapshot\x12&.fairlead.api.v1.ImportSnapshotRequest\x1a\'.fairlead.api.v1.ImportSnapshotResponse(\x01\x12\x61\n\x0eVerifySnapshot\x12&.fairlead.api.v1.VerifySnapshotRequest\x1a\'.fairlead.api.v1.VerifySnapshotResponse\x12\x61\n\x0e\x44\x65leteSnapshot\x12&.fairlead.api.v1.DeleteSnapshotRequest\x1a\'.fairlead.api.v1.DeleteSnapshotResponseb\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -37,31 +37,31 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['_SNAPSHOTVERIFICATION']._serialized_start=133
   _globals['_SNAPSHOTVERIFICATION']._serialized_end=231
   _globals['_SNAPSHOT']._serialized_start=234
-  _globals['_SNAPSHOT']._serialized_end=629
-  _globals['_CREATESNAPSHOTREQUEST']._serialized_start=631
-  _globals['_CREATESNAPSHOTREQUEST']._serialized_end=671
-  _globals['_CREATESNAPSHOTRESPONSE']._serialized_start=673
-  _globals['_CREATESNAPSHOTRESPONSE']._serialized_end=760
-  _globals['_LISTSNAPSHOTSREQUEST']._serialized_start=762
-  _globals['_LISTSNAPSHOTSREQUEST']._serialized_end=801
-  _globals['_LISTSNAPSHOTSRESPONSE']._serialized_start=803
-  _globals['_LISTSNAPSHOTSRESPONSE']._serialized_end=899
-  _globals['_EXPORTSNAPSHOTREQUEST']._serialized_start=901
-  _globals['_EXPORTSNAPSHOTREQUEST']._serialized_end=938
-  _globals['_EXPORTSNAPSHOTRESPONSE']._serialized_start=940
-  _globals['_EXPORTSNAPSHOTRESPONSE']._serialized_end=1035
-  _globals['_IMPORTSNAPSHOTREQUEST']._serialized_start=1037
-  _globals['_IMPORTSNAPSHOTREQUEST']._serialized_end=1127
-  _globals['_IMPORTSNAPSHOTRESPONSE']._serialized_start=1129
-  _globals['_IMPORTSNAPSHOTRESPONSE']._serialized_end=1198
-  _globals['_VERIFYSNAPSHOTREQUEST']._serialized_start=1200
-  _globals['_VERIFYSNAPSHOTREQUEST']._serialized_end=1237
-  _globals['_VERIFYSNAPSHOTRESPONSE']._serialized_start=1239
-  _globals['_VERIFYSNAPSHOTRESPONSE']._serialized_end=1326
-  _globals['_DELETESNAPSHOTREQUEST']._serialized_start=1328
-  _globals['_DELETESNAPSHOTREQUEST']._serialized_end=1365
-  _globals['_DELETESNAPSHOTRESPONSE']._serialized_start=1367
-  _globals['_DELETESNAPSHOTRESPONSE']._serialized_end=1448
-  _globals['_SNAPSHOTSERVICE']._serialized_start=1451
-  _globals['_SNAPSHOTSERVICE']._serialized_end=2063
+  _globals['_SNAPSHOT']._serialized_end=653
+  _globals['_CREATESNAPSHOTREQUEST']._serialized_start=655
+  _globals['_CREATESNAPSHOTREQUEST']._serialized_end=695
+  _globals['_CREATESNAPSHOTRESPONSE']._serialized_start=697
+  _globals['_CREATESNAPSHOTRESPONSE']._serialized_end=784
+  _globals['_LISTSNAPSHOTSREQUEST']._serialized_start=786
+  _globals['_LISTSNAPSHOTSREQUEST']._serialized_end=825
+  _globals['_LISTSNAPSHOTSRESPONSE']._serialized_start=827
+  _globals['_LISTSNAPSHOTSRESPONSE']._serialized_end=923
+  _globals['_EXPORTSNAPSHOTREQUEST']._serialized_start=925
+  _globals['_EXPORTSNAPSHOTREQUEST']._serialized_end=984
+  _globals['_EXPORTSNAPSHOTRESPONSE']._serialized_start=986
+  _globals['_EXPORTSNAPSHOTRESPONSE']._serialized_end=1110
+  _globals['_IMPORTSNAPSHOTREQUEST']._serialized_start=1112
+  _globals['_IMPORTSNAPSHOTREQUEST']._serialized_end=1229
+  _globals['_IMPORTSNAPSHOTRESPONSE']._serialized_start=1231
+  _globals['_IMPORTSNAPSHOTRESPONSE']._serialized_end=1300
+  _globals['_VERIFYSNAPSHOTREQUEST']._serialized_start=1302
+  _globals['_VERIFYSNAPSHOTREQUEST']._serialized_end=1339
+  _globals['_VERIFYSNAPSHOTRESPONSE']._serialized_start=1341
+  _globals['_VERIFYSNAPSHOTRESPONSE']._serialized_end=1428
+  _globals['_DELETESNAPSHOTREQUEST']._serialized_start=1430
+  _globals['_DELETESNAPSHOTREQUEST']._serialized_end=1467
+  _globals['_DELETESNAPSHOTRESPONSE']._serialized_start=1469
+  _globals['_DELETESNAPSHOTRESPONSE']._serialized_end=1550
+  _globals['_SNAPSHOTSERVICE']._serialized_start=1553
+  _globals['_SNAPSHOTSERVICE']._serialized_end=2165
 # @@protoc_insertion_point(module_scope)
