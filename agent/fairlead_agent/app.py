@@ -52,6 +52,7 @@ from fairlead_agent.host.linux_host import LinuxHost
 from fairlead_agent.host.ownership import OwnershipReconciler
 from fairlead_agent.host.paths import HostPaths, resolve_engine_url
 from fairlead_agent.host.reboot import HostRebooter, run_on_host
+from fairlead_agent.host.unused_files import UnusedFileCleaner
 from fairlead_agent.host.usage import UsageMeter
 from fairlead_agent.identity.enroll import Enroller
 from fairlead_agent.identity.renewer import IdentityRenewer
@@ -207,6 +208,7 @@ async def _run_services(config: AgentSettings) -> None:
                 )
             )
             tasks.create_task(supervise("pod registry credential sync", agent.pod_logins.run))
+            tasks.create_task(supervise("component file cleanup", agent.file_cleaner.run))
             tasks.create_task(supervise("etcd maintenance", agent.etcd.run))
             tasks.create_task(supervise("node condition monitor", agent.conditions.run))
             tasks.create_task(supervise("etcd cluster ID check", agent.former_member.run))
@@ -228,6 +230,7 @@ class _Agent:
     keeper: ImageGarbageCollector
     fetching: ImageFetcher
     pod_logins: PodLoginReconciler
+    file_cleaner: UnusedFileCleaner
     etcd: EtcdMaintainer
     conditions: ConditionMonitor
     former_member: FormerMemberMonitor
@@ -240,6 +243,8 @@ async def _build_agent(config: AgentSettings, exit_stack: AsyncExitStack) -> _Ag
     """Create and connect all parts of the agent. Their cleanup is registered with `exit_stack`."""
     paths, journal = HostPaths(config.host_root), Journal(config.state)
     persistent = journal.load()
+    with suppress(OSError):  # the next save encrypts the secrets too
+        journal.encrypt_plaintext(persistent)
     engine = resolve_engine_url(config.docker, paths)
     runtime = DockerEngine(engine)
     prober, cluster = HostProber(paths), KubernetesApplier(APISERVER_CLIENT_CERTIFICATE, APISERVER_CA, paths=paths)
@@ -374,6 +379,9 @@ async def _build_agent(config: AgentSettings, exit_stack: AsyncExitStack) -> _Ag
         ownership=ownership,
     )
     loop = AgentLoop(worker, policy, persistent, save_state, reporter, event_queue, clock)
+    if journal.warning:
+        loop.emit_event("journal-key-lost", journal.warning)
+    file_cleaner = UnusedFileCleaner(paths, config.state, lambda: loop.view, guard)
     etcd = EtcdMaintainer(
         runtime, prober, loop.get_persistent_state, clock.wall, loop.emit_event, loop.list_etcd_members
     )
@@ -392,7 +400,18 @@ async def _build_agent(config: AgentSettings, exit_stack: AsyncExitStack) -> _Ag
 
     firewall = PodFirewallReconciler(paths, loop.get_persistent_state, list_controller_endpoints, loop.report_condition)
     return _Agent(
-        loop, connection, keeper, fetching, pod_logins, etcd, conditions, former_member, verifier, ownership, firewall
+        loop,
+        connection,
+        keeper,
+        fetching,
+        pod_logins,
+        file_cleaner,
+        etcd,
+        conditions,
+        former_member,
+        verifier,
+        ownership,
+        firewall,
     )
 
 

@@ -92,7 +92,8 @@ class SqlClusters(Repository):
             principal=principal,
             image_pins_json=to_canonical_json(image_pins or {}),
         )
-        if spec.spec.manifests:  # manifests may contain Secrets
+        # Manifests and the files of components may contain credentials.
+        if spec.spec.manifests or files.keys() - spec.spec.dns.zones.values():
             revision_row.sealed_files, revision_row.files_json = (
                 self._cipher.encrypt(revision_row.files_json.encode(), _format_owner(revision_row)),
                 "{}",

@@ -28,6 +28,7 @@ from fairlead_controller.plan.desired.components import (
 from fairlead_controller.plan.desired.components.component_spec import ComponentSpec
 from fairlead_controller.plan.desired.context import NodeContext
 from fairlead_controller.plan.desired.key_rotation import stamp_task
+from fairlead_controller.plan.desired.user_files import add_user_files
 from fairlead_controller.plan.rolling_tables import get_emulated_versions
 
 EMULATION_FLAG = "emulated-version"
@@ -108,6 +109,7 @@ def _with_emulation(node: NodeContext, component: ComponentSpec) -> ComponentSpe
 
 
 _FEATURES: tuple[Callable[[NodeContext, ComponentSpec], ComponentSpec], ...] = (
+    add_user_files,
     _with_emulation,
     _with_key_stamp,
     node_hardening.restrict_file_modes,
