@@ -4,6 +4,7 @@ isort:skip_file
 Kubernetes clusters, with their specs, plans and revisions."""
 
 from collections import abc as _abc
+from fairlead.api.v1 import cluster_security_pb2 as _cluster_security_pb2
 from fairlead.api.v1 import concerns_pb2 as _concerns_pb2
 from fairlead.api.v1 import nodes_pb2 as _nodes_pb2
 from fairlead.api.v1 import operations_pb2 as _operations_pb2
@@ -370,6 +371,7 @@ class Cluster(_message.Message):
     COMPONENT_COUNTS_FIELD_NUMBER: _builtins.int
     BACKUPS_FIELD_NUMBER: _builtins.int
     PHASED_OPERATION_FIELD_NUMBER: _builtins.int
+    SECURITY_FIELD_NUMBER: _builtins.int
     name: _builtins.str
     """The resource name of the cluster, in the format `clusters/NAME`."""
     spec_yaml: _builtins.str
@@ -426,6 +428,10 @@ class Cluster(_message.Message):
         Unset if there is none.
         """
 
+    @_builtins.property
+    def security(self) -> _cluster_security_pb2.SecuritySummary:
+        """The security settings of the latest revision. Not set by older controllers."""
+
     def __init__(
         self,
         *,
@@ -446,10 +452,11 @@ class Cluster(_message.Message):
         component_counts: Global___ComponentCounts | None = ...,
         backups: Global___BackupSummary | None = ...,
         phased_operation: _operations_pb2.Operation | None = ...,
+        security: _cluster_security_pb2.SecuritySummary | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["backups", b"backups", "component_counts", b"component_counts", "create_time", b"create_time", "last_snapshot_time", b"last_snapshot_time", "phased_operation", b"phased_operation", "update_time", b"update_time"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["backups", b"backups", "component_counts", b"component_counts", "create_time", b"create_time", "last_snapshot_time", b"last_snapshot_time", "phased_operation", b"phased_operation", "security", b"security", "update_time", b"update_time"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["addons", b"addons", "backups", b"backups", "component_counts", b"component_counts", "components", b"components", "concerns", b"concerns", "create_time", b"create_time", "endpoint", b"endpoint", "kubernetes_version", b"kubernetes_version", "last_snapshot_time", b"last_snapshot_time", "name", b"name", "nodes", b"nodes", "paused", b"paused", "phased_operation", b"phased_operation", "revision", b"revision", "spec_yaml", b"spec_yaml", "state", b"state", "update_time", b"update_time"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["addons", b"addons", "backups", b"backups", "component_counts", b"component_counts", "components", b"components", "concerns", b"concerns", "create_time", b"create_time", "endpoint", b"endpoint", "kubernetes_version", b"kubernetes_version", "last_snapshot_time", b"last_snapshot_time", "name", b"name", "nodes", b"nodes", "paused", b"paused", "phased_operation", b"phased_operation", "revision", b"revision", "security", b"security", "spec_yaml", b"spec_yaml", "state", b"state", "update_time", b"update_time"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -1102,7 +1109,7 @@ class DeleteClusterRequest(_message.Message):
     name: _builtins.str
     """The resource name of the cluster, in the format `clusters/NAME`."""
     destroy_data: _builtins.bool
-    """Whether to also delete the etcd data."""
+    """Whether to also delete the etcd data and the audit logs of the API servers."""
     request_id: _builtins.str
     """An idempotency key chosen by the caller. A request that is repeated with the same key takes effect only once."""
     def __init__(
