@@ -1,4 +1,4 @@
-"""Backs up the database after nodes, their labels, their roles or a cluster's spec have changed."""
+"""Backs up the database after nodes, their labels, their roles, or a cluster's spec or keys have changed."""
 
 from __future__ import annotations
 
@@ -11,6 +11,7 @@ import structlog
 
 from fairlead_controller.model.cluster_state import Cluster
 from fairlead_controller.model.event import Event
+from fairlead_controller.model.rolling_operation import RollingKind
 from fairlead_controller.ports import Clock
 from fairlead_controller.store.port import Repositories, Store
 from fairlead_controller.store.sqlite import backup
@@ -48,20 +49,27 @@ async def back_up_changes(
 
 
 def read_fingerprint(repositories: Repositories) -> str:
-    """Return a digest of the nodes with their labels and roles, and of the spec revisions, or "" to skip the backup.
+    """Return a digest of the nodes with their labels and roles, the spec revisions and the keys, or "" for no backup.
 
     An unconfirmed restore is not backed up: it would look like the newest backup while a better one is being chosen.
     """
     fleet, nodes = repositories.fleets.get(), repositories.nodes.all()
     if fleet is None or fleet.restored_at or not nodes:
         return ""
+    clusters = repositories.clusters.all()
     state = (
         [(node.id, node.revoked, node.leaves, node.labels) for node in nodes],
         [
             (claim.node_id, claim.cluster, claim.role.value, claim.range_index, claim.birth)
             for claim in repositories.claims.all()
         ],
-        [describe_cluster(cluster) for cluster in repositories.clusters.all()],
+        [describe_cluster(cluster) for cluster in clusters],
+        # Each step of a rotation renames, adds or removes a record.
+        [
+            (record.name, record.certificate)
+            for cluster in clusters
+            for record in repositories.cas.list_scope(cluster.name)
+        ],
     )
     return compute_digest(repr(state).encode())[:12]
 
@@ -70,9 +78,11 @@ def describe_cluster(cluster: Cluster) -> tuple[object, ...]:
     """Return the state of a cluster whose change needs a new backup.
 
     It includes the phase of an etcd restore, so that the newest backup does not repeat a completed restore.
+    The same applies to a rotation.
     """
     phase = () if cluster.phased is None else (cluster.phased.operation_id, cluster.phased.phase)
-    return (cluster.name, cluster.revision, cluster.phase.value, *phase)
+    rotation = (cluster.rolling.id,) if cluster.rolling and cluster.rolling.kind is RollingKind.ROTATION else ()
+    return (cluster.name, cluster.revision, cluster.phase.value, *phase, *rotation)
 
 
 async def _report_failure(store: Store, error: FairleadError, now: float) -> None:
