@@ -66,6 +66,8 @@ class _BlockReasonEnumTypeWrapper(_enum_type_wrapper._EnumTypeWrapper[_BlockReas
     """The cluster was created after the backup was taken."""
     BLOCK_REASON_NO_CONTROL_PLANE: _BlockReason.ValueType  # 3
     """No control plane node has reported the nodes of the cluster."""
+    BLOCK_REASON_NEWER_KEYS: _BlockReason.ValueType  # 4
+    """The cluster's CAs or keys were rotated after the backup was taken. `allow_removals` does not override this reason."""
 
 class BlockReason(_BlockReason, metaclass=_BlockReasonEnumTypeWrapper):
     """The reason that `ConfirmFleet` skips a cluster."""
@@ -78,6 +80,8 @@ BLOCK_REASON_UNKNOWN_CLUSTER: BlockReason.ValueType  # 2
 """The cluster was created after the backup was taken."""
 BLOCK_REASON_NO_CONTROL_PLANE: BlockReason.ValueType  # 3
 """No control plane node has reported the nodes of the cluster."""
+BLOCK_REASON_NEWER_KEYS: BlockReason.ValueType  # 4
+"""The cluster's CAs or keys were rotated after the backup was taken. `allow_removals` does not override this reason."""
 Global___BlockReason: _TypeAlias = BlockReason  # noqa: Y015
 
 @_typing.final
