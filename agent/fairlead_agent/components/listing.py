@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import json
 import re
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from typing import Any
 from urllib.parse import quote, urlencode
 
@@ -30,6 +30,10 @@ _RESOURCES_BY_API = {
     "/apis/storage.k8s.io/v1": "storageclasses",
 }
 API_BY_RESOURCE = {resource: api for api, resources in _RESOURCES_BY_API.items() for resource in resources.split()}
+TOKEN_SECRETS = "tokensecrets"  # noqa: S105
+"""The name under which the controller may list service account token Secrets, without their content."""
+_TYPE_SELECTOR = "type=kubernetes.io/service-account-token"
+_METADATA_ONLY = "application/json;as=PartialObjectMetadataList;g=meta.k8s.io;v=v1"
 _LAST_APPLIED = "kubectl.kubernetes.io/last-applied-configuration"
 _DEPRECATED_API_SERIES = re.compile(r"^apiserver_requested_deprecated_apis\{(.*)\} 1$", re.MULTILINE)
 _LABEL = re.compile(r'(\w+)="([^"]*)"')
@@ -56,14 +60,16 @@ class ObjectLister:
 
         Raises HostFailure.
         """
-        limit = PAGE_SIZE
+        limit, is_secret = PAGE_SIZE, query.resource == TOKEN_SECRETS
+        accept, trim = (_METADATA_ONLY, _keep_only_name) if is_secret else ("application/json", _trim_metadata)
         while limit:
-            status, body = await self._calls.request("GET", _build_target(query, limit), None, "application/json")
+            target = _build_target(query, limit)
+            status, body = await self._calls.request("GET", target, None, "application/json", accept)
             if status != 200:
                 raise HostFailure(
                     f"cannot list {query.resource} from the API server: {extract_error_message(body) or status}"
                 )
-            page = await asyncio.to_thread(_parse_page, body)
+            page = await asyncio.to_thread(_parse_page, body, trim)
             if len(page.items) <= MAX_PAGE_BYTES:
                 return page
             limit //= 4
@@ -98,6 +104,9 @@ def parse_deprecated_apis(metrics: str) -> listing_pb2.DeprecatedApis:
 
 def _build_target(query: listing_pb2.ListObjects, limit: int) -> str:
     """Return the URL path and query that list one page of a resource. Raises `HostFailure` for other resources."""
+    if query.resource == TOKEN_SECRETS:
+        selection = {"limit": limit, "fieldSelector": _TYPE_SELECTOR, "continue": query.page_token}
+        return f"/api/v1/secrets?{urlencode(selection)}"
     if query.resource not in API_BY_RESOURCE:
         raise HostFailure(f"this agent does not support listing {query.resource}")
     namespace = f"/namespaces/{quote(query.namespace, safe='')}" if query.namespace else ""
@@ -105,11 +114,16 @@ def _build_target(query: listing_pb2.ListObjects, limit: int) -> str:
     return f"{API_BY_RESOURCE[query.resource]}{namespace}/{query.resource}?{parameters}"
 
 
-def _parse_page(body: str) -> listing_pb2.ObjectPage:
+def _parse_page(body: str, trim: Callable[[Mapping[str, Any]], dict[str, Any]]) -> listing_pb2.ObjectPage:
     """Convert a list response of the API server to an `ObjectPage` message."""
     response = json.loads(body)
-    items = json.dumps([_trim_metadata(item) for item in response.get("items") or ()])
+    items = json.dumps([trim(item) for item in response.get("items") or ()])
     return listing_pb2.ObjectPage(items=items, next_page_token=response.get("metadata", {}).get("continue", ""))
+
+
+def _keep_only_name(item: Mapping[str, Any]) -> dict[str, Any]:
+    """Drop everything but the name and namespace, because even an annotation can contain a Secret's data."""
+    return {"metadata": {key: item["metadata"][key] for key in ("name", "namespace")}}
 
 
 def _trim_metadata(item: Mapping[str, Any]) -> dict[str, Any]:

@@ -12,6 +12,8 @@ from fairlead.api.v1 import clusters_pb2, operations_pb2, rollbacks_pb2
 from fairlead_cli import request_id
 from fairlead_cli.client import PLAN_TIMEOUT_SECONDS, Client
 from fairlead_cli.commands.apply import EXIT_INTERRUPTED
+from fairlead_cli.commands.keys.flow import RotationFlow
+from fairlead_cli.commands.keys.undo import undo_rotation
 from fairlead_cli.framework.follow import check_succeeded, follow_operation
 from fairlead_cli.framework.options import create_group_app, format_examples, get_global_options, run_with_client
 from fairlead_cli.framework.output import OutputFormat, OutputOption, print_result
@@ -61,12 +63,13 @@ def pause(context: typer.Context, name: Name) -> None:
 def resume(
     context: typer.Context,
     name: Name,
-    wait: Annotated[bool, typer.Option("--wait/--no-wait", help="Wait for an upgrade or reboot to complete.")] = True,
+    wait: Annotated[bool, typer.Option("--wait/--no-wait", help="Wait for a resumed operation to complete.")] = True,
 ) -> None:
     """Resume a paused or failed rollout.
 
-    Also retries a minor upgrade, its rollback or a reboot that has failed, and approves an upgrade that
-    `spec.upgrades.pauseBeforeFinalize` has paused. The command follows these operations until they end.
+    Also retries a minor upgrade, its rollback, a reboot or a rotation that has failed. Approves an upgrade that
+    `spec.upgrades.pauseBeforeFinalize` has paused, and a rotation that is paused before it drops the old keys. The
+    command follows these operations until they end.
 
     Ctrl-C stops watching the progress but does not cancel the operation. Run the same command to resume watching.
     """
@@ -153,12 +156,18 @@ def undo(
     image builds. A minor upgrade can be undone until its point of no return. After that point, the command names the
     snapshot to restore.
 
+    During a rotation, the command returns to the old CAs and keys instead. That is possible until they are dropped.
+
     Ctrl-C stops watching the progress but does not cancel the rollback.
     """
     request = rollbacks_pb2.UndoRolloutRequest(
         cluster=f"clusters/{name}", revision=target or 0, validate_only=True, skip_checks=skip_checks or ()
     )
-    preview = run_with_client(context, partial(_request_undo, request=request)).preview
+    response = run_with_client(context, partial(_request_undo, request=request))
+    preview = response.preview
+    if preview.HasField("rotation"):
+        undo_rotation(RotationFlow(context, name, f"rollout undo {name}", wait, output), response, dry_run, yes)
+        return
     if dry_run:
         _print_undo(output, preview, None, f"{format_rollback(preview)}\n\nThis was a dry run. Nothing was changed.")
         return

@@ -5,11 +5,12 @@ from __future__ import annotations
 from collections.abc import Collection, Sequence
 
 _VERB_SYNONYMS = (
-    ("ls", "list", "ps", "get-contexts", "view"),
+    ("ls", "list", "ps", "get-contexts", "view", "check-expiration"),
     ("show", "describe", "inspect", "get", "info", "current-context"),
     ("rm", "remove", "delete", "revoke", "down", "delete-context", "unset"),
     ("up", "create", "start"),
     ("use", "use-context"),
+    ("rotate", "renew"),
 )
 """Each row lists verbs with the same meaning. A command group has at most one verb from each row."""
 _NOUN_ALIASES = {
@@ -22,8 +23,11 @@ _NOUN_ALIASES = {
     "registries": "registry",
     "contexts": "context",
     "config": "context",
+    "cert": "certs",
+    "certificate": "certs",
+    "certificates": "certs",
 }
-_VERBLESS_COMMANDS = {"event": "events", "events": "events", "kubeconfig": "kubeconfig"}
+_VERBLESS_COMMANDS = {"event": "events", "events": "events", "kubeconfig": "kubeconfig", "kubeconfigs": "kubeconfigs"}
 _COMMAND_ALIASES = {"diff": ["plan"], "validate": ["cluster", "validate"]} | {
     word: ["status"] for word in ("cluster-info", "info", "list", "ls")
 }
@@ -44,6 +48,8 @@ _RECOVER_HINT = (
     "Run `fairlead cluster recover CLUSTER` after the loss of etcd quorum, or `fairlead snapshot restore NAME` to "
     "restore a snapshot."
 )
+_ROTATE_CA_HINT = "Run `fairlead certs rotate CLUSTER --ca all` to replace a cluster's CAs."
+_ROTATE_KEY_HINT = "Run `fairlead secrets rotate-key CLUSTER` to replace the key that encrypts Secrets."
 _HINTS = {
     ("create", "cluster"): _NEW_CLUSTER_HINT,
     ("cluster", "create"): _NEW_CLUSTER_HINT,
@@ -70,6 +76,9 @@ _HINTS = {
     ("check",): "Run `fairlead node check` for preflight checks, or `fairlead cluster validate` to check a spec.",
     ("use",): "Run `fairlead context use` to switch to another controller.",
     ("cluster", "kubeconfig"): "Run `fairlead kubeconfig CLUSTER` to get a kubeconfig.",
+    ("rotate-ca",): _ROTATE_CA_HINT,
+    ("secrets-encrypt",): _ROTATE_KEY_HINT,
+    ("encrypt",): _ROTATE_KEY_HINT,
     ("dashboard",): "Run `fairlead web` to open the dashboard.",
 } | {(word,): _KUBECTL_HINT for word in ("expose", "port-forward", "scale")}
 _HINTS |= {(word,): f"Run `fairlead node {word} NODE`." for word in ("cordon", "drain", "uncordon")}
@@ -85,6 +94,8 @@ _HINTS |= {
         ("node", "taint", "Set `taints` in `spec.pools` and run `fairlead apply`. See docs/guides/node-pools.md."),
         ("node", "add create join", _JOIN_HINT),
         ("node", "exec logs", "Run `fairlead docker exec` or `fairlead docker logs` for containers on a node."),
+        ("certs", "rotate-ca", _ROTATE_CA_HINT),
+        ("secrets", "create delete get ls", _KUBECTL_HINT),
         ("rollout", "restart status", _KUBECTL_HINT),
         ("user", "add create", "Run `fairlead user invite NAME --role viewer` to add a user."),
         ("registry", "add login", "Run `fairlead registry set` to configure a registry's mirror or credentials."),

@@ -1,4 +1,4 @@
-"""Shows the phases of a restore, an upgrade or a reboot: a live table on a terminal, plain lines elsewhere."""
+"""Shows the phases of a restore or a rolling operation: a live table on a terminal, plain lines elsewhere."""
 
 from __future__ import annotations
 
@@ -10,8 +10,8 @@ from fairlead_cli.render.console import is_terminal, print_out
 from fairlead_cli.render.display import LineDisplay, ProgressDisplay, TableDisplay
 from fairlead_wire.display.backups import describe_current_phase
 from fairlead_wire.display.fleet_summary import describe_change
-from fairlead_wire.display.formatting import format_duration, to_epoch_seconds
-from fairlead_wire.display.rolling import get_rolling_state
+from fairlead_wire.display.formatting import format_duration, get_short_name, to_epoch_seconds
+from fairlead_wire.display.rolling import AWAIT_DROP, get_rolling_state, get_running_phase
 
 if TYPE_CHECKING:
     from rich.table import Table
@@ -25,7 +25,7 @@ def create_phase_display(now: Callable[[], float]) -> ProgressDisplay[operations
 
 
 def format_rolling_summary(operation: operations_pb2.Operation) -> str:
-    """Format the current phase of an upgrade, a rollback or a reboot, or return "" for any other operation."""
+    """Format the current phase of a rolling operation, or return "" for any other operation."""
     if not operation.HasField("rolling"):
         return ""
     state = get_rolling_state(operation)
@@ -35,8 +35,12 @@ def format_rolling_summary(operation: operations_pb2.Operation) -> str:
 
 
 def format_pause(operation: operations_pb2.Operation) -> str:
-    """Format the phase in which an upgrade, a rollback or a reboot is paused, and the commands that end the pause."""
-    return f"{format_rolling_summary(operation)}\n  → {operation.rolling.next_step}"
+    """Format the phase in which a rolling operation is paused, and the commands that end the pause."""
+    lines = [format_rolling_summary(operation), operation.rolling.next_step]
+    if get_running_phase(operation) == AWAIT_DROP:
+        command = f"fairlead certs dependents {get_short_name(operation.cluster)}"
+        lines.insert(1, f"Run `{command}` to see what still depends on the old keys.")
+    return "\n  → ".join(lines)
 
 
 class PhaseLineDisplay(LineDisplay):
@@ -85,7 +89,7 @@ class PhaseTableDisplay(TableDisplay):
         self._is_running = operation.state == operations_pb2.OPERATION_STATE_RUNNING
         self._is_rolling |= operation.HasField("rolling")
         self._rolling_state = get_rolling_state(operation)
-        # An upgrade or a reboot lists no phases after its last one.
+        # A rolling operation lists no phases after its last one.
         has_succeeded = operation.state == operations_pb2.OPERATION_STATE_SUCCEEDED
         self._is_complete |= self._is_rolling and not operation.phases and (self._is_running or has_succeeded)
 

@@ -29,6 +29,9 @@ _AUDITED_FIELDS = (
         "skip_checks",
         "destroy_data",
         "validate_only",
+        "keys",
+        "groups",
+        "read_only",
     ),
 )
 MAX_SUBJECT_LENGTH = 500
@@ -52,7 +55,7 @@ def describe_subject(subject: Any) -> str:
     """Summarize a request's target for the audit log, for example "nodes/web-1 container=db force=True"."""
     nested = [
         message
-        for field in ("container", "registry")
+        for field in ("container", "registry", "access")
         if hasattr(message := getattr(subject, field, None), "DESCRIPTOR")
     ]
     details = (

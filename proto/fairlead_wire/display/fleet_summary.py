@@ -9,6 +9,7 @@ from typing import Any
 
 from fairlead.api.v1 import clusters_pb2, concerns_pb2, fleet_pb2, nodes_pb2, operations_pb2
 from fairlead_wire.display.formatting import format_enum_value, get_short_name
+from fairlead_wire.display.rolling import describe_keys
 
 _NODE_HEALTH_NAMES = {number: format_enum_value(name, "NodeHealth") for name, number in nodes_pb2.NodeHealth.items()}
 _NODE_STATE_NAMES = {number: format_enum_value(name, "NodeState") for name, number in nodes_pb2.NodeState.items()}
@@ -210,6 +211,9 @@ def describe_change(operation: operations_pb2.Operation) -> str:
     if (rolling := operation.rolling).to_version:
         version = rolling.from_version if rolling.kind == "rollback" else rolling.to_version
         title = f"{rolling.kind.capitalize()} of {get_short_name(operation.cluster)} to {version}"
+    elif rolling.kind == "rotation":
+        action = "Undo of the rotation" if rolling.undoing else action
+        title = f"{action} of the {describe_keys(rolling.keys)} of {get_short_name(operation.cluster)}"
     elif operation.successor:
         title = f"Replacement of {operation.node} with {operation.successor} in {get_short_name(operation.cluster)}"
     elif operation.node:

@@ -16,6 +16,7 @@ from fairlead_controller.api.actions.planning import Plan, compute_plan
 from fairlead_controller.api.actions.rollback.builds import check_builds_exist
 from fairlead_controller.api.actions.rollback.preview import build_preview, compute_rollback_pin
 from fairlead_controller.api.actions.rollback.targets import read_target
+from fairlead_controller.api.actions.rotation.undo import undo_rotation
 from fairlead_controller.api.dependencies import ApiDependencies
 from fairlead_controller.api.resource_names import CLUSTERS, parse_resource_name
 from fairlead_controller.api.services.operations import load_operation_message
@@ -33,13 +34,16 @@ class RollbackService(rollbacks_pb2_grpc.RollbackServiceServicer):
     async def UndoRollout(
         self, request: rollbacks_pb2.UndoRolloutRequest, context: Any
     ) -> rollbacks_pb2.UndoRolloutResponse:
-        """Accept a copy of an earlier revision after the checks of `ApplyCluster`, or preview that."""
+        """Accept a copy of an earlier revision after the checks of `ApplyCluster`, or undo a rotation."""
         deps, name, skipped = self._deps, parse_resource_name(CLUSTERS, request.cluster, "cluster"), request.skip_checks
         preflight.validate_check_names(skipped)
         acceptor = ChangeAcceptor(deps.clock, request.request_id)
         if not request.validate_only and (previous := await deps.store.read(acceptor.find_previous_result)):
             await notify_accepted(deps, previous)
             return rollbacks_pb2.UndoRolloutResponse(operation=await load_operation_message(deps, previous.operation))
+        if undone := await undo_rotation(deps, name, request, acceptor):
+            message = await load_operation_message(deps, undone.operation) if undone.operation else None
+            return rollbacks_pb2.UndoRolloutResponse(preview=undone.preview, operation=message)
         target = await deps.store.read(partial(read_target, name=name, number=request.revision))
         plan, number = await compute_plan(deps, target.source, undo_of=target.cluster), target.cluster.revision
         _check_pin(request.pin, plan)

@@ -1,0 +1,119 @@
+"""`fairlead certs`: lists and rotates the certificates and certificate authorities (CAs) of a cluster."""
+
+from __future__ import annotations
+
+import time
+from enum import StrEnum
+from functools import partial
+from typing import Annotated
+
+import typer
+
+from fairlead.api.v1 import certificates_pb2
+from fairlead_cli.client import Client
+from fairlead_cli.commands.keys.flow import CALL_TIMEOUT_SECONDS, RotationFlow
+from fairlead_cli.commands.keys.rotation import DryRunOption, PauseOption, Rotation, WaitOption, YesOption
+from fairlead_cli.framework.options import ClusterName, create_group_app, format_examples, run_with_client
+from fairlead_cli.framework.output import OutputFormat, OutputOption, print_result
+from fairlead_cli.render.keys.certificates import format_certificates
+from fairlead_cli.render.keys.rotations import format_dependents
+from fairlead_cli.render.plain_values import to_plain
+from fairlead_wire.errors import Invalid
+
+PAGE_SIZE = 1000
+LS_EXAMPLES = format_examples(
+    "fairlead certs ls prod",
+    "fairlead certs ls prod -o json | jq '.certificates[] | select(.state != \"valid\")'",
+)
+ROTATE_EXAMPLES = format_examples(
+    "fairlead certs rotate prod                         # reissue the nodes' certificates",
+    "fairlead certs rotate prod --ca cluster --dry-run  # show restarts and dependents",
+    "fairlead certs rotate prod --ca etcd --ca front-proxy --yes prod",
+    "fairlead certs rotate prod --ca all --yes prod --pause-before-drop",
+)
+
+app = create_group_app("certs", "List and rotate certificates and CAs.")
+
+
+class CaChoice(StrEnum):
+    """The values of --ca."""
+
+    CLUSTER = "cluster"
+    ETCD = "etcd"
+    FRONT_PROXY = "front-proxy"
+    SERVICE_ACCOUNT = "service-account"
+    ALL = "all"
+
+
+@app.command("ls", epilog=LS_EXAMPLES)
+def list_certificates(context: typer.Context, name: ClusterName, output: OutputOption = OutputFormat.TABLE) -> None:
+    """List certificates and CAs with their expiry.
+
+    Shows the cluster's certificate authorities (CAs) and keys, and the certificates on each node. Agents renew their
+    certificates at half of the lifetime. CAs are replaced only by `fairlead certs rotate --ca`.
+    """
+    listing = run_with_client(context, partial(_fetch_certificates, cluster=name))
+    document = {"keys": [*map(to_plain, listing.keys)], "certificates": [*map(to_plain, listing.certificates)]}
+    print_result(output, document, lambda: format_certificates(listing, time.time()))
+
+
+@app.command(epilog=ROTATE_EXAMPLES)
+def rotate(
+    context: typer.Context,
+    name: ClusterName,
+    authorities: Annotated[
+        list[CaChoice] | None,
+        typer.Option(
+            "--ca",
+            metavar="NAME",
+            help="CA or key to replace: cluster, etcd, front-proxy, service-account or all. Can be repeated.",
+        ),
+    ] = None,
+    yes: YesOption = "",
+    dry_run: DryRunOption = False,
+    pause_before_drop: PauseOption = False,
+    wait: WaitOption = True,
+    output: OutputOption = OutputFormat.TABLE,
+) -> None:
+    """Reissue certificates, or replace CAs and keys.
+
+    Without --ca, reissues the certificates of all nodes. The old certificates stay valid until they expire.
+
+    With --ca, the cluster first trusts both the old and the new CA, then uses the new CA, and finally drops the old CA.
+    Before the drop, the command shows what still depends on the old CA, and prompts for the cluster name. Until then,
+    `fairlead rollout undo` returns to the old CA. Replacing the cluster CA invalidates all earlier kubeconfigs.
+
+    Ctrl-C stops watching the progress but does not cancel the rotation. Run the same command to continue.
+    """
+    selected = dict.fromkeys(authorities or ())
+    keys = [str(key) for key in CaChoice if key is not CaChoice.ALL and (key in selected or CaChoice.ALL in selected)]
+    if pause_before_drop and not keys:
+        raise Invalid("--pause-before-drop requires --ca.", "Add `--ca NAME`, or remove `--pause-before-drop`.")
+    arguments = " ".join(("certs rotate", name, *(f"--ca {key}" for key in selected)))
+    Rotation(RotationFlow(context, name, arguments, wait, output), keys, yes, pause_before_drop).run(dry_run)
+
+
+@app.command(epilog=format_examples("fairlead certs dependents prod", "fairlead certs dependents prod -o json"))
+def dependents(context: typer.Context, name: ClusterName, output: OutputOption = OutputFormat.TABLE) -> None:
+    """Show what still depends on the old CA or key.
+
+    Lists the kubeconfigs, nodes, pods, service account token Secrets and snapshots that depend on the CAs and keys that
+    the cluster's unfinished rotation drops. Before a rotation, use `fairlead certs rotate --dry-run`.
+    """
+    request = certificates_pb2.FindKeyDependentsRequest(cluster=f"clusters/{name}")
+    response = run_with_client(
+        context, lambda client: client.call(client.certificates.FindKeyDependents, request, CALL_TIMEOUT_SECONDS)
+    )
+    print_result(output, to_plain(response.dependents), lambda: format_dependents(response.dependents, limit=None))
+
+
+async def _fetch_certificates(client: Client, cluster: str) -> certificates_pb2.ListCertificatesResponse:
+    """Return all pages as one response, with the keys of the last page."""
+    request = certificates_pb2.ListCertificatesRequest(cluster=f"clusters/{cluster}", page_size=PAGE_SIZE)
+    certificates: list[certificates_pb2.NodeCertificate] = []
+    while True:
+        page = await client.call(client.certificates.ListCertificates, request)
+        certificates += page.certificates
+        if not page.next_page_token:
+            return certificates_pb2.ListCertificatesResponse(keys=page.keys, certificates=certificates)
+        request.page_token = page.next_page_token

@@ -1,0 +1,140 @@
+"""Previews, starts, resumes and approves a rotation, for `fairlead certs rotate` and `fairlead secrets rotate-key`."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import dataclass
+from typing import Annotated
+
+import typer
+
+from fairlead.api.v1 import certificates_pb2, operations_pb2
+from fairlead_cli import request_id
+from fairlead_cli.commands.keys.flow import Operation, RotationFlow
+from fairlead_cli.framework.prompts import confirm_by_name, run_prompt
+from fairlead_cli.render.console import colorize, print_err
+from fairlead_cli.render.keys.rotations import format_dependents, format_preview
+from fairlead_cli.render.phases import format_rolling_summary
+from fairlead_wire.display.rolling import AWAIT_DROP, describe_keys, get_rolling_state, is_awaiting_approval
+from fairlead_wire.errors import Invalid, Refused
+from fairlead_wire.reasons import Reason
+
+YesOption = Annotated[
+    str, typer.Option("--yes", metavar="CLUSTER", help="Skip all prompts, by repeating the cluster name.")
+]
+DryRunOption = Annotated[
+    bool, typer.Option("--dry-run", help="Show the phases, restarts and dependents without rotating.")
+]
+PauseOption = Annotated[
+    bool, typer.Option("--pause-before-drop", help="Exit before the old keys are dropped, with the rotation paused.")
+]
+WaitOption = Annotated[bool, typer.Option("--wait/--no-wait", help="Wait until the rotation completes or pauses.")]
+
+
+@dataclass
+class Rotation:
+    """One run of a rotation command. `yes` is the cluster name from --yes, or empty to prompt."""
+
+    flow: RotationFlow
+    keys: Sequence[str]
+    yes: str
+    pause_before_drop: bool
+    preview: certificates_pb2.RotationPreview | None = None
+    dependents: certificates_pb2.KeyDependents | None = None
+
+    def run(self, dry_run: bool) -> None:
+        """Start the rotation or attach to it, and follow it as far as the options allow."""
+        if self.yes:
+            confirm_by_name("cluster", self.flow.cluster, self.yes, "rotated")
+        response = self._send_request(validate_only=True)
+        unfinished = response.operation if response.HasField("operation") else None
+        if unfinished is None:
+            self.preview, self.dependents = response.preview, response.preview.dependents
+            text = format_preview(response.preview)
+        else:
+            text = format_rolling_summary(unfinished)
+        if dry_run:
+            has_dependents = unfinished is not None and unfinished.rolling.can_undo
+            sections = (text, has_dependents and self._load_dependents(), "This was a dry run. Nothing was changed.")
+            self._print_result("\n\n".join(section for section in sections if section), unfinished)
+            return
+        print_err(f"{text}\n")
+        self._confirm(unfinished)
+        with self.flow.handle_interrupt():
+            response = self._send_request(validate_only=False, resume_operation=unfinished.name if unfinished else "")
+            operation = self.flow.follow(response.operation)
+            if is_awaiting_approval(operation):
+                operation = self._approve(operation)
+        self._print_result(self._format_outcome(operation), operation)
+
+    def _send_request(self, validate_only: bool, resume_operation: str = "") -> certificates_pb2.RotateKeysResponse:
+        request = certificates_pb2.RotateKeysRequest(
+            cluster=f"clusters/{self.flow.cluster}",
+            keys=self.keys,
+            pause_before_drop=self.pause_before_drop or not self.yes,
+            validate_only=validate_only,
+            request_id="" if validate_only else request_id.allocate_for_mutation(),
+            resume_operation=resume_operation,
+        )
+        response: certificates_pb2.RotateKeysResponse = self.flow.call(
+            lambda client: client.certificates.RotateKeys, request
+        )
+        return response
+
+    def _confirm(self, unfinished: Operation | None) -> None:
+        """Prompt before a rotation starts or resumes. Raises `Invalid`, or `Refused` if it cannot pause as required."""
+        question = "Start the rotation?"
+        if unfinished is not None:
+            pauses = any(phase.name == AWAIT_DROP and phase.state != "done" for phase in unfinished.phases)
+            if self.pause_before_drop and not pauses:
+                raise Refused(
+                    "The rotation was started without a pause before the drop, or has already been approved.",
+                    f"To pause it now, run `{self.flow.program} rollout pause {self.flow.cluster}`.",
+                    reason=Reason.OPERATION_IN_PROGRESS,
+                )
+            if get_rolling_state(unfinished) == "running" or is_awaiting_approval(unfinished):
+                return
+            question = "Resume the rotation?" if pauses else "Resume the rotation and complete it without a pause?"
+        if not self.yes and not run_prompt(lambda: typer.confirm(question, err=True), False):
+            raise Invalid(
+                "The rotation was not confirmed. Nothing was changed.",
+                f"Add `--yes {self.flow.cluster}` to confirm without a prompt.",
+            )
+
+    def _approve(self, operation: Operation) -> Operation:
+        """Show the dependents. Unless the rotation must stay paused, approve it and follow it to its end."""
+        print_err(f"\n{self._load_dependents()}\n")
+        if self.pause_before_drop:
+            return operation
+        if not self.yes:
+            print_err("Both the old and the new keys work now. To update the dependents first, leave the prompt open.")
+        try:
+            purpose = f"to drop the old {describe_keys(self.keys)} permanently"
+            confirm_by_name("cluster", self.flow.cluster, self.yes, "dropped", purpose)
+        except Invalid as error:
+            raise Invalid(f"{error.message} The rotation is paused.", self._describe_choices()) from None
+        request = certificates_pb2.ApproveRotationRequest(name=operation.name)
+        return self.flow.follow(self.flow.call(lambda client: client.certificates.ApproveRotation, request).operation)
+
+    def _load_dependents(self) -> str:
+        request = certificates_pb2.FindKeyDependentsRequest(cluster=f"clusters/{self.flow.cluster}")
+        dependents = self.flow.call(lambda client: client.certificates.FindKeyDependents, request).dependents
+        self.dependents = dependents
+        return format_dependents(dependents)
+
+    def _describe_choices(self) -> str:
+        rollout, cluster = f"{self.flow.program} rollout", self.flow.cluster
+        return f"To drop the old keys, run `{rollout} resume {cluster}`. To keep them, run `{rollout} undo {cluster}`."
+
+    def _format_outcome(self, operation: Operation) -> str:
+        if is_awaiting_approval(operation):
+            return f"The rotation is paused. Both the old and the new keys work.\n  → {self._describe_choices()}"
+        if operation.state == operations_pb2.OPERATION_STATE_RUNNING:
+            pauses = any(phase.name == AWAIT_DROP and phase.state == "pending" for phase in operation.phases)
+            note = ", and pauses before it drops the old keys" if pauses else ""
+            return f"The rotation is in progress{note}. To watch it, run `{self.flow.program} status --watch`."
+        verb = "Rotated" if self.keys else "Reissued"
+        return colorize(f"==> {verb} the {describe_keys(self.keys)} of cluster {self.flow.cluster}.", "green")
+
+    def _print_result(self, text: str, operation: Operation | None) -> None:
+        self.flow.print_result(text, preview=self.preview, dependents=self.dependents, operation=operation)

@@ -1,0 +1,1 @@
+"""Formats certificates, CAs, keys and their rotations."""

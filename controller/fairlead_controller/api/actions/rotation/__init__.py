@@ -1,0 +1,1 @@
+"""Previews, starts, approves and undoes rotations of certificates, CAs and keys."""

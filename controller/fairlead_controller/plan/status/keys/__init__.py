@@ -1,0 +1,1 @@
+"""Describes the certificates and keys of a cluster, and the effects of their rotation."""

@@ -1,0 +1,55 @@
+"""Fake agents that take part in rotations of certificates, CAs and keys."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Iterable
+from dataclasses import dataclass, field, replace
+
+from fairlead_controller.model.security.keys import KeyName, KeyRing
+from fairlead_controller.pki.key_rings import read_rings
+from fairlead_testing.controller.api_server import ThreadedServer
+from fairlead_testing.controller.fake_agent import FakeAgent, report_all_healthy
+from fairlead_wire.protocol.assignment import Assignment, Observation, Subject
+from fairlead_wire.protocol.facts import Capability
+from fairlead_wire.protocol.task import TaskState
+
+DAY_SECONDS = 86_400
+
+
+@dataclass
+class RotatingFleet:
+    """The agents of cluster lab. They complete everything at once, and their actions fail with `action_error`.
+
+    `expiries` has the expiry that a node reports for all its certificates. 0 imitates an older agent.
+    """
+
+    server: ThreadedServer
+    agents: dict[str, FakeAgent] = field(default_factory=dict)
+    expiries: dict[str, int] = field(default_factory=dict)
+    action_error: str = ""
+
+    def add(self, name: str) -> None:
+        """Connect a current agent."""
+        self.expiries.setdefault(name, int(time.time()) + 365 * DAY_SECONDS)
+        self.agents[name] = self.server.agent(name, report=self._report, wanted_cluster="lab")
+        self.set_capabilities(name, tuple(Capability))
+
+    def set_capabilities(self, name: str, capabilities: tuple[str, ...]) -> None:
+        """Change the features that the controller has on record for an agent."""
+        node = self.server.store(lambda repositories: repositories.nodes.get_by_name(name))
+        assert node is not None
+        changed = replace(node, facts=replace(node.facts, capabilities=capabilities))
+        self.server.store(lambda repositories: repositories.nodes.put(changed))
+
+    def read_rings(self) -> dict[KeyName, KeyRing]:
+        """Return the cluster's stored keys."""
+        return self.server.store(lambda repositories: read_rings(repositories, "lab"))
+
+    def _report(self, assignment: Assignment) -> Iterable[Observation]:
+        paths = {spec.path for spec in assignment.certificates}
+        for report in report_all_healthy(assignment):
+            yield replace(report, expires_at=self.expiries[assignment.node]) if report.name in paths else report
+        for action in assignment.actions:
+            state = TaskState.FAILED if self.action_error else TaskState.COMPLETED
+            yield Observation(Subject.ACTION, action.kind.value, action.digest, state, self.action_error)
