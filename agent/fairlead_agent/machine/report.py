@@ -308,27 +308,28 @@ def _observe_file(view: View, file: FileSpec) -> Observation:
 
 def _observe_certificate(view: View, spec: CertificateSpec) -> Observation:
     """Return the observation of a certificate: healthy, being issued, or forbidden by the node policy."""
+    expires_at = int(view.certificates[spec.path].not_after)
     if is_certificate_usable(view, spec):
-        return _build_healthy_file_observation(spec.path, spec.digest)
+        return _build_healthy_file_observation(spec.path, spec.digest, expires_at)
     refusal = view.refusals.get(spec.key, "")
     if refusal:
-        return Observation(Subject.FILE, spec.path, spec.digest, TaskState.FAILED, refusal)
+        return Observation(Subject.FILE, spec.path, spec.digest, TaskState.FAILED, refusal, expires_at=expires_at)
     blocker = (
         _get_last_error(view, get_certificate_lane(spec))
         if view.online
         else "waiting for the controller to sign the certificate"
     )
-    return Observation(Subject.FILE, spec.path, spec.digest, TaskState.PREPARING, blocker)
+    return Observation(Subject.FILE, spec.path, spec.digest, TaskState.PREPARING, blocker, expires_at=expires_at)
 
 
 @lru_cache(maxsize=512)
-def _build_healthy_file_observation(path: str, digest: str) -> Observation:
+def _build_healthy_file_observation(path: str, digest: str, expires_at: int = 0) -> Observation:
     """Return the status report for a managed host file that is up to date.
 
     This is the result for nearly every file in every round. The cache returns the same object, which makes it cheap to
     detect that nothing changed.
     """
-    return Observation(Subject.FILE, path, digest, TaskState.HEALTHY)
+    return Observation(Subject.FILE, path, digest, TaskState.HEALTHY, expires_at=expires_at)
 
 
 def _observe_object(view: View, spec: ObjectSpec, now: Moment) -> Observation:

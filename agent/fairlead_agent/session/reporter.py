@@ -103,7 +103,7 @@ class Reporter:
 
 
 def _is_unchanged(previous: Observation | None, item: Observation) -> bool:
-    """Return whether two status reports have the same state, hash, message, reason and restart count."""
+    """Return whether two status reports have the same state, hash, message, reason, restart count and expiry."""
     if previous is item:
         return True
     return (
@@ -113,4 +113,5 @@ def _is_unchanged(previous: Observation | None, item: Observation) -> bool:
         and previous.message == item.message
         and previous.reason is item.reason
         and previous.restarts == item.restarts
+        and previous.expires_at == item.expires_at
     )

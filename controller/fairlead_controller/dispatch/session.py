@@ -30,6 +30,8 @@ _log = structlog.get_logger(__name__)
 # An agent that accepts no data for this long is considered lost, even if its heartbeats still arrive.
 WRITE_TIMEOUT_SECONDS = 30.0
 MAX_REQUEST_ID_LENGTH = 64
+_MAX_EXPIRY = 2**37
+"""A later time, after the year 6000, is not plausible and could overflow a date."""
 
 
 class SessionHandler(Protocol):
@@ -268,4 +270,5 @@ def _decode_observation(message: pb.Observation) -> Observation:
         message.observed_ms,
         ObservationReason(message.reason),
         tuple(from_message(snapshot, Snapshot) for snapshot in message.snapshots) if message.snapshots else (),
+        message.expires_at if 0 < message.expires_at <= _MAX_EXPIRY else 0,
     )

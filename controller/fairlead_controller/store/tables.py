@@ -193,6 +193,7 @@ class ObservationRow(Row, table=True):
     restarts: int
     sequence: int = Field(sa_type=BigInteger)
     observed_ms: int = Field(sa_type=BigInteger)
+    expires_at: int = Field(default=0, sa_type=BigInteger)
 
 
 class OperationRow(Row, table=True):

@@ -290,6 +290,7 @@ class Observation:
 
     `observed_ms` is Unix time in milliseconds by the agent's clock. `message` is for users, and `reason` for programs.
     `snapshots` has the result of a completed action. The controller does not store it, and agents resend it.
+    `expires_at` is the Unix time at which a certificate file expires, or 0 if that is unknown.
     """
 
     subject: Subject
@@ -302,6 +303,7 @@ class Observation:
     observed_ms: int = 0
     reason: ObservationReason = ObservationReason.UNSPECIFIED
     snapshots: tuple[Snapshot, ...] = ()
+    expires_at: int = 0
 
     @property
     def identity(self) -> tuple[Subject, str]:
@@ -324,6 +326,7 @@ class Observation:
             self.restarts,
             self.reason,
             self.snapshots,
+            self.expires_at,
         )
 
 

@@ -17,7 +17,7 @@ from fairlead_controller.store.tables import ObservationRow
 from fairlead_wire.protocol.assignment import Observation, Subject
 from fairlead_wire.protocol.task import TaskState
 
-_UPDATE_COLUMNS = ("hash", "state", "message", "restarts", "sequence", "observed_ms")
+_UPDATE_COLUMNS = ("hash", "state", "message", "restarts", "sequence", "observed_ms", "expires_at")
 _SELECT_BY_NODE = (
     select(ObservationRow)
     .where(ObservationRow.node_id == bindparam("node"))
@@ -56,6 +56,7 @@ def _observation_to_row(node_id: str, observation: Observation) -> dict[str, Any
         "restarts": observation.restarts,
         "sequence": observation.sequence,
         "observed_ms": observation.observed_ms,
+        "expires_at": observation.expires_at,
     }
 
 
@@ -73,4 +74,5 @@ def _row_to_observation(row: Any) -> Observation:
         row.restarts,
         row.sequence,
         row.observed_ms,
+        expires_at=row.expires_at,
     )
