@@ -30,23 +30,32 @@ def build_kubeconfig(
     control_planes: Mapping[str, str] = MappingProxyType({}),
     namespace: str = "",
 ) -> Kubeconfig:
+    """Build a static kubeconfig that embeds `ca_certificate`, `certificate` and `key`, which are PEM data."""
+    trust = {"certificate-authority-data": _encode_base64(ca_certificate)}
+    user = {"client-certificate-data": _encode_base64(certificate), "client-key-data": _encode_base64(key)}
+    return assemble_kubeconfig(cluster, server, trust, user, control_planes, namespace)
+
+
+def assemble_kubeconfig(
+    cluster: str,
+    server: str,
+    trust: Mapping[str, str],
+    user: Mapping[str, Any],
+    control_planes: Mapping[str, str],
+    namespace: str,
+) -> Kubeconfig:
     """Build a kubeconfig with a current context for the cluster and one more context per control plane node.
 
-    `control_planes` maps node names to URLs. `ca_certificate`, `certificate` and `key` are PEM data and are embedded.
+    `trust` has the field that specifies the CA. `control_planes` maps node names to URLs.
     """
     name = f"fairlead-{cluster}"
     servers = {name: server} | {build_node_context_name(name, node): url for node, url in control_planes.items()}
-    user = {"client-certificate-data": _encode_base64(certificate), "client-key-data": _encode_base64(key)}
     namespace_field = {"namespace": namespace} if namespace else {}
     return {
         "apiVersion": "v1",
         "kind": "Config",
         "clusters": [
-            {
-                "name": context_name,
-                "cluster": {"server": url, "certificate-authority-data": _encode_base64(ca_certificate)},
-            }
-            for context_name, url in servers.items()
+            {"name": context_name, "cluster": {"server": url, **trust}} for context_name, url in servers.items()
         ],
         "users": [{"name": name, "user": user}],
         "contexts": [

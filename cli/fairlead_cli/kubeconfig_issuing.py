@@ -1,48 +1,73 @@
-"""Requests a kubeconfig from the controller and writes it to a file."""
+"""Requests a static kubeconfig from the controller and writes it to a file."""
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from pathlib import Path
 
 from google.protobuf.timestamp_pb2 import Timestamp
 
-from fairlead.api.v1 import clusters_pb2
+from fairlead.api.v1 import clusters_pb2, kubeconfigs_pb2
 from fairlead_cli.client import Client
 from fairlead_cli.kubeconfig_file import Kubeconfig, build_kubeconfig, dump_kubeconfig
+from fairlead_cli.kubernetes_access import AccessRequest
 from fairlead_wire.errors import Invalid, Refused
 from fairlead_wire.security.identity import build_csr, encode_key_pem, generate_key
 from fairlead_wire.util.atomic_files import write_private
 
 
-async def issue_kubeconfig(
-    client: Client, name: str, tenant: str = "", user: str = "", ttl_seconds: int = 0
-) -> tuple[Kubeconfig, Timestamp]:
-    """Request a kubeconfig for a cluster and return it with its expiry time.
+async def issue_kubeconfig(client: Client, name: str) -> tuple[Kubeconfig, Timestamp]:
+    """Request a static admin kubeconfig for a cluster, and return it with its expiry time."""
+    return await issue_static_kubeconfig(client, AccessRequest(name), 0)
 
-    The private key is generated locally.
-    """
+
+async def issue_static_kubeconfig(
+    client: Client, access: AccessRequest, ttl_seconds: int
+) -> tuple[Kubeconfig, Timestamp]:
+    """Request a self-contained kubeconfig and return it with its expiry time. The private key is generated locally."""
     key = generate_key()
-    request = clusters_pb2.IssueKubeconfigRequest(
-        name=f"clusters/{name}", csr=build_csr(key), tenant=tenant, user=user, ttl_seconds=ttl_seconds
+    credential = await _request_certificate(client, access, build_csr(key), ttl_seconds)
+    kubeconfig = build_kubeconfig(
+        access.format_label(),
+        credential.server,
+        credential.authority.encode(),
+        credential.certificate.encode(),
+        encode_key_pem(key),
+        list_node_servers(credential.control_planes),
+        access.tenant,
     )
-    response = await client.call(client.clusters.IssueKubeconfig, request)
-    if (tenant or user or ttl_seconds) and not response.ttl_seconds:
+    return kubeconfig, credential.expire_time
+
+
+async def _request_certificate(
+    client: Client, access: AccessRequest, csr: bytes, ttl_seconds: int
+) -> kubeconfigs_pb2.KubernetesCredential | clusters_pb2.IssueKubeconfigResponse:
+    """Request a static certificate. `IssueKubeconfig` is used where possible, because older controllers support it."""
+    name = f"clusters/{access.cluster}"
+    if access.read_only or access.groups or bool(access.tenant) != bool(access.user):
+        static_request = kubeconfigs_pb2.IssueStaticCredentialRequest(
+            name=name, csr=csr, access=access.to_message(), ttl_seconds=ttl_seconds
+        )
+        static: kubeconfigs_pb2.IssueStaticCredentialResponse = await client.call(
+            client.kubeconfigs.IssueStaticCredential, static_request
+        )
+        return static.credential
+    request = clusters_pb2.IssueKubeconfigRequest(
+        name=name, csr=csr, tenant=access.tenant, user=access.user, ttl_seconds=ttl_seconds
+    )
+    response: clusters_pb2.IssueKubeconfigResponse = await client.call(client.clusters.IssueKubeconfig, request)
+    if (access.tenant or ttl_seconds) and not response.ttl_seconds:
         raise Refused(
             "The controller is too old to support tenants or --ttl. It can only issue an admin kubeconfig that is "
             "valid for 1 year.",
             "Upgrade the controller. See docs/guides/upgrades.md.",
         )
-    control_planes = response.control_planes if len(response.control_planes) > 1 else ()
-    kubeconfig = build_kubeconfig(
-        f"{name}/{tenant}/{user}" if tenant else name,
-        response.server,
-        response.authority.encode(),
-        response.certificate.encode(),
-        encode_key_pem(key),
-        {endpoint.node: endpoint.server for endpoint in control_planes},
-        tenant,
-    )
-    return kubeconfig, response.expire_time
+    return response
+
+
+def list_node_servers(control_planes: Sequence[clusters_pb2.WayIn]) -> dict[str, str]:
+    """Return the API server URL of each control plane node, or nothing if there is no other node to switch to."""
+    return {endpoint.node: endpoint.server for endpoint in control_planes} if len(control_planes) > 1 else {}
 
 
 def write_kubeconfig(path: Path, kubeconfig: Kubeconfig) -> None:

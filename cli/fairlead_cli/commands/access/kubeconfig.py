@@ -7,7 +7,10 @@ from typing import Annotated
 
 import typer
 
+from fairlead_cli.client import UNKNOWN_THERE, Client
+from fairlead_cli.commands.access.credential import GroupOption, ReadOnlyOption, TenantOption, UserOption
 from fairlead_cli.commands.access.tokens import parse_duration
+from fairlead_cli.credential_plugin import create_exec_kubeconfig
 from fairlead_cli.framework.options import ClusterName, create_command_app, format_examples, run_with_client
 from fairlead_cli.kubeconfig_file import (
     Kubeconfig,
@@ -16,19 +19,24 @@ from fairlead_cli.kubeconfig_file import (
     merge_kubeconfigs,
     read_kubeconfig,
 )
-from fairlead_cli.kubeconfig_issuing import issue_kubeconfig, write_kubeconfig
+from fairlead_cli.kubeconfig_issuing import issue_static_kubeconfig, write_kubeconfig
+from fairlead_cli.kubernetes_access import AccessRequest
 from fairlead_cli.render.console import print_err, print_out
 from fairlead_wire.display.formatting import format_local_time
-from fairlead_wire.errors import Invalid
+from fairlead_wire.errors import FairleadError, Invalid
+from fairlead_wire.reasons import Reason
 
 app = create_command_app()
 
 
 @app.command(
     epilog=format_examples(
-        "fairlead kubeconfig lab --out lab.kubeconfig",
-        "KUBECONFIG=lab.kubeconfig kubectl get nodes",
         "fairlead kubeconfig lab --merge                # merge into ~/.kube/config and switch to it",
+        "fairlead kubeconfig lab --exec --out lab.kubeconfig",
+        "KUBECONFIG=lab.kubeconfig kubectl get nodes",
+        "fairlead kubeconfig lab --read-only --merge",
+        "fairlead kubeconfig lab --static --out emergency.kubeconfig",
+        "fairlead kubeconfig lab --group deployers --user ci --ttl 30d --out ci.kubeconfig",
         "fairlead kubeconfig lab --tenant shop --user alice --ttl 8h --out alice.kubeconfig",
         "kubectl config use-context fairlead-lab@lab-2  # switch to another control plane node",
     )
@@ -43,27 +51,34 @@ def kubeconfig(
     merge: Annotated[
         bool, typer.Option("--merge", help="Merge into $KUBECONFIG or ~/.kube/config and switch to the new context.")
     ] = False,
-    tenant: Annotated[
-        str, typer.Option("--tenant", metavar="NAME", help="Restrict access to this tenant's namespace.")
-    ] = "",
-    user: Annotated[
-        str,
+    use_plugin: Annotated[
+        bool | None,
         typer.Option(
-            "--user",
-            metavar="NAME",
-            help="With --tenant, the user to issue the kubeconfig for. The user must be an admin of the tenant.",
+            "--exec/--static",
+            show_default=False,
+            help="Use short-lived certificates from the exec plugin, or embed a long-lived certificate. Default: "
+            "--exec for --merge without --ttl, otherwise --static.",
         ),
-    ] = "",
+    ] = None,
+    read_only: ReadOnlyOption = False,
+    group: GroupOption = None,
+    tenant: TenantOption = "",
+    user: UserOption = "",
     ttl: Annotated[
         str,
         typer.Option(
             "--ttl",
             metavar="TIME",
-            help="Certificate lifetime, such as 8h or 30d. Default: 1 year, or 1 day with --tenant.",
+            help="Lifetime of a static kubeconfig, such as 8h or 30d. Default: 1 year, or 1 day with --tenant, "
+            "--read-only or --group.",
         ),
     ] = "",
 ) -> None:
     """Get a kubeconfig to access a cluster with kubectl.
+
+    An exec kubeconfig gets short-lived certificates from the controller, so its access ends when your user is revoked.
+    It works only on this machine. A static kubeconfig can be copied and works without the controller, but it cannot be
+    revoked. Only admins can get a static kubeconfig.
 
     The private key is generated on this machine. Only a certificate signing request (CSR) is sent to the controller.
 
@@ -76,23 +91,56 @@ def kubeconfig(
             "Cannot use --out and --merge together.",
             "Use --out to write a separate file, or --merge to update your existing kubeconfig.",
         )
-    seconds = parse_duration(ttl) if ttl else 0
-    config, expiry = run_with_client(context, lambda client: issue_kubeconfig(client, name, tenant, user, seconds))
+    if use_plugin and ttl:
+        raise Invalid(
+            "Cannot use --exec and --ttl together, because the exec plugin renews its certificates automatically.",
+            "Remove --ttl, or use --static.",
+        )
+    access, seconds = (
+        AccessRequest(name, read_only, tuple(group or ()), tenant, user),
+        parse_duration(ttl) if ttl else 0,
+    )
+
+    async def create_kubeconfig(client: Client) -> tuple[Kubeconfig, str]:
+        if use_plugin or (use_plugin is None and merge and not ttl):
+            try:
+                return await create_exec_kubeconfig(client, access), "exec plugin, short-lived certificates"
+            except FairleadError as error:
+                if use_plugin or error.code != UNKNOWN_THERE:
+                    raise
+                print_err("The controller is too old for the exec plugin. Requesting a static kubeconfig instead.")
+        return await _create_static_kubeconfig(client, access, seconds)
+
+    config, description = run_with_client(context, create_kubeconfig)
     if merge:
         path = get_default_path()
         write_kubeconfig(path, merge_kubeconfigs(read_kubeconfig(path), config))
-        print_err(
-            f"Merged context {config['current-context']} into {path} and switched to it. It expires at "
-            f"{format_local_time(expiry)}."
-        )
+        print_err(f"Merged context {config['current-context']} ({description}) into {path} and switched to it.")
     elif out == "-":
         print_out(dump_kubeconfig(config).rstrip())
     else:
         write_kubeconfig(Path(out), config)
         resource = "pods" if tenant else "nodes"
-        print_err(f"Wrote {out} (expires at {format_local_time(expiry)}). Try: KUBECONFIG={out} kubectl get {resource}")
+        check = "auth can-i --list" if group else f"get {resource}"
+        print_err(f"Wrote {out} ({description}). Try: KUBECONFIG={out} kubectl {check}")
     if len(config["contexts"]) > 1:
         print_err(describe_failover(name, config))
+
+
+async def _create_static_kubeconfig(client: Client, access: AccessRequest, seconds: int) -> tuple[Kubeconfig, str]:
+    """Return a static kubeconfig and its description. A user who is not an admin is pointed to the exec plugin."""
+    try:
+        config, expiry = await issue_static_kubeconfig(client, access, seconds)
+    except FairleadError as error:
+        if error.reason == Reason.ROLE_TOO_LOW:
+            error.next_step = (
+                "Only admins can get a static kubeconfig. For short-lived access, use --exec with --read-only "
+                "(operators) or --tenant (tenant admins)."
+            )
+        elif error.reason == Reason.CLUSTER_NOT_FOUND and access.cluster in ("ls", "list"):
+            error.next_step = "Run `fairlead kubeconfigs` to list static kubeconfigs."
+        raise
+    return config, f"static, expires at {format_local_time(expiry)}"
 
 
 def describe_failover(cluster: str, config: Kubeconfig) -> str:

@@ -3,15 +3,16 @@
 from __future__ import annotations
 
 import time
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from enum import StrEnum
 from typing import Annotated
 
 import typer
 
 from fairlead.api.v1 import people_pb2 as pb
+from fairlead_cli.commands.access.kubeconfig_table import format_remaining_kubeconfigs
 from fairlead_cli.commands.access.tokens import parse_duration
-from fairlead_cli.framework.options import create_group_app, format_examples, run_with_client
+from fairlead_cli.framework.options import create_group_app, format_examples, get_global_options, run_with_client
 from fairlead_cli.framework.output import (
     ListFormat,
     ListOutputOption,
@@ -112,16 +113,35 @@ def revoke(
 ) -> None:
     """Revoke a user's access immediately.
 
-    Revokes the user's certificates, dashboard sessions and invitations, and cancels their active API calls.
+    Revokes the user's certificates, dashboard sessions, invitations and join tokens, and cancels their active API
+    calls. Access through the kubectl exec plugin ends within 10 minutes. The command lists the user's static
+    kubeconfigs, which remain valid.
     """
     request = pb.RevokePersonRequest(name=f"people/{name}", unseen=unseen)
     response = run_with_client(context, lambda client: client.call(client.people.RevokePerson, request))
     canceled_note = f" Active API calls canceled: {response.ended_calls}." if response.ended_calls else ""
     print_result(output, to_plain(response), lambda: f"Revoked user {name}.{canceled_note}")
-    if response.person.role not in (UserRole.VIEWER, UserRole.OPERATOR):
-        print_err(
-            "Kubeconfigs and join tokens that this user created remain valid. Run `fairlead audit ls --user "
-            f"{name}` to find them."
+    for remark in _list_revocation_notes(response, name, get_global_options(context).program):
+        print_err(remark)
+
+
+def _list_revocation_notes(response: pb.RevokePersonResponse, name: str, program: str) -> Iterator[str]:
+    """Yield what a revocation changed in addition to the user's API access, and which access remains."""
+    can_be_admin = response.person.role not in (UserRole.VIEWER, UserRole.OPERATOR)
+    audit_command = f"`{program} audit ls --user {name}`"
+    if not response.credential_ttl_seconds:  # an older controller
+        if can_be_admin:
+            yield f"Kubeconfigs and join tokens that this user created remain valid. Run {audit_command} to find them."
+        return
+    if response.revoked_tokens:
+        yield f"Revoked join tokens: {', '.join(map(get_short_name, response.revoked_tokens))}."
+    yield f"Short-lived Kubernetes credentials of {name} expire within {response.credential_ttl_seconds // 60} minutes."
+    if response.valid_kubeconfigs:
+        yield format_remaining_kubeconfigs(response.valid_kubeconfigs, name, program)
+    if can_be_admin:
+        yield (
+            "Kubeconfigs from older Fairlead versions, and credentials that the user created inside a cluster, also "
+            "remain valid. See docs/guides/users-and-rbac.md."
         )
 
 

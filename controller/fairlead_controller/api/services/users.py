@@ -14,13 +14,17 @@ from fairlead.api.v1 import people_pb2 as pb
 from fairlead.api.v1 import people_pb2_grpc
 from fairlead_controller.api import mutations
 from fairlead_controller.api.access import get_caller
+from fairlead_controller.api.actions.kubeconfigs import SHORT_TTL_SECONDS
+from fairlead_controller.api.actions.security.join_tokens import revoke_join_tokens
 from fairlead_controller.api.authorization import AUDIT_TOPIC
 from fairlead_controller.api.dependencies import ApiDependencies
 from fairlead_controller.api.pagination import paginate
-from fairlead_controller.api.resource_names import USERS, format_resource_name, parse_resource_name
+from fairlead_controller.api.resource_names import TOKENS, USERS, format_resource_name, parse_resource_name
+from fairlead_controller.api.views.kubeconfigs import list_kubeconfig_messages
 from fairlead_controller.api.views.messages import to_timestamp
 from fairlead_controller.grpc_server.caller import get_peer_address
 from fairlead_controller.model.cluster_spec import NAME_PATTERN
+from fairlead_controller.model.security.issued_kubeconfig import KubeconfigState
 from fairlead_controller.model.user import User, validate_user_name
 from fairlead_controller.pki.csr import extract_public_key
 from fairlead_controller.pki.signing import IssueStamp
@@ -68,6 +72,8 @@ class UserService(people_pb2_grpc.PeopleServiceServicer):
             user = replace(stored, role=request.role, clusters=clusters, inviter=get_caller().name)
             user = replace(user, invitation=hash_secret(token.secret), invitation_ends_at=expires_at)
             repositories.users.put(user)
+            if user.role != Role.ADMIN or user.clusters:
+                revoke_join_tokens(repositories, name, now, get_caller().name)
             mutations.record_event(
                 repositories, now, "person-invited", f"Invited user {name} as {_describe_role(user)}."
             )
@@ -94,7 +100,7 @@ class UserService(people_pb2_grpc.PeopleServiceServicer):
         )
 
     async def RevokePerson(self, request: pb.RevokePersonRequest, context: Any) -> pb.RevokePersonResponse:
-        """Revoke a user's certificates and sessions, and cancel the user's running calls."""
+        """Revoke a user's certificates, sessions and join tokens, and cancel the user's running calls."""
         name, now = parse_resource_name(USERS, request.name), self._deps.clock.now()
         validate_user_name(name)
         if name == get_caller().name:
@@ -102,16 +108,22 @@ class UserService(people_pb2_grpc.PeopleServiceServicer):
                 f"You cannot revoke your own user ({name}).",
                 "Ask another admin to revoke it. To add an admin, run `fairlead user invite NAME --role admin`.",
             )
-        response = pb.RevokePersonResponse()
 
-        async def cancel_running_calls(user: User) -> None:
-            response.person.CopyFrom(_build_user_message(user, now))
+        def revoke_access(repositories: Repositories) -> pb.RevokePersonResponse:
+            user = _revoke_user(repositories, name, request.unseen, now)
+            token_ids = revoke_join_tokens(repositories, name, now, get_caller().name)
+            kubeconfigs = list_kubeconfig_messages(repositories, now, user=name)
+            return pb.RevokePersonResponse(
+                person=_build_user_message(user, now),
+                revoked_tokens=[format_resource_name(TOKENS, token_id) for token_id in token_ids],
+                valid_kubeconfigs=[entry for entry in kubeconfigs if entry.state == KubeconfigState.VALID],
+                credential_ttl_seconds=SHORT_TTL_SECONDS,
+            )
+
+        async def cancel_running_calls(response: pb.RevokePersonResponse) -> None:
             response.ended_calls = self._deps.authorizer.cancel_calls(name)
 
-        await mutations.commit_change(
-            self._deps, lambda repositories: _revoke_user(repositories, name, request.unseen, now), cancel_running_calls
-        )
-        return response
+        return await mutations.commit_change(self._deps, revoke_access, cancel_running_calls)
 
     async def RenewCertificate(self, request: pb.RenewCertificateRequest, context: Any) -> pb.RenewCertificateResponse:
         """Issue a new certificate to the caller, who must have joined by invitation."""

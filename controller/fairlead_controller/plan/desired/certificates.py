@@ -17,6 +17,8 @@ CLUSTER, FRONT_PROXY, ETCD = "cluster", "front-proxy", "etcd"
 
 CLUSTER_ADMINS = "fairlead:cluster-admins"
 """The group of admin users. It gets cluster-admin from a binding, which can be deleted, unlike system:masters."""
+READERS = "fairlead:readers"
+"""The group of users with read-only access."""
 KUBELET_CLIENT = "kube-apiserver-kubelet-client"
 FRONT_PROXY_CLIENT = "front-proxy-client"
 FLANNEL_USER = "fairlead:flannel"
@@ -27,6 +29,14 @@ POLICIES_USER = "fairlead:network-policies"
 def get_admin_subject(principal: str) -> tuple[str, str]:
     """Return the common name and organization of the certificate in an admin's kubeconfig."""
     return f"fairlead:{principal}", CLUSTER_ADMINS
+
+
+def get_limited_user_name(user: str) -> str:
+    """Return the common name in a read-only or per-group kubeconfig.
+
+    The prefix differs from an admin's, so that a user named `flannel` does not get the permissions of that component.
+    """
+    return f"fairlead:user:{user}"
 
 
 def get_tenant_user_name(tenant: str, admin: str) -> str:

@@ -1,0 +1,167 @@
+"""The client-go credential plugin (exec plugin), which gets short-lived client certificates from the controller."""
+
+from __future__ import annotations
+
+import json
+import os
+import sys
+import time
+from pathlib import Path
+from typing import Any
+
+from fairlead.api.v1 import kubeconfigs_pb2
+from fairlead.client.lifetime import lifetime
+from fairlead_cli import contexts
+from fairlead_cli.client import CALL_SECONDS, Client, run_with_client
+from fairlead_cli.contexts import Context
+from fairlead_cli.credential_cache import (
+    COMMAND,
+    CacheEntry,
+    get_entry_path,
+    get_plugin_directory,
+    read_entry,
+    read_file_version,
+    write_entry,
+)
+from fairlead_cli.kubeconfig_file import Kubeconfig, assemble_kubeconfig
+from fairlead_cli.kubeconfig_issuing import list_node_servers
+from fairlead_cli.kubernetes_access import AccessRequest
+from fairlead_cli.render.console import print_err
+from fairlead_wire.errors import FairleadError, Invalid, Unreachable
+from fairlead_wire.security.identity import build_csr, encode_key_pem, generate_key
+from fairlead_wire.util.atomic_files import read_or_empty, write_private
+from fairlead_wire.util.terminal_text import escape_controls
+
+API_VERSION = "client.authentication.k8s.io/v1"
+USABLE_FRACTION = 0.95
+"""The part of a certificate's lifetime in which clients use it. The rest allows for clock skew in the cluster."""
+REFRESH_TIMEOUT_SECONDS, RETRY_SECONDS = 3.0, 30.0
+"""How long and how often kubectl waits for an unreachable controller while the cached certificate is still valid."""
+ERROR_CACHE_SECONDS = 3.0
+"""kubectl runs a failing plugin several times for one command. Only the first run contacts the controller."""
+_PEM_END = "-----END CERTIFICATE-----"
+
+
+async def create_exec_kubeconfig(client: Client, access: AccessRequest) -> Kubeconfig:
+    """Check that the user has the access, write the cluster's CA file, and return a kubeconfig that uses the plugin."""
+    context = client.context
+    config_directory = Path(context.file).parent.parent
+    directory = config_directory / get_plugin_directory().name
+    entry, credential = await _request_entry(client, access, include_endpoints=True)
+    ca_path = _get_ca_path(directory, context, access)
+    try:
+        write_private(ca_path, credential.authority.encode())
+    except OSError as error:
+        raise Invalid(
+            f"Cannot write the cluster's CA certificate to {ca_path}: {error.strerror}.",
+            "Make the directory writable, or use --static.",
+        ) from None
+    arguments = _build_arguments(context, access)
+    write_entry(get_entry_path(directory, arguments), entry)
+    plugin = {
+        "apiVersion": API_VERSION,
+        "command": _find_program(),
+        "args": arguments,
+        "env": [{"name": "FAIRLEAD_CONFIG", "value": str(config_directory)}],
+        "interactiveMode": "Never",
+        "installHint": "Install the Fairlead CLI, log in, and run `fairlead kubeconfig` again on this machine.",
+    }
+    return assemble_kubeconfig(
+        access.format_label(),
+        credential.server,
+        {"certificate-authority": str(ca_path)},
+        {"exec": plugin},
+        list_node_servers(credential.control_planes),
+        access.tenant,
+    )
+
+
+def load_credential(context_name: str, access: AccessRequest) -> str:
+    """Return an ExecCredential document from the cache or the controller, and update the cluster's CA file.
+
+    If the controller is unreachable, a cached certificate is returned until it expires. Raises `FairleadError`.
+    """
+    context, directory, now = contexts.find(context_name), get_plugin_directory(), time.time()
+    path, version = get_entry_path(directory, _build_arguments(context, access)), read_file_version(context.file)
+    stored = read_entry(path, now)
+    cached = stored if stored and stored.output else None
+    if cached and now < cached.refresh_at:
+        return cached.output
+    timeout = REFRESH_TIMEOUT_SECONDS if cached else CALL_SECONDS
+    try:
+        entry, credential = run_with_client(context.name, lambda client: _request_entry(client, access, timeout))
+    except FairleadError as error:
+        now = time.time()
+        if isinstance(error, Unreachable) and cached and now < cached.expires_at:
+            print_err(f"Warning: {error.message} Cluster access expires in {cached.expires_at - now:.0f} seconds.")
+            write_entry(path, cached._replace(refresh_at=now + RETRY_SECONDS))
+            return cached.output
+        if isinstance(error, Unreachable) and now < lifetime(context.certificate).ends:
+            error.next_step = (
+                "Check the controller and your network connection, or use a static kubeconfig for emergency access."
+            )
+        error.message = f"Cannot get a credential for cluster {access.cluster}. {error.message}"
+        text, until = escape_controls(f"Error: {error.message}\n  → {error.next_step}\n"), now + ERROR_CACHE_SECONDS
+        write_entry(path, CacheEntry(context.file, version, now, until, until, error=text))
+        raise
+    _update_ca_file(_get_ca_path(directory, context, access), credential.authority, access.cluster)
+    write_entry(path, entry)
+    return entry.output
+
+
+async def _request_entry(
+    client: Client, access: AccessRequest, timeout: float = CALL_SECONDS, include_endpoints: bool = False
+) -> tuple[CacheEntry, kubeconfigs_pb2.KubernetesCredential]:
+    """Request a certificate for a new private key.
+
+    The expiry is computed from the lifetime, so it is correct even if the local clock differs from the controller's.
+    """
+    key, now, version = generate_key(), time.time(), read_file_version(client.context.file)
+    request = kubeconfigs_pb2.IssueCredentialRequest(
+        name=f"clusters/{access.cluster}",
+        csr=build_csr(key),
+        access=access.to_message(),
+        include_endpoints=include_endpoints,
+    )
+    response = await client.call(client.kubeconfigs.IssueCredential, request, timeout)
+    expires_at = now + response.credential.ttl_seconds * USABLE_FRACTION
+    status: dict[str, Any] = {
+        "expirationTimestamp": time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime(expires_at)),
+        "clientCertificateData": response.credential.certificate,
+        "clientKeyData": encode_key_pem(key).decode(),
+    }
+    output = json.dumps({"apiVersion": API_VERSION, "kind": "ExecCredential", "status": status}) + "\n"
+    entry = CacheEntry(client.context.file, version, now, now + response.refresh_seconds, expires_at, output)
+    return entry, response.credential
+
+
+def _update_ca_file(path: Path, bundle: str, cluster: str) -> None:
+    """Store the trusted CA certificates. kubectl has already read the file, so a change affects its next run."""
+    try:
+        previous = read_or_empty(path).decode(errors="replace")
+        if previous != bundle:
+            write_private(path, bundle.encode())
+    except OSError as error:
+        print_err(f"Warning: Cannot update the CA certificate of cluster {cluster} in {path}: {error.strerror}.")
+        return
+    if any(certificate.strip() not in previous for certificate in bundle.split(_PEM_END)):
+        print_err(f"Cluster {cluster} has a new CA. If this command fails with a certificate error, run it again.")
+
+
+def _build_arguments(context: Context, access: AccessRequest) -> list[str]:
+    return [COMMAND, *access.to_arguments(), f"--context={context.name}"]
+
+
+def _get_ca_path(directory: Path, context: Context, access: AccessRequest) -> Path:
+    """Return the CA file of a cluster. Call this only after the controller has accepted the cluster's name."""
+    return directory / "ca" / context.name / f"{access.cluster}.crt"
+
+
+def _find_program() -> str:
+    """Return the absolute path of the CLI, because graphical Kubernetes clients often have another PATH.
+
+    Symbolic links are kept, so that the path stays valid after an upgrade.
+    """
+    candidates = (Path(sys.argv[0]), Path(sys.executable).with_name("fairlead"))
+    programs = (path for path in candidates if path.stem == "fairlead" and os.access(path, os.X_OK))
+    return next((str(path.absolute()) for path in programs), "fairlead")
