@@ -121,8 +121,12 @@ class ImageAssembler:
         """Stage a recipe's programs and files, and build its Dockerfile on the Docker Engine."""
         binaries = {binary.name: self.programs.get_path(binary) for binary in job.recipe.binaries}
         extra = {}
+        foreign_architecture = "" if job.architecture == detect_architecture() else job.architecture
+        if job.recipe.controller_dependencies:
+            extra["controller-python"] = python_files.fetch_dependencies(
+                self._root, self._cache, job.step, foreign_architecture, for_controller=True
+            )
         if job.recipe.python == "dependencies":
-            foreign_architecture = "" if job.architecture == detect_architecture() else job.architecture
             extra["python"] = python_files.fetch_dependencies(self._root, self._cache, job.step, foreign_architecture)
         if job.recipe.python == "project":
             extra["python"] = python_files.install_project(self._root, find_package_dirs(), job.scratch / "project")

@@ -73,6 +73,8 @@ class CacheKeys:
             parts.append(python_files.find_ca_bundle(self._root, self._cache) or b"")
         if recipe.python == "dependencies":
             parts.append(python_files.compute_dependencies_key(self._root))
+        if recipe.controller_dependencies:
+            parts.append(python_files.compute_dependencies_key(self._root, for_controller=True))
         if recipe.python == "project":
             parts.append(python_files.compute_project_key(self._root, find_package_dirs()))
         return parts

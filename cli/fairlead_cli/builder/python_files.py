@@ -26,6 +26,11 @@ GLIBC_MINOR = 41  # Debian 13 has glibc 2.41
 FETCH_TIMEOUT_SECONDS = 900.0
 REQUIREMENT_NAME = re.compile(r"\s*([A-Za-z0-9][\w.-]*)")
 CA_DISTRIBUTION = "certifi"  # the distribution with Mozilla's CA bundle
+CONTROLLER_DISTRIBUTIONS = frozenset({"pyjwt"})
+"""Dependencies that only the controller's image gets, so that a new version changes no layer on the nodes.
+
+Their own dependencies must be among the shared ones.
+"""
 
 
 def normalize_name(name: str) -> str:
@@ -72,9 +77,16 @@ def read_runtime_lock(root: Path) -> str:
     return select_locked_requirements((root / "constraints.txt").read_text(encoding="utf-8"), names)
 
 
-def compute_dependencies_key(root: Path) -> str:
-    """Return the cache key of the directory with the runtime dependencies."""
-    return compute_key(PYTHON_VERSION, read_runtime_lock(root))
+def read_image_lock(root: Path, for_controller: bool = False) -> str:
+    """Return the locked runtime dependencies that the agent and the controller share, or those of the controller."""
+    blocks, _ = _parse_constraints(read_runtime_lock(root))
+    selected = (lines for name, lines in blocks.items() if (name in CONTROLLER_DISTRIBUTIONS) == for_controller)
+    return "".join(f"{line}\n" for lines in selected for line in lines)
+
+
+def compute_dependencies_key(root: Path, for_controller: bool = False) -> str:
+    """Return the cache key of the directory with the shared dependencies, or with those of the controller."""
+    return compute_key(PYTHON_VERSION, read_image_lock(root, for_controller))
 
 
 def list_package_files(packages: Mapping[str, Path]) -> dict[str, Path]:
@@ -144,18 +156,20 @@ def list_wheel_platforms(architecture: str) -> list[str]:
     return [*(f"manylinux_2_{minor}_{machine}" for minor in range(GLIBC_MINOR, 4, -1)), f"manylinux2014_{machine}"]
 
 
-def fetch_dependencies(root: Path, cache: BuildCache, step: StepReporter, foreign_architecture: str = "") -> Path:
-    """Download the runtime dependencies for Debian's Python unless they are cached, and return their directory.
+def fetch_dependencies(
+    root: Path, cache: BuildCache, step: StepReporter, foreign_architecture: str = "", for_controller: bool = False
+) -> Path:
+    """Download the shared or the controller's dependencies unless they are cached, and return their directory.
 
     Raises ImageError if pip fails, for example because a hash does not match.
     """
-    directory = cache.get_directory("python", compute_dependencies_key(root) + foreign_architecture)
+    directory = cache.get_directory("python", compute_dependencies_key(root, for_controller) + foreign_architecture)
     if directory.is_dir():
         return directory
     step.update("downloading Python packages")
     with cache.write_atomically(directory) as temporary, cache.create_scratch_dir() as scratch:
         lock = scratch / "locked.txt"
-        lock.write_text(read_runtime_lock(root), encoding="utf-8")
+        lock.write_text(read_image_lock(root, for_controller), encoding="utf-8")
         command = [
             sys.executable,
             "-m",

@@ -104,6 +104,7 @@ class Recipe(RecipeModel):
     base: str = ""  # dockerfile: the recipe of the image in its FROM line
     suite: str = ""  # debian: the release
     python: Literal["", "dependencies", "project"] = ""  # dockerfile: the content of python/ in the context
+    controller_dependencies: bool = False  # dockerfile: add the controller's own Python packages as controller-python/
     binaries: tuple[GoBinary, ...] = ()
     c_programs: tuple[CProgram, ...] = ()
     module_files: tuple[ModuleFiles, ...] = ()

@@ -1,8 +1,9 @@
 FROM fairlead/python-base:1
 # The controller runs this registry to serve images to nodes. The registry image has the same program.
 COPY bin/registry /usr/local/bin/
+COPY controller-python/ /opt/fairlead/lib/python3.13/site-packages/
 COPY python/ /opt/fairlead/lib/python3.13/site-packages/
 RUN /opt/fairlead/bin/python -m compileall -q --invalidation-mode unchecked-hash \
-      /opt/fairlead/lib/python3.13/site-packages/fairlead*
+      /opt/fairlead/lib/python3.13/site-packages/fairlead* /opt/fairlead/lib/python3.13/site-packages/jwt
 COPY fairlead-controller /usr/local/bin/
 ENTRYPOINT ["/usr/local/bin/fairlead-controller"]
