@@ -25,6 +25,11 @@ class SessionAuthenticator:
     def __init__(self, deps: ApiDependencies, kind: SessionKind) -> None:
         self._deps, self._kind = deps, kind
 
+    @property
+    def is_https(self) -> bool:
+        """Whether the listener is the dashboard's own HTTPS port, and not the tunnel of `fairlead web`."""
+        return self._kind is SessionKind.BROWSER
+
     async def authenticate_browser(self, request: Request) -> WebSession:
         """Return the session that the request's cookie identifies. Raises `Unidentified`."""
         return await self._require_session(request.cookies.get(self._get_cookie_name(request), ""), self._kind)
@@ -68,12 +73,12 @@ class SessionAuthenticator:
         await self._deps.store.read(find_session_by_code)
         session = await self._deps.store.write(redeem_code)
         self._deps.feed.publish(AUDIT_TOPIC)
-        self._set_cookie(request, response, cookie, int(session.ends_at - now))
+        self.set_cookie(request, response, cookie, int(session.ends_at - now))
 
     async def sign_out(self, request: Request, response: Response) -> None:
         """Delete the request's session and clear its cookie."""
         await delete_session(self._deps, await self.authenticate_browser(request))
-        self._set_cookie(request, response, "", 0)
+        self.set_cookie(request, response, "", 0)
 
     async def _require_session(self, secret: str, kind: SessionKind) -> WebSession:
         """Return the active session of this kind that has the secret. Raises `Unidentified`."""
@@ -92,7 +97,8 @@ class SessionAuthenticator:
             )
         return session
 
-    def _set_cookie(self, request: Request, response: Response, cookie: str, max_age: int) -> None:
+    def set_cookie(self, request: Request, response: Response, cookie: str, max_age: int) -> None:
+        """Set the session cookie on a response, for `max_age` seconds."""
         secure = self._kind is SessionKind.BROWSER
         response.set_cookie(
             self._get_cookie_name(request), cookie, max_age, secure=secure, httponly=True, samesite="lax"

@@ -1,0 +1,1 @@
+"""Single sign-on (SSO): its settings, its users, and their logins."""

@@ -1,0 +1,71 @@
+"""The fleet's single sign-on (SSO) settings, and the rules that derive a role from a user's groups."""
+
+from __future__ import annotations
+
+from collections.abc import Collection
+from dataclasses import dataclass, field
+
+ROLES = ("viewer", "operator", "admin")
+"""The roles of users, from the lowest to the highest."""
+
+
+@dataclass(frozen=True)
+class GroupMapping:
+    """Grants a role to the members of a group. `clusters` limits the role, and is empty for the whole fleet."""
+
+    group: str
+    role: str
+    clusters: tuple[str, ...] = ()
+
+    def includes(self, other: GroupMapping) -> bool:
+        """Return whether this mapping grants the same group at least everything that `other` grants."""
+        has_clusters = not self.clusters or (bool(other.clusters) and set(other.clusters) <= set(self.clusters))
+        return self.group == other.group and ROLES.index(self.role) >= ROLES.index(other.role) and has_clusters
+
+
+@dataclass(frozen=True)
+class Grant:
+    """The role and clusters of one session, and the groups that grant them."""
+
+    role: str
+    clusters: tuple[str, ...]
+    groups: tuple[str, ...]
+
+
+@dataclass(frozen=True)
+class SsoSettings:
+    """The fleet's OpenID Connect (OIDC) provider. `ca_bundle` is PEM, and is empty for the public CAs."""
+
+    issuer: str
+    client_id: str
+    mappings: tuple[GroupMapping, ...]
+    scopes: tuple[str, ...] = ()
+    username_claim: str = "email"
+    groups_claim: str = "groups"
+    session_seconds: int = 8 * 3600
+    ca_bundle: str = ""
+    client_secret: str = field(default="", repr=False)
+
+    def find_grant(self, groups: Collection[str], role: str = "") -> Grant | None:
+        """Return the access of a user in `groups`, or None if no mapping grants the role.
+
+        The default role is the highest that any of the groups has. The role applies to every cluster in which one of
+        the groups has that role or a higher one.
+        """
+        matches = [mapping for mapping in self.mappings if mapping.group in groups]
+        role = role or max((mapping.role for mapping in matches), key=ROLES.index, default=ROLES[0])
+        matches = [mapping for mapping in matches if ROLES.index(mapping.role) >= ROLES.index(role)]
+        if not matches:
+            return None
+        is_limited = all(mapping.clusters for mapping in matches)
+        clusters = sorted({cluster for mapping in matches for cluster in mapping.clusters}) if is_limited else []
+        return Grant(role, tuple(clusters), tuple(sorted({mapping.group for mapping in matches})))
+
+    def allows_sessions_of(self, previous: SsoSettings) -> bool:
+        """Return whether these settings would grant every session that the previous settings granted."""
+        identifying = ("issuer", "client_id", "username_claim", "groups_claim")
+        return (
+            all(getattr(self, name) == getattr(previous, name) for name in identifying)
+            and self.session_seconds >= previous.session_seconds
+            and all(any(new.includes(old) for new in self.mappings) for old in previous.mappings)
+        )
