@@ -25,12 +25,16 @@ WriteError = OSError | HostFailure
 
 @dataclass(eq=False)
 class WriteRequest:
-    """A request to write one file for a cluster. After the attempt, `error` is the failure, if any."""
+    """A request to write one file for a cluster. After the attempt, `error` is the failure, if any.
+
+    `owner` is (uid, gid), or None for the agent's user.
+    """
 
     path: str
     content: bytes
     mode: int
     cluster: str
+    owner: tuple[int, int] | None = None
     attempted: bool = False
     error: WriteError | None = None
 
@@ -103,7 +107,7 @@ class BatchWriter:
         for parent in dict.fromkeys(directory.parent for directory in missing):
             sync_directory(parent)
         errors = replace_files(
-            [FileWrite(local_paths[request.path], request.content, request.mode) for request in recorded]
+            [FileWrite(local_paths[request.path], request.content, request.mode, request.owner) for request in recorded]
         )
         for request, error in zip(recorded, errors, strict=True):
             request.error = error

@@ -126,8 +126,9 @@ class LinuxHost:
     async def write_key_and_certificate(
         self, spec: CertificateSpec, key_pem: bytes, certificate_pem: bytes, cluster: str
     ) -> None:
-        key = WriteRequest(spec.key_path, key_pem, KEY_MODE, cluster)
-        await self._write_files(key, WriteRequest(spec.path, certificate_pem, CERTIFICATE_MODE, cluster))
+        owner = (spec.owner, spec.owner) if spec.owner else None
+        key = WriteRequest(spec.key_path, key_pem, KEY_MODE, cluster, owner)
+        await self._write_files(key, WriteRequest(spec.path, certificate_pem, CERTIFICATE_MODE, cluster, owner))
 
     async def clean_footprint(self, footprint: Footprint, destroy_data: bool, runtime: Runtime) -> tuple[str, ...]:
         with _explain_failures("the component's files"):

@@ -32,6 +32,8 @@ ETCD_DATA = f"{ETCD}/data"
 """A subdirectory, because a restore must rename it and a mount point cannot be renamed."""
 ETCD_SNAPSHOTS = f"{ETCD}/snapshots"
 """The agent stores snapshots here, on the same disk as the data and inside the etcd container's mount."""
+ETCD_USER_PKI = f"{ROOT}/etcd-pki"
+"""The server and peer certificates of a non-root etcd. They are outside `PKI`, where root owns everything."""
 POD_LOGS = ("/var/log/pods", "/var/log/containers")
 
 

@@ -22,7 +22,7 @@ LoadResults = Mapping[str, Mapping[str, Mapping[str, Any]]]
 """Statistics by endpoint and workload, as `busy_client` prints them."""
 PROXY = {"api-proxy": "https://127.0.0.1:7443"}
 _CLIENT_SOURCE = Path(busy_client.__file__).read_text("utf-8")
-_ETCDCTL = """docker exec fairlead-etcd /usr/local/bin/etcdctl --endpoints=https://127.0.0.1:2379 \
+_ETCDCTL = """docker exec -u 0:0 fairlead-etcd /usr/local/bin/etcdctl --endpoints=https://127.0.0.1:2379 \
 --cacert=/etc/kubernetes/pki/authorities/etcd-ca.crt --cert=/etc/kubernetes/pki/etcd/healthcheck-client.crt \
 --key=/etc/kubernetes/pki/etcd/healthcheck-client.key -w json"""
 

@@ -15,11 +15,12 @@ from fairlead_controller.model.cluster_spec import ControlPlane
 from fairlead_controller.model.cluster_state import Cluster, ClusterPhase
 from fairlead_controller.model.node import NO_ETCD_MEMBER, Claim, EtcdBootstrap, Fleet, Node, NodeRecovery, NodeRole
 from fairlead_controller.model.pools.membership import find_pool_name
+from fairlead_controller.model.security.settings import resolve_security
 from fairlead_controller.plan import addresses, catalog
 from fairlead_controller.plan.formatting import join_names
 from fairlead_controller.plan.memo import Memo
 from fairlead_controller.plan.placement.etcd_bootstrap import build_bootstrap, format_peer_url
-from fairlead_wire.protocol.facts import parse_version
+from fairlead_wire.protocol.facts import Capability, parse_version
 
 
 @dataclass(frozen=True)
@@ -67,6 +68,7 @@ class _PlacementBuilder:
     def __init__(self, cluster: Cluster, fleet: Fleet) -> None:
         self._cluster = cluster
         self._spec = cluster.spec.spec
+        self._security = resolve_security(cluster)
         self._claims = {claim.node_id: claim for claim in fleet.claims}
         self._nodes = sorted(fleet.nodes, key=lambda node: node.name)
         self._reachable = fleet.reachable
@@ -78,6 +80,7 @@ class _PlacementBuilder:
         self._check_node_requirements([*control_planes, *workers])
         self._check_vip_support(control_planes)
         self._check_addon_support([*control_planes, *workers])
+        self._check_security_support(control_planes, workers)
         claims = self._build_claims(control_planes, workers)
         if self._problems:
             return Placement(self._list_existing_claims(), tuple(self._problems))
@@ -91,7 +94,9 @@ class _PlacementBuilder:
     def list_candidates(self, is_usable: Callable[[Node], bool]) -> list[Node]:
         """Return the usable nodes that the spec names, or else choose them by count and labels."""
         selector = self._spec.control_plane
-        usable = [node for node in self._nodes if self._is_available(node) and is_usable(node)]
+        usable = [
+            node for node in self._nodes if self._is_available(node) and is_usable(node) and self._can_run_etcd(node)
+        ]
         if selector.nodes:
             return [node for node in usable if node.name in selector.nodes]
         return self._add_best_nodes(
@@ -280,6 +285,22 @@ class _PlacementBuilder:
             self._problems.append(
                 f"the agent on {join_names(outdated_nodes)} is too old to support {join_names(requested)} (upgrade "
                 "it to the controller's version, see docs/guides/upgrades.md)"
+            )
+
+    def _can_run_etcd(self, node: Node) -> bool:
+        """Return whether a node's agent can run this cluster's etcd. An older agent would run it as root."""
+        return not self._security.runs_etcd_as_non_root or Capability.SECURE_DEFAULTS in node.facts.capabilities
+
+    def _check_security_support(self, control_planes: list[Node], workers: list[Node]) -> None:
+        """Record a problem if an agent would ignore the non-root user of etcd or the pod firewall."""
+        cis_nodes = [*control_planes, *workers] if self._security.is_cis else []
+        without_firewall = [node for node in cis_nodes if Capability.SECURE_DEFAULTS not in node.facts.capabilities]
+        outdated = without_firewall or [node for node in control_planes if not self._can_run_etcd(node)]
+        if outdated:
+            feature = "support `profile: cis`" if without_firewall else "run etcd as a non-root user"
+            self._problems.append(
+                f"the agent on {join_names([node.name for node in outdated])} is too old to {feature} (upgrade it to "
+                "the controller's version, see docs/guides/upgrades.md)"
             )
 
     def _build_claims(self, control_planes: list[Node], workers: list[Node]) -> tuple[Claim, ...]:

@@ -16,7 +16,7 @@ from fairlead_controller.plan.catalog import ETCD
 from fairlead_controller.plan.placement.etcd_bootstrap import build_bootstrap, format_peer_url
 from fairlead_controller.plan.recovery.inventory import ListedNode, read_inventory
 from fairlead_wire.protocol.assignment import Assignment
-from fairlead_wire.protocol.facts import Facts
+from fairlead_wire.protocol.facts import Capability, Facts
 from fairlead_wire.protocol.task import compute_digest
 
 
@@ -238,7 +238,12 @@ def _create_record(entry: ListedNode, cluster: Cluster) -> Node:
     Its capabilities are assumed, so that it does not turn any feature off for the rest of the cluster.
     """
     facts = Facts(
-        entry.name, address=entry.address, runtimes=entry.runtimes, gives_capabilities=True, keeps_addons=True
+        entry.name,
+        address=entry.address,
+        runtimes=entry.runtimes,
+        gives_capabilities=True,
+        keeps_addons=True,
+        capabilities=(Capability.SECURE_DEFAULTS.value,),
     )
     node_id = f"unknown-{compute_digest(f'{entry.name} {entry.address}'.encode())[:12]}"
     return Node(node_id, entry.name, facts, wanted_cluster=cluster.name, recovery=NodeRecovery.UNKNOWN)

@@ -1,9 +1,16 @@
-"""etcd, the cluster's data store. Its data is in a subdirectory, which a restore can move aside."""
+"""etcd, the cluster's data store. Its data is in a subdirectory, which a restore can move aside.
+
+A non-root etcd owns only its data and its own keys. The snapshots and the client key belong to root, as which the
+agent runs etcdctl in the container.
+"""
 
 from __future__ import annotations
 
+from dataclasses import replace
+
 from fairlead_controller.model.edition import Edition
 from fairlead_controller.model.security.keys import KeyName
+from fairlead_controller.model.security.settings import resolve_security
 from fairlead_controller.plan import paths, ports
 from fairlead_controller.plan.catalog import ETCD
 from fairlead_controller.plan.desired import certificates
@@ -19,6 +26,8 @@ from fairlead_controller.plan.desired.components.component_spec import (
 )
 from fairlead_controller.plan.desired.context import NodeContext
 from fairlead_controller.plan.desired.rendering import render_flags
+from fairlead_wire.protocol.assignment import CertificateSpec
+from fairlead_wire.protocol.component_files import get_files_directory
 from fairlead_wire.protocol.task import Footprint, Limits, TaskSpec, compute_digest
 
 OWNED_FLAGS = split_names(
@@ -34,18 +43,30 @@ QUOTA_BYTES = 8 << 30
 """The maximum that the etcd documentation recommends. With the default, etcd rejects all writes at 2 GiB."""
 START_TIMEOUT_SECONDS = 120
 """In a multi-member cluster, each member waits for the others."""
+USER_ID = 61079
+"""The user and group of a non-root etcd. Neither useradd nor systemd assigns this ID, so no host user shares it."""
+CIPHER_SUITES = (
+    "TLS_ECDHE_ECDSA_WITH_AES_128_GCM_SHA256",
+    "TLS_ECDHE_ECDSA_WITH_AES_256_GCM_SHA384",
+    "TLS_ECDHE_ECDSA_WITH_CHACHA20_POLY1305_SHA256",
+)
 
 
 def build(node: NodeContext) -> ComponentSpec:
     """Build the etcd component for a node."""
     ca = build_ca_files(node, certificates.ETCD)
-    certs = certificates.build_etcd_certs(node)
+    server, peer, client = certificates.build_etcd_certs(node)
+    is_non_root = resolve_security(node.cluster.cluster).runs_etcd_as_non_root
+    if is_non_root:
+        server, peer = _assign_to_user(server), _assign_to_user(peer)
+    certs = (server, peer, client)
     task = TaskSpec(
         ETCD,
         node.get_image(ETCD),
         entrypoint=("/usr/local/bin/etcd",),
         args=render_flags(
-            _build_default_flags(node), get_user_flags(node, ETCD, {"feature-gates": CORRUPTION_CHECK_GATE})
+            _build_default_flags(node, server.path, peer.path) | _build_cipher_flags(node),
+            get_user_flags(node, ETCD, {"feature-gates": CORRUPTION_CHECK_GATE}),
         ),
         mounts=(mount_writable(paths.ETCD), *mount_read_only(paths.get_cert_dir(ETCD), paths.CA_DIRECTORY)),
         inputs=reread_on_change((*ca, *certs)),
@@ -54,12 +75,34 @@ def build(node: NodeContext) -> ComponentSpec:
         footprint=Footprint(data_directories=(paths.ETCD_DATA,)),
         directories=(paths.ETCD,),
     )
-    return ComponentSpec(task, ca, certs)
+    return ComponentSpec(_run_as_user(node, task) if is_non_root else task, ca, certs)
 
 
-def _build_default_flags(node: NodeContext) -> dict[str, str]:
-    """Return the default command-line flags of etcd."""
-    server, peer = certificates.ETCD_SERVER, certificates.ETCD_PEER
+def _assign_to_user(spec: CertificateSpec) -> CertificateSpec:
+    """Return a certificate for a non-root etcd. The new path leaves a root container's files intact for a rollback."""
+    return replace(spec, path=f"{paths.ETCD_USER_PKI}/{spec.path.rpartition('/')[2]}", owner=USER_ID)
+
+
+def _run_as_user(node: NodeContext, task: TaskSpec) -> TaskSpec:
+    """Return the task of a non-root etcd, whose user owns everything that etcd reads or writes."""
+    user_files = (get_files_directory(ETCD),) if node.cluster.get_options(ETCD).files else ()
+    return replace(
+        task,
+        user=USER_ID,
+        mounts=(*task.mounts, *mount_read_only(paths.ETCD_USER_PKI)),
+        owned_directories=(paths.ETCD_DATA, paths.ETCD_USER_PKI, *user_files),
+    )
+
+
+def _build_cipher_flags(node: NodeContext) -> dict[str, str]:
+    """Return the flag that limits TLS 1.2 to modern ciphers. etcd rejects it if the user allows only TLS 1.3."""
+    allows_tls12 = node.cluster.get_options(ETCD).args.get("tls-min-version") != "TLS1.3"
+    is_needed = allows_tls12 and resolve_security(node.cluster.cluster).has_modern_ciphers
+    return {"cipher-suites": ",".join(CIPHER_SUITES)} if is_needed else {}
+
+
+def _build_default_flags(node: NodeContext, server: str, peer: str) -> dict[str, str]:
+    """Return the default command-line flags of etcd. `server` and `peer` are the paths of its certificates."""
     client_url, peer_url = (
         ports.format_url(node.address, ports.ETCD_CLIENT),
         ports.format_url(node.address, ports.ETCD_PEER),
