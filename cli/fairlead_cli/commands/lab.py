@@ -25,7 +25,7 @@ from fairlead_cli.lab.images import cached_bundle
 from fairlead_cli.lab.images.image_source import ImageSource
 from fairlead_cli.lab.images.preparation import prepare_images
 from fairlead_cli.lab.lock import lock_lab
-from fairlead_cli.lab.names import AddonSet, DockerVersion, ImageOrigin, Lab
+from fairlead_cli.lab.names import AddonSet, DockerVersion, ImageOrigin, Lab, SecurityProfile
 from fairlead_cli.lab.progress import build_summary_table, create_display
 from fairlead_cli.lab.steps import LabStep, StepOutcome, run_steps
 from fairlead_cli.render.console import colorize, print_out
@@ -100,6 +100,16 @@ AddonsOption = Annotated[
         show_default=False,
     ),
 ]
+ProfileOption = Annotated[
+    SecurityProfile | None,
+    typer.Option(
+        "--profile",
+        envvar="FAIRLEAD_LAB_PROFILE",
+        help="Security profile of the cluster (`spec.security.profile`). Default: unchanged for an existing lab, "
+        "`default` for a new lab.",
+        show_default=False,
+    ),
+]
 FromOption = Annotated[
     ImageOrigin | None,
     typer.Option(
@@ -130,6 +140,7 @@ BundleOption = Annotated[
         "fairlead lab up --servers 2 --name newest --docker 29",
         "fairlead lab up --kubernetes v1.37.3",
         "fairlead lab up --addons none",
+        "fairlead lab up --profile cis",
         "fairlead lab up --from source",
         "fairlead lab up --bundle lab.tar",
     )
@@ -142,6 +153,7 @@ def up(
     docker: DockerOption = None,
     kubernetes: KubernetesOption = "",
     addons: AddonsOption = None,
+    profile: ProfileOption = None,
     origin: FromOption = None,
     bundle: BundleOption = None,
 ) -> None:
@@ -168,6 +180,8 @@ def up(
             # Older bundles have no add-on images.
             has_images = bundle_source is None or all(map(bundle_source.has_image, ADDONS))
             settings.save_addons(lab, addons or (AddonSet.ALL if has_images else AddonSet.NONE))
+        if profile:
+            settings.save_profile(lab, profile)
         settings.save_settings(lab)
         selection, estimate = prepare_images(lab, image_source)
         print_lines(console, messages.format_estimate_notice(image_source.origin, estimate))

@@ -47,6 +47,13 @@ class AddonSet(StrEnum):
     NONE = "none"
 
 
+class SecurityProfile(StrEnum):
+    """The value of `spec.security.profile` in a lab's cluster."""
+
+    DEFAULT = "default"
+    CIS = "cis"
+
+
 class ImageOrigin(StrEnum):
     """Where a lab gets the images that are not cached. `AUTO` is upstream if it is reachable, and otherwise source."""
 
@@ -168,6 +175,11 @@ class Lab:
     def addons_file(self) -> Path:
         """The file that records the requested add-ons."""
         return self.directory / "addons"
+
+    @property
+    def profile_file(self) -> Path:
+        """The file that records the requested security profile."""
+        return self.directory / "profile"
 
     @property
     def image_origin_file(self) -> Path:

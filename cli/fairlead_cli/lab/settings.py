@@ -5,7 +5,7 @@ from __future__ import annotations
 from pathlib import Path
 
 from fairlead_cli.lab.host.processes import LabError
-from fairlead_cli.lab.names import DEFAULT_SERVERS, AddonSet, DockerVersion, ImageOrigin, Lab
+from fairlead_cli.lab.names import DEFAULT_SERVERS, AddonSet, DockerVersion, ImageOrigin, Lab, SecurityProfile
 
 
 def resolve_lab(
@@ -92,6 +92,21 @@ def save_addons(lab: Lab, addons: AddonSet) -> None:
     if addons is not load_addons(lab.name):
         _write_setting(lab.spec_changed_marker, "")
     _write_setting(lab.addons_file, addons)
+
+
+def load_profile(name: str) -> SecurityProfile:
+    """Return the saved security profile, or `DEFAULT` if none was requested."""
+    try:
+        return SecurityProfile(Lab(name).profile_file.read_text(encoding="ascii").strip())
+    except (OSError, ValueError):
+        return SecurityProfile.DEFAULT
+
+
+def save_profile(lab: Lab, profile: SecurityProfile) -> None:
+    """Save the security profile, and make `up` apply the spec again if the profile has changed."""
+    if profile is not load_profile(lab.name):
+        _write_setting(lab.spec_changed_marker, "")
+    _write_setting(lab.profile_file, profile)
 
 
 def can_defer_addons(lab: Lab) -> bool:
