@@ -18,7 +18,6 @@ from fairlead_controller.plan.phases import tables
 from fairlead_controller.plan.phases.phase import NodeState, PhaseEnd, Transition
 from fairlead_controller.plan.phases.restore_assignments import release
 from fairlead_controller.plan.rollout.node_diff import compute_cluster_diff
-from fairlead_wire.protocol.actions import ActionKind
 from fairlead_wire.protocol.assignment import Assignment, normalize_assignment
 from fairlead_wire.protocol.task import TaskState
 
@@ -53,8 +52,8 @@ def plan_phase(state: ClusterState) -> PhasePlan:
 
 
 def _has_restore_entries(assignment: Assignment) -> bool:
-    """Return whether a restore has stopped components or assigned actions. The rollout planner owns the reboot."""
-    return bool(assignment.stopped) or any(action.kind is not ActionKind.REBOOT for action in assignment.actions)
+    """Return whether a restore has stopped components or assigned actions. Rolling operations own theirs."""
+    return bool(assignment.stopped) or any(not action.kind.is_rolling for action in assignment.actions)
 
 
 def advance_phase(
