@@ -41,6 +41,8 @@ SECTIONS = {
         "cluster": LazyCommand("fairlead_cli.commands.clusters:app", "Manage clusters."),
         "rollout": LazyCommand("fairlead_cli.commands.rollout:app", "Pause, resume and undo rolling updates."),
         "snapshot": LazyCommand("fairlead_cli.commands.snapshots:app", "Back up and restore etcd with snapshots."),
+        "certs": LazyCommand("fairlead_cli.commands.keys.certs:app", "List and rotate certificates and CAs."),
+        "secrets": LazyCommand("fairlead_cli.commands.keys.secrets:app", "Rotate the encryption key for Secrets."),
         "tunnel": LazyCommand("fairlead_cli.commands.tunnel:app", "Forward a local port to a cluster's API server."),
     },
     "Nodes": {

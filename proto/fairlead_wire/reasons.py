@@ -41,6 +41,12 @@ class Reason(StrEnum):
     STORAGE_FAILED = auto()
     UPGRADE_BLOCKED = auto()
     UPGRADE_IRREVERSIBLE = auto()
+    ROLLOUT_PAUSED = auto()
+    CHANGES_PENDING = auto()
+    RESTORE_UNCONFIRMED = auto()
+    NOT_ENCRYPTED = auto()
+    NO_ROTATION = auto()
+    ROTATION_IRREVERSIBLE = auto()
 
     CLUSTER_NOT_FOUND = auto()
     NODE_NOT_FOUND = auto()

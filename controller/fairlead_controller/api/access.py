@@ -96,6 +96,13 @@ _RULES_BY_SERVICE: Mapping[str, Mapping[str, AccessRule]] = {
         "RebootNodes": AccessRule(ADMINS, NAMED, event="reboot-accepted"),
         "CancelReboot": AccessRule(ADMINS, NAMED, event="reboot-canceled"),
     },
+    # The dependents include the names of users, pods and Secrets.
+    "fairlead.api.v1.CertificateService": {
+        "ListCertificates": AccessRule(VIEWERS, NAMED),
+        "RotateKeys": AccessRule(ADMINS, NAMED, event="rotation-accepted"),
+        "ApproveRotation": AccessRule(ADMINS, NAMED, event="rotation-approved"),
+        "FindKeyDependents": AccessRule(ADMINS, NAMED),
+    },
     "fairlead.api.v1.AgentService": {
         "UpgradeAgents": AccessRule(ADMINS, event="agent-upgrade-accepted"),
         "GetAgentUpgrade": AccessRule(VIEWERS),

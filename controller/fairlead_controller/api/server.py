@@ -10,6 +10,7 @@ from fairlead.api.v1 import (
     agents_pb2_grpc,
     audit_pb2_grpc,
     backups_pb2_grpc,
+    certificates_pb2_grpc,
     clusters_pb2_grpc,
     events_pb2_grpc,
     fleet_pb2_grpc,
@@ -31,6 +32,7 @@ from fairlead_controller.api.interceptor import AccessInterceptor
 from fairlead_controller.api.services.agents import AgentService
 from fairlead_controller.api.services.audit import AuditService
 from fairlead_controller.api.services.backups import BackupService
+from fairlead_controller.api.services.certificates import CertificateService
 from fairlead_controller.api.services.clusters import ClusterService
 from fairlead_controller.api.services.docker import DockerService
 from fairlead_controller.api.services.events import EventService
@@ -65,6 +67,7 @@ def add_api_services(server: grpc.aio.Server, deps: ApiDependencies, dashboard: 
     operations_pb2_grpc.add_OperationServiceServicer_to_server(OperationService(deps), server)
     nodes_pb2_grpc.add_NodeServiceServicer_to_server(NodeService(deps), server)
     reboots_pb2_grpc.add_RebootServiceServicer_to_server(RebootService(deps), server)
+    certificates_pb2_grpc.add_CertificateServiceServicer_to_server(CertificateService(deps), server)
     nodes_pb2_grpc.add_TokenServiceServicer_to_server(TokenService(deps), server)
     agents_pb2_grpc.add_AgentServiceServicer_to_server(AgentService(deps), server)
     events_pb2_grpc.add_EventServiceServicer_to_server(EventService(deps), server)

@@ -13,6 +13,7 @@ SERVICES = {
     "restores": "restores/RestoreService",
     "rollbacks": "rollbacks/RollbackService",
     "reboots": "reboots/RebootService",
+    "certificates": "certificates/CertificateService",
     "relays": "relays/RelayService",
     "docker": "docker/DockerService",
     "images": "images/ImageService",

@@ -3,13 +3,18 @@
 from __future__ import annotations
 
 from fairlead_controller.api import mutations
+from fairlead_controller.api.access import authorize_method
 from fairlead_controller.api.actions.accept_changes import ChangeAcceptor
 from fairlead_controller.api.actions.operation_guard import check_no_phased_operation
 from fairlead_controller.api.dependencies import ApiDependencies
 from fairlead_controller.api.resource_names import CLUSTERS, build_not_found_error
 from fairlead_controller.api.views.assessment import find_rolling_operation
 from fairlead_controller.model.operation import Operation, OperationState
+from fairlead_controller.plan.rolling_tables import AWAIT_DROP
 from fairlead_controller.store.port import Repositories
+
+APPROVE_ROTATION = "/fairlead.api.v1.CertificateService/ApproveRotation"
+"""Resuming a rotation in phase `await-drop` drops the old keys, so it requires the same role as this method."""
 
 
 async def set_rollout_paused(deps: ApiDependencies, name: str, paused: bool) -> tuple[bool, Operation | None]:
@@ -28,6 +33,8 @@ async def set_rollout_paused(deps: ApiDependencies, name: str, paused: bool) -> 
         )
         if cluster.paused is paused and (paused or not is_stopped):
             return 0, operation
+        if rolling is not None and rolling.phase == AWAIT_DROP.name and not paused:
+            authorize_method(APPROVE_ROTATION, acceptor.call.principal)
         repositories.clusters.set_paused(name, paused)
         kind, verb = ("rollout-paused", "paused") if paused else ("rollout-resumed", "resumed")
         message = f"The rollout of cluster {name} was {verb}."
