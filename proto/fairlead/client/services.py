@@ -6,6 +6,7 @@ from fairlead.api.v1 import (
     agents_pb2,
     audit_pb2,
     backups_pb2,
+    certificates_pb2,
     clusters_pb2,
     concerns_pb2,
     docker_pb2,
@@ -75,6 +76,31 @@ class BackupService(Service[Way]):
         "CreateControllerBackup", backups_pb2.CreateControllerBackupRequest, backups_pb2.CreateControllerBackupResponse
     )
     """Uploads a backup of the controller, and returns when the upload is complete."""
+
+
+class CertificateService(Service[Way]):
+    """Lists and rotates the certificates, CAs and keys of clusters. `RollbackService.UndoRollout` undoes a rotation."""
+
+    DESCRIPTOR = certificates_pb2.DESCRIPTOR.services_by_name["CertificateService"]
+
+    list_certificates = Call(
+        "ListCertificates", certificates_pb2.ListCertificatesRequest, certificates_pb2.ListCertificatesResponse
+    )
+    """Lists a cluster's CAs and keys, and the certificates on its nodes."""
+    all_certificates = Listing(
+        "ListCertificates", certificates_pb2.ListCertificatesRequest, certificates_pb2.ClusterKey, "keys"
+    )
+    """Returns the results from all pages of `list_certificates`."""
+    rotate_keys = Call("RotateKeys", certificates_pb2.RotateKeysRequest, certificates_pb2.RotateKeysResponse)
+    """Starts a rotation. If a rotation of the same keys is unfinished, returns its operation instead."""
+    approve_rotation = Call(
+        "ApproveRotation", certificates_pb2.ApproveRotationRequest, certificates_pb2.ApproveRotationResponse
+    )
+    """Ends the pause in phase `await-drop`, so that the old versions are dropped. Repeating the call has no effect."""
+    find_key_dependents = Call(
+        "FindKeyDependents", certificates_pb2.FindKeyDependentsRequest, certificates_pb2.FindKeyDependentsResponse
+    )
+    """Returns everything that depends on the versions that the cluster's unfinished rotation drops."""
 
 
 class ClusterService(Service[Way]):
@@ -460,7 +486,8 @@ class RollbackService(Service[Way]):
     undo_rollout = Call("UndoRollout", rollbacks_pb2.UndoRolloutRequest, rollbacks_pb2.UndoRolloutResponse)
     """Stores a copy of an earlier revision as the next revision, and starts an operation that applies it. The copy has
     the spec, DNS zone files, manifests and image builds of the original. Fails with the reason `UPGRADE_IRREVERSIBLE`
-    if the revision is from before the point of no return of a minor upgrade."""
+    if the revision is from before the point of no return of a minor upgrade. During a rotation, returns to the old keys
+    instead, or fails with the reason `ROTATION_IRREVERSIBLE`."""
 
 
 class SnapshotService(Service[Way]):
@@ -514,6 +541,7 @@ class Services(Generic[Way]):
         self.agents = AgentService(way)
         self.audit = AuditService(way)
         self.backups = BackupService(way)
+        self.certificates = CertificateService(way)
         self.clusters = ClusterService(way)
         self.docker = DockerService(way)
         self.events = EventService(way)

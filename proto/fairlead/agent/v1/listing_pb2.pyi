@@ -29,7 +29,9 @@ class ListObjects(_message.Message):
     FIELD_SELECTOR_FIELD_NUMBER: _builtins.int
     PAGE_TOKEN_FIELD_NUMBER: _builtins.int
     resource: _builtins.str
-    """The plural resource name, such as `pods`. The agent accepts a fixed list, which excludes Secrets and ConfigMaps."""
+    """The plural resource name, such as `pods`. The agent accepts a fixed list, which excludes Secrets and ConfigMaps.
+    `tokensecrets` returns only the names and namespaces of the service account token Secrets.
+    """
     namespace: _builtins.str
     """The namespace to list. Empty for all namespaces."""
     field_selector: _builtins.str

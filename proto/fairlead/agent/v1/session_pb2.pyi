@@ -219,6 +219,7 @@ class Observation(_message.Message):
     OBSERVED_MS_FIELD_NUMBER: _builtins.int
     REASON_FIELD_NUMBER: _builtins.int
     SNAPSHOTS_FIELD_NUMBER: _builtins.int
+    EXPIRES_AT_FIELD_NUMBER: _builtins.int
     subject: Global___Subject.ValueType
     """The type of the subject."""
     name: _builtins.str
@@ -239,6 +240,8 @@ class Observation(_message.Message):
     """The time of the observation, in milliseconds since the Unix epoch on the agent's clock."""
     reason: Global___ObservationReason.ValueType
     """The cause of the state, if a code applies."""
+    expires_at: _builtins.int
+    """For a certificate file, its expiry in seconds since the Unix epoch. 0 if the file is missing or unreadable."""
     @_builtins.property
     def snapshots(self) -> _containers.RepeatedCompositeFieldContainer[_snapshots_pb2.Snapshot]:
         """The snapshot that a completed action created. For an inspection of etcd data, only the revision is set."""
@@ -256,10 +259,11 @@ class Observation(_message.Message):
         observed_ms: _builtins.int = ...,
         reason: Global___ObservationReason.ValueType = ...,
         snapshots: _abc.Iterable[_snapshots_pb2.Snapshot] | None = ...,
+        expires_at: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["hash", b"hash", "message", b"message", "name", b"name", "observed_ms", b"observed_ms", "reason", b"reason", "restarts", b"restarts", "sequence", b"sequence", "snapshots", b"snapshots", "state", b"state", "subject", b"subject"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["expires_at", b"expires_at", "hash", b"hash", "message", b"message", "name", b"name", "observed_ms", b"observed_ms", "reason", b"reason", "restarts", b"restarts", "sequence", b"sequence", "snapshots", b"snapshots", "state", b"state", "subject", b"subject"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -4,6 +4,7 @@ isort:skip_file
 Rollbacks: return a cluster to an earlier revision of its spec."""
 
 from collections import abc as _abc
+from fairlead.api.v1 import certificates_pb2 as _certificates_pb2
 from fairlead.api.v1 import clusters_pb2 as _clusters_pb2
 from fairlead.api.v1 import operations_pb2 as _operations_pb2
 from google.protobuf import descriptor as _descriptor
@@ -32,6 +33,7 @@ class RollbackPreview(_message.Message):
     CHANGES_FIELD_NUMBER: _builtins.int
     PLAN_FIELD_NUMBER: _builtins.int
     CANCELS_UPGRADE_FIELD_NUMBER: _builtins.int
+    ROTATION_FIELD_NUMBER: _builtins.int
     target_revision: _builtins.int
     """The number of the revision to return to."""
     from_version: _builtins.str
@@ -50,6 +52,12 @@ class RollbackPreview(_message.Message):
     def plan(self) -> _clusters_pb2.PlanClusterResponse:
         """The plan, with the data that it deletes or strands. Send its `pin` as `UndoRolloutRequest.pin`."""
 
+    @_builtins.property
+    def rotation(self) -> _certificates_pb2.RotationPreview:
+        """Set if the rollback undoes a rotation instead of a revision. `changes` is then `keys`, `target_revision` is 0, and
+        `plan` has only `cluster` and `pin`.
+        """
+
     def __init__(
         self,
         *,
@@ -59,10 +67,11 @@ class RollbackPreview(_message.Message):
         changes: _abc.Iterable[_builtins.str] | None = ...,
         plan: _clusters_pb2.PlanClusterResponse | None = ...,
         cancels_upgrade: _builtins.bool = ...,
+        rotation: _certificates_pb2.RotationPreview | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["plan", b"plan"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["plan", b"plan", "rotation", b"rotation"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["cancels_upgrade", b"cancels_upgrade", "changes", b"changes", "from_version", b"from_version", "plan", b"plan", "target_revision", b"target_revision", "to_version", b"to_version"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["cancels_upgrade", b"cancels_upgrade", "changes", b"changes", "from_version", b"from_version", "plan", b"plan", "rotation", b"rotation", "target_revision", b"target_revision", "to_version", b"to_version"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -84,7 +93,7 @@ class UndoRolloutRequest(_message.Message):
     """The resource name of the cluster, in the format `clusters/NAME`."""
     revision: _builtins.int
     """The revision to return to. 0 selects the revision from before an unfinished minor upgrade, or else the previous
-    revision.
+    revision. During a rotation, only 0 is accepted, and undoes the rotation.
     """
     validate_only: _builtins.bool
     """If true, returns a preview and changes nothing (dry run)."""
@@ -130,7 +139,9 @@ class UndoRolloutResponse(_message.Message):
 
     @_builtins.property
     def operation(self) -> _operations_pb2.Operation:
-        """The operation that applies the copy of the target revision. Unset with `validate_only`."""
+        """The operation that applies the copy of the target revision. With `validate_only`, it is set only if a
+        rotation is already being undone.
+        """
 
     def __init__(
         self,

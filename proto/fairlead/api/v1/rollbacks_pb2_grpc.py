@@ -49,7 +49,8 @@ class RollbackServiceServicer:
     def UndoRollout(self, request, context):
         """Stores a copy of an earlier revision as the next revision, and starts an operation that applies it. The copy has
         the spec, DNS zone files, manifests and image builds of the original. Fails with the reason `UPGRADE_IRREVERSIBLE`
-        if the revision is from before the point of no return of a minor upgrade.
+        if the revision is from before the point of no return of a minor upgrade. During a rotation, returns to the old
+        keys instead, or fails with the reason `ROTATION_IRREVERSIBLE`.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')

@@ -36,7 +36,8 @@ class RollbackServiceStub:
     UndoRollout: _grpc.UnaryUnaryMultiCallable[_rollbacks_pb2.UndoRolloutRequest, _rollbacks_pb2.UndoRolloutResponse]
     """Stores a copy of an earlier revision as the next revision, and starts an operation that applies it. The copy has
     the spec, DNS zone files, manifests and image builds of the original. Fails with the reason `UPGRADE_IRREVERSIBLE`
-    if the revision is from before the point of no return of a minor upgrade.
+    if the revision is from before the point of no return of a minor upgrade. During a rotation, returns to the old
+    keys instead, or fails with the reason `ROTATION_IRREVERSIBLE`.
     """
 
 @_typing.type_check_only
@@ -47,7 +48,8 @@ class RollbackServiceAsyncStub(RollbackServiceStub):
     UndoRollout: _aio.UnaryUnaryMultiCallable[_rollbacks_pb2.UndoRolloutRequest, _rollbacks_pb2.UndoRolloutResponse]  # type: ignore[assignment]
     """Stores a copy of an earlier revision as the next revision, and starts an operation that applies it. The copy has
     the spec, DNS zone files, manifests and image builds of the original. Fails with the reason `UPGRADE_IRREVERSIBLE`
-    if the revision is from before the point of no return of a minor upgrade.
+    if the revision is from before the point of no return of a minor upgrade. During a rotation, returns to the old
+    keys instead, or fails with the reason `ROTATION_IRREVERSIBLE`.
     """
 
 class RollbackServiceServicer(metaclass=_abc_1.ABCMeta):
@@ -61,7 +63,8 @@ class RollbackServiceServicer(metaclass=_abc_1.ABCMeta):
     ) -> _typing.Union[_rollbacks_pb2.UndoRolloutResponse, _abc.Awaitable[_rollbacks_pb2.UndoRolloutResponse]]:
         """Stores a copy of an earlier revision as the next revision, and starts an operation that applies it. The copy has
         the spec, DNS zone files, manifests and image builds of the original. Fails with the reason `UPGRADE_IRREVERSIBLE`
-        if the revision is from before the point of no return of a minor upgrade.
+        if the revision is from before the point of no return of a minor upgrade. During a rotation, returns to the old
+        keys instead, or fails with the reason `ROTATION_IRREVERSIBLE`.
         """
 
 def add_RollbackServiceServicer_to_server(servicer: RollbackServiceServicer, server: _typing.Union[_grpc.Server, _aio.Server]) -> None: ...
