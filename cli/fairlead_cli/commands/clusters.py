@@ -144,19 +144,24 @@ def delete(
         str,
         typer.Option("--yes", metavar="NAME", help="Skip the confirmation prompt. The value must be the cluster name."),
     ] = "",
-    destroy_data: Annotated[bool, typer.Option("--destroy-data", help="Also delete the etcd data.")] = False,
+    destroy_data: Annotated[
+        bool, typer.Option("--destroy-data", help="Also delete the etcd data and audit logs.")
+    ] = False,
     wait: Annotated[bool, typer.Option("--wait/--no-wait", help="Wait for the deletion to complete.")] = True,
 ) -> None:
     """Delete a cluster and uninstall it from its nodes.
 
     Removes the cluster's containers and the resources that they leave on each node, and restores the host files that
-    Fairlead changed. The etcd data is kept unless you use --destroy-data. The nodes stay in the fleet.
+    Fairlead changed. The etcd data and the audit logs are kept unless you use --destroy-data. The nodes stay in the
+    fleet.
     """
 
     cluster = run_with_client(context, lambda client: get_cluster(client, name))
     # Prompt outside the event loop, where Ctrl-C can interrupt it.
     if not yes:
-        scope = "The etcd data will also be deleted" if destroy_data else "The etcd data will be kept"
+        scope = (
+            "The etcd data and the audit logs will also be deleted" if destroy_data else "The etcd data will be kept"
+        )
         print_err(f"This will delete cluster {name} from all of its nodes. {scope}.")
         print_err(
             f"Its etcd snapshots contain Secrets and will be kept. Run `fairlead snapshot ls {name}` to list them."

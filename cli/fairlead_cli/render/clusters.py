@@ -13,6 +13,7 @@ from fairlead_cli.render.tables import Row, format_fields, format_table
 from fairlead_wire.display.component_counts import describe_counts
 from fairlead_wire.display.formatting import format_local_time, format_time_ago, get_short_name
 from fairlead_wire.display.rolling import get_rolling_state
+from fairlead_wire.display.security import list_security_fields
 
 _HEALTHY_STATES = ("healthy", "completed")
 
@@ -43,6 +44,7 @@ def format_cluster(cluster: clusters_pb2.Cluster, now: float) -> str:
             ("Revision", f"{cluster.revision}, accepted {format_time_ago(cluster.update_time, now)}"),
             ("Created", format_local_time(cluster.create_time)),
             ("Nodes", ", ".join(cluster.nodes)),
+            *(list_security_fields(cluster.security) if cluster.HasField("security") else ()),
             *list_backup_fields(cluster, now),
         ]
     )

@@ -190,8 +190,8 @@ DESCRIPTIONS: Mapping[str, Mapping[str, str]] = {
             "`baseline`, or `restricted` with `profile: cis`."
         ),
         "exemptNamespaces": (
-            "Namespaces in which pods are never checked. `kube-system` and the namespaces of the built-in add-ons "
-            "are always exempt. A tenant's namespace cannot be exempt."
+            "Namespaces in which pods are never checked. `kube-system` is always exempt, and the namespaces of add-ons "
+            "have their own labels. A tenant's namespace cannot be exempt."
         ),
     },
     "Oidc": {

@@ -15,7 +15,7 @@ from fairlead_controller.plan import addresses, catalog
 from fairlead_controller.plan.desired.components.registry import COMPONENTS, ComponentDefinition
 from fairlead_controller.plan.validation import zone_file
 from fairlead_controller.plan.validation.resolvers import Resolver, parse_resolver
-from fairlead_controller.spec import addon_rules, pool_rules
+from fairlead_controller.spec import addon_rules, pool_rules, security_rules
 from fairlead_wire.errors import Problem
 from fairlead_wire.images.proxy import ProxySettings, list_proxy_problems
 from fairlead_wire.util.hosts import is_host
@@ -319,4 +319,5 @@ _RULES: tuple[Callable[[ClusterSpec, Mapping[str, str]], Iterator[Problem]], ...
     _check_max_pods,
     addon_rules.find_problems,
     pool_rules.find_problems,
+    security_rules.find_problems,
 )

@@ -10,7 +10,7 @@ from jinja2 import Environment, PackageLoader, StrictUndefined
 from markupsafe import Markup
 
 from fairlead_controller.plan.catalog import REMOVAL_ORDER
-from fairlead_wire.display import backups, component_counts, fleet_summary, formatting, rolling
+from fairlead_wire.display import backups, component_counts, fleet_summary, formatting, rolling, security
 
 
 def _render_code_spans(text: str) -> Markup:
@@ -55,6 +55,7 @@ TEMPLATES.filters |= {
     "undoable": backups.has_state_to_return_to,
     "schedule": backups.describe_schedule,
     "copies": backups.describe_copies,
+    "security_fields": security.list_security_fields,
     "quoted": lambda word: shlex.quote(formatting.strip_controls(word)),  # Users paste this into a shell.
 }
 TEMPLATES.globals["components"] = ("agent", *sorted(REMOVAL_ORDER))

@@ -19,6 +19,7 @@ from fairlead_controller.api.views.messages import (
     to_timestamp,
 )
 from fairlead_controller.api.views.phases import add_phases, add_rolling_phases
+from fairlead_controller.api.views.security_summary import build_security_summary
 from fairlead_controller.model.cluster_state import Cluster, ClusterPhase, ClusterState, NodeObservations
 from fairlead_controller.model.concern import Concern
 from fairlead_controller.model.node import Claim, Node, NodeRole
@@ -81,6 +82,7 @@ class ClusterView:
             backups=build_backup_summary(cluster.name, backups, self.backup_concerns),
             phased_operation=self._build_phased_operation(),
             paused=cluster.paused,
+            security=build_security_summary(cluster),
             component_counts=self._count_components(),
             addons=[
                 clusters_pb2.AddonStatus(name=name, state=status.state.word, message=status.message)

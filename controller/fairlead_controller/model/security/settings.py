@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Mapping
 from dataclasses import dataclass
 
@@ -17,13 +18,14 @@ from fairlead_controller.model.cluster_state import Cluster
 
 DEFAULT_MAX_LIFETIME = "24h"
 UNLIMITED = "unlimited"
-OVERRIDING_FLAGS: Mapping[str, tuple[str, ...]] = {
-    "secretsEncryption": ("encryption-provider-config",),
-    "anonymousAccess": ("authentication-config", "anonymous-auth", "oidc-issuer-url"),
-    "oidc": ("authentication-config", "oidc-issuer-url"),
-    "podSecurity": ("admission-control-config-file",),
+_REPLACING_FLAGS: Mapping[str, str] = {
+    "secretsEncryption": "encryption-provider-config",
+    "anonymousAccess": "authentication-config|oidc-.*|anonymous-auth",
+    "maxTokenLifetime": "service-account-max-token-expiration",
+    "oidc": "authentication-config|oidc-.*",
+    "podSecurity": "admission-control-config-file",
 }
-"""The kube-apiserver flags that replace a key of `spec.security` completely. A spec cannot set both."""
+"""A pattern for the kube-apiserver flags that replace each key of `spec.security`."""
 
 
 @dataclass(frozen=True)
@@ -40,7 +42,7 @@ class SecuritySettings:
     """The security features that Fairlead configures in a cluster. The defaults describe a cluster with none.
 
     `has_defaults` is set if the cluster was created with the secure defaults or has a `security` section. A feature is
-    off if the user's own flags replace it. `max_token_hours` is 0 if service account tokens have no limit.
+    off if the user's own flags replace it. `max_token_hours` is 0 if Fairlead does not limit tokens.
     """
 
     has_defaults: bool = False
@@ -68,19 +70,20 @@ def resolve_spec_security(config: ClusterConfig, *, born_secure: bool) -> Securi
     if config.security is None and not born_secure:
         return NO_SECURITY
     security, flags = config.security or Security(), get_apiserver_flags(config)
-    replaced = {key for key, names in OVERRIDING_FLAGS.items() if any(name in flags for name in names)}
+    replaced = {key for key in _REPLACING_FLAGS if find_replacing_flag(key, flags)}
     audit = security.audit or AuditSettings()
-    has_pod_security = "podSecurity" not in replaced and not disables_pod_security(flags)
+    allows_anonymous = security.anonymous_access == "rbac" or "anonymousAccess" in replaced
+    lifetime = UNLIMITED if "maxTokenLifetime" in replaced else security.max_token_lifetime or DEFAULT_MAX_LIFETIME
     return SecuritySettings(
         has_defaults=True,
         is_cis=security.profile == "cis",
         encrypts_secrets=security.secrets_encryption is not False and "secretsEncryption" not in replaced,
         runs_etcd_as_non_root=security.non_root_etcd is not False,
         audit=audit if audit.enabled else None,
-        restricts_anonymous=security.anonymous_access != "rbac" and "anonymousAccess" not in replaced,
-        max_token_hours=_parse_hours(security.max_token_lifetime or DEFAULT_MAX_LIFETIME),
+        restricts_anonymous=not allows_anonymous,
+        max_token_hours=_parse_hours(lifetime),
         has_modern_ciphers=security.modern_ciphers is not False,
-        pod_security=_resolve_pod_security(security) if has_pod_security else None,
+        pod_security=None if "podSecurity" in replaced else _resolve_pod_security(security),
         oidc=None if "oidc" in replaced else security.oidc,
     )
 
@@ -91,9 +94,19 @@ def get_apiserver_flags(config: ClusterConfig) -> dict[str, str]:
     return {name.replace("_", "-"): value for name, value in options.args.items()} if options else {}
 
 
-def disables_pod_security(flags: Mapping[str, str]) -> bool:
-    """Return whether kube-apiserver flags disable the PodSecurity admission plugin."""
-    return "PodSecurity" in (name.strip() for name in flags.get("disable-admission-plugins", "").split(","))
+def find_replacing_flag(key: str, flags: Mapping[str, str]) -> str:
+    """Return the user's kube-apiserver flag that replaces a key of `spec.security`, or ""."""
+    disabled_plugins = (name.strip() for name in flags.get("disable-admission-plugins", "").split(","))
+    if key == "podSecurity" and "PodSecurity" in disabled_plugins:
+        return "disable-admission-plugins"
+    # Fairlead implements `anonymous-auth: "false"` like its own default.
+    names = (name for name in flags if name != "anonymous-auth" or not disables_anonymous_auth(flags))
+    return next((name for name in names if re.fullmatch(_REPLACING_FLAGS[key], name)), "")
+
+
+def disables_anonymous_auth(flags: Mapping[str, str]) -> bool:
+    """Return whether kube-apiserver flags set `anonymous-auth` to false."""
+    return flags.get("anonymous-auth", "").lower() in ("false", "f", "0")
 
 
 def _resolve_pod_security(security: Security) -> PodSecuritySettings:

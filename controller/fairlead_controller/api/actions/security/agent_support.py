@@ -1,15 +1,51 @@
-"""Checks that the agents of a cluster's control plane nodes support its security settings."""
+"""Checks that the agents of a cluster's nodes support its security settings."""
 
 from __future__ import annotations
 
 from fairlead_controller.model.cluster_state import Cluster
 from fairlead_controller.model.node import Fleet, NodeRole
-from fairlead_controller.plan.placement.nodes import place_nodes
+from fairlead_controller.model.security.settings import resolve_security
+from fairlead_controller.plan.formatting import join_names
+from fairlead_controller.plan.placement.nodes import select_roles
+from fairlead_wire.errors import Refused
 from fairlead_wire.protocol.facts import Capability
+from fairlead_wire.reasons import Reason
 
 
 def supports_secure_defaults(cluster: Cluster, fleet: Fleet) -> bool:
     """Return whether all control plane nodes of a cluster have agents that can apply the secure defaults."""
-    claims = place_nodes(cluster, fleet).claims
-    members = (fleet.get_node(claim.node_id) for claim in claims if claim.role is NodeRole.CONTROL_PLANE)
-    return all(Capability.SECURE_DEFAULTS in node.facts.capabilities for node in members)
+    return not _list_outdated_nodes(cluster, fleet, with_workers=False)
+
+
+def check_security_support(cluster: Cluster, fleet: Fleet) -> None:
+    """Raise `Refused` if an agent cannot apply one of the cluster's security settings.
+
+    The other settings are only flags and files, which every agent supports.
+    """
+    settings = resolve_security(cluster)
+    features = {
+        "secretsEncryption": settings.encrypts_secrets,
+        "audit": settings.audit is not None,
+        "nonRootEtcd": settings.runs_etcd_as_non_root,
+    }
+    if settings.is_cis and (outdated := _list_outdated_nodes(cluster, fleet, with_workers=True)):
+        raise _build_refusal(outdated, "`profile: cis`", "use `profile: default`")
+    needed = [key for key, is_enabled in features.items() if is_enabled]
+    if needed and (outdated := _list_outdated_nodes(cluster, fleet, with_workers=False)):
+        raise _build_refusal(outdated, join_names(needed), f"set {join_names(needed)} to false")
+
+
+def _build_refusal(nodes: list[str], feature: str, alternative: str) -> Refused:
+    return Refused(
+        f"The agent on {join_names(nodes)} is too old to support {feature} in spec.security. Nothing was changed.",
+        f"Upgrade the agents with `fairlead agents upgrade`, or {alternative}.",
+        reason=Reason.AGENT_TOO_OLD,
+    )
+
+
+def _list_outdated_nodes(cluster: Cluster, fleet: Fleet, with_workers: bool) -> list[str]:
+    roles = select_roles(cluster, fleet)
+    members = (
+        fleet.get_node(node_id) for node_id, role in roles.items() if with_workers or role is NodeRole.CONTROL_PLANE
+    )
+    return [node.name for node in members if Capability.SECURE_DEFAULTS not in node.facts.capabilities]

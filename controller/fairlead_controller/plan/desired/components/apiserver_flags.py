@@ -10,6 +10,7 @@ from collections.abc import Callable, Iterator, Mapping
 from difflib import get_close_matches
 
 from fairlead_controller.model.cluster_spec import ComponentOptions
+from fairlead_controller.model.security.settings import disables_anonymous_auth
 from fairlead_controller.plan.desired.components.component_spec import split_names
 from fairlead_controller.plan.desired.rendering import split_flag_list
 
@@ -49,11 +50,6 @@ def validate_options(options: ComponentOptions) -> Iterator[tuple[str, str]]:
             )
 
 
-def disables_anonymous_auth(args: Mapping[str, str]) -> bool:
-    """Return whether the flags set `anonymous-auth` to false."""
-    return args.get(ANONYMOUS_AUTH, "").lower() in ("false", "f", "0")
-
-
 def _validate_authorization_modes(value: str, args: Mapping[str, str]) -> Iterator[str]:
     modes = split_flag_list(value)
     others = [mode for mode in modes if mode not in (*REQUIRED_MODES, "AlwaysAllow")]
@@ -81,8 +77,8 @@ def _validate_anonymous_auth(value: str, args: Mapping[str, str]) -> Iterator[st
         )
     elif any(flag.startswith("oidc-") for flag in args):
         yield (
-            "cannot be false together with oidc-issuer-url, because health checks would be rejected (remove "
-            "anonymous-auth: anonymous users can read only the health and version endpoints)"
+            "cannot be false together with oidc-issuer-url, because health checks would be rejected (use "
+            "spec.security.oidc instead of the oidc flags)"
         )
 
 
@@ -107,7 +103,10 @@ def _validate_enabled_plugins(value: str, args: Mapping[str, str]) -> Iterator[s
         yield "AlwaysDeny rejects every write, including those from nodes (remove it)"
     for name in PLUGINS_NEEDING_CONFIG:
         if name in enabled and "admission-control-config-file" not in args:
-            yield f"{name} requires a configuration file, which a spec cannot provide (remove it)"
+            yield (
+                f"{name} requires a configuration file (add the file to `files` and set "
+                "admission-control-config-file, or remove the plugin)"
+            )
 
 
 _VALIDATORS: Mapping[str, Callable[[str, Mapping[str, str]], Iterator[str]]] = {

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from fairlead_controller.model.edition import Edition
+from fairlead_controller.model.security.settings import disables_anonymous_auth
 from fairlead_controller.plan import paths, ports
 from fairlead_controller.plan.catalog import APISERVER
 from fairlead_controller.plan.desired import certificates
@@ -14,15 +15,21 @@ from fairlead_controller.plan.desired.components.component_spec import (
     build_secret_file,
     get_user_flags,
     mount_read_only,
+    mount_writable,
     replace_on_change,
     reread_on_change,
     split_names,
 )
+from fairlead_controller.plan.desired.components.secure_defaults.apiserver import (
+    AUDIT_DIRECTORY,
+    build_apiserver_security,
+    build_authentication_file,
+)
 from fairlead_controller.plan.desired.context import NodeContext
-from fairlead_controller.plan.desired.rendering import render_config, render_flags, split_flag_list
+from fairlead_controller.plan.desired.rendering import render_flags, split_flag_list
 from fairlead_wire.images.proxy import ProxySettings, build_no_proxy, build_proxy_environment
 from fairlead_wire.protocol.assignment import FileSpec
-from fairlead_wire.protocol.task import Limits, TaskSpec, Variable
+from fairlead_wire.protocol.task import Footprint, Limits, TaskSpec, Variable
 
 OWNED_FLAGS = split_names(
     """advertise-address secure-port bind-address client-ca-file etcd-servers etcd-cafile etcd-certfile etcd-keyfile
@@ -43,20 +50,6 @@ SIGNING_KEY = f"{paths.SERVICE_ACCOUNT}/sa.key"
 VERIFYING_KEY = f"{paths.SERVICE_ACCOUNT}/sa.pub"
 NODE_RESTRICTION = "NodeRestriction"
 """Prevents a node from modifying other nodes, and from setting the labels that isolate pods."""
-ANONYMOUS_HEALTH_CONFIG = FileSpec.from_content(
-    f"{paths.get_config_dir(APISERVER)}/authentication.yaml",
-    render_config(
-        {
-            "apiVersion": "apiserver.config.k8s.io/v1",
-            "kind": "AuthenticationConfiguration",
-            "anonymous": {
-                "enabled": True,
-                "conditions": [{"path": f"/{name}z"} for name in ("live", "ready", "health")],
-            },
-        }
-    ),
-)
-"""Replaces `anonymous-auth: "false"`, which would also reject the anonymous health checks."""
 
 
 def build(node: NodeContext) -> ComponentSpec:
@@ -66,19 +59,30 @@ def build(node: NodeContext) -> ComponentSpec:
         *build_service_account_key_files(node),
     )
     certs = certificates.build_apiserver_certs(node)
-    user_flags = _translate_user_flags(node)
-    configuration = (ANONYMOUS_HEALTH_CONFIG,) if ANONYMOUS_HEALTH_CONFIG.path in user_flags.values() else ()
+    security, authentication = build_apiserver_security(node), build_authentication_file(node)
+    plugins = ",".join((NODE_RESTRICTION, *security.admission_plugins))
+    flags = {**_build_default_flags(node), apiserver_flags.ENABLE_PLUGINS: plugins, **security.flags}
+    overrides = _translate_user_flags(node, plugins)
+    if authentication:
+        overrides["authentication-config"] = authentication.path
+    configuration = (*([authentication] if authentication else []), *security.files)
+    log_directories = (AUDIT_DIRECTORY,) if security.has_audit_directory else ()
     directories = (paths.get_cert_dir(APISERVER), *([paths.get_config_dir(APISERVER)] if configuration else []))
     task = TaskSpec(
         APISERVER,
         node.get_image(APISERVER),
         entrypoint=("/usr/local/bin/kube-apiserver",),
-        args=render_flags(_build_default_flags(node), user_flags),
+        args=render_flags(flags, overrides),
         env=_build_proxy_variables(node),
-        mounts=mount_read_only(*directories, paths.SERVICE_ACCOUNT, paths.CA_DIRECTORY),
+        mounts=(
+            *mount_read_only(*directories, paths.SERVICE_ACCOUNT, paths.CA_DIRECTORY),
+            *map(mount_writable, log_directories),
+        ),
         inputs=(*map(replace_on_change, configuration), *reread_on_change((*files, *certs))),
         probe=build_https_probe(ports.APISERVER, "/readyz", START_TIMEOUT_SECONDS),
         limits=Limits(stop_seconds=30),
+        footprint=Footprint(data_directories=log_directories),
+        directories=tuple(f"{directory}:0700" for directory in log_directories),
     )
     return ComponentSpec(task, (*configuration, *files), certs)
 
@@ -92,10 +96,10 @@ def build_service_account_key_files(node: NodeContext) -> tuple[FileSpec, ...]:
     return build_secret_file(node, SIGNING_KEY), FileSpec.from_content(VERIFYING_KEY, verifying)
 
 
-def _translate_user_flags(node: NodeContext) -> dict[str, str]:
+def _translate_user_flags(node: NodeContext, plugins: str) -> dict[str, str]:
     """Return the user's flags, adjusted so that required plugins, audiences and health checks keep working."""
     required = {
-        apiserver_flags.ENABLE_PLUGINS: NODE_RESTRICTION,
+        apiserver_flags.ENABLE_PLUGINS: plugins,
         apiserver_flags.DISABLE_PLUGINS: "",
         apiserver_flags.AUTHORIZATION_MODE: "",
         # Without this audience, the tokens of all existing pods would become invalid.
@@ -104,13 +108,12 @@ def _translate_user_flags(node: NodeContext) -> dict[str, str]:
     user_flags = get_user_flags(node, APISERVER, required)
     if node.edition < Edition.ORDINARY_SERVERS:
         return user_flags
-    if apiserver_flags.disables_anonymous_auth(user_flags):
-        del user_flags[apiserver_flags.ANONYMOUS_AUTH]
-        user_flags["authentication-config"] = ANONYMOUS_HEALTH_CONFIG.path
+    if disables_anonymous_auth(user_flags):
+        del user_flags[apiserver_flags.ANONYMOUS_AUTH]  # The AuthenticationConfiguration replaces it.
     disabled = split_flag_list(user_flags.get(apiserver_flags.DISABLE_PLUGINS, ""))
     if NODE_RESTRICTION in disabled:
         # The API server does not start if a plugin is in both lists.
-        enabled = split_flag_list(user_flags.get(apiserver_flags.ENABLE_PLUGINS, ""))
+        enabled = split_flag_list(user_flags.get(apiserver_flags.ENABLE_PLUGINS, plugins))
         user_flags[apiserver_flags.ENABLE_PLUGINS] = ",".join(name for name in enabled if name not in disabled)
     return user_flags
 

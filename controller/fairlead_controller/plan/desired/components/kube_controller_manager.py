@@ -7,6 +7,7 @@ from collections.abc import Iterator
 from fairlead_controller.model.cluster_spec import ComponentOptions
 from fairlead_controller.model.edition import Edition
 from fairlead_controller.model.security.keys import KeyName
+from fairlead_controller.model.security.settings import resolve_security
 from fairlead_controller.plan import paths, ports
 from fairlead_controller.plan.catalog import CONTROLLER_MANAGER
 from fairlead_controller.plan.desired import certificates, kubeconfig
@@ -23,6 +24,7 @@ from fairlead_controller.plan.desired.components.component_spec import (
     split_names,
 )
 from fairlead_controller.plan.desired.components.kube_apiserver import SIGNING_KEY, build_service_account_key_files
+from fairlead_controller.plan.desired.components.secure_defaults.ciphers import build_cipher_flags
 from fairlead_controller.plan.desired.context import NodeContext
 from fairlead_controller.plan.desired.rendering import render_flags, split_flag_list
 from fairlead_wire.protocol.assignment import FileSpec
@@ -109,4 +111,6 @@ def _build_default_flags(node: NodeContext) -> dict[str, str]:
         "tls-private-key-file": paths.get_key_path(serving),
         "profiling": "false",
         **({"kube-api-burst": str(API_BURST)} if node.cluster.cluster.edition >= Edition.REAL_HOSTS else {}),
+        **build_cipher_flags(node, CONTROLLER_MANAGER),
+        **({"terminated-pod-gc-threshold": "1000"} if resolve_security(node.cluster.cluster).is_cis else {}),
     }

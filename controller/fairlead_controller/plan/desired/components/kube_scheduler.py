@@ -16,6 +16,7 @@ from fairlead_controller.plan.desired.components.component_spec import (
     reread_on_change,
     split_names,
 )
+from fairlead_controller.plan.desired.components.secure_defaults.ciphers import build_cipher_flags
 from fairlead_controller.plan.desired.context import NodeContext
 from fairlead_controller.plan.desired.rendering import render_flags
 from fairlead_wire.protocol.task import TaskSpec
@@ -40,7 +41,7 @@ def build(node: NodeContext) -> ComponentSpec:
         SCHEDULER,
         node.get_image(SCHEDULER),
         entrypoint=("/usr/local/bin/kube-scheduler",),
-        args=render_flags(_build_default_flags(), get_user_flags(node, SCHEDULER, HEALTH_PATHS)),
+        args=render_flags(_build_default_flags(node), get_user_flags(node, SCHEDULER, HEALTH_PATHS)),
         mounts=mount_read_only(*directories, paths.CA_DIRECTORY),
         inputs=(replace_on_change(kubeconfig_file), *reread_on_change((*ca, *certs))),
         probe=build_https_probe(ports.SCHEDULER, "/readyz", START_TIMEOUT_SECONDS),
@@ -48,7 +49,7 @@ def build(node: NodeContext) -> ComponentSpec:
     return ComponentSpec(task, (kubeconfig_file, *ca), certs)
 
 
-def _build_default_flags() -> dict[str, str]:
+def _build_default_flags(node: NodeContext) -> dict[str, str]:
     """Return the default command-line flags of kube-scheduler."""
     kubeconfig_path, serving = kubeconfig.get_path(SCHEDULER), certificates.get_serving_cert_path(SCHEDULER)
     return {
@@ -62,4 +63,5 @@ def _build_default_flags() -> dict[str, str]:
         "tls-cert-file": serving,
         "tls-private-key-file": paths.get_key_path(serving),
         "profiling": "false",
+        **build_cipher_flags(node, SCHEDULER),
     }

@@ -23,6 +23,7 @@ from fairlead_controller.plan.desired.components.component_spec import (
 )
 from fairlead_controller.plan.desired.components.kubelet_legacy import to_legacy_task
 from fairlead_controller.plan.desired.components.kubelet_reserves import build_reserve_config
+from fairlead_controller.plan.desired.components.secure_defaults.ciphers import build_cipher_config
 from fairlead_controller.plan.desired.context import NodeContext
 from fairlead_controller.plan.desired.objects import CONTROL_PLANE_TAINT
 from fairlead_controller.plan.desired.pool_settings import build_pool_taints, merge_kubelet_options
@@ -185,6 +186,7 @@ def _build_default_config(node: NodeContext) -> dict[str, Any]:
         **_build_limits_config(node),
         **build_reserve_config(node),
         **_build_cgroup_config(node),
+        **build_cipher_config(node),
     }
 
 

@@ -1,0 +1,1 @@
+"""The flags and configuration files that implement `spec.security` in the Kubernetes components."""
