@@ -29,6 +29,7 @@ from benchmarks import (
     recovery,
     report,
     rotations,
+    secure_defaults,
     upgrades,
 )
 from benchmarks.measurement import Measurement
@@ -47,6 +48,7 @@ STANDALONE: Mapping[str, Callable[[], list[Measurement]]] = {
     "backups": backups.measure,
     "upgrades": upgrades.measure,
     "rotations": rotations.measure,
+    "secure-defaults": secure_defaults.measure,
 }
 OPT_IN: Mapping[str, Callable[[], list[Measurement]]] = {
     "kind": kind_comparison.measure,
@@ -73,6 +75,7 @@ TABLES: Mapping[str, Sequence[str]] = {
     "backups": ("backups",),
     "upgrades": ("upgrades",),
     "rotations": ("rotations",),
+    "secure-defaults": ("secure-defaults",),
     "kind": ("kind",),
 }
 """The benchmarks of each table. A table is written as soon as it is complete, so a later failure does not lose it."""

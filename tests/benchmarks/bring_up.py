@@ -134,9 +134,9 @@ class BringUpBenchmark:
         self._wait_for_healthy_cluster()
         return first_seconds, joined
 
-    def time_single_apply(self) -> float:
-        """Return the seconds until all nodes of one `apply` are Ready."""
-        start = self._apply(WORKERS)
+    def time_single_apply(self, extra_spec: str = "") -> float:
+        """Return the seconds until all nodes of one `apply` are Ready. `extra_spec` has more lines for the spec."""
+        start = self._apply(WORKERS + extra_spec)
         seconds = self._wait_for_nodes(self._lab.nodes) - start
         self._wait_for_healthy_cluster()
         return seconds

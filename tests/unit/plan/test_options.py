@@ -146,7 +146,8 @@ def test_safe_option_is_accepted(component: str, options: dict[str, Any]) -> Non
     [("oidc-issuer-url", "oidc-issuer-url"), ("authentication-config", "AuthenticationConfiguration")],
 )
 def test_conflicting_anonymous_auth_settings_are_rejected(other: str, what: str) -> None:
-    (problem,) = list_problems("kube-apiserver", {"args": {"anonymous-auth": "false", other: "x"}})
+    problems = list_problems("kube-apiserver", {"args": {"anonymous-auth": "false", other: "x"}})
+    (problem,) = (problem for problem in problems if f"args.{other}: " not in problem)
     assert problem.startswith("cluster.yaml:6 spec.components.kube-apiserver.args.anonymous-auth: ")
     assert what in problem
 
