@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass, replace
 
 from fairlead.api.v1 import fleet_pb2
@@ -10,11 +10,15 @@ from fairlead_controller.api.dependencies import ApiDependencies
 from fairlead_controller.api.resource_names import CLUSTERS, NODES, format_resource_name
 from fairlead_controller.model.cluster_state import Cluster, ClusterPhase
 from fairlead_controller.model.node import Fleet, NodeRecovery, NodeRole
+from fairlead_controller.pki.cluster import read_cluster_pki
 from fairlead_controller.plan import addresses
+from fairlead_controller.plan.catalog import APISERVER
+from fairlead_controller.plan.recovery.keys import find_reached_phase, list_newer_keys, skip_to_phase
 from fairlead_controller.plan.recovery.nodes import RecoveredFleet
 from fairlead_controller.plan.recovery.removals import list_removals
 from fairlead_controller.ports import AheadAgent
 from fairlead_controller.reconcile.recovery import read_recovered_fleet
+from fairlead_controller.store.port import Repositories
 from fairlead_wire.security.identity import Principal
 
 _ENROLL_HINT = "create a join token with `fairlead token create` and write it to /var/lib/fairlead/join on the server"
@@ -53,12 +57,20 @@ _BLOCK_NEXT_STEPS = {
         f"Start a control plane node. If all control plane nodes joined after the backup, {_ENROLL_HINT}. Then run "
         "`fairlead fleet confirm`."
     ),
+    fleet_pb2.BLOCK_REASON_NEWER_KEYS: (
+        "The cluster's keys were rotated after the backup. The older keys would disconnect its nodes or make its "
+        "Secrets unreadable, so `--allow-removals` does not send them either. The cluster keeps running. Restore a "
+        "backup from after the rotation with `fairlead-controller restore`."
+    ),
 }
 
 
 @dataclass(frozen=True)
 class AdoptionBlock:
-    """A cluster whose running state is not accepted into a restored database without `--allow-removals`."""
+    """A cluster whose running state is not accepted into a restored database.
+
+    `--allow-removals` overrides every reason except newer keys.
+    """
 
     cluster: str
     reason: fleet_pb2.BlockReason.ValueType
@@ -79,7 +91,9 @@ class RecoveryPreview:
     blocks: tuple[AdoptionBlock, ...]
 
 
-async def preview_confirmation(deps: ApiDependencies, ahead: Mapping[str, AheadAgent]) -> RecoveryPreview:
+async def preview_confirmation(
+    deps: ApiDependencies, ahead: Mapping[str, AheadAgent], allow_removals: bool = False
+) -> RecoveryPreview:
     """Compute the result of confirming a restored database, without changing anything.
 
     `ahead` has the nodes whose agents report newer state than the database, by node ID.
@@ -96,9 +110,34 @@ async def preview_confirmation(deps: ApiDependencies, ahead: Mapping[str, AheadA
     names, node_clusters = {node.name for node in fleet.nodes}, {claim.node_id: claim.cluster for claim in claims}
     departed = tuple((node.name, node_clusters.get(node.id, "")) for node in nodes if node.name not in names)
     active = [cluster for cluster in clusters if cluster.phase is ClusterPhase.ACTIVE]
-    cluster_blocks = [await _find_adoption_block(deps, cluster, recovered, ahead) for cluster in active]
-    blocks = (*_find_unknown_clusters(fleet, ahead), *filter(None, cluster_blocks))
+    blocks = await deps.store.read(lambda repositories: tuple(_find_newer_keys(repositories, active, fleet, ahead)))
+    if not allow_removals:
+        remaining = {id: agent for id, agent in ahead.items() if all(id not in block.node_ids for block in blocks)}
+        cluster_blocks = [await _find_adoption_block(deps, cluster, recovered, remaining) for cluster in active]
+        blocks += (*_find_unknown_clusters(fleet, ahead), *filter(None, cluster_blocks))
     return RecoveryPreview(fleet, {cluster.name: cluster for cluster in clusters}, departed, blocks)
+
+
+def _find_newer_keys(
+    repositories: Repositories, clusters: Iterable[Cluster], fleet: Fleet, ahead: Mapping[str, AheadAgent]
+) -> Iterator[AdoptionBlock]:
+    """Yield an `AdoptionBlock` for each cluster with nodes whose keys are newer than the database.
+
+    A control plane node blocks all nodes of its cluster, and a worker only itself.
+    """
+    foreign = {node.id for node in fleet.nodes if node.recovery is NodeRecovery.FOREIGN}
+    reports = {id: agent.assignment for id, agent in ahead.items() if agent.assignment and id not in foreign}
+    for cluster in clusters if reports else ():
+        pki = read_cluster_pki(repositories, cluster.name)
+        members = {id: running for id, running in reports.items() if running.cluster == cluster.name}
+        newer = {
+            id for id, running in members.items() if list_newer_keys(running, repositories.assignments.get(id), pki)
+        }
+        if any(members[id].find_task(APISERVER) for id in newer):
+            # A reinstalled server has no keys to compare, and must not receive the older ones either.
+            newer = {*members, *(claim.node_id for claim in fleet.list_claims(cluster.name) if claim.node_id in ahead)}
+        if newer:
+            yield AdoptionBlock(cluster.name, fleet_pb2.BLOCK_REASON_NEWER_KEYS, frozenset(newer))
 
 
 def _find_unknown_clusters(fleet: Fleet, ahead: Mapping[str, AheadAgent]) -> Iterator[AdoptionBlock]:
@@ -135,6 +174,10 @@ async def _find_adoption_block(
         **state.assignments,
         **{node_id: running for node_id in reported if (running := ahead[node_id].assignment) is not None},
     }
+    witnesses = (assignments[node_id] for node_id in recovered.witnesses & reported)
+    if phase := find_reached_phase(cluster, state.pki, witnesses):
+        advanced, pki = skip_to_phase(cluster, state.pki, phase)
+        state = replace(state, cluster=advanced, pki=pki)
     removals = list_removals(replace(state, fleet=fleet, assignments=assignments), reported, recovered.witnesses)
     return AdoptionBlock(cluster.name, fleet_pb2.BLOCK_REASON_REMOVALS, reported, removals) if removals else None
 
