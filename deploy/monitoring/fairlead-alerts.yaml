@@ -86,6 +86,20 @@ groups:
         annotations:
           summary: "The agent certificate of node {{ $labels.node }} was not renewed and expires in less than 5 days."
           description: "Run `docker logs fairlead-agent` on the node to see why the renewal failed."
+      - alert: FairleadClusterCAExpiresSoon
+        expr: fairlead_cluster_ca_expiration_timestamp_seconds - time() < 180 * 86400
+        for: 1h
+        labels: {severity: warning}
+        annotations:
+          summary: "The {{ $labels.ca }} CA of cluster {{ $labels.cluster }} expires in less than 180 days."
+          description: "Run `fairlead certs rotate {{ $labels.cluster }} --ca {{ $labels.ca }}` to replace the CA."
+      - alert: FairleadClusterCertificateExpiresSoon
+        expr: (fairlead_cluster_certificate_expiration_timestamp_seconds > 0) - time() < 30 * 86400
+        for: 1h
+        labels: {severity: critical}
+        annotations:
+          summary: "A node certificate from the {{ $labels.ca }} CA of cluster {{ $labels.cluster }} expires in less than 30 days."
+          description: "Run `fairlead certs ls {{ $labels.cluster }}` to find the node, and `fairlead status` to see the fix."
       - alert: FairleadControllerFails
         expr: increase(fairlead_calls_total{outcome=~"INTERNAL|DATABASE_FAILED"}[15m]) > 0
         for: 1m

@@ -195,6 +195,7 @@ class Pages:
                 "rolling": _CLUSTER.rolling(cluster),
                 "restore": _BACKUPS.restore(cluster),
                 "backups": _BACKUPS.backups(cluster, self.collector.get_snapshots(view.name)[:MAX_SNAPSHOTS]),
+                "certificates": _CLUSTER.certificates(view.name, survey.expiries.get(view.name, ())),
                 "revisions": _CLUSTER.revisions(view.name, recent_revisions),
                 "facts": _CLUSTER.facts(
                     cluster, [node for node in survey.nodes.values() if node.role == "control-plane"]

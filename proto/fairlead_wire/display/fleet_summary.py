@@ -19,16 +19,31 @@ _CLUSTER_STATE_NAMES = {
 
 
 @dataclass(frozen=True)
+class ExpirySummary:
+    """The Unix times at which a cluster's CA expires, and the first of the node certificates that it signs.
+
+    `certificate_expires_at` is 0 if no expiry is known. `unknown` counts the certificates without a known expiry.
+    """
+
+    ca: str
+    ca_expires_at: float
+    certificate_expires_at: float
+    unknown: int
+
+
+@dataclass(frozen=True)
 class FleetSummary:
     """The nodes, clusters, concerns and running changes of the fleet, as `WatchFleet` reports them.
 
     `nodes` is keyed and sorted by node name. The protobuf messages are shared, so do not modify them.
+    `expiries` is keyed by cluster name. Only the controller has it, for the dashboard and the metrics.
     """
 
     nodes: Mapping[str, nodes_pb2.Node] = field(default_factory=dict)
     clusters: Sequence[clusters_pb2.Cluster] = ()
     concerns: Sequence[concerns_pb2.Concern] = ()
     changes: Sequence[fleet_pb2.Change] = ()
+    expiries: Mapping[str, Sequence[ExpirySummary]] = field(default_factory=dict)
 
     def filter_by_clusters(self, clusters: Iterable[str]) -> FleetSummary:
         """Return the part of the summary that belongs to these clusters, or all of it if `clusters` is empty."""
@@ -40,6 +55,7 @@ class FleetSummary:
             [cluster for cluster in self.clusters if cluster.name in names],
             [concern for concern in self.concerns if concern.cluster in names],
             [change for change in self.changes if change.operation.cluster in names],
+            {name: entries for name, entries in self.expiries.items() if f"clusters/{name}" in names},
         )
 
     def build_update(self, previous: FleetSummary | None) -> fleet_pb2.WatchFleetResponse:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import time
+from collections import defaultdict
 from collections.abc import Iterable
 from dataclasses import dataclass, field, replace
 
@@ -10,6 +11,7 @@ from fairlead_controller.model.security.keys import KeyName, KeyRing
 from fairlead_controller.pki.key_rings import read_rings
 from fairlead_testing.controller.api_server import ThreadedServer
 from fairlead_testing.controller.fake_agent import FakeAgent, report_all_healthy
+from fairlead_testing.planner.snapshot_records import build_snapshot_record
 from fairlead_wire.protocol.assignment import Assignment, Observation, Subject
 from fairlead_wire.protocol.facts import Capability
 from fairlead_wire.protocol.task import TaskState
@@ -28,6 +30,7 @@ class RotatingFleet:
     agents: dict[str, FakeAgent] = field(default_factory=dict)
     expiries: dict[str, int] = field(default_factory=dict)
     action_error: str = ""
+    _task_hashes: defaultdict[tuple[str, str], list[str]] = field(default_factory=lambda: defaultdict(list))
 
     def add(self, name: str) -> None:
         """Connect a current agent."""
@@ -46,7 +49,21 @@ class RotatingFleet:
         """Return the cluster's stored keys."""
         return self.server.store(lambda repositories: read_rings(repositories, "lab"))
 
+    def count_replacements(self, name: str) -> dict[str, int]:
+        """Return how often each component of a node has been replaced, without those that never were."""
+        counts = {component: len(hashes) - 1 for (node, component), hashes in self._task_hashes.items() if node == name}
+        return {component: count for component, count in counts.items() if count}
+
+    def add_snapshot(self, created_at: float, key_ids: tuple[str, ...] | None) -> str:
+        """Store the record of a snapshot that needs these encryption keys, and return its name."""
+        record = replace(build_snapshot_record(created_at), secret_key_ids=key_ids)
+        self.server.store(lambda repositories: repositories.snapshots.put(record))
+        return record.name
+
     def _report(self, assignment: Assignment) -> Iterable[Observation]:
+        for task in assignment.tasks:
+            hashes = self._task_hashes[assignment.node, task.component]
+            hashes += [] if hashes[-1:] == [task.hash] else [task.hash]
         paths = {spec.path for spec in assignment.certificates}
         for report in report_all_healthy(assignment):
             yield replace(report, expires_at=self.expiries[assignment.node]) if report.name in paths else report

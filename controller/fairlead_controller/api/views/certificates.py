@@ -11,9 +11,10 @@ from cryptography.x509.oid import NameOID
 from fairlead.api.v1 import certificates_pb2
 from fairlead_controller.api.resource_names import NODES, format_resource_name
 from fairlead_controller.api.views.messages import to_timestamp
-from fairlead_controller.model.cluster_state import ClusterPki
+from fairlead_controller.model.cluster_state import ClusterPki, ClusterState
 from fairlead_controller.model.security.keys import IDENTITY, KeyName, KeyVersion
-from fairlead_controller.plan.status.keys.inventory import NodeCertificate
+from fairlead_controller.plan.status.keys.expiry import CaExpiry, summarize_expiry
+from fairlead_controller.plan.status.keys.inventory import NodeCertificate, list_node_certificates
 
 
 def build_key_messages(pki: ClusterPki) -> Iterator[certificates_pb2.ClusterKey]:
@@ -40,6 +41,18 @@ def build_certificate_message(
         expire_time=to_timestamp(certificate.expires_at),
         state=certificate.get_status(now),
         reachable=certificate.is_reachable,
+    )
+
+
+def summarize_expiries(state: ClusterState) -> tuple[CaExpiry, ...]:
+    """Return the expiry of each CA of a cluster, and of the certificates that it signs."""
+    certificates = list(list_node_certificates(state))
+    return tuple(
+        summarize_expiry(
+            name, min(_read_ca(key.public)[1] for key in (ring.active, ring.previous) if key), certificates
+        )
+        for name, ring in state.pki.rings.items()
+        if name.is_ca
     )
 
 

@@ -7,6 +7,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from fairlead.api.v1 import fleet_pb2, nodes_pb2
 from fairlead_controller.api.dependencies import ApiDependencies
 from fairlead_controller.api.views.assessment import ClusterAssessment
+from fairlead_controller.api.views.certificates import summarize_expiries
 from fairlead_controller.api.views.cluster_status import compute_node_healths, load_cluster_view, resolve_node_health
 from fairlead_controller.api.views.messages import build_concern_message, build_node_message, build_operation_message
 from fairlead_controller.api.views.pending_nodes import list_waiting_servers
@@ -23,8 +24,9 @@ from fairlead_controller.plan.status import fleet_concerns
 from fairlead_controller.plan.status.backup_concerns import list_lost_node_concerns
 from fairlead_controller.plan.status.cordons import find_cordoned, list_cordon_warnings
 from fairlead_controller.plan.status.image_builds import list_image_warnings
+from fairlead_controller.plan.status.keys.expiry import CaExpiry, list_expiry_warnings
 from fairlead_controller.plan.status.rolling_status import list_pause_warnings
-from fairlead_wire.display.fleet_summary import FleetSummary
+from fairlead_wire.display.fleet_summary import ExpirySummary, FleetSummary
 from fairlead_wire.protocol.usage import Usage
 
 MAX_REPORTED_STEPS = 8
@@ -41,6 +43,7 @@ class FleetStatusCollector:
         self._deps = deps
         self._nodes = Memo(_build_node_status)
         self._clusters = Memo(lambda view: (view.build_summary(), compute_node_healths(view.assessment)))
+        self._expiries = Memo(summarize_expiries)
         self._assessments: Mapping[str, ClusterAssessment] = {}
         self.cache = SharedCache(deps.feed, self.collect, cooldown_factor=5)
 
@@ -97,6 +100,12 @@ class FleetStatusCollector:
             for name, assessment in assessments.items()
             for concern in self._list_cluster_warnings(assessment.state)
         ]
+        expiries = self._expiries.get_many("", ((name, (item.state,)) for name, item in assessments.items()))
+        cluster_concerns += [
+            (name, concern)
+            for name, entries in expiries.items()
+            for concern in list_expiry_warnings(name, entries, deps.clock.now())
+        ]
         cluster_concerns += [(name, concern) for name, view in views.items() for concern in view.backup_concerns]
         cluster_concerns += [("", concern) for concern in list_lost_node_concerns(nodes)]
         cluster_concerns += [item for _, warnings in node_statuses.values() for item in warnings]
@@ -119,6 +128,7 @@ class FleetStatusCollector:
                 for item in operations
                 if item.state is OperationState.RUNNING
             ],
+            {name: [*map(_convert_expiry, entries)] for name, entries in expiries.items()},
         )
 
     def get_snapshots(self, cluster: str) -> Sequence[SnapshotRecord]:
@@ -165,6 +175,11 @@ class FleetStatusCollector:
         )
         message = build_operation_message(operation, unfinished[:MAX_REPORTED_STEPS])
         return fleet_pb2.Change(operation=message, steps=len(steps), done_steps=len(steps) - len(unfinished))
+
+
+def _convert_expiry(expiry: CaExpiry) -> ExpirySummary:
+    first = expiry.first_certificate
+    return ExpirySummary(expiry.name, expiry.expires_at, float(first.expires_at if first else 0), expiry.unknown)
 
 
 def _build_node_status(

@@ -50,6 +50,7 @@ async def render_metrics(deps: ApiDependencies, full_survey: FleetSummary) -> st
     registry.register(_StaticCollector(_collect_cluster_metrics(survey)))
     registry.register(_StaticCollector(_collect_backup_metrics(survey)))
     registry.register(_StaticCollector(_collect_rolling_metrics(survey)))
+    registry.register(_StaticCollector(_collect_certificate_metrics(survey)))
     registry.register(_StaticCollector(_collect_node_metrics(survey, usages)))
     if not get_caller().clusters:
         registry.register(
@@ -162,9 +163,31 @@ def _collect_rolling_metrics(survey: FleetSummary) -> Iterator[Metric]:
     )
     yield _build_metric_family(
         "cluster_rolling_phase",
-        "1 for the current phase of an unfinished minor upgrade, rollback or reboot. Absent if there is none.",
+        "1 for the current phase of an unfinished minor upgrade, rollback, reboot or rotation. Otherwise absent.",
         "cluster kind phase state wave",
         ((values, 1) for values in label_values),
+    )
+
+
+def _collect_certificate_metrics(survey: FleetSummary) -> Iterator[Metric]:
+    expiries = [((cluster, expiry.ca), expiry) for cluster, entries in survey.expiries.items() for expiry in entries]
+    yield _build_metric_family(
+        "cluster_ca_expiration_timestamp_seconds",
+        "Unix time at which a CA of the cluster expires. During a rotation, the earlier time of the versions in use.",
+        "cluster ca",
+        ((labels, expiry.ca_expires_at) for labels, expiry in expiries),
+    )
+    yield _build_metric_family(
+        "cluster_certificate_expiration_timestamp_seconds",
+        "Unix time at which the first node certificate from a CA expires, or 0 if no expiry is known.",
+        "cluster ca",
+        ((labels, expiry.certificate_expires_at) for labels, expiry in expiries),
+    )
+    yield _build_metric_family(
+        "cluster_certificates_unreported",
+        "Number of node certificates from a CA whose expiry no agent has reported.",
+        "cluster ca",
+        ((labels, expiry.unknown) for labels, expiry in expiries),
     )
 
 

@@ -35,7 +35,7 @@ class NodeCertificate:
     def name(self) -> str:
         """A short name, such as "kubelet/client"."""
         path = PurePosixPath(self.spec.path)
-        return f"{path.parent.name}/{path.stem}"
+        return f"{path.parent.name.removesuffix('-pki')}/{path.stem}"
 
     @property
     def expires_at(self) -> int:
