@@ -9,6 +9,7 @@ from cryptography import x509
 from fairlead_controller.model.node import Node
 from fairlead_controller.store.port import Store
 from fairlead_wire.errors import Denied, Unidentified
+from fairlead_wire.security.fleet_trust import read_issuer_id
 from fairlead_wire.security.identity import Principal, Role, hash_public_key, parse_principal
 
 ENROLL_AGAIN_HINT = "Enroll the server again with a new join command from `fairlead token create`."
@@ -30,6 +31,12 @@ def get_peer_key_digest(context: Any) -> str:
     """Return the hex SHA-256 of the caller's public key, or an empty string without a certificate."""
     certificate = get_peer_certificate(context)
     return hash_public_key(certificate).hex() if certificate is not None else ""
+
+
+def get_peer_issuer_id(context: Any) -> str:
+    """Return the ID of the fleet CA that issued the caller's certificate, or an empty string without a certificate."""
+    certificate = get_peer_certificate(context)
+    return read_issuer_id(certificate) if certificate is not None else ""
 
 
 async def is_known_node(store: Store, node_id: str) -> bool:

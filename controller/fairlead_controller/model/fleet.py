@@ -47,7 +47,7 @@ class TokenRecord:
 
     `count` servers may join with the token, and `joined` have done so. The last one was `node_id`, at `used_at`.
     `label_rules` are conditional labels, such as "size=big if cpus>=16". If `approve` is set, a user must approve each
-    server.
+    server. If `node_id` is set before the first use, the token only lets that existing node rejoin.
     """
 
     id: str

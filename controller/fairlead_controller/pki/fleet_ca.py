@@ -7,6 +7,7 @@ from ipaddress import ip_address, ip_network
 from cryptography import x509
 from cryptography.exceptions import InvalidSignature
 from cryptography.hazmat.primitives.asymmetric import ec
+from cryptography.x509.oid import NameOID
 
 from fairlead_controller.model.fleet import FLEET, CaRecord
 from fairlead_controller.pki.csr import extract_public_key
@@ -37,12 +38,24 @@ def issue_node_certificate(ca: CaRecord, node_id: str, csr: bytes, stamp: IssueS
 
 
 def issue_user_certificate(
-    ca: CaRecord, principal: Principal, public_key: PublicKey, days: int, stamp: IssueStamp
+    ca: CaRecord, principal: Principal, public_key: PublicKey, days: float, stamp: IssueStamp
 ) -> bytes:
     """Sign a client certificate for a user or program and return its PEM chain."""
     profile = CertificateProfile(
         principal.name, principal.role.value, client=True, days=days, attributes=build_subject_attributes(principal)
     )
+    return issue_chain(ca, public_key, profile, stamp)
+
+
+def reissue_client_certificate(
+    ca: CaRecord, certificate: x509.Certificate, public_key: PublicKey, stamp: IssueStamp
+) -> bytes:
+    """Sign a client certificate with the subject and the expiry of `certificate`, and return its PEM chain."""
+    subject, leading = certificate.subject, (NameOID.COMMON_NAME, NameOID.ORGANIZATION_NAME)
+    name, role = (str(subject.get_attributes_for_oid(oid)[0].value) for oid in leading)
+    attributes = tuple(x509.NameAttribute(item.oid, str(item.value)) for item in subject if item.oid not in leading)
+    days = (certificate.not_valid_after_utc.timestamp() - int(stamp.now)) / 86_400
+    profile = CertificateProfile(name, role, client=True, days=days, attributes=attributes)
     return issue_chain(ca, public_key, profile, stamp)
 
 

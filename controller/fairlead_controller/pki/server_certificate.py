@@ -25,7 +25,7 @@ class ControllerCertificate:
 
     def __init__(self, fleet_id: str, ca: CaRecord, clock: Clock) -> None:
         self._fleet_id, self._ca, self._clock = fleet_id, ca, clock
-        self._lock = Lock()
+        self._lock, self._bundle = Lock(), ca.certificate
         self._issued_at = clock.now()
         self._credentials = self._issue_credentials()
 
@@ -39,7 +39,13 @@ class ControllerCertificate:
                 _log.info("renewed the controller's TLS certificate")
             return self._credentials
 
+    def set_cas(self, ca: CaRecord, bundle: bytes) -> None:
+        """Serve new connections with a certificate from `ca`, and accept clients of the CAs in the PEM `bundle`."""
+        with self._lock:
+            self._ca, self._bundle = ca, bundle
+            self._issued_at, self._credentials = self._clock.now(), self._issue_credentials()
+
     def _issue_credentials(self) -> Credentials:
         key = generate_key()
         chain = issue_server_certificate(self._ca, self._fleet_id, key.public_key(), IssueStamp.generate(self._clock))
-        return Credentials(self._fleet_id, self._ca.certificate, chain, encode_key_pem(key))
+        return Credentials(self._fleet_id, self._bundle, chain, encode_key_pem(key))

@@ -25,6 +25,8 @@ _COMMON_OPTIONS: tuple[tuple[str, int], ...] = (
 MAX_ERROR_BYTES = 1024 * 1024
 USER_AGENT = "fairlead/1"
 """The user agent prefix of clients that accept errors of up to `MAX_ERROR_BYTES`."""
+REISSUE_METADATA = "fairlead-reissue"
+"""The trailing metadata key that requests a client to replace its certificate during a fleet CA rotation."""
 CLIENT_OPTIONS: tuple[tuple[str, int | str], ...] = (
     *_COMMON_OPTIONS,
     ("grpc.max_metadata_size", 2 * MAX_ERROR_BYTES),
@@ -59,7 +61,7 @@ def build_server_name(fleet_id: str) -> str:
 
 @dataclass(frozen=True)
 class Credentials:
-    """The TLS credentials of a fleet member: the CA certificate, its certificate chain and its key, all in PEM."""
+    """The TLS credentials of a fleet member: the trusted CAs, its certificate chain and its key, all in PEM."""
 
     fleet_id: str
     authority: bytes
