@@ -76,6 +76,12 @@ SECTIONS = {
         "context": LazyCommand(
             "fairlead_cli.commands.access.context:app", "Manage contexts (saved controller connections)."
         ),
+        "kubeconfigs": LazyCommand(
+            "fairlead_cli.commands.access.kubeconfig_list:app", "List the static kubeconfigs that have not expired."
+        ),
+        "credential": LazyCommand(
+            "fairlead_cli.commands.access.credential:app", "Print a short-lived credential for kubectl (exec plugin)."
+        ),
         "audit": LazyCommand("fairlead_cli.commands.access.audit:app", "View, export and verify the audit log."),
     },
     "Other": {
@@ -134,7 +140,7 @@ def _print_version(requested: bool) -> None:
         "fairlead token create                # print the command that joins a server",
         "fairlead plan -f cluster.yaml        # preview the changes",
         "fairlead apply -f cluster.yaml       # create or update the cluster",
-        "fairlead kubeconfig lab --out lab.kubeconfig",
+        "fairlead kubeconfig lab --merge      # connect kubectl to the cluster",
     ),
 )
 def root(

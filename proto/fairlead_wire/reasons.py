@@ -26,6 +26,7 @@ class Reason(StrEnum):
     NODES_LACKING = auto()
     CHECKS_FAILED = auto()
     CONTROL_PLANE_LACKING = auto()
+    APPLY_REQUIRED = auto()
 
     OPERATION_IN_PROGRESS = auto()
     SNAPSHOT_DAMAGED = auto()

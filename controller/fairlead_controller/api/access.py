@@ -173,6 +173,13 @@ _RULES_BY_SERVICE: Mapping[str, Mapping[str, AccessRule]] = {
         "RevokePerson": AccessRule(ADMINS, event="person-revoked"),
         "RenewCertificate": AccessRule(VIEWERS, SELF, sensitive=True),
     },
+    # The handler of IssueCredential decides which access each role gets. It also writes the audit entry, at most once
+    # an hour for each identity, because kubectl calls it every minute.
+    "fairlead.api.v1.KubeconfigService": {
+        "IssueCredential": AccessRule(VIEWERS, NAMED),
+        "IssueStaticCredential": AccessRule(ADMINS, NAMED, event="kubeconfig-issued"),
+        "ListKubeconfigs": AccessRule(VIEWERS, FILTERED),
+    },
     "fairlead.api.v1.AuditService": {
         "ListAudit": AccessRule(ADMINS),
         "WatchAudit": AccessRule(ADMINS),

@@ -15,6 +15,7 @@ from fairlead.api.v1 import (
     events_pb2_grpc,
     fleet_pb2_grpc,
     images_pb2_grpc,
+    kubeconfigs_pb2_grpc,
     nodes_pb2_grpc,
     operations_pb2_grpc,
     people_pb2_grpc,
@@ -38,6 +39,7 @@ from fairlead_controller.api.services.docker import DockerService
 from fairlead_controller.api.services.events import EventService
 from fairlead_controller.api.services.fleet import FleetService
 from fairlead_controller.api.services.images import ImageService
+from fairlead_controller.api.services.kubeconfigs import KubeconfigService
 from fairlead_controller.api.services.nodes import NodeService
 from fairlead_controller.api.services.operations import OperationService
 from fairlead_controller.api.services.reboots import RebootService
@@ -81,6 +83,7 @@ def add_api_services(server: grpc.aio.Server, deps: ApiDependencies, dashboard: 
     registries_pb2_grpc.add_RegistryServiceServicer_to_server(RegistryService(deps), server)
     backups_pb2_grpc.add_BackupServiceServicer_to_server(BackupService(deps), server)
     people_pb2_grpc.add_PeopleServiceServicer_to_server(UserService(deps), server)
+    kubeconfigs_pb2_grpc.add_KubeconfigServiceServicer_to_server(KubeconfigService(deps), server)
     audit_pb2_grpc.add_AuditServiceServicer_to_server(AuditService(deps), server)
     web_pb2_grpc.add_WebServiceServicer_to_server(WebService(deps, dashboard), server)
     server.add_generic_rpc_handlers((DockerService(deps).build_rpc_handler(),))

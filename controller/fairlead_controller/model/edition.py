@@ -27,6 +27,8 @@ class Edition(IntEnum):
     """etcd snapshots are scheduled unless the spec disables them."""
     NODE_POOLS = 7
     """Nodes get their zone label, and the kubelet uses the default streaming protocol."""
+    READ_ONLY_ACCESS = 8
+    """Clusters get the RBAC role and bindings for read-only kubeconfigs."""
 
 
 LATEST_EDITION = max(Edition)

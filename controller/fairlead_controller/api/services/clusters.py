@@ -13,7 +13,7 @@ from fairlead_controller.api import mutations
 from fairlead_controller.api.access import get_caller
 from fairlead_controller.api.actions import preflight
 from fairlead_controller.api.actions.accept_changes import AcceptedChange, ChangeAcceptor, notify_accepted
-from fairlead_controller.api.actions.kubeconfigs import DAY_SECONDS, choose_kubeconfig_profile
+from fairlead_controller.api.actions.kubeconfigs import issue_kubeconfig
 from fairlead_controller.api.actions.pausing import set_rollout_paused
 from fairlead_controller.api.actions.plan_impact import build_plan_impact_message, find_impacts
 from fairlead_controller.api.actions.planning import Plan, compute_plan
@@ -30,21 +30,17 @@ from fairlead_controller.api.resource_names import (
 from fairlead_controller.api.services.operations import load_operation_message
 from fairlead_controller.api.views import move_details, revisions
 from fairlead_controller.api.views.cluster_status import load_cluster_view
-from fairlead_controller.api.views.messages import build_move_message, to_timestamp
+from fairlead_controller.api.views.messages import build_move_message
 from fairlead_controller.backups.policy.schedule import list_schedule_impacts
 from fairlead_controller.model.cluster_state import Cluster
 from fairlead_controller.model.impact import Impact
 from fairlead_controller.model.preflight import Finding
-from fairlead_controller.pki.cluster import issue_kubeconfig_certificate
-from fairlead_controller.pki.signing import IssueStamp, read_expiry
 from fairlead_controller.plan.desired import assignments
 from fairlead_controller.plan.impact.data_loss import list_data_deletions
 from fairlead_controller.plan.impact.images import list_image_changes
 from fairlead_controller.plan.placement import etcd_members
 from fairlead_controller.plan.rollout.waves import count_waves
-from fairlead_controller.plan.status.api_endpoints import list_api_endpoints
 from fairlead_controller.spec.source import describe_source
-from fairlead_controller.store.port import Repositories
 from fairlead_wire.errors import Refused
 from fairlead_wire.reasons import Reason
 
@@ -183,34 +179,7 @@ class ClusterService(clusters_pb2_grpc.ClusterServiceServicer):
     ) -> clusters_pb2.IssueKubeconfigResponse:
         """Sign a client certificate for a kubeconfig, and return it with the cluster's CA and API endpoints."""
         cluster = await self._require_cluster(parse_resource_name(CLUSTERS, request.name))
-        endpoints = list_api_endpoints(await self._deps.reconciler.read_state(cluster))
-        if not endpoints:
-            raise Refused(
-                f"Cluster {cluster.name} has no control plane node yet.",
-                f"Run `fairlead cluster show {cluster.name}` to check its progress, then try again.",
-                reason=Reason.CONTROL_PLANE_LACKING,
-            )
-        stamp = IssueStamp.generate(self._deps.clock)
-        profile = choose_kubeconfig_profile(request, cluster, get_caller().name)
-
-        def issue_certificate(repositories: Repositories) -> tuple[bytes, bytes]:
-            message = f"Issued a kubeconfig for cluster {cluster.name} to {profile.common_name}."
-            mutations.record_event(repositories, stamp.now, "kubeconfig-issued", message, cluster.name)
-            return issue_kubeconfig_certificate(repositories, cluster.name, profile, request.csr, stamp)
-
-        certificate, ca_certificate = await mutations.commit_change(self._deps, issue_certificate)
-        return clusters_pb2.IssueKubeconfigResponse(
-            server=endpoints[0].server,
-            control_planes=[
-                clusters_pb2.WayIn(node=endpoint.node, server=endpoint.server)
-                for endpoint in endpoints
-                if endpoint.node
-            ],
-            authority=ca_certificate.decode(),
-            certificate=certificate.decode(),
-            expire_time=to_timestamp(read_expiry(certificate)),
-            ttl_seconds=round(profile.days * DAY_SECONDS),
-        )
+        return await issue_kubeconfig(self._deps, cluster, request)
 
     async def PauseRollout(
         self, request: clusters_pb2.PauseRolloutRequest, context: Any

@@ -24,6 +24,7 @@ from fairlead_controller.plan import addresses
 from fairlead_controller.plan.desired import certificates
 from fairlead_controller.plan.desired.context import ClusterContext, NodeContext
 from fairlead_controller.plan.desired.pool_settings import build_pool_taints
+from fairlead_controller.plan.desired.read_only_access import build_reader_objects
 from fairlead_controller.plan.k8s_objects import (
     READ_VERBS,
     Document,
@@ -54,7 +55,8 @@ def build_core_objects(cluster: ClusterContext, nodes: Collection[NodeContext]) 
     node_specs = (
         spec for node in nodes for spec in (_build_node_patch(node, runtimes), _build_dns_endpoint_slice(node))
     )
-    return (*map(to_object_spec, _build_rbac_objects()), _build_dns_service(cluster), *node_specs)
+    rbac = (*_build_rbac_objects(), *build_reader_objects(cluster.cluster.edition))
+    return (*map(to_object_spec, rbac), _build_dns_service(cluster), *node_specs)
 
 
 def list_runtime_classes(cluster: ClusterContext, nodes: Iterable[NodeContext]) -> tuple[str, ...]:

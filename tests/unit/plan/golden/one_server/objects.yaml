@@ -54,6 +54,85 @@ clusterrole/fairlead:flannel:
       - nodes/status
       verbs:
       - patch
+clusterrole/fairlead:readers:
+  path: /apis/rbac.authorization.k8s.io/v1/clusterroles/fairlead:readers
+  manifest:
+    apiVersion: rbac.authorization.k8s.io/v1
+    kind: ClusterRole
+    metadata:
+      labels:
+        app.kubernetes.io/managed-by: fairlead
+      name: fairlead:readers
+    rules:
+    - apiGroups:
+      - ''
+      resources:
+      - nodes
+      - persistentvolumes
+      verbs:
+      - get
+      - list
+      - watch
+    - apiGroups:
+      - apiextensions.k8s.io
+      resources:
+      - customresourcedefinitions
+      verbs:
+      - get
+      - list
+      - watch
+    - apiGroups:
+      - apiregistration.k8s.io
+      resources:
+      - apiservices
+      verbs:
+      - get
+      - list
+      - watch
+    - apiGroups:
+      - metrics.k8s.io
+      resources:
+      - nodes
+      - pods
+      verbs:
+      - get
+      - list
+      - watch
+    - apiGroups:
+      - networking.k8s.io
+      resources:
+      - ingressclasses
+      verbs:
+      - get
+      - list
+      - watch
+    - apiGroups:
+      - node.k8s.io
+      resources:
+      - runtimeclasses
+      verbs:
+      - get
+      - list
+      - watch
+    - apiGroups:
+      - scheduling.k8s.io
+      resources:
+      - priorityclasses
+      verbs:
+      - get
+      - list
+      - watch
+    - apiGroups:
+      - storage.k8s.io
+      resources:
+      - csidrivers
+      - csinodes
+      - storageclasses
+      - volumeattachments
+      verbs:
+      - get
+      - list
+      - watch
 clusterrolebinding/fairlead:cluster-admins:
   path: /apis/rbac.authorization.k8s.io/v1/clusterrolebindings/fairlead:cluster-admins
   manifest:
@@ -122,6 +201,40 @@ clusterrolebinding/fairlead:kubelet-client:
     - apiGroup: rbac.authorization.k8s.io
       kind: User
       name: kube-apiserver-kubelet-client
+clusterrolebinding/fairlead:readers:
+  path: /apis/rbac.authorization.k8s.io/v1/clusterrolebindings/fairlead:readers
+  manifest:
+    apiVersion: rbac.authorization.k8s.io/v1
+    kind: ClusterRoleBinding
+    metadata:
+      labels:
+        app.kubernetes.io/managed-by: fairlead
+      name: fairlead:readers
+    roleRef:
+      apiGroup: rbac.authorization.k8s.io
+      kind: ClusterRole
+      name: fairlead:readers
+    subjects:
+    - apiGroup: rbac.authorization.k8s.io
+      kind: Group
+      name: fairlead:readers
+clusterrolebinding/fairlead:readers:view:
+  path: /apis/rbac.authorization.k8s.io/v1/clusterrolebindings/fairlead:readers:view
+  manifest:
+    apiVersion: rbac.authorization.k8s.io/v1
+    kind: ClusterRoleBinding
+    metadata:
+      labels:
+        app.kubernetes.io/managed-by: fairlead
+      name: fairlead:readers:view
+    roleRef:
+      apiGroup: rbac.authorization.k8s.io
+      kind: ClusterRole
+      name: view
+    subjects:
+    - apiGroup: rbac.authorization.k8s.io
+      kind: Group
+      name: fairlead:readers
 endpointslice/kube-system/kube-dns-lab-1:
   path: /apis/discovery.k8s.io/v1/namespaces/kube-system/endpointslices/kube-dns-lab-1
   manifest:
