@@ -72,7 +72,10 @@ SECTIONS = {
     },
     "Users and access": {
         "user": LazyCommand("fairlead_cli.commands.access.users:app", "Manage users and their roles (RBAC)."),
-        "login": LazyCommand("fairlead_cli.commands.access.login:app", "Log in to a controller with an invitation."),
+        "login": LazyCommand(
+            "fairlead_cli.commands.access.login:app", "Log in with an invitation or single sign-on (OIDC)."
+        ),
+        "sso": LazyCommand("fairlead_cli.commands.access.sso:app", "Manage single sign-on (OIDC) and group roles."),
         "context": LazyCommand(
             "fairlead_cli.commands.access.context:app", "Manage contexts (saved controller connections)."
         ),

@@ -64,6 +64,11 @@ class Reason(StrEnum):
     ROLE_TOO_LOW = auto()
     OTHER_CLUSTER = auto()
     PERSON_REVOKED = auto()
+    SSO_NOT_CONFIGURED = auto()
+    SSO_PROVIDER_FAILED = auto()
+    SSO_LOGIN_FAILED = auto()
+    SSO_GROUP_NOT_MAPPED = auto()
+    SSO_NOT_ALLOWED = auto()
     NODE_POLICY = auto()
 
     NODE_CONNECTED = auto()

@@ -15,6 +15,7 @@ from fairlead_wire.errors import Denied
 from fairlead_wire.protocol.docker_calls import NEEDS_WRITE_ACCESS
 from fairlead_wire.reasons import Reason
 from fairlead_wire.security.identity import USER_ROLES, Principal, Role
+from fairlead_wire.security.sso import is_sso_name
 
 NO_ROLES: frozenset[Role] = frozenset()
 AGENTS = frozenset({Role.AGENT})
@@ -46,6 +47,8 @@ class AccessRule:
     """The kind of event that the RPC's handler records. Empty if it records none."""
     sensitive: bool = False
     """Whether the RPC handles credentials or may return secrets, so it is audited even without an event."""
+    allows_sso: bool = True
+    """False if the RPC would let a single sign-on user keep access after the session expires."""
 
     @property
     def audited(self) -> bool:
@@ -168,10 +171,16 @@ _RULES_BY_SERVICE: Mapping[str, Mapping[str, AccessRule]] = {
         "CreateControllerBackup": AccessRule(ADMINS, event="backup-created"),
     },
     "fairlead.api.v1.PeopleService": {
-        "InvitePerson": AccessRule(ADMINS, event="person-invited"),
+        "InvitePerson": AccessRule(ADMINS, event="person-invited", allows_sso=False),
         "ListPeople": AccessRule(ADMINS),
         "RevokePerson": AccessRule(ADMINS, event="person-revoked"),
-        "RenewCertificate": AccessRule(VIEWERS, SELF, sensitive=True),
+        "RenewCertificate": AccessRule(VIEWERS, SELF, sensitive=True, allows_sso=False),
+    },
+    "fairlead.api.v1.SsoService": {
+        "GetSsoSettings": AccessRule(ADMINS),
+        "SetSsoSettings": AccessRule(ADMINS, event="sso-set", allows_sso=False),
+        "DeleteSsoSettings": AccessRule(ADMINS, event="sso-removed", allows_sso=False),
+        "AllowSsoUser": AccessRule(ADMINS, event="sso-user-allowed"),
     },
     # The handler of IssueCredential decides which access each role gets. It also writes the audit entry, at most once
     # an hour for each identity, because kubectl calls it every minute.
@@ -201,6 +210,7 @@ _RULES_BY_SERVICE: Mapping[str, Mapping[str, AccessRule]] = {
     },
     # Only the enrollment listener serves these, to unauthenticated callers. They are always denied here.
     "fairlead.api.v1.InvitationService": {"AcceptInvitation": AccessRule(NO_ROLES)},
+    "fairlead.api.v1.SsoLoginService": {"StartSsoLogin": AccessRule(NO_ROLES), "FinishSsoLogin": AccessRule(NO_ROLES)},
     "fairlead.agent.v1.EnrollmentService": {"Enroll": AccessRule(NO_ROLES), "RenewExpired": AccessRule(NO_ROLES)},
     "fairlead.agent.v1.SessionService": {"Session": AccessRule(AGENTS)},
     "fairlead.agent.v1.CertificateService": {
@@ -260,6 +270,13 @@ def authorize_method(method: str, caller: Principal) -> AccessRule:
         )
     if caller.clusters and rule.scope is FLEET:
         raise build_scope_error(caller, f"{method_name} requires access to the whole fleet")
+    if not rule.allows_sso and is_sso_name(caller.name):
+        raise Denied(
+            f"Permission denied: {caller.name} logged in with single sign-on and cannot call {method_name}, which "
+            "could extend access beyond the session.",
+            "Use a context from an invitation or from `fairlead-controller admin-cert`.",
+            reason=Reason.SSO_NOT_ALLOWED,
+        )
     return rule
 
 

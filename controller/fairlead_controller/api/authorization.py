@@ -21,6 +21,7 @@ from fairlead_controller.store.port import Store
 from fairlead_wire.errors import Denied, FairleadError, Unreachable
 from fairlead_wire.reasons import Reason
 from fairlead_wire.security.audit_chain import OUTCOME_ABANDONED, OUTCOME_DONE, OUTCOME_REQUESTED, AuditLine
+from fairlead_wire.security.sso import is_sso_name
 from fairlead_wire.util.cancellation import run_shielded
 
 _log = structlog.get_logger(__name__)
@@ -202,12 +203,20 @@ def _get_method_name(call: CallContext) -> str:
 
 
 def _build_revoked_error(call: CallContext) -> Denied:
+    if is_sso_name(name := call.principal.name):
+        return Denied(
+            f"The session of {name} has been revoked, or the single sign-on settings have changed.",
+            "Run `fairlead login` to log in again.",
+            reason=Reason.PERSON_REVOKED,
+        )
     next_step = "Ask an admin to invite you again with `fairlead user invite`."
     return Denied(f"Access for user {call.principal.name} has been revoked.", next_step, reason=Reason.PERSON_REVOKED)
 
 
 def _build_expired_error(call: CallContext) -> Unreachable:
     """Build the error for a call whose client certificate has expired."""
+    if is_sso_name(name := call.principal.name):
+        return Unreachable(f"The session of {name} has expired.", "Run `fairlead login` to log in again.")
     return Unreachable(
         f"The client certificate of {call.principal.name} has expired.", "Reconnect with a valid certificate."
     )

@@ -26,6 +26,7 @@ from fairlead.api.v1 import (
     restores_pb2_grpc,
     rollbacks_pb2_grpc,
     snapshots_pb2_grpc,
+    sso_pb2_grpc,
     web_pb2_grpc,
 )
 from fairlead_controller.api.dependencies import ApiDependencies
@@ -49,6 +50,7 @@ from fairlead_controller.api.services.relays import RelayService
 from fairlead_controller.api.services.restores import RestoreService
 from fairlead_controller.api.services.rollbacks import RollbackService
 from fairlead_controller.api.services.snapshots import SnapshotService
+from fairlead_controller.api.services.sso import SsoLoginService, SsoService
 from fairlead_controller.api.services.tokens import TokenService
 from fairlead_controller.api.services.users import InvitationService, UserService
 from fairlead_controller.api.services.web import Dashboard, WebService
@@ -84,11 +86,13 @@ def add_api_services(server: grpc.aio.Server, deps: ApiDependencies, dashboard: 
     backups_pb2_grpc.add_BackupServiceServicer_to_server(BackupService(deps), server)
     people_pb2_grpc.add_PeopleServiceServicer_to_server(UserService(deps), server)
     kubeconfigs_pb2_grpc.add_KubeconfigServiceServicer_to_server(KubeconfigService(deps), server)
+    sso_pb2_grpc.add_SsoServiceServicer_to_server(SsoService(deps, dashboard), server)
     audit_pb2_grpc.add_AuditServiceServicer_to_server(AuditService(deps), server)
     web_pb2_grpc.add_WebServiceServicer_to_server(WebService(deps, dashboard), server)
     server.add_generic_rpc_handlers((DockerService(deps).build_rpc_handler(),))
 
 
 def add_invitation_service(server: grpc.aio.Server, deps: ApiDependencies) -> None:
-    """Register the unauthenticated invitation service on the enrollment listener's gRPC server."""
+    """Register the unauthenticated invitation and SSO login services on the enrollment listener's gRPC server."""
     people_pb2_grpc.add_InvitationServiceServicer_to_server(InvitationService(deps), server)
+    sso_pb2_grpc.add_SsoLoginServiceServicer_to_server(SsoLoginService(deps), server)

@@ -26,6 +26,7 @@ class User:
 
     The user's certificate determines the permissions, and `epoch` determines whether that certificate is still valid.
     `ends_at` is when the user's last certificate expires. `invitation` is the hash of an open invitation, or empty.
+    `sso_identity` is the issuer and subject of the account that a single sign-on user's name is bound to.
     """
 
     name: str
@@ -38,6 +39,7 @@ class User:
     revoked_at: float = 0.0
     invitation: str = ""
     invitation_ends_at: float = 0.0
+    sso_identity: str = ""
 
     def get_state(self, now: float) -> str:
         """Return the user's status: "active", "invited", "revoked" or "ended"."""

@@ -26,6 +26,7 @@ from fairlead_controller.model.phased_operation import PhasedOperation
 from fairlead_controller.model.registry import FleetProxy, UpstreamRegistry
 from fairlead_controller.model.rolling_operation import RollingOperation
 from fairlead_controller.model.security.issued_kubeconfig import IssuedKubeconfig
+from fairlead_controller.model.security.sso import SsoSettings
 from fairlead_controller.model.user import User, WebSession
 from fairlead_wire.images.proxy import ProxySettings
 from fairlead_wire.protocol.assignment import Assignment, Observation
@@ -366,6 +367,14 @@ class S3SettingsRepository(Protocol):
     def remove(self) -> None: ...
 
 
+class SsoSettingsRepository(Protocol):
+    """Stores the fleet's single sign-on settings."""
+
+    def get(self) -> SsoSettings | None: ...
+    def put(self, settings: SsoSettings) -> None: ...
+    def remove(self) -> None: ...
+
+
 class AgentUpgradeRepository(Protocol):
     """Stores the latest agent upgrade."""
 
@@ -395,6 +404,7 @@ class Repositories(Protocol):
     audit: AuditRepository
     snapshots: SnapshotRepository
     s3_settings: S3SettingsRepository
+    sso_settings: SsoSettingsRepository
     agent_upgrades: AgentUpgradeRepository
 
 

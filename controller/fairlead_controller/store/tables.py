@@ -290,6 +290,7 @@ class UserRow(Row, table=True):
     revoked_at: float
     invitation: str
     invitation_ends_at: float
+    sso_identity: str = ""
 
 
 class WebSessionRow(Row, table=True):
@@ -364,6 +365,14 @@ class S3SettingsRow(Row, table=True):
     """The fleet's S3 storage, including its credentials. The table has at most one row."""
 
     __tablename__ = "s3_settings"
+    row: int = Field(primary_key=True)
+    sealed: bytes = Field(sa_type=LargeBinary)
+
+
+class SsoSettingsRow(Row, table=True):
+    """The fleet's OIDC provider, including the client secret. The table has at most one row."""
+
+    __tablename__ = "sso_settings"
     row: int = Field(primary_key=True)
     sealed: bytes = Field(sa_type=LargeBinary)
 

@@ -43,6 +43,8 @@ class Context:
 
     Empty for an in-memory context.
     """
+    sso_endpoint: str = ""
+    """The enrollment endpoint at which `fairlead login` repeats a single sign-on. Empty for other contexts."""
 
 
 def config_directory(environment: Mapping[str, str] = os.environ) -> Path:
@@ -68,7 +70,8 @@ def renewal_mark(path: Path) -> Path:
 def save(context: Context, directory: Path | None = None) -> Path:
     """Write the context's file atomically with mode 0600, and return its path."""
     path = context_path(context.name, directory)
-    write_private(path, (json.dumps({key: getattr(context, key) for key in _STORED_FIELDS}, indent=2) + "\n").encode())
+    keys = (*_STORED_FIELDS, "sso_endpoint") if context.sso_endpoint else _STORED_FIELDS
+    write_private(path, (json.dumps({key: getattr(context, key) for key in keys}, indent=2) + "\n").encode())
     return path
 
 
@@ -161,7 +164,8 @@ def _parse_context(path: Path, content: object) -> Context:
             f"The context file {path} must have these keys: {', '.join(sorted(_STORED_FIELDS))}.", _RECREATE_HINT
         )
     # Users select a context by its file name, so that overrides the name stored in the file.
-    return Context(**{**{key: content[key] for key in _STORED_FIELDS}, "name": path.stem}, file=str(path.absolute()))
+    values = {key: content[key] for key in _STORED_FIELDS} | {"name": path.stem}
+    return Context(**values, file=str(path.absolute()), sso_endpoint=str(content.get("sso_endpoint") or ""))
 
 
 _LIST_CONTEXTS_HINT = "Run `fairlead context ls` to list contexts."

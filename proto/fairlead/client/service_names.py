@@ -21,11 +21,12 @@ SERVICES = {
     "backups": "backups/BackupService",
     "kubeconfigs": "kubeconfigs/KubeconfigService",
     "people": "people/PeopleService",
+    "sso": "sso/SsoService",
     "audit": "audit/AuditService",
     "web": "web/WebService",
 }
 """The proto file and service name for each client attribute."""
 
 
-WITHOUT_A_CONTEXT = ("InvitationService",)
+WITHOUT_A_CONTEXT = ("InvitationService", "SsoLoginService")
 """Services on the enrollment port, for callers that have no certificate yet. Clients do not expose them."""

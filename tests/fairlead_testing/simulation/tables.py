@@ -454,6 +454,13 @@ class EmptyKubeconfigs:
         return ()
 
 
+class EmptySsoSettings:
+    """The single sign-on settings of a fleet that has no OIDC provider."""
+
+    def get(self) -> None:
+        return None
+
+
 class EmptyAgentUpgrades:
     """The agent upgrades of a fleet that has never had one."""
 
@@ -480,4 +487,5 @@ class TableRepositories:
         self.users, self.audit = TableUsers(tables), TableAudit(tables)
         self.snapshots, self.s3_settings = TableSnapshots(tables), EmptyS3Settings()
         self.kubeconfigs = EmptyKubeconfigs()
+        self.sso_settings = EmptySsoSettings()
         self.agent_upgrades = EmptyAgentUpgrades()

@@ -36,6 +36,7 @@ from fairlead_wire.security import identity
 from fairlead_wire.security.audit_chain import OUTCOME_DONE, AuditLine
 from fairlead_wire.security.identity import Principal, Role
 from fairlead_wire.security.join_token import create_token, hash_secret
+from fairlead_wire.security.sso import USER_PREFIX
 
 CERTIFICATE_DAYS = 30
 DAY_SECONDS = 86_400
@@ -102,7 +103,7 @@ class UserService(people_pb2_grpc.PeopleServiceServicer):
     async def RevokePerson(self, request: pb.RevokePersonRequest, context: Any) -> pb.RevokePersonResponse:
         """Revoke a user's certificates, sessions and join tokens, and cancel the user's running calls."""
         name, now = parse_resource_name(USERS, request.name), self._deps.clock.now()
-        validate_user_name(name)
+        validate_user_name(name.removeprefix(USER_PREFIX))
         if name == get_caller().name:
             raise Refused(
                 f"You cannot revoke your own user ({name}).",

@@ -23,6 +23,7 @@ from fairlead_controller.store.repositories.pending_nodes import SqlWaitingServe
 from fairlead_controller.store.repositories.registries import SqlRegistries
 from fairlead_controller.store.repositories.s3_settings import SqlS3Settings
 from fairlead_controller.store.repositories.snapshots import SqlSnapshots
+from fairlead_controller.store.repositories.sso_settings import SqlSsoSettings
 from fairlead_controller.store.repositories.tokens import SqlTokens
 from fairlead_controller.store.repositories.users import SqlUsers, SqlWebSessions
 from fairlead_controller.store.sqlite.table_cache import TableCache, TableCacheView
@@ -52,4 +53,5 @@ class SqlRepositories:
         self.audit: port.AuditRepository = SqlAudit(session, cipher)
         self.snapshots: port.SnapshotRepository = SqlSnapshots(session)
         self.s3_settings: port.S3SettingsRepository = SqlS3Settings(session, cipher)
+        self.sso_settings: port.SsoSettingsRepository = SqlSsoSettings(session, cipher)
         self.agent_upgrades: port.AgentUpgradeRepository = SqlAgentUpgrades(session)
