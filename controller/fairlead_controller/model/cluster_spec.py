@@ -313,7 +313,7 @@ class Tenant(_Part):
     `runtime` is the Docker runtime that runs its pods.
     """
 
-    admins: tuple[Annotated[str, Field(pattern=r"^[A-Za-z0-9][A-Za-z0-9._@+-]*$")], ...] = ()
+    admins: tuple[Annotated[str, Field(pattern=r"^(sso:)?[A-Za-z0-9][A-Za-z0-9._@+-]*$")], ...] = ()
     cpu: Annotated[
         str, Field(pattern=r"^([0-9]{1,6}(\.[0-9]{1,3})?|[0-9]{1,9}m)$"), BeforeValidator(_coerce_to_str)
     ] = "2"
