@@ -101,7 +101,7 @@ class FleetService(fleet_pb2_grpc.FleetServiceServicer):
     ) -> fleet_pb2.ConfirmFleetResponse:
         """Confirm a restored database, adopt the assignments that nodes are running, and resume applying changes."""
         ahead, now = self._deps.sessions.get_ahead_agents(), self._deps.clock.now()
-        blocks = () if request.allow_removals else (await preview_confirmation(self._deps, ahead)).blocks
+        blocks = (await preview_confirmation(self._deps, ahead, request.allow_removals)).blocks
         blocked = {node_id for block in blocks for node_id in block.node_ids}
         adoptable = {node_id: report for node_id, report in ahead.items() if node_id not in blocked}
 

@@ -11,10 +11,11 @@ from dataclasses import dataclass, replace
 
 from fairlead_controller.model.cluster_state import Cluster, ClusterPhase, ClusterPki
 from fairlead_controller.model.node import NO_ETCD_MEMBER, Claim, EtcdBootstrap, Fleet, Node, NodeRecovery, NodeRole
-from fairlead_controller.plan import addresses, paths
+from fairlead_controller.plan import addresses
 from fairlead_controller.plan.catalog import ETCD
 from fairlead_controller.plan.placement.etcd_bootstrap import build_bootstrap, format_peer_url
 from fairlead_controller.plan.recovery.inventory import ListedNode, read_inventory
+from fairlead_controller.plan.recovery.keys import has_signing_key, runs_unknown_cluster
 from fairlead_wire.protocol.assignment import Assignment
 from fairlead_wire.protocol.facts import Capability, Facts
 from fairlead_wire.protocol.task import compute_digest
@@ -92,15 +93,13 @@ class _FleetRecovery:
 
         A cluster that was created after the backup has another CA, even if it reuses a name.
         """
-        cas_by_cluster = {cluster.name: pki.authorities.get("cluster") for cluster, pki in self._evidence.clusters}
+        known = {cluster.name: (cluster, pki) for cluster, pki in self._evidence.clusters}
         for node in tuple(self._nodes.values()):
             report = self._reports.get(node.id)
             # In a database that was never restored, a new node with components is a leftover of a deleted cluster.
             if report is None or not (self._evidence.was_restored or report.stored_revision):
                 continue
-            running = report.assignment
-            ca = next((file.content for file in running.files if file.path == paths.CLUSTER_CA), None)
-            if running.tasks and ca is not None and ca != cas_by_cluster.get(running.cluster):
+            if runs_unknown_cluster(report.assignment, *known.get(report.assignment.cluster, (None, ClusterPki()))):
                 self._nodes[node.name] = replace(node, recovery=NodeRecovery.FOREIGN)
                 self._claims.pop(node.id, None)
 
@@ -136,12 +135,11 @@ class _FleetRecovery:
         Only a control plane node has the service account key, so a worker cannot promote itself. A server that has
         enrolled again may have been forgotten long ago, so it is the last resort.
         """
-        key = pki.secrets.get("sa.key")
         progress = {
             node_id: report.assignment.revision - report.stored_revision
             for node_id, report in self._reports.items()
             if report.assignment.cluster == cluster.name and report.assignment.objects
-            if any(file.content == key for file in report.assignment.files)
+            if has_signing_key(report.assignment, pki)
         }
         newer = sorted((id for id in progress if progress[id] > 0), key=lambda id: (-progress[id], id))
         previously_enrolled = [node_id for node_id in newer if self._reports[node_id].stored_revision]
