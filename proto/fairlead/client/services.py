@@ -24,6 +24,7 @@ from fairlead.api.v1 import (
     restores_pb2,
     rollbacks_pb2,
     snapshots_pb2,
+    sso_pb2,
     web_pb2,
 )
 from fairlead.client.methods import Call, Exchange, Listing, Service, Stream, Way
@@ -516,6 +517,23 @@ class SnapshotService(Service[Way]):
     it."""
 
 
+class SsoService(Service[Way]):
+    """Manages single sign-on with an OpenID Connect provider."""
+
+    DESCRIPTOR = sso_pb2.DESCRIPTOR.services_by_name["SsoService"]
+
+    get_sso_settings = Call("GetSsoSettings", sso_pb2.GetSsoSettingsRequest, sso_pb2.GetSsoSettingsResponse)
+    """Returns the settings, without the client secret."""
+    set_sso_settings = Call("SetSsoSettings", sso_pb2.SetSsoSettingsRequest, sso_pb2.SetSsoSettingsResponse)
+    """Checks the settings against the provider's discovery document and signing keys, and stores them. Users who logged
+    in with single sign-on cannot call this method."""
+    delete_sso_settings = Call("DeleteSsoSettings", sso_pb2.DeleteSsoSettingsRequest, sso_pb2.DeleteSsoSettingsResponse)
+    """Turns single sign-on off and logs out its users. Users who logged in with single sign-on cannot call this
+    method."""
+    allow_sso_user = Call("AllowSsoUser", sso_pb2.AllowSsoUserRequest, sso_pb2.AllowSsoUserResponse)
+    """Allows a revoked user to log in with single sign-on again."""
+
+
 class WebService(Service[Way]):
     """Provides access to the web dashboard and manages its sessions."""
 
@@ -559,4 +577,5 @@ class Services(Generic[Way]):
         self.restores = RestoreService(way)
         self.rollbacks = RollbackService(way)
         self.snapshots = SnapshotService(way)
+        self.sso = SsoService(way)
         self.web = WebService(way)
