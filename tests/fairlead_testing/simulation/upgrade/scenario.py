@@ -36,6 +36,7 @@ class UpgradeScenario(RestoreScenario):
     """A cluster at the old version. `intent` is the spec that the cluster should converge on."""
 
     fleet: UpgradeFleet
+    approval_phase = "await-finalize"
 
     def __init__(self, directory: Path, servers: int, control_planes: int, seed: int) -> None:
         super().__init__(directory, servers, control_planes, has_workers=True, seed=seed)
@@ -124,7 +125,7 @@ class UpgradeScenario(RestoreScenario):
     async def finish(self, max_resumes: int = 0) -> None:
         """Wait for the end of the upgrade or rollback. Approve it, and resume it after a fault has stopped it."""
         while self.phase:
-            await self.wait_until(lambda: self.error or self.phase in ("", "await-finalize"), "the last phase", 0.5)
+            await self.wait_until(lambda: self.error or self.phase in ("", self.approval_phase), "the last phase", 0.5)
             if self.error:
                 assert max_resumes, f"stopped in phase {self.phase}: {self.error}"
                 max_resumes -= 1
