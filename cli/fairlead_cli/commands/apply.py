@@ -149,7 +149,7 @@ def _format_completion(program: str, name: str, operation: operations_pb2.Operat
         return f"==> Applied revision {operation.revision} of cluster {name} in {elapsed}.\n\n{concerns}"
     headline = colorize(f"==> Cluster {name} is ready (took {elapsed}).", "green")
     return (
-        f"{headline}\n\nNext:\n  {program} kubeconfig {name} --out {name}.kubeconfig\n"
+        f"{headline}\n\nNext:\n  {program} kubeconfig {name} --exec --out {name}.kubeconfig\n"
         f"  KUBECONFIG={name}.kubeconfig kubectl get nodes"
     )
 

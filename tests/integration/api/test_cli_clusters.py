@@ -43,7 +43,7 @@ def test_cluster_is_created_from_join_token_to_kubeconfig(beside: ThreadedServer
     assert "revision 1 accepted" in applied.out
     assert re.search(r"lab-1  etcd  healthy", applied.out)
     assert "==> Cluster lab is ready" in applied.out
-    assert "\n  fairlead kubeconfig lab --out lab.kubeconfig\n" in applied.out
+    assert "\n  fairlead kubeconfig lab --exec --out lab.kubeconfig\n" in applied.out
 
     assert fairlead("kubeconfig", "lab", "--out", "lab.kubeconfig").code == 0
     assert stat.S_IMODE(Path("lab.kubeconfig").stat().st_mode) == 0o600

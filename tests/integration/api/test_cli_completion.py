@@ -37,8 +37,8 @@ def list_completions(*arguments: str) -> list[str]:
 @pytest.mark.parametrize(
     ("words", "offered"),
     [
-        (("kube",), ["kubeconfig"]),
-        (("help", "kube"), ["kubeconfig"]),
+        (("kube",), ["kubeconfig", "kubeconfigs"]),
+        (("help", "kube"), ["kubeconfig", "kubeconfigs"]),
         (("node", "c"), ["check", "cordon"]),
         (("node", "re"), ["refuse", "remove", "replace"]),
         (("get", "nodes", "-o", "w"), ["wide"]),

@@ -15,7 +15,7 @@ from fairlead_testing.controller.cluster_client import SPEC, AdminClient, build_
 from fairlead_wire.protocol.facts import Facts
 from fairlead_wire.protocol.grpc_status import from_rpc_error
 from fairlead_wire.protocol.snapshots import build_snapshot_name
-from fairlead_wire.security.identity import USER_ROLES, Role
+from fairlead_wire.security.identity import USER_ROLES, Role, build_csr, generate_key
 from fairlead_wire.security.join_token import derive_token_id
 
 CALLS = sorted(method for method, rule in RULES.items() if ".api.v1." in method and rule.roles)
@@ -36,6 +36,8 @@ async def operations(server, admin):
         async with run_responsive_agent(server, f"{cluster}-1", wanted_cluster=cluster):
             accepted = await AdminClient(admin).apply(build_spec(cluster), request_id=f"of-{cluster}")
             operation_names[cluster] = (await AdminClient(admin).wait_for_operation(accepted.operation)).name
+            kubeconfig = clusters_pb2.IssueKubeconfigRequest(name=f"clusters/{cluster}", csr=build_csr(generate_key()))
+            await AdminClient(admin).clusters.IssueKubeconfig(kubeconfig)
         server.dispatch.sessions.forget(f"id-{cluster}-1")
         waits = WaitingServer(cluster, derive_token_id(server.token(cluster).secret), Facts(f"{cluster}-2"), 1.0, 1.0)
         server.store.now(lambda repositories, waits=waits: repositories.waiting.put(waits))

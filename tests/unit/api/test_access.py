@@ -21,6 +21,7 @@ from fairlead.api.v1 import (
     events_pb2,
     fleet_pb2,
     images_pb2,
+    kubeconfigs_pb2,
     nodes_pb2,
     operations_pb2,
     people_pb2,
@@ -52,6 +53,7 @@ FILES: tuple[Any, ...] = (
     events_pb2,
     fleet_pb2,
     images_pb2,
+    kubeconfigs_pb2,
     nodes_pb2,
     operations_pb2,
     reboots_pb2,
@@ -73,7 +75,7 @@ OPERATOR_WRITES = {"CordonNode", "UncordonNode", "DrainNode", "PauseRollout", "R
 OPERATOR_READS = {"ValidateCluster", "PlanCluster", "CheckNodes", "FindMissingImages"}
 # Uploaded blobs are not visible until PutFleetImage, which records an event.
 UPLOAD_METHODS = {"FindMissingBlobs", "UploadBlob"}
-SELF_SERVICE_METHODS = {"RenewCertificate", "CreateWebSession", "RevokeWebSession", "OpenWebRelay"}
+SELF_SERVICE_METHODS = {"RenewCertificate", "CreateWebSession", "RevokeWebSession", "OpenWebRelay", "IssueCredential"}
 ADMIN_READS = {"ListPeople", "ListAudit", "WatchAudit", "VerifyAudit"}
 DOCKER_READS = ("/InspectDocker", "/ReadLogs", "/WaitContainer")
 
