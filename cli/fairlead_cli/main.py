@@ -88,7 +88,7 @@ SECTIONS = {
         "audit": LazyCommand("fairlead_cli.commands.access.audit:app", "View, export and verify the audit log."),
     },
     "Other": {
-        "fleet": LazyCommand("fairlead_cli.commands.fleet:app", "Show fleet status and confirm a controller restore."),
+        "fleet": LazyCommand("fairlead_cli.commands.fleet:app", "Show fleet status, confirm a restore, rotate the CA."),
         "backup": LazyCommand("fairlead_cli.commands.backups:app", "Manage S3 storage and back up the controller."),
         "files": LazyCommand("fairlead_cli.commands.files:app", "List or print the files that ship with Fairlead."),
         "version": LazyCommand("fairlead_cli.commands.version:app", "Show the client and controller versions."),

@@ -69,6 +69,9 @@ class Reason(StrEnum):
     SSO_LOGIN_FAILED = auto()
     SSO_GROUP_NOT_MAPPED = auto()
     SSO_NOT_ALLOWED = auto()
+    CA_DROPPED = auto()
+    CA_IN_USE = auto()
+    CONTEXT_OUTDATED = auto()
     NODE_POLICY = auto()
 
     NODE_CONNECTED = auto()

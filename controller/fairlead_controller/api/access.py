@@ -121,6 +121,17 @@ _RULES_BY_SERVICE: Mapping[str, Mapping[str, AccessRule]] = {
         "WatchEvents": AccessRule(VIEWERS, FILTERED),
         "Explain": AccessRule(VIEWERS, FILTERED),
     },
+    "fairlead.api.v1.FleetCaService": {
+        "GetFleetCa": AccessRule(ADMINS),
+        "RotateFleetCa": AccessRule(ADMINS, event="fleet-ca-rotation-started"),
+        "PauseFleetCaRotation": AccessRule(ADMINS, event="fleet-ca-rotation-paused"),
+        "ResumeFleetCaRotation": AccessRule(ADMINS, event="fleet-ca-rotation-resumed"),
+        "UndoFleetCaRotation": AccessRule(ADMINS, event="fleet-ca-undo-started"),
+        "DropFleetCa": AccessRule(ADMINS, event="fleet-ca-dropped"),
+        "CreateRejoinToken": AccessRule(ADMINS, event="token-created"),
+        "GetCaBundle": AccessRule(VIEWERS, SELF),
+        "ReissueCertificate": AccessRule(VIEWERS, SELF, event="certificate-reissued"),
+    },
     "fairlead.api.v1.RelayService": {"OpenRelay": AccessRule(ADMINS, NAMED, event="relay-opened")},
     "fairlead.api.v1.FleetService": {
         "GetFleet": AccessRule(VIEWERS, FILTERED),

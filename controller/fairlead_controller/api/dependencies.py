@@ -14,6 +14,7 @@ from fairlead_controller.backups.manager import SnapshotManager
 from fairlead_controller.feed import ChangeFeed
 from fairlead_controller.model.disk_usage import ControllerDisk
 from fairlead_controller.model.operation import Operation, Step
+from fairlead_controller.pki.fleet_trust import FleetTrustCache
 from fairlead_controller.plan.validation.component_options import SchemaLookup, get_no_schemas
 from fairlead_controller.ports import (
     Clock,
@@ -73,6 +74,11 @@ class ApiDependencies:
     def authorizer(self) -> Authorizer:
         """The authorizer that the gRPC API and the dashboard share."""
         return Authorizer(self.store, self.feed, self.clock)
+
+    @cached_property
+    def fleet_trust(self) -> FleetTrustCache:
+        """The fleet CAs that the listeners and the access check trust."""
+        return FleetTrustCache(self.store)
 
     @cached_property
     def agent_upgrader(self) -> AgentUpgrader:

@@ -13,6 +13,7 @@ from fairlead.api.v1 import (
     certificates_pb2_grpc,
     clusters_pb2_grpc,
     events_pb2_grpc,
+    fleet_ca_pb2_grpc,
     fleet_pb2_grpc,
     images_pb2_grpc,
     kubeconfigs_pb2_grpc,
@@ -39,6 +40,7 @@ from fairlead_controller.api.services.clusters import ClusterService
 from fairlead_controller.api.services.docker import DockerService
 from fairlead_controller.api.services.events import EventService
 from fairlead_controller.api.services.fleet import FleetService
+from fairlead_controller.api.services.fleet_ca import FleetCaService
 from fairlead_controller.api.services.images import ImageService
 from fairlead_controller.api.services.kubeconfigs import KubeconfigService
 from fairlead_controller.api.services.nodes import NodeService
@@ -77,6 +79,7 @@ def add_api_services(server: grpc.aio.Server, deps: ApiDependencies, dashboard: 
     events_pb2_grpc.add_EventServiceServicer_to_server(EventService(deps), server)
     relays_pb2_grpc.add_RelayServiceServicer_to_server(RelayService(deps), server)
     fleet_pb2_grpc.add_FleetServiceServicer_to_server(FleetService(deps), server)
+    fleet_ca_pb2_grpc.add_FleetCaServiceServicer_to_server(FleetCaService(deps), server)
     images_pb2_grpc.add_ImageServiceServicer_to_server(ImageService(deps), server)
     snapshots_pb2_grpc.add_SnapshotServiceServicer_to_server(SnapshotService(deps), server)
     rehearsals_pb2_grpc.add_RehearsalServiceServicer_to_server(RehearsalService(deps), server)

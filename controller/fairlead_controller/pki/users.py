@@ -5,8 +5,10 @@ from __future__ import annotations
 from dataclasses import replace
 
 from fairlead_controller.model.fleet import FLEET, CaRecord, FleetRecord
+from fairlead_controller.model.security.fleet_ca import format_user_holder
 from fairlead_controller.model.user import User
 from fairlead_controller.pki.fleet_ca import issue_user_certificate
+from fairlead_controller.pki.fleet_trust import read_trust, record_issuance
 from fairlead_controller.pki.signing import IssueStamp, PublicKey, read_expiry
 from fairlead_controller.store.port import Repositories
 from fairlead_wire.errors import Missing
@@ -22,10 +24,20 @@ def read_issuer(repositories: Repositories) -> tuple[FleetRecord, CaRecord]:
 
 
 def certify_user(
-    repositories: Repositories, principal: Principal, key: PublicKey, days: int, stamp: IssueStamp
+    repositories: Repositories,
+    principal: Principal,
+    key: PublicKey,
+    days: float,
+    stamp: IssueStamp,
+    issuer_id: str = "",
 ) -> bytes:
-    """Sign a user's certificate, update the user's record, and return the PEM chain."""
-    chain = issue_user_certificate(read_issuer(repositories)[1], principal, key, days, stamp)
+    """Sign a user's certificate, update the user's record, and return the PEM chain.
+
+    A renewal passes the `issuer_id` of the old certificate, so that it keeps its CA during a fleet CA rotation.
+    """
+    ca = read_trust(repositories).get_ca(issuer_id)
+    chain = issue_user_certificate(ca, principal, key, days, stamp)
+    record_issuance(repositories, format_user_holder(principal.name), ca)
     record_certificate_holder(repositories, principal, read_expiry(chain), stamp.now)
     return chain
 

@@ -25,6 +25,7 @@ from fairlead_controller.model.pending_node import WaitingServer
 from fairlead_controller.model.phased_operation import PhasedOperation
 from fairlead_controller.model.registry import FleetProxy, UpstreamRegistry
 from fairlead_controller.model.rolling_operation import RollingOperation
+from fairlead_controller.model.security.fleet_ca import CaHolder, FleetCaRotation
 from fairlead_controller.model.security.issued_kubeconfig import IssuedKubeconfig
 from fairlead_controller.model.security.sso import SsoSettings
 from fairlead_controller.model.user import User, WebSession
@@ -382,11 +383,23 @@ class AgentUpgradeRepository(Protocol):
     def put(self, upgrade: AgentUpgrade) -> None: ...
 
 
+class FleetCaRepository(Protocol):
+    """Stores the latest fleet CA rotation, and the nodes and users that it tracks."""
+
+    def get_rotation(self) -> FleetCaRotation | None: ...
+    def put_rotation(self, rotation: FleetCaRotation) -> None: ...
+    def get_holder(self, name: str) -> CaHolder | None: ...
+    def get_holders(self) -> dict[str, CaHolder]: ...
+    def put_holders(self, holders: Iterable[CaHolder]) -> None: ...
+    def remove_holders(self, names: Iterable[str]) -> None: ...
+
+
 class Repositories(Protocol):
     """The repositories that share one transaction."""
 
     fleets: FleetRepository
     cas: CaRepository
+    fleet_ca: FleetCaRepository
     nodes: NodeRepository
     tokens: TokenRepository
     waiting: WaitingServerRepository

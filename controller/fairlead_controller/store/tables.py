@@ -383,3 +383,20 @@ class AgentUpgradeRow(Row, table=True):
     __tablename__ = "agent_upgrade"
     row: int = Field(primary_key=True)
     upgrade_json: str
+
+
+class FleetCaRotationRow(Row, table=True):
+    """The latest rotation of the fleet CA. The table has at most one row."""
+
+    __tablename__ = "fleet_ca_rotation"
+    row: int = Field(primary_key=True)
+    rotation_json: str
+
+
+class CaHolderRow(Row, table=True):
+    """A node or user whose certificate a fleet CA rotation tracks. `trusted_ids` is separated by spaces."""
+
+    __tablename__ = "ca_holder"
+    name: str = Field(primary_key=True)
+    issuer_id: str
+    trusted_ids: str

@@ -16,6 +16,7 @@ from fairlead_controller.api.dependencies import ApiDependencies
 from fairlead_controller.api.resource_names import CLUSTERS, NODES, build_not_found_error
 from fairlead_controller.api.views import revisions
 from fairlead_controller.api.views.cluster_status import list_component_statuses
+from fairlead_controller.api.views.fleet_ca import read_fleet_ca_summary
 from fairlead_controller.api.views.fleet_status import FleetStatusCollector
 from fairlead_controller.model.event import EventFilter
 from fairlead_controller.web.containers import render_containers
@@ -23,6 +24,7 @@ from fairlead_controller.web.event_list import OBJECT_UPKEEP_KINDS, OVERVIEW_HID
 from fairlead_controller.web.fleet_map import FleetMap
 from fairlead_controller.web.html import load_macros
 from fairlead_controller.web.live_fragments import Fragments, LiveFragments
+from fairlead_wire.display.fleet_ca import describe_rotation, is_rotating
 from fairlead_wire.display.fleet_summary import COLUMNS, FleetSummary, matches_query
 from fairlead_wire.protocol.assignment import Subject
 from fairlead_wire.security.identity import Role
@@ -106,7 +108,7 @@ class Pages:
         async def render_fragments() -> Fragments:
             survey = await self._get_fleet_status(view)
             return {
-                "summary": _FLEET.summary(survey),
+                "summary": _FLEET.summary(survey, "" if view.clusters else await self._describe_ca_rotation()),
                 "troubles": _COMMON.troubles(survey.concerns),
                 "map": fleet_map.render(survey),
                 "changes": _COMMON.changes(survey.changes, 1),
@@ -114,6 +116,11 @@ class Pages:
             }
 
         return Page("FleetService/WatchFleet", None, self._create_fragments(render_fragments))
+
+    async def _describe_ca_rotation(self) -> str:
+        """Return the state of a fleet CA rotation that is running or has left dependents behind, or ""."""
+        ca = await self._deps.store.read(partial(read_fleet_ca_summary, now=self._deps.clock.now()))
+        return describe_rotation(ca.rotation) if is_rotating(ca) or ca.rotation.dependent_count else ""
 
     def build_nodes_page(self, view: PageRequest) -> Page:
         """Build the page with the searchable table of nodes."""

@@ -8,6 +8,7 @@ SERVICES = {
     "events": "events/EventService",
     "operations": "operations/OperationService",
     "fleet": "fleet/FleetService",
+    "fleet_ca": "fleet_ca/FleetCaService",
     "snapshots": "snapshots/SnapshotService",
     "rehearsals": "rehearsals/RehearsalService",
     "restores": "restores/RestoreService",

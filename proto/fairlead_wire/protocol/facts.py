@@ -18,6 +18,8 @@ class Capability(StrEnum):
     """`UpgradeAgent`."""
     ETCD_RESTORE = "etcd-restore"
     """Stopped components, and the actions on etcd data."""
+    FLEET_CA_ROTATION = "fleet-ca-rotation"
+    """`FleetTrust` and `Hello.trusted_ca_ids`."""
     REHEARSAL = "rehearsal"
     """`RehearseSnapshot`."""
     UPGRADE_REVIEW = "upgrade-review"

@@ -468,6 +468,13 @@ class EmptyAgentUpgrades:
         return None
 
 
+class EmptyFleetCa:
+    """The CA rotations of a fleet that has never had one."""
+
+    def get_rotation(self) -> None:
+        return None
+
+
 class TableRepositories:
     """All repositories over one set of tables."""
 
@@ -489,3 +496,4 @@ class TableRepositories:
         self.kubeconfigs = EmptyKubeconfigs()
         self.sso_settings = EmptySsoSettings()
         self.agent_upgrades = EmptyAgentUpgrades()
+        self.fleet_ca = EmptyFleetCa()

@@ -22,7 +22,7 @@ from fairlead_controller.api.pagination import paginate
 from fairlead_controller.api.resource_names import TOKENS, USERS, format_resource_name, parse_resource_name
 from fairlead_controller.api.views.kubeconfigs import list_kubeconfig_messages
 from fairlead_controller.api.views.messages import to_timestamp
-from fairlead_controller.grpc_server.caller import get_peer_address
+from fairlead_controller.grpc_server.caller import get_peer_address, get_peer_issuer_id
 from fairlead_controller.model.cluster_spec import NAME_PATTERN
 from fairlead_controller.model.security.issued_kubeconfig import KubeconfigState
 from fairlead_controller.model.user import User, validate_user_name
@@ -135,9 +135,9 @@ class UserService(people_pb2_grpc.PeopleServiceServicer):
                 "through an invitation.",
                 "Use an invitation from `fairlead user invite` to get a renewable certificate.",
             )
-        key = extract_public_key(request.csr)
+        key, issuer_id = extract_public_key(request.csr), get_peer_issuer_id(context)
         chain = await self._deps.store.write(
-            lambda repositories: certify_user(repositories, caller, key, CERTIFICATE_DAYS, stamp)
+            lambda repositories: certify_user(repositories, caller, key, CERTIFICATE_DAYS, stamp, issuer_id)
         )
         return pb.RenewCertificateResponse(certificate=chain.decode())
 

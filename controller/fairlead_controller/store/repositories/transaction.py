@@ -13,6 +13,7 @@ from fairlead_controller.store.repositories.certificate_authorities import SqlCa
 from fairlead_controller.store.repositories.claims import SqlClaims
 from fairlead_controller.store.repositories.clusters import SqlClusters
 from fairlead_controller.store.repositories.events import SqlEvents
+from fairlead_controller.store.repositories.fleet_ca import SqlFleetCa
 from fairlead_controller.store.repositories.fleets import SqlFleets
 from fairlead_controller.store.repositories.kubeconfigs import SqlKubeconfigs
 from fairlead_controller.store.repositories.moves import SqlMoves
@@ -36,6 +37,7 @@ class SqlRepositories:
         cache_view = TableCacheView(session, table_cache)
         self.fleets: port.FleetRepository = SqlFleets(session)
         self.cas: port.CaRepository = SqlCas(session, cipher)
+        self.fleet_ca: port.FleetCaRepository = SqlFleetCa(session)
         self.nodes: port.NodeRepository = SqlNodes(session, cache_view)
         self.tokens: port.TokenRepository = SqlTokens(session)
         self.waiting: port.WaitingServerRepository = SqlWaitingServers(session)
