@@ -12,6 +12,7 @@ from fairlead.api.v1 import (
     docker_pb2,
     events_pb2,
     fleet_pb2,
+    fleet_ca_pb2,
     images_pb2,
     kubeconfigs_pb2,
     nodes_pb2,
@@ -248,6 +249,44 @@ class FleetService(Service[Way]):
     """Streams the current state of the fleet, then an update after each change, until the caller cancels the call."""
     get_metrics = Call("GetMetrics", fleet_pb2.GetMetricsRequest, fleet_pb2.GetMetricsResponse)
     """Returns the Prometheus metrics that the dashboard serves at `/metrics`."""
+
+
+class FleetCaService(Service[Way]):
+    """Rotates the fleet CA."""
+
+    DESCRIPTOR = fleet_ca_pb2.DESCRIPTOR.services_by_name["FleetCaService"]
+
+    get_fleet_ca = Call("GetFleetCa", fleet_ca_pb2.GetFleetCaRequest, fleet_ca_pb2.GetFleetCaResponse)
+    """Returns the fleet CA, its latest rotation, and the dependents of the CA that the rotation drops."""
+    rotate_fleet_ca = Call("RotateFleetCa", fleet_ca_pb2.RotateFleetCaRequest, fleet_ca_pb2.RotateFleetCaResponse)
+    """Creates a new CA and starts a rotation, which runs until the phase `AWAIT_DROP`. Fails with
+    `OPERATION_IN_PROGRESS` if another rotation is running."""
+    pause_fleet_ca_rotation = Call(
+        "PauseFleetCaRotation", fleet_ca_pb2.PauseFleetCaRotationRequest, fleet_ca_pb2.PauseFleetCaRotationResponse
+    )
+    """Pauses the rotation. Both CAs stay trusted."""
+    resume_fleet_ca_rotation = Call(
+        "ResumeFleetCaRotation", fleet_ca_pb2.ResumeFleetCaRotationRequest, fleet_ca_pb2.ResumeFleetCaRotationResponse
+    )
+    """Resumes a paused rotation."""
+    undo_fleet_ca_rotation = Call(
+        "UndoFleetCaRotation", fleet_ca_pb2.UndoFleetCaRotationRequest, fleet_ca_pb2.UndoFleetCaRotationResponse
+    )
+    """Reverses the rotation: agents and contexts return to the old CA, and `DropFleetCa` then drops the new CA."""
+    drop_fleet_ca = Call("DropFleetCa", fleet_ca_pb2.DropFleetCaRequest, fleet_ca_pb2.DropFleetCaResponse)
+    """Deletes one of the two CAs, and terminates all calls that use its certificates. This cannot be undone. Fails with
+    `CA_IN_USE` if the CA has dependents, and with `CONTEXT_OUTDATED` if it has signed the caller's certificate."""
+    create_rejoin_token = Call(
+        "CreateRejoinToken", fleet_ca_pb2.CreateRejoinTokenRequest, fleet_ca_pb2.CreateRejoinTokenResponse
+    )
+    """Creates a single-use join token with which an existing node gets a new certificate and keeps its ID and role."""
+    get_ca_bundle = Call("GetCaBundle", fleet_ca_pb2.GetCaBundleRequest, fleet_ca_pb2.GetCaBundleResponse)
+    """Returns the CA certificates that clients must trust. While the caller's certificate is due for reissue, the
+    trailing metadata of every successful call has the key `fairlead-reissue`."""
+    reissue_certificate = Call(
+        "ReissueCertificate", fleet_ca_pb2.ReissueCertificateRequest, fleet_ca_pb2.ReissueCertificateResponse
+    )
+    """Replaces the caller's certificate with one from the CA that remains after the rotation."""
 
 
 class ImageService(Service[Way]):
@@ -564,6 +603,7 @@ class Services(Generic[Way]):
         self.docker = DockerService(way)
         self.events = EventService(way)
         self.fleet = FleetService(way)
+        self.fleet_ca = FleetCaService(way)
         self.images = ImageService(way)
         self.kubeconfigs = KubeconfigService(way)
         self.nodes = NodeService(way)

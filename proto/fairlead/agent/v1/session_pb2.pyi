@@ -8,6 +8,7 @@ from fairlead.agent.v1 import actions_pb2 as _actions_pb2
 from fairlead.agent.v1 import agent_upgrades_pb2 as _agent_upgrades_pb2
 from fairlead.agent.v1 import draining_pb2 as _draining_pb2
 from fairlead.agent.v1 import enrollment_pb2 as _enrollment_pb2
+from fairlead.agent.v1 import fleet_trust_pb2 as _fleet_trust_pb2
 from fairlead.agent.v1 import images_pb2 as _images_pb2
 from fairlead.agent.v1 import inspection_pb2 as _inspection_pb2
 from fairlead.agent.v1 import listing_pb2 as _listing_pb2
@@ -280,6 +281,7 @@ class Hello(_message.Message):
     CLUSTER_FIELD_NUMBER: _builtins.int
     REVISION_FIELD_NUMBER: _builtins.int
     GENERATION_FIELD_NUMBER: _builtins.int
+    TRUSTED_CA_IDS_FIELD_NUMBER: _builtins.int
     boot_id: _builtins.str
     """An ID that changes each time the host boots. It combines the kernel boot ID with a random marker in `/run`."""
     cluster: _builtins.str
@@ -292,6 +294,10 @@ class Hello(_message.Message):
     def facts(self) -> _enrollment_pb2.Facts:
         """Information about the host."""
 
+    @_builtins.property
+    def trusted_ca_ids(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """The subject key identifiers of the fleet CAs that the agent trusts, in hexadecimal. Older agents send none."""
+
     def __init__(
         self,
         *,
@@ -300,10 +306,11 @@ class Hello(_message.Message):
         cluster: _builtins.str = ...,
         revision: _builtins.int = ...,
         generation: _builtins.int = ...,
+        trusted_ca_ids: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["facts", b"facts"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["boot_id", b"boot_id", "cluster", b"cluster", "facts", b"facts", "generation", b"generation", "revision", b"revision"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["boot_id", b"boot_id", "cluster", b"cluster", "facts", b"facts", "generation", b"generation", "revision", b"revision", "trusted_ca_ids", b"trusted_ca_ids"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -960,6 +967,7 @@ class SessionResponse(_message.Message):
     INSTRUCTION_FIELD_NUMBER: _builtins.int
     RELAY_END_FIELD_NUMBER: _builtins.int
     IMAGE_SOURCES_FIELD_NUMBER: _builtins.int
+    FLEET_TRUST_FIELD_NUMBER: _builtins.int
     REQUEST_FIELD_NUMBER: _builtins.int
     request: _builtins.str
     """The ID of the API request that caused this message, if any. Used only in the agent log."""
@@ -987,6 +995,10 @@ class SessionResponse(_message.Message):
     def image_sources(self) -> _images_pb2.ImageSources:
         """The sources from which to pull images."""
 
+    @_builtins.property
+    def fleet_trust(self) -> _fleet_trust_pb2.FleetTrust:
+        """The fleet CAs to trust."""
+
     def __init__(
         self,
         *,
@@ -996,13 +1008,14 @@ class SessionResponse(_message.Message):
         instruction: Global___Instruction | None = ...,
         relay_end: Global___RelayEnd | None = ...,
         image_sources: _images_pb2.ImageSources | None = ...,
+        fleet_trust: _fleet_trust_pb2.FleetTrust | None = ...,
         request: _builtins.str = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["assignment", b"assignment", "image_sources", b"image_sources", "instruction", b"instruction", "message", b"message", "relay_end", b"relay_end", "relay_offer", b"relay_offer", "welcome", b"welcome"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["assignment", b"assignment", "fleet_trust", b"fleet_trust", "image_sources", b"image_sources", "instruction", b"instruction", "message", b"message", "relay_end", b"relay_end", "relay_offer", b"relay_offer", "welcome", b"welcome"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["assignment", b"assignment", "image_sources", b"image_sources", "instruction", b"instruction", "message", b"message", "relay_end", b"relay_end", "relay_offer", b"relay_offer", "request", b"request", "welcome", b"welcome"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["assignment", b"assignment", "fleet_trust", b"fleet_trust", "image_sources", b"image_sources", "instruction", b"instruction", "message", b"message", "relay_end", b"relay_end", "relay_offer", b"relay_offer", "request", b"request", "welcome", b"welcome"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    _WhichOneofReturnType_message: _TypeAlias = _typing.Literal["welcome", "assignment", "relay_offer", "instruction", "relay_end", "image_sources"]  # noqa: Y015
+    _WhichOneofReturnType_message: _TypeAlias = _typing.Literal["welcome", "assignment", "relay_offer", "instruction", "relay_end", "image_sources", "fleet_trust"]  # noqa: Y015
     _WhichOneofArgType_message: _TypeAlias = _typing.Literal["message", b"message"]  # noqa: Y015
     def WhichOneof(self, oneof_group: _WhichOneofArgType_message) -> _WhichOneofReturnType_message | None: ...
 
