@@ -11,6 +11,7 @@ from collections.abc import Iterator, Mapping
 
 from fairlead_agent.verification import tasks
 from fairlead_agent.verification.tasks import APISERVER, CREDENTIALS_PATH, LOCALHOST
+from fairlead_wire.protocol.component_files import is_component_file
 from fairlead_wire.protocol.task import Mount, TaskSpec
 
 CONTROLLER_MANAGER, SCHEDULER = "kube-controller-manager", "kube-scheduler"
@@ -64,10 +65,14 @@ def has_emulation_flag(task: TaskSpec) -> bool:
 
 
 def list_file_mounts(task: TaskSpec) -> Iterator[Mount]:
-    """Yield a read-only mount for each file in the task's mounts that a flag refers to, except the credentials."""
-    for argument in _translate_flags(task):
-        if (value := argument.partition("=")[2]).startswith("/") and ".." not in value.split("/"):
-            yield from tasks.find_file_mount(task, value)
+    """Yield a read-only mount for each file in the task's mounts that a flag refers to, except the credentials.
+
+    All files from the spec are included, because one of them can refer to another.
+    """
+    values = [argument.partition("=")[2] for argument in _translate_flags(task)]
+    for path in dict.fromkeys((*values, *(item.path for item in task.inputs if is_component_file(item.path)))):
+        if path.startswith("/") and ".." not in path.split("/"):
+            yield from tasks.find_file_mount(task, path)
 
 
 def build_server_task(

@@ -1,7 +1,7 @@
 """Derives the containers of a sandbox from the tasks of the live etcd and API server. No I/O.
 
-Only the image and the flags that affect how objects are read are copied. A sandbox has none of the cluster's keys, except
-those that decrypt the snapshot's Secrets.
+Only the image and the flags that affect how objects are read are copied. A sandbox has none of the cluster's keys,
+except those that decrypt the snapshot's Secrets.
 """
 
 from __future__ import annotations

@@ -14,16 +14,19 @@ from fairlead.client.snapshot_files import read_import_requests
 from fairlead_cli.client import Client
 from fairlead_cli.render.console import print_err
 from fairlead_wire.display.formatting import format_size
-from fairlead_wire.errors import Unreachable
+from fairlead_wire.errors import Invalid, Unreachable
 
 # The controller may first check an existing copy, and it flushes the whole file to disk before it responds.
 IDLE_TIMEOUT_SECONDS = 300.0
 PROGRESS_INTERVAL_SECONDS = 5.0
+MAX_KEY_FILE_BYTES = 256 * 1024
 
 
-async def upload_snapshot(client: Client, cluster: str, path: Path) -> snapshots_pb2.Snapshot:
+async def upload_snapshot(
+    client: Client, cluster: str, path: Path, key_file: Path | None = None
+) -> snapshots_pb2.Snapshot:
     """Import a snapshot file into a cluster's snapshots, with progress on stderr. Raises `FairleadError`."""
-    with closing(read_import_requests(cluster, path)) as requests:
+    with closing(read_import_requests(cluster, path, _read_key_file(key_file) if key_file else b"")) as requests:
         header = await asyncio.to_thread(lambda: next(requests))
         print_err(f"Uploading {path} ({format_size(header.size_bytes) or 'empty'}).")
         stream = Duplex(client, client.import_snapshot())
@@ -38,6 +41,19 @@ async def upload_snapshot(client: Client, cluster: str, path: Path) -> snapshots
         finally:
             stream.cancel()
     return responses[0].snapshot
+
+
+def _read_key_file(path: Path) -> bytes:
+    """Return the content of a file with the keys for a snapshot's Secrets. Raises `Invalid`."""
+    hint = "Specify the file from `fairlead snapshot export --keys-out FILE`."
+    try:
+        with path.open("rb") as file:
+            content = file.read(MAX_KEY_FILE_BYTES + 1)
+    except OSError as error:
+        raise Invalid(f"Cannot read {path}: {error.strerror}.", hint) from None
+    if not 0 < len(content) <= MAX_KEY_FILE_BYTES:
+        raise Invalid(f"{path} is not a key file, because it is {'too large' if content else 'empty'}.", hint)
+    return content
 
 
 async def _send_file(

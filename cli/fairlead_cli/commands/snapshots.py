@@ -7,10 +7,10 @@ import hashlib
 import os
 import sys
 import time
-from collections.abc import AsyncGenerator, AsyncIterator, Iterable
-from contextlib import aclosing
+from collections.abc import AsyncGenerator, AsyncIterator, Iterable, Iterator
+from contextlib import aclosing, contextmanager
 from pathlib import Path
-from typing import Annotated, Any
+from typing import Annotated, Any, BinaryIO
 
 import typer
 
@@ -40,6 +40,7 @@ from fairlead_cli.render.plain_values import to_plain
 from fairlead_cli.render.snapshots import format_places, format_snapshots_table
 from fairlead_wire.display.formatting import format_size, get_short_name
 from fairlead_wire.errors import Exists, FairleadError, Invalid, Refused, Unreachable
+from fairlead_wire.kubernetes.encryption import IDENTITY_KEY_ID
 from fairlead_wire.reasons import Reason
 
 # An etcd database is at most 8 GiB, which a slow disk writes in minutes.
@@ -64,8 +65,8 @@ def create(
     The snapshot is created on a control plane node. It is then copied, encrypted, to the controller and to the fleet's
     S3 storage. It is kept until you delete it with `fairlead snapshot rm`. To schedule snapshots, see `spec.backups`.
 
-    A snapshot contains the cluster's Secrets, so store downloaded files securely. It does not contain the contents of
-    volumes.
+    A snapshot contains all Kubernetes objects, so store downloaded files securely. Its Secrets are encrypted if the
+    cluster encrypts them at rest. It does not contain the contents of volumes.
     """
     if out is not None:
         _check_output_path(out)
@@ -119,25 +120,61 @@ def ls(context: typer.Context, name: ClusterName, output: ListOutputOption = Lis
         print_err(f"Node {get_short_name(node)} is unreachable, so the copies on that node are not available.")
 
 
-@app.command(epilog=format_examples("fairlead snapshot export lab-20260724-101500 --out lab.db"))
+@app.command(
+    epilog=format_examples(
+        "fairlead snapshot export lab-20260724-101500 --out lab.db",
+        "fairlead snapshot export lab-20260724-101500 --out lab.db --keys-out lab.keys",
+    )
+)
 def export(
     context: typer.Context,
     name: SnapshotName,
     out: Annotated[Path, typer.Option("--out", metavar="FILE", help="Write the snapshot to FILE (mode 0600).")],
+    keys_out: Annotated[
+        Path | None,
+        typer.Option("--keys-out", metavar="FILE", help="Also write the keys that decrypt its Secrets (mode 0600)."),
+    ] = None,
 ) -> None:
-    """Download an etcd snapshot and verify its checksum."""
+    """Download an etcd snapshot and verify its checksum.
+
+    Secrets that are encrypted at rest stay encrypted in the file. To restore the snapshot in another fleet or under
+    another cluster name, you also need the file from --keys-out. Store the two files separately.
+    """
     _check_output_path(out)
-    snapshot = run_with_client(context, lambda client: _download_snapshot(client, f"snapshots/{name}", out))
+    if keys_out is not None:
+        _check_output_path(keys_out, "--keys-out")
+        if keys_out.resolve() == out.resolve():
+            raise Invalid("--out and --keys-out name the same file.", "Choose another file with --keys-out.")
+    snapshot = run_with_client(context, lambda client: _download_snapshot(client, f"snapshots/{name}", out, keys_out))
     print_out(f"Wrote {out} ({format_size(snapshot.size_bytes)}, SHA-256 {snapshot.sha256}).")
+    if keys_out is not None and keys_out.exists():
+        print_out(f"Wrote {keys_out}. Anyone who has both files can read the snapshot's Secrets.")
+    elif keys_out is not None:
+        print_err(f"Did not write {keys_out}, because the controller has no keys for the snapshot's Secrets.")
+    elif set(snapshot.secret_key_ids) - {IDENTITY_KEY_ID}:
+        print_err("Its Secrets are encrypted. To restore it in another fleet, export it with --keys-out FILE.")
 
 
-@app.command("import", epilog=format_examples("fairlead snapshot import lab.db --cluster lab"))
+@app.command(
+    "import",
+    epilog=format_examples(
+        "fairlead snapshot import lab.db --cluster lab", "fairlead snapshot import lab.db --cluster lab --keys lab.keys"
+    ),
+)
 def import_file(
     context: typer.Context,
     file: Annotated[
         Path, typer.Argument(metavar="FILE", help="File from `fairlead snapshot export` or `etcdctl snapshot save`.")
     ],
     cluster: Annotated[str, typer.Option("--cluster", metavar="NAME", help="Cluster that the snapshot belongs to.")],
+    keys: Annotated[
+        Path | None,
+        typer.Option(
+            "--keys",
+            metavar="FILE",
+            help="File from `snapshot export --keys-out`, for another fleet's snapshot.",
+        ),
+    ] = None,
     output: OutputOption = OutputFormat.TABLE,
 ) -> None:
     """Upload an etcd snapshot file to the controller.
@@ -145,7 +182,7 @@ def import_file(
     The cluster is not changed. A truncated or corrupted file is rejected. Importing the same file again returns the
     same snapshot.
     """
-    snapshot = run_with_client(context, lambda client: upload_snapshot(client, cluster, file))
+    snapshot = run_with_client(context, lambda client: upload_snapshot(client, cluster, file, keys))
     name, program = get_short_name(snapshot.name), get_global_options(context).program
     text = f"Imported {file} as snapshot {name}.\nTo test it, run: {program} snapshot verify {name}"
     print_result(output, to_plain(snapshot), lambda: text)
@@ -223,46 +260,59 @@ def _print_warnings(warnings: Iterable[str]) -> None:
         print_err(f"Warning: {warning}")
 
 
-def _check_output_path(out: Path) -> None:
+def _check_output_path(out: Path, option: str = "--out") -> None:
     """Raise an error if the output file exists or its directory is not writable."""
     if out.exists():
-        raise Exists(f"{out} already exists.", "Remove it, or choose another file with --out.")
+        raise Exists(f"{out} already exists.", f"Remove it, or choose another file with {option}.")
     if not os.access(out.parent, os.W_OK | os.X_OK):
         problem = "is not writable" if out.parent.is_dir() else "is not a directory"
-        raise Invalid(f"Cannot write the snapshot: {out.parent} {problem}.", "Choose another path with --out.")
+        raise Invalid(f"Cannot write the snapshot: {out.parent} {problem}.", f"Choose another path with {option}.")
 
 
-async def _download_snapshot(client: Client, name: str, out: Path) -> snapshots_pb2.Snapshot:
-    """Download a snapshot to `out`. The file appears only if it is complete and its SHA-256 matches."""
-    request = snapshots_pb2.ExportSnapshotRequest(name=name)
+async def _download_snapshot(
+    client: Client, name: str, out: Path, keys_out: Path | None = None
+) -> snapshots_pb2.Snapshot:
+    """Download a snapshot to `out`, and any keys to `keys_out`. The files appear only if the SHA-256 matches."""
+    request = snapshots_pb2.ExportSnapshotRequest(name=name, include_keys=keys_out is not None)
     temporary = out.with_name(f".{out.name}.{os.getpid()}")
     try:
         async with aclosing(_stream_chunks(client, request)) as chunks:
             snapshot: snapshots_pb2.Snapshot = (await anext(chunks)).snapshot
-            digest = await _write_chunks(chunks, temporary)
+            digest, keys = await _write_chunks(chunks, temporary)
         if digest != snapshot.sha256:
             raise FairleadError(
                 f"Checksum mismatch for snapshot {get_short_name(name)}: expected SHA-256 {snapshot.sha256}, got "
                 f"{digest}. The download was discarded.",
                 "Try again. If the error persists, create a new snapshot.",
             )
+        if keys_out is not None and keys:
+            with _create_private_file(keys_out) as file:
+                file.write(keys)
         temporary.replace(out)
     finally:
         temporary.unlink(missing_ok=True)
     return snapshot
 
 
-async def _write_chunks(chunks: AsyncIterator[Any], path: Path) -> str:
-    """Write the chunks to a new file with mode 0600 and return its SHA-256."""
-    digest = hashlib.sha256()
-    descriptor = os.open(path, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600)  # O_EXCL also refuses a symlink
-    with os.fdopen(descriptor, "wb") as file:
+async def _write_chunks(chunks: AsyncIterator[Any], path: Path) -> tuple[str, bytes]:
+    """Write the chunks to a new file, and return its SHA-256 and the keys that follow the data."""
+    digest, keys = hashlib.sha256(), b""
+    with _create_private_file(path) as file:
         async for chunk in chunks:
             digest.update(chunk.data)
             file.write(chunk.data)
+            keys = chunk.encryption_config
+    return digest.hexdigest(), keys
+
+
+@contextmanager
+def _create_private_file(path: Path) -> Iterator[BinaryIO]:
+    """Open a new file with mode 0600, and flush it to disk after the block."""
+    descriptor = os.open(path, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600)  # O_EXCL also refuses a symlink
+    with os.fdopen(descriptor, "wb") as file:
+        yield file
         file.flush()
         os.fsync(file.fileno())
-    return digest.hexdigest()
 
 
 async def _stream_chunks(client: Client, request: Any) -> AsyncGenerator[Any, None]:

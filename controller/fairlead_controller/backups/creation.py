@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from functools import partial
+
 from fairlead.agent.v1 import session_pb2, snapshots_pb2
 from fairlead_controller.backups.dependencies import BackupDependencies
 from fairlead_controller.backups.discovery import NodeScanner, decode_snapshots
@@ -15,6 +17,7 @@ from fairlead_controller.backups.policy.retention import count_files_to_keep
 from fairlead_controller.backups.policy.state import build_node_copy
 from fairlead_controller.backups.policy.upgrades import get_data_version
 from fairlead_controller.backups.records import SYSTEM, SnapshotRecords
+from fairlead_controller.backups.secret_keys import read_trusted_ids
 from fairlead_controller.model.backups.snapshot import SnapshotKind, SnapshotRecord
 from fairlead_controller.model.cluster_state import Cluster
 from fairlead_controller.model.event import Event
@@ -67,13 +70,17 @@ class SnapshotCreator:
         """Create a snapshot on one node. Each attempt has its own name, because a failed one may still complete."""
         keep = RETAINED_SNAPSHOTS if _can_delete(node) else await self._count_files_to_keep(node, cluster.name)
         name = await self._records.reserve_name(cluster.name)
+        read_key_ids = partial(self._deps.store.read, partial(read_trusted_ids, cluster=cluster.name))
         try:
+            # A rotation can add or drop a key while the snapshot is being written.
+            earlier_ids = await read_key_ids()
             snapshot = await self._request_snapshot(
                 node, snapshots_pb2.CreateSnapshot(name=name, keep=keep, keep_all=True)
             )
             revision, version = get_data_version(cluster)
+            key_ids, copies = tuple(dict.fromkeys((*earlier_ids, *await read_key_ids()))), (build_node_copy(node),)
             record = SnapshotRecord(
-                snapshot, cluster.name, kind, node.name, revision, version, (build_node_copy(node),)
+                snapshot, cluster.name, kind, node.name, revision, version, copies, secret_key_ids=key_ids
             )
             message = f"Created {kind} etcd snapshot {name} on {node.name} at etcd revision {snapshot.revision}."
             await self._records.add(

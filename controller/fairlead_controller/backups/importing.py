@@ -8,15 +8,18 @@ import re
 from collections import defaultdict
 from collections.abc import AsyncGenerator, AsyncIterator
 from contextlib import aclosing
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
+from functools import partial
 
 from fairlead_controller.backups.copies import SnapshotCopies
 from fairlead_controller.backups.dependencies import BackupDependencies
 from fairlead_controller.backups.members import require_cluster
 from fairlead_controller.backups.policy.listings import add_copy
 from fairlead_controller.backups.records import SnapshotRecords, build_not_found_error
+from fairlead_controller.backups.secret_keys import KeyIdScanner, parse_keys
 from fairlead_controller.model.backups.snapshot import CopyLocation, SnapshotCopy, SnapshotKind, SnapshotRecord
 from fairlead_controller.model.event import Event
+from fairlead_controller.pki.key_archive import archive_keys
 from fairlead_wire.errors import Invalid
 from fairlead_wire.protocol.snapshots import Snapshot
 from fairlead_wire.reasons import Reason
@@ -31,12 +34,16 @@ _SOURCE_HINT = "Use a complete, uncompressed file from `fairlead snapshot export
 
 @dataclass(frozen=True)
 class SnapshotUpload:
-    """A snapshot file that is being uploaded, with the size and checksum that the client announced."""
+    """A snapshot file that is being uploaded, with the size and checksum that the client announced.
+
+    `encryption_config` has the keys that decrypt its Secrets, if the client sent any.
+    """
 
     cluster: str
     size_bytes: int
     sha256: str
     chunks: AsyncIterator[bytes]
+    encryption_config: bytes = field(default=b"", repr=False)
 
 
 class SnapshotImporter:
@@ -49,6 +56,13 @@ class SnapshotImporter:
     async def import_snapshot(self, upload: SnapshotUpload, principal: str) -> SnapshotRecord:
         """Check and store an upload, and return its record. Nothing is stored if `FairleadError` is raised."""
         _validate_header(upload)
+        keys = parse_keys(upload.encryption_config) if upload.encryption_config else ()
+        record = await self._store_file(upload, principal)
+        if keys:
+            await self._deps.store.write(partial(archive_keys, cluster=record.cluster, versions=keys))
+        return record
+
+    async def _store_file(self, upload: SnapshotUpload, principal: str) -> SnapshotRecord:
         cluster = await self._deps.store.read(lambda repositories: repositories.clusters.get(upload.cluster))
         async with self._locks[require_cluster(upload.cluster, cluster).name], aclosing(check_upload(upload)) as chunks:
             records = await self._deps.store.read(lambda repositories: repositories.snapshots.all(upload.cluster))
@@ -63,7 +77,9 @@ class SnapshotImporter:
         try:
             snapshot = Snapshot(name, upload.sha256, 0, 0, 0, upload.size_bytes, int(self._deps.clock.now() * 1000))
             record = SnapshotRecord(snapshot, upload.cluster, SnapshotKind.IMPORTED)
-            record = add_copy(record, _CONTROLLER_COPY, await self._copies.write(record, _CONTROLLER_COPY, chunks))
+            scanner = KeyIdScanner()
+            key_id = await self._copies.write(record, _CONTROLLER_COPY, _scan(chunks, scanner))
+            record = add_copy(replace(record, secret_key_ids=scanner.key_ids), _CONTROLLER_COPY, key_id)
             await self._records.add(record, _build_event(record, f"Imported etcd snapshot {name}.", principal))
         finally:
             self._records.release_name(name)
@@ -111,6 +127,12 @@ async def check_upload(upload: SnapshotUpload) -> AsyncGenerator[bytes]:
     if not has_valid_trailer:
         raise _build_damaged_error("the SHA-256 checksum at its end does not match its content")
     yield tail
+
+
+async def _scan(chunks: AsyncIterator[bytes], scanner: KeyIdScanner) -> AsyncIterator[bytes]:
+    async for chunk in chunks:
+        scanner.feed(chunk)
+        yield chunk
 
 
 def _validate_header(upload: SnapshotUpload) -> None:

@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
+from functools import partial
 
 from fairlead.agent.v1 import images_pb2, rehearsal_pb2, session_pb2
 from fairlead_controller.backups.dependencies import BackupDependencies
@@ -16,6 +17,7 @@ from fairlead_controller.backups.members import (
 from fairlead_controller.backups.policy.rehearsal import build_rehearsal_request
 from fairlead_controller.backups.policy.state import build_node_copy
 from fairlead_controller.backups.records import SnapshotRecords
+from fairlead_controller.backups.secret_keys import build_missing_keys_error, read_snapshot_keys
 from fairlead_controller.model.backups.snapshot import SnapshotRecord
 from fairlead_controller.model.cluster_state import Cluster
 from fairlead_controller.model.event import Event
@@ -73,6 +75,10 @@ class Rehearser:
         members = await self.list_capable_members(target.name)
         members.sort(key=lambda member: (not member.is_healthy, build_node_copy(member.node) not in record.copies))
         state = await self._deps.reconciler.read_state(target)
+        keys = await self._deps.store.read(partial(read_snapshot_keys, record=record))
+        if keys.missing_ids:
+            raise build_missing_keys_error(record, keys, "rehearse on")
+        state = replace(state, pki=keys.add_to_pki(state.pki))
 
         async def run_on(node: Node) -> Rehearsal:
             request = build_rehearsal_request(state, node.id, record)

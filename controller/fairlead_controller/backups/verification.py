@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 from collections import defaultdict
 from dataclasses import dataclass, replace
+from functools import partial
 
 import structlog
 
@@ -16,6 +17,7 @@ from fairlead_controller.backups.discovery import NodeScanner
 from fairlead_controller.backups.members import list_connected_members, require_running_cluster, run_with_failover
 from fairlead_controller.backups.policy.state import build_node_copy
 from fairlead_controller.backups.records import SYSTEM, SnapshotRecords, build_not_found_error
+from fairlead_controller.backups.secret_keys import build_missing_keys_error, read_sandbox_config, read_snapshot_keys
 from fairlead_controller.model.backups.snapshot import SnapshotCopy, SnapshotRecord, Verification
 from fairlead_controller.model.event import Event
 from fairlead_controller.model.node import Node
@@ -55,10 +57,21 @@ class SnapshotVerifier:
         self._locks: defaultdict[str, asyncio.Lock] = defaultdict(asyncio.Lock)
 
     async def verify(self, record: SnapshotRecord, principal: str = SYSTEM) -> SnapshotRecord:
-        """Test a snapshot and return its updated record. Raises `FairleadError` if no node could run the test."""
+        """Test a snapshot and return its updated record. Raises `FairleadError` if no node could run the test.
+
+        A snapshot that passes without a missing key does not need that key. One that fails may be intact.
+        """
         with self._records.protect(record.name):
             async with self._locks[record.cluster]:
-                return await self._store_report(record, await self._run_test(record), principal)
+                keys = await self._deps.store.read(partial(read_snapshot_keys, record=record))
+                config = await self._deps.store.read(partial(read_sandbox_config, cluster=record.cluster, keys=keys))
+                report = await self._run_test(record, config)
+                if keys.missing_ids:
+                    if report.failure:
+                        raise build_missing_keys_error(record, keys, "verify")
+                    key_ids = tuple(version.id for version in keys.available)
+                    await self._records.update(record.name, partial(replace, secret_key_ids=key_ids))
+                return await self._store_report(record, report, principal)
 
     async def verify_with_copies(self, record: SnapshotRecord, principal: str) -> SnapshotResult:
         """Check the checksum of every copy, discard the damaged copies if one is intact, and test the snapshot."""
@@ -78,7 +91,7 @@ class SnapshotVerifier:
             result = await self._execute(record, node_id, session_pb2.Instruction(compare_snapshot=request))
         return from_message(result.comparison, SnapshotComparison)
 
-    async def _run_test(self, record: SnapshotRecord) -> VerificationReport:
+    async def _run_test(self, record: SnapshotRecord, encryption_config: bytes) -> VerificationReport:
         """Run the test on a healthy node, preferably one that does not need to download the snapshot."""
         state = await self._records.read_state(record.cluster)
         if state.cluster is None:
@@ -95,7 +108,8 @@ class SnapshotVerifier:
                 reason=Reason.SNAPSHOT_INCOMPATIBLE,
             )
         members = await list_connected_members(self._deps, require_running_cluster(record.cluster, state))
-        capable = [member for member in members if Capability.SNAPSHOT_VERIFICATION in member.node.facts.capabilities]
+        needed = Capability.SECURE_DEFAULTS if encryption_config else Capability.SNAPSHOT_VERIFICATION
+        capable = [member for member in members if needed in member.node.facts.capabilities]
         if members and not capable:
             raise Refused(
                 f"The agents on the control plane nodes of cluster {record.cluster} are too old to verify snapshots.",
@@ -105,7 +119,9 @@ class SnapshotVerifier:
         capable.sort(key=lambda member: (not member.is_healthy, build_node_copy(member.node) not in record.copies))
 
         async def run_on(node: Node) -> VerificationReport:
-            request = verification_pb2.VerifySnapshot(name=record.name, sha256=record.snapshot.sha256)
+            request = verification_pb2.VerifySnapshot(
+                name=record.name, sha256=record.snapshot.sha256, encryption_config=encryption_config
+            )
             result = await self._execute(record, node.id, session_pb2.Instruction(verify_snapshot=request))
             if not result.HasField("verification"):
                 raise Refused("The agent reported no verification result.", "Try again.")

@@ -16,11 +16,12 @@ _SOURCE_HINT = "Specify a file from `fairlead snapshot export` or `etcdctl snaps
 
 
 def read_import_requests(
-    cluster: str, path: str | os.PathLike[str]
+    cluster: str, path: str | os.PathLike[str], encryption_config: bytes = b""
 ) -> Generator[snapshots_pb2.ImportSnapshotRequest, None, None]:
     """Yield the requests that import a snapshot file into `cluster`, which is "NAME" or "clusters/NAME".
 
     The file is read twice, because the first request has its checksum. Raises `Invalid` if it cannot be read.
+    `encryption_config` is the content of a key file from `fairlead snapshot export --keys-out`.
     """
     try:
         if not stat.S_ISREG(Path(path).stat().st_mode):
@@ -28,7 +29,9 @@ def read_import_requests(
         with Path(path).open("rb") as file:
             sha256 = hashlib.file_digest(file, "sha256").hexdigest()
             name = f"clusters/{cluster.removeprefix('clusters/')}"
-            yield snapshots_pb2.ImportSnapshotRequest(cluster=name, size_bytes=file.tell(), sha256=sha256)
+            yield snapshots_pb2.ImportSnapshotRequest(
+                cluster=name, size_bytes=file.tell(), sha256=sha256, encryption_config=encryption_config
+            )
             file.seek(0)
             while chunk := file.read(CHUNK_BYTES):
                 yield snapshots_pb2.ImportSnapshotRequest(data=chunk)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import AsyncIterator
+from functools import partial
 from typing import Any
 
 from fairlead.api.v1 import snapshots_pb2, snapshots_pb2_grpc
@@ -13,6 +14,7 @@ from fairlead_controller.api.dependencies import ApiDependencies
 from fairlead_controller.api.resource_names import CLUSTERS, NODES, SNAPSHOTS, format_resource_name, parse_resource_name
 from fairlead_controller.api.views.messages import to_timestamp
 from fairlead_controller.backups.importing import SnapshotUpload
+from fairlead_controller.backups.secret_keys import KeyIdScanner, read_exported_keys
 from fairlead_controller.model.backups.snapshot import CopyLocation, SnapshotCopy, SnapshotKind, SnapshotRecord
 from fairlead_controller.plan import paths
 from fairlead_wire.errors import Invalid, Unreachable
@@ -51,11 +53,12 @@ class SnapshotService(snapshots_pb2_grpc.SnapshotServiceServicer):
     async def ExportSnapshot(
         self, request: snapshots_pb2.ExportSnapshotRequest, context: Any
     ) -> AsyncIterator[snapshots_pb2.ExportSnapshotResponse]:
-        """Stream an etcd snapshot's metadata and then its contents."""
+        """Stream an etcd snapshot's metadata, its contents and, on request, the keys for its Secrets."""
         record = await self._deps.backups.find(parse_resource_name(SNAPSHOTS, request.name))
         async with closing_stream(self._deps.backups.read(record)) as chunks:
             first = await anext(chunks, b"")  # an unreadable snapshot fails before the event and the metadata
-            at, message = self._deps.clock.now(), f"Exported etcd snapshot {record.name}."
+            extent = " and the keys for its Secrets" if request.include_keys else ""
+            at, message = self._deps.clock.now(), f"Exported etcd snapshot {record.name}{extent}."
             await mutations.commit_change(
                 self._deps,
                 lambda repositories: mutations.record_event(
@@ -64,8 +67,15 @@ class SnapshotService(snapshots_pb2_grpc.SnapshotServiceServicer):
             )
             yield snapshots_pb2.ExportSnapshotResponse(snapshot=build_snapshot_message(record))
             yield snapshots_pb2.ExportSnapshotResponse(data=first)
+            scanner = KeyIdScanner()
+            scanner.feed(first)
             async for chunk in chunks:
+                if request.include_keys:
+                    scanner.feed(chunk)
                 yield snapshots_pb2.ExportSnapshotResponse(data=chunk)
+        if request.include_keys:
+            keys = await self._deps.store.read(partial(read_exported_keys, record=record, scanned_ids=scanner.key_ids))
+            yield snapshots_pb2.ExportSnapshotResponse(encryption_config=keys)
 
     async def ImportSnapshot(self, requests: ImportRequests, context: Any) -> snapshots_pb2.ImportSnapshotResponse:
         """Store an uploaded etcd snapshot file as a snapshot of a cluster."""
@@ -73,7 +83,8 @@ class SnapshotService(snapshots_pb2_grpc.SnapshotServiceServicer):
         if (first := await _read_message(messages)) is None:
             raise Invalid("The upload is empty.", "Send `cluster`, `size_bytes` and `sha256` in the first message.")
         cluster = parse_resource_name(CLUSTERS, first.cluster, "cluster")
-        upload = SnapshotUpload(cluster, first.size_bytes, first.sha256, _read_chunks(first, messages))
+        chunks = _read_chunks(first, messages)
+        upload = SnapshotUpload(cluster, first.size_bytes, first.sha256, chunks, first.encryption_config)
         record = await self._deps.backups.import_snapshot(upload, get_caller().name)
         return snapshots_pb2.ImportSnapshotResponse(snapshot=build_snapshot_message(record))
 
@@ -119,6 +130,7 @@ def build_snapshot_message(record: SnapshotRecord) -> snapshots_pb2.Snapshot:
         else None,
         kubernetes_version=record.kubernetes_version,
         spec_revision=record.spec_revision,
+        secret_key_ids=record.secret_key_ids,
     )
 
 

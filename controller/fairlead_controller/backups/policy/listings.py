@@ -53,6 +53,8 @@ def _fill_in_details(record: SnapshotRecord, stored: SnapshotRecord) -> Snapshot
             spec_revision=stored.spec_revision,
             kubernetes_version=stored.kubernetes_version,
         )
+    if record.secret_key_ids is None:
+        record = replace(record, secret_key_ids=stored.secret_key_ids)
     key_ids = tuple(dict.fromkeys((*record.key_ids, *stored.key_ids)))
     return replace(record, key_ids=key_ids, verification=record.verification or stored.verification)
 

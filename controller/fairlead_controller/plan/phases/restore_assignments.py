@@ -19,8 +19,9 @@ from fairlead_controller.plan.phases.phase import NodeState
 from fairlead_controller.plan.phases.restore_members import build_restored_bootstrap, list_members
 from fairlead_controller.plan.rollout.node_diff import NodeDiff
 from fairlead_controller.plan.rollout.schedule import assign_tasks
+from fairlead_wire.kubernetes import encryption
 from fairlead_wire.protocol.actions import Action, ActionKind, EtcdDataParameters
-from fairlead_wire.protocol.assignment import Assignment
+from fairlead_wire.protocol.assignment import Assignment, FileSpec
 from fairlead_wire.protocol.etcd_members import MEMBERS_OBJECT_NAME, NO_CHANGE, encode_change
 
 API_COMPONENTS = (APISERVER, CONTROLLER_MANAGER, SCHEDULER)
@@ -113,7 +114,7 @@ def release(state: ClusterState, phased: PhasedOperation | None, node: NodeState
     unfinished = tuple(
         action
         for action in node.current.actions
-        if action.kind is ActionKind.REBOOT
+        if action.kind.is_rolling
         or (action.kind is ActionKind.DISCARD_STAGED_ETCD_DATA and not get_action_status(observed, action).is_settled)
     )
     return replace(stale_nodes.drop_removals(node.current), stopped=(), actions=unfinished)
@@ -148,7 +149,8 @@ def _reconfigure(state: ClusterState, phased: PhasedOperation, node: NodeState) 
     """Return a node's assignment after the switch.
 
     Only the members' etcd is replaced. A version change also replaces the components that were stopped with it, so
-    that none of them starts on the data of another version.
+    that none of them starts on the data of another version. An API server is also replaced if its encryption keys
+    differ, because it could not read the restored Secrets.
 
     The operation ID is part of each object's digest. The agents therefore apply all objects to the restored data, and
     their reports about objects and etcd members cannot be confused with earlier ones.
@@ -159,9 +161,15 @@ def _reconfigure(state: ClusterState, phased: PhasedOperation, node: NodeState) 
     components = [ETCD] if is_member else []
     if phased.version_change:
         components += (name for name in API_COMPONENTS if node.current.find_task(name) and node.desired.find_task(name))
+    elif is_member and _find_encryption_config(node.current) != _find_encryption_config(node.desired):
+        components.append(APISERVER)
     assignment = stale_nodes.drop_removals(assign_tasks(_keep_etcd_image(state, node), components))
     objects = tuple(stamp_object(spec, phased.operation_id) for spec in assignment.objects)
     return replace(assignment, objects=objects, actions=())
+
+
+def _find_encryption_config(assignment: Assignment) -> FileSpec | None:
+    return next((file for file in assignment.files if file.path == encryption.CONFIG_PATH), None)
 
 
 def _keep_etcd_image(state: ClusterState, node: NodeDiff) -> NodeDiff:

@@ -8,6 +8,7 @@ from itertools import count
 from fairlead_controller.model.backups.snapshot import CopyLocation, SnapshotCopy, SnapshotKind, SnapshotRecord
 from fairlead_controller.model.cluster_state import ClusterState
 from fairlead_controller.model.operation import OperationKind
+from fairlead_controller.model.security.keys import IDENTITY, KeyName, KeyRing
 from fairlead_controller.plan.phases import restore_members
 from fairlead_controller.plan.phases.phase import PhaseEnd, Transition
 from fairlead_controller.plan.phases.restore_versions import get_data_version
@@ -67,7 +68,7 @@ def record_saved_state(end: PhaseEnd) -> Transition:
     snapshot = next((snapshot for snapshot in reported if snapshot.name == phased.restore.source_snapshot), None)
     if snapshot is None:
         return Transition(phased, error=f"the agent on {node.name} did not report the snapshot that it saved")
-    version = get_data_version(cluster)
+    version, ring = get_data_version(cluster), end.state.pki.rings.get(KeyName.ENCRYPTION, KeyRing(IDENTITY))
     record = SnapshotRecord(
         snapshot,
         cluster.name,
@@ -76,6 +77,7 @@ def record_saved_state(end: PhaseEnd) -> Transition:
         version.revision,
         version.kubernetes,
         (SnapshotCopy(CopyLocation.NODE, node.id, node.name),),
+        secret_key_ids=tuple(key.id for key in ring.trusted),
     )
     restore = replace(phased.restore, undo_snapshot=snapshot.name)
     if phased.kind is OperationKind.RECOVER:

@@ -8,6 +8,7 @@ from fairlead_controller.api import mutations
 from fairlead_controller.api.actions.accept_changes import AcceptedChange, ChangeAcceptor
 from fairlead_controller.api.actions.restore.preview import PlannedRestore
 from fairlead_controller.api.actions.restore.reachability import require_active_cluster
+from fairlead_controller.api.actions.restore.secret_keys import store_restore_keys
 from fairlead_controller.api.resource_names import OPERATIONS, SNAPSHOTS, build_not_found_error
 from fairlead_controller.model.cluster_state import ClusterState
 from fairlead_controller.model.event import Event
@@ -49,6 +50,8 @@ def store_restore(
     )
     event = mutations.record_event(repositories, acceptor.clock.now(), event_kind, message, cluster.name)
     _store_restored_cluster(repositories, planned, event)
+    if planned.keys is not None:
+        store_restore_keys(repositories, cluster.name, planned.keys)
     return acceptor.start_phased_operation(repositories, planned.restored, planned.phased, event)
 
 

@@ -7,10 +7,12 @@ from dataclasses import dataclass, replace
 from functools import cached_property
 
 from fairlead.api.v1 import operations_pb2, restores_pb2
+from fairlead_controller.api.actions.restore.secret_keys import describe_key_effects
 from fairlead_controller.api.actions.restore.versions import describe_version_effects
 from fairlead_controller.api.resource_names import CLUSTERS, format_resource_name
 from fairlead_controller.api.views.messages import to_timestamp
 from fairlead_controller.api.views.phases import build_phase_messages, build_restore_details
+from fairlead_controller.backups.secret_keys import SnapshotKeys
 from fairlead_controller.model.backups.snapshot import SnapshotRecord
 from fairlead_controller.model.cluster_state import Cluster, ClusterState
 from fairlead_controller.model.phased_operation import PhasedOperation
@@ -25,13 +27,15 @@ _VOLUME_KINDS = {"persistentvolumeclaims": "PersistentVolumeClaims", "persistent
 class PlannedRestore:
     """A restore that has not been stored, with the state that it was planned from. A recovery has no `record`.
 
-    `restored` is the cluster once the operation is accepted, which can have another revision.
+    `restored` is the cluster once the operation is accepted, which can have another revision. `keys` decrypt the
+    snapshot's Secrets.
     """
 
     state: ClusterState
     phased: PhasedOperation
     restored: Cluster
     record: SnapshotRecord | None = None
+    keys: SnapshotKeys | None = None
 
     @cached_property
     def restored_state(self) -> ClusterState:
@@ -84,6 +88,7 @@ def build_preview(planned: PlannedRestore, changes: restores_pb2.RestoreChanges 
         effects=(
             *describe_version_effects(planned.state, planned.restored, planned.phased),
             *_describe_data_effects(planned),
+            *(describe_key_effects(planned.state, planned.keys) if planned.keys else ()),
             *(_describe_volume_effects(changes) if changes is not None else ()),
             *_describe_node_effects(planned.state, details),
         ),

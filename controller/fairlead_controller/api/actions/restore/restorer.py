@@ -15,9 +15,11 @@ from fairlead_controller.api.actions.restore.acceptance import PhaseChange
 from fairlead_controller.api.actions.restore.comparison import compare_with_cluster
 from fairlead_controller.api.actions.restore.preview import PlannedRestore, build_preview
 from fairlead_controller.api.actions.restore.reachability import NodeProber
+from fairlead_controller.api.actions.restore.secret_keys import choose_restore_keys
 from fairlead_controller.api.actions.restore.versions import check_source, read_source_revision
 from fairlead_controller.api.dependencies import ApiDependencies
 from fairlead_controller.api.resource_names import CLUSTERS, format_resource_name
+from fairlead_controller.backups.secret_keys import read_snapshot_keys
 from fairlead_controller.model.backups.snapshot import SnapshotRecord
 from fairlead_controller.model.cluster_state import ClusterState
 from fairlead_controller.model.operation import Operation, OperationKind, OperationState
@@ -170,7 +172,9 @@ class Restorer:
         if restore_versions.is_newer_minor(restored.spec.spec.kubernetes, cluster.spec.spec.kubernetes):
             record = replace(record, verification=None)  # The cluster's older etcd may have failed to read it.
         phased = restore_requests.plan_restore(replace(state, cluster=restored), record, revision, operation_id, now)
-        return PlannedRestore(state, replace(phased, version_change=change), restored, record)
+        keys = await self._deps.store.read(partial(read_snapshot_keys, record=record))
+        keys = choose_restore_keys(state, restored, record, keys)
+        return PlannedRestore(state, replace(phased, version_change=change), restored, record, keys)
 
     async def _check_target(self, record: SnapshotRecord, cluster: str) -> None:
         """Raise `Invalid` for a snapshot of another cluster, and `Missing` if its cluster no longer exists."""
