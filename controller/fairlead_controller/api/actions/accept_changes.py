@@ -9,6 +9,7 @@ from fairlead_controller.api.access import CallContext, current_call
 from fairlead_controller.api.actions.operation_guard import check_deletion_allowed, check_no_phased_operation
 from fairlead_controller.api.actions.planning import Plan, check_not_deleting
 from fairlead_controller.api.actions.rolling_changes import derive_rolling_operation
+from fairlead_controller.api.actions.security.encryption_changes import apply_encryption_setting
 from fairlead_controller.api.dependencies import ApiDependencies
 from fairlead_controller.api.views.assessment import find_current_operation, find_rolling_operation
 from fairlead_controller.model.cluster_state import Cluster, ClusterPhase
@@ -73,6 +74,7 @@ class ChangeAcceptor:
         at, source, candidate = self.clock.now(), plan.source, plan.state.cluster
         _update_rolling_operation(repositories, plan, at)
         if plan.unchanged:
+            apply_encryption_setting(repositories, plan.cluster, self.clock)
             return self._reapply_revision(repositories, plan)
         cluster = repositories.clusters.add_revision(
             source.spec,
@@ -85,6 +87,7 @@ class ChangeAcceptor:
             candidate.born_secure,
         )
         ensure_cluster_pki(repositories, cluster.name, self.clock)
+        apply_encryption_setting(repositories, cluster.name, self.clock, is_new=plan.previous is None)
         message = f"Accepted revision {cluster.revision} of cluster {cluster.name} ({_format_move_count(plan)})."
         event = mutations.record_event(repositories, at, "revision-accepted", message, cluster.name)
         return self._start_operation(repositories, cluster.name, OperationKind.APPLY, cluster.revision, event)

@@ -10,6 +10,7 @@ from fairlead_controller.api.actions.operation_guard import check_no_phased_oper
 from fairlead_controller.api.actions.pools.agent_support import check_pool_support
 from fairlead_controller.api.actions.rolling_changes import derive_rolling_operation
 from fairlead_controller.api.actions.security.agent_support import supports_secure_defaults
+from fairlead_controller.api.actions.security.encryption_changes import preview_encryption
 from fairlead_controller.api.dependencies import ApiDependencies
 from fairlead_controller.model.addons import get_enabled_addons, has_always_pull_images
 from fairlead_controller.model.cluster_spec import ClusterSpec
@@ -95,6 +96,8 @@ async def compute_plan(deps: ApiDependencies, source: SpecSource, undo_of: Clust
     _check_placement(candidate, state)
     check_pool_support(candidate, state.fleet)
     source = replace(source, notes=(*source.notes, *list_pool_notes(newest, candidate, state.fleet)))
+    state, encryption_notes = preview_encryption(newest, state)
+    source = replace(source, notes=(*source.notes, *encryption_notes))
     others = await deps.store.read(lambda repositories: repositories.clusters.all())
     _check_address_conflicts(source, state, [cluster.spec for cluster in others])
     _check_object_conflicts(source, state)

@@ -26,6 +26,7 @@ from fairlead_controller.plan.desired.components import (
     node_hardening,
 )
 from fairlead_controller.plan.desired.components.component_spec import ComponentSpec
+from fairlead_controller.plan.desired.components.secrets_encryption import add_secrets_encryption
 from fairlead_controller.plan.desired.context import NodeContext
 from fairlead_controller.plan.desired.key_rotation import stamp_task
 from fairlead_controller.plan.desired.user_files import add_user_files
@@ -111,6 +112,7 @@ def _with_emulation(node: NodeContext, component: ComponentSpec) -> ComponentSpe
 _FEATURES: tuple[Callable[[NodeContext, ComponentSpec], ComponentSpec], ...] = (
     add_user_files,
     _with_emulation,
+    add_secrets_encryption,
     _with_key_stamp,
     node_hardening.restrict_file_modes,
     node_hardening.add_pod_firewall,
