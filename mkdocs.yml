@@ -49,6 +49,7 @@ nav:
       - guides/network-policies.md
       - guides/manifests.md
       - guides/tenants.md
+      - guides/hardening.md
       - guides/air-gapped-install.md
       - guides/registries.md
       - guides/http-proxy.md

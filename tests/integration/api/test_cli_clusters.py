@@ -236,7 +236,7 @@ def test_failed_apply_prints_the_cause_and_next_step(beside: ThreadedServer, fai
     applied = fairlead("apply", "-f", "cluster.yaml")
     assert applied.code == 1
     assert "etcd  failed: exited with 1: unknown flag --nope\n" in applied.out
-    assert "unknown flag --nope" in applied.err.splitlines()[0]
+    assert re.search(r"^Error: .*unknown flag --nope", applied.err, re.MULTILINE)
     assert re.match(r"  → .*`fairlead apply -f cluster\.yaml`", applied.err.splitlines()[-1])
     assert "etcd on lab-1 has failed: exited with 1" in fairlead("status").out
     again = fairlead("--context", "test", "apply", "-f", "cluster.yaml")

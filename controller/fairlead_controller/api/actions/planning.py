@@ -9,7 +9,7 @@ from itertools import takewhile
 from fairlead_controller.api.actions.operation_guard import check_no_phased_operation
 from fairlead_controller.api.actions.pools.agent_support import check_pool_support
 from fairlead_controller.api.actions.rolling_changes import derive_rolling_operation
-from fairlead_controller.api.actions.security.agent_support import supports_secure_defaults
+from fairlead_controller.api.actions.security.agent_support import check_security_support, supports_secure_defaults
 from fairlead_controller.api.actions.security.encryption_changes import preview_encryption
 from fairlead_controller.api.dependencies import ApiDependencies
 from fairlead_controller.model.addons import get_enabled_addons, has_always_pull_images
@@ -23,6 +23,7 @@ from fairlead_controller.plan import catalog
 from fairlead_controller.plan.desired.addons.custom_resources import inherit_definitions
 from fairlead_controller.plan.desired.image_pins import choose_pins
 from fairlead_controller.plan.impact.pools import list_pool_notes
+from fairlead_controller.plan.impact.security import list_security_notes
 from fairlead_controller.plan.placement import nodes
 from fairlead_controller.plan.rollout import moves as move_planner
 from fairlead_controller.plan.rollout import pin, schedule
@@ -93,11 +94,12 @@ async def compute_plan(deps: ApiDependencies, source: SpecSource, undo_of: Clust
         state = replace(state, cluster=candidate)
     if last_applied is not None:
         _check_immutable_fields(source, last_applied.spec, state)
+    check_security_support(candidate, state.fleet)
     _check_placement(candidate, state)
     check_pool_support(candidate, state.fleet)
     source = replace(source, notes=(*source.notes, *list_pool_notes(newest, candidate, state.fleet)))
     state, encryption_notes = preview_encryption(newest, state)
-    source = replace(source, notes=(*source.notes, *encryption_notes))
+    source = replace(source, notes=(*source.notes, *list_security_notes(newest, candidate), *encryption_notes))
     others = await deps.store.read(lambda repositories: repositories.clusters.all())
     _check_address_conflicts(source, state, [cluster.spec for cluster in others])
     _check_object_conflicts(source, state)
