@@ -106,7 +106,7 @@ class RotationFleet(UpgradeFleet):
             for server in self.servers:
                 for spec in server.loop.view.assignment.certificates if hasattr(server, "loop") else ():
                     file = server.host.files.get(spec.path) if spec.authority == name else None
-                    bundles = self.read_files(path) | loaded if file else ()
+                    bundles = self.read_files(path) | loaded if file and file.content else ()
                     if any(not _is_trusted(file.content, bundle) for bundle in bundles):
                         yield f"{spec.path} on {server.name} is not trusted everywhere"
 
