@@ -1,0 +1,78 @@
+"""The examples of docs/guides/component-files.md on a real node, and the secrets in the agent's journal."""
+
+from __future__ import annotations
+
+import json
+import re
+from base64 import b64encode
+from pathlib import Path
+from textwrap import dedent
+from typing import Any
+
+import yaml
+
+from fairlead_cli.shipped_files import ROOT
+from fairlead_controller.plan.desired.rendering import deep_merge
+from fairlead_testing.lab.fault_lab import FaultLab, Runs
+
+DIRECTORY, STATE = "/etc/kubernetes/files/kube-apiserver", "/var/lib/fairlead"
+FILE_NAMES = {
+    "Policy": "audit-policy.yaml",
+    "AdmissionConfiguration": "admission.yaml",
+    "Configuration": "event-limits.yaml",
+    "AuthenticationConfiguration": "authentication.yaml",
+}
+PASSWORD = "correct-horse-battery"
+
+
+def write_examples(directory: Path) -> dict[str, Any]:
+    """Write the guide's files for the API server, and return its `components` sections merged into one."""
+    components: dict[str, Any] = {}
+    for block in re.findall(r"```yaml\n(.*?) *```", (ROOT / "docs/guides/component-files.md").read_text(), re.DOTALL):
+        document = yaml.safe_load(dedent(block))
+        if "kind" in document:
+            (directory / FILE_NAMES[document["kind"]]).write_text(dedent(block))
+        components = deep_merge(components, document.get("components", {}))
+    return components
+
+
+def test_files_are_used_rolled_back_and_deleted(lab: FaultLab, before: Runs) -> None:
+    directory = lab.lab.directory / "spec"
+    spec = f"{lab.spec}  components: {json.dumps(write_examples(directory))}\n"
+    applied = lab.apply(spec)
+    assert applied.ok, applied.errors
+    assert lab.on_server(f"stat -c %a {DIRECTORY}/*").split() == ["600"] * len(FILE_NAMES)
+    lab.kubectl("get", "clusterrole", "view")
+    lab.until(
+        lambda: lab.script_succeeds("grep -q RequestResponse /var/log/kubernetes/audit/audit.log"), "the policy applies"
+    )
+    lab.fairlead("rehearse", "-f", str(directory / "changed.yaml"), timeout=300)
+
+    working = lab.runs()["kube-apiserver"].id
+    (directory / "event-limits.yaml").write_text("limits: many\n")
+    assert lab.apply(spec).code == 1
+    lab.until_runs(lambda runs: runs["kube-apiserver"].id == working, "the API server is rolled back")
+    assert "Namespace" in lab.on_server(f"cat {DIRECTORY}/event-limits.yaml")
+
+    assert lab.apply(lab.spec).ok
+    lab.until(lambda: not lab.on_server(f"ls {DIRECTORY}").strip(), "the files are deleted")
+
+
+def test_journal_has_no_readable_secret_and_survives_the_loss_of_its_key(lab: FaultLab, before: Runs) -> None:
+    secret = {"apiVersion": "v1", "kind": "Secret", "metadata": {"name": "login"}}
+    data = {"password": b64encode(PASSWORD.encode()).decode()}
+    (lab.lab.directory / "spec" / "login.json").write_text(json.dumps(secret | {"data": data}))
+    assert lab.apply(f"{lab.spec}  manifests: [login.json]\n").ok
+    signing_key = lab.on_server("base64 -w0 /etc/kubernetes/pki/service-account/sa.key").strip()
+    journal = lab.on_server(f"cat {STATE}/journal.json")
+    assert not [value for value in (PASSWORD, data["password"], signing_key) if value in journal]
+
+    last_event = lab.newest_event()
+    lab.on_server(f"docker stop fairlead-agent && rm {STATE}/journal.key")
+    lab.kubectl("delete", "secret", "login")
+    lab.on_server("docker start fairlead-agent")
+    lab.wait_for_event("journal-key-lost", last_event)
+    lab.until(lambda: lab.kubectl.try_run("get", "secret", "login").ok, "the Secret is applied again")
+    assert lab.script_succeeds(f"test -s {STATE}/journal.key")
+    assert lab.wait_for_health() == before
+    assert lab.apply(lab.spec).ok
