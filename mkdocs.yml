@@ -42,6 +42,7 @@ nav:
       - guides/cluster-access.md
       - guides/high-availability.md
       - guides/configure-components.md
+      - guides/component-files.md
       - guides/dns.md
       - guides/addons.md
       - guides/storage.md
