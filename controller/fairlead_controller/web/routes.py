@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Sequence
+from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress
 from functools import partial
 from typing import Any
@@ -19,6 +19,7 @@ from starlette.types import ASGIApp, Receive, Scope, Send
 
 from fairlead_controller.api.access import CallContext
 from fairlead_controller.api.dependencies import ApiDependencies
+from fairlead_controller.api.services.sso import DASHBOARD_CALLBACK_PATH
 from fairlead_controller.api.views.metrics import render_metrics
 from fairlead_controller.model.user import WebSession
 from fairlead_controller.web.calls import authorize_as_rpc
@@ -28,7 +29,8 @@ from fairlead_controller.web.html import TEMPLATES
 from fairlead_controller.web.pages import PATHS, PageRequest, Pages
 from fairlead_controller.web.security import SecurityMiddleware
 from fairlead_controller.web.sign_in import SessionAuthenticator, get_client_address
-from fairlead_wire.errors import Denied, FairleadError, Invalid, Missing, Unidentified
+from fairlead_controller.web.sso import START_PATH, SsoSignIn
+from fairlead_wire.errors import Denied, FairleadError, Invalid, Missing, Unidentified, Unreachable
 from fairlead_wire.security.identity import Principal, Role
 
 MAX_FORM_BYTES, FORM_TIMEOUT_SECONDS = 1024, 10.0
@@ -42,6 +44,8 @@ class Routes:
         self, deps: ApiDependencies, pages: Pages, authenticator: SessionAuthenticator, closing: asyncio.Event
     ) -> None:
         self._deps, self._pages, self._authenticator, self._closing = deps, pages, authenticator, closing
+        # A tunnel has no fixed URL that a provider could redirect to, and its user is already logged in.
+        self._sso = SsoSignIn(deps, authenticator) if authenticator.is_https else None
 
     def build_app(self, hosts: Sequence[str]) -> ASGIApp:
         """Build the dashboard's ASGI application, which responds only to the given hostnames."""
@@ -53,6 +57,9 @@ class Routes:
             Route("/metrics", self._serve_metrics),
             Mount("/static", StaticFiles(packages=[(__package__, "static")])),
         ]
+        if self._sso:
+            routes.append(Route(START_PATH, partial(self._run_sso_step, self._sso.start)))
+            routes.append(Route(DASHBOARD_CALLBACK_PATH, partial(self._run_sso_step, self._sso.finish)))
         app = Starlette(routes=routes, exception_handlers={FairleadError: _handle_error, 404: _handle_error})
         return SecurityMiddleware(GZipMiddleware(app, compresslevel=5), hosts)
 
@@ -102,13 +109,24 @@ class Routes:
     async def _log_in(self, request: Request) -> Response:
         """Show the sign-in form, or redeem its code and redirect to the overview."""
         if request.method != "POST":
-            return _render_template(request, "login", failure="")
+            return await self._render_login(request)
         response = RedirectResponse("/", 303)
         try:
             await self._authenticator.sign_in(request, await _read_sign_in_code(request), response)
         except Unidentified as error:
-            return _render_template(request, "login", 403, failure=str(error))
+            return await self._render_login(request, 403, str(error))
         return response
+
+    async def _run_sso_step(self, step: Callable[[Request], Awaitable[Response]], request: Request) -> Response:
+        """Run one step of single sign-on, and show the sign-in page with the error if it fails."""
+        try:
+            return await step(request)
+        except FairleadError as error:
+            return await self._render_login(request, 503 if isinstance(error, Unreachable) else 403, str(error))
+
+    async def _render_login(self, request: Request, status: int = 200, failure: str = "") -> Response:
+        sso_path = START_PATH if self._sso and await self._sso.is_configured() else ""
+        return _render_template(request, "login", status, failure=failure, sso_path=sso_path)
 
     async def _log_out(self, request: Request) -> Response:
         response = RedirectResponse("/login", 303)

@@ -64,6 +64,11 @@ def unreachable(context: Context, reason: str) -> NoController:
     """Return the error for a controller that does not respond or does not accept the context's certificate."""
     endpoint = _describe_endpoint(context)
     expired_seconds = time.time() - lifetime(context.certificate).ends
+    if expired_seconds > 0 and context.sso_endpoint:
+        return NoController(
+            f"Your single sign-on session in context {context.name} expired {format_duration(expired_seconds)} ago.",
+            "Run `fairlead login` to log in again.",
+        )
     if expired_seconds > 0:
         return NoController(
             f"Your certificate in context {context.name} expired {format_duration(expired_seconds)} ago.",

@@ -1,4 +1,4 @@
-"""`fairlead login`: exchanges an invitation for a context. The private key is generated locally and never sent."""
+"""`fairlead login`: creates a context with an invitation or single sign-on. The private key is never sent."""
 
 from __future__ import annotations
 
@@ -12,27 +12,44 @@ import typer
 
 from fairlead.api.v1 import people_pb2, people_pb2_grpc
 from fairlead_cli import contexts
+from fairlead_cli.browser import has_display
 from fairlead_cli.client import CALL_SECONDS
 from fairlead_cli.commands.access.context import summarize_context
-from fairlead_cli.framework.options import create_command_app, format_examples
+from fairlead_cli.commands.access.sso_login import LoginOptions, log_in_again, log_in_at_address
+from fairlead_cli.commands.access.users import UserRole
+from fairlead_cli.framework.options import create_command_app, format_examples, get_global_options
 from fairlead_cli.framework.prompts import run_prompt
 from fairlead_cli.render.console import print_out
-from fairlead_wire.errors import Exists, Invalid, Refused
+from fairlead_wire.display.formatting import format_duration
+from fairlead_wire.errors import Exists, Invalid, Missing, Refused
 from fairlead_wire.protocol.grpc_status import from_rpc_error
 from fairlead_wire.security.channels import Credentials, open_channel
 from fairlead_wire.security.identity import build_csr, encode_key_pem, generate_key
 from fairlead_wire.security.join_token import JoinToken, parse_token
+from fairlead_wire.security.sso import DEFAULT_REDIRECT_PORT, LoginAddress, find_login_address
 from fairlead_wire.security.tls_bootstrap import fetch_ca_certificate, parse_fleet_id
 from fairlead_wire.util.text_files import decode_text, normalize_invisible
 
 MAX_INPUT_BYTES = 64 * 1024
 _INVITATION_PATTERN = re.compile(r"(FLT1-[a-z2-7]{52}-[a-z2-7]{26})@([\w.:\[\]-]+:\d+)")
+_OVERWRITE_HINT = "Choose another name with --name, or overwrite the context with --force."
 
 app = create_command_app()
 
 
-@app.command(epilog=format_examples("fairlead login", "fairlead login --name work < invitation.txt"))
+@app.command(
+    epilog=format_examples(
+        "fairlead login",
+        "fairlead login --name work < invitation.txt",
+        "fairlead login FLS1-...@controller.example.com:7070",
+        "fairlead login --device",
+    )
+)
 def login(
+    context: typer.Context,
+    address: Annotated[
+        str, typer.Argument(metavar="[ADDRESS]", help="Login address for single sign-on, from `fairlead sso show`.")
+    ] = "",
     name: Annotated[
         str,
         typer.Option(
@@ -40,49 +57,127 @@ def login(
         ),
     ] = "",
     force: Annotated[bool, typer.Option("--force", help="Overwrite an existing context with the same name.")] = False,
+    invitation: Annotated[
+        bool, typer.Option("--invitation", help="Prompt for an invitation even if the context uses single sign-on.")
+    ] = False,
+    device: Annotated[
+        bool | None,
+        typer.Option(
+            "--device/--browser",
+            help="Confirm a code on another device (device flow), or use a browser on this machine. Default: the "
+            "browser if this machine has a display.",
+            show_default=False,
+        ),
+    ] = None,
+    port: Annotated[
+        int,
+        typer.Option("--port", metavar="PORT", min=0, max=65_535, help="Loopback port for the browser's redirect."),
+    ] = DEFAULT_REDIRECT_PORT,
+    role: Annotated[
+        UserRole | None, typer.Option(help="Role of the single sign-on session. Default: your highest role.")
+    ] = None,
 ) -> None:
-    """Log in to a controller with an invitation.
+    """Log in with an invitation or single sign-on (OIDC).
 
-    Paste the invitation from `fairlead user invite` at the prompt, or pipe it to stdin. The command saves the
-    connection as a context and makes it the current context. Your client certificate is valid for 30 days and is
-    renewed automatically when you use it.
+    The command saves the connection as a context and makes it the current context.
+
+    With an invitation from `fairlead user invite`, paste it at the prompt or pipe it to stdin. Your client certificate
+    is valid for 30 days and is renewed automatically when you use it.
+
+    With single sign-on, pass the login address the first time. When your session expires, run `fairlead login` without
+    arguments to log in to the same context again.
 
     To log in to an image registry, use `fairlead registry set`.
     """
-    token, endpoint = _read_invitation()
-    name = name or re.sub(r"[^\w.]+", "-", endpoint.rpartition(":")[0]).strip("-")[:63]
-    if contexts.context_path(name).exists() and not force:
-        raise Exists(
-            f"Context {name} already exists. The invitation was not used and is still valid.",
-            "Choose another name with --name, or overwrite the context with --force.",
-        )
-    new_context = asyncio.run(_accept_invitation(name, token, endpoint))
+    has_sso_options = bool(address or role) or device is not None or port != DEFAULT_REDIRECT_PORT
+    if invitation and has_sso_options:
+        raise Invalid("--invitation cannot be combined with single sign-on options.", "Remove either of them.")
+    previous = None if invitation else _find_sso_context(name or get_global_options(context).context)
+    # A piped invitation is used in any context. At a terminal, an SSO context needs no input.
+    text = address if has_sso_options or (previous and sys.stdin.isatty()) else _read_input()
+    login_address = None if invitation else find_login_address(normalize_invisible(text))
+    options = LoginOptions(not has_display() if device is None else device, port, role or "")
+    if login_address:
+        new_context = _log_in_at_address(login_address, name, force, options)
+    elif previous and not text.strip():
+        new_context = asyncio.run(log_in_again(previous, options))
+    elif has_sso_options:
+        raise _build_address_error(address)
+    else:
+        new_context = _log_in_with_invitation(text, name, force)
     contexts.save(new_context)
-    contexts.use(name)
-    summary = summarize_context(new_context, name)
+    contexts.use(new_context.name)
+    summary = summarize_context(new_context, new_context.name)
+    expiry = f" The session expires in {format_duration(summary['seconds_left'])}." if new_context.sso_endpoint else ""
     print_out(
-        f"Logged in as {summary['principal']} (role {summary['role']}, context {name}). Next, run `fairlead status` "
-        "or `fairlead web`."
+        f"Logged in as {summary['principal']} (role {summary['role']}, context {new_context.name}).{expiry} Next, run "
+        "`fairlead status` or `fairlead web`."
     )
 
 
-def _read_invitation() -> tuple[JoinToken, str]:
-    """Read an invitation from a prompt or standard input, and return its token and endpoint.
+def _find_sso_context(name: str) -> contexts.Context | None:
+    """Return the named or current context if it was created with single sign-on, or else None."""
+    try:
+        context = contexts.find(name)
+    except (Missing, Invalid):
+        return None
+    return context if context.sso_endpoint else None
 
-    The invitation may be surrounded by other text or wrapped by a mail client. Raises `Invalid` if none is found.
-    """
+
+def _read_input() -> str:
+    """Read an invitation or a login address from a prompt or standard input."""
     if sys.stdin.isatty():
-        text = run_prompt(
+        return run_prompt(
             lambda: str(typer.prompt("Paste the invitation (input is hidden)", hide_input=True, err=True)), ""
         )
-    else:
-        text = decode_text(sys.stdin.buffer.read(MAX_INPUT_BYTES), "the invitation")
+    return decode_text(sys.stdin.buffer.read(MAX_INPUT_BYTES), "the invitation")
+
+
+def _derive_context_name(endpoint: str) -> str:
+    return re.sub(r"[^\w.]+", "-", endpoint.rpartition(":")[0]).strip("-")[:63]
+
+
+def _log_in_at_address(address: LoginAddress, name: str, force: bool, options: LoginOptions) -> contexts.Context:
+    """Log in with single sign-on. Without `force`, only an SSO context of the same controller is overwritten."""
+    name = name or _derive_context_name(address.endpoint)
+    existing = _find_sso_context(name)
+    if (
+        contexts.context_path(name).exists()
+        and not force
+        and not (existing and existing.sso_endpoint == address.endpoint)
+    ):
+        raise Exists(f"Context {name} already exists.", _OVERWRITE_HINT)
+    return asyncio.run(log_in_at_address(name, address, options))
+
+
+def _build_address_error(argument: str) -> Invalid:
+    """Build the error for a missing or invalid login address, without repeating the argument."""
+    if "FLT1-" in argument:
+        return Invalid(
+            "An invitation is a secret, so it cannot be passed as an argument.",
+            "Run `fairlead login --invitation` and paste it at the prompt.",
+        )
+    return Invalid(
+        "The login address is incomplete." if argument else "The context does not use single sign-on.",
+        "Pass the address that `fairlead sso show` prints, from `FLS1` through the port number.",
+    )
+
+
+def _log_in_with_invitation(text: str, name: str, force: bool) -> contexts.Context:
+    """Redeem the invitation in a text. Raises `Invalid` if the text has none.
+
+    The invitation may be surrounded by other text or wrapped by a mail client.
+    """
     match = _INVITATION_PATTERN.search(normalize_invisible(text)) or _INVITATION_PATTERN.search(
         "".join(normalize_invisible(text).split())
     )
     if match is None:
         raise Invalid("The invitation is incomplete.", "Paste it again, from `FLT1` through the port number.")
-    return parse_token(match[1]), match[2]
+    token, endpoint = parse_token(match[1]), match[2]
+    name = name or _derive_context_name(endpoint)
+    if contexts.context_path(name).exists() and not force:
+        raise Exists(f"Context {name} already exists. The invitation was not used and is still valid.", _OVERWRITE_HINT)
+    return asyncio.run(_accept_invitation(name, token, endpoint))
 
 
 async def _accept_invitation(name: str, token: JoinToken, endpoint: str) -> contexts.Context:

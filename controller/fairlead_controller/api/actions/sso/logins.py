@@ -14,7 +14,12 @@ from typing import TYPE_CHECKING, Any, TypeVar
 
 import structlog
 
-from fairlead_controller.api.actions.sso.users import read_account, register_account, require_grant
+from fairlead_controller.api.actions.sso.users import (
+    read_account,
+    register_account,
+    require_grant,
+    revoke_tokens_of_former_admin,
+)
 from fairlead_controller.api.authorization import AUDIT_TOPIC
 from fairlead_controller.api.dependencies import ApiDependencies
 from fairlead_controller.model.security.sso import SsoSettings
@@ -120,6 +125,7 @@ class SsoLogins:
                 if repositories.sso_settings.get() != settings:
                     raise build_stale_login_error()
                 principal = register_account(repositories, account, grant)
+                revoke_tokens_of_former_admin(repositories, settings, account, now)
                 session = create_session(repositories, principal, settings.session_seconds)
                 clusters = f" clusters={','.join(grant.clusters)}" if grant.clusters else ""
                 subject = f"{self._client_name} groups={','.join(grant.groups)}{clusters}"
@@ -131,6 +137,7 @@ class SsoLogins:
             await self._audit_failure(line, error)
             raise
         self._deps.feed.publish(AUDIT_TOPIC)
+        self._deps.feed.publish("events")
         return session
 
     async def _get_provider(self, address: str) -> Provider:

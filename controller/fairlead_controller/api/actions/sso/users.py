@@ -7,6 +7,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, replace
 from typing import Any
 
+from fairlead_controller.api.actions.security.join_tokens import revoke_join_tokens
 from fairlead_controller.model.security.sso import Grant, SsoSettings
 from fairlead_controller.model.user import User
 from fairlead_controller.pki.signing import MAX_NAME_LENGTH
@@ -95,14 +96,24 @@ def register_account(repositories: Repositories, account: SsoAccount, grant: Gra
     return Principal(user.name, Role(grant.role), grant.clusters, user.epoch)
 
 
+def revoke_tokens_of_former_admin(
+    repositories: Repositories, settings: SsoSettings, account: SsoAccount, now: float
+) -> None:
+    """Revoke an account's join tokens unless its groups still make it an admin of the whole fleet."""
+    grant = settings.find_grant(account.groups, Role.ADMIN)
+    if grant is None or grant.clusters:
+        revoke_join_tokens(repositories, account.name, now, account.name)
+
+
 def log_out_all_users(repositories: Repositories, now: float) -> list[str]:
-    """Invalidate the certificates and dashboard sessions of all SSO users, and return the names of the active users.
+    """Invalidate the certificates, sessions and join tokens of all SSO users, and return the active users' names.
 
     Unlike revoked users, they can log in again.
     """
     users = [user for user in repositories.users.all() if is_sso_name(user.name)]
     for user in users:
         repositories.users.put(replace(user.revoke(now), revoked_at=user.revoked_at))
+        revoke_join_tokens(repositories, user.name, now)
     repositories.web_sessions.remove(
         session for session in repositories.web_sessions.all() if is_sso_name(session.name)
     )
