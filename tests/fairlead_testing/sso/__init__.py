@@ -1,0 +1,1 @@
+"""OIDC providers and a scripted browser for the single sign-on tests."""
