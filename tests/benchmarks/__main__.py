@@ -29,7 +29,6 @@ from benchmarks import (
     recovery,
     report,
     rotations,
-    secure_defaults,
     upgrades,
 )
 from benchmarks.measurement import Measurement
@@ -48,7 +47,7 @@ STANDALONE: Mapping[str, Callable[[], list[Measurement]]] = {
     "backups": backups.measure,
     "upgrades": upgrades.measure,
     "rotations": rotations.measure,
-    "secure-defaults": secure_defaults.measure,
+    "secure-defaults": bring_up.measure_secure_defaults,
 }
 OPT_IN: Mapping[str, Callable[[], list[Measurement]]] = {
     "kind": kind_comparison.measure,

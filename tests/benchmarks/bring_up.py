@@ -25,7 +25,7 @@ from fairlead_cli.lab.names import Lab
 from fairlead_cli.lookup import get_cluster
 
 REPEATS, POLL_INTERVAL_SECONDS, TIMEOUT_SECONDS = 7, 0.05, 300.0
-BUDGET, JOINING_BUDGET, FIVE_BUDGET = 1.15, 1.5, 1.3
+BUDGET, JOINING_BUDGET, FIVE_BUDGET, SECURE_BUDGET = 1.15, 1.5, 1.3, 1.1
 FIVE_NODE_LAB = Lab("bench-five", 5, control_planes=3)
 AGENT_CERTIFICATE, CA_CERTIFICATE = "/etc/kubernetes/pki/agent/client.crt", "/etc/kubernetes/pki/authorities/ca.crt"
 # Without `schedulable: true`, the first worker causes the control plane's kubelet to be replaced, which the script does
@@ -40,6 +40,16 @@ spec:
   controlPlane: {{nodes: [{control_planes}], schedulable: true}}
 {workers}"""
 WORKERS = "  workers: {match: {}}\n"
+WITHOUT_DEFAULTS = """\
+  security:
+    secretsEncryption: false
+    audit: false
+    anonymousAccess: rbac
+    maxTokenLifetime: unlimited
+    modernCiphers: false
+    nonRootEtcd: false
+    podSecurity: {warn: privileged}
+"""
 
 
 @dataclass
@@ -111,6 +121,22 @@ def measure_five_nodes(repeats: int = REPEATS) -> list[Measurement]:
             "Create a five-node cluster, relative to the baseline script", FIVE_BUDGET, fairlead_times, by_script
         )
     ]
+
+
+def measure_secure_defaults(repeats: int = REPEATS) -> list[Measurement]:
+    """Compare cluster creation with and without the secure defaults. The first run only fills the disk cache."""
+    secure: list[float] = []
+    without: list[float] = []
+    with lab_servers.run_lab() as lab:
+        bench = BringUpBenchmark(lab)
+        bench.time_single_apply()
+        for number in range(repeats):
+            for timings, extra_spec in ((without, WITHOUT_DEFAULTS), (secure, "")):
+                bench.delete()
+                timings.append(bench.time_single_apply(extra_spec))
+            print(f"   {number + 1} of {repeats}: {secure[-1]:.1f} s, baseline {without[-1]:.1f} s", flush=True)
+    name = "Create a three-node cluster with the secure defaults, relative to one without them"
+    return [compare_timings(name, SECURE_BUDGET, secure, without)]
 
 
 class BringUpBenchmark:
