@@ -18,8 +18,9 @@ _log = logging.getLogger(__name__)
 class FleetMembership:
     """Chooses the identity for each session, enrolling again when a join token calls for it.
 
-    A token for another fleet is used at once, because a user wants to move the server there. A token for the same fleet
-    is used only if the controller rejects the identity. Otherwise it is not needed and is deleted.
+    A token for another fleet is used at once, because a user wants to move the server there. The same applies
+    to a token that pins a rotated CA. Any other token is used only if the controller rejects the identity. Otherwise it
+    is not needed and is deleted.
     """
 
     def __init__(self, enroller: Enroller) -> None:
@@ -55,10 +56,10 @@ class FleetMembership:
             _log.info("ignoring the join token: this server is already a node in the fleet that issued the token")
 
     def _has_token_for_other_fleet(self, current: Identity) -> bool:
-        """Return whether the join token names a different CA than the current identity, or is malformed."""
+        """Return whether the join token pins another CA than that of the node's certificate, or is malformed."""
         try:
             token = self._store.read_token()
         except Invalid:
             return True  # the attempt to use the token logs what is wrong with it
-        ca = x509.load_pem_x509_certificate(current.authority.encode())
+        ca = x509.load_pem_x509_certificates(current.chain.encode())[-1]
         return token is not None and token.ca_digest != hash_public_key(ca)

@@ -5,20 +5,21 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections.abc import Callable
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 import grpc
 from cryptography.hazmat.primitives import hashes
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.hazmat.primitives.serialization import Encoding
 
-from fairlead.agent.v1 import enrollment_pb2, session_pb2
+from fairlead.agent.v1 import enrollment_pb2, fleet_trust_pb2, session_pb2
 from fairlead.agent.v1.enrollment_pb2_grpc import EnrollmentServiceStub
 from fairlead.agent.v1.session_pb2_grpc import CertificateServiceStub
 from fairlead_agent.host import disk_errors
 from fairlead_agent.identity.store import Identity, IdentityStore
 from fairlead_wire.protocol.grpc_status import from_rpc_error
 from fairlead_wire.security.channels import Credentials, open_channel
+from fairlead_wire.security.fleet_trust import check_bundle
 from fairlead_wire.security.identity import build_csr
 
 RENEW_TIMEOUT_SECONDS = 15.0
@@ -48,6 +49,35 @@ class IdentityRenewer:
         due = pick_renewal_time(*identity.validity, self.random())
         while (remaining := due - self.wall()) > 0:  # noqa: ASYNC110  # the wall clock sends no notification
             await asyncio.sleep(min(remaining, _MAX_SLEEP_SECONDS))
+        return await self._renew(identity, channel)
+
+    async def apply_trust(
+        self, identity: Identity, trust: fleet_trust_pb2.FleetTrust, channel: grpc.aio.Channel
+    ) -> Identity | None:
+        """Save the fleet CAs that the controller has sent, or else renew the certificate if it requests that.
+
+        Return the saved identity, or None if nothing changed.
+        """
+        if trust.ca_bundle == identity.authority:
+            return await self._renew(identity, channel) if trust.renew_certificate else None
+        try:
+            check_bundle(trust.ca_bundle.encode(), identity.chain.encode())
+        except ValueError as error:
+            _log.warning("ignoring the fleet CAs that the controller sent: %s", error)
+            return None
+        updated = replace(identity, authority=trust.ca_bundle)
+        while True:
+            try:
+                self.store.save(updated)
+            except OSError as error:
+                _log.warning("cannot save the fleet CAs: %s", disk_errors.format_disk_error(error, "identity file"))
+                await asyncio.sleep(_RETRY_SECONDS * (0.5 + self.random()))
+            else:
+                _log.info("updated the trusted fleet CAs")
+                return updated
+
+    async def _renew(self, identity: Identity, channel: grpc.aio.Channel) -> Identity:
+        """Renew the certificate over the session's channel, retrying until the new identity is saved."""
         signed: Identity | None = None
         while True:
             try:

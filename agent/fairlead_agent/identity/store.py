@@ -28,8 +28,8 @@ IDENTITY_FILE, ENROLLMENT_KEY_FILE, RENEWAL_KEY_FILE, TOKEN_FILE = (
 class Identity:
     """The node's ID, fleet and TLS credentials.
 
-    `authority` is the fleet's CA certificate. It, `chain` and `key` are PEM text. `fleet_endpoint` is HOST:PORT. The
-    field names are the keys of identity.json.
+    `authority` is the fleet's CA certificate, or two of them during a rotation. It, `chain` and `key` are PEM text.
+    `fleet_endpoint` is HOST:PORT. The field names are the keys of identity.json.
     """
 
     node_id: str

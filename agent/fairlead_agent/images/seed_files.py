@@ -82,7 +82,8 @@ class SeedFiles:
             self.get_path(SERVER_CERTIFICATE_FILE), "fleet", name, ip_addresses=(request.address,), server=True
         )
         state = check_certificate(spec, chain, key, self.clock(), 0.0)
-        is_from_fleet_ca = chain.endswith(identity.authority.encode())
+        # The chain ends with its CA. During a fleet CA rotation, the identity trusts two CAs.
+        is_from_fleet_ca = chain[max(0, chain.rfind(b"-----BEGIN")) :] in identity.authority.encode()
         if (
             state.valid
             and is_from_fleet_ca

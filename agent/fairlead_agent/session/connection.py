@@ -6,6 +6,7 @@ import asyncio
 import logging
 from collections.abc import AsyncGenerator, Awaitable, Callable, Sequence
 from contextlib import AsyncExitStack
+from dataclasses import replace
 from functools import partial
 from typing import Any
 
@@ -34,6 +35,7 @@ from fairlead_wire.protocol.assignment import RevisionGapError
 from fairlead_wire.protocol.grpc_status import from_rpc_error
 from fairlead_wire.reasons import Reason
 from fairlead_wire.security.channels import Credentials, open_channel
+from fairlead_wire.security.fleet_trust import list_ca_ids
 from fairlead_wire.util.backoff import ReconnectBackoff
 from fairlead_wire.util.cancellation import is_cancelled
 
@@ -78,9 +80,11 @@ class ControllerConnection:
         time = asyncio.get_running_loop().time
         backoff, attempt = self._backoff, 0
         while True:
-            self._identity_rejected, started_at = False, time()
+            self._identity_rejected, started_at, previous = False, time(), identity
             session, identity = await self._run_session(identity, self._choose_endpoint(identity, attempt), agent_loop)
-            if session is not None and session.welcome is not None:
+            if session is not None and session.welcome is not None and identity != previous:
+                delay, self._last_warning = 0.0, ""  # new credentials are not a failure, so they cause no backoff
+            elif session is not None and session.welcome is not None:
                 delay, self._last_warning = (
                     backoff.get_delay_after_session(time() - started_at, session.welcome.spread_ms / 1000),
                     "",
@@ -163,7 +167,7 @@ class ControllerConnection:
         try:
             if self._renewer.has_expired(identity):
                 identity = await self._renewer.renew_expired(identity, self._enroller.endpoint)
-            hello_info = await self._get_hello_info()
+            hello_info = replace(await self._get_hello_info(), trusted_ca_ids=list_ca_ids(identity.authority.encode()))
             async with AsyncExitStack() as stack:
                 control = await stack.enter_async_context(self._dial(endpoint, identity.credentials))
                 bulk = await stack.enter_async_context(self._dial_bulk(endpoint, identity.credentials))
@@ -193,20 +197,29 @@ class ControllerConnection:
     async def _run_with_renewal(
         self, session: Session, hello_info: HelloInfo, identity: Identity, control: grpc.aio.Channel
     ) -> Identity:
-        """Run a session until it ends or the agent's certificate is renewed, and return the identity to use next."""
+        """Run a session until it ends or the agent's credentials change, and return the identity to use next."""
         self._channel = control
         session_task = asyncio.create_task(session.run(hello_info))
-        renewal_task = asyncio.create_task(self._renewer.renew_when_due(identity, control))
+        updates = (
+            asyncio.create_task(self._renewer.renew_when_due(identity, control)),
+            asyncio.create_task(self._follow_trust(session, identity, control)),
+        )
         try:
-            await asyncio.wait((session_task, renewal_task), return_when=asyncio.FIRST_COMPLETED)
-            if renewal_task.done() and not session_task.done():
-                return renewal_task.result()
-            await session_task
+            await asyncio.wait((session_task, *updates), return_when=asyncio.FIRST_COMPLETED)
+            if any(task.done() and not task.cancelled() and task.exception() is None for task in updates):
+                return self._enroller.store.load() or identity  # both tasks may have saved an identity
+            await next(task for task in (session_task, *updates) if task.done())
             return identity
         finally:
-            session_task.cancel()
-            renewal_task.cancel()
-            await asyncio.gather(session_task, renewal_task, return_exceptions=True)
+            for task in (session_task, *updates):
+                task.cancel()
+            await asyncio.gather(session_task, *updates, return_exceptions=True)
+
+    async def _follow_trust(self, session: Session, identity: Identity, control: grpc.aio.Channel) -> Identity:
+        """Wait until a fleet CA rotation changes the trusted CAs or the certificate, and return the saved identity."""
+        while True:
+            if updated := await self._renewer.apply_trust(identity, await session.trust_updates.get(), control):
+                return updated
 
     async def _remove_registry_settings(self) -> None:
         """Remove what was installed for Docker's pulls, because the controller reported this node's removal.
@@ -251,6 +264,7 @@ def describe_session_error(error: Exception, endpoint: str, was_open: bool) -> s
         return (
             f"The server at {endpoint} is not the controller of this agent's fleet: its TLS certificate is not "
             "trusted. Nothing on this node was changed. If the controller was reinstalled, run `fairlead token "
-            "create` and paste the join command on this node."
+            "create` and paste the join command on this node. If the node missed a fleet CA rotation, run `fairlead "
+            "fleet rejoin NODE` instead."
         )
     return f"Cannot connect to the controller at {endpoint}: {error}"

@@ -12,7 +12,7 @@ from typing import Any, Protocol
 
 import grpc
 
-from fairlead.agent.v1 import enrollment_pb2, images_pb2, session_pb2
+from fairlead.agent.v1 import enrollment_pb2, fleet_trust_pb2, images_pb2, session_pb2
 from fairlead.agent.v1.session_pb2_grpc import SessionServiceStub
 from fairlead_agent.effects import RelayTargets
 from fairlead_agent.images.sources import ImageSourcesReceiver
@@ -64,11 +64,13 @@ class HelloInfo:
     """The host information that a session's hello contains in addition to the journal's state.
 
     `wait_for_new_facts` waits until the host differs from the given facts, and returns the current ones.
+    `trusted_ca_ids` identifies the fleet CAs that the agent trusts.
     """
 
     facts: Facts
     boot_id: str
     wait_for_new_facts: Callable[[Facts], Awaitable[Facts]] | None = None
+    trusted_ca_ids: tuple[str, ...] = ()
 
 
 @dataclass(frozen=True)
@@ -124,6 +126,7 @@ class Session:
         self._read_usage = services.usage
         self._usage: session_pb2.Usage | None = None
         self.welcome: session_pb2.Welcome | None = None
+        self.trust_updates: asyncio.Queue[fleet_trust_pb2.FleetTrust] = asyncio.Queue()
 
     async def run(self, hello_info: HelloInfo) -> None:
         """Run the session until it ends, which always raises.
@@ -150,6 +153,7 @@ class Session:
             cluster=persistent.assignment.cluster,
             revision=persistent.assignment.revision,
             generation=persistent.generation,
+            trusted_ca_ids=hello_info.trusted_ca_ids,
         )
         try:
             async with asyncio.timeout(self._welcome_timeout):
@@ -228,6 +232,8 @@ class Session:
                         self._spawn(self._run_command(message.instruction))
                 case "image_sources":
                     self._images.apply(message.image_sources)
+                case "fleet_trust":
+                    self.trust_updates.put_nowait(message.fleet_trust)
         raise _build_ended_error()
 
     async def _process_assignments(self) -> None:

@@ -1,4 +1,4 @@
-"""`fairlead fleet`: shows the fleet and confirms a restored database."""
+"""`fairlead fleet`: shows the fleet, confirms a restored database, and rotates the fleet CA."""
 
 from __future__ import annotations
 
@@ -9,6 +9,7 @@ import typer
 
 from fairlead.api.v1 import fleet_pb2
 from fairlead_cli.client import Client
+from fairlead_cli.commands.fleet_ca import rejoin, rotate
 from fairlead_cli.framework import output as printing
 from fairlead_cli.framework.options import create_group_app, format_examples, run_with_client
 from fairlead_cli.framework.output import OutputFormat, OutputOption
@@ -19,7 +20,7 @@ from fairlead_cli.render.plain_values import to_plain
 from fairlead_wire.display.formatting import get_short_name
 from fairlead_wire.errors import Invalid
 
-app = create_group_app("fleet", "Show fleet status and confirm a controller restore.")
+app = create_group_app("fleet", "Show fleet status, confirm a restore, rotate the CA.")
 
 
 @app.command(epilog=format_examples("fairlead fleet show", "fairlead fleet show -o json"))
@@ -85,6 +86,10 @@ def confirm(
         )
     if lines := format_recovery(response.fleet):
         print_out("\n".join(lines))
+
+
+app.command("rotate-ca", epilog=format_examples(*rotate.EXAMPLES))(rotate.rotate_ca)
+app.command("rejoin", epilog=format_examples(*rejoin.EXAMPLES))(rejoin.rejoin_node)
 
 
 def _prompt_for_confirmation() -> bool:

@@ -4,9 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from fairlead.api.v1 import fleet_pb2
+from fairlead.api.v1 import fleet_ca_pb2, fleet_pb2
 from fairlead_cli.render.plain_values import format_enum_field
 from fairlead_cli.render.tables import format_fields, format_table
+from fairlead_wire.display.fleet_ca import describe_rotation
 from fairlead_wire.display.formatting import format_local_time, format_size, get_short_name
 
 
@@ -27,6 +28,7 @@ def format_fleet(fleet: fleet_pb2.Fleet) -> str:
         ("Last backup", format_local_time(fleet.last_backup_time)),
         ("Free disk", format_size(fleet.disk.free_bytes)),
         ("Restored", format_local_time(fleet.restore_time)),
+        *list_ca_fields(fleet.ca),
     ]
     return "\n".join(
         [
@@ -36,6 +38,12 @@ def format_fleet(fleet: fleet_pb2.Fleet) -> str:
             *_format_confirmation_hint(fleet),
         ]
     )
+
+
+def list_ca_fields(ca: fleet_ca_pb2.FleetCa) -> list[tuple[str, str]]:
+    """Return the labeled values that describe the fleet CA and its latest rotation. An older controller sends none."""
+    fields = [("CA", ca.id), ("CA expires", format_local_time(ca.expire_time))] if ca.id else []
+    return [*fields, ("CA rotation", describe_rotation(ca.rotation))] if ca.HasField("rotation") else fields
 
 
 def format_recovery(fleet: fleet_pb2.Fleet) -> list[str]:

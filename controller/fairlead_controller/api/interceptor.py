@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import AsyncIterator, Awaitable, Callable
-from contextlib import AbstractAsyncContextManager, asynccontextmanager
+from contextlib import asynccontextmanager
 from functools import partial
 from typing import Any
 
@@ -12,6 +12,7 @@ import grpc
 
 from fairlead_controller.api.access import CallContext, authorize_method
 from fairlead_controller.api.dependencies import ApiDependencies
+from fairlead_controller.api.fleet_ca_guard import FleetCaGuard
 from fairlead_controller.grpc_server.caller import (
     ENROLL_AGAIN_HINT,
     get_peer_address,
@@ -29,15 +30,16 @@ class AccessInterceptor(grpc.aio.ServerInterceptor):
     """Identifies the caller by client certificate and enforces the access rules before any handler runs."""
 
     def __init__(self, deps: ApiDependencies) -> None:
-        self._deps = deps
+        self._deps, self._ca_guard = deps, FleetCaGuard(deps.store, deps.fleet_trust)
 
     async def intercept_service(self, continuation: Callable[[Any], Awaitable[Any]], details: Any) -> Any:
         """Wrap the RPC's handler in the access check."""
         handler = await continuation(details)
         return handler and wrap_with_guard(handler, partial(self._authorize, details.method))
 
-    def _authorize(self, method: str, call: GuardedCall) -> AbstractAsyncContextManager[None]:
-        """Return a context manager that authorizes the call as a user or an agent. Raises `Unidentified`."""
+    @asynccontextmanager
+    async def _authorize(self, method: str, call: GuardedCall) -> AsyncIterator[None]:
+        """Run the block as an authorized call of a user or an agent. Raises `Unidentified` or `Denied`."""
         certificate = get_peer_certificate(call.context)
         if certificate is None or (caller := parse_principal(certificate)) is None:
             raise Unidentified(
@@ -45,21 +47,24 @@ class AccessInterceptor(grpc.aio.ServerInterceptor):
                 "this fleet.",
                 "Run `fairlead-controller admin-cert` on the controller host to issue a certificate.",
             )
-        if caller.role is Role.AGENT:
-            return self._authorize_agent(method, caller)
-        expires_at = certificate.not_valid_after_utc.timestamp()
-        call_context = CallContext(
-            caller, method, get_peer_address(call.context), self._choose_request_id(call), expires_at
-        )
-        return self._deps.authorizer.authorize_call(call_context, call.peek_request)
+        async with self._ca_guard.require_trusted(certificate):
+            if caller.role is Role.AGENT:
+                await self._authorize_agent(method, caller)
+                yield
+                return
+            expires_at = certificate.not_valid_after_utc.timestamp()
+            call_context = CallContext(
+                caller, method, get_peer_address(call.context), self._choose_request_id(call), expires_at
+            )
+            async with self._deps.authorizer.authorize_call(call_context, call.peek_request):
+                await self._ca_guard.track_user(caller.name, certificate, call.context)
+                yield
 
-    @asynccontextmanager
-    async def _authorize_agent(self, method: str, caller: Principal) -> AsyncIterator[None]:
+    async def _authorize_agent(self, method: str, caller: Principal) -> None:
         """Raise `Denied` unless agents may call the method and the caller is an enrolled node."""
         authorize_method(method, caller)
         if not await is_known_node(self._deps.store, caller.name):
             raise Denied(f"Node {caller.name} is revoked or unknown.", ENROLL_AGAIN_HINT)
-        yield
 
     def _choose_request_id(self, call: GuardedCall) -> str:
         """Return the client's request ID if it is well formed, or else a random ID."""

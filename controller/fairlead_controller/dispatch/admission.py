@@ -53,7 +53,9 @@ def admit_applicant(repositories: Repositories, applicant: Applicant, now: float
     if token is None:
         raise Unidentified("The join token is unknown to this controller.", REJOIN_HINT)
     if (enrolled := _find_enrolled_node(repositories, token, applicant)) is not None:
-        return replace(enrolled, facts=applicant.facts)
+        return enrolled if repositories.claims.get(enrolled.id) else replace(enrolled, facts=applicant.facts)
+    if token.node_id and not token.joined:
+        return _rejoin_node(repositories, token, applicant, now)
     pending = repositories.waiting.get(applicant.key_digest) if token.approve else None
     if pending is not None and pending.token_id == token.id:
         return _poll_approval(repositories, token, applicant, pending, now)
@@ -81,6 +83,26 @@ def _find_enrolled_node(repositories: Repositories, token: TokenRecord, applican
     """Return the node that already enrolled with this key and token, for a retry after a lost response."""
     node = repositories.nodes.get_by_token_and_key(token.id, applicant.key_digest)
     return None if node is None or node.revoked or token.revoked_at else node
+
+
+def _rejoin_node(repositories: Repositories, token: TokenRecord, applicant: Applicant, now: float) -> Node:
+    """Give the applicant the identity of the node that its token is bound to. The node keeps its role and components.
+
+    Raises `Refused` if the token is unusable, the node was deleted, or the applicant is another server.
+    """
+    _check_token(token, now)
+    node, facts = repositories.nodes.get(token.node_id), applicant.facts
+    if node is None or node.revoked:
+        raise Refused(f"Join token {token.id} is for a node that was deleted.", REJOIN_HINT)
+    if facts.hostname not in (node.name, node.facts.hostname) or facts.machine_id != node.facts.machine_id:
+        raise Refused(
+            f"Join token {token.id} is for node {node.name}, which has another hostname or machine ID.",
+            "Run `fairlead fleet rejoin NODE` for this server's node.",
+        )
+    repositories.tokens.use(token.id, node.id, now)
+    message = f"Node {node.name} rejoined with join token {token.id}, created by {token.creator}."
+    repositories.events.append(Event("node-rejoined", message, node=node.name), now)
+    return replace(node, key_digest=applicant.key_digest, token_id=token.id)
 
 
 def _request_approval(

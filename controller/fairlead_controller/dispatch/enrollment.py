@@ -20,9 +20,12 @@ from fairlead_controller.model.event import Event
 from fairlead_controller.model.fleet import FLEET, CaRecord, FleetRecord
 from fairlead_controller.model.node import Node
 from fairlead_controller.model.pending_node import WaitingServer
+from fairlead_controller.model.security.fleet_ca import format_node_holder
 from fairlead_controller.pki.csr import extract_public_key
-from fairlead_controller.pki.fleet_ca import is_issued_by, issue_node_certificate
+from fairlead_controller.pki.fleet_ca import issue_node_certificate
+from fairlead_controller.pki.fleet_trust import read_trust, record_issuance
 from fairlead_controller.pki.signing import IssueStamp, PublicKey, read_expiry
+from fairlead_controller.plan.rollout.fleet_ca import choose_node_issuer
 from fairlead_controller.ports import Clock
 from fairlead_controller.store.port import Repositories, Store
 from fairlead_wire.errors import Denied, Invalid, Unreachable
@@ -31,6 +34,7 @@ from fairlead_wire.protocol.facts import Facts
 from fairlead_wire.security.identity import Role, parse_principal
 
 NODE_ID_BYTES = 8
+ROTATED_CA_HINT = "If the node missed a fleet CA rotation, run `fairlead fleet rejoin NODE` instead."
 
 
 @dataclass(frozen=True)
@@ -78,6 +82,7 @@ class EnrollmentService(EnrollmentServiceServicer):
             if isinstance(node, WaitingServer):
                 return node
             chain = issue_node_certificate(issuer.ca, node.id, request.csr, stamp)
+            record_issuance(repositories, format_node_holder(node.id), issuer.ca)
             node = replace(node, certificate_ends=read_expiry(chain))
             repositories.nodes.put(node)
             return issuer, node, chain
@@ -113,7 +118,12 @@ class EnrollmentService(EnrollmentServiceServicer):
 
 def renew_node_certificate(repositories: Repositories, node: Node, csr: bytes, stamp: IssueStamp) -> bytes:
     """Issue a new certificate chain for a node, and store the key in the CSR as the node's key."""
-    chain = issue_node_certificate(FleetIssuer.read(repositories).ca, node.id, csr, stamp)
+    trust, holder_name = read_trust(repositories), format_node_holder(node.id)
+    ca = trust.serving
+    if trust.rotation is not None:
+        ca = trust.get_ca(choose_node_issuer(trust.rotation, repositories.fleet_ca.get_holder(holder_name)))
+    chain = issue_node_certificate(ca, node.id, csr, stamp)
+    record_issuance(repositories, holder_name, ca)
     key_digest = compute_key_digest(extract_public_key(csr))
     repositories.nodes.put(replace(node, key_digest=key_digest, certificate_ends=read_expiry(chain)))
     repositories.events.append(
@@ -145,8 +155,10 @@ def _renew_expired_certificate(
 ) -> bytes:
     """Verify that the caller owns the expired certificate of an enrolled node, and issue a new chain."""
     principal, key = parse_principal(certificate), certificate.public_key()
-    if not is_issued_by(FleetIssuer.read(repositories).ca, certificate) or principal is None:
-        raise Denied("Cannot renew the expired certificate: it was not issued by this fleet.", REJOIN_HINT)
+    trust = read_trust(repositories)
+    if not trust.has_signed(certificate) or principal is None:
+        next_step = REJOIN_HINT if trust.rotation is None else f"{REJOIN_HINT} {ROTATED_CA_HINT}"
+        raise Denied("Cannot renew the expired certificate: it was not issued by this fleet.", next_step)
     node = repositories.nodes.get(principal.name) if principal.role is Role.AGENT else None
     if node is None or node.revoked:
         raise Denied("Cannot renew the expired certificate: its node is revoked or unknown.", REJOIN_HINT)

@@ -11,10 +11,11 @@ from typing import Any, Protocol
 import grpc
 import structlog
 
-from fairlead.agent.v1 import images_pb2
+from fairlead.agent.v1 import fleet_trust_pb2, images_pb2
 from fairlead.agent.v1 import session_pb2 as pb
 from fairlead_controller.dispatch.handshake import HandshakeResult
 from fairlead_controller.dispatch.relay_pipe import AGENT_LOG_HINT
+from fairlead_controller.model.security.fleet_ca import AgentCaReport
 from fairlead_controller.ports import AheadAgent, SessionOver
 from fairlead_wire.errors import Invalid, Unreachable
 from fairlead_wire.protocol.assignment import Assignment, Observation, ObservationReason, Subject, compute_increment
@@ -85,6 +86,8 @@ class Session:
         self._read_image_sources, self._images_due = read_image_sources, True
         self._agent_assignment, self._assignment_due = handshake.baseline.assignment, True
         self._request = handshake.request
+        self.ca_report = AgentCaReport()
+        self._fleet_trust: fleet_trust_pb2.FleetTrust | None = None
         self._outbox: deque[pb.SessionResponse] = deque()
         self._pending_results: dict[str, asyncio.Future[pb.InstructionResult]] = {}
         self._wakeup = asyncio.Event()
@@ -103,6 +106,15 @@ class Session:
         """Schedule sending the registries to pull images from to the agent, even to an observe-only one."""
         self._images_due = True
         self._wakeup.set()
+
+    def push_fleet_trust(self, message: fleet_trust_pb2.FleetTrust) -> bool:
+        """Queue a message with the fleet CAs to trust, unless it repeats the last one. Return whether it was queued."""
+        if message == self._fleet_trust:
+            return False
+        self._fleet_trust = message
+        self._outbox.append(pb.SessionResponse(fleet_trust=message))
+        self._wakeup.set()
+        return True
 
     def offer_relay(self, relay_id: str, target: str) -> None:
         """Queue a message that requests the agent to open a relay to `target`."""

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import re
 from typing import Any
 
 import grpc
@@ -12,11 +13,20 @@ from fairlead.agent.v1.session_pb2_grpc import SessionServiceServicer
 from fairlead_controller.dispatch.enrollment import fill_missing_address
 from fairlead_controller.dispatch.handshake import AgentHello
 from fairlead_controller.dispatch.sessions import SessionRegistry, SessionSettings
-from fairlead_controller.grpc_server.caller import authenticate_node, get_peer_address, get_peer_key_digest
+from fairlead_controller.grpc_server.caller import (
+    authenticate_node,
+    get_peer_address,
+    get_peer_issuer_id,
+    get_peer_key_digest,
+)
+from fairlead_controller.model.security.fleet_ca import AgentCaReport
 from fairlead_controller.store.port import Store
 from fairlead_wire.errors import Invalid, Unreachable
 from fairlead_wire.protocol.codec import from_message
 from fairlead_wire.protocol.facts import Facts
+
+MAX_TRUSTED_CAS = 8
+_CA_ID_PATTERN = re.compile("[0-9a-f]{1,64}")
 
 
 class SessionService(SessionServiceServicer):
@@ -31,8 +41,11 @@ class SessionService(SessionServiceServicer):
         The method reads and writes through `context`, so its signature differs from the generated one.
         """
         node = await authenticate_node(context, self._store)
-        hello = _decode_hello(await self._read_hello(context), get_peer_address(context))
-        session = await self._sessions.start_session(node.id, hello, get_peer_key_digest(context))
+        message, key_digest = await self._read_hello(context), get_peer_key_digest(context)
+        hello = _decode_hello(message, get_peer_address(context))
+        session = await self._sessions.start_session(node.id, hello, key_digest)
+        trusted_ids = tuple(filter(_CA_ID_PATTERN.fullmatch, message.trusted_ca_ids[:MAX_TRUSTED_CAS]))
+        session.ca_report = AgentCaReport(get_peer_issuer_id(context), trusted_ids, key_digest)
         try:
             await session.run(context)
         finally:

@@ -135,6 +135,10 @@ class SessionRegistry:
         """Return the node's current session, or None."""
         return self._sessions.get(node_id)
 
+    def list_sessions(self) -> Sequence[Session]:
+        """Return the current session of every connected node."""
+        return tuple(self._sessions.values())
+
     async def wait_for_session(self, node_id: str, timeout: float) -> Session | None:
         """Return the node's session, waiting up to `timeout` seconds if its agent is expected to reconnect."""
         with suppress(TimeoutError):

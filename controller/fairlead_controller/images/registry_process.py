@@ -73,6 +73,11 @@ class RegistryProcess:
         self._config = config
         self._set_endpoint = set_endpoint
         self._set_anonymous_pulls = set_anonymous_pulls
+        self._restart_due = asyncio.Event()
+
+    def restart(self) -> None:
+        """Restart the registry with new credentials. The registry reads its certificates only at startup."""
+        self._restart_due.set()
 
     async def run(self, sleep: Callable[[float], Awaitable[None]] = asyncio.sleep) -> None:
         """Keep the registry running until canceled, and then stop it."""
@@ -83,6 +88,9 @@ class RegistryProcess:
                 reason = await self._run_once()
             except OSError as error:
                 reason = f"{error.strerror or error}"
+            if self._restart_due.is_set():
+                _log.info("restarting the registry with the current fleet CAs")
+                continue
             if time.monotonic() - started_at > BACKOFF_RESET_SECONDS:
                 restart_delays = generate_delays(random.random)
             delay = next(restart_delays)
@@ -91,17 +99,19 @@ class RegistryProcess:
 
     async def _run_once(self) -> str:
         """Run the registry until it exits or needs a new certificate, and return the reason."""
+        self._restart_due.clear()
         credentials = self._config.credentials()
         async with self._start_process(credentials) as process:
             readiness_task = asyncio.create_task(self._announce_when_ready(credentials))
+            exit_task = asyncio.create_task(process.wait())
+            waits = (exit_task, asyncio.create_task(self._restart_due.wait()))
             try:
-                async with asyncio.timeout(RENEW_AFTER_SECONDS):
-                    return f"exit code {await process.wait()}"
-            except TimeoutError:
-                return "certificate renewal"
+                await asyncio.wait(waits, timeout=RENEW_AFTER_SECONDS, return_when=asyncio.FIRST_COMPLETED)
+                return f"exit code {exit_task.result()}" if exit_task.done() else "certificate renewal"
             finally:
-                readiness_task.cancel()
-                await asyncio.wait([readiness_task])
+                for task in (readiness_task, *waits):
+                    task.cancel()
+                await asyncio.wait([readiness_task, *waits])
                 self._set_endpoint("")
 
     async def _announce_when_ready(self, credentials: Credentials) -> None:

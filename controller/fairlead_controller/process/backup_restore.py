@@ -21,6 +21,7 @@ from fairlead_controller.model.fleet import FleetRecord
 from fairlead_controller.model.user import User
 from fairlead_controller.ports import Clock
 from fairlead_controller.process.address import store_address
+from fairlead_controller.process.restored_fleet_ca import keep_newer_fleet_ca, read_fleet_ca_state
 from fairlead_controller.process.setup import (
     create_data_dir,
     get_default_key_source,
@@ -99,6 +100,7 @@ async def restore_with_lock_held(
     """Prepare a database backup in a scratch directory, and then replace the controller's database with it."""
     current_fleet = await asyncio.to_thread(sqlite_restore.read_fleet_identity, data_dir)
     epochs = await asyncio.to_thread(sqlite_restore.read_revocation_epochs, data_dir)
+    current_ca = await read_fleet_ca_state(data_dir, key) if current_fleet else None
     with sqlite_restore.use_scratch_dir(data_dir) as scratch_dir:
         await asyncio.to_thread(sqlite_restore.copy_backup, source, scratch_dir)
         store = _open_backup(scratch_dir, data_dir, key)
@@ -107,6 +109,7 @@ async def restore_with_lock_held(
                 lambda repositories: mark_restored(repositories, source, current_fleet, clock.now())
             )
             await store.write(lambda repositories: _reapply_revocations(repositories, epochs or {}, clock.now()))
+            await store.write(lambda repositories: keep_newer_fleet_ca(repositories, current_ca, clock.now()))
             if address:
                 fleet = await store.write(partial(store_address, fleet=fleet, host=address, now=clock.now()))
             s3_settings = await store.read(lambda repositories: repositories.s3_settings.get())

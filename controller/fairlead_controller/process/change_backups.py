@@ -1,4 +1,4 @@
-"""Backs up the database after nodes, their labels, their roles, or a cluster's spec or keys have changed."""
+"""Backs up the database after nodes, their labels, their roles, a cluster's spec, or any CA or key have changed."""
 
 from __future__ import annotations
 
@@ -71,7 +71,10 @@ def read_fingerprint(repositories: Repositories) -> str:
             for record in repositories.cas.list_scope(cluster.name)
         ],
     )
-    return compute_digest(repr(state).encode())[:12]
+    rotation = repositories.fleet_ca.get_rotation()
+    # A backup without the current fleet CA would lock out every agent.
+    ca_state = () if rotation is None else (rotation.kept_id, rotation.phase.value)
+    return compute_digest(repr((*state, *ca_state)).encode())[:12]
 
 
 def describe_cluster(cluster: Cluster) -> tuple[object, ...]:

@@ -109,6 +109,10 @@ def _describe_database(result: RestoreResult, origin: str) -> Iterator[str]:
             "If you revoked any users after this backup was created, they now have access again. Run `fairlead "
             "user revoke` for each of them."
         )
+        yield (
+            "If you rotated the fleet CA after this backup was created, agents and users cannot connect. Restore a "
+            "newer backup, or see docs/guides/rotate-fleet-ca.md."
+        )
 
 
 def _describe_images(images: RestoredImages | None, data_dir: Path) -> Iterator[str]:

@@ -14,10 +14,12 @@ import structlog
 from fairlead_controller.api.dependencies import get_agent_image
 from fairlead_controller.backups.storages import FleetSnapshotStorages
 from fairlead_controller.config import ServeConfig, format_endpoint, parse_endpoint_host, parse_endpoint_port
+from fairlead_controller.dispatch.fleet_ca_rotator import FleetCaRotator
 from fairlead_controller.images.fleet_images import StoredImages
 from fairlead_controller.images.registry_process import RegistryProcess, RegistryProcessConfig
-from fairlead_controller.model.fleet import CaRecord, FleetRecord
+from fairlead_controller.model.fleet import FleetRecord
 from fairlead_controller.pki.fleet_ca import issue_registry_certificate
+from fairlead_controller.pki.fleet_trust import FleetTrustCache
 from fairlead_controller.pki.server_certificate import ControllerCertificate
 from fairlead_controller.pki.signing import IssueStamp
 from fairlead_controller.ports import Clock
@@ -96,7 +98,9 @@ async def run_controller(config: ServeConfig, key: KeySource | None, clock: Cloc
         await subsystems.start()
         enroll_port = config.enroll_port or parse_endpoint_port(fleet.enrolment_endpoint)
         fleet_port = config.fleet_port or parse_endpoint_port(fleet.fleet_endpoint)
-        server_certificate = ControllerCertificate(fleet.id, ca, clock)
+        server_certificate, trust = ControllerCertificate(fleet.id, ca, clock), subsystems.deps.fleet_trust
+        trust.on_ca_change(lambda latest: server_certificate.set_cas(latest.serving, latest.bundle))
+        await trust.reload()
         listeners = await open_listeners(
             subsystems, server_certificate.get_credentials, config.listen, enroll_port, fleet_port
         )
@@ -109,29 +113,30 @@ async def run_controller(config: ServeConfig, key: KeySource | None, clock: Cloc
             subsystems.site.listen(config.listen, config.web.port, certificate)
             _start_background_task(stack, "reload the dashboard certificate", certificate.reload_periodically())
             _log.info("dashboard", url=subsystems.site.url)
+        rotator = FleetCaRotator(store, subsystems.deps.feed, clock, subsystems.dispatch.sessions, trust)
+        _start_background_task(stack, "fleet CA rotation", rotator.run())
         _start_background_task(stack, "periodic maintenance", run_maintenance_forever(store, store, clock))
         _start_background_task(stack, "back up after changes", back_up_changes(store, config.data_dir, clock))
         _start_background_task(stack, "back up to S3", s3_backups.run())
         _start_background_task(stack, "delete unused image blobs", images.collect_garbage_forever())
         if config.registry is not None:
-            registry = _build_registry_config(config, config.registry, images.directory, fleet, ca, clock)
-            _start_background_task(
-                stack,
-                "registry",
-                RegistryProcess(registry, images.set_registry_endpoint, images.set_anonymous_pulls).run(),
-            )
+            registry_config = _build_registry_config(config, config.registry, images.directory, fleet, trust, clock)
+            registry = RegistryProcess(registry_config, images.set_registry_endpoint, images.set_anonymous_pulls)
+            trust.on_ca_change(lambda _: registry.restart())
+            _start_background_task(stack, "registry", registry.run())
         yield listeners
 
 
 def _build_registry_config(
-    config: ServeConfig, program: Path, root: Path, fleet: FleetRecord, ca: CaRecord, clock: Clock
+    config: ServeConfig, program: Path, root: Path, fleet: FleetRecord, trust: FleetTrustCache, clock: Clock
 ) -> RegistryProcessConfig:
     host = parse_endpoint_host(fleet.fleet_endpoint)
 
     def issue_credentials() -> Credentials:
-        key = generate_key()
+        assert trust.current is not None  # loaded before the listeners open
+        key, ca = generate_key(), trust.current.serving
         chain = issue_registry_certificate(ca, fleet.id, host, key.public_key(), IssueStamp.generate(clock))
-        return Credentials(fleet.id, ca.certificate, chain, encode_key_pem(key))
+        return Credentials(fleet.id, trust.current.bundle, chain, encode_key_pem(key))
 
     registry_endpoint = format_endpoint(host, config.registry_port)
     agent_repository = get_repository(get_agent_image())

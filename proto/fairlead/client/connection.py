@@ -16,7 +16,7 @@ from fairlead.client.failures import NEW_CONTEXT, NoController, SlowController, 
 from fairlead.client.numbered import NumberedChannel
 from fairlead.client.proxy import host_and_port, needs_proxy
 from fairlead_wire.errors import FairleadError, Invalid, Refused, Unreachable
-from fairlead_wire.security.channels import Credentials, open_channel
+from fairlead_wire.security.channels import REISSUE_METADATA, Credentials, open_channel
 from fairlead_wire.util.backoff import generate_delays
 from fairlead_wire.util.cancellation import is_cancelled
 
@@ -84,6 +84,9 @@ class Connection:
         self._patience = patience
         self._retired_channels: dict[grpc.aio.Channel, asyncio.Task[None]] = {}
         self._has_connected = self._closed = False
+        self.is_reissue_due = False
+        """Whether a response has requested a certificate from another fleet CA."""
+        self.on_reissue_due: Callable[[], None] = lambda: None
 
     async def __aenter__(self) -> Self:
         return self
@@ -123,8 +126,12 @@ class Connection:
         Raises `FairleadError`, which is `Unreachable` if the controller does not respond.
         """
         with self.in_our_words(timeout):
-            response = await method(request, timeout=timeout)
+            call = method(request, timeout=timeout)
+            response = await call
         self._has_connected = True
+        if isinstance(call, grpc.aio.Call) and (await call.trailing_metadata()).get(REISSUE_METADATA):
+            self.is_reissue_due = True
+            self.on_reissue_due()
         return response
 
     async def call_again(

@@ -1,4 +1,4 @@
-"""Renews the client certificate in the background after a third of its lifetime.
+"""Renews the client certificate in the background after a third of its lifetime, and during a fleet CA rotation.
 
 A failed renewal never fails the caller's work.
 """
@@ -12,6 +12,7 @@ from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager
 from dataclasses import replace
 
+from fairlead.client.ca_refresh import needs_ca_refresh, refresh_ca
 from fairlead.client.connection import Connection
 from fairlead.client.contexts import Context
 from fairlead.client.failures import NoController
@@ -23,6 +24,9 @@ from fairlead_wire.util.cancellation import is_cancelled
 LOOK_SECONDS = 60.0
 # How long a finished command waits for a running renewal.
 GRACE_SECONDS = 0.5
+# The same during a fleet CA rotation. A context that misses the rotation loses access.
+CA_GRACE_SECONDS = 5.0
+CA_RETRY_SECONDS = 1.0
 
 log = logging.getLogger("fairlead")
 
@@ -33,15 +37,22 @@ async def renewing(connection: Connection, number: Callable[[], str]) -> AsyncIt
     renewal = _CertificateRenewer(connection, number)
     initial_check = asyncio.create_task(renewal.renew_if_due(long_running=False))
     periodic_checks = asyncio.create_task(renewal.check_periodically())
+    connection.on_reissue_due = renewal.start_ca_refresh
+    if needs_ca_refresh(connection):
+        renewal.start_ca_refresh()
     try:
         yield
     finally:
         periodic_checks.cancel()
+        connection.on_reissue_due = lambda: None
+        tasks = [initial_check, *filter(None, [renewal.ca_refresh])]
         try:
-            await asyncio.wait([initial_check], timeout=0 if is_cancelled() else GRACE_SECONDS)
+            grace = CA_GRACE_SECONDS if needs_ca_refresh(connection) else GRACE_SECONDS
+            await asyncio.wait(tasks, timeout=0 if is_cancelled() else grace)
         finally:
-            initial_check.cancel()
-            await asyncio.wait([initial_check, periodic_checks])
+            for task in tasks:
+                task.cancel()
+            await asyncio.wait([*tasks, periodic_checks])
 
 
 class _CertificateRenewer:
@@ -51,12 +62,30 @@ class _CertificateRenewer:
         self._connection, self._new_request_id = connection, number
         self._file = RenewedFile(connection.context)
         self._last_attempt = 0.0
+        self._lock = asyncio.Lock()
+        self._ca_refreshed_at: float | None = None
+        self.ca_refresh: asyncio.Task[None] | None = None
+
+    def start_ca_refresh(self) -> None:
+        """Update the context's CAs in the background, unless an update is running or has just been tried."""
+        now = asyncio.get_running_loop().time()
+        is_recent = self._ca_refreshed_at is not None and now - self._ca_refreshed_at < CA_RETRY_SECONDS
+        if not is_recent and (self.ca_refresh is None or self.ca_refresh.done()):
+            self._ca_refreshed_at, self.ca_refresh = now, asyncio.create_task(self._refresh_ca())
+
+    async def _refresh_ca(self) -> None:
+        try:
+            async with self._lock:
+                await refresh_ca(self._connection, self._file, self._new_request_id())
+        except Exception as error:  # not fatal, because the current certificate is still valid
+            log.info("Failed to update the fleet CA of context %s: %s", self._connection.context.name, error)
 
     async def check_periodically(self) -> None:
         """Renew the certificate whenever it is due, until canceled."""
         while True:
             await asyncio.sleep(LOOK_SECONDS)
             await self.renew_if_due(long_running=True)
+            self.start_ca_refresh()  # a client that only watches receives no request to refresh
 
     async def renew_if_due(self, long_running: bool) -> None:
         """Renew the certificate if it is due, or adopt one that another process has renewed.
@@ -70,7 +99,8 @@ class _CertificateRenewer:
             if newer := self._file.renewed_by_others():
                 await self._connection.go_on_as(newer)
             elif abs(now - self._last_attempt) > RETRY_SECONDS and (self._file.take_turn(now) or long_running):
-                await self._renew(now)
+                async with self._lock:
+                    await self._renew(now)
         except Exception as error:  # not fatal, because the current certificate is still valid
             log.info("Failed to renew the certificate of context %s: %s", context.name, error)
 

@@ -45,12 +45,18 @@ class RenewedFile:
                 return stored
         return None
 
+    def has_other_cas(self) -> bool:
+        """Return whether another process has changed the trusted CAs in the file."""
+        with suppress(FairleadError):
+            return self._path.is_file() and contexts.load(self._path).authority != self._context.authority
+        return False
+
     def take_turn(self, now: float) -> bool:
         """Try to acquire the right to renew by creating the marker file.
 
         Returns False if the context file is not writable, or if another process is renewing it or has tried recently.
         """
-        if not self._is_writable():
+        if not self.is_writable():
             return False
         marker = contexts.renewal_mark(self._path)
         try:
@@ -63,20 +69,23 @@ class RenewedFile:
 
     def end_turn(self) -> None:
         """Delete the marker file that stops other processes from renewing the client certificate."""
-        if self._is_writable():
+        if self.is_writable():
             contexts.renewal_mark(self._path).unlink(missing_ok=True)
 
     def store(self, renewed: Context) -> bool:
-        """Save a renewed key and client certificate to the context file, keeping its other fields.
+        """Save a renewed key, client certificate and CA bundle to the context file, keeping its other fields.
 
         Returns False if the file is read-only, deleted or replaced. Raises `OSError`.
         """
-        if not self._is_writable():
+        if not self.is_writable():
             return False
         content, file_stat = json.loads(read_text(self._path)), self._path.stat()
         if content["certificate"] != self._context.certificate:
             return False
-        text = json.dumps({**content, "certificate": renewed.certificate, "key": renewed.key}, indent=2) + "\n"
+        changes = {"certificate": renewed.certificate, "key": renewed.key}
+        if renewed.authority != self._context.authority:
+            changes["authority"] = renewed.authority
+        text = json.dumps(content | changes, indent=2) + "\n"
         # Keep the owner when running under sudo, and keep the group if it can read the file.
         owner = (
             (file_stat.st_uid, file_stat.st_gid)
@@ -87,7 +96,7 @@ class RenewedFile:
         self._context = renewed
         return True
 
-    def _is_writable(self) -> bool:
+    def is_writable(self) -> bool:
         """Return whether the context file exists and is writable.
 
         The mode is checked too, because root can write any file.

@@ -16,6 +16,7 @@ from fairlead_controller.api.dependencies import ApiDependencies
 from fairlead_controller.api.pagination import paginate
 from fairlead_controller.api.resource_names import CLUSTERS, NODES, format_resource_name
 from fairlead_controller.api.subjects import list_visible_nodes
+from fairlead_controller.api.views.fleet_ca import read_fleet_ca_summary
 from fairlead_controller.api.views.fleet_status import FleetStatusCollector
 from fairlead_controller.api.views.messages import to_timestamp
 from fairlead_controller.model.fleet import FleetRecord
@@ -67,6 +68,8 @@ class FleetService(fleet_pb2_grpc.FleetServiceServicer):
             purpose="controller", free_bytes=disk_usage.free_bytes, total_bytes=disk_usage.total_bytes
         )
         fleet.MergeFrom(fleet_pb2.Fleet(last_backup_time=to_timestamp(disk_usage.backup_at), disk=disk))
+        if not get_caller().clusters:
+            fleet.ca.CopyFrom(await self._deps.store.read(partial(read_fleet_ca_summary, now=self._deps.clock.now())))
         return fleet_pb2.GetFleetResponse(fleet=fleet)
 
     async def ListConcerns(

@@ -1,0 +1,1 @@
+"""The `fairlead fleet` commands that rotate the fleet CA."""
