@@ -6,7 +6,7 @@ import asyncio
 import json
 from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Any
 
@@ -16,6 +16,7 @@ from fairlead.agent.v1 import images_pb2
 from fairlead_agent.effects import HostFailure, ProbeResult
 from fairlead_agent.identity.store import Identity
 from fairlead_agent.images.seed import SeedReconciler
+from fairlead_agent.images.seed_container import CA_FILE
 from fairlead_agent.images.seed_files import SeedFiles
 from fairlead_agent.runtime.errors import build_api_failure
 from fairlead_agent.runtime.port import EngineUnavailable
@@ -296,3 +297,17 @@ async def test_interrupted_seed_removal_resumes(tmp_path: Path) -> None:
     await seed.reconciler.reconcile(images_pb2.Seeding(), seed.record_report)
     assert seed.engine.mutations[-1] == "DELETE /volumes/fairlead-seed"
     assert not seed.directory.exists()
+
+
+async def test_seed_keeps_its_certificate_until_the_ca_is_dropped(tmp_path: Path) -> None:
+    node, new_ca = SeedNode(tmp_path), FleetCa(NOW)
+    await node.reconcile_once()
+    assert node.identity is not None
+    bundle = node.identity.authority + new_ca.record.certificate.decode()
+    node.identity = replace(node.identity, authority=bundle)
+    await node.reconcile_once()
+    assert (node.sign_count, (node.directory / CA_FILE).read_text()) == (1, bundle)
+
+    node.ca, node.identity = new_ca, replace(node.identity, authority=new_ca.record.certificate.decode())
+    await node.reconcile_once()
+    assert node.sign_count == 2
