@@ -175,7 +175,8 @@ FORBIDDEN_OBJECTS = {
     "more storage": (build_pvc("x", "2Gi"), "exceeded quota.*requests.storage"),
     "more load balancers": (build_service("x", type="LoadBalancer"), "exceeded quota.*services.loadbalancers"),
     "a node port": (build_service("x", type="NodePort"), "create NodePort"),
-    "an external IP": (build_service("x", externalIPs=["192.0.2.1"]), "cannot set externalIPs"),
+    # With `profile: cis`, an admission plugin rejects the Service first.
+    "an external IP": (build_service("x", externalIPs=["192.0.2.1"]), "cannot set externalIPs|external IPs is denied"),
     "another tenant's hostname": (build_ingress("x", {"blog.example.internal": "far"}), "must have a host"),
     "a hostname with the same suffix": (
         build_ingress("x", {"myshop.example.internal": "far"}),
