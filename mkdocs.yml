@@ -76,6 +76,7 @@ nav:
       - reference/kubernetes-versions.md
       - reference/configuration.md
       - reference/ports.md
+      - reference/cis-benchmark.md
       - reference/preflight-checks.md
       - reference/upgrade-checks.md
       - reference/permissions.md
