@@ -153,7 +153,7 @@ def _build_directory_commands(specs: list[str]) -> Iterator[str]:
     for spec in dict.fromkeys(specs):
         path, _, propagation = spec.partition(":")
         yield f"mkdir -p {path}"
-        if propagation:
+        if propagation == "rshared":
             yield f"mountpoint -q {path} || mount --bind {path} {path}; mount --make-rshared {path}"
 
 
