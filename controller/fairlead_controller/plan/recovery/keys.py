@@ -35,7 +35,7 @@ _BUNDLES = {
 def runs_unknown_cluster(running: Assignment, cluster: Cluster | None, pki: ClusterPki) -> bool:
     """Return whether a node runs a cluster that was created after the backup, perhaps under a known name.
 
-    A node whose keys have been rotated cannot be told from such a node, and counts as a member with newer keys.
+    A node whose keys have been rotated looks the same as such a node, and counts as a member with newer keys.
     """
     trusted = _read_node_keys(running).get(KeyName.CLUSTER)
     if not running.tasks or trusted is None:
