@@ -93,13 +93,14 @@ class _FleetRecovery:
 
         A cluster that was created after the backup has another CA, even if it reuses a name.
         """
-        known = {cluster.name: (cluster, pki) for cluster, pki in self._evidence.clusters}
+        clusters = {cluster.name: (cluster, pki) for cluster, pki in self._evidence.clusters}
         for node in tuple(self._nodes.values()):
             report = self._reports.get(node.id)
             # In a database that was never restored, a new node with components is a leftover of a deleted cluster.
             if report is None or not (self._evidence.was_restored or report.stored_revision):
                 continue
-            if runs_unknown_cluster(report.assignment, *known.get(report.assignment.cluster, (None, ClusterPki()))):
+            running = report.assignment
+            if runs_unknown_cluster(running, *clusters.get(running.cluster, (None, ClusterPki()))):
                 self._nodes[node.name] = replace(node, recovery=NodeRecovery.FOREIGN)
                 self._claims.pop(node.id, None)
 
