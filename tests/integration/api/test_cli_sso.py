@@ -20,6 +20,7 @@ from fairlead_controller.config import WebConfig
 from fairlead_controller.store.tables import SsoSettingsRow
 from fairlead_controller.web.certificate import WebCertificate
 from fairlead_testing.controller.fleet_server import open_test_channel
+from fairlead_testing.forward_proxy import ForwardProxy
 from fairlead_testing.ports import reserve_port
 from fairlead_testing.sso.mock_issuer import CLIENT_ID, CLIENT_SECRET, run_mock_issuer
 from fairlead_testing.sso.scripted_browser import ScriptedBrowser, replace_cli_browser
@@ -214,6 +215,16 @@ class TestSettings:
         issuer.is_responsive.clear()
         monkeypatch.setattr("fairlead_controller.oidc.transport.TIMEOUT_SECONDS", 0.2)
         configure().expect_error("did not respond")
+
+    def test_controller_uses_the_proxy_of_its_environment(self, beside, issuer, configure, monkeypatch):
+        proxy = ForwardProxy(endpoint := urlsplit(issuer.url).netloc)
+        monkeypatch.setenv("https_proxy", beside.do(proxy.open()).replace("//", "//user:password@"))
+        try:
+            assert (configure().code, proxy.requested_targets) == (0, [])
+            monkeypatch.setenv("no_proxy", "example.com")
+            assert (configure().code, endpoint in proxy.requested_targets) == (0, True)
+        finally:
+            beside.do(proxy.close())
 
     def test_all_invalid_values_are_reported(self, fairlead):
         options = ("--client-id", "", "--group", "dev=root:Lab", "--session-ttl", "2d", "--keep-client-secret")

@@ -83,3 +83,14 @@ def test_ca_bundle_comes_from_locked_certifi_version(root: Path) -> None:
     fetched.parent.mkdir(parents=True)
     fetched.write_bytes(b"locked")
     assert python_files.find_ca_bundle(root, cache) == b"locked"
+
+
+def test_dependency_of_the_controller_does_not_change_the_shared_layer(root: Path) -> None:
+    shared_key = python_files.compute_dependencies_key(root)
+    controller_key = python_files.compute_dependencies_key(root, for_controller=True)
+    project, block = root / "pyproject.toml", "pyjwt==2.0 \\\n    --hash=sha256:ee\n"
+    project.write_text(project.read_text(encoding="utf-8").replace('["alpha', '["pyjwt", "alpha'), encoding="utf-8")
+    (root / "constraints.txt").write_text(CONSTRAINTS + block, encoding="utf-8")
+    assert python_files.read_image_lock(root, for_controller=True) == block
+    assert python_files.compute_dependencies_key(root) == shared_key
+    assert python_files.compute_dependencies_key(root, for_controller=True) != controller_key

@@ -5,12 +5,14 @@ from __future__ import annotations
 import asyncio
 import re
 import sys
+import time
 from typing import Annotated
 
 import grpc
 import typer
 
 from fairlead.api.v1 import people_pb2, people_pb2_grpc
+from fairlead.client.lifetime import lifetime
 from fairlead_cli import contexts
 from fairlead_cli.browser import has_display
 from fairlead_cli.client import CALL_SECONDS
@@ -20,7 +22,6 @@ from fairlead_cli.commands.access.users import UserRole
 from fairlead_cli.framework.options import create_command_app, format_examples, get_global_options
 from fairlead_cli.framework.prompts import run_prompt
 from fairlead_cli.render.console import print_out
-from fairlead_wire.display.formatting import format_duration
 from fairlead_wire.errors import Exists, Invalid, Missing, Refused
 from fairlead_wire.protocol.grpc_status import from_rpc_error
 from fairlead_wire.security.channels import Credentials, open_channel
@@ -48,7 +49,7 @@ app = create_command_app()
 def login(
     context: typer.Context,
     address: Annotated[
-        str, typer.Argument(metavar="[ADDRESS]", help="Login address for single sign-on, from `fairlead sso show`.")
+        str, typer.Argument(metavar="ADDRESS", help="Login address for single sign-on, from `fairlead sso show`.")
     ] = "",
     name: Annotated[
         str,
@@ -108,11 +109,15 @@ def login(
     contexts.save(new_context)
     contexts.use(new_context.name)
     summary = summarize_context(new_context, new_context.name)
-    expiry = f" The session expires in {format_duration(summary['seconds_left'])}." if new_context.sso_endpoint else ""
+    expiry = _describe_expiry(new_context) if new_context.sso_endpoint else ""
     print_out(
         f"Logged in as {summary['principal']} (role {summary['role']}, context {new_context.name}).{expiry} Next, run "
         "`fairlead status` or `fairlead web`."
     )
+
+
+def _describe_expiry(context: contexts.Context) -> str:
+    return time.strftime(" The session expires at %Y-%m-%d %H:%M.", time.localtime(lifetime(context.certificate).ends))
 
 
 def _find_sso_context(name: str) -> contexts.Context | None:

@@ -16,7 +16,6 @@ from fairlead_cli.framework.output import OutputFormat, OutputOption, print_resu
 from fairlead_cli.render.console import print_err
 from fairlead_cli.render.plain_values import to_plain
 from fairlead_cli.render.tables import format_fields, format_table
-from fairlead_wire.display.formatting import format_duration
 from fairlead_wire.errors import Invalid
 from fairlead_wire.security.sso import USER_PREFIX
 from fairlead_wire.util.text_files import decode_text, read_text
@@ -180,7 +179,7 @@ def format_settings(settings: pb.SsoSettings) -> str:
         ("Scopes", " ".join(settings.scopes)),
         ("Username claim", settings.username_claim),
         ("Groups claim", settings.groups_claim),
-        ("Session lifetime", format_duration(settings.session_seconds)),
+        ("Session lifetime", f"{settings.session_seconds / 3600:.3g} h"),
         ("Redirect URIs", " ".join(settings.redirect_uris)),
     ]
     rows = [(item.group, item.role, ",".join(item.clusters) or "all clusters") for item in settings.mappings]
