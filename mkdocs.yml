@@ -64,6 +64,7 @@ nav:
       - guides/disaster-recovery.md
       - guides/restore-etcd-manually.md
       - guides/users-and-rbac.md
+      - guides/single-sign-on.md
       - guides/audit.md
       - guides/monitoring.md
       - guides/dashboard.md

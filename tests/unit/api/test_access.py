@@ -32,6 +32,7 @@ from fairlead.api.v1 import (
     restores_pb2,
     rollbacks_pb2,
     snapshots_pb2,
+    sso_pb2,
     web_pb2,
 )
 from fairlead_controller.api.access import RULES, authorize_method
@@ -47,6 +48,7 @@ FILES: tuple[Any, ...] = (
     audit_pb2,
     backups_pb2,
     people_pb2,
+    sso_pb2,
     web_pb2,
     clusters_pb2,
     docker_pb2,
@@ -76,7 +78,8 @@ OPERATOR_READS = {"ValidateCluster", "PlanCluster", "CheckNodes", "FindMissingIm
 # Uploaded blobs are not visible until PutFleetImage, which records an event.
 UPLOAD_METHODS = {"FindMissingBlobs", "UploadBlob"}
 SELF_SERVICE_METHODS = {"RenewCertificate", "CreateWebSession", "RevokeWebSession", "OpenWebRelay", "IssueCredential"}
-ADMIN_READS = {"ListPeople", "ListAudit", "WatchAudit", "VerifyAudit"}
+ADMIN_READS = {"ListPeople", "ListAudit", "WatchAudit", "VerifyAudit", "GetSsoSettings"}
+ENROLLMENT_METHODS = {"AcceptInvitation", "StartSsoLogin", "FinishSsoLogin"}
 DOCKER_READS = ("/InspectDocker", "/ReadLogs", "/WaitContainer")
 
 
@@ -100,7 +103,7 @@ def test_each_role_may_call_expected_methods(method: str) -> None:
     assert (Role.OPERATOR in ROLES[method]) == (
         viewer_allowed or name in OPERATOR_READS | OPERATOR_WRITES | {"ListTokens"}
     )
-    assert (Role.ADMIN in ROLES[method]) == (name != "AcceptInvitation")
+    assert (Role.ADMIN in ROLES[method]) == (name not in ENROLLMENT_METHODS)
     assert Role.AGENT not in ROLES[method]
 
 
@@ -134,7 +137,7 @@ def test_every_mutating_method_is_audited() -> None:
         for name in iter_methods()
         if name.rpartition("/")[2].startswith(READ_PREFIXES)
         or name.endswith(
-            (*OPERATOR_READS, *DOCKER_READS, *UPLOAD_METHODS, *SELF_SERVICE_METHODS, *ADMIN_READS, "AcceptInvitation")
+            (*OPERATOR_READS, *DOCKER_READS, *UPLOAD_METHODS, *SELF_SERVICE_METHODS, *ADMIN_READS, *ENROLLMENT_METHODS)
         )
     }
     assert {name for name in iter_methods() if ".api.v1." in name} - non_mutating == MUTATING
