@@ -100,6 +100,13 @@ groups:
         annotations:
           summary: "A node certificate from the {{ $labels.ca }} CA of cluster {{ $labels.cluster }} expires in less than 30 days."
           description: "Run `fairlead certs ls {{ $labels.cluster }}` to find the node, and `fairlead status` to see the fix."
+      - alert: FairleadFleetCAExpiresSoon
+        expr: fairlead_fleet_ca_expiry_timestamp_seconds - time() < 180 * 86400
+        for: 1h
+        labels: {severity: warning}
+        annotations:
+          summary: "The fleet CA expires in less than 180 days."
+          description: "Run `fairlead fleet rotate-ca` to replace the CA."
       - alert: FairleadControllerFails
         expr: increase(fairlead_calls_total{outcome=~"INTERNAL|DATABASE_FAILED"}[15m]) > 0
         for: 1m

@@ -23,13 +23,15 @@ DAY_SECONDS = 86_400
 class RotatingFleet:
     """The agents of cluster lab. They complete everything at once, and their actions fail with `action_error`.
 
-    `expiries` has the expiry that a node reports for all its certificates. 0 imitates an older agent.
+    `expiries` has the expiry that a node reports for all its certificates. 0 imitates an older agent. While `frozen` is
+    set, the agents report nothing.
     """
 
     server: ThreadedServer
     agents: dict[str, FakeAgent] = field(default_factory=dict)
     expiries: dict[str, int] = field(default_factory=dict)
     action_error: str = ""
+    frozen: bool = False
     _task_hashes: defaultdict[tuple[str, str], list[str]] = field(default_factory=lambda: defaultdict(list))
 
     def add(self, name: str) -> None:
@@ -61,6 +63,8 @@ class RotatingFleet:
         return record.name
 
     def _report(self, assignment: Assignment) -> Iterable[Observation]:
+        if self.frozen:
+            return
         for task in assignment.tasks:
             hashes = self._task_hashes[assignment.node, task.component]
             hashes += [] if hashes[-1:] == [task.hash] else [task.hash]

@@ -164,6 +164,29 @@ def test_stalled_upgrade_alert_ignores_pauses_and_progressing_waves(tmp_path):
     run_promtool("test", "rules", tmp_path / "test.yaml")
 
 
+@pytest.mark.slow  # needs promtool
+def test_expiry_alerts_ignore_distant_and_unknown_dates(tmp_path):
+    days_left = {("ca", "old"): 179, ("ca", "new"): 181, ("certificate", "stuck"): 29, ("certificate", "renewed"): 31}
+    inputs = [
+        {
+            "series": f'fairlead_cluster_{kind}_expiration_timestamp_seconds{{cluster="{cluster}"}}',
+            "values": f"{days * 86_400}x20",
+        }
+        for (kind, cluster), days in {**days_left, ("certificate", "unknown"): 0}.items()
+    ]
+    firing = {"old": "FairleadClusterCAExpiresSoon", "stuck": "FairleadClusterCertificateExpiresSoon"}
+    case = {
+        "expr": 'count by (alertname, cluster) (ALERTS{alertstate="firing",cluster!=""})',
+        "eval_time": "95m",
+        "exp_samples": [
+            {"labels": f'{{alertname="{alert}",cluster="{cluster}"}}', "value": 1} for cluster, alert in firing.items()
+        ],
+    }
+    test = {"interval": "5m", "input_series": inputs, "promql_expr_test": [case]}
+    (tmp_path / "test.yaml").write_text(yaml.safe_dump({"rule_files": [str(ALERTS)], "tests": [test]}))
+    run_promtool("test", "rules", tmp_path / "test.yaml")
+
+
 async def test_watch_sends_only_changed_nodes(server, admin):
     caller, summary, updated_nodes = AdminClient(admin), FleetSummary(), []
     add_ready_node(server, "spare", wanted_cluster="other")

@@ -12,8 +12,12 @@ from hypothesis import strategies as st
 from fairlead_agent.components.certificates import check_certificate
 from fairlead_agent.identity.renewer import pick_renewal_time
 from fairlead_agent.machine import renewal
-from fairlead_testing.agent.harness import FakeIssuer
-from fairlead_wire.protocol.assignment import CertificateSpec
+from fairlead_agent.machine.events import record_file_event
+from fairlead_controller.pki.signing import read_expiry
+from fairlead_testing.agent.harness import FakeIssuer, run_agent
+from fairlead_testing.agent.tasks import build_assignment, build_service, with_certificate_input
+from fairlead_testing.virtual_time import run_virtual
+from fairlead_wire.protocol.assignment import CertificateSpec, Subject
 from fairlead_wire.security.identity import build_csr, encode_key_pem, generate_key
 
 NOW = 1_800_000_000.0
@@ -28,6 +32,27 @@ def issue_certificate(spec: CertificateSpec) -> bytes:
 
 
 PEM = issue_certificate(SPEC)
+
+
+def test_agent_reports_the_expiry_of_the_file_and_of_its_replacement() -> None:
+    spec = replace(SPEC, path="/etc/kubernetes/pki/etcd/peer.crt")
+
+    async def main() -> None:
+        async with run_agent("etcd:1") as agent:
+
+            def is_reported() -> bool:
+                file, report = agent.host.files.get(spec.path), agent.get_observation(spec.path, Subject.FILE)
+                return file is not None and report is not None and report.expires_at == read_expiry(file.content)
+
+            await agent.assign(build_assignment(with_certificate_input(build_service("etcd", port=2379), spec), spec))
+            await agent.until(is_reported)
+            await agent.advance_time(5)
+            old = agent.host.files.pop(spec.path).content
+            agent.loop._submit(record_file_event)
+            await agent.until(is_reported)
+            assert read_expiry(agent.host.files[spec.path].content) > read_expiry(old)
+
+    run_virtual(main())
 
 
 def test_certificate_matching_its_spec_is_valid() -> None:

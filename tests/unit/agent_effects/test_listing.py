@@ -51,6 +51,17 @@ async def test_other_resources_are_refused(lister, apiserver, resource):
     assert not apiserver.requests
 
 
+async def test_only_the_names_of_token_secrets_leave_the_node(lister, apiserver):
+    metadata = {"name": "ci", "namespace": "shop"}
+    item = {"metadata": {**metadata, "annotations": {"copy": "c2VjcmV0"}}, "data": {"token": "c2VjcmV0"}}
+    apiserver.answers["/api/v1/secrets"] = (200, json.dumps({"items": [item]}))
+
+    page = await lister.list_page(ListObjects(resource="tokensecrets", field_selector="type=Opaque"))
+
+    assert json.loads(page.items) == [{"metadata": metadata}]
+    assert read_query(apiserver.requests[0])["fieldSelector"] == "type=kubernetes.io/service-account-token"
+
+
 async def test_an_error_is_not_an_empty_list(lister, apiserver):
     apiserver.answers["/api/v1/pods"] = (500, '{"message": "etcd is down"}')
     with pytest.raises(HostFailure, match="etcd is down"):

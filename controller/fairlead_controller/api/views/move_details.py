@@ -11,6 +11,7 @@ from collections.abc import Iterable, Iterator, Mapping
 from fairlead_controller.model.cluster_state import ClusterState
 from fairlead_controller.model.edition import LATEST_EDITION, Edition, list_edition_changes
 from fairlead_controller.model.move import Move, MoveAction
+from fairlead_controller.plan.desired.key_rotation import STAMP_VARIABLE
 from fairlead_controller.plan.rollout.pruning import (
     explain_why_kept,
     find_cascading_parent,
@@ -19,7 +20,7 @@ from fairlead_controller.plan.rollout.pruning import (
 )
 from fairlead_wire.kubernetes.annotations import get_object_policy
 from fairlead_wire.protocol.assignment import Assignment, ObjectSpec
-from fairlead_wire.protocol.task import TaskSpec, Variable
+from fairlead_wire.protocol.task import TaskSpec
 
 EMPTY_ASSIGNMENT = Assignment()
 
@@ -58,7 +59,9 @@ def _diff_task(old: TaskSpec, new: TaskSpec) -> Iterator[str]:
     if old.image != new.image:
         yield f"~ image {old.image} → {new.image}"
     yield from _diff_list("argument", old.args, new.args)
-    yield from _diff_list("variable", map(_format_env_variable, old.env), map(_format_env_variable, new.env))
+    yield from _diff_list("variable", _list_variables(old), _list_variables(new))
+    if any(variable.name == STAMP_VARIABLE for variable in set(old.env) ^ set(new.env)):
+        yield "restart to load the rotated CAs or keys"
     yield from _diff_list("mount", (mount.target for mount in old.mounts), (mount.target for mount in new.mounts))
     old_digests = {item.path: item.digest for item in old.inputs}
     for item in new.inputs:
@@ -126,5 +129,5 @@ def _diff_list(label: str, old: Iterable[str], new: Iterable[str]) -> Iterator[s
     yield from (f"+ {label} {entry}" for entry in after if entry not in before)
 
 
-def _format_env_variable(variable: Variable) -> str:
-    return f"{variable.name}={variable.value}"
+def _list_variables(task: TaskSpec) -> list[str]:
+    return [f"{variable.name}={variable.value}" for variable in task.env if variable.name != STAMP_VARIABLE]

@@ -69,7 +69,7 @@ async def find_dependents(
     retirement, cluster = sources.plan_retirement(state, rolling), state.cluster.name
     groups = await deps.store.read(partial(_read_records, cluster=cluster, retirement=retirement, now=deps.clock.now()))
     if rolling == state.cluster.rolling:
-        groups.append(_fill_group(_NODES, sources.list_unswitched_nodes(state)))
+        groups.append(_fill_group(_NODES, sources.list_unswitched_nodes(state, rolling)))
     if retirement.affects_tokens:
         groups += await _query_cluster(deps, cluster, retirement)
     warnings = () if retirement.is_undo else filter(None, map(_UNRECORDED.get, retirement.key_ids))

@@ -79,11 +79,12 @@ def list_snapshots(records: Iterable[SnapshotRecord], retirement: Retirement) ->
             yield Dependent(record.name)
 
 
-def list_unswitched_nodes(state: ClusterState) -> Iterator[Dependent]:
+def list_unswitched_nodes(state: ClusterState, rolling: RollingOperation) -> Iterator[Dependent]:
     """Yield the nodes that are not known to use only the keys that the cluster's rotation keeps."""
-    is_early = state.cluster.rolling is not None and state.cluster.rolling.phase == tables.TRUST.name
+    affects_workers = not {KeyName.CLUSTER, KeyName.SERVICE_ACCOUNT}.isdisjoint(rolling.rotation.keys)
+    default = "switches in a later phase" if rolling.phase == tables.TRUST.name else ""
     for node in sorted(compute_cluster_diff(state).staying, key=lambda diff: diff.node.name):
-        if detail := _describe_lag(state, node) or ("switches in a later phase" if is_early else ""):
+        if (affects_workers or node.is_control_plane) and (detail := _describe_lag(state, node) or default):
             yield Dependent(node.node.name, detail)
 
 
