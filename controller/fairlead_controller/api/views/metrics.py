@@ -33,9 +33,9 @@ _CLUSTER_STATES = ("ready", "changing", "degraded", "deleting")
 _NODE_HEALTHS = ("healthy", "changing", "unhealthy", "unreachable", "free")
 
 
-@dataclass(frozen=True)
+@dataclass(frozen=True, eq=False)
 class _StaticCollector:
-    """A Prometheus collector that returns a fixed set of metric families."""
+    """A Prometheus collector that returns a fixed set of metric families. A registry hashes it by identity."""
 
     families: Iterable[Metric]
 
