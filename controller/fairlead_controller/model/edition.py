@@ -27,8 +27,8 @@ class Edition(IntEnum):
     """etcd snapshots are scheduled unless the spec disables them."""
     NODE_POOLS = 7
     """Nodes get their zone label, and the kubelet uses the default streaming protocol."""
-    READ_ONLY_ACCESS = 8
-    """Clusters get the RBAC role and bindings for read-only kubeconfigs."""
+    ACCESS_AND_ROTATION = 8
+    """Clusters get the RBAC role and bindings for read-only kubeconfigs, and a separate file for the signing CA."""
 
 
 LATEST_EDITION = max(Edition)
@@ -53,6 +53,10 @@ EDITION_CHANGES: Mapping[Edition, Mapping[str, str]] = {
         "cri-dockerd": "supports WebSockets for exec, attach and port-forward",
         "kubelet": "no longer disables the ExtendWebSocketsToKubelet feature gate, and reads its taints from a drop-in "
         "file so that later changes to taints need no restart",
+    },
+    Edition.ACCESS_AND_ROTATION: {
+        "kube-controller-manager": "reads the CA that signs certificates from a separate file, so that the cluster CA "
+        "can be rotated",
     },
 }
 """Descriptions for the plan of what each edition changes and why, by edition and component."""

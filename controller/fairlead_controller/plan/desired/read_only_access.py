@@ -31,7 +31,7 @@ _CLUSTER_RESOURCES = {
 
 def build_reader_objects(edition: Edition) -> tuple[Document, ...]:
     """Build the role and bindings of the readers group. The built-in `view` role excludes Secrets."""
-    if edition < Edition.READ_ONLY_ACCESS:
+    if edition < Edition.ACCESS_AND_ROTATION:
         return ()
     readers = build_subject(READERS, "Group")
     rules = (build_rule(READ_VERBS, resources, group) for group, resources in _CLUSTER_RESOURCES.items())

@@ -50,7 +50,7 @@ def choose_identity(access: KubernetesAccess, cluster: Cluster, caller: Principa
         return KubernetesIdentity(user, subject, (group,))
     if user != caller.name:
         validate_user_name(user)
-    if access.read_only and cluster.edition < Edition.READ_ONLY_ACCESS:
+    if access.read_only and cluster.edition < Edition.ACCESS_AND_ROTATION:
         raise Refused(
             f"Cluster {cluster.name} does not have the RBAC role for read-only access, because an older Fairlead "
             "version applied its spec.",

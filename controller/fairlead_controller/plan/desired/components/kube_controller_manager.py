@@ -81,9 +81,14 @@ def build(node: NodeContext) -> ComponentSpec:
 
 
 def _build_signer_certificate(node: NodeContext) -> tuple[FileSpec, ...]:
-    """Build a file with only the active CA from the first rotation on, because the signer rejects a bundle."""
+    """Build a file with only the active CA, because the component does not start with a bundle as its signer.
+
+    Older editions get the file with their first rotation. A container that exits then stays down until it is replaced.
+    """
     ring = node.cluster.pki.rings.get(KeyName.CLUSTER)
-    return (FileSpec.from_content(SIGNER_CERTIFICATE, ring.active.public),) if ring and ring.first else ()
+    if node.edition < Edition.ACCESS_AND_ROTATION and not (ring and ring.first):
+        return ()
+    return (FileSpec.from_content(SIGNER_CERTIFICATE, ring.active.public if ring else b""),)
 
 
 def _build_default_flags(node: NodeContext) -> dict[str, str]:

@@ -16,6 +16,7 @@
 /etc/kubernetes/pki/authorities/ca.crt: '0644'
 /etc/kubernetes/pki/authorities/etcd-ca.crt: '0644'
 /etc/kubernetes/pki/authorities/front-proxy-ca.crt: '0644'
+/etc/kubernetes/pki/kube-controller-manager/ca.crt: '0644'
 /etc/kubernetes/pki/kube-controller-manager/ca.key: '0600'
 /etc/kubernetes/pki/service-account/sa.key: '0600'
 /etc/kubernetes/pki/service-account/sa.pub: '0644'

@@ -15,7 +15,7 @@ args:
 - --client-ca-file=/etc/kubernetes/pki/authorities/ca.crt
 - --requestheader-client-ca-file=/etc/kubernetes/pki/authorities/front-proxy-ca.crt
 - --root-ca-file=/etc/kubernetes/pki/authorities/ca.crt
-- --cluster-signing-cert-file=/etc/kubernetes/pki/authorities/ca.crt
+- --cluster-signing-cert-file=/etc/kubernetes/pki/kube-controller-manager/ca.crt
 - --cluster-signing-key-file=/etc/kubernetes/pki/kube-controller-manager/ca.key
 - --service-account-private-key-file=/etc/kubernetes/pki/service-account/sa.key
 - --tls-cert-file=/etc/kubernetes/pki/kube-controller-manager/serving.crt
@@ -52,6 +52,8 @@ inputs:
 - path: /etc/kubernetes/pki/service-account/sa.pub
   on_change: none
 - path: /etc/kubernetes/pki/kube-controller-manager/ca.key
+  on_change: none
+- path: /etc/kubernetes/pki/kube-controller-manager/ca.crt
   on_change: none
 - path: /etc/kubernetes/pki/kube-controller-manager/client.crt
   on_change: none
