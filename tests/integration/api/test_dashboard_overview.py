@@ -8,6 +8,7 @@ import pytest
 from playwright.async_api import expect
 
 from fairlead_controller.model.event import Event
+from fairlead_controller.model.security.fleet_ca import FleetCaRotation
 from fairlead_controller.web.pages import PageRequest, Pages
 from fairlead_testing.controller.browser import open_dashboard, run_web_command
 from fairlead_wire.protocol.usage import Disk, Usage
@@ -101,3 +102,16 @@ async def test_a_node_tile_does_not_wrap_inside_a_value(beside):
             await page.set_viewport_size({"width": width, "height": 720})
             assert await tile.evaluate(FIND_WRAPPED_VALUES) == [], width
             assert await tile.evaluate("tile => tile.scrollWidth <= tile.clientWidth"), width
+
+
+def test_the_overview_shows_a_fleet_ca_rotation_to_users_of_the_whole_fleet(beside):
+    async def render(*clusters):
+        fragments = Pages(beside.server.deps).get_page(PageRequest("fleet", "", "", Role.VIEWER, clusters)).fragments
+        await fragments.cache.get()
+        return fragments.html_by_id["summary"]
+
+    assert "CA rotation" not in beside.do(render())
+    beside.store(lambda stored: stored.fleet_ca.put_rotation(FleetCaRotation("", "old", "new", "anna", 1.0, 1.0)))
+
+    assert "Fleet CA rotation: phase trust" in beside.do(render())
+    assert "CA rotation" not in beside.do(render("lab"))

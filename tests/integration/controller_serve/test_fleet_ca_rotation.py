@@ -360,16 +360,31 @@ async def test_restore_of_an_older_backup_keeps_the_rotated_ca(fleet: Restartabl
     (await fleet.cli(*ROTATE, "--yes")).expect_error("fleet confirm")
 
 
-async def test_node_rejoins_a_controller_that_lost_the_rotated_ca(fleet: RestartableController) -> None:
-    backup = await asyncio.to_thread(create_backup, fleet.config.data_dir, None, fleet.clock)
-    old = await _get_ca(fleet)
-    await _rotate(fleet)
+async def _restore_without_database(fleet: RestartableController, backup: Path) -> None:
     await fleet.stop()
     for path in fleet.config.data_dir.glob("*.db*"):
         path.unlink()
     await restore_backup(fleet.config.data_dir, backup, None, fleet.clock)
     await fleet.start()
     await fleet.add_user("admin", "admin")
+
+
+async def test_rotation_in_a_restored_backup_can_be_finished_again(fleet: RestartableController) -> None:
+    await _rotate(fleet, "--no-drop")
+    backup = await asyncio.to_thread(create_backup, fleet.config.data_dir, None, fleet.clock)
+    new = await _rotate(fleet, "--resume")
+    await _restore_without_database(fleet, backup)
+    sessions = await fleet.count_events("node-connected", "web-1")
+    await _rotate(fleet, "--resume", "--force")
+    await wait_until(lambda: _has_connected(fleet, "web-1", sessions + 1))
+    assert _uses_only(fleet, new.id, "web-1")
+
+
+async def test_node_rejoins_a_controller_that_lost_the_rotated_ca(fleet: RestartableController) -> None:
+    backup = await asyncio.to_thread(create_backup, fleet.config.data_dir, None, fleet.clock)
+    old = await _get_ca(fleet)
+    await _rotate(fleet)
+    await _restore_without_database(fleet, backup)
     fleet.agents["web-1"].write_token((await fleet.read_json("fleet", "rejoin", "web-1"))["secret"])
     await wait_until(lambda: _has_connected(fleet, "web-1", 2))
     assert _uses_only(fleet, old.id, "web-1")

@@ -25,16 +25,16 @@ _HEADINGS = {
 }
 _PHASE_DESCRIPTIONS = {
     pb.FLEET_CA_PHASE_TRUST: "The controller accepts both CAs, and agents receive the new CA certificate.",
-    pb.FLEET_CA_PHASE_REISSUE: "Agents and contexts replace their certificates from the {dropped}.",
+    pb.FLEET_CA_PHASE_REISSUE: "Agents and contexts get certificates from the {kept}.",
     pb.FLEET_CA_PHASE_AWAIT_DROP: "The rotation waits until nothing depends on the {dropped}.",
     pb.FLEET_CA_PHASE_DROP: "The controller refuses the {dropped}, and agents delete its certificate.",
 }
 
 
 def format_plan(ca: pb.FleetCa) -> str:
-    """Return the phases of a rotation, and the dependents that it cannot update by running."""
+    """Return the phases of a rotation, and the dependents that it cannot update automatically."""
     phases = [
-        (format_phase(pb.FleetCaRotation(phase=phase)), text.format(dropped="old CA"))
+        (format_phase(pb.FleetCaRotation(phase=phase)), text.format(dropped="old CA", kept="new CA"))
         for phase, text in _PHASE_DESCRIPTIONS.items()
     ]
     blockers = [item for item in ca.dependents if item.dependency != pb.FLEET_CA_DEPENDENCY_NODE_PENDING]
@@ -51,7 +51,8 @@ def format_plan(ca: pb.FleetCa) -> str:
 
 def format_progress_line(rotation: pb.FleetCaRotation) -> str:
     """Return the line that announces the current phase."""
-    description = _PHASE_DESCRIPTIONS.get(rotation.phase, "").format(dropped=get_dropped_noun(rotation))
+    kept = "old CA" if rotation.undo else "new CA"
+    description = _PHASE_DESCRIPTIONS.get(rotation.phase, "").format(dropped=get_dropped_noun(rotation), kept=kept)
     return f"==> {format_phase(rotation)}: {description}"
 
 
