@@ -58,6 +58,7 @@ nav:
       - guides/upgrades.md
       - guides/rehearse.md
       - guides/agent-upgrades.md
+      - guides/rotate-fleet-ca.md
       - guides/rollback.md
       - guides/maintenance.md
       - guides/backup-and-restore.md

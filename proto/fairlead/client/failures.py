@@ -78,7 +78,7 @@ def unreachable(context: Context, reason: str) -> NoController:
         return NoController(
             f"TLS handshake with {endpoint} failed: the server or client certificate was rejected.",
             "Run `fairlead context ls` and check that the endpoint is the address of the controller that issued "
-            "your certificate.",
+            "your certificate. If the fleet CA was rotated, ask an admin for a new invitation.",
         )
     if proxy := proxy_for(host := host_and_port(context.endpoint)[0]):
         return NoController(
