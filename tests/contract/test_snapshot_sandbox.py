@@ -8,6 +8,7 @@ import secrets
 import shutil
 from base64 import b64encode
 from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
 from dataclasses import dataclass, replace
 from functools import partial
 from pathlib import Path
@@ -16,6 +17,8 @@ from typing import Any
 import pytest
 import pytest_asyncio
 
+from fairlead_agent.components.secret_rewrites.rewriter import ClusterSecretRewriter
+from fairlead_agent.effects import HostFailure
 from fairlead_agent.host.paths import HostPaths
 from fairlead_agent.policy import REMOVE, NodePolicy
 from fairlead_agent.runtime.docker_engine import DockerEngine
@@ -30,7 +33,10 @@ from fairlead_cli.builder.builder import ImageBuilder
 from fairlead_controller.backups.policy.rehearsal import REHEARSED_COMPONENTS
 from fairlead_testing.images.engine_image import get_docker_socket
 from fairlead_testing.planner.rehearsals import build_request
-from fairlead_wire.protocol.task import TaskSpec
+from fairlead_wire.kubernetes.encryption import CONFIG_DIRECTORY, CONFIG_PATH, render_encryption_config, set_config_flag
+from fairlead_wire.protocol.actions import Action, ActionKind
+from fairlead_wire.protocol.assignment import Assignment, FileSpec
+from fairlead_wire.protocol.task import Mount, TaskSpec
 from fairlead_wire.protocol.verification import ObjectGroup, RehearsalReport, VerificationReport
 
 pytestmark = [pytest.mark.engine, pytest.mark.root, pytest.mark.timeout(300), pytest.mark.asyncio(loop_scope="module")]
@@ -259,3 +265,57 @@ async def test_rehearsal_lists_all_unreadable_resources_without_their_content(be
 
     assert [problem.resource for problem in report.problems] == ["deployments.apps", "secrets"]
     assert "hunter2" not in repr(report)
+
+
+def render_keys(*key_ids: str) -> bytes:
+    return render_encryption_config((key_id, key_id.encode().ljust(32)) for key_id in key_ids)
+
+
+@asynccontextmanager
+async def run_with_keys(bench: Bench, snapshot: str, *key_ids: str) -> AsyncIterator[Bench]:
+    """Run another cluster on a snapshot, with these encryption keys."""
+    directory, owner = bench.directory / "keys", f"{bench.owner}-keys"
+    directory.mkdir(exist_ok=True)
+    policy, path = NodePolicy(paths={str(bench.directory): REMOVE}), str(bench.directory / snapshot)
+    sandbox = Sandbox(bench.engine, HostPaths(), policy, f"{directory}/live", f"{owner}-live")
+    try:
+        await sandbox.prepare(path, with_apiserver=True, cpu_shares=CPU_SHARES)
+        etcd = await sandbox.start_etcd(bench.tasks[0], path, MEMORY_BYTES)
+        apiserver = await sandbox.start_apiserver(bench.tasks[1], MEMORY_BYTES, render_keys(*key_ids))
+        await sandbox.wait_until(partial(_succeeds, apiserver, "/api/v1/namespaces/default"))
+        yield replace(bench, directory=directory, owner=owner, etcd=etcd, apiserver=apiserver)
+    finally:
+        await sandbox.remove()
+
+
+async def rewrite_secrets(cluster: Bench, key_id: str) -> None:
+    action = Action(ActionKind.REWRITE_SECRETS, "1", key_id=key_id)
+    assignment = Assignment(actions=(action,))
+    await ClusterSecretRewriter(cluster.apiserver, cluster.etcd, lambda: assignment, lambda _: "/registry/").perform(
+        action
+    )
+
+
+async def test_rewritten_secrets_are_readable_only_with_their_key(bench: Bench) -> None:
+    async with run_with_keys(bench, "intact", "identity") as cluster:
+        for index in range(120):
+            secret = {"metadata": {"name": f"s{index}"}, "stringData": {"key": "hunter2"}, "immutable": index == 0}
+            await cluster.send("POST", "/api/v1/namespaces/default/secrets", secret)
+        await rewrite_secrets(cluster, "identity")
+        await cluster.save("plain")
+    async with run_with_keys(bench, "keys/plain", "one", "identity") as cluster:
+        await rewrite_secrets(cluster, "one")
+        for other in ("two", "identity"):
+            with pytest.raises(HostFailure, match="default/s0"):
+                await rewrite_secrets(cluster, other)
+        await cluster.save("encrypted")
+
+    assert (await bench.verifier.verify("keys/encrypted", "", bench.tasks, render_keys("two", "one"))).failure == ""
+    assert "secrets" in (await bench.verifier.verify("keys/encrypted", "", bench.tasks, render_keys("two"))).failure
+    request = build_request({})
+    mount, keys = Mount(CONFIG_DIRECTORY, CONFIG_DIRECTORY), FileSpec.from_content(CONFIG_PATH, render_keys("one"))
+    etcd, apiserver = request.tasks[:2]
+    apiserver = replace(apiserver, args=set_config_flag(apiserver.args, CONFIG_PATH), mounts=(*apiserver.mounts, mount))
+    request = replace(request, name="keys/encrypted", tasks=(etcd, apiserver), files=(*request.files, keys))
+    assert (await bench.verifier.rehearse(request)).problems == ()
+    await bench.require_no_leftovers()

@@ -39,6 +39,7 @@ class SnapshotAgent:
     - `content`: the data that downloads return.
     - `problems`, `rehearsals`: the problems that rehearsals report, and the requests received so far.
     - `missing_images`: the parts of the names of the images that cannot be pulled.
+    - `encryption_config`: the keys that the latest verification received.
     """
 
     agent: FakeAgent
@@ -52,6 +53,7 @@ class SnapshotAgent:
     problems: tuple[RehearsalProblem, ...] = ()
     rehearsals: list[RehearsalRequest] = field(default_factory=list)
     missing_images: tuple[str, ...] = ()
+    encryption_config: bytes = b""
 
     @property
     def names(self) -> list[str]:
@@ -81,6 +83,7 @@ class SnapshotAgent:
                 self.snapshots = [item for item in self.snapshots if item.name != instruction.delete_snapshot.name]
                 return Result()
             case "verify_snapshot" if self.is_current:
+                self.encryption_config = instruction.verify_snapshot.encryption_config
                 report = verification_pb2.VerificationReport(objects=OBJECTS, failure=self.failure)
                 return Result(error=self.verification_error) if self.verification_error else Result(verification=report)
             case "rehearse_snapshot" if self.is_current:
