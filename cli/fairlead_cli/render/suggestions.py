@@ -21,6 +21,7 @@ DESTRUCTIVE_COMMANDS = frozenset(
         "revoke",
         "rm",
         "rmi",
+        "rotate-key",
         "stop",
         "unset",
         "unset-s3",

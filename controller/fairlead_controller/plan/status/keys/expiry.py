@@ -33,15 +33,15 @@ class CaExpiry:
 def summarize_expiry(name: KeyName, expires_at: float, certificates: Iterable[NodeCertificate]) -> CaExpiry:
     """Return the summary for one CA, from all node certificates of its cluster."""
     signed = [certificate for certificate in certificates if certificate.spec.authority == name]
-    known = [certificate for certificate in signed if certificate.expires_at]
-    first = min(known, key=lambda certificate: certificate.expires_at, default=None)
-    return CaExpiry(name, expires_at, first, len(signed) - len(known))
+    reported = [certificate for certificate in signed if certificate.expires_at]
+    first = min(reported, key=lambda certificate: certificate.expires_at, default=None)
+    return CaExpiry(name, expires_at, first, len(signed) - len(reported))
 
 
 def list_expiry_warnings(cluster: str, expiries: Iterable[CaExpiry], now: float) -> Iterator[Concern]:
     """Yield a warning for each CA that expires soon, or else for its first certificate that does.
 
-    No certificate outlives its CA, so only a new CA helps in the first case.
+    No certificate is valid for longer than its CA, so only a new CA helps in the first case.
     """
     for expiry in expiries:
         first = expiry.first_certificate
