@@ -97,9 +97,7 @@ def load_credential(context_name: str, access: AccessRequest) -> str:
             write_entry(path, cached._replace(refresh_at=now + RETRY_SECONDS))
             return cached.output
         if isinstance(error, Unreachable) and now < lifetime(context.certificate).ends:
-            error.next_step = (
-                "Check the controller and your network connection, or use a static kubeconfig for emergency access."
-            )
+            error.next_step += " For emergency access without the controller, use a static kubeconfig."
         error.message = f"Cannot get a credential for cluster {access.cluster}. {error.message}"
         text, until = escape_controls(f"Error: {error.message}\n  → {error.next_step}\n"), now + ERROR_CACHE_SECONDS
         write_entry(path, CacheEntry(context.file, version, now, until, until, error=text))
