@@ -129,9 +129,9 @@ def show(context: typer.Context, output: OutputOption = OutputFormat.TABLE) -> N
 
 @app.command(epilog=format_examples("fairlead sso unset"))
 def unset(context: typer.Context, output: OutputOption = OutputFormat.TABLE) -> None:
-    """Turn single sign-on off and log out its users.
+    """Remove the OIDC provider and log out its users.
 
-    The controller deletes the settings and the client secret. Invited users are not affected.
+    This turns single sign-on off and deletes the client secret. Invited users are not affected.
     """
     request = pb.DeleteSsoSettingsRequest()
     response = run_with_client(context, lambda client: client.call(client.sso.DeleteSsoSettings, request))

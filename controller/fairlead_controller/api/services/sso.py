@@ -86,7 +86,8 @@ class SsoService(sso_pb2_grpc.SsoServiceServicer):
             mutations.record_event(repositories, now, "sso-removed", f"Removed the OIDC provider {settings.issuer}.")
             return log_out_all_users(repositories, now)
 
-        response.logged_out_users = len(await mutations.commit_change(self._deps, delete_settings, self._disconnect))
+        names = await mutations.commit_change(self._deps, delete_settings, self._disconnect)
+        response.logged_out_users = len(names)
         return response
 
     async def AllowSsoUser(self, request: pb.AllowSsoUserRequest, context: Any) -> pb.AllowSsoUserResponse:
