@@ -58,6 +58,8 @@ nav:
       - guides/upgrades.md
       - guides/rehearse.md
       - guides/agent-upgrades.md
+      - guides/secrets-encryption.md
+      - guides/rotate-certificates.md
       - guides/rotate-fleet-ca.md
       - guides/rollback.md
       - guides/maintenance.md

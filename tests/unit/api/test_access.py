@@ -16,6 +16,7 @@ from fairlead.api.v1 import (
     agents_pb2,
     audit_pb2,
     backups_pb2,
+    certificates_pb2,
     clusters_pb2,
     docker_pb2,
     events_pb2,
@@ -50,6 +51,7 @@ FILES: tuple[Any, ...] = (
     people_pb2,
     sso_pb2,
     web_pb2,
+    certificates_pb2,
     clusters_pb2,
     docker_pb2,
     events_pb2,
@@ -78,7 +80,7 @@ OPERATOR_READS = {"ValidateCluster", "PlanCluster", "CheckNodes", "FindMissingIm
 # Uploaded blobs are not visible until PutFleetImage, which records an event.
 UPLOAD_METHODS = {"FindMissingBlobs", "UploadBlob"}
 SELF_SERVICE_METHODS = {"RenewCertificate", "CreateWebSession", "RevokeWebSession", "OpenWebRelay", "IssueCredential"}
-ADMIN_READS = {"ListPeople", "ListAudit", "WatchAudit", "VerifyAudit", "GetSsoSettings"}
+ADMIN_READS = {"ListPeople", "ListAudit", "WatchAudit", "VerifyAudit", "GetSsoSettings", "FindKeyDependents"}
 ENROLLMENT_METHODS = {"AcceptInvitation", "StartSsoLogin", "FinishSsoLogin"}
 DOCKER_READS = ("/InspectDocker", "/ReadLogs", "/WaitContainer")
 
