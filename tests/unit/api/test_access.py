@@ -20,6 +20,7 @@ from fairlead.api.v1 import (
     clusters_pb2,
     docker_pb2,
     events_pb2,
+    fleet_ca_pb2,
     fleet_pb2,
     images_pb2,
     kubeconfigs_pb2,
@@ -55,6 +56,7 @@ FILES: tuple[Any, ...] = (
     clusters_pb2,
     docker_pb2,
     events_pb2,
+    fleet_ca_pb2,
     fleet_pb2,
     images_pb2,
     kubeconfigs_pb2,
@@ -98,8 +100,8 @@ def test_role_table_lists_exactly_all_methods() -> None:
 @pytest.mark.parametrize("method", [name for name in iter_methods() if ".api.v1." in name and "Docker" not in name])
 def test_each_role_may_call_expected_methods(method: str) -> None:
     name = method.rpartition("/")[2]
-    viewer_allowed = name in SELF_SERVICE_METHODS or (
-        name.startswith(READ_PREFIXES) and name not in {"ListTokens", *ADMIN_READS}
+    viewer_allowed = name in {*SELF_SERVICE_METHODS, "ReissueCertificate"} or (
+        name.startswith(READ_PREFIXES) and name not in {"ListTokens", "GetFleetCa", *ADMIN_READS}
     )
     assert (Role.VIEWER in ROLES[method]) == viewer_allowed
     assert (Role.OPERATOR in ROLES[method]) == (
