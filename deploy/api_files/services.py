@@ -28,7 +28,7 @@ def render_services(api: ApiDefinition) -> str:
     lines += ["class Services(Generic[Way]):", "    def __init__(self, way: Way) -> None:", "        self._way = way"]
     lines += [f"        self.{get_client_attribute(service)} = {service.name}(way)" for service in exposed]
     body = "\n".join(lines)
-    modules = ", ".join(_get_module_name(file) for file in api.files if f"{_get_module_name(file)}." in body)
+    modules = ", ".join(sorted(name for name in map(_get_module_name, api.files) if f"{name}." in body))
     command, text = [sys.executable, "-m", "ruff", "format", "-"], _HEAD.format(modules=modules) + body
     return subprocess.check_output(command, input=text, cwd=ROOT, encoding="utf-8", timeout=120)
 

@@ -57,8 +57,8 @@ def build_rings(records: Iterable[CaRecord]) -> dict[KeyName, KeyRing]:
     by_name = {record.name: record for record in records}
     rings: dict[KeyName, KeyRing] = {}
     for name in KeyName:
-        found = (by_name.get(name + suffix) for suffix in _SUFFIXES)
-        active, upcoming, previous, first = (_to_version(name, record) if record else None for record in found)
+        versions = (by_name.get(name + suffix) for suffix in _SUFFIXES)
+        active, upcoming, previous, first = (_to_version(name, record) if record else None for record in versions)
         if active is not None:
             restored = (_to_version(name, by_name[key]) for key in sorted(by_name) if key.startswith(name + _RESTORED))
             rings[name] = KeyRing(active, upcoming, previous, first, tuple(restored))
