@@ -63,7 +63,6 @@ nav:
       - guides/rotate-fleet-ca.md
       - guides/rollback.md
       - guides/maintenance.md
-      - guides/secrets-encryption.md
       - guides/backup-and-restore.md
       - guides/disaster-recovery.md
       - guides/restore-etcd-manually.md

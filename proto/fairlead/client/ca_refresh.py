@@ -63,7 +63,7 @@ async def _request_certificate(connection: Connection, request_id: str) -> Conte
 
 
 def _with_bundle(context: Context, bundle: str) -> Context:
-    """Return the context with other CA certificates. Raises `ValueError` if they lack the CA of its certificate."""
+    """Return the context with other CA certificates. Raises `ValueError` if the CA of its certificate is missing."""
     from fairlead_wire.security.fleet_trust import check_bundle
 
     check_bundle(bundle.encode(), context.certificate.encode())

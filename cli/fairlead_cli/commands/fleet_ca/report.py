@@ -51,8 +51,8 @@ def format_plan(ca: pb.FleetCa) -> str:
 
 def format_progress_line(rotation: pb.FleetCaRotation) -> str:
     """Return the line that announces the current phase."""
-    kept = "old CA" if rotation.undo else "new CA"
-    description = _PHASE_DESCRIPTIONS.get(rotation.phase, "").format(dropped=get_dropped_noun(rotation), kept=kept)
+    kept_noun = "old CA" if rotation.undo else "new CA"
+    description = _PHASE_DESCRIPTIONS.get(rotation.phase, "").format(dropped=get_dropped_noun(rotation), kept=kept_noun)
     return f"==> {format_phase(rotation)}: {description}"
 
 
