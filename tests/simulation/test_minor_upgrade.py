@@ -8,6 +8,7 @@ from pathlib import Path
 import pytest
 from grpc.aio import AioRpcError
 
+from fairlead_controller.model.rolling_operation import RollingKind
 from fairlead_controller.plan import rolling_tables
 from fairlead_controller.plan.catalog import APISERVER, CONTROLLER_MANAGER, KUBELET, SCHEDULER
 from fairlead_testing.simulation.fleet import SimulationFailure
@@ -49,13 +50,11 @@ def test_upgrade_runs_every_phase_in_order(servers: int, control_planes: int, tm
 
 @slow
 def test_skew_check_fails_if_the_controllers_do_not_emulate(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    get_phase = rolling_tables.get_phase
-
-    def get_phase_without_controller_emulation(rolling):
-        return replace(phase := get_phase(rolling), emulates=tuple({APISERVER} & set(phase.emulates)))
+    phases = rolling_tables._TABLES[RollingKind.UPGRADE]
+    broken = tuple(replace(phase, emulates=tuple({APISERVER} & set(phase.emulates))) for phase in phases)
 
     async def test(scenario: UpgradeScenario) -> None:
-        monkeypatch.setattr(rolling_tables, "get_phase", get_phase_without_controller_emulation)
+        monkeypatch.setitem(rolling_tables._TABLES, RollingKind.UPGRADE, broken)
         await scenario.upgrade()
         await scenario.finish()
 

@@ -19,6 +19,7 @@ from fairlead_controller.spec.source import SpecSource, read_source
 from fairlead_testing.planner.world import World, build_cluster, build_converged_world, build_node
 from fairlead_wire.errors import Invalid, Problem
 from fairlead_wire.protocol.assignment import Assignment
+from fairlead_wire.protocol.facts import Capability
 from fairlead_wire.protocol.task import TaskSpec
 
 HEADER = "apiVersion: fairlead/v1\nkind: Cluster\nmetadata: {name: lab}\nspec:\n  kubernetes: v1.37.2\n"
@@ -48,7 +49,7 @@ def name_file(flag: str) -> dict[str, Any]:
 
 
 def converge(files: dict[str, str], **fields: Any) -> World:
-    world = World((build_node(),), replace(build_cluster(**fields), files=files))
+    world = World((build_node(capabilities=tuple(Capability)),), replace(build_cluster(**fields), files=files))
     world.run()
     return world
 
