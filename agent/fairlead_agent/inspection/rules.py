@@ -12,8 +12,9 @@ from dataclasses import dataclass, field
 from fairlead_agent.host.commands import run_checked
 from fairlead_agent.host.forwarding import BACKENDS, build_accept_script
 from fairlead_agent.host.packet_filter import Firewall
+from fairlead_agent.pod_network.firewall_rules import TABLE as POD_FIREWALL_TABLE
 
-COMPONENT_TABLES = ("ip kube-proxy", "ip flannel-ipv4", "ip cni_hostport")
+COMPONENT_TABLES = ("ip kube-proxy", "ip flannel-ipv4", "ip cni_hostport", POD_FIREWALL_TABLE)
 """The tables of Fairlead's components, which block nothing that pods need."""
 FRONTENDS_BY_CHAIN = {":ufw-": "ufw", ":INPUT_ZONES": "firewalld"}
 """The iptables chains that identify the firewall frontend that wrote the rules."""
