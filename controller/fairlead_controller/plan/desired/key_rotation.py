@@ -51,8 +51,12 @@ _READERS: Mapping[KeyName, _Readers] = {
 }
 
 
-def compute_stamp(pki: ClusterPki, component: str) -> str:
-    """Return the stamp of the key versions that a component reads at startup."""
+def compute_stamp(pki: ClusterPki, component: str, is_undo: bool = False) -> str:
+    """Return the stamp of the key versions that a component reads at startup.
+
+    An undo also restarts the components that the rotation had not restarted yet. They may already have reloaded a
+    certificate, or requested a token, from the new version.
+    """
     parts: list[str] = []
     for name, ring in sorted(pki.rings.items()):
         if component in _READERS[name].trusted and ring.trusted[1:]:
@@ -61,12 +65,14 @@ def compute_stamp(pki: ClusterPki, component: str) -> str:
             parts.append(f"trusted {ring.active.id}")
         if component in _READERS[name].active and ring.active.id != ring.original.id:
             parts.append(f"active {ring.active.id}")
+        if component in _READERS[name].active and is_undo and ring.next is not None:
+            parts.append(f"undone {ring.next.id}")
     return _digest(parts)
 
 
-def stamp_task(task: TaskSpec, pki: ClusterPki) -> TaskSpec:
+def stamp_task(task: TaskSpec, pki: ClusterPki, is_undo: bool = False) -> TaskSpec:
     """Return a task that is replaced when its keys change. api-proxy is reloaded through its configuration instead."""
-    stamp = compute_stamp(pki, task.component) if task.component != catalog.API_PROXY else ""
+    stamp = compute_stamp(pki, task.component, is_undo) if task.component != catalog.API_PROXY else ""
     return replace(task, env=(*task.env, Variable(STAMP_VARIABLE, stamp))) if stamp else task
 
 

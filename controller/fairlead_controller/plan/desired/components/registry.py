@@ -96,7 +96,8 @@ def _build_component(node: NodeContext, name: str) -> ComponentSpec:
 
 
 def _with_key_stamp(node: NodeContext, component: ComponentSpec) -> ComponentSpec:
-    task = stamp_task(component.task, node.cluster.pki)
+    rolling = node.cluster.cluster.rolling
+    task = stamp_task(component.task, node.cluster.pki, rolling is not None and rolling.rotation.is_undo)
     return component if task is component.task else replace(component, task=task)
 
 
