@@ -74,6 +74,24 @@ CredentialOption = Annotated[
     bool,
     typer.Option("--systemd-credential", help="Read the encryption key from the systemd credential `fairlead-key`."),
 ]
+DatabaseUrlOption = Annotated[
+    Path | None,
+    typer.Option(
+        "--database-url-file",
+        metavar="FILE",
+        help="File with the URL of a PostgreSQL database, such as postgresql://USER:PASSWORD@HOST/DATABASE. Default: "
+        "the file that was last used with this data directory, or else SQLite.",
+    ),
+]
+SharedDirOption = Annotated[
+    Path | None,
+    typer.Option(
+        "--shared-dir",
+        metavar="DIR",
+        help="Directory for images and etcd snapshot copies. With several controllers, use storage that all of them "
+        "mount, such as NFS. Default: the data directory.",
+    ),
+]
 
 
 @app.command()

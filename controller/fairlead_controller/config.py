@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import os
+import re
 import shutil
+import socket
 import time
 from collections.abc import Mapping
 from dataclasses import dataclass
@@ -24,6 +26,7 @@ REGISTRY_PORT = 7072
 REGISTRY_PROGRAM = "registry"
 DEFAULT_DATA_DIR = Path("/var/lib/fairlead-controller")
 LogFormat = Literal["console", "json"]
+_CONTROLLER_NAME_PATTERN = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]{0,63}")
 
 
 @dataclass(frozen=True)
@@ -50,7 +53,7 @@ class ServeConfig:
     """Settings of the `serve` command.
 
     A port of 0 means the port that `init` stored. `registry` is the path of the registry program, or None to run no
-    registry.
+    registry. A `health_port` of 0 disables that port. `name` and `advertise_address` are empty unless specified.
     """
 
     data_dir: Path
@@ -60,6 +63,46 @@ class ServeConfig:
     registry: Path | None = None
     registry_port: int = REGISTRY_PORT
     web: WebConfig = WebConfig()
+    database_url_file: Path | None = None
+    shared_dir: Path | None = None
+    name: str = ""
+    advertise_address: str = ""
+    health_port: int = 0
+
+    def __post_init__(self) -> None:
+        if self.name and not _CONTROLLER_NAME_PATTERN.fullmatch(self.name):
+            raise Invalid(
+                f"{self.name!r} is not a valid controller name.",
+                "Set --name to at most 64 letters, digits, dots, hyphens and underscores, such as controller-1.",
+            )
+        if self.advertise_address:
+            _check_advertise_address(self.advertise_address)
+        if self.health_port:
+            check_port(self.health_port)
+
+    @property
+    def shared_root(self) -> Path:
+        """The directory that contains the registry's images and the controller's snapshot copies."""
+        return self.shared_dir or self.data_dir
+
+    @property
+    def controller_name(self) -> str:
+        """The name under which `fairlead fleet show` lists this controller."""
+        return self.name or socket.gethostname()
+
+    @property
+    def advertised_host(self) -> str:
+        """The advertised hostname or IP address in canonical form and without brackets, or an empty string."""
+        return self.advertise_address and parse_endpoint_host(format_endpoint(self.advertise_address, FLEET_PORT))
+
+
+def _check_advertise_address(host: str) -> None:
+    """Raise `Invalid` unless other machines can connect to the host."""
+    if parse_endpoint_host(format_endpoint(host, FLEET_PORT)) in ("0.0.0.0", "::"):  # noqa: S104
+        raise Invalid(
+            f"Cannot advertise {host}, because nodes cannot connect to a wildcard address.",
+            "Set --advertise-address to the hostname or IP address at which nodes and users reach this controller.",
+        )
 
 
 def find_registry_program(program: str) -> Path | None:
