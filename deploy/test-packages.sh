@@ -1,12 +1,14 @@
 #!/bin/sh
 # Install the Debian packages that the test suites need in addition to Docker: firewall and namespace tools, a C compiler
-# for test images and the shifted clock, Chromium for the dashboard, and promtool. `make test` needs none of them.
+# for test images and the shifted clock, Chromium for the dashboard, promtool, and the PostgreSQL server.
+# `make test` needs none of them.
 set -eu
 missing=
 for pair in nft:nftables iptables:iptables ip:iproute2 nsenter:util-linux gcc:gcc curl:curl mkfs.ext4:e2fsprogs \
     chromium:chromium; do
     command -v "${pair%%:*}" >/dev/null || missing="$missing ${pair##*:}"
 done
+ls /usr/lib/postgresql/*/bin/initdb >/dev/null 2>&1 || missing="$missing postgresql"
 [ -z "$missing" ] && command -v promtool >/dev/null && exit 0
 apt-get update -qq
 if ! command -v promtool >/dev/null; then
@@ -19,5 +21,10 @@ if ! command -v promtool >/dev/null; then
 fi
 [ -z "$missing" ] && exit 0
 echo "Installing$missing"
+case "$missing" in *postgresql*)
+    # The tests start their own servers. Without this setting, the package creates one and starts it at every boot.
+    mkdir -p /etc/postgresql-common/createcluster.d
+    echo "create_main_cluster = false" >/etc/postgresql-common/createcluster.d/fairlead-tests.conf
+esac
 # shellcheck disable=SC2086 # split the list into arguments
 DEBIAN_FRONTEND=noninteractive apt-get install -y -qq --no-install-recommends $missing >/dev/null
