@@ -18,8 +18,8 @@ from fairlead_controller.dispatch.relay_pipe import AGENT_LOG_HINT
 from fairlead_controller.model.security.fleet_ca import AgentCaReport
 from fairlead_controller.ports import AheadAgent, SessionOver
 from fairlead_wire.errors import Invalid, Unreachable
-from fairlead_wire.protocol.assignment import Assignment, Observation, ObservationReason, Subject, compute_increment
-from fairlead_wire.protocol.assignment_messages import encode_assignment, encode_increment
+from fairlead_wire.protocol.assignment import Assignment, Observation, ObservationReason, Subject
+from fairlead_wire.protocol.assignment_messages import encode_update
 from fairlead_wire.protocol.codec import from_message
 from fairlead_wire.protocol.facts import Facts
 from fairlead_wire.protocol.snapshots import Snapshot
@@ -221,10 +221,9 @@ class Session:
         if newest.revision <= (self._agent_assignment.revision if self._agent_assignment is not None else 0):
             return None
         previous, self._agent_assignment = self._agent_assignment, newest
-        message = (
-            encode_assignment(newest) if previous is None else encode_increment(compute_increment(previous, newest))
-        )
-        return pb.SessionResponse(assignment=message, request=request)
+        message = encode_update(previous, newest)
+        message.request = request
+        return message
 
     async def _write_message(self, context: Any, message: pb.SessionResponse) -> None:
         """Write a message to the stream. Raises `Unreachable` if the agent does not accept it in time."""

@@ -7,6 +7,7 @@ values (NIST SP 800-38D, 8.3).
 
 from __future__ import annotations
 
+import hmac
 from collections.abc import Callable
 from dataclasses import dataclass, field
 
@@ -48,6 +49,7 @@ class ValueCipher:
     def __init__(self, key: bytes, random_bytes: Callable[[int], bytes]) -> None:
         self._key, self._cipher = key, AESGCM(key)
         self._random_bytes = random_bytes
+        self._fingerprint_key = HKDF(SHA256(), KEY_BYTES, None, b"fairlead fingerprint key v1").derive(key)
 
     def __repr__(self) -> str:
         return "ValueCipher()"
@@ -74,6 +76,10 @@ class ValueCipher:
                 f"Cannot decrypt the database value {owner}: it was modified or encrypted with a different key.",
                 "Restore the latest intact backup from the `backups` subdirectory of the data directory.",
             ) from None
+
+    def compute_fingerprint(self, content: bytes) -> str:
+        """Return 32 hexadecimal digits that identify a value. Without the key, they reveal nothing about the value."""
+        return hmac.digest(self._fingerprint_key, content, "sha256")[:16].hex()
 
     def derive_backup_key(self, salt: bytes) -> BackupKey:
         """Return the key for snapshots and backups that belongs to this cipher's key."""

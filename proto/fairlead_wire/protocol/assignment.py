@@ -6,10 +6,11 @@ module has no I/O.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Mapping
-from dataclasses import dataclass, field, replace
+from collections.abc import Callable
+from dataclasses import dataclass, field, fields, replace
 from enum import IntEnum, StrEnum
 from functools import cached_property
+from operator import attrgetter, is_
 from typing import Protocol, TypeVar
 
 from fairlead_wire.protocol.actions import Action
@@ -230,7 +231,10 @@ class Assignment:
 
     def has_same_content(self, other: Assignment) -> bool:
         """Return whether two desired states of a node are equal apart from their revision numbers."""
-        return replace(self, revision=0) == replace(other, revision=0)
+        return bool(_get_content(self) == _get_content(other))
+
+
+_get_content = attrgetter(*(item.name for item in fields(Assignment) if item.name != "revision"))
 
 
 @dataclass(frozen=True)
@@ -338,6 +342,8 @@ class _KeyedEntry(Protocol):
 
 
 Entry = TypeVar("Entry", bound=_KeyedEntry)
+T = TypeVar("T")
+_get_key: Callable[[_KeyedEntry], str] = attrgetter("key")
 
 
 def get_task_key(task: TaskSpec) -> str:
@@ -347,22 +353,31 @@ def get_task_key(task: TaskSpec) -> str:
 
 def compute_increment(old: Assignment, new: Assignment) -> Increment:
     """Return the changes that turn a node's `old` desired state into the `new` one."""
-    new_entries = dict(_iter_entries(new))
-    dropped = tuple(key for key, _ in _iter_entries(old) if key not in new_entries)
+    dropped: list[str] = []
+
+    def find_updates(before: tuple[T, ...], after: tuple[T, ...], get_key: Callable[[T], str]) -> tuple[T, ...]:
+        """Return the new and changed entries of one kind, and note the keys of those that are gone."""
+        if before == after:
+            return ()
+        remaining = {get_key(entry): entry for entry in before}
+        pairs = [(remaining.pop(get_key(entry), None), entry) for entry in after]
+        dropped.extend(remaining)
+        return tuple(entry for previous, entry in pairs if previous is not entry and previous != entry)
+
     return Increment(
         old.revision,
         new.revision,
         new.cluster,
         new.node,
-        tuple(task for task in new.tasks if task not in old.tasks),
-        tuple(_find_changed_entries(old.files, new.files)),
-        tuple(_find_changed_entries(old.certificates, new.certificates)),
-        tuple(_find_changed_entries(old.objects, new.objects)),
-        tuple(_find_changed_entries(old.removals, new.removals)),
-        dropped,
-        tuple(_find_changed_entries(old.questions, new.questions)),
-        new.actions,
-        new.stopped,
+        tasks=find_updates(old.tasks, new.tasks, get_task_key),
+        files=find_updates(old.files, new.files, _get_key),
+        certificates=find_updates(old.certificates, new.certificates, _get_key),
+        objects=find_updates(old.objects, new.objects, _get_key),
+        removals=find_updates(old.removals, new.removals, _get_key),
+        questions=find_updates(old.questions, new.questions, _get_key),
+        dropped=tuple(dropped),
+        actions=new.actions,
+        stopped=new.stopped,
     )
 
 
@@ -395,39 +410,30 @@ def apply_increment(current: Assignment, increment: Increment) -> Assignment:
 
 
 def normalize_assignment(assignment: Assignment) -> Assignment:
-    """Return a node's desired state with its entries sorted, so that equal content compares equal."""
-    return replace(
+    """Return a node's desired state with its entries sorted, so that equal content compares equal.
+
+    Anything that is already sorted is returned as the same object, which takes no memory and is fast to compare.
+    """
+    normalized = replace(
         assignment,
-        tasks=tuple(sorted(assignment.tasks, key=lambda task: task.component)),
-        files=_sort_by_key(assignment.files),
-        certificates=_sort_by_key(assignment.certificates),
-        objects=_sort_by_key(assignment.objects),
-        removals=_sort_by_key(assignment.removals),
-        questions=_sort_by_key(assignment.questions),
+        tasks=_sort_entries(assignment.tasks, get_task_key),
+        files=_sort_entries(assignment.files, _get_key),
+        certificates=_sort_entries(assignment.certificates, _get_key),
+        objects=_sort_entries(assignment.objects, _get_key),
+        removals=_sort_entries(assignment.removals, _get_key),
+        questions=_sort_entries(assignment.questions, _get_key),
     )
-
-
-def _iter_entries(assignment: Assignment) -> Iterator[tuple[str, object]]:
-    """Yield the key and value of every container, file and other entry in a node's desired state."""
-    yield from ((get_task_key(task), task) for task in assignment.tasks)
-    groups = (assignment.files, assignment.certificates, assignment.objects, assignment.removals, assignment.questions)
-    for group in groups:
-        yield from ((entry.key, entry) for entry in group)
-
-
-def _find_changed_entries(old: tuple[Entry, ...], new: tuple[Entry, ...]) -> Iterator[Entry]:
-    """Return the entries of a node's `new` desired state that are not in `old` or differ from it."""
-    old_by_key: Mapping[str, Entry] = {entry.key: entry for entry in old}
-    return (entry for entry in new if old_by_key.get(entry.key) != entry)
+    return assignment if normalized == assignment else normalized
 
 
 def _merge_entries(current: tuple[Entry, ...], updates: tuple[Entry, ...], dropped: set[str]) -> tuple[Entry, ...]:
     """Return the entries of a node's desired state without the dropped keys and with the updates, sorted by key."""
     entries = {entry.key: entry for entry in current if entry.key not in dropped}
     entries |= {entry.key: entry for entry in updates}
-    return _sort_by_key(entries.values())
+    return tuple(sorted(entries.values(), key=_get_key))
 
 
-def _sort_by_key(entries: Iterable[Entry]) -> tuple[Entry, ...]:
-    """Return the entries of a node's desired state, sorted by their unique keys."""
-    return tuple(sorted(entries, key=lambda entry: entry.key))
+def _sort_entries(entries: tuple[T, ...], get_key: Callable[[T], str]) -> tuple[T, ...]:
+    """Return the entries sorted by their unique keys, as the same tuple if they are in order."""
+    ordered = tuple(sorted(entries, key=get_key))
+    return tuple(entries) if all(map(is_, ordered, entries)) else ordered

@@ -6,17 +6,20 @@ The message has the fields of an `Increment`. A complete assignment is an increm
 from __future__ import annotations
 
 from dataclasses import replace
+from weakref import WeakKeyDictionary
 
-from fairlead.agent.v1 import session_pb2
+from fairlead.agent.v1 import session_pb2, task_pb2
 from fairlead_wire.errors import Refused
-from fairlead_wire.protocol.assignment import Assignment, Increment, apply_increment, compute_increment
+from fairlead_wire.protocol.assignment import Assignment, FileSpec, Increment, apply_increment, compute_increment
 from fairlead_wire.protocol.codec import SharedTypes, from_message, to_message
+from fairlead_wire.protocol.component_files import is_shared_file
 from fairlead_wire.protocol.task import Footprint, Input, Limits, Mount, Probe, TaskSpec, Variable
 
 COMPLETE = session_pb2.ASSIGNMENT_TYPE_COMPLETE
 INCREMENTAL = session_pb2.ASSIGNMENT_TYPE_INCREMENTAL
 SHARED_TASK_TYPES: SharedTypes = frozenset({TaskSpec, Footprint, Input, Limits, Mount, Probe, Variable})
 """Types whose values are small and mostly the same across nodes and revisions."""
+_ENCODED_FILES: WeakKeyDictionary[FileSpec, bytes] = WeakKeyDictionary()
 
 
 def encode_assignment(assignment: Assignment) -> session_pb2.Assignment:
@@ -31,6 +34,34 @@ def encode_increment(increment: Increment) -> session_pb2.Assignment:
     message = to_message(increment, session_pb2.Assignment, SHARED_TASK_TYPES)
     message.type = INCREMENTAL
     return message
+
+
+def encode_update(previous: Assignment | None, newest: Assignment) -> session_pb2.SessionResponse:
+    """Encode the message that brings an agent from `previous` to `newest`, or all of `newest` if `previous` is None.
+
+    Only the node's own entries are encoded. Each shared file is appended as the same bytes for all nodes.
+    """
+    increment = compute_increment(previous or Assignment(), newest)
+    shared = [file for file in increment.files if is_shared_file(file.path)]
+    if shared:
+        increment = replace(increment, files=tuple(file for file in increment.files if not is_shared_file(file.path)))
+    response = session_pb2.SessionResponse(assignment=encode_increment(increment))
+    response.assignment.type = COMPLETE if previous is None else INCREMENTAL
+    for file in shared:
+        response.assignment.MergeFromString(encode_shared_file(file))
+    return response
+
+
+def encode_shared_file(file: FileSpec) -> bytes:
+    """Return a serialized assignment message that has only this file. The result is cached while the file is in use.
+
+    Protobuf merges concatenated messages, so appending the result to an assignment adds the file.
+    """
+    encoded = _ENCODED_FILES.get(file)
+    if encoded is None:
+        message = session_pb2.Assignment(files=[to_message(file, task_pb2.FileSpec)])
+        encoded = _ENCODED_FILES[file] = message.SerializeToString(deterministic=True)
+    return encoded
 
 
 def apply_assignment(

@@ -32,8 +32,12 @@ _SHARED_CACHE_SIZE = 1024
 def to_message(value: Any, message_type: type[M], shared: SharedTypes = NO_SHARED_TYPES) -> M:
     """Convert a dataclass instance to a protobuf message. Raises `KeyError` if a field is missing."""
     message = message_type()
-    for field in fields(value):
-        _encode_field(message, message_type.DESCRIPTOR.fields_by_name[field.name], getattr(value, field.name), shared)
+    for name, descriptor in _list_descriptors(cast(Any, type(value)), cast(Any, message_type)):
+        item = getattr(value, name)
+        if type(item) in _SCALAR_TYPES:
+            setattr(message, name, item)
+        elif item != ():
+            _encode_field(message, descriptor, item, shared)
     return message
 
 
@@ -60,6 +64,12 @@ def _from_bytes_cached(content: bytes, message_type: Any, value_type: Any, share
 
 
 @cache
+def _list_descriptors(value_type: Any, message_type: Any) -> tuple[tuple[str, FieldDescriptor], ...]:
+    """Return the name of each dataclass field with the message's field of that name."""
+    return tuple((field.name, message_type.DESCRIPTOR.fields_by_name[field.name]) for field in fields(value_type))
+
+
+@cache
 def _get_field_types(value_type: type[Any]) -> dict[str, Any]:
     """Return the resolved type hint of each dataclass field."""
     hints = get_type_hints(value_type)
@@ -76,11 +86,9 @@ def _get_enum_prefix(enum: EnumDescriptor) -> str:
 
 
 def _encode_field(message: Message, descriptor: FieldDescriptor, value: Any, shared: SharedTypes) -> None:
-    """Set one field of a message from a dataclass field's value."""
+    """Set one field of a message from a dataclass field's value that is not a plain scalar."""
     name = descriptor.name
-    if type(value) in _SCALAR_TYPES:
-        setattr(message, name, value)
-    elif isinstance(value, tuple):
+    if isinstance(value, tuple):
         getattr(message, name).extend(_encode_value(descriptor, item, shared) for item in value)
     elif is_dataclass(value):
         getattr(message, name).CopyFrom(_encode_value(descriptor, value, shared))

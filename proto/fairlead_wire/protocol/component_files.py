@@ -1,8 +1,12 @@
-"""The location of the files in `components.NAME.files`, which is the same on the host and in the container."""
+"""The location of the files that a spec provides, which is the same on the host and in the container."""
 
 from __future__ import annotations
 
 COMPONENT_FILES_DIRECTORY = "/etc/kubernetes/files"
+"""Contains the files in `components.NAME.files`."""
+ZONES_DIRECTORY = "/etc/kubernetes/coredns/zones"
+"""Contains the files in `dns.zones`."""
+_SHARED_PREFIXES = (f"{COMPONENT_FILES_DIRECTORY}/", f"{ZONES_DIRECTORY}/")
 
 
 def get_files_directory(component: str) -> str:
@@ -13,3 +17,8 @@ def get_files_directory(component: str) -> str:
 def is_component_file(path: str) -> bool:
     """Return whether a path is in the directory of any component's files."""
     return path.startswith(f"{COMPONENT_FILES_DIRECTORY}/")
+
+
+def is_shared_file(path: str) -> bool:
+    """Return whether a file is a DNS zone or a component's file, which can be large and is equal on many nodes."""
+    return path.startswith(_SHARED_PREFIXES)

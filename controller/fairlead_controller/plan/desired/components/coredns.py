@@ -2,8 +2,7 @@
 
 from __future__ import annotations
 
-from functools import lru_cache
-
+from fairlead_controller.model.cluster_state import Cluster
 from fairlead_controller.model.edition import Edition
 from fairlead_controller.plan import addresses, paths, ports
 from fairlead_controller.plan.catalog import COREDNS
@@ -17,11 +16,12 @@ from fairlead_controller.plan.desired.components.component_spec import (
     reread_on_change,
 )
 from fairlead_controller.plan.desired.context import NodeContext
+from fairlead_controller.plan.memo import Memo
 from fairlead_wire.protocol.assignment import FileSpec
+from fairlead_wire.protocol.component_files import ZONES_DIRECTORY
 from fairlead_wire.protocol.task import Mount, TaskSpec, compute_digest
 
 COREFILE = f"{paths.get_config_dir(COREDNS)}/Corefile"
-ZONES_DIRECTORY = f"{paths.get_config_dir(COREDNS)}/zones"
 HOST_RESOLV_CONF = "/etc/resolv.conf"
 START_TIMEOUT_SECONDS = 300
 """CoreDNS is ready only after an API server has authorized it and sent the Services and Endpoints."""
@@ -30,8 +30,8 @@ START_TIMEOUT_SECONDS = 300
 def build(node: NodeContext) -> ComponentSpec:
     """Build the CoreDNS component for a node."""
     kubeconfig_file = kubeconfig.build_kubeconfig(COREDNS, node)
-    zones = _build_zone_files(node)
-    corefile = FileSpec.from_content(COREFILE, _render_corefile(node, zones))
+    zones = build_zone_files(node.cluster.cluster)
+    corefile, _ = build_configuration(node, zones)
     ca = build_ca_files(node, certificates.CLUSTER)
     certs = (certificates.build_client_cert(COREDNS, certificates.COREDNS_USER),)
     directories = (paths.get_config_dir(COREDNS), paths.get_cert_dir(COREDNS), paths.CA_DIRECTORY)
@@ -47,27 +47,31 @@ def build(node: NodeContext) -> ComponentSpec:
     return ComponentSpec(task, (corefile, *zones, kubeconfig_file, *ca), certs)
 
 
-def _build_zone_files(node: NodeContext) -> tuple[FileSpec, ...]:
-    zone_paths, content = node.cluster.spec.spec.dns.zones, node.cluster.cluster.files
-    return tuple(
-        FileSpec.from_content(f"{ZONES_DIRECTORY}/{zone}.zone", content.get(path, ""))
-        for zone, path in sorted(zone_paths.items())
-    )
+def build_zone_files(cluster: Cluster) -> tuple[FileSpec, ...]:
+    """Build the files of a cluster's DNS zones. Each is encoded and hashed once for all nodes."""
+    sources = sorted(cluster.spec.spec.dns.zones.items())
+    inputs = ((zone, (f"{ZONES_DIRECTORY}/{zone}.zone", cluster.files.get(path, ""))) for zone, path in sources)
+    return tuple(_ZONE_FILES_MEMO.get_many(cluster.name, inputs).values())
 
 
-def _render_corefile(node: NodeContext, zones: tuple[FileSpec, ...]) -> str:
-    blocks = "".join(f"{_render_zone_block(node, zone)}\n" for zone in zones)
-    return blocks + _render_main_block(node, f"    nsid {compute_nsid(node)}\n" if node.facts.asks_questions else "")
+_ZONE_FILES_MEMO = Memo(FileSpec.from_content)
 
 
-@lru_cache(maxsize=8192)
-def compute_nsid(node: NodeContext) -> str:
-    """Return the name server ID that CoreDNS reports after loading this configuration: node name and digest.
+def build_configuration(node: NodeContext, zones: tuple[FileSpec, ...]) -> tuple[FileSpec, str]:
+    """Return a node's Corefile, and the name server ID (node name and digest) that CoreDNS reports after loading it.
 
     If CoreDNS rejects a new configuration, it keeps serving the previous one and only logs the error.
     """
-    blocks = [_render_main_block(node), *(_render_zone_block(node, zone) for zone in _build_zone_files(node))]
-    return f"{node.name}/{compute_digest(''.join(blocks).encode())[:8]}"
+    blocks, forward = [_render_zone_block(node, zone) for zone in zones], _render_forward_block(node)
+    digest = compute_digest("".join((_render_main_block(node, forward), *blocks)).encode())
+    nsid = f"{node.name}/{digest[:8]}"
+    main = _render_main_block(node, forward, f"    nsid {nsid}\n" if node.facts.asks_questions else "")
+    return FileSpec.from_content(COREFILE, "\n".join((*blocks, main))), nsid
+
+
+def compute_nsid(node: NodeContext) -> str:
+    """Return the name server ID that CoreDNS reports on a node after loading the cluster's current configuration."""
+    return build_configuration(node, build_zone_files(node.cluster.cluster))[1]
 
 
 def _render_zone_block(node: NodeContext, file: FileSpec) -> str:
@@ -87,7 +91,7 @@ def _render_zone_block(node: NodeContext, file: FileSpec) -> str:
 """
 
 
-def _render_main_block(node: NodeContext, nsid: str = "") -> str:
+def _render_main_block(node: NodeContext, forward: str, nsid: str = "") -> str:
     """Render the Corefile block that serves the cluster domain and forwards all other names."""
     domain = node.cluster.spec.spec.network.domain
     return f"""\
@@ -103,7 +107,7 @@ def _render_main_block(node: NodeContext, nsid: str = "") -> str:
         fallthrough in-addr.arpa ip6.arpa
         ttl 30
     }}
-{_render_forward_block(node)}    cache 30
+{forward}    cache 30
     loop
     reload 5s 2s
     loadbalance
