@@ -8,6 +8,7 @@ from typing import Any
 from fairlead_controller.model.node import Node, NodeRole
 from fairlead_controller.model.preflight import InspectionResult
 from fairlead_controller.plan.validation.preflight.context import PreflightContext
+from fairlead_controller.plan.validation.preflight.indexes import ClusterPeer, FleetIndex, PeerIndex
 from fairlead_wire.protocol.facts import Facts
 from fairlead_wire.protocol.inspection import Disk, EngineDetails, Inspection, Route, SyncLatency
 
@@ -60,17 +61,16 @@ def build_case(role: NodeRole = NodeRole.CONTROL_PLANE, **overrides: Any) -> Pre
     """Build the preflight input for a healthy server, with overrides.
 
     Accepts the overrides of `build_inspection`, the fields of the case itself, `clock_offset` and `round_trip`. `known`
-    overrides the facts that the controller has stored.
+    overrides the facts that the controller has stored. `others` are the fleet's other nodes, and `neighbours` the
+    cluster's other servers.
     """
     inspected = {name: overrides.pop(name) for name in ("clock_offset", "round_trip") if name in overrides}
     names = (
         "network",
         "claimed",
-        "others",
         "dns",
         "files",
         "kubelet_sees_image",
-        "neighbours",
         "controller",
         "shared_address",
         "addons",
@@ -78,8 +78,10 @@ def build_case(role: NodeRole = NodeRole.CONTROL_PLANE, **overrides: Any) -> Pre
         "proxy",
     )
     values = {name: overrides.pop(name) for name in names if name in overrides}
-    values["connected"] = frozenset(peer.id for peer in values.get("others", ()) if peer.id != "id-away")
     node = Node("id-web-1", "web-1", replace(HEALTHY_FACTS, **overrides.pop("known", {})))
+    nodes = (node, *overrides.pop("others", ()))
+    values["fleet"] = FleetIndex(nodes, frozenset(peer.id for peer in nodes if peer.id != "id-away"))
+    values["peers"] = PeerIndex((ClusterPeer(node.address, role), *overrides.pop("neighbours", ())))
     return PreflightContext(node, role, InspectionResult(build_inspection(**overrides), **inspected), **values)
 
 

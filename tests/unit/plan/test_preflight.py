@@ -16,9 +16,9 @@ from fairlead_controller.plan.addresses import AddressRange
 from fairlead_controller.plan.desired.components.registry import COMPONENTS
 from fairlead_controller.plan.validation.preflight import checks, network
 from fairlead_controller.plan.validation.preflight.checks import CHECK_NAMES, CHECKS, list_blocking_errors, run_checks
-from fairlead_controller.plan.validation.preflight.context import ClusterPeer
 from fairlead_controller.plan.validation.preflight.firewall import list_required_packets
 from fairlead_controller.plan.validation.preflight.images import IMAGE_CHECKS
+from fairlead_controller.plan.validation.preflight.indexes import ClusterPeer, PeerIndex
 from fairlead_testing.planner.preflight import DISKS, GIB, build_case, build_other_node
 from fairlead_testing.planner.terms import assert_mentions
 from fairlead_wire.protocol.facts import Facts
@@ -391,7 +391,7 @@ def test_required_ports_depend_on_node_role() -> None:
 @pytest.mark.parametrize(("role", "senders"), [(NodeRole.CONTROL_PLANE, ["192.0.2.12"]), (NodeRole.WORKER, [])])
 def test_vip_requires_vrrp_between_control_plane_nodes(role: NodeRole, senders: list[str]) -> None:
     workers = [ClusterPeer(f"192.0.2.{number}", NodeRole.WORKER) for number in range(100, 200)]
-    others = (*workers, ClusterPeer("192.0.2.12", NodeRole.CONTROL_PLANE))
+    others = PeerIndex((*workers, ClusterPeer("192.0.2.12", NodeRole.CONTROL_PLANE))).iter_others("192.0.2.11")
     packets = list_required_packets(Network().pods, role, others, shares_address=True)
     assert [packet.source for packet in packets if packet.protocol == VRRP] == senders
 

@@ -9,6 +9,7 @@ from fairlead_controller.model.fleet_image import ImageInventory
 from fairlead_controller.model.node import Node, NodeRole
 from fairlead_controller.model.preflight import Finding
 from fairlead_controller.plan.desired.assignments import build_desired_assignments
+from fairlead_controller.plan.memo import with_pauses
 from fairlead_controller.plan.placement.etcd_members import plan_membership
 from fairlead_controller.plan.rollout.required_images import list_required_images
 from fairlead_controller.plan.validation.preflight.images import (
@@ -25,7 +26,7 @@ def check_planned_images(state: ClusterState, inventory: ImageInventory) -> Iter
     Images that a node already uses are not checked, because it may have loaded them from elsewhere.
     """
     version = state.cluster.spec.spec.kubernetes
-    for node_id, desired in build_desired_assignments(state, plan_membership(state)).items():
+    for node_id, desired in with_pauses(build_desired_assignments(state, plan_membership(state)).items()):
         current = list_required_images(state.assignments[node_id]) if node_id in state.assignments else ()
         if added := [reference for reference in list_required_images(desired) if reference not in current]:
             yield from run_image_checks(state.fleet.get_node(node_id), version, added, inventory)

@@ -16,10 +16,13 @@ from fairlead_controller.api.actions.preflight import (
 from fairlead_controller.api.dependencies import ApiDependencies
 from fairlead_controller.api.resource_names import NODES, build_not_found_error, parse_resource_name
 from fairlead_controller.model.cluster_state import Cluster
-from fairlead_controller.model.node import Fleet, Node, NodeRole
+from fairlead_controller.model.node import Claim, Fleet, Node, NodeRole
+from fairlead_controller.offload import run_sized
 from fairlead_controller.plan.catalog import KUBELET
 from fairlead_controller.plan.desired.components.kubelet_legacy import is_legacy_task
+from fairlead_controller.plan.memo import with_pauses
 from fairlead_controller.plan.validation.preflight.checks import sort_errors_first
+from fairlead_controller.plan.validation.preflight.indexes import PeerIndex
 from fairlead_controller.store.port import Repositories
 from fairlead_wire.errors import Invalid, Problem
 
@@ -38,9 +41,10 @@ async def check_nodes(deps: ApiDependencies, request: nodes_pb2.CheckNodesReques
     assignments = await deps.store.read(
         lambda repositories: {node.id: repositories.assignments.get(node.id) for node in nodes}
     )
+    claims, inventory = {claim.node_id: claim for claim in fleet.claims}, deps.images.inventory
     targets = [
         replace(
-            _build_target(node, role, fleet, clusters, members),
+            _build_target(node, role, claims.get(node.id), clusters, members),
             kubelet_sees_image=is_legacy_task(assignments[node.id].find_task(KUBELET)),
         )
         for node in nodes
@@ -48,11 +52,16 @@ async def check_nodes(deps: ApiDependencies, request: nodes_pb2.CheckNodesReques
 
     def add_image_findings(result: PreflightResult) -> PreflightResult:
         target, assignment = result.target, assignments[result.target.node.id]
-        findings = check_node_images(target.node, target.role, target.cluster, assignment, deps.images.inventory)
+        findings = check_node_images(target.node, target.role, target.cluster, assignment, inventory)
         return replace(result, findings=sort_errors_first((*findings, *result.findings)))
 
-    results = map(add_image_findings, await run_preflight(deps, targets, fleet))
-    return nodes_pb2.CheckNodesResponse(checks=[build_node_check_message(result) for result in results])
+    results = await run_preflight(deps, targets, fleet)
+
+    def build_response() -> nodes_pb2.CheckNodesResponse:
+        checks = [build_node_check_message(add_image_findings(result)) for result in with_pauses(results)]
+        return nodes_pb2.CheckNodesResponse(checks=checks)
+
+    return await run_sized(len(results), build_response)
 
 
 def _read_fleet(repositories: Repositories) -> tuple[Fleet, Mapping[str, Cluster]]:
@@ -61,7 +70,7 @@ def _read_fleet(repositories: Repositories) -> tuple[Fleet, Mapping[str, Cluster
     return Fleet(nodes, repositories.claims.all()), {cluster.name: cluster for cluster in repositories.clusters.all()}
 
 
-def _group_nodes_by_cluster(fleet: Fleet) -> Mapping[str, tuple[tuple[Node, NodeRole], ...]]:
+def _group_nodes_by_cluster(fleet: Fleet) -> Mapping[str, PeerIndex]:
     """Return each cluster's nodes with their roles.
 
     A free node counts as a worker of the cluster that its token names.
@@ -72,7 +81,7 @@ def _group_nodes_by_cluster(fleet: Fleet) -> Mapping[str, tuple[tuple[Node, Node
         claim = claims.get(node.id)
         cluster, role = (claim.cluster, claim.role) if claim else (node.wanted_cluster, NodeRole.WORKER)
         groups.setdefault(cluster, []).append((node, role))
-    return {cluster: tuple(nodes) for cluster, nodes in groups.items() if cluster}
+    return {cluster: PeerIndex.from_members(nodes) for cluster, nodes in groups.items() if cluster}
 
 
 def _select_nodes(fleet: Fleet, names: Sequence[str]) -> list[Node]:
@@ -87,19 +96,18 @@ def _select_nodes(fleet: Fleet, names: Sequence[str]) -> list[Node]:
 def _build_target(
     node: Node,
     role: NodeRole | None,
-    fleet: Fleet,
+    claim: Claim | None,
     clusters: Mapping[str, Cluster],
-    members: Mapping[str, tuple[tuple[Node, NodeRole], ...]],
+    members: Mapping[str, PeerIndex],
 ) -> PreflightTarget:
     """Return the role and cluster that a node's preflight checks should assume.
 
     A free node is checked as a control plane node of the cluster that its token names.
     """
-    claim = next((claim for claim in fleet.claims if claim.node_id == node.id), None)
     name = claim.cluster if claim else node.wanted_cluster
     default_role = claim.role if claim else NodeRole.CONTROL_PLANE
     return PreflightTarget(
-        node, role or default_role, clusters.get(name), claim is not None, cluster_nodes=members.get(name, ())
+        node, role or default_role, clusters.get(name), claim is not None, peers=members.get(name) or PeerIndex()
     )
 
 

@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Iterable, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
+from itertools import chain
 
 from fairlead.api.v1 import nodes_pb2
 from fairlead_controller.api.actions.image_checks import check_planned_images
@@ -23,6 +24,7 @@ from fairlead_controller.model.cluster_spec import Network
 from fairlead_controller.model.cluster_state import Cluster
 from fairlead_controller.model.node import Fleet, Node, NodeRole
 from fairlead_controller.model.preflight import Finding, InspectionResult
+from fairlead_controller.offload import run_planner, run_sized
 from fairlead_controller.plan.addresses import get_load_balancer_ranges
 from fairlead_controller.plan.catalog import KUBELET
 from fairlead_controller.plan.desired.components.kubelet_legacy import is_legacy_task
@@ -39,8 +41,9 @@ from fairlead_controller.plan.validation.preflight.checks import (
     select_findings,
     sort_errors_first,
 )
-from fairlead_controller.plan.validation.preflight.context import ClusterPeer, PreflightContext
+from fairlead_controller.plan.validation.preflight.context import PreflightContext
 from fairlead_controller.plan.validation.preflight.firewall import list_required_packets
+from fairlead_controller.plan.validation.preflight.indexes import FleetIndex, PeerIndex
 from fairlead_controller.plan.validation.upgrade.names import SKIPPABLE_CHECKS
 from fairlead_wire.errors import FairleadError, Invalid, Problem, Refused, Unreachable
 from fairlead_wire.images.proxy import ProxySettings
@@ -59,7 +62,7 @@ class PreflightTarget:
     - `cluster`: None if the node has no cluster yet.
     - `claimed`: whether the node is already in the cluster.
     - `kubelet_sees_image`: whether its kubelet is of the first edition and uses its image's file system.
-    - `cluster_nodes`: all nodes of the cluster with their roles, including this node.
+    - `peers`: all servers of the cluster, including this node.
     - `addresses`: the IP addresses that the node probes for conflicts on its network.
     """
 
@@ -68,7 +71,7 @@ class PreflightTarget:
     cluster: Cluster | None
     claimed: bool = False
     kubelet_sees_image: bool = False
-    cluster_nodes: tuple[tuple[Node, NodeRole], ...] = ()
+    peers: PeerIndex = field(default_factory=PeerIndex)
     addresses: tuple[str, ...] = ()
 
     @property
@@ -80,15 +83,6 @@ class PreflightTarget:
     def network(self) -> Network:
         """The cluster's network settings, or the defaults if there is no cluster."""
         return self.cluster.spec.spec.network if self.cluster else Network()
-
-    @property
-    def neighbors(self) -> tuple[ClusterPeer, ...]:
-        """The cluster's other nodes, except those without an address or with the same address as this node.
-
-        A node with the same address is a duplicate or a stale record.
-        """
-        others = (member for member in self.cluster_nodes if member[0].address not in ("", self.node.address))
-        return tuple(ClusterPeer(node.address, role) for node, role in others)
 
 
 @dataclass(frozen=True)
@@ -108,10 +102,11 @@ async def run_preflight(
     record = await deps.store.read(lambda repositories: repositories.fleets.get())
     controller = parse_endpoint_host(record.fleet_endpoint) if record is not None else ""
     proxy = await deps.store.read(lambda repositories: repositories.registries.get_node_proxy())
+    index = await run_sized(len(targets), FleetIndex, fleet.nodes, deps.sessions.get_connected_ids())
 
     async def run_limited(target: PreflightTarget) -> PreflightResult:
         async with semaphore:
-            return await _check_target(deps, target, fleet, controller, proxy)
+            return await _check_target(deps, target, index, controller, proxy)
 
     return tuple(await asyncio.gather(*map(run_limited, targets)))
 
@@ -122,34 +117,35 @@ async def run_plan_preflight(deps: ApiDependencies, plan: Plan) -> tuple[Finding
     Joining nodes get all checks. Existing members are checked only for data that would be lost with the kubelet's
     container, and for the requirements of new images, add-ons and addresses.
     """
+    targets = await run_planner(plan.state, _list_targets, plan, deps.sessions.get_connected_ids())
+    results = await run_preflight(deps, targets, plan.state.fleet) if targets else ()
+    host_findings = [
+        finding for item in results for finding in select_findings(item.findings, _choose_checks(plan, item.target))
+    ]
+    image_findings = check_planned_images(plan.state, deps.images.inventory)
+    return await run_planner(plan.state, sort_errors_first, chain(image_findings, host_findings))
+
+
+def _list_targets(plan: Plan, connected: frozenset[str]) -> list[PreflightTarget]:
+    """Return the nodes that a plan needs preflight checks on. `connected` has the IDs of the connected nodes."""
     fleet, cluster = plan.state.fleet, plan.state.cluster
     claimed_ids = {claim.node_id for claim in fleet.claims}
     claims = nodes.place_nodes(cluster, fleet).claims
     assignments = plan.state.assignments
     cluster_nodes = tuple((fleet.get_node(claim.node_id), claim.role) for claim in claims)
+    peers = PeerIndex.from_members(cluster_nodes)
     joining = [
-        PreflightTarget(node, role, cluster, cluster_nodes=cluster_nodes)
-        for node, role in cluster_nodes
-        if node.id not in claimed_ids
+        PreflightTarget(node, role, cluster, peers=peers) for node, role in cluster_nodes if node.id not in claimed_ids
     ]
     members = (
-        PreflightTarget(
-            node, role, cluster, True, is_legacy_task(assignments[node.id].find_task(KUBELET)), cluster_nodes
-        )
+        PreflightTarget(node, role, cluster, True, is_legacy_task(assignments[node.id].find_task(KUBELET)), peers)
         for node, role in cluster_nodes
         if node.id in claimed_ids and node.id in assignments
     )
     targets = [item for item in (*joining, *members) if _choose_checks(plan, item)]
     # One node probes the new addresses, because every node would get the same responses.
-    connected = deps.sessions.get_connected_ids()
     prober = next((item for item in targets if item.is_control_plane and item.node.id in connected), None)
-    targets = [replace(item, addresses=plan.new_addresses) if item is prober else item for item in targets]
-    host_findings = [
-        finding
-        for item in await run_preflight(deps, targets, fleet)
-        for finding in select_findings(item.findings, _choose_checks(plan, item.target))
-    ]
-    return sort_errors_first((*check_planned_images(plan.state, deps.images.inventory), *host_findings))
+    return [replace(item, addresses=plan.new_addresses) if item is prober else item for item in targets]
 
 
 def _choose_checks(plan: Plan, target: PreflightTarget) -> tuple[str, ...]:
@@ -217,10 +213,10 @@ def build_node_check_message(result: PreflightResult) -> nodes_pb2.NodeCheck:
 
 
 async def _check_target(
-    deps: ApiDependencies, target: PreflightTarget, fleet: Fleet, controller: str, proxy: ProxySettings | None
+    deps: ApiDependencies, target: PreflightTarget, fleet: FleetIndex, controller: str, proxy: ProxySettings | None
 ) -> PreflightResult:
     """Inspect one node's host and run all preflight checks on the result."""
-    node, neighbors = target.node, target.neighbors
+    node, neighbors = target.node, target.peers.iter_others(target.node.address)
     addons = get_enabled_addons(target.cluster) if target.cluster else frozenset(DEFAULT_ADDONS)
     virtual_ip = target.cluster.spec.spec.control_plane.address if target.cluster else None
     packets = list_required_packets(target.network.pods, target.role, neighbors, addons, virtual_ip is not None)
@@ -230,17 +226,15 @@ async def _check_target(
         )
     except (Unreachable, Refused) as error:
         return PreflightResult(target, (_build_unreachable_finding(node, error),))
-    others = tuple(other for other in fleet.nodes if other.id != node.id and not other.revoked)
     case = PreflightContext(
         node,
         target.role,
         inspection,
         target.network,
         claimed=target.claimed,
-        others=others,
+        fleet=fleet,
         kubelet_sees_image=target.kubelet_sees_image,
-        neighbours=neighbors,
-        connected=deps.sessions.get_connected_ids(),
+        peers=target.peers,
         controller=controller,
         shared_address=virtual_ip,
         addons=addons,

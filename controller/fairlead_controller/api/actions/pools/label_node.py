@@ -26,10 +26,12 @@ from fairlead_controller.model.node_impact import NodeImpact
 from fairlead_controller.model.operation import Operation
 from fairlead_controller.model.pools.node_metadata import find_zone
 from fairlead_controller.model.preflight import Finding
+from fairlead_controller.offload import run_planner
 from fairlead_controller.plan.formatting import join_names
 from fairlead_controller.plan.phases import progress
 from fairlead_controller.plan.placement.nodes import select_roles
 from fairlead_controller.plan.placement.relabeling import PlacementChange, list_placement_changes
+from fairlead_controller.plan.validation.preflight.indexes import PeerIndex
 from fairlead_controller.store.port import Repositories
 from fairlead_wire.errors import Invalid, Problem, Refused
 from fairlead_wire.protocol.task import compute_digest
@@ -92,10 +94,12 @@ class NodeLabeler:
             members = tuple((fleet.get_node(node_id), role) for node_id, role in select_roles(cluster, fleet).items())
             # A node that comes from another cluster still has that cluster's ports and files.
             is_claimed = change.node.id == relabeling.node.id and relabeling.membership.cluster is not None
-            target = preflight.PreflightTarget(change.node, change.new.role, cluster, is_claimed, cluster_nodes=members)
+            target = preflight.PreflightTarget(
+                change.node, change.new.role, cluster, is_claimed, peers=PeerIndex.from_members(members)
+            )
             [result] = await preflight.run_preflight(self._deps, [target], fleet)
             state = replace(await self._deps.reconciler.read_state(cluster), fleet=fleet)
-            images = check_planned_images(state, self._deps.images.inventory)
+            images = await run_planner(state, list, check_planned_images(state, self._deps.images.inventory))
             findings += (*(item for item in images if item.node == change.node.name), *result.findings)
         return tuple(findings)
 

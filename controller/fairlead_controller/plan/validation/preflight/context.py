@@ -10,6 +10,7 @@ from fairlead_controller.model.cluster_spec import Dns, Network
 from fairlead_controller.model.node import Node, NodeRole
 from fairlead_controller.model.preflight import InspectionResult, Severity
 from fairlead_controller.plan.addresses import AddressRange
+from fairlead_controller.plan.validation.preflight.indexes import FleetIndex, PeerIndex
 from fairlead_wire.images.proxy import ProxySettings
 from fairlead_wire.protocol.facts import Facts
 from fairlead_wire.protocol.inspection import Inspection
@@ -18,21 +19,11 @@ GIB, MIB = 2**30, 2**20
 
 
 @dataclass(frozen=True)
-class ClusterPeer:
-    """Another server in the same existing or planned cluster."""
-
-    address: str
-    role: NodeRole
-
-
-@dataclass(frozen=True)
 class PreflightContext:
     """Everything that preflight checks know about one node and its intended role.
 
     - `claimed`: the node is already in a cluster, so Fairlead's own files and ports are expected.
-    - `others`: the other nodes of the fleet, except revoked ones.
-    - `connected`: the IDs of the nodes whose agents are connected.
-    - `neighbours`: the other servers of its cluster.
+    - `fleet`, `peers`: the nodes of the fleet and the servers of its cluster. Both may include this node.
     - `controller`: the controller's host, as agents know it.
     - `files`: the files of the spec, by path.
     - `kubelet_sees_image`: the kubelet is of the first edition and uses its image's file system.
@@ -47,10 +38,9 @@ class PreflightContext:
     inspected: InspectionResult
     network: Network = field(default_factory=Network)
     claimed: bool = False
-    others: tuple[Node, ...] = ()
+    fleet: FleetIndex = field(default_factory=FleetIndex)
     kubelet_sees_image: bool = False
-    neighbours: tuple[ClusterPeer, ...] = ()
-    connected: frozenset[str] = frozenset()
+    peers: PeerIndex = field(default_factory=PeerIndex)
     dns: Dns = field(default_factory=Dns)
     files: Mapping[str, str] = field(default_factory=dict)
     controller: str = ""

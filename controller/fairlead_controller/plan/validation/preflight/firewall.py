@@ -3,18 +3,19 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
-from ipaddress import IPv4Network, collapse_addresses, ip_address
+from ipaddress import IPv4Network, ip_address
+from itertools import islice
 
 from fairlead_controller.model.addons import LOAD_BALANCER, METRICS_SERVER
 from fairlead_controller.model.node import NodeRole
 from fairlead_controller.plan import ports
 from fairlead_controller.plan.addresses import PRIVATE_NETWORKS
 from fairlead_controller.plan.validation.preflight.context import (
-    ClusterPeer,
     PreflightContext,
     PreflightIssue,
     build_error,
 )
+from fairlead_controller.plan.validation.preflight.indexes import ClusterPeer
 from fairlead_controller.plan.validation.preflight.network import DNS_PORT, VXLAN_PORT
 from fairlead_wire.protocol.inspection import VRRP, Packet, Stopped
 
@@ -38,15 +39,15 @@ def list_required_packets(
 ) -> tuple[Packet, ...]:
     """Return the packets that must reach a server in this role.
 
-    `shares_address` is set if the control plane has a virtual IP.
+    Only the first of the `peers` are tested, so control plane nodes must come first. `shares_address` is set if the
+    control plane has a virtual IP.
     """
     apiserver = TO_APISERVER if role is NodeRole.CONTROL_PLANE else ()
     metrics = (("tcp", ports.KUBELET),) if METRICS_SERVER in addons else ()
     speakers = BETWEEN_SPEAKERS if LOAD_BALANCER in addons else ()
     control_plane_ports = (*BETWEEN_CONTROL_PLANES, *(BETWEEN_VIP_NODES if shares_address else ()))
     packets = [Packet(str(pods)), *(Packet(str(pods), *entry) for entry in (*FROM_PODS, *apiserver, *metrics))]
-    control_planes_first = sorted(peers, key=lambda entry: entry.role is not NodeRole.CONTROL_PLANE)
-    for peer in control_planes_first[:MAX_TESTED_PEERS]:
+    for peer in islice(peers, MAX_TESTED_PEERS):
         both_control_plane = peer.role is role is NodeRole.CONTROL_PLANE
         peer_ports = (*FROM_NODES, *apiserver, *speakers, *(control_plane_ports if both_control_plane else ()))
         packets += (Packet(peer.address, *entry) for entry in peer_ports)
@@ -99,7 +100,6 @@ def _list_allowed_sources(context: PreflightContext) -> tuple[str, ...]:
 
     The servers are given as their common network if it is private.
     """
-    servers = [IPv4Network(peer.address) for peer in context.neighbours]
     address = ip_address(context.facts.address)
     routed = [IPv4Network(route.destination) for route in context.inspection.routes]
     private_networks = [
@@ -108,12 +108,9 @@ def _list_allowed_sources(context: PreflightContext) -> tuple[str, ...]:
         if address in candidate and candidate.prefixlen < 32 and any(map(candidate.subnet_of, PRIVATE_NETWORKS))
     ]
     network = min(private_networks, key=lambda candidate: candidate.num_addresses, default=None)
-    if network is not None and servers and all(server.subnet_of(network) for server in servers):
+    if network is not None and context.peers.are_others_within(network, context.node.address):
         return (str(context.network.pods), str(network))
-    return (
-        str(context.network.pods),
-        *(str(candidate).removesuffix("/32") for candidate in collapse_addresses(servers)),
-    )
+    return (str(context.network.pods), *context.peers.list_other_networks(context.node.address))
 
 
 def _find_forward_chain(blocked: Iterable[Stopped]) -> str:

@@ -22,13 +22,12 @@ _CHOOSE_ADDRESS_HINT = f"{RECREATE_AGENT_HINT} with `--address ADDRESS` appended
 def check_hostname(context: PreflightContext) -> Iterator[PreflightIssue]:
     """Check that the hostname is unique in the fleet and matches the node's name."""
     hostname = context.facts.hostname
-    for other in context.others:
-        if other.facts.hostname == hostname:
-            yield build_error(
-                f"The server has the same hostname ({hostname}) as node {other.name}.",
-                "Rename one of the servers with `hostnamectl set-hostname NAME`. Then, on that server, "
-                f"{RECREATE_AGENT_HINT}.",
-            )
+    for other in context.fleet.list_with_hostname(hostname, context.node):
+        yield build_error(
+            f"The server has the same hostname ({hostname}) as node {other.name}.",
+            "Rename one of the servers with `hostnamectl set-hostname NAME`. Then, on that server, "
+            f"{RECREATE_AGENT_HINT}.",
+        )
     if hostname != context.node.name:
         yield build_warning(
             f"The server's hostname changed to {hostname}, but its Kubernetes node name remains {context.node.name}.",
@@ -43,12 +42,11 @@ def check_address(context: PreflightContext) -> Iterator[PreflightIssue]:
     may be this same server before it was reinstalled.
     """
     address, server_addresses = context.node.address, context.facts.addresses
-    for other in context.others:
-        if other.address == address and other.id in context.connected:
-            yield build_error(
-                f"The node has the same IP address ({address}) as node {other.name}.",
-                f"To set an IP address that other nodes can reach, {_CHOOSE_ADDRESS_HINT}.",
-            )
+    for other in context.fleet.list_connected_with_address(address, context.node):
+        yield build_error(
+            f"The node has the same IP address ({address}) as node {other.name}.",
+            f"To set an IP address that other nodes can reach, {_CHOOSE_ADDRESS_HINT}.",
+        )
     if ":" in address or not address:
         yield build_error(
             f"The node has no IPv4 address{f', only {address}' if address else ''}.",
@@ -89,11 +87,11 @@ def check_resolvers(context: PreflightContext) -> Iterator[PreflightIssue]:
 
     If the server now uses the cluster's DNS, the node's stored facts still have any resolvers that it used before.
     """
-    resolvers, node_addresses = (
-        context.facts.resolvers,
-        {context.node.address, *(other.address for other in context.others)},
+    resolvers = context.facts.resolvers
+    uses_only_nodes = all(
+        address == context.node.address or context.fleet.has_address(address) for address in resolvers
     )
-    has_no_upstream = bool(resolvers) and node_addresses.issuperset(resolvers) and not context.node.facts.resolvers
+    has_no_upstream = bool(resolvers) and uses_only_nodes and not context.node.facts.resolvers
     if set(context.dns.forward) != {HOST_RESOLV_CONF}:
         return
     remedy = f"Add an external DNS server to spec.dns.forward or to the server's {HOST_RESOLV_CONF}."

@@ -2,13 +2,11 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterator
 from dataclasses import dataclass
-from functools import lru_cache
-from ipaddress import IPv4Address, IPv4Network, ip_address
+from ipaddress import IPv4Network, ip_address
 
 from fairlead_controller.model.addons import LOAD_BALANCER, NETWORK_POLICIES
-from fairlead_controller.model.node import Node
 from fairlead_controller.plan import catalog, ports
 from fairlead_controller.plan.formatting import join_names
 from fairlead_controller.plan.validation.preflight.context import (
@@ -129,7 +127,7 @@ def check_address_ranges(context: PreflightContext) -> Iterator[PreflightIssue]:
                 "would lose its connection.",
                 _format_cidr_remedy(name),
             )
-        yield from _check_cidr_hides_servers(name, cidr, context.others)
+        yield from _check_cidr_hides_servers(name, cidr, context)
         for route in context.inspection.routes:
             if route.device == "lo" or (context.claimed and route.device.startswith(_POD_NETWORK_DEVICES)):
                 continue
@@ -194,32 +192,20 @@ def _is_local_subnet(route: Route, node_address: str) -> bool:
     return network.prefixlen < 32 and _contains_host(network, node_address)
 
 
-def _check_cidr_hides_servers(name: str, cidr: IPv4Network, others: Iterable[Node]) -> Iterator[PreflightIssue]:
+def _check_cidr_hides_servers(name: str, cidr: IPv4Network, context: PreflightContext) -> Iterator[PreflightIssue]:
     """Warn if a CIDR contains the addresses of other servers.
 
     This is only a warning, because those servers are checked themselves if they join this cluster.
     """
-    inside = range(int(cidr.network_address), int(cidr.broadcast_address) + 1)
-    hidden = [f"{node.name} ({node.address})" for node in others if _parse_ipv4_as_int(node.address) in inside]
-    if hidden:
-        more = f" and {len(hidden) - 3} more" if len(hidden) > 3 else ""
+    first_nodes, count = context.fleet.find_in_network(cidr, context.node)
+    if count:
+        hidden = ", ".join(f"{node.name} ({node.address})" for node in first_nodes[:3])
+        more = f" and {count - 3} more" if count > 3 else ""
         yield build_warning(
             f"spec.network.{name} {cidr} contains the IP addresses of other servers, which this node's pods could "
-            f"not reach: {', '.join(hidden[:3])}{more}.",
+            f"not reach: {hidden}{more}.",
             f"{_format_cidr_remedy(name).rstrip('.')}, unless pods do not need to reach those servers.",
         )
-
-
-@lru_cache(maxsize=16384)
-def _parse_ipv4_as_int(host: str) -> int:
-    """Return an IPv4 address as an integer, or -1 for any other host.
-
-    The result is cached, because each joining server is compared with all others.
-    """
-    try:
-        return int(IPv4Address(host))
-    except ValueError:
-        return -1
 
 
 def _contains_host(network: IPv4Network, host: str) -> bool:

@@ -44,11 +44,13 @@ def _check_fleet_is_bypassed(context: PreflightContext) -> Iterator[PreflightIss
     engine = context.inspection.engine
     if not engine.https_proxy:
         return
-    targets = (
-        (context.controller, REGISTRY_PORT),
-        *((node.address, SEED_PORT) for node in (context.node, *context.others)),
-    )
     no_proxy = engine.no_proxy.split(",")
+    # Without the entries that are specific to this server, all servers share one scan of the fleet.
+    own_names = (context.node.address, context.facts.hostname)
+    others = context.fleet.list_proxied_addresses(
+        SEED_PORT, (entry for entry in no_proxy if entry.strip() not in own_names)
+    )
+    targets = ((context.controller, REGISTRY_PORT), *((host, SEED_PORT) for host in (context.node.address, *others)))
     if proxied := [host for host, port in targets if host and not is_bypassed(host, port, no_proxy)]:
         entries = dict.fromkeys(ALL_IPV4_ADDRESSES if is_ipv4_address(host) else host for host in proxied)
         yield build_warning(

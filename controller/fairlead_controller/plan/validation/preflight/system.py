@@ -175,8 +175,7 @@ def check_machine_id(context: PreflightContext) -> Iterator[PreflightIssue]:
     if not machine_id:
         yield build_error("The server has no /etc/machine-id.", remedy)
         return
-    for other in context.others:
-        if other.facts.machine_id == machine_id:
-            yield build_error(
-                f"The server has the same /etc/machine-id as node {other.name}, probably because it was cloned.", remedy
-            )
+    for other in context.fleet.list_with_machine_id(machine_id, context.node):
+        yield build_error(
+            f"The server has the same /etc/machine-id as node {other.name}, probably because it was cloned.", remedy
+        )
