@@ -19,6 +19,7 @@ from fairlead_controller.store.repositories.base import Repository
 from fairlead_controller.store.tables import AuditEndRow, AuditRow
 from fairlead_wire.errors import Refused
 from fairlead_wire.security.audit_chain import AuditLine, link_line
+from fairlead_wire.util.storable_text import clean_key
 
 _CHAIN_END_OWNER = "audit-end"
 
@@ -36,7 +37,8 @@ class SqlAudit(Repository):
             self._session.exec(select(func.max(AuditRow.number))).first() or 0,
         )
         time = datetime.fromtimestamp(at, UTC).isoformat(timespec="milliseconds").replace("+00:00", "Z")
-        linked = link_line(replace(line, time=time), replace(chain_end, number=max(chain_end.number, highest_number)))
+        previous = replace(chain_end, number=max(chain_end.number, highest_number))
+        linked = link_line(replace(_clean_line(line), time=time), previous)
         self._session.add(AuditRow(**vars(linked)))
         self._put_row(
             AuditEndRow(id=1, sealed=self._cipher.encrypt(f"{linked.number} {linked.hash}".encode(), _CHAIN_END_OWNER))
@@ -65,6 +67,12 @@ class SqlAudit(Repository):
 
     def _fetch_lines(self, query: Any) -> tuple[AuditLine, ...]:
         return tuple(AuditLine(**row) for row in self._session.connection().execute(query).mappings())
+
+
+def _clean_line(line: AuditLine) -> AuditLine:
+    """Return the line as both databases can store it. Changing its text after hashing would break the chain."""
+    cleaned: dict[str, Any] = {name: clean_key(value) for name, value in vars(line).items() if isinstance(value, str)}
+    return replace(line, **cleaned)
 
 
 def _select_by_principal(principal: str) -> Any:

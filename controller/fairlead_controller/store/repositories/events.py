@@ -2,27 +2,30 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from dataclasses import replace
 from typing import Any
 
-from sqlmodel import col, delete, func, insert, select
+from sqlmodel import col, delete, func, select
 
 from fairlead_controller.model.event import ALL_EVENTS, Event, EventFilter
+from fairlead_controller.store.bulk import BulkInsert
 from fairlead_controller.store.repositories.base import Repository
 from fairlead_controller.store.tables import EventRow
+from fairlead_wire.util.storable_text import clean_key, clean_text
 
-# Inserting without an ORM object is several times faster. A large cluster adds tens of thousands of events at once.
-_INSERT = insert(EventRow)
-_INSERT_COLUMNS = tuple(name for name in EventRow.model_fields if name != "id")
+_INSERT = BulkInsert(EventRow, ("at", "kind", "message", "cluster", "node", "component", "cause_id", "principal"))
 
 
 class SqlEvents(Repository):
     """The SQL implementation of `port.EventRepository`."""
 
     def append(self, event: Event, at: float) -> Event:
-        row = {name: getattr(event, name) for name in _INSERT_COLUMNS} | {"at": at}
-        (event_id,) = self._session.connection().execute(_INSERT, row).inserted_primary_key or (0,)
-        return replace(event, id=event_id, at=at)
+        return replace(event, id=self.append_many([event], at)[0], at=at)
+
+    def append_many(self, events: Iterable[Event], at: float) -> list[int]:
+        rows = [_event_to_row(event, at) for event in events]
+        return _INSERT.execute_returning_ids(self._session.connection(), rows)
 
     def list_page(
         self, cluster: str = "", node: str = "", limit: int = 100, before_id: int = 0, only: EventFilter = ALL_EVENTS
@@ -66,6 +69,20 @@ def _select_events(cluster: str, node: str, only: EventFilter = ALL_EVENTS) -> A
     if cluster:
         query = query.where(EventRow.cluster == cluster)
     return query.where(EventRow.node == node) if node else query
+
+
+def _event_to_row(event: Event, at: float) -> tuple[Any, ...]:
+    """Return the values for `_INSERT`. The text is cleaned, because it can quote errors of any other program."""
+    return (
+        at,
+        event.kind,
+        clean_text(event.message),
+        clean_key(event.cluster),
+        clean_key(event.node),
+        clean_text(event.component),
+        event.cause_id,
+        clean_text(event.principal),
+    )
 
 
 def _row_to_event(row: EventRow) -> Event:

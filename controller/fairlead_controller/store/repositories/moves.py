@@ -4,41 +4,41 @@ from __future__ import annotations
 
 import json
 from collections.abc import Iterable
+from typing import Any
 
 from sqlmodel import col, select
 
 from fairlead_controller.model.move import Move, MoveAction
+from fairlead_controller.store.bulk import BulkInsert
 from fairlead_controller.store.repositories.base import Repository
 from fairlead_controller.store.tables import MoveRow
 from fairlead_wire.protocol.task import to_canonical_json
+
+_INSERT = BulkInsert(
+    MoveRow,
+    (
+        *("operation_id", "cluster", "at", "action", "node_id", "node", "component"),
+        *("from_hash", "to_hash", "outage", "waits_for", "details_json"),
+    ),
+)
 
 
 class SqlMoves(Repository):
     """The SQL implementation of `port.MoveRepository`."""
 
     def record(self, cluster: str, operation_id: str, moves: Iterable[Move], at: float) -> None:
-        self._session.add_all([_move_to_row(cluster, operation_id, move, at) for move in moves])
-        self._session.flush()
+        _INSERT.execute(self._session.connection(), [_move_to_row(cluster, operation_id, move, at) for move in moves])
 
     def list_for_operation(self, operation_id: str) -> tuple[Move, ...]:
         query = select(MoveRow).where(MoveRow.operation_id == operation_id).order_by(col(MoveRow.id))
         return tuple(map(_row_to_move, self._session.exec(query)))
 
 
-def _move_to_row(cluster: str, operation_id: str, move: Move, at: float) -> MoveRow:
-    return MoveRow(
-        operation_id=operation_id,
-        cluster=cluster,
-        at=at,
-        action=move.action.value,
-        node_id=move.node_id,
-        node=move.node,
-        component=move.component,
-        from_hash=move.from_hash,
-        to_hash=move.to_hash,
-        outage=move.outage,
-        waits_for=move.waits_for,
-        details_json=to_canonical_json(list(move.details)),
+def _move_to_row(cluster: str, operation_id: str, move: Move, at: float) -> tuple[Any, ...]:
+    """Return the values for `_INSERT`."""
+    return (
+        *(operation_id, cluster, at, move.action.value, move.node_id, move.node, move.component),
+        *(move.from_hash, move.to_hash, move.outage, move.waits_for, to_canonical_json(list(move.details))),
     )
 
 

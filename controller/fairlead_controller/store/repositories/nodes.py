@@ -2,12 +2,15 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping, Sequence
+from types import SimpleNamespace
+from typing import Any
 
 from sqlalchemy import bindparam
 from sqlmodel import Session, col, delete, select
 
 from fairlead_controller.model.node import Node, NodeRecovery
+from fairlead_controller.store.bulk import BulkInsert
 from fairlead_controller.store.repositories.base import (
     Repository,
     facts_from_json,
@@ -19,7 +22,14 @@ from fairlead_controller.store.sqlite.table_cache import CachedTable, TableCache
 from fairlead_controller.store.tables import NodeRow, PresenceRow
 from fairlead_wire.errors import Exists
 
-_SELECT_EPOCH = select(PresenceRow.epoch).where(PresenceRow.node_id == bindparam("node"))
+_UPDATE_COLUMNS = tuple(name for name in NodeRow.model_fields if name != "id")
+_UPSERT = BulkInsert(NodeRow, ("id", *_UPDATE_COLUMNS), _UPDATE_COLUMNS)
+_SET_LAST_SEEN = BulkInsert(PresenceRow, ("node_id", "epoch", "last_seen"), ("last_seen",))
+_SET_PRESENCE = BulkInsert(PresenceRow, ("node_id", "epoch", "last_seen"), ("epoch", "last_seen"))
+_SELECT_EPOCHS = select(PresenceRow.node_id, PresenceRow.epoch).where(
+    col(PresenceRow.node_id).in_(bindparam("nodes", expanding=True))
+)
+_SELECT_NAME_OWNERS = select(NodeRow.name, NodeRow.id).where(col(NodeRow.name).in_(bindparam("names", expanding=True)))
 
 
 class SqlNodes(Repository):
@@ -37,24 +47,28 @@ class SqlNodes(Repository):
         return self._nodes.get_values()
 
     def get_by_name(self, name: str) -> Node | None:
-        row = self._session.exec(select(NodeRow).where(NodeRow.name == name)).first()
+        row = self._session.connection().execute(select(NodeRow).where(NodeRow.name == name)).first()
         return None if row is None else _row_to_node(row)
 
     def get_by_token_and_key(self, token_id: str, key_digest: str) -> Node | None:
         query = select(NodeRow).where(NodeRow.key_digest == key_digest, NodeRow.token_id == token_id)
-        row = self._session.exec(query).first()
+        row = self._session.connection().execute(query).first()
         return None if row is None else _row_to_node(row)
 
     def all(self) -> tuple[Node, ...]:
         return self._nodes.get_sorted(lambda node: node.name)
 
     def put(self, node: Node) -> None:
-        existing = self.get_by_name(node.name)
-        if existing is not None and existing.id != node.id:
-            raise Exists(f"A node named {node.name!r} already exists.", "Change the server's hostname.")
-        nodes, row = self._nodes.prepare_write(), _node_to_row(node)
-        self._put_row(row)
-        nodes[node.id] = _row_to_node(row)
+        self.put_many([node])
+
+    def put_many(self, nodes: Iterable[Node]) -> None:
+        newest = {node.id: node for node in nodes}
+        if not newest:
+            return
+        self._check_names_are_free(newest.values())
+        cached, rows = self._nodes.prepare_write(), [_node_to_row(node) for node in newest.values()]
+        _UPSERT.execute(self._session.connection(), [[getattr(row, name) for name in _UPSERT.columns] for row in rows])
+        cached.update((row.id, _row_to_node(row)) for row in rows)
 
     def remove(self, node_id: str) -> None:
         nodes = self._nodes.prepare_write()
@@ -67,21 +81,41 @@ class SqlNodes(Repository):
         return dict(self._session.exec(query).all())
 
     def set_last_seen(self, last_seen: Mapping[str, float]) -> None:
-        rows = [{"node_id": node_id, "epoch": 0, "last_seen": at} for node_id, at in last_seen.items()]
-        self._upsert_rows(PresenceRow, rows, ("last_seen",))
+        _SET_LAST_SEEN.execute(self._session.connection(), [(node_id, 0, at) for node_id, at in last_seen.items()])
 
     def increment_epoch(self, node_id: str) -> int:
-        epoch: int = (self._session.connection().scalar(_SELECT_EPOCH, {"node": node_id}) or 0) + 1
-        self._upsert_rows(PresenceRow, [{"node_id": node_id, "epoch": epoch, "last_seen": 0.0}], ("epoch",))
-        return epoch
+        return self.start_sessions([node_id], self.get_last_seen().get(node_id, 0.0))[0]
+
+    def start_sessions(self, node_ids: Sequence[str], at: float) -> list[int]:
+        connection, epochs = self._session.connection(), []
+        newest: dict[str, int] = dict(connection.execute(_SELECT_EPOCHS, {"nodes": list(node_ids)}).all())
+        for node_id in node_ids:
+            newest[node_id] = newest.get(node_id, 0) + 1
+            epochs.append(newest[node_id])
+        _SET_PRESENCE.execute(connection, [(node_id, epoch, at) for node_id, epoch in newest.items()])
+        return epochs
+
+    def _check_names_are_free(self, nodes: Iterable[Node]) -> None:
+        """Raise `Exists` if a new or renamed node has the name of another node."""
+        cached = self._nodes.get_values()
+        renamed = [node for node in nodes if node.id not in cached or cached[node.id].name != node.name]
+        if not renamed:
+            return
+        rows = self._session.connection().execute(_SELECT_NAME_OWNERS, {"names": [node.name for node in renamed]})
+        owners: dict[str, str] = dict(rows.all())
+        for node in renamed:
+            if owners.setdefault(node.name, node.id) != node.id:
+                raise Exists(f"A node named {node.name!r} already exists.", "Change the server's hostname.")
 
 
 def _load_nodes(session: Session) -> dict[str, Node]:
-    return {row.id: _row_to_node(row) for row in session.exec(select(NodeRow).order_by(col(NodeRow.name)))}
+    rows = session.connection().execute(select(NodeRow).order_by(col(NodeRow.name))).all()
+    return {row.id: _row_to_node(row) for row in rows}
 
 
-def _node_to_row(node: Node) -> NodeRow:
-    return NodeRow(
+def _node_to_row(node: Node) -> SimpleNamespace:
+    """Return the columns of a `NodeRow`. Creating the row object itself would take several times as long."""
+    return SimpleNamespace(
         id=node.id,
         name=node.name,
         facts_json=facts_to_json(node.facts),
@@ -99,7 +133,7 @@ def _node_to_row(node: Node) -> NodeRow:
     )
 
 
-def _row_to_node(row: NodeRow) -> Node:
+def _row_to_node(row: Any) -> Node:
     return Node(
         row.id,
         row.name,
