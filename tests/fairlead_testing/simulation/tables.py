@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 
 from fairlead_controller.model.backups.snapshot import SnapshotRecord
@@ -111,6 +111,9 @@ class TableNodes:
     def put(self, node: Node) -> None:
         self.tables.nodes[node.id] = node
 
+    def put_many(self, nodes: Iterable[Node]) -> None:
+        self.tables.nodes |= {node.id: node for node in nodes}
+
     def remove(self, node_id: str) -> None:
         assert node_id not in self.tables.claims, "a node that has a claim"
         for table in (self.tables.nodes, self.tables.presence, self.tables.epochs):
@@ -125,6 +128,10 @@ class TableNodes:
     def increment_epoch(self, node_id: str) -> int:
         self.tables.epochs[node_id] = self.tables.epochs.get(node_id, 0) + 1
         return self.tables.epochs[node_id]
+
+    def start_sessions(self, node_ids: Sequence[str], at: float) -> list[int]:
+        self.set_last_seen(dict.fromkeys(node_ids, at))
+        return [self.increment_epoch(node_id) for node_id in node_ids]
 
 
 class EmptyTokens:
@@ -268,6 +275,14 @@ class TableClaims:
     def remove(self, node_id: str) -> None:
         self.tables.claims.pop(node_id, None)
 
+    def add_many(self, claims: Iterable[Claim]) -> None:
+        for claim in claims:
+            self.add(claim)
+
+    def remove_many(self, node_ids: Collection[str]) -> None:
+        for node_id in node_ids:
+            self.remove(node_id)
+
 
 @dataclass(frozen=True)
 class TableAssignments:
@@ -300,6 +315,17 @@ class TableObservations:
 
     def clear(self, node_id: str) -> None:
         self.tables.observations.pop(node_id, None)
+
+    def list_for_nodes(self, node_ids: Collection[str]) -> Mapping[str, Sequence[Observation]]:
+        return {node_id: self.list_for_node(node_id) for node_id in node_ids}
+
+    def put_many(self, by_node: Mapping[str, Iterable[Observation]]) -> None:
+        for node_id, observations in by_node.items():
+            self.put(node_id, observations)
+
+    def clear_many(self, node_ids: Collection[str]) -> None:
+        for node_id in node_ids:
+            self.clear(node_id)
 
 
 @dataclass(frozen=True)
@@ -363,6 +389,9 @@ class TableEvents:
         stored = replace(event, id=len(self.tables.events) + 1, at=at)
         self.tables.events.append(stored)
         return stored
+
+    def append_many(self, events: Iterable[Event], at: float) -> list[int]:
+        return [self.append(event, at).id for event in events]
 
     def list_page(
         self, cluster: str = "", node: str = "", limit: int = 100, before_id: int = 0, only: EventFilter = ALL_EVENTS
