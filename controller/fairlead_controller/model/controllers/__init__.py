@@ -1,0 +1,1 @@
+"""Domain types for the leader and the standby controllers."""

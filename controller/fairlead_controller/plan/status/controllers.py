@@ -1,0 +1,136 @@
+"""Derives the roles of the controllers from their reports, and lists the concerns about high availability."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterator, Sequence
+from dataclasses import replace
+
+from fairlead_controller.model.concern import Concern
+from fairlead_controller.model.controllers.status import ControllerRecord, ControllerRole, HighAvailabilityStatus
+from fairlead_controller.plan.formatting import join_names
+
+MISSING_AFTER_SECONDS = 10.0
+FORGET_AFTER_SECONDS = 86_400.0
+
+REPLICATION = "database-replication"
+NO_STANDBY = "controller-standby"
+MISSING = "controller-missing"
+VERSION_SKEW = "controller-version"
+DUPLICATE_NAME = "controller-name"
+SHARED_STORAGE = "controller-storage"
+
+
+def resolve_controllers(records: Sequence[ControllerRecord], leader: str, now: float) -> tuple[ControllerRecord, ...]:
+    """Return the controllers with their current roles, given the instance that holds the leader lock.
+
+    The leader is first, and the others are sorted by name. Records that can be deleted are omitted: those of earlier
+    processes of a restarted controller, and those that have not been updated for a day.
+    """
+    resolved = [_resolve_role(record, leader, now) for record in records]
+    current = (
+        record
+        for record in resolved
+        if record.instance == leader
+        or (now - record.last_seen <= FORGET_AFTER_SECONDS and not any(_replaces(other, record) for other in resolved))
+    )
+    return tuple(sorted(current, key=lambda record: (record.instance != leader, record.name, record.started_at)))
+
+
+def _resolve_role(record: ControllerRecord, leader: str, now: float) -> ControllerRecord:
+    if record.instance == leader:
+        return replace(record, role=ControllerRole.LEADER)
+    is_silent = record.role is ControllerRole.STANDBY and now - record.last_seen > MISSING_AFTER_SECONDS
+    # A former leader never becomes a standby without a restart.
+    if is_silent or record.role is ControllerRole.LEADER:
+        return replace(record, role=ControllerRole.MISSING, since=record.last_seen)
+    return record
+
+
+def _replaces(newer: ControllerRecord, older: ControllerRecord) -> bool:
+    """Return whether `newer` is the current process of the controller that `older` belonged to.
+
+    Two running processes with one name both keep reporting, so neither replaces the other.
+    """
+    if newer.name != older.name or newer.instance == older.instance:
+        return False
+    if older.role.is_running:
+        return newer.role.is_running and newer.started_at > older.last_seen
+    return newer.role.is_running or newer.last_seen > older.last_seen
+
+
+def describe_leader_change(records: Sequence[ControllerRecord], leader: ControllerRecord) -> str:
+    """Return the event message for a new leader. `records` are the stored records, with their reported roles."""
+    former = (record for record in records if record.elected_at and record.instance != leader.instance)
+    previous = max(former, key=lambda record: record.elected_at, default=None)
+    if previous is None:
+        return f"Controller {leader.name} became the leader."
+    was_stopped = previous.role is ControllerRole.STOPPED
+    cause = "was shut down" if was_stopped else "failed or lost its database connection"
+    if previous.name == leader.name:
+        return f"Controller {leader.name} became the leader again after it {cause}."
+    return f"Controller {leader.name} became the leader. The previous leader, {previous.name}, {cause}."
+
+
+def list_availability_concerns(status: HighAvailabilityStatus) -> Iterator[Concern]:
+    """Yield the warnings about the controllers and PostgreSQL's replication. SQLite has none."""
+    if not status.uses_postgres:
+        return
+    if status.is_synchronous is False:
+        yield Concern(
+            (),
+            REPLICATION,
+            "PostgreSQL has no synchronous replica.",
+            cause="If its server fails, the latest changes can be lost.",
+            cure="Add a replica, list it in synchronous_standby_names, and set synchronous_commit to on.",
+            warning=True,
+        )
+    if not status.list_with_role(ControllerRole.STANDBY):
+        yield Concern(
+            (),
+            NO_STANDBY,
+            "No standby controller is running.",
+            cause="If the leader fails, no controller takes over.",
+            cure="Run `fairlead-controller serve` with the same database and encryption key on another server.",
+            warning=True,
+        )
+    for controller in status.list_with_role(ControllerRole.MISSING):
+        yield Concern(
+            (),
+            MISSING,
+            f"Controller {controller.name} has stopped reporting to the database.",
+            cure="Check its server and its log. If you removed it, this warning expires after 24 hours.",
+            since=controller.since,
+            warning=True,
+        )
+    yield from _list_version_concerns(status.list_running())
+    yield from _list_name_concerns(status.list_running())
+
+
+def _list_version_concerns(running: Sequence[ControllerRecord]) -> Iterator[Concern]:
+    """Yield a warning if the running controllers have different versions. The first controller is the leader."""
+    if len({(controller.version, controller.schema) for controller in running}) < 2:
+        return
+    versions = ", ".join(f"{item.name} has {item.version} (schema {item.schema})" for item in running)
+    outdated = [controller.name for controller in running if controller.schema < running[0].schema]
+    yield Concern(
+        (),
+        VERSION_SKEW,
+        f"The controllers run different versions: {versions}.",
+        cause=f"The database schema is too new for {join_names(outdated)} to take over." if outdated else "",
+        cure="Upgrade all controllers to the same version, standbys first.",
+        warning=True,
+    )
+
+
+def _list_name_concerns(running: Sequence[ControllerRecord]) -> Iterator[Concern]:
+    for name, count in Counter(controller.name for controller in running).items():
+        if count > 1:
+            yield Concern(
+                (),
+                DUPLICATE_NAME,
+                f"{count} running controllers have the name {name}.",
+                cause="If one of them fails, it is not reported as missing.",
+                cure="Restart each of them with a different --name.",
+                warning=True,
+            )
