@@ -2,18 +2,40 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass, field
+from collections.abc import Sequence
+from dataclasses import dataclass, field, replace
+
+from fairlead_wire.protocol.endpoints import Endpoint, remove_duplicates
+from fairlead_wire.util.hosts import split_address
 
 FLEET = "fleet"
 """The scope and name of the fleet CA. A cluster's scope is its name, so no cluster may have this name."""
+MAX_CONFIGURED_ENDPOINTS = 8
+
+
+@dataclass(frozen=True)
+class FleetAddresses:
+    """The controller addresses other than the fleet's first endpoint.
+
+    - `additional`: the other endpoints that an admin has set.
+    - `advertised`: the addresses of the individual controllers.
+    - `former`: the endpoints that a move has removed, until all nodes use the current ones.
+    - `listen_ports`: the enrollment and fleet ports that `init` stored, or None if the endpoints were never changed.
+      An endpoint can have other ports, such as those of a load balancer.
+    """
+
+    additional: tuple[Endpoint, ...] = ()
+    advertised: tuple[Endpoint, ...] = ()
+    former: tuple[Endpoint, ...] = ()
+    listen_ports: tuple[int, int] | None = None
 
 
 @dataclass(frozen=True)
 class FleetRecord:
     """The stored identity and endpoints of the fleet.
 
-    `generation` increases when the database is restored. Endpoints are the "HOST:PORT" that agents and users connect
-    to.
+    `generation` increases when the database is restored. `enrolment_endpoint` and `fleet_endpoint` are the "HOST:PORT"
+    of the first address that agents and users connect to.
 
     `restored_at` is the Unix time of a restore that no admin has confirmed yet, or 0. No changes are applied anywhere
     until the restore is confirmed.
@@ -25,6 +47,46 @@ class FleetRecord:
     fleet_endpoint: str
     created_at: float
     restored_at: float = 0.0
+    addresses: FleetAddresses = FleetAddresses()
+
+    @property
+    def configured_endpoints(self) -> tuple[Endpoint, ...]:
+        """The endpoints that an admin has set, in order of preference."""
+        return (Endpoint(self.fleet_endpoint, self.enrolment_endpoint), *self.addresses.additional)
+
+    @property
+    def endpoints(self) -> tuple[Endpoint, ...]:
+        """The list that agents and clients learn: the configured endpoints, then the advertised addresses."""
+        return remove_duplicates((*self.configured_endpoints, *self.addresses.advertised))
+
+    @property
+    def known_endpoints(self) -> tuple[Endpoint, ...]:
+        """The current endpoints, then the former ones. During a move, only a former endpoint may be serving."""
+        return remove_duplicates((*self.endpoints, *self.addresses.former))
+
+    @property
+    def has_endpoint_list(self) -> bool:
+        """Whether the fleet has ever had more than the one address from `init` or `set-address`."""
+        return self.addresses.listen_ports is not None or len(self.endpoints) > 1
+
+    @property
+    def listen_ports(self) -> tuple[int, int]:
+        """The enrollment and fleet ports on which a controller listens by default."""
+        first_ports = split_address(self.enrolment_endpoint)[1], split_address(self.fleet_endpoint)[1]
+        return self.addresses.listen_ports or first_ports
+
+    def move_to(self, endpoints: Sequence[Endpoint]) -> FleetRecord:
+        """Return the fleet with other configured endpoints. The removed endpoints become former endpoints."""
+        if tuple(endpoints) == self.configured_endpoints:
+            return self
+        kept = {endpoint.fleet for endpoint in endpoints}
+        # The oldest come first, because a series of mistaken moves must not displace the address that still works.
+        previous = remove_duplicates((*self.addresses.former, *self.configured_endpoints))
+        former = tuple(endpoint for endpoint in previous if endpoint.fleet not in kept)[:MAX_CONFIGURED_ENDPOINTS]
+        addresses = FleetAddresses(tuple(endpoints[1:]), self.addresses.advertised, former, self.listen_ports)
+        return replace(
+            self, fleet_endpoint=endpoints[0].fleet, enrolment_endpoint=endpoints[0].enrollment, addresses=addresses
+        )
 
 
 @dataclass(frozen=True)

@@ -24,3 +24,20 @@ def is_host(text: str) -> bool:
     except ValueError:
         return False
     return True
+
+
+def split_address(address: str) -> tuple[str, int]:
+    """Split "HOST:PORT" into the host without brackets and the port. The port is 0 if it is missing."""
+    host, _, port = address.rpartition(":")
+    return host.strip("[]"), int(port) if port.isascii() and port.isdecimal() and len(port) <= 5 else 0
+
+
+def join_address(host: str, port: int) -> str:
+    """Return "HOST:PORT", with an IPv6 address in brackets."""
+    return f"[{host}]:{port}" if ":" in host else f"{host}:{port}"
+
+
+def is_address(text: str) -> bool:
+    """Return whether the text is a valid "HOST:PORT"."""
+    host, port = split_address(text)
+    return is_host(host) and 0 < port < 65536 and text == join_address(host, port)
