@@ -12,6 +12,7 @@ from typing import Protocol
 from fairlead_controller.api.authorization import Authorizer
 from fairlead_controller.backups.manager import SnapshotManager
 from fairlead_controller.feed import ChangeFeed
+from fairlead_controller.model.controllers.status import HighAvailabilityStatus
 from fairlead_controller.model.disk_usage import ControllerDisk
 from fairlead_controller.model.operation import Operation, Step
 from fairlead_controller.pki.fleet_trust import FleetTrustCache
@@ -69,6 +70,9 @@ class ApiDependencies:
     parser_locks: dict[str, asyncio.Lock] = field(default_factory=dict)
     """By user name. Each user's specs are parsed one at a time, so that one user cannot occupy every thread."""
     controller_backups: ControllerBackups | None = None
+    get_availability: Callable[[], HighAvailabilityStatus] = HighAvailabilityStatus
+    require_lease: Callable[[], None] | None = None
+    """Exits the process unless this controller is still the leader. None if the database allows no standbys."""
 
     @cached_property
     def authorizer(self) -> Authorizer:
