@@ -121,6 +121,10 @@ _RULES_BY_SERVICE: Mapping[str, Mapping[str, AccessRule]] = {
         "WatchEvents": AccessRule(VIEWERS, FILTERED),
         "Explain": AccessRule(VIEWERS, FILTERED),
     },
+    "fairlead.api.v1.EndpointService": {
+        "GetEndpoints": AccessRule(VIEWERS),
+        "SetEndpoints": AccessRule(ADMINS, event="endpoints-changed"),
+    },
     "fairlead.api.v1.FleetCaService": {
         "GetFleetCa": AccessRule(ADMINS),
         "RotateFleetCa": AccessRule(ADMINS, event="fleet-ca-rotation-started"),

@@ -9,6 +9,7 @@ SERVICES = {
     "operations": "operations/OperationService",
     "fleet": "fleet/FleetService",
     "fleet_ca": "fleet_ca/FleetCaService",
+    "endpoints": "endpoints/EndpointService",
     "snapshots": "snapshots/SnapshotService",
     "rehearsals": "rehearsals/RehearsalService",
     "restores": "restores/RestoreService",
