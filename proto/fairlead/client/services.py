@@ -10,6 +10,7 @@ from fairlead.api.v1 import (
     clusters_pb2,
     concerns_pb2,
     docker_pb2,
+    endpoints_pb2,
     events_pb2,
     fleet_ca_pb2,
     fleet_pb2,
@@ -213,6 +214,21 @@ class DockerService(Service[Way]):
         "GetDockerVersion", docker_pb2.GetDockerVersionRequest, docker_pb2.GetDockerVersionResponse
     )
     """Returns the version of the Docker Engine, like the server section of `docker version`."""
+
+
+class EndpointService(Service[Way]):
+    """Manages the addresses at which agents and users reach the controllers. If the fleet has several addresses or was
+    moved, the trailing metadata of every successful call lists the addresses. The keys are `fairlead-endpoints`,
+    `fairlead-former-endpoints` and `fairlead-enrollment-endpoints`. Each value has comma-separated entries in the
+    format `HOST:PORT`."""
+
+    DESCRIPTOR = endpoints_pb2.DESCRIPTOR.services_by_name["EndpointService"]
+
+    get_endpoints = Call("GetEndpoints", endpoints_pb2.GetEndpointsRequest, endpoints_pb2.GetEndpointsResponse)
+    """Returns the addresses and the progress of each node."""
+    set_endpoints = Call("SetEndpoints", endpoints_pb2.SetEndpointsRequest, endpoints_pb2.SetEndpointsResponse)
+    """Replaces the configured addresses and sends them to all agents. An agent keeps its last working address until a
+    new address works."""
 
 
 class EventService(Service[Way]):
@@ -601,6 +617,7 @@ class Services(Generic[Way]):
         self.certificates = CertificateService(way)
         self.clusters = ClusterService(way)
         self.docker = DockerService(way)
+        self.endpoints = EndpointService(way)
         self.events = EventService(way)
         self.fleet = FleetService(way)
         self.fleet_ca = FleetCaService(way)

@@ -4,6 +4,7 @@ isort:skip_file
 Enrollment of servers as nodes. Served at the enrollment endpoint, which does not require a client certificate."""
 
 from collections import abc as _abc
+from fairlead.agent.v1 import endpoints_pb2 as _endpoints_pb2
 from google.protobuf import descriptor as _descriptor
 from google.protobuf import message as _message
 from google.protobuf.internal import containers as _containers
@@ -230,6 +231,7 @@ class EnrollResponse(_message.Message):
     CERTIFICATE_CHAIN_FIELD_NUMBER: _builtins.int
     FLEET_ID_FIELD_NUMBER: _builtins.int
     FLEET_ENDPOINT_FIELD_NUMBER: _builtins.int
+    ENDPOINTS_FIELD_NUMBER: _builtins.int
     node_id: _builtins.str
     """The unique ID of the new node."""
     certificate_chain: _builtins.str
@@ -238,6 +240,10 @@ class EnrollResponse(_message.Message):
     """The unique ID of the fleet. The controller's TLS server name is `controller.FLEET_ID`."""
     fleet_endpoint: _builtins.str
     """The fleet endpoint, in the format `HOST:PORT`."""
+    @_builtins.property
+    def endpoints(self) -> _containers.RepeatedCompositeFieldContainer[_endpoints_pb2.ControllerEndpoint]:
+        """All controller addresses, including those that a move in progress has removed. Older controllers send none."""
+
     def __init__(
         self,
         *,
@@ -245,10 +251,11 @@ class EnrollResponse(_message.Message):
         certificate_chain: _builtins.str = ...,
         fleet_id: _builtins.str = ...,
         fleet_endpoint: _builtins.str = ...,
+        endpoints: _abc.Iterable[_endpoints_pb2.ControllerEndpoint] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["certificate_chain", b"certificate_chain", "fleet_endpoint", b"fleet_endpoint", "fleet_id", b"fleet_id", "node_id", b"node_id"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["certificate_chain", b"certificate_chain", "endpoints", b"endpoints", "fleet_endpoint", b"fleet_endpoint", "fleet_id", b"fleet_id", "node_id", b"node_id"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
