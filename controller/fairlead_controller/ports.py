@@ -7,10 +7,12 @@ from dataclasses import dataclass
 from typing import Protocol
 
 from fairlead.agent.v1 import session_pb2
+from fairlead_controller.model.agents.endpoints import AgentEndpoints
 from fairlead_controller.model.backups.s3_settings import S3Settings
 from fairlead_controller.model.backups.snapshot import BackupStatus, CopyLocation, SnapshotRecord
 from fairlead_controller.model.cluster_state import Cluster, ClusterState
 from fairlead_controller.model.disk_usage import ControllerBackup, ControllerBackupStatus
+from fairlead_controller.model.fleet import FleetRecord
 from fairlead_controller.model.fleet_image import (
     DeletionResult,
     FleetImage,
@@ -113,6 +115,23 @@ class Sessions(Protocol):
 
         The session sends only the difference. `request` is the ID of the request that caused the change.
         """
+        ...
+
+
+class Endpoints(Protocol):
+    """The interface to the controller addresses that agents and clients learn."""
+
+    @property
+    def fleet(self) -> FleetRecord | None:
+        """The fleet with its endpoints as of the last `reload`."""
+        ...
+
+    async def reload(self) -> None:
+        """Read the stored endpoints, and send them to the agents if they have changed."""
+        ...
+
+    def get_reports(self) -> Mapping[str, AgentEndpoints]:
+        """Return the addresses of each connected agent that can store a list, by node ID."""
         ...
 
 

@@ -12,7 +12,7 @@ from typing import Any, Protocol
 
 import grpc
 
-from fairlead.agent.v1 import enrollment_pb2, fleet_trust_pb2, images_pb2, session_pb2
+from fairlead.agent.v1 import endpoints_pb2, enrollment_pb2, fleet_trust_pb2, images_pb2, session_pb2
 from fairlead.agent.v1.session_pb2_grpc import SessionServiceStub
 from fairlead_agent.effects import RelayTargets
 from fairlead_agent.images.sources import ImageSourcesReceiver
@@ -71,6 +71,7 @@ class HelloInfo:
     boot_id: str
     wait_for_new_facts: Callable[[Facts], Awaitable[Facts]] | None = None
     trusted_ca_ids: tuple[str, ...] = ()
+    endpoint_report: endpoints_pb2.EndpointReport | None = None
 
 
 @dataclass(frozen=True)
@@ -127,6 +128,7 @@ class Session:
         self._usage: session_pb2.Usage | None = None
         self.welcome: session_pb2.Welcome | None = None
         self.trust_updates: asyncio.Queue[fleet_trust_pb2.FleetTrust] = asyncio.Queue()
+        self.endpoint_updates: asyncio.Queue[endpoints_pb2.ControllerEndpoints] = asyncio.Queue()
 
     async def run(self, hello_info: HelloInfo) -> None:
         """Run the session until it ends, which always raises.
@@ -144,6 +146,10 @@ class Session:
                 task.cancel()
             await asyncio.gather(*self._background_tasks, return_exceptions=True)
 
+    async def send_endpoint_report(self, report: endpoints_pb2.EndpointReport) -> None:
+        """Report the saved controller addresses. The write is shielded, as in `_send_seed_report`."""
+        await asyncio.shield(self._spawn(self._write_if_open(session_pb2.SessionRequest(endpoint_report=report))))
+
     async def _handshake(self, hello_info: HelloInfo) -> None:
         """Send the hello, wait for the controller's welcome, and notify the agent's loop."""
         persistent = self._agent_loop.get_persistent_state()
@@ -154,6 +160,7 @@ class Session:
             revision=persistent.assignment.revision,
             generation=persistent.generation,
             trusted_ca_ids=hello_info.trusted_ca_ids,
+            endpoint_report=hello_info.endpoint_report,
         )
         try:
             async with asyncio.timeout(self._welcome_timeout):
@@ -234,6 +241,8 @@ class Session:
                     self._images.apply(message.image_sources)
                 case "fleet_trust":
                     self.trust_updates.put_nowait(message.fleet_trust)
+                case "endpoints":
+                    self.endpoint_updates.put_nowait(message.endpoints)
         raise _build_ended_error()
 
     async def _process_assignments(self) -> None:

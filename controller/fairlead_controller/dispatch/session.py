@@ -11,7 +11,7 @@ from typing import Any, Protocol
 import grpc
 import structlog
 
-from fairlead.agent.v1 import fleet_trust_pb2, images_pb2
+from fairlead.agent.v1 import endpoints_pb2, fleet_trust_pb2, images_pb2
 from fairlead.agent.v1 import session_pb2 as pb
 from fairlead_controller.dispatch.handshake import HandshakeResult
 from fairlead_controller.dispatch.relay_pipe import AGENT_LOG_HINT
@@ -87,6 +87,7 @@ class Session:
         self._agent_assignment, self._assignment_due = handshake.baseline.assignment, True
         self._request = handshake.request
         self.ca_report = AgentCaReport()
+        self.on_endpoint_report: Callable[[Session, endpoints_pb2.EndpointReport], None] | None = None
         self._fleet_trust: fleet_trust_pb2.FleetTrust | None = None
         self._outbox: deque[pb.SessionResponse] = deque()
         self._pending_results: dict[str, asyncio.Future[pb.InstructionResult]] = {}
@@ -115,6 +116,11 @@ class Session:
         self._outbox.append(pb.SessionResponse(fleet_trust=message))
         self._wakeup.set()
         return True
+
+    def push_endpoints(self, message: endpoints_pb2.ControllerEndpoints) -> None:
+        """Queue a message with the controller addresses."""
+        self._outbox.append(pb.SessionResponse(endpoints=message))
+        self._wakeup.set()
 
     def offer_relay(self, relay_id: str, target: str) -> None:
         """Queue a message that requests the agent to open a relay to `target`."""
@@ -191,6 +197,8 @@ class Session:
             self._handler.on_seed_report(self, message.seed_report)
         elif kind == "facts":
             self._handler.on_facts(self, from_message(message.facts, Facts))
+        elif kind == "endpoint_report" and self.on_endpoint_report is not None:
+            self.on_endpoint_report(self, message.endpoint_report)
         elif kind == "hello":
             raise Invalid("The agent sent a second hello message in the same session.", "Start a new session instead.")
 

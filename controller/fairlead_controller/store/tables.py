@@ -52,6 +52,15 @@ class FleetRow(Row, table=True):
     fleet_endpoint: str
     created_at: float
     restored_at: float
+    addresses_json: str = ""
+
+
+class NodeEndpointsRow(Row, table=True):
+    """The controller addresses that a node's agent has saved, separated by spaces."""
+
+    __tablename__ = "node_endpoints"
+    node_id: str = Field(primary_key=True)
+    addresses: str
 
 
 class CaRow(Row, table=True):

@@ -16,6 +16,8 @@ class Capability(StrEnum):
 
     AGENT_UPGRADE = "agent-upgrade"
     """`UpgradeAgent`."""
+    ENDPOINTS = "endpoints"
+    """`ControllerEndpoints` and `EndpointReport`."""
     ETCD_RESTORE = "etcd-restore"
     """Stopped components, and the actions on etcd data."""
     FLEET_CA_ROTATION = "fleet-ca-rotation"

@@ -32,6 +32,7 @@ class Tables:
     """All stored data. Values are immutable, so a nested dictionary must be replaced instead of modified."""
 
     fleet: list[FleetRecord] = field(default_factory=list)
+    node_endpoints: dict[str, tuple[str, ...]] = field(default_factory=dict)
     authorities: dict[tuple[str, str], CaRecord] = field(default_factory=dict)
     nodes: dict[str, Node] = field(default_factory=dict)
     presence: dict[str, float] = field(default_factory=dict)
@@ -65,6 +66,16 @@ class TableFleets:
 
     def put(self, fleet: FleetRecord) -> None:
         self.tables.fleet = [fleet]
+
+    def get_node_endpoints(self) -> dict[str, tuple[str, ...]]:
+        return dict(self.tables.node_endpoints)
+
+    def put_node_endpoints(self, addresses: Mapping[str, Sequence[str]]) -> None:
+        self.tables.node_endpoints.update({node_id: tuple(saved) for node_id, saved in addresses.items()})
+
+    def remove_node_endpoints(self, node_ids: Iterable[str]) -> None:
+        for node_id in node_ids:
+            self.tables.node_endpoints.pop(node_id, None)
 
 
 @dataclass(frozen=True)
