@@ -7,6 +7,7 @@ from collections import abc as _abc
 from fairlead.agent.v1 import actions_pb2 as _actions_pb2
 from fairlead.agent.v1 import agent_upgrades_pb2 as _agent_upgrades_pb2
 from fairlead.agent.v1 import draining_pb2 as _draining_pb2
+from fairlead.agent.v1 import endpoints_pb2 as _endpoints_pb2
 from fairlead.agent.v1 import enrollment_pb2 as _enrollment_pb2
 from fairlead.agent.v1 import fleet_trust_pb2 as _fleet_trust_pb2
 from fairlead.agent.v1 import images_pb2 as _images_pb2
@@ -282,6 +283,7 @@ class Hello(_message.Message):
     REVISION_FIELD_NUMBER: _builtins.int
     GENERATION_FIELD_NUMBER: _builtins.int
     TRUSTED_CA_IDS_FIELD_NUMBER: _builtins.int
+    ENDPOINT_REPORT_FIELD_NUMBER: _builtins.int
     boot_id: _builtins.str
     """An ID that changes each time the host boots. It combines the kernel boot ID with a random marker in `/run`."""
     cluster: _builtins.str
@@ -298,6 +300,10 @@ class Hello(_message.Message):
     def trusted_ca_ids(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """The subject key identifiers of the fleet CAs that the agent trusts, in hexadecimal. Older agents send none."""
 
+    @_builtins.property
+    def endpoint_report(self) -> _endpoints_pb2.EndpointReport:
+        """The controller addresses that the agent uses. Not set by older agents."""
+
     def __init__(
         self,
         *,
@@ -307,10 +313,11 @@ class Hello(_message.Message):
         revision: _builtins.int = ...,
         generation: _builtins.int = ...,
         trusted_ca_ids: _abc.Iterable[_builtins.str] | None = ...,
+        endpoint_report: _endpoints_pb2.EndpointReport | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["facts", b"facts"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["endpoint_report", b"endpoint_report", "facts", b"facts"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["boot_id", b"boot_id", "cluster", b"cluster", "facts", b"facts", "generation", b"generation", "revision", b"revision", "trusted_ca_ids", b"trusted_ca_ids"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["boot_id", b"boot_id", "cluster", b"cluster", "endpoint_report", b"endpoint_report", "facts", b"facts", "generation", b"generation", "revision", b"revision", "trusted_ca_ids", b"trusted_ca_ids"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -579,6 +586,7 @@ class SessionRequest(_message.Message):
     INSTRUCTION_RESULT_FIELD_NUMBER: _builtins.int
     SEED_REPORT_FIELD_NUMBER: _builtins.int
     FACTS_FIELD_NUMBER: _builtins.int
+    ENDPOINT_REPORT_FIELD_NUMBER: _builtins.int
     @_builtins.property
     def hello(self) -> Global___Hello:
         """The greeting. Required in the first message and not allowed afterward."""
@@ -607,6 +615,10 @@ class SessionRequest(_message.Message):
     def facts(self) -> _enrollment_pb2.Facts:
         """Updated information about the host, sent if it changes after `Hello`."""
 
+    @_builtins.property
+    def endpoint_report(self) -> _endpoints_pb2.EndpointReport:
+        """The controller addresses that the agent uses, sent after it has saved a new list."""
+
     def __init__(
         self,
         *,
@@ -617,12 +629,13 @@ class SessionRequest(_message.Message):
         instruction_result: Global___InstructionResult | None = ...,
         seed_report: _images_pb2.SeedReport | None = ...,
         facts: _enrollment_pb2.Facts | None = ...,
+        endpoint_report: _endpoints_pb2.EndpointReport | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["facts", b"facts", "happening", b"happening", "heartbeat", b"heartbeat", "hello", b"hello", "instruction_result", b"instruction_result", "message", b"message", "observations", b"observations", "seed_report", b"seed_report"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["endpoint_report", b"endpoint_report", "facts", b"facts", "happening", b"happening", "heartbeat", b"heartbeat", "hello", b"hello", "instruction_result", b"instruction_result", "message", b"message", "observations", b"observations", "seed_report", b"seed_report"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["facts", b"facts", "happening", b"happening", "heartbeat", b"heartbeat", "hello", b"hello", "instruction_result", b"instruction_result", "message", b"message", "observations", b"observations", "seed_report", b"seed_report"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["endpoint_report", b"endpoint_report", "facts", b"facts", "happening", b"happening", "heartbeat", b"heartbeat", "hello", b"hello", "instruction_result", b"instruction_result", "message", b"message", "observations", b"observations", "seed_report", b"seed_report"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    _WhichOneofReturnType_message: _TypeAlias = _typing.Literal["hello", "heartbeat", "observations", "happening", "instruction_result", "seed_report", "facts"]  # noqa: Y015
+    _WhichOneofReturnType_message: _TypeAlias = _typing.Literal["hello", "heartbeat", "observations", "happening", "instruction_result", "seed_report", "facts", "endpoint_report"]  # noqa: Y015
     _WhichOneofArgType_message: _TypeAlias = _typing.Literal["message", b"message"]  # noqa: Y015
     def WhichOneof(self, oneof_group: _WhichOneofArgType_message) -> _WhichOneofReturnType_message | None: ...
 
@@ -968,6 +981,7 @@ class SessionResponse(_message.Message):
     RELAY_END_FIELD_NUMBER: _builtins.int
     IMAGE_SOURCES_FIELD_NUMBER: _builtins.int
     FLEET_TRUST_FIELD_NUMBER: _builtins.int
+    ENDPOINTS_FIELD_NUMBER: _builtins.int
     REQUEST_FIELD_NUMBER: _builtins.int
     request: _builtins.str
     """The ID of the API request that caused this message, if any. Used only in the agent log."""
@@ -999,6 +1013,10 @@ class SessionResponse(_message.Message):
     def fleet_trust(self) -> _fleet_trust_pb2.FleetTrust:
         """The fleet CAs to trust."""
 
+    @_builtins.property
+    def endpoints(self) -> _endpoints_pb2.ControllerEndpoints:
+        """The controller addresses. Sent after `Welcome` if `Hello.endpoint_report` is out of date, and after each change."""
+
     def __init__(
         self,
         *,
@@ -1009,13 +1027,14 @@ class SessionResponse(_message.Message):
         relay_end: Global___RelayEnd | None = ...,
         image_sources: _images_pb2.ImageSources | None = ...,
         fleet_trust: _fleet_trust_pb2.FleetTrust | None = ...,
+        endpoints: _endpoints_pb2.ControllerEndpoints | None = ...,
         request: _builtins.str = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["assignment", b"assignment", "fleet_trust", b"fleet_trust", "image_sources", b"image_sources", "instruction", b"instruction", "message", b"message", "relay_end", b"relay_end", "relay_offer", b"relay_offer", "welcome", b"welcome"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["assignment", b"assignment", "endpoints", b"endpoints", "fleet_trust", b"fleet_trust", "image_sources", b"image_sources", "instruction", b"instruction", "message", b"message", "relay_end", b"relay_end", "relay_offer", b"relay_offer", "welcome", b"welcome"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["assignment", b"assignment", "fleet_trust", b"fleet_trust", "image_sources", b"image_sources", "instruction", b"instruction", "message", b"message", "relay_end", b"relay_end", "relay_offer", b"relay_offer", "request", b"request", "welcome", b"welcome"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["assignment", b"assignment", "endpoints", b"endpoints", "fleet_trust", b"fleet_trust", "image_sources", b"image_sources", "instruction", b"instruction", "message", b"message", "relay_end", b"relay_end", "relay_offer", b"relay_offer", "request", b"request", "welcome", b"welcome"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    _WhichOneofReturnType_message: _TypeAlias = _typing.Literal["welcome", "assignment", "relay_offer", "instruction", "relay_end", "image_sources", "fleet_trust"]  # noqa: Y015
+    _WhichOneofReturnType_message: _TypeAlias = _typing.Literal["welcome", "assignment", "relay_offer", "instruction", "relay_end", "image_sources", "fleet_trust", "endpoints"]  # noqa: Y015
     _WhichOneofArgType_message: _TypeAlias = _typing.Literal["message", b"message"]  # noqa: Y015
     def WhichOneof(self, oneof_group: _WhichOneofArgType_message) -> _WhichOneofReturnType_message | None: ...
 
