@@ -24,8 +24,8 @@ def read_schema_revision(connection: Connection) -> str:
     return connection.execute(text(f"SELECT version_num FROM {VERSION_TABLE}")).scalar() or ""  # noqa: S608
 
 
-def upgrade_schema(connection: Connection) -> None:
-    """Run all missing migrations in the connection's transaction. Raises `Refused` if the database is newer."""
+def upgrade_schema(connection: Connection, revision: str = "head") -> None:
+    """Migrate to a revision in the connection's transaction. Raises `Refused` if the database is newer."""
     from alembic import command
     from alembic.config import Config
     from alembic.util import CommandError
@@ -34,7 +34,7 @@ def upgrade_schema(connection: Connection) -> None:
     config.set_main_option("script_location", str(MIGRATIONS_DIR).replace("%", "%%"))
     config.attributes["connection"] = connection
     try:
-        command.upgrade(config, "head")
+        command.upgrade(config, revision)
     except CommandError as error:
         raise Refused(
             f"The database schema is from a newer Fairlead version ({error}).",
