@@ -1,6 +1,7 @@
 """Creates backups of the database, daily and after changes.
 
-Backups do not contain the encryption key, so a copy of the key must be kept elsewhere.
+A backup is a SQLite file, also if the database is PostgreSQL. Backups do not contain the encryption key, so a
+copy of the key must be kept elsewhere.
 """
 
 from __future__ import annotations
@@ -9,11 +10,16 @@ import asyncio
 import re
 import shutil
 import sqlite3
+from collections.abc import Callable
 from contextlib import closing, suppress
 from datetime import UTC, datetime
+from functools import partial
 from pathlib import Path
+from typing import Protocol
 
 from fairlead_controller.model.disk_usage import ControllerDisk
+from fairlead_controller.store.encryption import BackupKey
+from fairlead_controller.store.port import Store
 from fairlead_controller.store.sqlite.engine import BUSY_TIMEOUT_SECONDS, DATABASE_FILE
 from fairlead_controller.store.sqlite.errors import StorageFault
 from fairlead_wire.util.atomic_files import sync_directory, sync_file
@@ -23,9 +29,23 @@ MAX_DAILY_BACKUPS = 7
 MAX_CHANGE_BACKUPS = 10
 _DAILY_GLOB = "fairlead-[0-9]*.db"
 _CHANGE_BACKUP_PATTERN = re.compile(r"change-(\d+)-\w+-(\w+)\.db")
+CopyToFile = Callable[[Path], None]
+"""Copies a database into an empty SQLite file. Where it is optional, the default is the data directory's database."""
 
 
-def backup_if_due(data_dir: Path, now: float) -> Path | None:
+class CopyableStore(Store, Protocol):
+    """A store that can be backed up."""
+
+    def copy_to_file(self, target: Path) -> None:
+        """Copy the database into the empty SQLite file `target`. Blocks."""
+        ...
+
+    async def read_backup_key(self) -> BackupKey:
+        """Return the key that encrypts snapshots and backups outside the database."""
+        ...
+
+
+def backup_if_due(data_dir: Path, now: float, copy: CopyToFile | None = None) -> Path | None:
     """Create the backup for the current UTC day and return its path, or return None if it exists.
 
     Old daily backups are deleted. A backup is written atomically. Raises `StorageFault`.
@@ -34,7 +54,7 @@ def backup_if_due(data_dir: Path, now: float) -> Path | None:
     try:
         if target.exists():
             return None
-        write_backup(data_dir, target)
+        write_backup(data_dir, target, copy)
         # Backups with a future date, from a clock that was ahead, are not counted until that date.
         backups = sorted(path for path in target.parent.glob(_DAILY_GLOB) if path.name <= target.name)
         for old in backups[:-MAX_DAILY_BACKUPS]:
@@ -47,7 +67,7 @@ def backup_if_due(data_dir: Path, now: float) -> Path | None:
     return target
 
 
-def backup_if_changed(data_dir: Path, fingerprint: str, now: float) -> Path | None:
+def backup_if_changed(data_dir: Path, fingerprint: str, now: float, copy: CopyToFile | None = None) -> Path | None:
     """Back up the database and return the path, or None if the last such backup has the same state `fingerprint`.
 
     These backups rotate separately from the daily ones. They are numbered, so a wrong clock cannot reorder them. Raises
@@ -65,7 +85,7 @@ def backup_if_changed(data_dir: Path, fingerprint: str, now: float) -> Path | No
         )
         for interrupted in backup_dir.glob("change-*.part"):
             interrupted.unlink(missing_ok=True)
-        write_backup(data_dir, target)
+        write_backup(data_dir, target, copy)
         for _, _, name in existing[: 1 - MAX_CHANGE_BACKUPS]:
             (backup_dir / name).unlink(missing_ok=True)
     except OSError as error:
@@ -76,14 +96,14 @@ def backup_if_changed(data_dir: Path, fingerprint: str, now: float) -> Path | No
     return target
 
 
-def write_backup(data_dir: Path, target: Path) -> None:
+def write_backup(data_dir: Path, target: Path, copy: CopyToFile | None = None) -> None:
     """Write a consistent, compact and verified copy of the live database to `target`, with mode 0600."""
     partial_path = target.with_suffix(".part")
     try:
         target.parent.mkdir(mode=0o700, exist_ok=True)
         partial_path.unlink(missing_ok=True)
         partial_path.touch(0o600)
-        vacuum_into(data_dir / DATABASE_FILE, partial_path)
+        (copy or partial(vacuum_into, data_dir / DATABASE_FILE))(partial_path)
         sync_file(partial_path)
         partial_path.rename(target)
         sync_directory(target.parent)
@@ -100,6 +120,11 @@ def vacuum_into(database: Path, target: Path) -> None:
     """Copy the database into the empty file `target` and check the copy's integrity. Raises `sqlite3.Error`."""
     with closing(sqlite3.connect(database, timeout=BUSY_TIMEOUT_SECONDS)) as source:
         source.execute("VACUUM INTO ?", (str(target),))
+    check_integrity(target)
+
+
+def check_integrity(target: Path) -> None:
+    """Raise `sqlite3.Error` if a copy of the database is damaged."""
     with closing(sqlite3.connect(target)) as copy:
         verdict = copy.execute("PRAGMA quick_check").fetchone()[0]
     if verdict != "ok":
@@ -109,11 +134,14 @@ def vacuum_into(database: Path, target: Path) -> None:
 class DiskUsageMonitor:
     """Reads the free disk space of the data directory and the time of the newest daily backup.
 
+    If `shared_dir` is on a disk with a smaller fraction of free space, that disk is reported instead.
+
     The backups may be on a mount that hangs. In that case the last result is returned, and no second thread is started.
     """
 
-    def __init__(self, data_dir: Path) -> None:
+    def __init__(self, data_dir: Path, shared_dir: Path | None = None) -> None:
         self._data_dir, self._usage = data_dir, ControllerDisk()
+        self._directories = {data_dir, shared_dir or data_dir}
         self._pending_read: asyncio.Future[None] | None = None
 
     async def read(self) -> ControllerDisk:
@@ -125,7 +153,7 @@ class DiskUsageMonitor:
 
     def _refresh_usage(self) -> None:
         with suppress(OSError):
-            disk = shutil.disk_usage(self._data_dir)
+            disk = min(map(shutil.disk_usage, self._directories), key=lambda usage: usage.free / max(usage.total, 1))
             newest = max(
                 (path.stat().st_mtime for path in (self._data_dir / BACKUP_DIR).glob(_DAILY_GLOB)), default=0.0
             )
