@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -10,6 +10,7 @@ import structlog
 
 from fairlead_controller.backups.objects.directory import DirectoryStore
 from fairlead_controller.backups.objects.encrypted import EncryptedStore
+from fairlead_controller.backups.objects.leased import LeasedStore
 from fairlead_controller.backups.objects.s3 import ATTEMPTS, S3Store
 from fairlead_controller.backups.stored_snapshots import SNAPSHOTS_DIR, StoredSnapshots
 from fairlead_controller.model.backups.s3_settings import S3Settings
@@ -36,17 +37,21 @@ class FleetSnapshotStorages:
     """The controller's snapshot directory and the fleet's S3 storage. Implements `ports.SnapshotStorages`.
 
     In S3, each fleet uses only the directory that is named after its ID, so fleets can share a bucket and prefix.
+    `check_lease()` raises once another controller may be the leader.
     """
 
-    def __init__(self, store: Store, data_dir: Path, fleet_id: str, key: BackupKey) -> None:
-        self._store, self._fleet_id, self._key = store, fleet_id, key
-        self._directory = DirectoryStore(data_dir)
-        self._local = StoredSnapshots(EncryptedStore(self._directory, key))
+    def __init__(
+        self, store: Store, root: Path, fleet_id: str, key: BackupKey, check_lease: Callable[[], None] = lambda: None
+    ) -> None:
+        self._store, self._fleet_id, self._key, self._check_lease = store, fleet_id, key, check_lease
+        self._directory = DirectoryStore(root)
+        self._local = StoredSnapshots(EncryptedStore(LeasedStore(self._directory, check_lease), key))
         self._bucket: FleetBucket | None = None
 
     async def open(self) -> None:
         """Delete the partial copies of an earlier process. A failure is logged, because the controller still works."""
         try:
+            self._check_lease()
             await self._directory.delete_partial_files(SNAPSHOTS_DIR)
         except FairleadError as error:
             _log.error("cannot delete partial snapshot copies", error=error.message, next_step=error.next_step)
@@ -73,5 +78,5 @@ class FleetSnapshotStorages:
     def build_bucket(self, settings: S3Settings, attempts: int = ATTEMPTS) -> FleetBucket:
         """Return the fleet's directory in any bucket, without contacting the server."""
         s3 = S3Store(settings, self._fleet_id, attempts)
-        objects = EncryptedStore(s3, self._key)
+        objects = EncryptedStore(LeasedStore(s3, self._check_lease), self._key)
         return FleetBucket(settings, s3, objects, StoredSnapshots(objects))

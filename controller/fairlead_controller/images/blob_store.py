@@ -35,10 +35,19 @@ RESEND_HINT = "Upload the blob again. If it is from a bundle, check the bundle w
 
 
 class BlobStore:
-    """Stores the registry's blobs on disk by digest. `now()` returns the Unix time that is set as a blob's mtime."""
+    """Stores the registry's blobs on disk by digest. `now()` returns the Unix time that is set as a blob's mtime.
 
-    def __init__(self, layout: StorageLayout, now: Callable[[], float], reserve: int = RESERVED_BYTES) -> None:
-        self._layout = layout
+    `check_lease()` is called before each deletion, and raises if another controller may own the directory.
+    """
+
+    def __init__(
+        self,
+        layout: StorageLayout,
+        now: Callable[[], float],
+        reserve: int = RESERVED_BYTES,
+        check_lease: Callable[[], None] = lambda: None,
+    ) -> None:
+        self._layout, self._check_lease = layout, check_lease
         self._now = now
         self._reserve = reserve
         self._threads = ThreadPoolExecutor(THREAD_COUNT, "images")
@@ -53,6 +62,7 @@ class BlobStore:
         """Delete the partial uploads of an earlier controller process. Raises `FairleadError`."""
         with translate_disk_errors(self._layout.root):
             if self._layout.incoming_dir.exists():
+                self._check_lease()
                 shutil.rmtree(self._layout.incoming_dir)
 
     async def run_in_thread(self, work: Callable[..., T], *arguments: object) -> T:
@@ -116,6 +126,7 @@ class BlobStore:
 
     def discard(self, digest: str) -> None:
         """Delete a corrupt blob, so that it is reported as missing. Raises `OSError`."""
+        self._check_lease()
         self._layout.get_blob_path(digest).unlink(missing_ok=True)
 
     def collect_garbage(self, needed: Set[str], before: float, among: Iterable[str] | None = None) -> int:
@@ -158,6 +169,7 @@ class BlobStore:
         with self._lock, contextlib.suppress(FileNotFoundError):
             file_stat = path.stat()
             if file_stat.st_mtime < before:
+                self._check_lease()
                 path.unlink()
                 _remove_dir_if_empty(path.parent)
                 return file_stat.st_size

@@ -43,7 +43,8 @@ class StoredImages:
     """The fleet's images in a directory, which is created with the first blob. Implements `ports.FleetImages`.
 
     `now()` returns Unix time. `reserve` is the number of bytes to keep free on the disk. `read_pinned_builds()`
-    returns the full references of the build tags that clusters need.
+    returns the full references of the build tags that clusters need. `check_lease()` raises once another controller
+    may be the leader, so that a former leader deletes nothing in a shared directory.
     """
 
     def __init__(
@@ -52,12 +53,13 @@ class StoredImages:
         now: Callable[[], float],
         reserve: int = RESERVED_BYTES,
         read_pinned_builds: Callable[[], Awaitable[Set[str]]] = _read_no_pins,
+        check_lease: Callable[[], None] = lambda: None,
     ) -> None:
         self.directory = directory
         self._now, self._read_pinned_builds = now, read_pinned_builds
         layout = StorageLayout(directory)
-        self._blobs = BlobStore(layout, now, reserve)
-        self._links = TagStore(layout)
+        self._blobs = BlobStore(layout, now, reserve, check_lease)
+        self._links = TagStore(layout, check_lease)
         self._files = ImageFiles(self._blobs, self._links)
         self._registry = ""
         self._allows_anonymous_pulls = False
@@ -71,6 +73,19 @@ class StoredImages:
         """Delete partial uploads and load the stored images. Raises `FairleadError`."""
         await self._blobs.run_in_thread(self._blobs.clear_incoming)
         await self._set_tags(await self._blobs.run_in_thread(self._files.load_tags))
+
+    async def change_links(self, change: Callable[[], None]) -> None:
+        """Run a function that changes the link files directly, and load the images again. Raises `FairleadError`."""
+
+        async def change_and_load() -> None:
+            async with self._lock:
+                try:
+                    await self._blobs.run_in_thread(change)
+                finally:
+                    await self._set_tags(await self._blobs.run_in_thread(self._files.load_tags))
+                    self._notify_callbacks()
+
+        await run_shielded(change_and_load())
 
     async def close(self) -> None:
         """Wait for pending writes and stop the worker threads."""

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import os
 import shutil
-from collections.abc import Iterator, Mapping, Set
+from collections.abc import Callable, Iterator, Mapping, Set
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -40,10 +40,14 @@ class StoredTag:
 
 
 class TagStore:
-    """Reads and writes the tag and repository links in the registry's storage. Every method raises `OSError`."""
+    """Reads and writes the tag and repository links in the registry's storage. Every method raises `OSError`.
 
-    def __init__(self, layout: StorageLayout) -> None:
-        self._layout = layout
+    `check_lease()` is called before a tag is changed or a link is deleted, and raises if another controller may own the
+    directory.
+    """
+
+    def __init__(self, layout: StorageLayout, check_lease: Callable[[], None] = lambda: None) -> None:
+        self._layout, self._check_lease = layout, check_lease
 
     def all(self) -> Iterator[tuple[ImageName, str, float]]:
         """Yield the name, manifest digest and Unix modification time of each tag."""
@@ -65,6 +69,7 @@ class TagStore:
         self.ensure_links(name, tag)
         for image in tag.images.values():
             os.utime(self._layout.get_index_link(name, image.digest), (image.put_at, image.put_at))
+        self._check_lease()
         write_link(self._layout.get_current_link(name), tag.digest, tag.written_at)
 
     def ensure_links(self, name: ImageName, tag: StoredTag) -> None:
@@ -79,6 +84,7 @@ class TagStore:
     def remove(self, name: ImageName) -> None:
         """Delete the tag's current link."""
         link = self._layout.get_current_link(name)
+        self._check_lease()
         link.unlink(missing_ok=True)
         sync_directory(link.parent)
 
@@ -95,23 +101,32 @@ class TagStore:
     def _prune_repository(self, repository: str, tags: Mapping[ImageName, StoredTag]) -> None:
         """Delete an image repository's unused tag, manifest and layer link files, and the repository if it is empty."""
         layout = self._layout
-        _delete_entries_except(
+        self._delete_entries_except(
             layout.get_layers_dir(repository),
             {_strip_algorithm(digest) for tag in tags.values() for digest in tag.blob_digests},
         )
-        _delete_entries_except(
+        self._delete_entries_except(
             layout.get_revisions_dir(repository),
             {_strip_algorithm(digest) for tag in tags.values() for digest in tag.manifest_digests},
         )
-        _delete_entries_except(layout.get_tags_dir(repository), {name.tag for name in tags})
+        self._delete_entries_except(layout.get_tags_dir(repository), {name.tag for name in tags})
         for name, tag in tags.items():
-            _delete_entries_except(layout.get_index_dir(name), set(map(_strip_algorithm, tag.manifest_digests)))
+            self._delete_entries_except(layout.get_index_dir(name), set(map(_strip_algorithm, tag.manifest_digests)))
         if not tags:
             self._remove_repository(layout.get_repository_dir(repository))
+
+    def _delete_entries_except(self, directory: Path, names: Set[str]) -> None:
+        """Delete all files and subdirectories of `directory` whose name is not in `names`."""
+        if directory.is_dir():
+            for path in directory.iterdir():
+                if path.name not in names:
+                    self._check_lease()
+                    shutil.rmtree(path) if path.is_dir() else path.unlink()
 
     def _remove_repository(self, directory: Path) -> None:
         """Delete a repository's own directories, and then its parent directories while they are empty."""
         for subdirectory in directory.glob("_*"):
+            self._check_lease()
             shutil.rmtree(subdirectory)
         while directory != self._layout.repositories_dir and not any(directory.iterdir()):
             directory.rmdir()
@@ -144,14 +159,6 @@ def _ensure_link(link: Path, digest: str, at: float) -> None:
     """Write a link file unless it already points to `digest`."""
     if read_link(link) != digest:
         write_link(link, digest, at)
-
-
-def _delete_entries_except(directory: Path, names: Set[str]) -> None:
-    """Delete all files and subdirectories of `directory` whose name is not in `names`."""
-    if directory.is_dir():
-        for path in directory.iterdir():
-            if path.name not in names:
-                shutil.rmtree(path) if path.is_dir() else path.unlink()
 
 
 def _strip_algorithm(digest: str) -> str:

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import asyncio
 import time
-from collections.abc import Callable, Collection
+from collections.abc import AsyncIterator, Awaitable, Callable, Collection
 from contextlib import aclosing, closing
 from dataclasses import dataclass
 from functools import partial
@@ -32,7 +32,7 @@ from fairlead_wire.errors import Invalid, Missing
 
 _log = structlog.get_logger(__name__)
 
-IMAGES_DIR = "registry"  # in the data directory
+IMAGES_DIR = "registry"  # in the shared directory, which is the data directory by default
 
 
 @dataclass(frozen=True)
@@ -68,16 +68,17 @@ async def list_image_indexes(objects: ObjectStore) -> list[BackupName]:
     return parse_backup_names(await objects.list_names(IMAGE_INDEXES_DIR), INDEX_SUFFIX)
 
 
-async def upload_images(objects: ObjectStore, data_dir: Path, backup: BackupName) -> None:
-    """Upload the blobs that the store does not have yet, and then the backup's index."""
-    layout = StorageLayout(data_dir / IMAGES_DIR)
+async def upload_images(objects: ObjectStore, shared_dir: Path, backup: BackupName) -> ImageIndex:
+    """Upload the blobs that the store does not have yet and then the backup's index, and return the index."""
+    layout = StorageLayout(shared_dir / IMAGES_DIR)
     stored = {f"{IMAGE_BLOBS_DIR}/{file}" for file in await objects.list_names(IMAGE_BLOBS_DIR)}
     with translate_disk_errors(layout.root):
-        index = await asyncio.to_thread(_scan_registry, layout)
+        index = await asyncio.to_thread(scan_registry, layout)
         for digest, size in list(index.blobs.items()):
             if _build_blob_name(digest) not in stored and not await _upload_blob(objects, layout, digest, size):
                 del index.blobs[digest]
     await write_bytes(objects, backup.index_object, _INDEX.dump_json(index))
+    return index
 
 
 async def delete_expired_images(objects: ObjectStore, retained: Collection[BackupName]) -> None:
@@ -88,7 +89,7 @@ async def delete_expired_images(objects: ObjectStore, retained: Collection[Backu
     needed: set[str] = set()
     for name in (name for name in indexes if name in retained):
         try:
-            needed.update(map(_build_blob_name, (await _read_index(objects, name)).blobs))
+            needed.update(map(_build_blob_name, (await read_index(objects, name)).blobs))
         except Invalid as error:
             _log.warning("keeping all image blobs until a damaged index expires", error=error.message)
             return
@@ -101,29 +102,38 @@ async def delete_expired_images(objects: ObjectStore, retained: Collection[Backu
 
 
 async def restore_images(
-    objects: ObjectStore, data_dir: Path, backup: BackupName, report_progress: Callable[[int, int], None]
+    objects: ObjectStore, shared_dir: Path, backup: BackupName, report_progress: Callable[[int, int], None]
 ) -> RestoredImages:
-    """Add a backup's images to the registry in a data directory. Existing blobs and tags are kept.
+    """Add a backup's images to the registry in a directory. Existing blobs and tags are kept.
 
     `report_progress(done_bytes, total_bytes)` is called before each download.
     """
-    layout, index = StorageLayout(data_dir / IMAGES_DIR), await _read_index(objects, backup)
+    layout, index = StorageLayout(shared_dir / IMAGES_DIR), await read_index(objects, backup)
     with closing(BlobStore(layout, time.time)) as blobs:
         missing = await blobs.run_in_thread(blobs.find_missing, index.blobs)
         done_bytes, total_bytes, unreadable = 0, sum(index.blobs[digest] for digest in missing), 0
         for digest in missing:
             report_progress(done_bytes, total_bytes)
-            try:
-                async with aclosing(objects.read(_build_blob_name(digest))) as chunks:
-                    await blobs.add(digest, index.blobs[digest], chunks)
-            except (Missing, Invalid):
+            if not await download_blob(objects, digest, index.blobs[digest], blobs.add):
                 unreadable += 1
             done_bytes += index.blobs[digest]
         await blobs.run_in_thread(_write_links, layout, index)
     return RestoredImages(len(index.blobs) - unreadable, unreadable)
 
 
-def _scan_registry(layout: StorageLayout) -> ImageIndex:
+async def download_blob(
+    objects: ObjectStore, digest: str, size: int, add_blob: Callable[[str, int, AsyncIterator[bytes]], Awaitable[None]]
+) -> bool:
+    """Pass a stored blob to `add_blob`, and return False if the blob is missing or damaged."""
+    try:
+        async with aclosing(objects.read(_build_blob_name(digest))) as chunks:
+            await add_blob(digest, size, chunks)
+    except (Missing, Invalid):
+        return False
+    return True
+
+
+def scan_registry(layout: StorageLayout) -> ImageIndex:
     """List the registry's links and their blobs. Files that are deleted during the scan are skipped."""
     links, blobs = [], {}
     for path in sorted(layout.repositories_dir.rglob(LINK)):
@@ -163,7 +173,8 @@ def _write_links(layout: StorageLayout, index: ImageIndex) -> None:
             write_link(path, link.digest, link.written_at)
 
 
-async def _read_index(objects: ObjectStore, backup: BackupName) -> ImageIndex:
+async def read_index(objects: ObjectStore, backup: BackupName) -> ImageIndex:
+    """Return a backup's image index. Raises `Missing` or `Invalid`."""
     return _INDEX.validate_json(await read_bytes(objects, backup.index_object))
 
 

@@ -27,7 +27,8 @@ from fairlead_controller.model.disk_usage import ControllerBackup, ControllerBac
 from fairlead_controller.model.event import Event
 from fairlead_controller.ports import Clock, FleetImages
 from fairlead_controller.process import change_backups, image_backups
-from fairlead_controller.store.port import Repositories, Store
+from fairlead_controller.process.image_sync import ImageSync
+from fairlead_controller.store.port import Repositories
 from fairlead_controller.store.sqlite import backup as sqlite_backup
 from fairlead_wire.errors import FairleadError, Refused
 from fairlead_wire.protocol.task import compute_digest
@@ -46,13 +47,22 @@ class S3Backups:
     """Keeps a current backup of the controller in the fleet's S3 storage. Implements `ports.ControllerBackups`.
 
     The bucket's content is the only stored state, so a restart neither misses a change nor repeats an upload.
+    `shared_dir` contains the images, and defaults to `data_dir`. `image_sync` is set if other controllers can lead.
     """
 
     def __init__(
-        self, store: Store, storages: FleetSnapshotStorages, images: FleetImages, data_dir: Path, clock: Clock
+        self,
+        store: sqlite_backup.CopyableStore,
+        storages: FleetSnapshotStorages,
+        images: FleetImages,
+        data_dir: Path,
+        clock: Clock,
+        shared_dir: Path | None = None,
+        image_sync: ImageSync | None = None,
     ) -> None:
         self._store, self._storages, self._images = store, storages, images
         self._data_dir, self._clock = data_dir, clock
+        self._shared_dir, self._image_sync = shared_dir or data_dir, image_sync
         self._bucket: FleetBucket | None = None
         self._status = ControllerBackupStatus()
         self._completed: BackupName | None = None
@@ -113,6 +123,8 @@ class S3Backups:
         bucket = await self._storages.get_bucket()
         if bucket is not self._bucket:
             self._bucket, self._completed, self._status = bucket, None, ControllerBackupStatus(bucket is not None)
+        if self._image_sync and not (bucket and bucket.settings.include_images):
+            self._image_sync.skip_download()
         return bucket
 
     async def _back_up(self, force: bool) -> ControllerBackup | None:
@@ -146,9 +158,13 @@ class S3Backups:
             if bucket is self._bucket:
                 self._has_new_settings = False
             _log.info("backed up the database to S3", url=self._publish(bucket, names[-1], False).url)
+        if self._image_sync:
+            await self._image_sync.download_changes(objects, indexes)
         if bucket.settings.include_images and names[-1] not in indexes:
-            await image_backups.upload_images(objects, self._data_dir, names[-1])
+            index = await image_backups.upload_images(objects, self._shared_dir, names[-1])
             indexes.append(names[-1])
+            if self._image_sync:
+                await self._image_sync.record(names[-1], index)
         backup = self._publish(bucket, names[-1], names[-1] in indexes)
         await _delete_expired(bucket, names, now)
         self._clear_failure(bucket, names[-1])

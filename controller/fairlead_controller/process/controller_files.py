@@ -1,0 +1,60 @@
+"""Opens the controller's data outside the database: images, snapshot copies and backups in S3."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Awaitable, Callable
+from contextlib import AsyncExitStack
+from dataclasses import dataclass
+from pathlib import Path
+
+from fairlead_controller.backups.storages import FleetSnapshotStorages
+from fairlead_controller.images.fleet_images import StoredImages
+from fairlead_controller.model.disk_usage import ControllerDisk
+from fairlead_controller.ports import Clock
+from fairlead_controller.process.image_backups import IMAGES_DIR
+from fairlead_controller.process.image_sync import ImageSync
+from fairlead_controller.process.s3_backups import S3Backups
+from fairlead_controller.process.shared_dir import SharedDir, take_over_shared_dir
+from fairlead_controller.reconcile.pinned_images import list_pinned_images
+from fairlead_controller.store.sqlite.backup import CopyableStore, DiskUsageMonitor
+
+
+@dataclass(frozen=True)
+class ControllerFiles:
+    """The parts of the controller that store files."""
+
+    images: StoredImages
+    storages: FleetSnapshotStorages
+    s3_backups: S3Backups
+    read_disk_usage: Callable[[], Awaitable[ControllerDisk]]
+
+
+async def open_controller_files(
+    stack: AsyncExitStack,
+    store: CopyableStore,
+    data_dir: Path,
+    shared: SharedDir,
+    fleet_id: str,
+    clock: Clock,
+    check_lease: Callable[[], None],
+) -> ControllerFiles:
+    """Load the images and open the storages until `stack` is closed. Only the leader may call this.
+
+    `check_lease()` raises once another controller may be the leader. Raises `FairleadError`.
+    """
+    await asyncio.to_thread(take_over_shared_dir, data_dir, shared.path, fleet_id, check_lease)
+    images = StoredImages(
+        shared.path / IMAGES_DIR,
+        clock.now,
+        read_pinned_builds=lambda: store.read(list_pinned_images),
+        check_lease=check_lease,
+    )
+    stack.push_async_callback(images.close)
+    await images.open()
+    storages = FleetSnapshotStorages(store, shared.path, fleet_id, await store.read_backup_key(), check_lease)
+    stack.callback(storages.close)
+    await storages.open()
+    image_sync = ImageSync(images, check_lease) if shared.id else None
+    s3_backups = S3Backups(store, storages, images, data_dir, clock, shared.path, image_sync)
+    return ControllerFiles(images, storages, s3_backups, DiskUsageMonitor(data_dir, shared.path).read)
