@@ -193,7 +193,14 @@ class AssignmentRepository(Protocol):
         """Return the node's newest assignment, or an empty assignment with revision 0 if it has none."""
         ...
 
+    def get_many(self, node_ids: Iterable[str]) -> Mapping[str, Assignment]:
+        """Return what `get` returns for each node, by node ID. Uncached assignments are read together."""
+        ...
+
     def put(self, node_id: str, assignment: Assignment) -> None: ...
+    def put_many(self, assignments: Mapping[str, Assignment]) -> None:
+        """Store assignments by node ID. The number of statements does not depend on the number of nodes."""
+
     def remove(self, node_id: str) -> None: ...
 
 

@@ -181,11 +181,20 @@ class ClaimRow(Row, table=True):
 
 
 class AssignmentRow(Row, table=True):
-    """The newest assignment of a node, encrypted."""
+    """The newest assignment of a node, encrypted. It includes the `parts`, whose IDs are separated by spaces."""
 
     __tablename__ = "assignment"
     node_id: str = Field(primary_key=True)
     revision: int = Field(sa_type=BigInteger)
+    sealed: bytes = Field(sa_type=LargeBinary)
+    parts: str = ""
+
+
+class AssignmentPartRow(Row, table=True):
+    """A part of assignments, encrypted: the entries of one node that rarely change, or a file that nodes share."""
+
+    __tablename__ = "assignment_part"
+    id: str = Field(primary_key=True)
     sealed: bytes = Field(sa_type=LargeBinary)
 
 

@@ -304,8 +304,15 @@ class TableAssignments:
     def get(self, node_id: str) -> Assignment:
         return self.tables.assignments.get(node_id, Assignment())
 
+    def get_many(self, node_ids: Iterable[str]) -> Mapping[str, Assignment]:
+        return {node_id: self.get(node_id) for node_id in node_ids}
+
     def put(self, node_id: str, assignment: Assignment) -> None:
         self.tables.assignments[node_id] = assignment
+
+    def put_many(self, assignments: Mapping[str, Assignment]) -> None:
+        for node_id, assignment in assignments.items():
+            self.put(node_id, assignment)
 
     def remove(self, node_id: str) -> None:
         self.tables.assignments.pop(node_id, None)

@@ -11,7 +11,7 @@ from fairlead_controller.model.event import Event
 from fairlead_controller.model.move import Move, MoveAction
 from fairlead_controller.model.operation import Operation, OperationKind, OperationState
 from fairlead_controller.store.port import Repositories, Store
-from fairlead_controller.store.repositories.assignments import deserialize_assignment, serialize_assignment
+from fairlead_controller.store.repositories.assignment_parts import encode_base, encode_patch, join_parts
 from fairlead_wire.protocol.assignment import (
     Assignment,
     CertificateSpec,
@@ -90,7 +90,7 @@ async def test_rolled_back_assignment_is_not_cached(store: Store) -> None:
 @given(st.binary(max_size=50), st.text(max_size=20), st.integers(0, 2**40))
 def test_any_assignment_round_trips(content: bytes, name: str, revision: int) -> None:
     varied = replace(ASSIGNMENT, node=name, revision=revision, files=(FileSpec.from_content(f"/{name}", content),))
-    assert deserialize_assignment(serialize_assignment(varied)) == varied
+    assert join_parts(encode_base(varied), encode_patch(varied, frozenset()), ()) == varied
 
 
 async def test_only_newest_observation_per_subject_is_kept(store: Store) -> None:

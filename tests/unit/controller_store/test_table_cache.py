@@ -12,7 +12,7 @@ import pytest
 
 from fairlead_controller.store.key_sources import KeySource
 from fairlead_controller.store.port import Repositories, Store
-from fairlead_controller.store.repositories.assignments import deserialize_assignment, serialize_assignment
+from fairlead_controller.store.repositories.assignment_parts import encode_base, encode_patch, join_parts
 from fairlead_controller.store.sqlite.table_cache import MAX_VERSIONS
 from fairlead_controller.store.sqlite_store import SqliteStore
 from fairlead_testing.agent.tasks import build_assignment, build_service
@@ -90,7 +90,7 @@ def test_decoded_assignments_share_equal_parts() -> None:
         build_assignment(build_service("a"), build_service("b", port=port), FileSpec.from_content("/zone", "text"))
         for port in (1, 2)
     ]
-    first, second = (deserialize_assignment(serialize_assignment(assignment)) for assignment in written)
+    first, second = (join_parts(encode_base(item), encode_patch(item, frozenset()), ()) for item in written)
     assert [first, second] == written
     assert first.tasks[0] is second.tasks[0]
     assert first.files[0] is second.files[0]

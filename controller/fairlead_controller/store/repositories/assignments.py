@@ -1,30 +1,59 @@
-"""Stores the newest assignment of each node. Assignments are encrypted because they contain secret files."""
+"""Stores the newest assignment of each node. Assignments are encrypted because they contain secret files.
+
+A node's row has its patch, and lists the base and the shared files in `assignment_part` (see `assignment_parts`). A row
+that lists no parts is from an older release and has the whole assignment.
+"""
 
 from __future__ import annotations
 
+import sys
+from collections.abc import Collection, Iterable, Mapping
 from dataclasses import dataclass
+from functools import lru_cache
+from weakref import WeakValueDictionary
 
-from sqlalchemy import bindparam
+from sqlalchemy import bindparam, literal
 from sqlmodel import Session, col, delete, select
 
-from fairlead.agent.v1 import session_pb2
+from fairlead_controller.store.bulk import BulkInsert
 from fairlead_controller.store.encryption import ValueCipher
+from fairlead_controller.store.repositories import assignment_parts as parts
 from fairlead_controller.store.repositories.base import Repository
 from fairlead_controller.store.sqlite.table_cache import CachedTable, TableCacheView
-from fairlead_controller.store.tables import AssignmentRow
+from fairlead_controller.store.tables import AssignmentPartRow, AssignmentRow
 from fairlead_wire.protocol.assignment import Assignment, FileSpec, normalize_assignment
-from fairlead_wire.protocol.assignment_messages import SHARED_TASK_TYPES, decode_assignment, encode_assignment
+from fairlead_wire.protocol.assignment_messages import encode_shared_file
 
 EMPTY_ASSIGNMENT = Assignment()
-_SHARED_TYPES = SHARED_TASK_TYPES | {FileSpec}
-_SELECT_ENCRYPTED = select(AssignmentRow.sealed).where(AssignmentRow.node_id == bindparam("node"))
+_BASE, _FILE_PREFIX = "base", "file/"
+"""The entries of the column `parts`. `_BASE` stands for the node's own base."""
+_SELECT_PART = select(AssignmentPartRow.sealed).where(AssignmentPartRow.id == bindparam("part"))
+_SELECT_PATCHES_AND_BASES = (
+    select(AssignmentRow.node_id, AssignmentRow.sealed, AssignmentPartRow.sealed)
+    .outerjoin(AssignmentPartRow, col(AssignmentPartRow.id) == literal(f"{_BASE}/") + col(AssignmentRow.node_id))
+    .where(col(AssignmentRow.node_id).in_(bindparam("nodes", expanding=True)))
+)
+_MAX_READ_ROWS = 250
+_UPSERT_ROWS = BulkInsert(AssignmentRow, ("node_id", "revision", "sealed", "parts"), ("revision", "sealed", "parts"))
+_UPSERT_PARTS = BulkInsert(AssignmentPartRow, ("id", "sealed"), ("sealed",))
+_DELETE_PART = delete(AssignmentPartRow).where(col(AssignmentPartRow.id) == bindparam("part"))
+_FILES_BY_ID: WeakValueDictionary[str, FileSpec] = WeakValueDictionary()
+"""The decrypted shared files that are in use. An ID always stands for the same content."""
 
 
 @dataclass(slots=True)
 class _CachedAssignment:
-    """The cache entry for one version of an assignment row. It is decrypted on first use, which takes a millisecond."""
+    """The cache entry for one version of an assignment row. It is decrypted on first use, which takes a millisecond.
 
+    `part_ids` is the column `parts`. `patch_keys` is valid once `decrypted` is set.
+    """
+
+    part_ids: str
     decrypted: Assignment | None = None
+    patch_keys: parts.PatchKeys = frozenset()
+
+
+_UNASSIGNED = _CachedAssignment("", EMPTY_ASSIGNMENT)
 
 
 class SqlAssignments(Repository):
@@ -39,41 +68,136 @@ class SqlAssignments(Repository):
         entry = self._cache.get_values().get(node_id)
         if entry is None:
             return EMPTY_ASSIGNMENT
-        if entry.decrypted is None:
-            encrypted = self._session.connection().execute(_SELECT_ENCRYPTED, {"node": node_id}).scalar_one()
-            entry.decrypted = deserialize_assignment(self._cipher.decrypt(encrypted, _format_owner(node_id)))
-        return entry.decrypted
+        return entry.decrypted or self.get_many([node_id])[node_id]
+
+    def get_many(self, node_ids: Iterable[str]) -> Mapping[str, Assignment]:
+        cached = self._cache.get_values()
+        entries = {node_id: cached.get(node_id, _UNASSIGNED) for node_id in node_ids}
+        unread = [node_id for node_id, entry in entries.items() if entry.decrypted is None]
+        for first in range(0, len(unread), _MAX_READ_ROWS):
+            parameters = {"nodes": unread[first : first + _MAX_READ_ROWS]}
+            for node_id, patch, base in self._session.connection().execute(_SELECT_PATCHES_AND_BASES, parameters).all():
+                entry = entries[node_id]
+                entry.patch_keys, entry.decrypted = self._decrypt_assignment(node_id, entry.part_ids, patch, base)
+        return {node_id: _require_decrypted(entry) for node_id, entry in entries.items()}
 
     def put(self, node_id: str, assignment: Assignment) -> None:
-        entries, encrypted = (
-            self._cache.prepare_write(),
-            self._cipher.encrypt(serialize_assignment(assignment), _format_owner(node_id)),
-        )
-        row = {"node_id": node_id, "revision": assignment.revision, "sealed": encrypted}
-        self._upsert_rows(AssignmentRow, [row], ("revision", "sealed"))
-        entries[node_id] = _CachedAssignment(normalize_assignment(assignment))
+        self.put_many({node_id: assignment})
+
+    def put_many(self, assignments: Mapping[str, Assignment]) -> None:
+        if not assignments:
+            return
+        entries = self._cache.prepare_write()
+        updates: dict[str, _CachedAssignment] = {}
+        new_parts: dict[str, bytes] = {}
+        files: dict[str, FileSpec] = {}
+        rows = []
+        for node_id, unsorted in assignments.items():
+            assignment = normalize_assignment(unsorted)
+            shared = {self._compute_file_id(file): file for file in parts.list_shared_files(assignment)}
+            files |= shared
+            keys = _find_patch_keys(entries.get(node_id), assignment)
+            if keys is None:
+                keys, new_parts[_format_base_id(node_id)] = frozenset(), parts.encode_base(assignment)
+            entry = _CachedAssignment(sys.intern(" ".join((_BASE, *shared))), assignment, _share_keys(keys))
+            sealed = self._cipher.encrypt(parts.encode_patch(assignment, keys), _format_owner(node_id, entry.part_ids))
+            rows.append((node_id, assignment.revision, sealed, entry.part_ids))
+            updates[node_id] = entry
+        stored_ids = _list_file_ids(entries[node_id] for node_id in updates if node_id in entries)
+        if not files.keys() <= stored_ids:
+            missing = files.keys() - _list_file_ids(entries.values())
+            new_parts |= {file_id: encode_shared_file(files[file_id]) for file_id in sorted(missing)}
+        self._write_parts(new_parts)
+        _UPSERT_ROWS.execute(self._session.connection(), rows)
+        entries.update(updates)
+        self._delete_unused_files(stored_ids - files.keys())
 
     def remove(self, node_id: str) -> None:
         entries = self._cache.prepare_write()
         self._session.exec(delete(AssignmentRow).where(col(AssignmentRow.node_id) == node_id))
-        entries.pop(node_id, None)
+        self._delete_parts([_format_base_id(node_id)])
+        if (removed := entries.pop(node_id, None)) is not None:
+            self._delete_unused_files(_list_file_ids([removed]))
+
+    def _decrypt_assignment(
+        self, node_id: str, part_ids: str, sealed_patch: bytes, sealed_base: bytes | None
+    ) -> tuple[parts.PatchKeys, Assignment]:
+        """Decrypt a node's assignment, and return it with the keys of the entries in its patch."""
+        patch = self._cipher.decrypt(sealed_patch, _format_owner(node_id, part_ids))
+        if not part_ids:
+            return frozenset(), parts.join_parts(patch, b"", ())
+        files = map(self._read_file, part_ids.split()[1:])
+        assignment = parts.join_parts(self._decrypt_part(_format_base_id(node_id), sealed_base), patch, files)
+        return _share_keys(parts.decode_patch_keys(patch)), assignment
+
+    def _read_file(self, file_id: str) -> FileSpec:
+        """Return a shared file. It is read and decrypted only if no assignment in memory has it."""
+        file = _FILES_BY_ID.get(file_id)
+        if file is None:
+            sealed = self._session.connection().execute(_SELECT_PART, {"part": file_id}).scalar()
+            file = _FILES_BY_ID[file_id] = parts.decode_shared_file(self._decrypt_part(file_id, sealed))
+        return file
+
+    def _decrypt_part(self, part_id: str, sealed: bytes | None) -> bytes:
+        """Decrypt a part. A missing part raises the same `Refused` as a modified one."""
+        return self._cipher.decrypt(sealed or b"", _format_part_owner(part_id))
+
+    def _compute_file_id(self, file: FileSpec) -> str:
+        """Return the ID of a shared file. It is keyed, because a plain hash would allow guessing a secret file."""
+        return _FILE_PREFIX + self._cipher.compute_fingerprint(parts.hash_shared_file(file))
+
+    def _write_parts(self, contents: Mapping[str, bytes]) -> None:
+        rows = [(key, self._cipher.encrypt(content, _format_part_owner(key))) for key, content in contents.items()]
+        _UPSERT_PARTS.execute(self._session.connection(), rows)
+
+    def _delete_unused_files(self, candidates: set[str]) -> None:
+        """Delete those of the shared files that no assignment refers to."""
+        if candidates:
+            self._delete_parts(sorted(candidates - _list_file_ids(self._cache.get_values().values())))
+
+    def _delete_parts(self, part_ids: Collection[str]) -> None:
+        if part_ids:
+            self._session.connection().execute(_DELETE_PART, [{"part": part_id} for part_id in part_ids])
 
 
 def _load_cache_entries(session: Session) -> dict[str, _CachedAssignment]:
     """Return an empty cache entry for each stored assignment, by node ID."""
-    return {node_id: _CachedAssignment() for node_id in session.exec(select(AssignmentRow.node_id))}
+    rows = session.exec(select(AssignmentRow.node_id, AssignmentRow.parts))
+    return {node_id: _CachedAssignment(sys.intern(part_ids)) for node_id, part_ids in rows}
 
 
-def serialize_assignment(assignment: Assignment) -> bytes:
-    """Serialize an assignment as protobuf, so that an older release can read it despite newer fields."""
-    return encode_assignment(assignment).SerializeToString(deterministic=True)
+def _require_decrypted(entry: _CachedAssignment) -> Assignment:
+    assert entry.decrypted is not None, "the cache lists an assignment that the database does not have"
+    return entry.decrypted
 
 
-def deserialize_assignment(content: bytes) -> Assignment:
-    """Parse an assignment that `serialize_assignment` produced."""
-    return decode_assignment(session_pb2.Assignment.FromString(content), _SHARED_TYPES)
+def _find_patch_keys(stored: _CachedAssignment | None, assignment: Assignment) -> parts.PatchKeys | None:
+    """Return the keys of the entries that differ from the node's stored base, or None if it takes a new base."""
+    if stored is None or stored.decrypted is None or not stored.part_ids:
+        return None
+    changed = parts.find_patch_keys(stored.decrypted, assignment)
+    return None if changed is None else stored.patch_keys | changed
 
 
-def _format_owner(node_id: str) -> str:
-    """Return the row name to which the encrypted assignment is bound."""
-    return f"assignment/{node_id}"
+@lru_cache(maxsize=16)
+def _share_keys(keys: parts.PatchKeys) -> parts.PatchKeys:
+    """Return an equal set that was used recently, because most nodes have the same one."""
+    return keys
+
+
+def _list_file_ids(entries: Iterable[_CachedAssignment]) -> set[str]:
+    """Return the IDs of the shared files that these assignments refer to."""
+    return {file_id for part_ids in {entry.part_ids for entry in entries} for file_id in part_ids.split()[1:]}
+
+
+def _format_base_id(node_id: str) -> str:
+    return f"{_BASE}/{node_id}"
+
+
+def _format_owner(node_id: str, part_ids: str) -> str:
+    """Return the row name to which an encrypted patch is bound. With the parts in it, they cannot be exchanged."""
+    return f"assignment/{node_id} ({part_ids})" if part_ids else f"assignment/{node_id}"
+
+
+def _format_part_owner(part_id: str) -> str:
+    return f"assignment_part/{part_id}"
