@@ -107,6 +107,27 @@ groups:
         annotations:
           summary: "The fleet CA expires in less than 180 days."
           description: "Run `fairlead fleet rotate-ca` to replace the CA."
+      - alert: FairleadNoStandbyController
+        expr: fairlead_controllers{role="standby"} == 0 and ignoring (role, kind) fairlead_database_info{kind="postgresql"}
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "No standby controller is running, so the Fairlead controller cannot fail over."
+          description: "Run `fairlead fleet show` to list the controllers, and start the ones that are stopped or missing."
+      - alert: FairleadNoSynchronousReplica
+        expr: fairlead_concerns{subject="database-replication"} > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "Fairlead's PostgreSQL database has no synchronous replica, so a database failover can lose changes."
+          description: "Run `fairlead fleet show` to see the fix."
+      - alert: FairleadLeaderChangesOften
+        expr: changes(fairlead_controller_leader_since_timestamp_seconds[30m]) > 3
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "The Fairlead controller failed over or restarted more than 3 times in 30 minutes."
+          description: "Run `fairlead events --kind leader-changed`, and search the controllers' logs for `lost leadership`."
       - alert: FairleadControllerFails
         expr: increase(fairlead_calls_total{outcome=~"INTERNAL|DATABASE_FAILED"}[15m]) > 0
         for: 1m

@@ -4,9 +4,11 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from fairlead.api.v1 import fleet_ca_pb2, fleet_pb2
+from fairlead.api.v1 import controllers_pb2, fleet_ca_pb2, fleet_pb2
+from fairlead_cli.render.concerns import format_concerns
 from fairlead_cli.render.plain_values import format_enum_field
 from fairlead_cli.render.tables import format_fields, format_table
+from fairlead_wire.display.controllers import describe_database, get_role_name, supports_standbys
 from fairlead_wire.display.fleet_ca import describe_rotation
 from fairlead_wire.display.formatting import format_local_time, format_size, get_short_name
 
@@ -25,6 +27,7 @@ def format_fleet(fleet: fleet_pb2.Fleet) -> str:
         ("API endpoint", fleet.fleet_endpoint),
         ("Created", format_local_time(fleet.create_time)),
         ("Nodes", f"{fleet.nodes} ({fleet.connected_nodes} connected)"),
+        ("Database", describe_database(fleet.high_availability)),
         ("Last backup", format_local_time(fleet.last_backup_time)),
         ("Free disk", format_size(fleet.disk.free_bytes)),
         ("Restored", format_local_time(fleet.restore_time)),
@@ -33,6 +36,7 @@ def format_fleet(fleet: fleet_pb2.Fleet) -> str:
     return "\n".join(
         [
             format_fields(entries),
+            *_format_controllers(fleet.high_availability),
             *_format_ahead_nodes(fleet.ahead_nodes),
             *format_recovery(fleet),
             *_format_confirmation_hint(fleet),
@@ -81,6 +85,25 @@ def format_recovery(fleet: fleet_pb2.Fleet) -> list[str]:
         ]
         lines += (f"  - {removal}" for removal in cluster.removals)
     return lines
+
+
+def _format_controllers(status: controllers_pb2.HighAvailability) -> list[str]:
+    """Format a table of the leader and the standbys, followed by the warnings about them. SQLite has neither."""
+    if not supports_standbys(status):
+        return []
+    rows = [
+        (
+            controller.name,
+            get_role_name(controller),
+            controller.address,
+            controller.version,
+            format_local_time(controller.since_time),
+            format_local_time(controller.last_seen_time),
+        )
+        for controller in status.controllers
+    ]
+    table = format_table(("CONTROLLER", "ROLE", "ADDRESS", "VERSION", "SINCE", "LAST SEEN"), rows)
+    return ["", table, *(["", *format_concerns(status.concerns)] if status.concerns else [])]
 
 
 def _format_ahead_nodes(nodes: Sequence[fleet_pb2.AheadNode]) -> list[str]:

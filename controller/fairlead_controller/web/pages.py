@@ -8,6 +8,7 @@ from functools import lru_cache, partial
 from typing import Any
 
 from google.protobuf.message import Message
+from markupsafe import Markup
 from starlette.datastructures import QueryParams
 
 from fairlead.api.v1 import clusters_pb2, nodes_pb2
@@ -16,6 +17,7 @@ from fairlead_controller.api.dependencies import ApiDependencies
 from fairlead_controller.api.resource_names import CLUSTERS, NODES, build_not_found_error
 from fairlead_controller.api.views import revisions
 from fairlead_controller.api.views.cluster_status import list_component_statuses
+from fairlead_controller.api.views.controllers import read_high_availability
 from fairlead_controller.api.views.fleet_ca import read_fleet_ca_summary
 from fairlead_controller.api.views.fleet_status import FleetStatusCollector
 from fairlead_controller.model.event import EventFilter
@@ -24,6 +26,7 @@ from fairlead_controller.web.event_list import OBJECT_UPKEEP_KINDS, OVERVIEW_HID
 from fairlead_controller.web.fleet_map import FleetMap
 from fairlead_controller.web.html import load_macros
 from fairlead_controller.web.live_fragments import Fragments, LiveFragments
+from fairlead_wire.display.controllers import describe_database, get_role_name, supports_standbys
 from fairlead_wire.display.fleet_ca import describe_rotation, is_rotating
 from fairlead_wire.display.fleet_summary import COLUMNS, FleetSummary, matches_query
 from fairlead_wire.protocol.assignment import Subject
@@ -111,11 +114,20 @@ class Pages:
                 "summary": _FLEET.summary(survey, "" if view.clusters else await self._describe_ca_rotation()),
                 "troubles": _COMMON.troubles(survey.concerns),
                 "map": fleet_map.render(survey),
+                "controllers": await self._render_controllers(view),
                 "changes": _COMMON.changes(survey.changes, 1),
                 "events": _COMMON.events(await self._deps.store.read(event_query.read_groups), "", ""),
             }
 
         return Page("FleetService/WatchFleet", None, self._create_fragments(render_fragments))
+
+    async def _render_controllers(self, view: PageRequest) -> Markup:
+        """Render the leader and the standbys. They are hidden on SQLite and from users with a cluster-scoped role."""
+        status = await read_high_availability(self._deps)
+        controllers = status.controllers if supports_standbys(status) and not view.clusters else ()
+        rows = [(controller, get_role_name(controller)) for controller in controllers]
+        html: Markup = _FLEET.controllers(rows, describe_database(status))
+        return html
 
     async def _describe_ca_rotation(self) -> str:
         """Return the state of a fleet CA rotation that is running or has left dependents behind, or ""."""

@@ -5,11 +5,12 @@ from __future__ import annotations
 import asyncio
 import socket
 import ssl
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from contextvars import Context
 
 import uvicorn
+from starlette.types import ASGIApp, Message, Receive, Scope, Send
 
 from fairlead_controller.api.dependencies import ApiDependencies
 from fairlead_controller.background import BackgroundTasks
@@ -30,6 +31,20 @@ class _EmbeddedServer(uvicorn.Server):
         yield
 
 
+def _check_lease(app: ASGIApp, require_lease: Callable[[], None]) -> ASGIApp:
+    """Return an application that checks the leader's lease before each request and each part of a response."""
+
+    async def serve_as_leader(scope: Scope, receive: Receive, send: Send) -> None:
+        async def send_as_leader(message: Message) -> None:
+            require_lease()
+            await send(message)
+
+        require_lease()
+        await app(scope, receive, send_as_leader)
+
+    return serve_as_leader
+
+
 class DashboardServers:
     """Starts and stops the dashboard's HTTP servers, which share one page cache."""
 
@@ -42,8 +57,9 @@ class DashboardServers:
         self, listener: socket.socket, kind: SessionKind, hosts: Sequence[str], tls: ssl.SSLContext | None
     ) -> None:
         """Start serving the dashboard on a listening socket, for sessions of the given kind."""
+        app = Routes(self._deps, self._pages, SessionAuthenticator(self._deps, kind), self._closing).build_app(hosts)
         config = uvicorn.Config(
-            Routes(self._deps, self._pages, SessionAuthenticator(self._deps, kind), self._closing).build_app(hosts),
+            _check_lease(app, self._deps.require_lease) if self._deps.require_lease else app,
             http="h11",
             ws="none",
             lifespan="off",

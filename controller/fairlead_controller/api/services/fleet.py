@@ -16,6 +16,7 @@ from fairlead_controller.api.dependencies import ApiDependencies
 from fairlead_controller.api.pagination import paginate
 from fairlead_controller.api.resource_names import CLUSTERS, NODES, format_resource_name
 from fairlead_controller.api.subjects import list_visible_nodes
+from fairlead_controller.api.views.controllers import read_high_availability
 from fairlead_controller.api.views.fleet_ca import read_fleet_ca_summary
 from fairlead_controller.api.views.fleet_status import FleetStatusCollector
 from fairlead_controller.api.views.messages import to_timestamp
@@ -57,7 +58,7 @@ class FleetService(fleet_pb2_grpc.FleetServiceServicer):
         self._deps, self._collector = deps, FleetStatusCollector(deps)
 
     async def GetFleet(self, request: fleet_pb2.GetFleetRequest, context: Any) -> fleet_pb2.GetFleetResponse:
-        """Return the fleet's endpoints, node counts, backup status and recovery state."""
+        """Return the fleet's endpoints, node counts, controllers, backup status and recovery state."""
         ahead = dict(self._deps.sessions.get_ahead_agents())
         fleet = self._build_fleet_message(
             await self._deps.store.read(partial(_read_fleet_records, get_caller(), ahead)), ahead
@@ -70,6 +71,7 @@ class FleetService(fleet_pb2_grpc.FleetServiceServicer):
         fleet.MergeFrom(fleet_pb2.Fleet(last_backup_time=to_timestamp(disk_usage.backup_at), disk=disk))
         if not get_caller().clusters:
             fleet.ca.CopyFrom(await self._deps.store.read(partial(read_fleet_ca_summary, now=self._deps.clock.now())))
+            fleet.high_availability.CopyFrom(await read_high_availability(self._deps))
         return fleet_pb2.GetFleetResponse(fleet=fleet)
 
     async def ListConcerns(

@@ -17,6 +17,7 @@ from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily
 from fairlead.api.v1 import clusters_pb2, concerns_pb2, nodes_pb2
 from fairlead_controller.api.access import get_caller
 from fairlead_controller.api.dependencies import ApiDependencies
+from fairlead_controller.api.views.controller_metrics import collect_availability_metrics
 from fairlead_controller.api.views.fleet_ca_metrics import collect_fleet_ca_metrics
 from fairlead_controller.model.agents.upgrade import AgentUpgrade, NodeState
 from fairlead_controller.model.backups.snapshot import BackupStep, CopyLocation
@@ -64,6 +65,7 @@ async def render_metrics(deps: ApiDependencies, full_survey: FleetSummary) -> st
         upgrade = await deps.store.read(lambda repositories: repositories.agent_upgrades.get())
         registry.register(_StaticCollector(_collect_agent_upgrade_metrics(upgrade)))
         registry.register(_StaticCollector(await collect_fleet_ca_metrics(deps)))
+        registry.register(_StaticCollector(collect_availability_metrics(deps.get_availability())))
         ProcessCollector(registry=registry)
     return (await asyncio.to_thread(generate_latest, registry)).decode()
 

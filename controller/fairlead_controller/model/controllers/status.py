@@ -26,7 +26,6 @@ class ControllerRecord:
 
     - `instance`: a random ID of the process. A restarted controller has the same name and a new instance.
     - `address`: the advertised host, or empty.
-    - `enroll_port`, `fleet_port`: the ports that the controller listens on as the leader. 0 means the fleet's port.
     - `schema`: the database schema revision that the controller's version requires.
     - `shared_dir_id`: identifies the storage behind the controller's `--shared-dir`.
     - `since`: the time since which the process has had its role.
@@ -36,8 +35,6 @@ class ControllerRecord:
     instance: str
     name: str
     address: str = ""
-    enroll_port: int = 0
-    fleet_port: int = 0
     version: str = ""
     schema: str = ""
     shared_dir_id: str = ""
@@ -70,6 +67,10 @@ class HighAvailabilityStatus:
     def list_with_role(self, role: ControllerRole) -> tuple[ControllerRecord, ...]:
         """Return the controllers that have a role."""
         return tuple(controller for controller in self.controllers if controller.role is role)
+
+    def list_addresses(self) -> tuple[str, ...]:
+        """Return the sorted advertised hosts. Stopped and missing controllers are included, because they may return."""
+        return tuple(sorted({controller.address for controller in self.controllers if controller.address}))
 
     def list_running(self) -> tuple[ControllerRecord, ...]:
         """Return the leader and the standbys."""

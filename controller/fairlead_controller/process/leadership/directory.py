@@ -59,11 +59,6 @@ class ControllerDirectory:
         """Whether the latest report succeeded. Always true on SQLite."""
         return self._reports is None or (self._survey is not None and not self._failure)
 
-    @property
-    def instance(self) -> str:
-        """The ID of this controller process."""
-        return self._own.instance
-
     def get_status(self) -> HighAvailabilityStatus:
         """Return the controllers as of the latest report, with this controller as the leader."""
         if self._survey is None:
@@ -82,8 +77,9 @@ class ControllerDirectory:
 
     async def announce_shutdown(self) -> None:
         """Report that this controller is stopping, so that it is not shown as missing."""
-        self._own = replace(self._own, role=ControllerRole.STOPPED)
-        await self.report(STOP_REPORT_TIMEOUT_SECONDS)
+        if self._own.role is not ControllerRole.STOPPED:
+            self._own = replace(self._own, role=ControllerRole.STOPPED)
+            await self.report(STOP_REPORT_TIMEOUT_SECONDS)
 
     async def report_forever(self) -> None:
         """Report periodically. The leader also deletes the records that are no longer shown."""

@@ -21,8 +21,6 @@ CREATE TABLE IF NOT EXISTS fairlead_controller (
     instance text PRIMARY KEY,
     name text NOT NULL,
     address text NOT NULL,
-    enroll_port integer NOT NULL,
-    fleet_port integer NOT NULL,
     version text NOT NULL,
     schema_revision text NOT NULL,
     shared_dir_id text NOT NULL,
@@ -34,10 +32,9 @@ CREATE TABLE IF NOT EXISTS fairlead_controller (
 )""")
 _REPORT = text("""
 INSERT INTO fairlead_controller AS stored (
-    instance, name, address, enroll_port, fleet_port, version, schema_revision, shared_dir_id, role, started_at,
-    since, last_seen, elected_at
+    instance, name, address, version, schema_revision, shared_dir_id, role, started_at, since, last_seen, elected_at
 )
-SELECT :instance, :name, :address, :enroll_port, :fleet_port, :version, :schema, :shared_dir_id, :role, at - :uptime,
+SELECT :instance, :name, :address, :version, :schema, :shared_dir_id, :role, at - :uptime,
     CASE WHEN :is_standby THEN at - :uptime ELSE at END, at, CASE WHEN :is_leader THEN at ELSE 0 END
 FROM (SELECT CAST(extract(epoch FROM clock_timestamp()) AS double precision) AS at) AS clock
 ON CONFLICT (instance) DO UPDATE SET
@@ -47,7 +44,7 @@ ON CONFLICT (instance) DO UPDATE SET
     elected_at = CASE WHEN stored.elected_at > 0 THEN stored.elected_at ELSE excluded.elected_at END
 RETURNING last_seen""")
 _LIST = text("""
-SELECT instance, name, address, enroll_port, fleet_port, version, schema_revision AS schema, shared_dir_id, role,
+SELECT instance, name, address, version, schema_revision AS schema, shared_dir_id, role,
     started_at, since, last_seen, elected_at
 FROM fairlead_controller""")
 _DELETE = text("DELETE FROM fairlead_controller WHERE instance = ANY(:instances)")
@@ -80,10 +77,6 @@ class ControllerTable:
             rows = connection.execute(_LIST).mappings()
             records = tuple(ControllerRecord(**{**row, "role": _parse_role(row["role"])}) for row in rows)
         return ControllerSurvey(records, now)
-
-    def close(self) -> None:
-        """Close the database connection."""
-        self._engine.dispose()
 
     @contextmanager
     def _connect(self) -> Iterator[Connection]:

@@ -1,0 +1,39 @@
+"""Builds the Prometheus metrics of the leader, the standbys and the database."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from prometheus_client import Metric
+from prometheus_client.core import GaugeMetricFamily
+
+from fairlead_controller.model.controllers.status import ControllerRole, HighAvailabilityStatus
+
+
+def collect_availability_metrics(status: HighAvailabilityStatus) -> Iterator[Metric]:
+    """Yield the database kind and replication mode, the controllers by role, and the time of the last leader change."""
+    database = GaugeMetricFamily("fairlead_database_info", "Kind of database. The value is always 1.", labels=["kind"])
+    database.add_metric(["postgresql" if status.uses_postgres else "sqlite"], 1)
+    yield database
+    if status.is_synchronous is not None:
+        yield GaugeMetricFamily(
+            "fairlead_database_synchronous_replication",
+            "1 if every PostgreSQL commit waits for a replica, otherwise 0. Absent with SQLite.",
+            status.is_synchronous,
+        )
+    counts = GaugeMetricFamily("fairlead_controllers", "Number of controllers by role.", labels=["role"])
+    for role in ControllerRole:
+        counts.add_metric([role.value], len(status.list_with_role(role)))
+    yield counts
+    roles = GaugeMetricFamily(
+        "fairlead_controller_role", "1 for each controller's current role.", labels=["name", "role", "version"]
+    )
+    # Controllers with the same name must not produce duplicate series.
+    for labels in sorted({(item.name, item.role.value, item.version) for item in status.controllers}):
+        roles.add_metric(labels, 1)
+    yield roles
+    yield GaugeMetricFamily(
+        "fairlead_controller_leader_since_timestamp_seconds",
+        "Unix time at which the current leader took over or started.",
+        max((leader.since for leader in status.list_with_role(ControllerRole.LEADER)), default=0.0),
+    )
