@@ -9,6 +9,7 @@ from fairlead_controller.api.dependencies import ApiDependencies
 from fairlead_controller.api.views.assessment import ClusterAssessment
 from fairlead_controller.api.views.certificates import summarize_expiries
 from fairlead_controller.api.views.cluster_status import compute_node_healths, load_cluster_view, resolve_node_health
+from fairlead_controller.api.views.controllers import read_availability_concerns
 from fairlead_controller.api.views.messages import build_concern_message, build_node_message, build_operation_message
 from fairlead_controller.api.views.pending_nodes import list_waiting_servers
 from fairlead_controller.api.views.phases import add_phases, add_rolling_phases
@@ -157,6 +158,7 @@ class FleetStatusCollector:
                 else ()
             ),
             *(fleet_concerns.list_s3_backup_concerns(backups.get_status()) if backups else ()),
+            *await read_availability_concerns(deps),
             *fleet_concerns.list_unassigned_node_concerns(unreachable, last_seen),
             *fleet_concerns.list_waiting_server_concerns([server for server, _ in waiting]),
         )
