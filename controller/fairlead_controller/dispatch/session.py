@@ -5,7 +5,8 @@ from __future__ import annotations
 import asyncio
 import sys
 from collections import deque
-from collections.abc import Awaitable, Callable, Iterable, Iterator
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Iterator
+from contextlib import asynccontextmanager
 from typing import Any, Protocol
 
 import grpc
@@ -31,6 +32,7 @@ _log = structlog.get_logger(__name__)
 # An agent that accepts no data for this long is considered lost, even if its heartbeats still arrive.
 WRITE_TIMEOUT_SECONDS = 30.0
 MAX_REQUEST_ID_LENGTH = 64
+SEND_SLOTS, MAX_SLOT_SECONDS = 64, 0.25
 _MAX_EXPIRY = 2**37
 """A later time, after the year 6000, is not plausible and could overflow a date."""
 
@@ -58,6 +60,33 @@ class SessionHandler(Protocol):
         """Handle the agent's report of changed host facts, such as its address or Docker version."""
 
 
+class SendSlots:
+    """Limits how many sessions send an assignment at the same time.
+
+    A change to a large cluster is therefore sent in slices, between which the event loop serves heartbeats and API
+    calls, and only one slice of messages is in memory. A slow agent loses its slot after `max_seconds`.
+    """
+
+    def __init__(self, count: int = SEND_SLOTS, max_seconds: float = MAX_SLOT_SECONDS) -> None:
+        self._free, self._max_seconds = asyncio.Semaphore(count), max_seconds
+
+    @asynccontextmanager
+    async def take(self) -> AsyncIterator[None]:
+        """Wait for a free slot, and occupy it until the block ends or takes too long."""
+        await self._free.acquire()
+
+        def release() -> None:
+            if not timer.cancelled():
+                timer.cancel()
+                self._free.release()
+
+        timer = asyncio.get_running_loop().call_later(self._max_seconds, release)
+        try:
+            yield
+        finally:
+            release()
+
+
 class Session:
     """The control stream of one connected agent.
 
@@ -71,18 +100,19 @@ class Session:
         read_assignment: Callable[[], Awaitable[Assignment]],
         handler: SessionHandler,
         read_image_sources: Callable[[], Awaitable[images_pb2.ImageSources]],
+        send_slots: SendSlots,
     ) -> None:
         """Create a session from the result of a handshake.
 
         `heartbeat` is the interval in seconds. `read_assignment` returns the node's newest assignment.
-        `read_image_sources` returns its current image sources.
+        `read_image_sources` returns its current image sources. All sessions share `send_slots`.
         """
         self.node_id, self.epoch, self.heartbeat = handshake.node.id, handshake.epoch, heartbeat
         self.observed_only = bool(handshake.baseline.objection)
         self.ahead = (
             AheadAgent(handshake.baseline.objection, handshake.agent_generation) if handshake.baseline.ahead else None
         )
-        self._handshake, self._read_assignment, self._handler = handshake, read_assignment, handler
+        self._read_assignment, self._handler, self._send_slots = read_assignment, handler, send_slots
         self._read_image_sources, self._images_due = read_image_sources, True
         self._agent_assignment, self._assignment_due = handshake.baseline.assignment, True
         self._request = handshake.request
@@ -90,6 +120,7 @@ class Session:
         self.on_endpoint_report: Callable[[Session, endpoints_pb2.EndpointReport], None] | None = None
         self._fleet_trust: fleet_trust_pb2.FleetTrust | None = None
         self._outbox: deque[pb.SessionResponse] = deque()
+        self._welcome = _build_welcome(handshake, heartbeat)
         self._pending_results: dict[str, asyncio.Future[pb.InstructionResult]] = {}
         self._wakeup = asyncio.Event()
         self._wakeup.set()
@@ -178,6 +209,7 @@ class Session:
         while (message := await context.read()) is not grpc.aio.EOF:
             self._handler.on_message(self)
             self._handle_message(message)
+            del message  # otherwise every session keeps its last message in memory
 
     def _handle_message(self, message: pb.SessionRequest) -> None:
         """Pass a message from the agent to its handler callback or to the instruction that awaits it."""
@@ -204,7 +236,8 @@ class Session:
 
     async def _send_messages(self, context: Any) -> None:
         """Send the welcome message, and then all pending updates each time the session is woken."""
-        await self._write_message(context, self._build_welcome())
+        await self._write_message(context, self._welcome)
+        del self._welcome
         while True:
             await self._wakeup.wait()
             self._wakeup.clear()
@@ -214,24 +247,24 @@ class Session:
                 await self._write_message(context, pb.SessionResponse(image_sources=await self._read_image_sources()))
             while self._outbox:
                 await self._write_message(context, self._outbox.popleft())
-            if (message := await self._build_assignment_update()) is not None:
-                await self._write_message(context, message)
+            await self._send_assignment_update(context)
 
-    async def _build_assignment_update(self) -> pb.SessionResponse | None:
-        """Return the message that brings the agent to its newest assignment, or None if there is nothing to send."""
+    async def _send_assignment_update(self, context: Any) -> None:
+        """Bring the agent to its newest assignment, if there is anything to send."""
         if self.observed_only or not self._assignment_due:
-            return None
+            return
         self._assignment_due = False
         newest = await self._read_assignment()
         request = self._request[:MAX_REQUEST_ID_LENGTH]
         if not self._assignment_due:  # otherwise the request ID may belong to an even newer assignment
             self._request = ""
         if newest.revision <= (self._agent_assignment.revision if self._agent_assignment is not None else 0):
-            return None
+            return
         previous, self._agent_assignment = self._agent_assignment, newest
-        message = encode_update(previous, newest)
-        message.request = request
-        return message
+        async with self._send_slots.take():
+            message = encode_update(previous, newest)
+            message.request = request
+            await self._write_message(context, message)
 
     async def _write_message(self, context: Any, message: pb.SessionResponse) -> None:
         """Write a message to the stream. Raises `Unreachable` if the agent does not accept it in time."""
@@ -244,18 +277,19 @@ class Session:
                 "Run `docker logs fairlead-agent` on the node to check the agent's log.",
             ) from None
 
-    def _build_welcome(self) -> pb.SessionResponse:
-        """Build the first message of the session, with its epoch, heartbeat interval and reconnect spread."""
-        return pb.SessionResponse(
-            welcome=pb.Welcome(
-                epoch=self.epoch,
-                generation=self._handshake.generation,
-                heartbeat_ms=round(self.heartbeat * 1000),
-                node_id=self.node_id,
-                revision=self._handshake.revision,
-                spread_ms=round(compute_reconnect_spread(self._handshake.fleet_size) * 1000),
-            )
+
+def _build_welcome(handshake: HandshakeResult, heartbeat: float) -> pb.SessionResponse:
+    """Build the first message of a session, with its epoch, heartbeat interval and reconnect spread."""
+    return pb.SessionResponse(
+        welcome=pb.Welcome(
+            epoch=handshake.epoch,
+            generation=handshake.generation,
+            heartbeat_ms=round(heartbeat * 1000),
+            node_id=handshake.node.id,
+            revision=handshake.revision,
+            spread_ms=round(compute_reconnect_spread(handshake.fleet_size) * 1000),
         )
+    )
 
 
 def _get_current_request_id() -> str:

@@ -22,7 +22,7 @@ from fairlead_controller.dispatch.newer_assignments import AheadAgentRegistry, a
 from fairlead_controller.dispatch.observations import ObservationCache
 from fairlead_controller.dispatch.presence import PresenceTracker
 from fairlead_controller.dispatch.seeds import SeedRegistry
-from fairlead_controller.dispatch.session import Session
+from fairlead_controller.dispatch.session import SendSlots, Session
 from fairlead_controller.dispatch.usage import UsageCache
 from fairlead_controller.feed import ChangeFeed
 from fairlead_controller.grpc_server.caller import ENROLL_AGAIN_HINT
@@ -72,6 +72,7 @@ class SessionRegistry:
         self._observed_only: set[str] = set()
         self._presence = PresenceTracker(clock.now, self._on_node_lost)
         self._usage = UsageCache()
+        self._send_slots = SendSlots()
         self._ahead = AheadAgentRegistry(self._publish_change, self._adopt_emptied_node)
         self._background = BackgroundTasks()
         self._handshake_batcher = Batcher("perform agent handshakes", self._perform_handshakes, self._background)
@@ -157,6 +158,7 @@ class SessionRegistry:
             read_assignment,
             self,
             partial(self.seeds.get_image_sources, handshake.node),
+            self._send_slots,
         )
         self._register_session(session)
         self.on_message(session)
@@ -222,9 +224,8 @@ class SessionRegistry:
         )
 
     async def _read_assignments(self, node_ids: Sequence[str]) -> Sequence[Assignment]:
-        return await self._store.read(
-            lambda repositories: [repositories.assignments.get(node_id) for node_id in node_ids]
-        )
+        assignments = await self._store.read(lambda repositories: repositories.assignments.get_many(node_ids))
+        return [assignments[node_id] for node_id in node_ids]
 
     async def _record_losses(self, node_ids: Sequence[str]) -> Sequence[frozenset[str]]:
         """Record the nodes as unreachable, and return the affected clusters of each.

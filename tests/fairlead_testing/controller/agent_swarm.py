@@ -1,6 +1,7 @@
 """Runs thousands of fake agents in one process, each with its own certificate, connection and session.
 
-They use the real agent's intervals, timeouts and back-off, and immediately report every assignment as healthy.
+They use the real agent's decoding, intervals, timeouts and back-off. They immediately report every changed entry as
+healthy, except that the check for a new DNS configuration passes only after CoreDNS would have reloaded it.
 """
 
 from __future__ import annotations
@@ -19,13 +20,16 @@ from cryptography import x509
 
 from fairlead.agent.v1 import session_pb2
 from fairlead_agent.session.session import WELCOME_TIMEOUT_SECONDS
-from fairlead_controller.model.fleet import FLEET
+from fairlead_controller.model.fleet import FLEET, CaRecord, FleetRecord
+from fairlead_controller.model.node import Node
 from fairlead_controller.pki.fleet_ca import issue_node_certificate
 from fairlead_controller.pki.signing import IssueStamp
 from fairlead_controller.ports import Clock
 from fairlead_controller.store.port import Repositories, Store
 from fairlead_testing.controller.fake_agent import AgentSession, FakeAgent, report_all_healthy
 from fairlead_testing.planner.world import build_node
+from fairlead_wire.protocol.assignment import Assignment, Observation, Subject, compute_increment
+from fairlead_wire.protocol.task import TaskState
 from fairlead_wire.protocol.usage import DOCKER, Disk, Usage
 from fairlead_wire.security.channels import Credentials
 from fairlead_wire.security.identity import build_csr, encode_key_pem, generate_key, hash_public_key
@@ -44,6 +48,8 @@ class SwarmAgent(FakeAgent):
 
     spreads: bool = True
     """Whether reconnects are spread out by fleet size. Older agents do not do this."""
+    reload_seconds: float = 5.0
+    """The interval at which CoreDNS checks its configuration for changes."""
     is_connected: bool = False
     current: AgentSession | None = None
     sessions: int = 0
@@ -81,29 +87,53 @@ class SwarmAgent(FakeAgent):
     async def _run_session(self, session: AgentSession, period: float) -> None:
         self.is_connected, self.sessions, self.welcomed_at = True, self.sessions + 1, time.monotonic()
         self.current = session
-        heartbeat_task = asyncio.create_task(self._send_heartbeats(session, period))
+        tasks = {asyncio.create_task(self._send_heartbeats(session, period))}
         try:
             if session.assigned.revision:
                 await session.observe(*report_all_healthy(session.assigned))
             while (message := await session.call.read()) is not grpc.aio.EOF:
-                await self._handle_message(session, message)
+                if await self._handle_message(session, message):
+                    tasks.add(asyncio.create_task(self._report_reload(session)))
         finally:
             self.is_connected = False
-            heartbeat_task.cancel()
-            await asyncio.gather(heartbeat_task, return_exceptions=True)
+            for task in tasks:
+                task.cancel()
+            await asyncio.gather(*tasks, return_exceptions=True)
 
-    async def _handle_message(self, session: AgentSession, message: session_pb2.SessionResponse) -> None:
+    async def _handle_message(self, session: AgentSession, message: session_pb2.SessionResponse) -> bool:
+        """Handle a message, and return whether CoreDNS has to reload its configuration."""
         if message.HasField("image_sources"):
             self.sources_at = time.monotonic()
         elif message.HasField("instruction"):
             await self._execute_instruction(session, message.instruction)
         elif message.HasField("assignment"):
-            self.assigned_at, reported = time.monotonic(), set(report_all_healthy(session.assigned))
-            session.apply_assignment(message.assignment)
-            self.assigned = session.assigned
-            await session.observe(
-                *(observation for observation in report_all_healthy(self.assigned) if observation not in reported)
-            )
+            return await self._apply_assignment(session, message.assignment)
+        return False
+
+    async def _apply_assignment(self, session: AgentSession, message: session_pb2.Assignment) -> bool:
+        """Report the entries that the message changes, and return whether a running CoreDNS has to reload."""
+        self.assigned_at, previous = time.monotonic(), session.assigned
+        session.apply_assignment(message)
+        self.assigned = session.assigned
+        increment = compute_increment(previous, self.assigned)
+        reloads = [check for check in increment.questions if check.identity and previous.questions]
+        changed = Assignment(
+            tasks=increment.tasks,
+            files=increment.files,
+            certificates=increment.certificates,
+            objects=increment.objects,
+            removals=increment.removals,
+            questions=tuple(check for check in increment.questions if check not in reloads),
+        )
+        pending = (Observation(Subject.QUESTION, check.name, check.digest, TaskState.PENDING) for check in reloads)
+        await session.observe(*report_all_healthy(changed), *pending)
+        return bool(reloads)
+
+    async def _report_reload(self, session: AgentSession) -> None:
+        """Wait for CoreDNS to reload its configuration, and report the check for that as passed."""
+        await asyncio.sleep(random.uniform(0, self.reload_seconds))
+        checks = tuple(check for check in session.assigned.questions if check.identity)
+        await session.observe(*report_all_healthy(Assignment(questions=checks)))
 
     async def _send_heartbeats(self, session: AgentSession, period: float) -> None:
         for number in count():
@@ -115,13 +145,19 @@ async def enroll_swarm(
     store: Store, size: int, cluster_of: Callable[[int], str] = lambda number: ""
 ) -> list[SwarmAgent]:
     """Write `size` nodes directly to the store and return their agents. `cluster_of` picks each node's cluster."""
-    return await store.write(lambda r: [_enroll_agent(r, number, cluster_of(number)) for number in range(size)])
+
+    def enroll_all(repositories: Repositories) -> list[SwarmAgent]:
+        fleet, ca = repositories.fleets.get(), repositories.cas.get(FLEET, FLEET)
+        assert fleet is not None
+        assert ca is not None
+        members = [_build_member(fleet, ca, number, cluster_of(number)) for number in range(size)]
+        repositories.nodes.put_many(node for node, _ in members)
+        return [agent for _, agent in members]
+
+    return await store.write(enroll_all)
 
 
-def _enroll_agent(repositories: Repositories, number: int, cluster: str) -> SwarmAgent:
-    fleet, ca = repositories.fleets.get(), repositories.cas.get(FLEET, FLEET)
-    assert fleet is not None
-    assert ca is not None
+def _build_member(fleet: FleetRecord, ca: CaRecord, number: int, cluster: str) -> tuple[Node, SwarmAgent]:
     facts = {"address": f"172.20.{number // 250}.{number % 250 + 1}", "machine_id": f"{number:032x}"}
     facts |= {"cpus": 8, "memory_bytes": 32 * GIB, "kernel": "6.12.0", "cgroup_version": 2, "live_restore": True}
     facts |= {"asks_questions": True, "keeps_members": False}
@@ -132,10 +168,10 @@ def _enroll_agent(repositories: Repositories, number: int, cluster: str) -> Swar
     chain = issue_node_certificate(ca, record.id, build_csr(key), IssueStamp.generate(Clock(time.time, os.urandom)))
     leaf = x509.load_pem_x509_certificate(chain)
     digest, ends = hash_public_key(leaf).hex(), leaf.not_valid_after_utc.timestamp()
-    repositories.nodes.put(replace(record, enrolled_at=time.time(), key_digest=digest, certificate_ends=ends))
+    node = replace(record, enrolled_at=time.time(), key_digest=digest, certificate_ends=ends)
     credentials = Credentials(fleet.id, ca.certificate, chain, encode_key_pem(key))
     usage = Usage(number * 37 % 1000, (1 + number % 30) * GIB, (Disk(DOCKER, 60 * GIB, 100 * GIB),), 80 * 2**20, 900)
-    return SwarmAgent(fleet.fleet_endpoint, credentials, record.facts, usage=usage)
+    return node, SwarmAgent(fleet.fleet_endpoint, credentials, record.facts, usage=usage)
 
 
 @asynccontextmanager

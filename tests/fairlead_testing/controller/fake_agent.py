@@ -17,14 +17,12 @@ from fairlead.agent.v1.enrollment_pb2_grpc import EnrollmentServiceStub
 from fairlead.agent.v1.session_pb2_grpc import CertificateServiceStub, RelayServiceStub, SessionServiceStub
 from fairlead_wire.protocol.assignment import (
     Assignment,
-    Increment,
     Observation,
     Subject,
-    apply_increment,
     compute_increment,
 )
-from fairlead_wire.protocol.assignment_messages import SHARED_TASK_TYPES
-from fairlead_wire.protocol.codec import from_message, to_message
+from fairlead_wire.protocol.assignment_messages import apply_assignment
+from fairlead_wire.protocol.codec import to_message
 from fairlead_wire.protocol.draining import PodLeft
 from fairlead_wire.protocol.facts import Facts
 from fairlead_wire.protocol.inspection import Inspection
@@ -117,8 +115,7 @@ class AgentSession:
         return message.assignment
 
     def apply_assignment(self, message: session_pb2.Assignment) -> None:
-        base = self.assigned if message.type == INCREMENTAL else Assignment()
-        self.assigned = apply_increment(base, from_message(message, Increment, SHARED_TASK_TYPES))
+        self.assigned = apply_assignment(self.assigned, message)
 
     async def heartbeat(self, usage: Usage | None = None) -> None:
         usage_message = to_message(usage, session_pb2.Usage) if usage else None
