@@ -208,8 +208,8 @@ def postgres_server() -> PostgresServer:
 
 @pytest.fixture
 def url_file(tmp_path: Path) -> Iterator[Path]:
-    """A file with the URL of an empty database on the shared server."""
+    """A file with the URL of an empty database on the shared server. Its locale orders text differently than Python."""
     server = get_shared_server()
-    database = server.create_database()
+    database = server.create_database("LOCALE_PROVIDER icu ICU_LOCALE 'en-US'")
     yield server.write_url_file(tmp_path / "database.url", database)
     server.execute(f"DROP DATABASE {database} WITH (FORCE)")

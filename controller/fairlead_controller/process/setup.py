@@ -14,10 +14,9 @@ from fairlead_controller.pki.fleet_ca import generate_fleet_ca
 from fairlead_controller.pki.signing import IssueStamp
 from fairlead_controller.pki.users import certify_user
 from fairlead_controller.ports import Clock
+from fairlead_controller.store import opening
 from fairlead_controller.store.key_sources import KEY_FILE, KeyKind, KeySource, ensure_key_file
 from fairlead_controller.store.port import Repositories
-from fairlead_controller.store.sqlite.engine import DATABASE_FILE
-from fairlead_controller.store.sqlite_store import SqliteStore
 from fairlead_wire.errors import Denied, FairleadError, Invalid, Missing, Refused
 from fairlead_wire.security.audit_chain import OUTCOME_DONE, AuditLine
 from fairlead_wire.security.identity import Principal, Role, encode_key_pem, generate_key
@@ -70,24 +69,29 @@ def make_user_principal(name: str, role: str) -> Principal:
     return Principal(name, Role(role))
 
 
-def has_database(data_dir: Path) -> bool:
-    """Return whether a data directory contains a database file."""
-    return (data_dir / DATABASE_FILE).exists()
+def has_database(data_dir: Path, url_file: Path | None = None) -> bool:
+    """Return whether the database of a data directory was initialized. `url_file` selects PostgreSQL."""
+    return opening.has_database(opening.DatabaseLocation(data_dir, url_file))
 
 
 async def init_fleet(
-    data_dir: Path, endpoints: FleetEndpoints, key: KeySource, admin: ContextRequest, clock: Clock
+    data_dir: Path,
+    endpoints: FleetEndpoints,
+    key: KeySource,
+    admin: ContextRequest,
+    clock: Clock,
+    url_file: Path | None = None,
 ) -> FleetRecord:
-    """Create a fleet in the data directory and write the context of its first admin.
+    """Create a fleet and write the context of its first admin. `url_file` selects PostgreSQL.
 
-    An interrupted call can be repeated. Raises `Refused` if the directory contains a fleet, and `Invalid` for a bad
+    An interrupted call can be repeated. Raises `Refused` if the database contains a fleet, and `Invalid` for a bad
     address.
     """
     fleet = _build_fleet_record(endpoints, clock)
     create_data_dir(data_dir)
-    if key.kind is KeyKind.FILE and not has_database(data_dir):
+    if key.kind is KeyKind.FILE and not has_database(data_dir, url_file):
         _write_key_file(Path(key.path), clock)
-    store = SqliteStore.create(data_dir, key, clock.random_bytes)
+    store = opening.create_store(opening.DatabaseLocation(data_dir, url_file), key, clock.random_bytes)
     try:
         await store.write(lambda repositories: _store_new_fleet(repositories, fleet, data_dir, clock))
         context = await store.write(lambda repositories: _make_context(repositories, data_dir, admin, clock))
@@ -98,14 +102,14 @@ async def init_fleet(
 
 
 async def issue_user_context(
-    data_dir: Path, request: ContextRequest, clock: Clock, key: KeySource | None = None
+    data_dir: Path, request: ContextRequest, clock: Clock, key: KeySource | None = None, url_file: Path | None = None
 ) -> FleetRecord:
     """Issue a certificate for a user or program and write its context file. Works while the controller runs."""
     if request.principal.role is Role.AGENT:
         raise Denied(
             "Agent certificates are issued only through enrollment.", "Run `fairlead token create` to enroll a server."
         )
-    store = SqliteStore.open_shared(data_dir, key)
+    store = opening.open_shared(opening.DatabaseLocation(data_dir, url_file), key)
     try:
         fleet, context = await store.write(
             lambda repositories: _issue_context_with_event(repositories, data_dir, request, clock)

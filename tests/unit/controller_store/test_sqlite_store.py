@@ -3,9 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-import os
 import sqlite3
-import threading
 from collections.abc import Iterator
 from contextlib import closing, contextmanager
 from pathlib import Path
@@ -73,27 +71,6 @@ async def test_database_of_newer_release_is_rejected(data: Path, key: KeySource)
         SqliteStore.open_shared(data)
 
 
-async def test_written_data_survives_restart(data: Path, key: KeySource) -> None:
-    store = SqliteStore.create(data, key)
-    await store.write(append_event("kept"))
-    await store.close()
-    reopened = SqliteStore.open_exclusive(data)
-    assert await read_messages(reopened) == ["kept"]
-    await reopened.close()
-
-
-async def test_a_second_controller_is_refused_and_a_certificate_can_be_issued(data: Path, key: KeySource) -> None:
-    store = SqliteStore.create(data, key)
-    with pytest.raises(Refused, match=r"Another controller \(PID \d+\).*--data"):
-        SqliteStore.open_exclusive(data)
-    shared = SqliteStore.open_shared(data)
-    await asyncio.gather(store.write(append_event("controller")), shared.write(append_event("beside")))
-    assert sorted(await read_messages(store)) == ["beside", "controller"]
-    await shared.close()
-    await store.close()
-    await SqliteStore.open_exclusive(data).close()
-
-
 async def test_writer_waits_for_checkpoint_of_another_store(data: Path, key: KeySource) -> None:
     """SQLite lets both proceed at once, which can corrupt the database in older SQLite versions."""
     store = SqliteStore.create(data, key)
@@ -113,16 +90,6 @@ async def test_writer_waits_for_checkpoint_of_another_store(data: Path, key: Key
     await store.close()
 
 
-async def test_a_start_that_fails_leaves_no_lock_behind(data: Path, key: KeySource) -> None:
-    await SqliteStore.create(data, key).close()
-    hidden = data / "hidden"
-    os.rename(key.path, hidden)  # noqa: PTH104
-    with pytest.raises(Missing):
-        SqliteStore.open_exclusive(data)
-    os.rename(hidden, key.path)  # noqa: PTH104
-    await SqliteStore.open_exclusive(data).close()
-
-
 def test_missing_database_suggests_init(tmp_path: Path) -> None:
     with pytest.raises(Missing, match="fairlead-controller init"):
         SqliteStore.open_exclusive(tmp_path)
@@ -132,59 +99,6 @@ async def test_non_database_file_is_reported(data: Path) -> None:
     (data / "fairlead.db").write_bytes(b"not a database" * 100)
     with pytest.raises(StorageFault, match="not a SQLite database"):
         SqliteStore.open_exclusive(data)
-
-
-async def test_failed_transaction_is_rolled_back(data: Path, key: KeySource) -> None:
-    store = SqliteStore.create(data, key)
-
-    def write_and_fail(r: Any) -> None:
-        r.events.append(Event("k", "half"), NOW)
-        raise ValueError("the other half")
-
-    with pytest.raises(ValueError, match="the other half"):
-        await store.write(write_and_fail)
-    assert await read_messages(store) == []
-    await store.close()
-
-
-async def test_a_read_sees_one_state_while_another_is_written(data: Path, key: KeySource) -> None:
-    store = SqliteStore.create(data, key)
-    started, written = threading.Event(), threading.Event()
-
-    def read_twice(r: Any) -> tuple[int, int]:
-        first = r.events.get_newest_id()
-        started.set()
-        assert written.wait(10)
-        return first, r.events.get_newest_id()
-
-    reading = asyncio.create_task(store.read(read_twice))
-    await asyncio.to_thread(started.wait, 10)
-    await store.write(append_event("meanwhile"))
-    written.set()
-    assert await reading == (0, 0)
-    assert await read_messages(store) == ["meanwhile"]
-    await store.close()
-
-
-async def test_a_read_cannot_write(data: Path, key: KeySource) -> None:
-    store = SqliteStore.create(data, key)
-    with pytest.raises(StorageFault, match="read-only"):
-        await store.read(append_event("no"))
-    await store.close()
-
-
-async def test_many_writers_lose_nothing(data: Path, key: KeySource) -> None:
-    store = SqliteStore.create(data, key)
-    await asyncio.gather(*((store.write if n % 2 else store.write_relaxed)(append_event(str(n))) for n in range(100)))
-    assert sorted(await read_messages(store), key=int) == [str(n) for n in range(100)]
-    await store.close()
-
-
-async def test_closed_store_rejects_writes(data: Path, key: KeySource) -> None:
-    store = SqliteStore.create(data, key)
-    await store.close()
-    with pytest.raises(StorageFault, match="shutting down"):
-        await store.write(append_event("late"))
 
 
 @contextmanager

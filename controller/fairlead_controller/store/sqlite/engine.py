@@ -15,7 +15,6 @@ DATABASE_FILE = "fairlead.db"
 # Only `admin-cert` and backups compete with the single writer, and only for milliseconds.
 BUSY_TIMEOUT_SECONDS = 10
 READER_COUNT = 4
-STAMP_LIMIT = 2**31
 
 
 def create_write_engine(path: Path, synchronous: str) -> Engine:
@@ -39,19 +38,6 @@ def create_memory_engine() -> Engine:
     """Create a single-connection engine for a new in-memory database, for tests."""
     engine = create_engine("sqlite://", poolclass=StaticPool, connect_args={"check_same_thread": False})
     return _configure_engine(engine, "BEGIN", {})
-
-
-def read_stamp(connection: Connection) -> int:
-    """Return the number in the SQLite header that identifies the cached tables' version, below `STAMP_LIMIT`.
-
-    The stamp is transactional, like any row.
-    """
-    return int(connection.exec_driver_sql("PRAGMA user_version").scalar_one())
-
-
-def write_stamp(connection: Connection, stamp: int) -> None:
-    """Set the number in the SQLite header that identifies the cached tables' version, in the current transaction."""
-    connection.exec_driver_sql(f"PRAGMA user_version={stamp:d}")
 
 
 def _create_file_engine(path: Path, begin_statement: str, pragmas: dict[str, str], connections: int) -> Engine:

@@ -8,18 +8,8 @@ from pathlib import Path
 
 from sqlalchemy.exc import DBAPIError, IntegrityError
 
-from fairlead_wire.errors import FairleadError, Refused
-from fairlead_wire.reasons import Reason
-
-
-class StorageFault(FairleadError):
-    """A database operation failed, and its transaction was rolled back."""
-
-    code = "UNAVAILABLE"
-
-    def __init__(self, message: str, next_step: str = "") -> None:
-        super().__init__(message, next_step, reason=Reason.DATABASE_FAILED)
-
+from fairlead_controller.store.errors import StorageFault as StorageFault
+from fairlead_wire.errors import Refused
 
 _RESTORE_HINT = (
     "Stop the controller, then run `fairlead-controller restore --data {where} --from FILE` with the latest backup "

@@ -16,7 +16,7 @@ from typing import Any, Generic, TypeVar
 
 from sqlmodel import Session
 
-from fairlead_controller.store.sqlite.engine import STAMP_LIMIT, read_stamp, write_stamp
+from fairlead_controller.store.stamps import STAMP_LIMIT, read_stamp, write_stamp
 
 V = TypeVar("V")
 MAX_VERSIONS = 8
