@@ -17,7 +17,7 @@ class MoveAction(StrEnum):
     RELEASE = "release"
 
 
-@dataclass(frozen=True)
+@dataclass(frozen=True, slots=True)
 class Move:
     """The smallest planned change to a cluster: one action on one node or component, such as replacing its container.
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Mapping
 from dataclasses import dataclass, field
 from enum import StrEnum
 from functools import cached_property
@@ -138,12 +139,20 @@ class Fleet:
 
     def get_node(self, node_id: str) -> Node:
         """Return the node with this ID. Raise `KeyError` if there is none."""
-        return self._nodes_by_id[node_id]
+        return self.nodes_by_id[node_id]
 
     @cached_property
-    def _nodes_by_id(self) -> dict[str, Node]:
+    def nodes_by_id(self) -> Mapping[str, Node]:
+        """All nodes of the fleet, by ID."""
         return {node.id: node for node in self.nodes}
 
     def list_claims(self, cluster: str) -> tuple[Claim, ...]:
         """Return the membership records of the nodes in one cluster."""
-        return tuple(claim for claim in self.claims if claim.cluster == cluster)
+        if cluster not in self._claims_by_cluster:
+            self._claims_by_cluster[cluster] = tuple([claim for claim in self.claims if claim.cluster == cluster])
+        return self._claims_by_cluster[cluster]
+
+    @cached_property
+    def _claims_by_cluster(self) -> dict[str, tuple[Claim, ...]]:
+        """The cached results of `list_claims`."""
+        return {}

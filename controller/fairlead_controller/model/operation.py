@@ -31,7 +31,7 @@ class OperationState(StrEnum):
     SUPERSEDED = "superseded"
 
 
-@dataclass(frozen=True)
+@dataclass(frozen=True, slots=True)
 class Step:
     """The progress of one component on one node in an operation.
 

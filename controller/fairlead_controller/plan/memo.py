@@ -53,16 +53,13 @@ class Memo(Generic[V]):
         self._compute = compute
         self._groups: dict[tuple[str, int], _Group[V]] = {}
 
-    def get_many(
-        self, group: str, requests: Iterable[tuple[str, Inputs]], revision: int = 0, **hints: object
-    ) -> dict[str, V]:
+    def get_many(self, group: str, requests: Iterable[tuple[str, Inputs]], revision: int = 0) -> dict[str, V]:
         """Return the memoized function's result for each key in `requests`, such as each node of a cluster.
 
         A value is computed only if the inputs of its key have changed. Each `revision` of a group has its own entries
-        and reuses those of the previous one, so that a plan does not evict the running revision. `hints` are passed to
-        the function, but are neither compared nor kept. They must not affect its result.
+        and starts with those of an adjacent one, so that a plan does not evict the running revision.
         """
-        candidates = (self._groups.get((group, number)) for number in (revision, revision - 1))
+        candidates = (self._groups.get((group, number)) for number in (revision, revision - 1, revision + 1))
         previous = next((candidate.entries for candidate in candidates if candidate is not None), {})
         pause, entries, values = pause_hook.get(), {}, {}
         for key, inputs in requests:
@@ -71,15 +68,15 @@ class Memo(Generic[V]):
                 value = entry[1]
             else:
                 pause()
-                value = self._compute(*inputs, **hints)
+                value = self._compute(*inputs)
             # The new inputs replace equal ones, which may be parts of a former revision.
             entries[key], values[key] = (inputs, value), value
         self._store((group, revision), _Group(entries))
         return values
 
-    def get(self, group: str, *inputs: object, revision: int = 0, **hints: object) -> V:
+    def get(self, group: str, *inputs: object, revision: int = 0) -> V:
         """Return the memoized function's result for `inputs`, keeping a single cached entry under the name `group`."""
-        return self.get_many(group, [("", inputs)], revision, **hints)[""]
+        return self.get_many(group, [("", inputs)], revision)[""]
 
     def _store(self, name: tuple[str, int], group: _Group[V]) -> None:
         """Store a group, and evict those that were created first if there are too many."""

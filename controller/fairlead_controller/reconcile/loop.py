@@ -7,6 +7,7 @@ the current state rather than on events, so it can be repeated or interrupted at
 from __future__ import annotations
 
 import asyncio
+from collections import defaultdict
 from collections.abc import Iterator, Mapping
 from dataclasses import replace
 from functools import partial
@@ -21,7 +22,9 @@ from fairlead_controller.model.cluster_state import Cluster, ClusterPki, Cluster
 from fairlead_controller.model.event import Event
 from fairlead_controller.model.node import Fleet, Node
 from fairlead_controller.model.operation import Operation, Step
+from fairlead_controller.offload import run_planner
 from fairlead_controller.pki.cluster import read_cluster_pki
+from fairlead_controller.plan.memo import discard_former_revisions
 from fairlead_controller.plan.phases.lost_nodes import plan_cleanup
 from fairlead_controller.plan.placement.outages import GRACE_SECONDS, find_outages
 from fairlead_controller.plan.rolling.node_waves import get_wave_deadline
@@ -37,7 +40,14 @@ from fairlead_controller.reconcile.rate_limit import RoundRateLimiter
 from fairlead_controller.reconcile.recovery import read_recovered_fleet
 from fairlead_controller.reconcile.restored_nodes import StaleNodeFinder
 from fairlead_controller.reconcile.retries import Identity
-from fairlead_controller.reconcile.round import OutdatedError, RoundResult, plan_round, write_round
+from fairlead_controller.reconcile.round import (
+    OutdatedError,
+    RoundPlan,
+    RoundResult,
+    compute_round_progress,
+    plan_round,
+    write_round,
+)
 from fairlead_controller.reconcile.timers import WakeScheduler
 from fairlead_controller.store.port import Repositories, Store
 from fairlead_wire.protocol.assignment import Assignment
@@ -73,9 +83,12 @@ class WakeSignal:
         self._cause_id = cause_id or self._cause_id
         self._event.set()
 
-    async def wait(self) -> int:
-        """Wait for and clear a request to reconcile, and return the ID of the latest event that caused one, or 0."""
+    async def wait(self) -> None:
+        """Wait until a reconcile round has been requested."""
         await self._event.wait()
+
+    def consume(self) -> int:
+        """Clear all requests so far, and return the ID of the latest event that caused one, or 0."""
         self._event.clear()
         return self._cause_id
 
@@ -101,6 +114,8 @@ class ClusterReconciler:
         self._started_at = clock.now()
         self._signals: dict[str, WakeSignal] = {}
         self._rate_limiter = RoundRateLimiter()
+        # A round and a progress request take turns, so that the second reuses what the first has memoized.
+        self._planning_locks: defaultdict[str, asyncio.Lock] = defaultdict(asyncio.Lock)
         self._background = BackgroundTasks()
         self._wake_scheduler = WakeScheduler(clock.now, self.wake, self._background)
         self._prefetcher = ImagePrefetcher(instructions, self.wake, self._background) if instructions else None
@@ -119,7 +134,12 @@ class ClusterReconciler:
         await self._background.close()
 
     def wake(self, cluster: str, cause_id: int = 0) -> None:
-        """Schedule a round for the cluster, and start its loop if it is not running."""
+        """Schedule a round for the cluster, and start its loop if it is not running.
+
+        A round with a cause, such as an accepted revision, does not wait for other clusters.
+        """
+        if cause_id:
+            self._rate_limiter.expedite(cluster)
         if cluster not in self._signals:
             self._signals[cluster] = WakeSignal()
             self._background.start(self._run_cluster_loop(cluster, self._signals[cluster]), f"reconcile {cluster}")
@@ -148,7 +168,9 @@ class ClusterReconciler:
         cluster = await self._store.read(lambda repositories: repositories.clusters.get(operation.cluster))
         if cluster is None:
             return operation, ()
-        progress = plan_round(await self.read_state(cluster)).progress
+        state = await self.read_state(cluster)
+        async with self._planning_locks[cluster.name]:
+            progress = await run_planner(state, compute_round_progress, state)
         return operation, self._step_timers.stamp_steps(cluster.name, progress.steps)
 
     async def _run_cluster_loop(self, name: str, signal: WakeSignal) -> None:
@@ -160,22 +182,24 @@ class ClusterReconciler:
         retry_delays = _make_retry_delays(self._clock)
         failure = ""
         while True:
-            cause_id = await signal.wait()
+            await signal.wait()
             try:
-                async with self._rate_limiter.take_turn():
-                    exists = await self._run_round(name, cause_id)
+                async with self._rate_limiter.take_turn(name):
+                    exists = await self._run_round(name, signal.consume())
             except Exception as error:
                 failure = await self._report_failure(name, error, failure)
                 await asyncio.sleep(next(retry_delays))
-                signal.set(cause_id)
+                signal.set(0)
                 continue
             retry_delays, failure = _make_retry_delays(self._clock), ""
             if not exists and not signal.is_set:
                 del self._signals[name]
+                self._planning_locks.pop(name, None)
                 return
 
     async def _run_round(self, name: str, cause_id: int) -> bool:
         """Plan and store one reconcile round, and return whether the cluster still exists."""
+        started_at = asyncio.get_running_loop().time()
         cluster, running, lost = await self._store.read(
             lambda repositories: (
                 repositories.clusters.get(name),
@@ -188,8 +212,7 @@ class ClusterReconciler:
             return False
         if self._prefetcher:
             self._prefetcher.start_revision(cluster, running[0].id if running else "")
-        round_plan = plan_round(await self.read_state(cluster))
-        self._rate_limiter.fleet_size = len(round_plan.state.fleet.nodes)
+        round_plan = await self._plan_round(cluster)
         if round_plan.state.fleet.unconfirmed:
             self._step_timers.stamp_steps(name, round_plan.progress.steps)
             return True
@@ -197,8 +220,13 @@ class ClusterReconciler:
             self._clock.now(),
             self._connectivity_timers.update(name, round_plan.has_pending_connectivity(running)),
         )
-        concern_update = compute_concern_update(
-            round_plan.state, self._concern_histories.get(name, ConcernHistory()), now, self._started_at
+        concern_update = await run_planner(
+            round_plan.state,
+            compute_concern_update,
+            round_plan.state,
+            self._concern_histories.get(name, ConcernHistory()),
+            now,
+            self._started_at,
         )
         draining_since = self._drain_timers.update(name, (drain.node.id for drain in round_plan.drains))
         outages = find_outages(round_plan.state, running)
@@ -217,14 +245,18 @@ class ClusterReconciler:
         try:
             result = await self._store.write(write_round_plan)
         except OutdatedError:
-            self.wake(name, cause_id)
+            self.wake(name)
             return True
         if self._prefetcher:
             with structlog.contextvars.bound_contextvars(request=result.request):
                 self._prefetcher.sync_tasks(name, prefetch.list_images_to_prefetch(round_plan.state))
         self._concern_histories[name] = concern_update.history
         self._step_timers.stamp_steps(name, round_plan.progress.steps)
-        self._propagate_result(name, cause_id, result)
+        self._propagate_result(name, result)
+        if not result.needs_follow_up:
+            self._rate_limiter.rest(name, asyncio.get_running_loop().time() - started_at, bool(result.running))
+        elif round_plan.is_partial:
+            self._rate_limiter.expedite(name)
         self._stale_node_finder.start_if_needed(round_plan.state)
         deadlines = [
             *expiry.values(),
@@ -240,6 +272,15 @@ class ClusterReconciler:
             name, min((concern_update.due, *(deadline for deadline in deadlines if deadline > now)))
         )
         return not result.is_cluster_deleted
+
+    async def _plan_round(self, cluster: Cluster) -> RoundPlan:
+        """Read a cluster's state and plan its next round, on a worker thread if the cluster is large."""
+        state = await self.read_state(cluster)
+        self._rate_limiter.fleet_size = len(state.fleet.nodes)
+        async with self._planning_locks[cluster.name]:
+            round_plan = await run_planner(state, plan_round, state)
+        discard_former_revisions(cluster.name, cluster.revision)
+        return round_plan
 
     async def _clean_up_lost_nodes(self, name: str, lost: tuple[tuple[Node, Assignment], ...]) -> None:
         """Store and send the next cleanup step of the connected nodes that a restore of this cluster left out."""
@@ -262,7 +303,7 @@ class ClusterReconciler:
             self._feed.publish("events")
             self._wake_other_clusters(name)
 
-    def _propagate_result(self, name: str, cause_id: int, result: RoundResult) -> None:
+    def _propagate_result(self, name: str, result: RoundResult) -> None:
         """Notify the caches, agents, watchers and other clusters of a reconcile round's changes, in a fixed order."""
         for started in result.started_moves:
             self._causes.record(started.move.node_id, started.move.component, started.event_id)
@@ -283,8 +324,8 @@ class ClusterReconciler:
         if result.is_cluster_deleted:
             self._step_timers.forget(name)
             self._concern_histories.pop(name, None)
-        elif result.touched or result.started_moves or result.removed or result.transition or result.has_rolled:
-            self.wake(name, cause_id)
+        elif result.needs_follow_up:
+            self.wake(name)
 
     def _wake_other_clusters(self, name: str) -> None:
         """Wake all other clusters, which may be waiting for the nodes that this cluster released."""

@@ -1,19 +1,24 @@
 """Limits how often the clusters of a large fleet are reconciled.
 
 The cost of a round is proportional to the fleet size, and each connecting agent triggers a round. Clusters therefore
-take turns, with a pause between rounds. During the pause, sessions are served and wake-ups are coalesced.
+take turns, with a pause between rounds. During the pause, sessions are served and wake-ups are coalesced. A
+cluster whose round changed nothing also rests, and a user's change does not wait at all.
 """
 
 from __future__ import annotations
 
 import asyncio
 from collections.abc import AsyncIterator
-from contextlib import asynccontextmanager
+from contextlib import AsyncExitStack, asynccontextmanager, suppress
 
 LARGE_FLEET_SIZE = 100
 """With fewer nodes, a round takes a few milliseconds and is not rate limited."""
 PAUSE_FACTOR = 2.0
 MAX_PAUSE_SECONDS = 0.25
+REST_FACTOR = 30.0
+MAX_REST_SECONDS = 2.0
+"""The longest that a cluster without a running operation takes to react to its agents."""
+MAX_OPERATION_REST_SECONDS = 0.5
 
 
 class RoundRateLimiter:
@@ -22,22 +27,47 @@ class RoundRateLimiter:
     def __init__(self) -> None:
         self._lock = asyncio.Lock()
         self._next_round_at = 0.0
+        self._rest_ends: dict[str, float] = {}
+        self._urgent: set[str] = set()
+        self._waits: dict[str, asyncio.Timeout] = {}
         self.fleet_size = 0
 
+    def expedite(self, cluster: str) -> None:
+        """Let the cluster's next round start without waiting for its turn."""
+        self._urgent.add(cluster)
+        if (wait := self._waits.get(cluster)) is not None and not wait.expired():
+            wait.reschedule(0)
+
+    def rest(self, cluster: str, round_seconds: float, has_operation: bool) -> None:
+        """Delay the next round of a cluster, because its last one took `round_seconds` and changed nothing."""
+        limit = MAX_OPERATION_REST_SECONDS if has_operation else MAX_REST_SECONDS
+        self._rest_ends[cluster] = asyncio.get_running_loop().time() + min(REST_FACTOR * round_seconds, limit)
+
     @asynccontextmanager
-    async def take_turn(self) -> AsyncIterator[None]:
-        """Wait until a reconcile round may run and, in a large fleet, keep other rounds waiting during the block.
+    async def take_turn(self, cluster: str) -> AsyncIterator[None]:
+        """Wait until a cluster's round may run and, in a large fleet, keep other rounds waiting during the block.
 
         Turns are granted in FIFO order.
         """
-        if self.fleet_size < LARGE_FLEET_SIZE:
-            yield
-            return
-        time = asyncio.get_running_loop().time
-        async with self._lock:
-            await asyncio.sleep(max(0.0, self._next_round_at - time()))
+        time, rest_end = asyncio.get_running_loop().time, self._rest_ends.pop(cluster, 0.0)
+        async with AsyncExitStack() as turn:
+            if self.fleet_size >= LARGE_FLEET_SIZE and cluster not in self._urgent:
+                await self._wait_for_turn(cluster, rest_end, turn)
+            self._urgent.discard(cluster)
             started_at = time()
             try:
                 yield
             finally:
                 self._next_round_at = time() + min(PAUSE_FACTOR * (time() - started_at), MAX_PAUSE_SECONDS)
+
+    async def _wait_for_turn(self, cluster: str, rest_end: float, turn: AsyncExitStack) -> None:
+        """Wait for the end of the rest, the lock and the pause, or until `expedite`. `turn` releases the lock."""
+        time = asyncio.get_running_loop().time
+        try:
+            with suppress(TimeoutError):
+                async with asyncio.timeout(None) as self._waits[cluster]:
+                    await asyncio.sleep(max(0.0, rest_end - time()))
+                    await turn.enter_async_context(self._lock)
+                    await asyncio.sleep(max(0.0, self._next_round_at - time()))
+        finally:
+            del self._waits[cluster]

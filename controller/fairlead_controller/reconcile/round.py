@@ -13,7 +13,7 @@ from fairlead_controller.model.move import Move
 from fairlead_controller.model.operation import Operation, OperationKind, OperationState, Step
 from fairlead_controller.model.rolling_operation import RollingOperation
 from fairlead_controller.plan.catalog import ETCD
-from fairlead_controller.plan.memo import Memo
+from fairlead_controller.plan.memo import ClusterMemo
 from fairlead_controller.plan.observations import count_unwritten_files
 from fairlead_controller.plan.phases.advance import PhasePlan, plan_phase
 from fairlead_controller.plan.phases.phase import Transition
@@ -53,6 +53,7 @@ from fairlead_controller.store.port import Repositories
 from fairlead_wire.protocol.assignment import Assignment
 
 PLACEMENT_STEP, FILES_STEP = "placement", "files"
+_EMPTY_ASSIGNMENT = Assignment()
 
 
 class OutdatedError(Exception):
@@ -69,6 +70,8 @@ class RoundPlan:
     progress: Progress
     drains: tuple[PendingDrain, ...] = ()
     phase: PhasePlan = field(default_factory=PhasePlan)
+    is_partial: bool = False
+    """Whether more changes could start than fit into one round."""
 
     @property
     def is_waiting_for_connectivity(self) -> bool:
@@ -137,6 +140,11 @@ class RoundResult:
         return tuple(operation for operation in self.operations if operation.state is OperationState.RUNNING)
 
     @property
+    def needs_follow_up(self) -> bool:
+        """Whether the round changed the cluster's state, so that the next round may find more to do."""
+        return bool(self.touched or self.started_moves or self.removed or self.transition or self.has_rolled)
+
+    @property
     def has_new_events(self) -> bool:
         """Whether the round added events to the event log."""
         ended = len(self.running) < len(self.operations)
@@ -157,7 +165,8 @@ def plan_round(state: ClusterState) -> RoundPlan:
         changes = StateChanges(assignments=phase.assignments)
         return RoundPlan(state, (), changes, Progress(phase.pending, done=False, failure=""), phase=phase)
     moves = schedule.add_wait_reasons(state, move_planner.plan_moves(state))
-    ready = tuple(move for move in moves if not move.waits_for)
+    startable = tuple(move for move in moves if not move.waits_for)
+    ready = schedule.limit_moves(state, startable)
     changes, pending_drains = (
         schedule.apply_moves(state, ready),
         list_pending_drains(state, compute_cluster_diff(state)),
@@ -165,7 +174,15 @@ def plan_round(state: ClusterState) -> RoundPlan:
     # A node's moves go first. The change that a finished multi-phase operation needs follows in the next round.
     changes = replace(changes, assignments={**phase.assignments, **changes.assignments})
     progress = add_rolling_progress(state, _compute_progress(state, moves))
-    return RoundPlan(state, ready, changes, progress, pending_drains, phase)
+    return RoundPlan(state, ready, changes, progress, pending_drains, phase, len(ready) < len(startable))
+
+
+def compute_round_progress(state: ClusterState) -> Progress:
+    """Return the progress that `plan_round` would report, without building the next assignments."""
+    if is_running(state.cluster):
+        return plan_round(state).progress
+    moves = schedule.add_wait_reasons(state, move_planner.plan_moves(state))
+    return add_rolling_progress(state, _compute_progress(state, moves))
 
 
 def _compute_progress(state: ClusterState, moves: tuple[Move, ...]) -> Progress:
@@ -198,12 +215,10 @@ def _list_file_steps(state: ClusterState) -> Iterator[Step]:
 
     Such a change makes no component unhealthy, so it is done only when the agent reports the files as written.
     """
-    nodes = {node.id: node for node in state.fleet.nodes}
-    assignments = {node_id: state.assignments.get(node_id, Assignment()) for node_id in nodes}
-    claims = state.fleet.list_claims(state.cluster.name)
+    node_ids = (claim.node_id for claim in state.fleet.list_claims(state.cluster.name))
     inputs = (
-        (node_id, (nodes[node_id].name, assignments[node_id], state.get_observations(node_id)))
-        for node_id in (claim.node_id for claim in claims)
+        (id, (state.fleet.get_node(id).name, state.assignments.get(id, _EMPTY_ASSIGNMENT), state.get_observations(id)))
+        for id in node_ids
     )
     for steps in _FILE_STEPS_MEMO.get_many(state.cluster.name, inputs).values():
         yield from steps
@@ -215,7 +230,7 @@ def _compute_node_file_steps(node: str, assignment: Assignment, observed: NodeOb
     return (Step(node, FILES_STEP, WAITING, f"{total - unwritten} of {total} files written"),) if unwritten else ()
 
 
-_FILE_STEPS_MEMO = Memo(_compute_node_file_steps)
+_FILE_STEPS_MEMO = ClusterMemo(_compute_node_file_steps)
 
 
 def write_round(
@@ -275,8 +290,7 @@ def write_round(
     )
     if is_cluster_deleted:
         _delete_cluster(repositories, name, effective_cause_id, at)
-    for event in events:
-        repositories.events.append(event, at)
+    repositories.events.append_many(events, at)
     return RoundResult(
         touched | frozenset(transition.lost_ids if transition else ()),
         released | failed,
@@ -302,14 +316,15 @@ def _check_state_is_current(repositories: Repositories, state: ClusterState) -> 
 
 def _store_claims(repositories: Repositories, changes: StateChanges) -> frozenset[str]:
     """Store which nodes join and leave a cluster, and return the IDs of those that leave."""
-    for claim in changes.claims_removed:
-        repositories.claims.remove(claim.node_id)
-        repositories.observations.clear(claim.node_id)
-    for claim in changes.claims_added:
-        if repositories.nodes.get(claim.node_id) is None:
-            raise OutdatedError("a node was forgotten")
-        repositories.claims.add(claim)
-    return frozenset(claim.node_id for claim in changes.claims_removed)
+    released = [claim.node_id for claim in changes.claims_removed]
+    if released:
+        repositories.claims.remove_many(released)
+        repositories.observations.clear_many(released)
+    if any(repositories.nodes.get(claim.node_id) is None for claim in changes.claims_added):
+        raise OutdatedError("a node was forgotten")
+    if changes.claims_added:
+        repositories.claims.add_many(changes.claims_added)
+    return frozenset(released)
 
 
 def _store_assignments(repositories: Repositories, round_plan: RoundPlan) -> Iterator[str]:
@@ -341,9 +356,8 @@ def _record_moves(
 ) -> tuple[StartedMove, ...]:
     """Store the node changes that a reconcile round starts, and one event for each."""
     repositories.moves.record(name, operation.id if operation is not None else "", moves, at)
-    return tuple(
-        StartedMove(move, repositories.events.append(make_move_event(move, name, cause_id), at).id) for move in moves
-    )
+    event_ids = repositories.events.append_many([make_move_event(move, name, cause_id) for move in moves], at)
+    return tuple(map(StartedMove, moves, event_ids))
 
 
 def _is_deletion_complete(repositories: Repositories, state: ClusterState) -> bool:

@@ -59,12 +59,12 @@ def test_rounds_are_rate_limited_only_in_large_fleet(size: int, begins: list[flo
     limiter = RoundRateLimiter()
     limiter.fleet_size = size
 
-    async def run_round() -> float:
-        async with limiter.take_turn():
+    async def run_round(cluster: str) -> float:
+        async with limiter.take_turn(cluster):
             return await asyncio.sleep(0.1, asyncio.get_running_loop().time())
 
     async def main() -> list[float]:
-        return list(await asyncio.gather(run_round(), run_round(), run_round()))
+        return list(await asyncio.gather(*map(run_round, "abc")))
 
     assert run_virtual(main()) == pytest.approx(begins, abs=0.001)
 

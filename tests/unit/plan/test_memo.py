@@ -7,11 +7,7 @@ from dataclasses import replace
 
 import pytest
 
-from fairlead_controller.plan.desired import assignments as desired_assignments
-from fairlead_controller.plan.memo import MAX_GROUPS, Memo
-from fairlead_controller.plan.placement import nodes
-from fairlead_controller.plan.rollout import node_diff, waves
-from fairlead_controller.plan.status import connectivity_results, progress
+from fairlead_controller.plan.memo import MAX_GROUPS, Memo, clear_memos
 from fairlead_controller.reconcile.round import plan_round
 from fairlead_testing.planner.world import World, build_cluster, build_node
 from fairlead_wire.protocol.assignment import Observation, Subject
@@ -53,23 +49,6 @@ def three() -> World:
     return world
 
 
-def _clear_memos() -> None:
-    planning = (
-        node_diff._NODE_DIFF_MEMO,
-        node_diff._NODE_REMOVAL_MEMO,
-        nodes._PLACEMENT_MEMO,
-        desired_assignments._ASSIGNMENTS_MEMO,
-    )
-    for memo in (
-        *planning,
-        waves._UNHEALTHY_MEMO,
-        progress._NODE_PROGRESS_MEMO,
-        connectivity_results._FAILED_CHECKS_MEMO,
-    ):
-        memo._groups.clear()
-    node_diff.compute_cluster_diff.cache_clear()
-
-
 @pytest.mark.parametrize("state", [TaskState.UNHEALTHY, TaskState.FAILED, TaskState.HEALTHY])
 def test_round_result_is_same_without_memo(three: World, state: TaskState) -> None:
     """Compare after each kind of change: to the spec, the nodes, the observations and the agent sessions."""
@@ -89,7 +68,7 @@ def test_round_result_is_same_without_memo(three: World, state: TaskState) -> No
         change()
         cluster_state = three.snapshot()
         memoized = plan_round(cluster_state)
-        _clear_memos()
+        clear_memos()
         recomputed = plan_round(replace(cluster_state))
         assert memoized.ready == recomputed.ready
         assert memoized.changes == recomputed.changes

@@ -12,6 +12,7 @@ from fairlead_controller.api.actions.planning import Plan
 from fairlead_controller.api.dependencies import ApiDependencies
 from fairlead_controller.model.impact import Impact, ImpactKind
 from fairlead_controller.model.node_impact import NodeImpact, PodReason
+from fairlead_controller.offload import run_planner
 from fairlead_controller.plan.impact import addons, addresses, pools, pruning, tenants
 from fairlead_controller.plan.impact.check import ImpactCheck
 from fairlead_controller.plan.impact.nodes import describe_stranded_data
@@ -34,7 +35,8 @@ async def find_impacts(deps: ApiDependencies, plan: Plan) -> Sequence[Impact]:
         ),
         (),
     )
-    checks = (_run_check(deps, plan.cluster, check) for check in _select_impact_checks(plan))
+    selected = await run_planner(plan.state, _select_impact_checks, plan)
+    checks = (_run_check(deps, plan.cluster, check) for check in selected)
     results = await asyncio.gather(_check_leaving_nodes(deps, plan), *checks)
     impacts = [
         *(impact for result in results for impact in result),

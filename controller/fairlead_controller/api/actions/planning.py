@@ -19,6 +19,7 @@ from fairlead_controller.model.edition import LATEST_EDITION, Edition
 from fairlead_controller.model.move import Move
 from fairlead_controller.model.operation import OperationKind, OperationState
 from fairlead_controller.model.rolling_operation import RollingKind
+from fairlead_controller.offload import run_planner
 from fairlead_controller.plan import catalog
 from fairlead_controller.plan.desired.addons.custom_resources import inherit_definitions
 from fairlead_controller.plan.desired.image_pins import choose_pins
@@ -89,6 +90,14 @@ async def compute_plan(deps: ApiDependencies, source: SpecSource, undo_of: Clust
     candidate = replace(candidate, rolling=rolling, paused=candidate.paused and not ends_pause)
     source = replace(source, files=candidate.files)
     state = await deps.reconciler.read_state(candidate)
+    others = await deps.store.read(lambda repositories: repositories.clusters.all())
+    draft = Plan(source, state, newest.revision if newest else 0, unchanged, (), "", previous=newest, is_undo=is_undo)
+    return await run_planner(state, _complete_plan, draft, last_applied, others)
+
+
+def _complete_plan(draft: Plan, last_applied: Cluster | None, others: Sequence[Cluster]) -> Plan:
+    """Validate the candidate revision of a plan against the fleet, and add the moves and the pin. No I/O."""
+    source, state, candidate, newest = draft.source, draft.state, draft.state.cluster, draft.previous
     if newest is None and supports_secure_defaults(candidate, state.fleet):
         candidate = replace(candidate, born_secure=True)
         state = replace(state, cluster=candidate)
@@ -100,17 +109,18 @@ async def compute_plan(deps: ApiDependencies, source: SpecSource, undo_of: Clust
     source = replace(source, notes=(*source.notes, *list_pool_notes(newest, candidate, state.fleet)))
     state, encryption_notes = preview_encryption(newest, state)
     source = replace(source, notes=(*source.notes, *list_security_notes(newest, candidate), *encryption_notes))
-    others = await deps.store.read(lambda repositories: repositories.clusters.all())
     _check_address_conflicts(source, state, [cluster.spec for cluster in others])
     _check_object_conflicts(source, state)
     moves = tuple(schedule.add_wait_reasons(state, move_planner.plan_moves(state)))
-    base_revision = newest.revision if newest else 0
-    base_edition = newest.edition if newest else LATEST_EDITION
-    addons = get_enabled_addons(candidate) - (get_enabled_addons(newest) if newest else frozenset())
-    addresses = address_conflicts.find_new_addresses(source.spec, newest.spec if newest else None)
-    plan_pin = pin.compute_pin(base_revision, source.spec, source.files, moves, candidate.image_pins)
-    return Plan(
-        source, state, base_revision, unchanged, moves, plan_pin, base_edition, addons, addresses, newest, is_undo
+    return replace(
+        draft,
+        source=source,
+        state=state,
+        moves=moves,
+        pin=pin.compute_pin(draft.base_revision, source.spec, source.files, moves, candidate.image_pins),
+        base_edition=newest.edition if newest else LATEST_EDITION,
+        new_addons=get_enabled_addons(candidate) - (get_enabled_addons(newest) if newest else frozenset()),
+        new_addresses=address_conflicts.find_new_addresses(source.spec, newest.spec if newest else None),
     )
 
 

@@ -17,6 +17,7 @@ from fairlead_controller.model.impact import Impact, ImpactKind
 from fairlead_controller.model.node import Node, NodeRole
 from fairlead_controller.model.preflight import Finding
 from fairlead_controller.model.rolling_operation import RollingKind
+from fairlead_controller.offload import run_planner
 from fairlead_controller.plan.impact.nodes import ClusterObjects
 from fairlead_controller.plan.impact.scheduling import Object
 from fairlead_controller.plan.rolling.upgrade_requests import compare_minor_versions
@@ -68,7 +69,7 @@ async def review_upgrade(deps: ApiDependencies, plan: Plan, skipped: Collection[
         raise _build_refusal(plan, previous, [*versions.check_version_step(previous, candidate)])
     if step == 0 and (candidate.rolling is None or candidate.rolling.kind is not RollingKind.UPGRADE):
         return UpgradeReview()
-    waves = list_remaining_waves(plan.state)
+    waves = await run_planner(plan.state, list_remaining_waves, plan.state)
     if step == 0:
         # A query would only delay the apply that retries or corrects an upgrade.
         return UpgradeReview(build_review_message(plan.state, waves, ()))
@@ -83,7 +84,7 @@ async def review_upgrade(deps: ApiDependencies, plan: Plan, skipped: Collection[
         *removed_apis.check_manifests(candidate),
         *readiness.check_control_plane(current),
         *readiness.check_agents(current),
-        *readiness.check_current_revision(current),
+        *await run_planner(current, lambda: list(readiness.check_current_revision(current))),
         *api_findings,
         *_check_drains(drains),
     )

@@ -18,7 +18,7 @@ from fairlead_controller.api.actions.pausing import set_rollout_paused
 from fairlead_controller.api.actions.plan_impact import build_plan_impact_message, find_impacts
 from fairlead_controller.api.actions.planning import Plan, compute_plan
 from fairlead_controller.api.actions.spec_sources import parse_next_revision, parse_source
-from fairlead_controller.api.actions.upgrade_review import review_upgrade
+from fairlead_controller.api.actions.upgrade_review import UpgradeReview, review_upgrade
 from fairlead_controller.api.dependencies import ApiDependencies
 from fairlead_controller.api.pagination import paginate
 from fairlead_controller.api.resource_names import (
@@ -35,9 +35,11 @@ from fairlead_controller.backups.policy.schedule import list_schedule_impacts
 from fairlead_controller.model.cluster_state import Cluster
 from fairlead_controller.model.impact import Impact
 from fairlead_controller.model.preflight import Finding
+from fairlead_controller.offload import run_planner
 from fairlead_controller.plan.desired import assignments
 from fairlead_controller.plan.impact.data_loss import list_data_deletions
 from fairlead_controller.plan.impact.images import list_image_changes
+from fairlead_controller.plan.memo import with_pauses
 from fairlead_controller.plan.placement import etcd_members
 from fairlead_controller.plan.rollout.waves import count_waves
 from fairlead_controller.spec.source import describe_source
@@ -65,38 +67,10 @@ class ClusterService(clusters_pb2_grpc.ClusterServiceServicer):
         preflight.validate_check_names(request.skip_checks)
         plan = await compute_plan(self._deps, source)
         review = await review_upgrade(self._deps, plan, request.skip_checks)
-        desired_assignments = assignments.build_desired_assignments(
-            plan.state, etcd_members.plan_membership(plan.state)
-        )
         findings, impacts = await asyncio.gather(
             preflight.run_plan_preflight(self._deps, plan), find_impacts(self._deps, plan)
         )
-        return clusters_pb2.PlanClusterResponse(
-            cluster=format_resource_name(CLUSTERS, plan.cluster),
-            base_revision=plan.base_revision,
-            moves=[
-                build_move_message(
-                    move, move_details.describe_move(move, plan.state, desired_assignments, plan.base_edition)
-                )
-                for move in plan.moves
-            ],
-            pin=plan.pin,
-            data_deletions=_list_data_deletions(plan),
-            image_changes=[
-                clusters_pb2.ImageChange(
-                    old_image=change.old, new_image=change.new, kind=change.kind, message=change.message
-                )
-                for change in list_image_changes(plan.state)
-            ],
-            waves=count_waves(plan.state, plan.moves),
-            findings=map(preflight.build_finding_message, (*findings, *review.findings)),
-            notes=plan.source.notes,
-            impacts=map(
-                build_plan_impact_message,
-                (*impacts, *review.impacts, *list_schedule_impacts(plan.previous, plan.state.cluster)),
-            ),
-            upgrade=review.message,
-        )
+        return await run_planner(plan.state, _build_plan_response, plan, review, findings, impacts)
 
     async def ApplyCluster(
         self, request: clusters_pb2.ApplyClusterRequest, context: Any
@@ -116,7 +90,7 @@ class ClusterService(clusters_pb2_grpc.ClusterServiceServicer):
         preflight.require_checks_passed(plan.cluster, findings, skipped)
         impacts = (*await find_impacts(self._deps, plan), *list_schedule_impacts(plan.previous, plan.state.cluster))
         findings, impacts = (*findings, *review.findings), (*impacts, *review.impacts)
-        deletions = _list_data_deletions(plan)
+        deletions = await run_planner(plan.state, _list_data_deletions, plan)
         final_acceptor = replace(acceptor, skipped_checks_message=preflight.describe_skipped_errors(findings, skipped))
         accepted = await mutations.commit_change(
             self._deps, lambda repositories: final_acceptor.accept_revision(repositories, plan), self._notify
@@ -151,7 +125,7 @@ class ClusterService(clusters_pb2_grpc.ClusterServiceServicer):
             visible, lambda cluster: cluster.name, CLUSTERS, request.page_size, request.page_token
         )
         messages = [
-            view.build_message(request.brief)
+            await run_planner(view.state, view.build_message, request.brief)
             for cluster in entries
             if (view := await load_cluster_view(self._deps, cluster))
         ]
@@ -219,7 +193,7 @@ class ClusterService(clusters_pb2_grpc.ClusterServiceServicer):
         view = await load_cluster_view(self._deps, cluster)
         if view is None:
             raise build_not_found_error(CLUSTERS, cluster.name)
-        return view.build_message()
+        return await run_planner(view.state, view.build_message)
 
     async def _build_apply_response(
         self,
@@ -241,6 +215,39 @@ class ClusterService(clusters_pb2_grpc.ClusterServiceServicer):
         """Notify the watchers of a superseded operation, and wake the reconciler for an accepted change."""
         if accepted is not None:
             await notify_accepted(self._deps, accepted)
+
+
+def _build_plan_response(
+    plan: Plan, review: UpgradeReview, findings: Iterable[Finding], impacts: Iterable[Impact]
+) -> clusters_pb2.PlanClusterResponse:
+    """Convert a plan and the results of its checks to the API message."""
+    desired_assignments = assignments.build_desired_assignments(plan.state, etcd_members.plan_membership(plan.state))
+    return clusters_pb2.PlanClusterResponse(
+        cluster=format_resource_name(CLUSTERS, plan.cluster),
+        base_revision=plan.base_revision,
+        moves=[
+            build_move_message(
+                move, move_details.describe_move(move, plan.state, desired_assignments, plan.base_edition)
+            )
+            for move in with_pauses(plan.moves)
+        ],
+        pin=plan.pin,
+        data_deletions=_list_data_deletions(plan),
+        image_changes=[
+            clusters_pb2.ImageChange(
+                old_image=change.old, new_image=change.new, kind=change.kind, message=change.message
+            )
+            for change in list_image_changes(plan.state)
+        ],
+        waves=count_waves(plan.state, plan.moves),
+        findings=map(preflight.build_finding_message, (*findings, *review.findings)),
+        notes=plan.source.notes,
+        impacts=map(
+            build_plan_impact_message,
+            (*impacts, *review.impacts, *list_schedule_impacts(plan.previous, plan.state.cluster)),
+        ),
+        upgrade=review.message,
+    )
 
 
 def _list_data_deletions(plan: Plan) -> list[clusters_pb2.DataDeletion]:

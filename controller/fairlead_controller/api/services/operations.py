@@ -20,6 +20,7 @@ from fairlead_controller.api.views.messages import build_operation_message
 from fairlead_controller.api.views.phases import add_phases, add_rolling_phases
 from fairlead_controller.model.cluster_state import Cluster
 from fairlead_controller.model.operation import Operation, OperationState
+from fairlead_controller.offload import run_planner, run_sized
 from fairlead_controller.store.port import Repositories
 
 _STATES = {
@@ -99,7 +100,8 @@ def _decode_operations_token(token: str) -> tuple[float, str]:
 
 async def load_operation_message(deps: ApiDependencies, operation: Operation) -> operations_pb2.Operation:
     """Return an operation's API message with the current state of its steps and phases."""
-    message = build_operation_message(*await deps.reconciler.get_operation_progress(operation))
+    operation, steps = await deps.reconciler.get_operation_progress(operation)
+    message = await run_sized(len({step.node for step in steps}), build_operation_message, operation, steps)
 
     def read_cluster(repositories: Repositories) -> Cluster | None:
         """Return the operation's cluster if the operation has phases."""
@@ -111,4 +113,4 @@ async def load_operation_message(deps: ApiDependencies, operation: Operation) ->
     if cluster is None:
         return message
     state = await deps.reconciler.read_state(cluster)
-    return add_phases(message, state) if operation.kind.has_phases else add_rolling_phases(message, state)
+    return await run_planner(state, add_phases if operation.kind.has_phases else add_rolling_phases, message, state)

@@ -10,6 +10,7 @@ from fairlead_controller.model.backups.snapshot import BackupStatus
 from fairlead_controller.model.cluster_state import Cluster, ClusterState
 from fairlead_controller.model.concern import Concern
 from fairlead_controller.model.operation import Operation, OperationState
+from fairlead_controller.offload import run_planner
 from fairlead_controller.plan.status.backup_concerns import select_available
 from fairlead_controller.plan.status.concerns import list_concerns
 from fairlead_controller.store.port import Repositories
@@ -49,7 +50,8 @@ async def assess_cluster(
     backups = select_available(all_backups, state.fleet, revision.first_accepted_at if revision else 0.0)
     if previous and (previous.operation, previous.backups, vars(previous.state)) == (operation, backups, vars(state)):
         return previous
-    concerns = list_concerns(state, operation, {**last_seen, **deps.sessions.get_last_seen()}, backups.snapshots)
+    last_seen = {**last_seen, **deps.sessions.get_last_seen()}
+    concerns = await run_planner(state, list_concerns, state, operation, last_seen, backups.snapshots)
     return ClusterAssessment(state, operation, concerns, backups)
 
 

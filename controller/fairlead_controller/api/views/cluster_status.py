@@ -24,7 +24,7 @@ from fairlead_controller.model.cluster_state import Cluster, ClusterPhase, Clust
 from fairlead_controller.model.concern import Concern
 from fairlead_controller.model.node import Claim, Node, NodeRole
 from fairlead_controller.model.operation import Operation, OperationState
-from fairlead_controller.plan.memo import Memo
+from fairlead_controller.plan.memo import ClusterMemo, with_pauses
 from fairlead_controller.plan.observations import NOT_OBSERVED, ObservedStatus, get_check_status, get_task_status
 from fairlead_controller.plan.status.addon_health import compute_addon_statuses
 from fairlead_controller.plan.status.api_endpoints import list_api_endpoints
@@ -63,7 +63,7 @@ class ClusterView:
         )
         if not brief:
             message.spec_yaml = self.revision.spec_yaml
-            for node in nodes:
+            for node in with_pauses(nodes):
                 message.components.extend(list_component_statuses(node.name, *self._get_node_state(node.id)))
         return message
 
@@ -132,8 +132,7 @@ class ClusterView:
 def list_cluster_nodes(state: ClusterState) -> list[tuple[Claim, Node]]:
     """Return the cluster's nodes with their claims, control plane nodes first, then by name."""
     claims = state.fleet.list_claims(state.cluster.name)
-    nodes = {node.id: node for node in state.fleet.nodes}
-    pairs = [(claim, nodes[claim.node_id]) for claim in claims]
+    pairs = [(claim, state.fleet.get_node(claim.node_id)) for claim in claims]
     return sorted(pairs, key=lambda pair: (pair[0].role is not NodeRole.CONTROL_PLANE, pair[1].name))
 
 
@@ -191,7 +190,7 @@ def _list_component_states(assignment: Assignment, observed: NodeObservations, c
     return [(observation or NOT_OBSERVED).state.word if connected else UNKNOWN for observation in current]
 
 
-_COMPONENT_STATES = Memo(_list_component_states)
+_COMPONENT_STATES = ClusterMemo(_list_component_states)
 
 
 def compute_node_healths(assessment: ClusterAssessment) -> dict[str, Health]:
@@ -225,4 +224,4 @@ def _compute_node_health(assignment: Assignment | None, observed: NodeObservatio
     return nodes_pb2.NODE_HEALTH_HEALTHY if settled else nodes_pb2.NODE_HEALTH_CHANGING
 
 
-_NODE_HEALTH = Memo(_compute_node_health)
+_NODE_HEALTH = ClusterMemo(_compute_node_health)

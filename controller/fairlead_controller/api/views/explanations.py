@@ -15,6 +15,7 @@ from fairlead_controller.model.cluster_state import Cluster
 from fairlead_controller.model.explanation import Explanation
 from fairlead_controller.model.node import Claim, Node
 from fairlead_controller.model.operation import Operation, OperationKind
+from fairlead_controller.offload import run_planner
 from fairlead_controller.plan.phases.progress import is_running
 from fairlead_controller.plan.status.backup_concerns import list_backup_concerns, list_lost_node_concerns
 from fairlead_controller.plan.status.blockers import WATCH_HINT, ExplainScope, find_blocking_concerns
@@ -124,9 +125,9 @@ async def _explain_cluster(deps: ApiDependencies, cluster: Cluster, target: Expl
         if assessment.operation is not None
         else ()
     )
-    problems = find_blocking_concerns(assessment.state, assessment.operation, assessment.concerns, steps, target)[
-        :MAX_EXPLANATIONS
-    ]
+    state, operation = assessment.state, assessment.operation
+    blocking = await run_planner(state, find_blocking_concerns, state, operation, assessment.concerns, steps, target)
+    problems = blocking[:MAX_EXPLANATIONS]
     phases: list[Explanation] = []
     if cluster.rolling is not None and assessment.operation is not None and not (target.node or target.component):
         # The phase explains its own error, and why the remaining changes wait.
@@ -134,12 +135,8 @@ async def _explain_cluster(deps: ApiDependencies, cluster: Cluster, target: Expl
         other_concerns = set(assessment.concerns).difference(list_stop_concerns(cluster))
         problems = tuple(problem for problem in problems if problem.concern in other_concerns)
     locations = list_places_to_explain(assessment.state, problems, target)
-    explanations = build_explanations(
-        assessment.state,
-        problems,
-        target,
-        await deps.store.read(partial(_read_history, assessment=assessment, locations=locations)),
-    )
+    history = await deps.store.read(partial(_read_history, assessment=assessment, locations=locations))
+    explanations = await run_planner(state, build_explanations, state, problems, target, history)
     if target.node or target.component:
         return explanations
     if phases:

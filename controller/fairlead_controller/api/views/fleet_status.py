@@ -20,6 +20,7 @@ from fairlead_controller.model.concern import Concern
 from fairlead_controller.model.node import Claim, Node
 from fairlead_controller.model.operation import Operation, OperationState
 from fairlead_controller.model.pools.membership import find_claimed_pool
+from fairlead_controller.offload import run_planner, run_sized
 from fairlead_controller.plan.memo import Memo
 from fairlead_controller.plan.status import fleet_concerns
 from fairlead_controller.plan.status.backup_concerns import list_lost_node_concerns
@@ -64,7 +65,8 @@ class FleetStatusCollector:
         ]
         views = {view.state.cluster.name: view for view in loaded_views if view}
         self._assessments = assessments = {name: view.assessment for name, view in views.items()}
-        summaries = self._clusters.get_many("", ((name, (view,)) for name, view in views.items())).values()
+        view_inputs = [(name, (view,)) for name, view in views.items()]
+        summaries = (await run_sized(len(nodes), self._clusters.get_many, "", view_inputs)).values()
         health = {
             node_id: node_health for _, node_healths in summaries for node_id, node_health in node_healths.items()
         }
@@ -92,7 +94,8 @@ class FleetStatusCollector:
                 find_claimed_pool(node, claim, clusters_by_name),
             )
 
-        node_statuses = self._nodes.get_many("", ((node.name, get_node_inputs(node)) for node in nodes))
+        node_inputs = [(node.name, get_node_inputs(node)) for node in nodes]
+        node_statuses = await run_sized(len(nodes), self._nodes.get_many, "", node_inputs)
         cluster_concerns = [
             (name, concern) for name, assessment in assessments.items() for concern in assessment.concerns
         ]
@@ -101,7 +104,8 @@ class FleetStatusCollector:
             for name, assessment in assessments.items()
             for concern in self._list_cluster_warnings(assessment.state)
         ]
-        expiries = self._expiries.get_many("", ((name, (item.state,)) for name, item in assessments.items()))
+        state_inputs = [(name, (item.state,)) for name, item in assessments.items()]
+        expiries = await run_sized(len(nodes), self._expiries.get_many, "", state_inputs)
         cluster_concerns += [
             (name, concern)
             for name, entries in expiries.items()
@@ -167,7 +171,7 @@ class FleetStatusCollector:
         """Return an operation's step counts and its first unfinished steps. Phases, if it has any, count as steps."""
         message = add_phases(build_operation_message(operation), state)
         if not operation.node and not operation.kind.has_phases:
-            message = add_rolling_phases(message, state)
+            message = await run_planner(state, add_rolling_phases, message, state)
         if message.phases:
             done = sum(phase.state == "done" for phase in message.phases)
             return fleet_pb2.Change(operation=message, steps=len(message.phases), done_steps=done)

@@ -38,11 +38,11 @@ class SharedCache(Generic[T]):
         async with self._lock:
             if self._version < min_version or now() >= self._expires_at:
                 await asyncio.sleep(self._cooldown_until - now())
-                version, started_at, cpu_time_before = self._feed.get_version(self._topic), now(), time.thread_time()
+                version, started_at, cpu_time_before = self._feed.get_version(self._topic), now(), time.process_time()
                 self._value = await self._compute()
                 self._version, self._expires_at = version, now() + TTL_SECONDS
                 self._cooldown_until = started_at + min(
-                    max(MIN_REFRESH_INTERVAL_SECONDS, self._cooldown_factor * (time.thread_time() - cpu_time_before)),
+                    max(MIN_REFRESH_INTERVAL_SECONDS, self._cooldown_factor * (time.process_time() - cpu_time_before)),
                     TTL_SECONDS,
                 )
             return self._value

@@ -2,9 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
-from functools import lru_cache
 
 from fairlead_controller.model.cluster_state import Cluster, ClusterPki, ClusterState
 from fairlead_controller.model.node import NO_ETCD_MEMBER, Claim, Node
@@ -13,13 +12,25 @@ from fairlead_controller.plan.desired.certificates import build_agent_cert
 from fairlead_controller.plan.desired.components.component_spec import build_ca_files
 from fairlead_controller.plan.desired.components.registry import build_components
 from fairlead_controller.plan.desired.connectivity_checks import build_checks
-from fairlead_controller.plan.desired.context import NodeContext, build_cluster_context, build_node_context
+from fairlead_controller.plan.desired.context import (
+    ClusterContext,
+    NodeContext,
+    build_cluster_context,
+    build_node_context,
+)
 from fairlead_controller.plan.desired.key_rotation import assign_issuer, build_rewrite_actions, build_trust_patches
 from fairlead_controller.plan.desired.object_writers import compute_writer_stamp, stamp_object
-from fairlead_controller.plan.desired.objects import build_core_objects, build_drain_requests
+from fairlead_controller.plan.desired.objects import (
+    build_cluster_objects,
+    build_drain_requests,
+    build_node_objects,
+    list_runtime_classes,
+)
 from fairlead_controller.plan.desired.wave_requests import build_reboot_actions, build_wave_drains
-from fairlead_controller.plan.memo import Memo
+from fairlead_controller.plan.desired.zones import Zones, apply_zones, build_zones
+from fairlead_controller.plan.memo import ClusterMemo
 from fairlead_controller.plan.placement.etcd_members import MembershipPlan
+from fairlead_wire.protocol.actions import Action
 from fairlead_wire.protocol.assignment import (
     Assignment,
     CertificateSpec,
@@ -29,6 +40,7 @@ from fairlead_wire.protocol.assignment import (
     normalize_assignment,
 )
 from fairlead_wire.protocol.etcd_members import MembershipChange, encode_change
+from fairlead_wire.protocol.interning import intern_assignment, intern_entries
 
 
 def build_desired_assignments(state: ClusterState, membership_plan: MembershipPlan) -> Mapping[str, Assignment]:
@@ -38,8 +50,10 @@ def build_desired_assignments(state: ClusterState, membership_plan: MembershipPl
     """
     cluster, fleet = state.cluster, state.fleet
     current_claims, stamp = fleet.list_claims(cluster.name), compute_writer_stamp(state, membership_plan.claims)
-    inputs = cluster, state.pki, fleet.nodes, current_claims, membership_plan.claims, membership_plan.change, stamp
-    return _ASSIGNMENTS_MEMO.get(cluster.name, *inputs)
+    node_ids = dict.fromkeys(claim.node_id for claim in (*membership_plan.claims, *current_claims))
+    nodes = tuple(filter(None, map(fleet.nodes_by_id.get, node_ids)))
+    inputs = cluster, state.pki, nodes, current_claims, membership_plan.claims, membership_plan.change, stamp
+    return _ASSIGNMENTS_MEMO.get(cluster.name, *inputs, revision=cluster.revision)
 
 
 def _compute_assignments(
@@ -63,7 +77,7 @@ def _compute_assignments(
         claim for claim in current_claims if claim.node_id not in contexts and claim.node_id in nodes_by_id
     ]
     leaving = [build_node_context(context, nodes_by_id[claim.node_id], claim) for claim in leaving_claims]
-    objects = [stamp_object(spec, stamp) for spec in build_core_objects(context, (*contexts.values(), *leaving))]
+    objects = list(_build_core_objects(context, (*contexts.values(), *leaving), stamp))
     objects += (stamp_object(spec, stamp) for spec in build_trust_patches(cluster, pki))
     rewriter = next((member.name for member in context.control_planes if member.has_etcd), "")
     addon_specs = [stamp_object(spec, stamp) for spec in build_addon_objects(context, tuple(contexts.values()))]
@@ -84,33 +98,45 @@ def _compute_assignments(
         )
         return (*objects, *(spec for is_supported, specs in optional if is_supported for spec in specs))
 
-    def build_for_node(node_id: str, node: NodeContext) -> Assignment:
-        assignment = _build_assignment(node, select_objects(node), checks.get(node.name, ()))
-        actions = build_reboot_actions(cluster, node_id)
-        actions += build_rewrite_actions(cluster, pki) if node.name == rewriter else ()
-        return replace(assignment, actions=actions) if actions else assignment
+    def list_actions(node_id: str, node: NodeContext) -> tuple[Action, ...]:
+        rewrites = build_rewrite_actions(cluster, pki) if node.name == rewriter else ()
+        return (*build_reboot_actions(cluster, node_id), *rewrites)
 
-    return {node_id: build_for_node(node_id, node) for node_id, node in contexts.items()}
-
-
-_ASSIGNMENTS_MEMO = Memo(_compute_assignments)
-
-
-def _build_assignment(node: NodeContext, objects: tuple[ObjectSpec, ...], checks: tuple[Question, ...]) -> Assignment:
-    """Combine a node's tasks, files and certificates with its Kubernetes objects and connectivity checks."""
-    base = _build_base_assignment(node)
-    return Assignment(
-        base.cluster,
-        base.node,
-        tasks=base.tasks,
-        files=base.files,
-        certificates=base.certificates,
-        objects=tuple(sorted(objects, key=lambda spec: spec.key)),
-        questions=checks,
+    bases = _BASE_MEMO.get_many(cluster.name, ((id, (node,)) for id, node in contexts.items()), cluster.revision)
+    zones = build_zones(cluster)
+    requests = (
+        (id, (node, bases[id], zones, select_objects(node), checks.get(node.name, ()), list_actions(id, node)))
+        for id, node in contexts.items()
     )
+    return _COMPLETE_MEMO.get_many(cluster.name, requests, cluster.revision)
 
 
-@lru_cache(maxsize=8192)
+def _build_core_objects(cluster: ClusterContext, nodes: Sequence[NodeContext], stamp: str) -> Iterator[ObjectSpec]:
+    """Yield the objects that every cluster has, with the stamp of their writers."""
+    yield from (stamp_object(spec, stamp) for spec in build_cluster_objects(cluster))
+    runtimes = list_runtime_classes(cluster, nodes)
+    requests = ((node.name, (node, runtimes, stamp)) for node in nodes)
+    for specs in _NODE_OBJECTS_MEMO.get_many(cluster.cluster.name, requests, cluster.cluster.revision).values():
+        yield from specs
+
+
+def _build_stamped_node_objects(node: NodeContext, runtimes: tuple[str, ...], stamp: str) -> tuple[ObjectSpec, ...]:
+    return intern_entries(stamp_object(spec, stamp) for spec in build_node_objects(node, runtimes))
+
+
+def _complete_assignment(
+    node: NodeContext,
+    base: Assignment,
+    zones: Zones,
+    objects: tuple[ObjectSpec, ...],
+    checks: tuple[Question, ...],
+    actions: tuple[Action, ...],
+) -> Assignment:
+    """Add the DNS zones, Kubernetes objects, connectivity checks and actions to a node's components."""
+    ordered = tuple(sorted(objects, key=lambda spec: spec.key))
+    return apply_zones(replace(base, objects=ordered, questions=checks, actions=actions), node, zones)
+
+
 def _build_base_assignment(node: NodeContext) -> Assignment:
     """Build the tasks, files and certificates of a node, which depend only on its `NodeContext`."""
     components = build_components(node)
@@ -124,7 +150,7 @@ def _build_base_assignment(node: NodeContext) -> Assignment:
         agent = build_agent_cert(node)
         certificates[agent.path] = agent
         files |= {file.path: file for file in build_ca_files(node, agent.authority)}
-    return normalize_assignment(
+    assignment = normalize_assignment(
         Assignment(
             node.cluster.cluster.name,
             node.name,
@@ -135,3 +161,10 @@ def _build_base_assignment(node: NodeContext) -> Assignment:
             ),
         )
     )
+    return intern_assignment(assignment)
+
+
+_ASSIGNMENTS_MEMO = ClusterMemo(_compute_assignments)
+_BASE_MEMO = ClusterMemo(_build_base_assignment)
+_NODE_OBJECTS_MEMO = ClusterMemo(_build_stamped_node_objects)
+_COMPLETE_MEMO = ClusterMemo(_complete_assignment)

@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Callable, Hashable, Mapping
 from dataclasses import dataclass, field
-from functools import cached_property
+from functools import cached_property, wraps
 from ipaddress import IPv4Network
+from typing import Any, Concatenate, ParamSpec, TypeVar, cast
 
 from fairlead_controller.model.addons import get_enabled_addons
 from fairlead_controller.model.cluster_spec import ClusterSpec, ComponentOptions
@@ -17,9 +18,17 @@ from fairlead_controller.model.pools.node_metadata import find_zone
 from fairlead_controller.model.rolling_operation import RollingKind
 from fairlead_controller.plan import addresses, catalog
 from fairlead_controller.plan.desired.image_pins import resolve_addon_image, resolve_node_image
+from fairlead_controller.plan.desired.zone_sources import list_zone_only_paths
 from fairlead_controller.plan.rolling_tables import get_emulated_versions
+from fairlead_wire.kubernetes.manifest_paths import is_under
 from fairlead_wire.protocol.facts import Facts
 from fairlead_wire.protocol.task import compute_digest, to_canonical_json
+
+P = ParamSpec("P")
+T = TypeVar("T")
+
+_SECTIONS_WITHOUT_COMPONENTS = {"addons", "tenants", "manifests", "backups", "upgrades"}
+"""The sections of a spec that no component reads, apart from the names of the add-ons that they enable."""
 
 
 @dataclass(frozen=True)
@@ -35,7 +44,9 @@ class ControlPlaneNode:
 class ClusterContext:
     """The cluster-wide inputs for building component specs.
 
-    Instances compare only by `key`, a digest of all other fields, so they are cheap cache keys.
+    Instances compare only by `key`, a digest of everything that a node's components, checks and Node object depend on.
+    It omits the content of DNS zones, which `zones.apply_zones` adds, and all that only add-on objects depend on. A
+    change to these therefore rebuilds no node.
     """
 
     key: str
@@ -45,6 +56,8 @@ class ClusterContext:
     control_planes: tuple[ControlPlaneNode, ...] = field(compare=False)
     has_workers: bool = field(compare=False)
     addon_images: Mapping[str, str] = field(compare=False)
+    results: dict[Hashable, Any] = field(default_factory=dict, init=False, compare=False, repr=False)
+    """The storage of `cache_per_cluster`."""
 
     @property
     def spec(self) -> ClusterSpec:
@@ -64,7 +77,22 @@ class ClusterContext:
         return self.spec.spec.components.get(component, ComponentOptions())
 
 
-@dataclass(frozen=True)
+def cache_per_cluster(
+    build: Callable[Concatenate[ClusterContext, P], T],
+) -> Callable[Concatenate[ClusterContext, P], T]:
+    """Cache a function's results in its first argument, so that all nodes share them and they do not outlive it."""
+
+    @wraps(build)
+    def get_result(cluster: ClusterContext, /, *args: P.args, **kwargs: P.kwargs) -> T:
+        key = (build, args, *kwargs.items())
+        if key not in cluster.results:
+            cluster.results[key] = build(cluster, *args, **kwargs)
+        return cast(T, cluster.results[key])
+
+    return get_result
+
+
+@dataclass(frozen=True, slots=True)
 class NodeContext:
     """The inputs for building one node's component specs."""
 
@@ -158,11 +186,14 @@ def _compute_cache_key(
     has_workers: bool,
     addon_images: Mapping[str, str],
 ) -> str:
-    """Return a digest of all inputs of a `ClusterContext`."""
+    """Return a digest of the inputs of a `ClusterContext` that nodes depend on."""
+    spec = to_canonical_json(cluster.spec.model_dump(mode="json", exclude={"spec": _SECTIONS_WITHOUT_COMPONENTS}))
+    omitted = list_zone_only_paths(cluster) | _list_manifest_only_paths(cluster, spec)
     rolling = cluster.rolling
     inputs = [
-        cluster.spec.model_dump(mode="json"),
-        dict(cluster.files),
+        spec,
+        {path: content for path, content in cluster.files.items() if path not in omitted},
+        sorted(get_enabled_addons(cluster)),
         {name: compute_digest(content) for name, content in (*pki.authorities.items(), *pki.secrets.items())},
         [[member.name, member.address, member.has_etcd] for member in control_planes],
         has_workers,
@@ -176,3 +207,10 @@ def _compute_cache_key(
         [rolling.phase, rolling.rotation.min_not_before] if rolling and rolling.kind is RollingKind.ROTATION else None,
     ]
     return compute_digest(to_canonical_json(inputs).encode())
+
+
+def _list_manifest_only_paths(cluster: Cluster, other_sections: str) -> frozenset[str]:
+    """Return the paths of the manifests that the JSON of the spec's other sections does not mention."""
+    entries = [entry.path for entry in cluster.spec.spec.manifest_entries]
+    paths = (path for path in cluster.files if any(is_under(path, entry) for entry in entries))
+    return frozenset(path for path in paths if to_canonical_json(path) not in other_sections)

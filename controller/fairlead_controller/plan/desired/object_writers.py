@@ -12,12 +12,12 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass, replace
-from functools import lru_cache
 
 from fairlead_controller.model.cluster_state import ClusterState
 from fairlead_controller.model.node import Claim, NodeRole
 from fairlead_controller.plan.catalog import APISERVER
 from fairlead_controller.plan.desired.objects import PATCH_PREFIX
+from fairlead_controller.plan.memo import cache_per_instance
 from fairlead_controller.plan.observations import is_removed
 from fairlead_wire.protocol.assignment import Assignment, ObjectSpec, Removal, RemovalKind
 from fairlead_wire.protocol.task import compute_digest
@@ -92,7 +92,6 @@ def find_handover(state: ClusterState, desired: Mapping[str, Assignment]) -> Ass
     )
 
 
-@lru_cache(maxsize=32768)
 def stamp_object(spec: ObjectSpec, stamp: str) -> ObjectSpec:
     """Mix the set of nodes that apply Kubernetes objects into an object's digest, so older statuses do not count."""
     return replace(spec, digest=compute_digest(f"{spec.digest} {stamp}".encode())) if stamp else spec
@@ -105,7 +104,7 @@ def stamp_removal(removal: Removal, stamp: str, revision: int) -> Removal:
     return replace(removal, hash=f"r{revision}/{stamp}".removesuffix("/"))
 
 
-@lru_cache(maxsize=1)
+@cache_per_instance
 def _list_apiserver_nodes(state: ClusterState) -> tuple[str, ...]:
     """Return the IDs of the nodes that were assigned an API server and have not reported its removal.
 

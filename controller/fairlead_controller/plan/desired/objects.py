@@ -12,7 +12,6 @@ from __future__ import annotations
 
 import re
 from collections.abc import Collection, Iterable, Iterator
-from functools import lru_cache
 from typing import Any
 
 from fairlead_controller.model.addons import RUNTIME_CLASSES
@@ -49,14 +48,15 @@ DNS_SERVICE = "kube-dns"
 DNS_PORTS = ({"name": "dns", "port": 53, "protocol": "UDP"}, {"name": "dns-tcp", "port": 53, "protocol": "TCP"})
 
 
-def build_core_objects(cluster: ClusterContext, nodes: Collection[NodeContext]) -> tuple[ObjectSpec, ...]:
-    """Build the objects that every cluster has: RBAC, the DNS Service, and each node's patch and DNS endpoint."""
-    runtimes = list_runtime_classes(cluster, nodes)
-    node_specs = (
-        spec for node in nodes for spec in (_build_node_patch(node, runtimes), _build_dns_endpoint_slice(node))
-    )
+def build_cluster_objects(cluster: ClusterContext) -> tuple[ObjectSpec, ...]:
+    """Build the objects that every cluster has once: RBAC and the DNS Service."""
     rbac = (*_build_rbac_objects(), *build_reader_objects(cluster.cluster.edition))
-    return (*map(to_object_spec, rbac), _build_dns_service(cluster), *node_specs)
+    return (*map(to_object_spec, rbac), _build_dns_service(cluster))
+
+
+def build_node_objects(node: NodeContext, runtimes: tuple[str, ...]) -> tuple[ObjectSpec, ...]:
+    """Build a node's patch and DNS endpoint. `runtimes` are the runtime classes of the whole cluster."""
+    return (_build_node_patch(node, runtimes), _build_dns_endpoint_slice(node))
 
 
 def list_runtime_classes(cluster: ClusterContext, nodes: Iterable[NodeContext]) -> tuple[str, ...]:
@@ -146,7 +146,6 @@ def _build_dns_service(cluster: ClusterContext) -> ObjectSpec:
     return to_object_spec(build_document("v1", "Service", f"kube-system/{DNS_SERVICE}", labels, spec=spec))
 
 
-@lru_cache(maxsize=8192)
 def _build_dns_endpoint_slice(node: NodeContext) -> ObjectSpec:
     name = f"{DNS_SERVICE}-{node.name}"
     labels = {"kubernetes.io/service-name": DNS_SERVICE, "endpointslice.kubernetes.io/managed-by": "fairlead"}
@@ -157,7 +156,6 @@ def _build_dns_endpoint_slice(node: NodeContext) -> ObjectSpec:
     )
 
 
-@lru_cache(maxsize=8192)
 def _build_node_patch(node: NodeContext, runtimes: tuple[str, ...]) -> ObjectSpec:
     """Build the merge patch that sets a Node's pod CIDR, labels and taints.
 

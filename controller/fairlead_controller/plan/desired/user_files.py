@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from dataclasses import replace
-from functools import lru_cache
 from posixpath import normpath
 
 from fairlead_controller.plan import catalog
@@ -13,7 +12,7 @@ from fairlead_controller.plan.desired.components.component_spec import (
     mount_writable,
     replace_on_change,
 )
-from fairlead_controller.plan.desired.context import ClusterContext, NodeContext
+from fairlead_controller.plan.desired.context import ClusterContext, NodeContext, cache_per_cluster
 from fairlead_controller.plan.desired.pool_settings import merge_kubelet_options
 from fairlead_wire.kubernetes.manifest_paths import is_under
 from fairlead_wire.protocol.assignment import FileSpec
@@ -46,7 +45,7 @@ def add_user_files(node: NodeContext, component: ComponentSpec) -> ComponentSpec
     return replace(component, task=_mount_audit_log(task), files=(*component.files, *files))
 
 
-@lru_cache(maxsize=256)
+@cache_per_cluster
 def _build_files(cluster: ClusterContext, component: str, pool: str) -> tuple[FileSpec, ...]:
     """Build a component's files. All of them are secret, because any of them may contain credentials."""
     is_kubelet = component == catalog.KUBELET

@@ -9,11 +9,11 @@ from __future__ import annotations
 
 from collections.abc import Sequence, Set
 from dataclasses import dataclass, replace
-from functools import lru_cache
 
 from fairlead_controller.model.cluster_state import ClusterPhase, ClusterState
 from fairlead_controller.model.node import NO_ETCD_MEMBER, Claim, Node, NodeRole
 from fairlead_controller.plan.catalog import ETCD
+from fairlead_controller.plan.memo import cache_per_instance
 from fairlead_controller.plan.observations import get_task_status
 from fairlead_controller.plan.placement import quorum
 from fairlead_controller.plan.placement.etcd_bootstrap import build_bootstrap, format_peer_url
@@ -54,7 +54,7 @@ class MembershipPlan:
     members: tuple[Member, ...] = ()
 
 
-@lru_cache(maxsize=1)
+@cache_per_instance
 def plan_membership(state: ClusterState) -> MembershipPlan:
     """Decide which nodes run an etcd member, and which membership change comes next.
 
@@ -65,7 +65,7 @@ def plan_membership(state: ClusterState) -> MembershipPlan:
         return MembershipPlan(claims)
     if state.cluster.phased is not None and state.cluster.phased.is_running:
         return MembershipPlan(_list_unchanged_claims(state, claims))
-    nodes = {node.id: node for node in state.fleet.nodes}
+    nodes = state.fleet.nodes_by_id
     members, requested_change = _read_reported_members(state)
     member_peers = {member.peer for member in members}
     desired = {claim.node_id for claim in claims if claim.role is NodeRole.CONTROL_PLANE}

@@ -18,7 +18,7 @@ from fairlead_controller.model.pools.membership import find_pool_name
 from fairlead_controller.model.security.settings import resolve_security
 from fairlead_controller.plan import addresses, catalog
 from fairlead_controller.plan.formatting import join_names
-from fairlead_controller.plan.memo import Memo
+from fairlead_controller.plan.memo import ClusterMemo
 from fairlead_controller.plan.placement.etcd_bootstrap import build_bootstrap, format_peer_url
 from fairlead_wire.protocol.facts import Capability, parse_version
 
@@ -36,7 +36,16 @@ class Placement:
 
 def place_nodes(cluster: Cluster, fleet: Fleet) -> Placement:
     """Select a cluster's nodes and their roles. The result is cached until the cluster or the fleet changes."""
-    return _PLACEMENT_MEMO.get(cluster.name, cluster, fleet)
+    reachable = fleet.reachable if _needs_more_control_planes(cluster, fleet) else frozenset()
+    inputs = cluster, Fleet(fleet.nodes, fleet.claims, reachable)
+    return _PLACEMENT_MEMO.get(cluster.name, *inputs, revision=cluster.revision)
+
+
+def _needs_more_control_planes(cluster: Cluster, fleet: Fleet) -> bool:
+    """Return whether a control plane node may have to be chosen. Only that choice prefers connected nodes."""
+    claims = (claim for claim in fleet.list_claims(cluster.name) if claim.role is NodeRole.CONTROL_PLANE)
+    nodes = (fleet.nodes_by_id.get(claim.node_id) for claim in claims)
+    return sum(node is not None and not node.leaves for node in nodes) < (cluster.spec.spec.control_plane.count or 1)
 
 
 def list_control_plane_candidates(cluster: Cluster, fleet: Fleet, is_usable: Callable[[Node], bool]) -> list[Node]:
@@ -59,7 +68,7 @@ def _compute_placement(cluster: Cluster, fleet: Fleet) -> Placement:
     return Placement(()) if deleting else _PlacementBuilder(cluster, fleet).build()
 
 
-_PLACEMENT_MEMO = Memo(_compute_placement)
+_PLACEMENT_MEMO = ClusterMemo(_compute_placement)
 
 
 class _PlacementBuilder:
@@ -336,7 +345,10 @@ class _PlacementBuilder:
         if node.id in range_indexes:
             return Claim(node.id, self._cluster.name, role, range_indexes[node.id], bootstrap)
         existing = self._claims[node.id]
-        return replace(existing, role=role, birth=existing.birth if existing.has_etcd_member else bootstrap)
+        birth = existing.birth if existing.has_etcd_member else bootstrap
+        return (
+            existing if (role, birth) == (existing.role, existing.birth) else replace(existing, role=role, birth=birth)
+        )
 
     def _check_pod_cidr_capacity(self, range_indexes: Iterable[int], cluster_exists: bool) -> None:
         """Record a problem if the cluster's pod CIDR is too small for the new nodes."""

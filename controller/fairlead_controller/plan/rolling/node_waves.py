@@ -15,6 +15,7 @@ from fairlead_controller.model.cluster_state import ClusterState
 from fairlead_controller.model.rolling_operation import RollingKind, RollingOperation, WaveNode, WaveStage
 from fairlead_controller.plan import catalog
 from fairlead_controller.plan.desired.wave_requests import build_reboot_actions
+from fairlead_controller.plan.memo import cache_per_instance
 from fairlead_controller.plan.observations import ObservedStatus, get_action_status
 from fairlead_controller.plan.placement import quorum
 from fairlead_controller.plan.rolling.node_health import describe_disconnection, describe_unfinished_component
@@ -132,11 +133,15 @@ def _has_drain_request(state: ClusterState, node: NodeDiff) -> bool:
 
     While none is reachable, as after a restart of the controller, nothing shows that the Node was uncordoned.
     """
-    name = build_drain_name(node.node.name)
-    staying = compute_cluster_diff(state).staying
-    drainers = [other for other in staying if other.is_control_plane and other.node.id in state.fleet.reachable]
-    return not drainers or any(
-        any(spec.name == name for spec in other.current.objects)
-        or any(removal.name == name for removal in other.pending_removals)
-        for other in drainers
-    )
+    names = _list_names_on_drainers(state)
+    return not names or any(build_drain_name(node.node.name) in drainer_names for drainer_names in names)
+
+
+@cache_per_instance
+def _list_names_on_drainers(state: ClusterState) -> list[set[str]]:
+    """Return the names of the objects and pending removals of each reachable control plane node."""
+    return [
+        {spec.name for spec in other.current.objects} | {removal.name for removal in other.pending_removals}
+        for other in compute_cluster_diff(state).staying
+        if other.is_control_plane and other.node.id in state.fleet.reachable
+    ]

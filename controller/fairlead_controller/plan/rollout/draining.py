@@ -11,8 +11,8 @@ from dataclasses import dataclass
 from fairlead_controller.model.cluster_state import ClusterPhase, ClusterState
 from fairlead_controller.model.node import Node
 from fairlead_controller.plan.catalog import KUBELET
-from fairlead_controller.plan.observations import ObservedStatus, get_object_status
-from fairlead_controller.plan.rollout.node_diff import ClusterDiff, NodeDiff, NodeRemoval
+from fairlead_controller.plan.observations import get_object_status
+from fairlead_controller.plan.rollout.node_diff import ClusterDiff, NodeRemoval
 from fairlead_wire.protocol.draining import build_drain_name
 
 
@@ -58,17 +58,8 @@ def find_pending_drain(state: ClusterState, cluster_diff: ClusterDiff, removal: 
 
 def check_drain(state: ClusterState, cluster_diff: ClusterDiff, node: Node) -> PendingDrain | None:
     """Return a node's unfinished drain, or None if it has no pods left or no drain is requested."""
-    drainers = [node_diff for node_diff in cluster_diff.staying if _has_drain_request(node_diff, node)]
-    statuses = [_get_drain_status(state, node_diff, node) for node_diff in drainers]
+    requests = cluster_diff.drain_requests.get(build_drain_name(node.name), ())
+    statuses = [get_object_status(state.get_observations(drainer.node.id), spec) for drainer, spec in requests]
     if not statuses or any(status.is_settled for status in statuses):
         return None
     return PendingDrain(node, next((status.message for status in statuses if status.message), "").rstrip("."))
-
-
-def _has_drain_request(node_diff: NodeDiff, node: Node) -> bool:
-    return any(spec.name == build_drain_name(node.name) for spec in node_diff.desired.objects)
-
-
-def _get_drain_status(state: ClusterState, node_diff: NodeDiff, node: Node) -> ObservedStatus:
-    spec = next(spec for spec in node_diff.desired.objects if spec.name == build_drain_name(node.name))
-    return get_object_status(state.get_observations(node_diff.node.id), spec)

@@ -11,6 +11,7 @@ from collections.abc import Iterator
 from fairlead_controller.model.cluster_state import ClusterState
 from fairlead_controller.model.move import Move, MoveAction
 from fairlead_controller.plan import catalog
+from fairlead_controller.plan.memo import with_pauses
 from fairlead_controller.plan.placement import quorum
 from fairlead_controller.plan.rollout.node_diff import (
     ClusterDiff,
@@ -33,19 +34,22 @@ def plan_moves(state: ClusterState) -> tuple[Move, ...]:
 def build_moves(cluster_diff: ClusterDiff) -> tuple[Move, ...]:
     """Convert the differences between the nodes' current and desired state into planned changes, in execution order."""
     control_planes = sum(
-        1 for node_diff in cluster_diff.staying if node_diff.desired.find_task(catalog.ETCD) is not None
+        1
+        for node_diff in cluster_diff.staying
+        if node_diff.is_control_plane and node_diff.desired.find_task(catalog.ETCD)
     )
+    changing = [node_diff for node_diff in with_pauses(cluster_diff.staying) if not node_diff.is_converged]
     replacements = [
-        move for node_diff in cluster_diff.staying for move in _build_replace_moves(node_diff, control_planes)
+        move for node_diff in with_pauses(changing) for move in _build_replace_moves(node_diff, control_planes)
     ]
     return (
-        *(_build_move(MoveAction.CLAIM, node_diff) for node_diff in cluster_diff.staying if node_diff.has_new_role),
-        *(move for node_diff in cluster_diff.staying for move in _build_place_moves(node_diff)),
-        *(move for node_diff in cluster_diff.staying for move in _build_configure_moves(node_diff)),
+        *(_build_move(MoveAction.CLAIM, node_diff) for node_diff in changing if node_diff.has_new_role),
+        *(move for node_diff in with_pauses(changing) for move in _build_place_moves(node_diff)),
+        *(move for node_diff in changing for move in _build_configure_moves(node_diff)),
         *sorted(
             replacements, key=lambda move: (get_component_rank(catalog.REPLACEMENT_ORDER, move.component), move.node)
         ),
-        *(move for node_diff in cluster_diff.staying for move in _build_dropped_task_moves(node_diff)),
+        *(move for node_diff in changing for move in _build_dropped_task_moves(node_diff)),
         *(move for node_diff in cluster_diff.leaving for move in _build_node_removal_moves(node_diff)),
         *(_build_move(MoveAction.RELEASE, node_diff) for node_diff in cluster_diff.leaving),
     )

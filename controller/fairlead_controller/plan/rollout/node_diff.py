@@ -6,9 +6,9 @@ whether it is needed.
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, replace
-from functools import cached_property, lru_cache
+from functools import cached_property
 from typing import TypeVar
 
 from fairlead_controller.model.cluster_state import Cluster, ClusterState
@@ -23,7 +23,7 @@ from fairlead_controller.plan.desired.object_writers import (
     find_handover,
     stamp_removal,
 )
-from fairlead_controller.plan.memo import Memo
+from fairlead_controller.plan.memo import ClusterMemo, cache_per_instance
 from fairlead_controller.plan.observations import is_removed
 from fairlead_controller.plan.placement.etcd_members import plan_membership
 from fairlead_controller.plan.rollout.pruning import build_prune_request, explain_why_kept
@@ -73,15 +73,21 @@ class NodeDiff:
         return self.claim.role is NodeRole.CONTROL_PLANE
 
     @cached_property
+    def is_converged(self) -> bool:
+        """Whether the node needs no move."""
+        has_task_changes = bool(self.added_tasks or self.replacement_tasks or self.dropped_tasks)
+        return not (self.has_new_role or has_task_changes or self.needs_configuring)
+
+    @cached_property
     def added_tasks(self) -> tuple[TaskSpec, ...]:
         """The desired tasks of components that the node does not run yet."""
-        return tuple(task for task in self._desired_tasks if self.current.find_task(task.component) is None)
+        return tuple(task for task in self._changed_tasks if self.current.find_task(task.component) is None)
 
     @cached_property
     def replacement_tasks(self) -> tuple[TaskSpec, ...]:
         """The desired tasks that differ from the node's current task for the same component."""
-        pairs = ((task, self.current.find_task(task.component)) for task in self._desired_tasks)
-        return tuple(task for task, old in pairs if old is not None and old != task)
+        pairs = ((task, self.current.find_task(task.component)) for task in self._changed_tasks)
+        return tuple(task for task, old in pairs if old is not None)
 
     @cached_property
     def dropped_tasks(self) -> tuple[TaskSpec, ...]:
@@ -109,31 +115,42 @@ class NodeDiff:
         A component's files change only together with its replacement, never under a running container. If the new
         container cannot start, the old one is restored with its old files.
         """
+        files, certificates = self._select_files()
+        restore_actions = (action for action in self.current.actions if not action.kind.is_rolling)
+        updated = replace(
+            self.current,
+            files=files,
+            certificates=certificates,
+            objects=self.desired.objects,
+            removals=self._next_removals,
+            questions=self.desired.questions,
+            actions=(*restore_actions, *self.desired.actions),
+        )
+        return normalize_assignment(self.current if updated == self.current else updated)
+
+    def _select_files(self) -> tuple[tuple[FileSpec, ...], tuple[CertificateSpec, ...]]:
+        """Return the files and certificates of `reconfigured_assignment`."""
+        if self.desired.tasks == self.current.tasks:
+            return self.desired.files, self.desired.certificates
         pending_tasks = (*self.added_tasks, *self.replacement_tasks)
+        pending = {task.component for task in pending_tasks}
         delayed = _find_exclusive_input_paths(
-            pending_tasks, (task for task in self.desired.tasks if task not in pending_tasks)
+            pending_tasks, (task for task in self.desired.tasks if task.component not in pending)
         )
         outdated = {task.component for task in (*self.replacement_tasks, *self.dropped_tasks)}
         paths_in_use = {
             task_input.path for task in self.current.tasks if task.component in outdated for task_input in task.inputs
         }
-        restore_actions = (action for action in self.current.actions if not action.kind.is_rolling)
-        return normalize_assignment(
-            replace(
-                self.current,
-                files=_merge_entries(self.current.files, self.desired.files, delayed, paths_in_use),
-                certificates=_merge_entries(self.current.certificates, self.desired.certificates, set(), paths_in_use),
-                objects=self.desired.objects,
-                removals=self._next_removals,
-                questions=self.desired.questions,
-                actions=(*restore_actions, *self.desired.actions),
-            )
+        return (
+            _merge_entries(self.current.files, self.desired.files, delayed, paths_in_use),
+            _merge_entries(self.current.certificates, self.desired.certificates, set(), paths_in_use),
         )
 
     @cached_property
     def needs_configuring(self) -> bool:
         """Whether the node's files, certificates, objects, removals or connectivity checks have to change."""
-        return not self.reconfigured_assignment.has_same_content(normalize_assignment(self.current))
+        updated = self.reconfigured_assignment
+        return updated is not self.current and not updated.has_same_content(normalize_assignment(self.current))
 
     @property
     def pending_removals(self) -> tuple[Removal, ...]:
@@ -141,8 +158,13 @@ class NodeDiff:
         return tuple(removal for removal in self.current.removals if removal not in self.finished)
 
     @property
-    def _desired_tasks(self) -> tuple[TaskSpec, ...]:
-        return sort_for_replacement(self.desired.tasks)
+    def _changed_tasks(self) -> tuple[TaskSpec, ...]:
+        """The desired tasks that the node does not have, in replacement order."""
+        if self.desired.tasks == self.current.tasks:
+            return ()
+        return sort_for_replacement(
+            task for task in self.desired.tasks if self.current.find_task(task.component) != task
+        )
 
     @property
     def _next_removals(self) -> tuple[Removal, ...]:
@@ -242,14 +264,23 @@ class ClusterDiff:
     staying: tuple[NodeDiff, ...]
     leaving: tuple[NodeRemoval, ...]
 
+    @cached_property
+    def drain_requests(self) -> Mapping[str, list[tuple[NodeDiff, ObjectSpec]]]:
+        """The desired drain requests by object name, each with the node whose agent applies it."""
+        requests: dict[str, list[tuple[NodeDiff, ObjectSpec]]] = {}
+        for node_diff in self.staying:
+            for spec in filter(objects.is_drain, node_diff.desired.objects):
+                requests.setdefault(spec.name, []).append((node_diff, spec))
+        return requests
 
-@lru_cache(maxsize=1)
+
+@cache_per_instance
 def compute_cluster_diff(state: ClusterState) -> ClusterDiff:
     """Compare the current and desired assignments of all nodes in a cluster.
 
     The result is cached per state, and only changed nodes are recomputed.
     """
-    nodes = {node.id: node for node in state.fleet.nodes}
+    nodes = state.fleet.nodes_by_id
     membership_plan = plan_membership(state)
     claims, desired_by_node = membership_plan.claims, build_desired_assignments(state, membership_plan)
     existing = {claim.node_id: claim for claim in state.fleet.list_claims(state.cluster.name)}
@@ -314,12 +345,13 @@ def get_component_rank(order: tuple[str, ...], component: str) -> int:
 
 def get_current_assignment(cluster: Cluster, node: Node, state: ClusterState) -> Assignment:
     """Return a node's latest assignment in this cluster. Of another cluster's assignment, only the revision is kept."""
-    current = state.assignments.get(node.id, Assignment())
+    current = state.assignments.get(node.id, _EMPTY_ASSIGNMENT)
     return current if current.cluster == cluster.name else Assignment(cluster.name, node.name, current.revision)
 
 
-_NODE_DIFF_MEMO, _NODE_REMOVAL_MEMO = Memo(NodeDiff), Memo(NodeRemoval)
-_NO_WRITER = ObjectWriters()
+_NODE_DIFF_MEMO, _NODE_REMOVAL_MEMO = ClusterMemo(NodeDiff), ClusterMemo(NodeRemoval)
+_NO_WRITER, _EMPTY_ASSIGNMENT = ObjectWriters(), Assignment()
+_NO_REMOVALS: frozenset[Removal] = frozenset()
 
 
 def _build_node_diffs(
@@ -340,7 +372,7 @@ def _build_node_diffs(
         )
         for node, claim, previous_claim, desired in entries
     )
-    return tuple(_NODE_DIFF_MEMO.get_many(state.cluster.name, requests).values())
+    return tuple(_NODE_DIFF_MEMO.get_many(state.cluster.name, requests, state.cluster.revision).values())
 
 
 def _build_node_removals(state: ClusterState, entries: Iterable[tuple[Node, Claim]]) -> tuple[NodeRemoval, ...]:
@@ -354,5 +386,8 @@ def _build_node_removals(state: ClusterState, entries: Iterable[tuple[Node, Clai
 
 def _get_assignment_and_finished_removals(state: ClusterState, node: Node) -> tuple[Assignment, frozenset[Removal]]:
     """Return a node's current assignment, and those of its removal requests that the agent has completed."""
-    current, observed = get_current_assignment(state.cluster, node, state), state.get_observations(node.id)
+    current = get_current_assignment(state.cluster, node, state)
+    if not current.removals:
+        return current, _NO_REMOVALS
+    observed = state.get_observations(node.id)
     return current, frozenset(removal for removal in current.removals if is_removed(observed, removal))

@@ -2,11 +2,14 @@
 
 from __future__ import annotations
 
+from collections.abc import Mapping
+
 from fairlead_controller.model.cluster_state import ClusterState
 from fairlead_controller.model.move import Move, MoveAction
 from fairlead_controller.model.rolling_operation import RollingKind, RollingOperation, WaveStage
 from fairlead_controller.plan import catalog
 from fairlead_controller.plan import rolling_tables as tables
+from fairlead_controller.plan.memo import cache_per_instance
 from fairlead_controller.plan.observations import get_task_status
 from fairlead_controller.plan.rollout.node_diff import compute_cluster_diff
 from fairlead_wire.protocol.task import TaskState
@@ -31,10 +34,16 @@ def find_phase_wait(state: ClusterState, move: Move) -> str:
         return ""
     if phase.awaits is not tables.Awaited.WAVES:
         return later
-    stage = next((entry.stage for entry in rolling.wave if entry.node_id == move.node_id), None)
+    stage = _index_wave_stages(state).get(move.node_id)
     if stage is WaveStage.DRAIN:
         return f"waiting for {move.node} to be drained"
     return "" if stage is WaveStage.WORK else "waiting for a later wave"
+
+
+@cache_per_instance
+def _index_wave_stages(state: ClusterState) -> Mapping[str, WaveStage]:
+    """Return the stage of each node in the current wave, by node ID."""
+    return {entry.node_id: entry.stage for entry in (state.cluster.rolling.wave if state.cluster.rolling else ())}
 
 
 def _find_joining_member(state: ClusterState) -> str:

@@ -8,16 +8,20 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 
 from fairlead_controller.model.cluster_state import ClusterState, NodeImages
+from fairlead_controller.plan.memo import cache_per_instance, with_pauses
 from fairlead_controller.plan.rollout.node_diff import ClusterDiff, NodeDiff, compute_cluster_diff
 from fairlead_wire.images.references import normalize_reference
 from fairlead_wire.protocol.task import TaskSpec
 from fairlead_wire.protocol.task_images import list_task_images
 
 
+@cache_per_instance
 def list_images_to_prefetch(state: ClusterState) -> Mapping[str, tuple[str, ...]]:
     """Return the full references of the new images that each reachable node needs, control plane nodes first."""
     reachable = (
-        node_diff for node_diff in compute_cluster_diff(state).staying if node_diff.node.id in state.fleet.reachable
+        node_diff
+        for node_diff in with_pauses(compute_cluster_diff(state).staying)
+        if node_diff.node.id in state.fleet.reachable
     )
     return {node_diff.node.id: new for node_diff in reachable if (new := _list_new_images(node_diff))}
 
@@ -28,20 +32,20 @@ def describe_image_waits(state: ClusterState, cluster_diff: ClusterDiff) -> Mapp
         return {}
     messages = (
         (node_diff, _describe_missing_images(node_diff, state.images.get(node_diff.node.id, NodeImages())))
-        for node_diff in cluster_diff.staying
+        for node_diff in with_pauses(cluster_diff.staying)
+        if not node_diff.is_converged
     )
     return {node_diff.node.id: message for node_diff, message in messages if message}
 
 
 def describe_prefetch_failures(state: ClusterState) -> Iterator[str]:
     """Yield an error message for each node that cannot pull an image that it needs now."""
-    names = {node.id: node.name for node in state.fleet.nodes}
     statuses = state.images or {}
     for node_id, images in list_images_to_prefetch(state).items():
         if (status := statuses.get(node_id)) and status.failed in images:
             yield (
-                f"{names[node_id]} cannot pull image {status.failed}, so its components were not replaced: "
-                f"{status.error}"
+                f"{state.fleet.get_node(node_id).name} cannot pull image {status.failed}, so its components were not "
+                f"replaced: {status.error}"
             )
 
 
@@ -63,6 +67,8 @@ def _describe_missing_images(node_diff: NodeDiff, status: NodeImages) -> str:
 
 def _list_new_images(node_diff: NodeDiff) -> tuple[str, ...]:
     """Return the full references of the images that a node's replacements and new add-ons introduce."""
+    if node_diff.is_converged:
+        return ()
     addon_references = tuple(map(normalize_reference, node_diff.new_addon_images))
     if not node_diff.replacement_tasks:
         return addon_references

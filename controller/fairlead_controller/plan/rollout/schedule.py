@@ -2,19 +2,27 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass, field, replace
 
 from fairlead_controller.model.cluster_state import ClusterPhase, ClusterState
 from fairlead_controller.model.move import Move, MoveAction
-from fairlead_controller.model.node import NO_ETCD_MEMBER, Claim
+from fairlead_controller.model.node import NO_ETCD_MEMBER, Claim, NodeRole
 from fairlead_controller.plan.catalog import ETCD
+from fairlead_controller.plan.memo import with_pauses
+from fairlead_controller.plan.placement.etcd_members import plan_membership
 from fairlead_controller.plan.rollout.moves import HOST_COMPONENT
 from fairlead_controller.plan.rollout.node_diff import ClusterDiff, Entry, NodeDiff, NodeRemoval, compute_cluster_diff
 from fairlead_controller.plan.rollout.waits import MoveGate
 from fairlead_controller.plan.rollout.waves import Wait
 from fairlead_wire.protocol.assignment import Assignment, Removal, RemovalKind, normalize_assignment
 from fairlead_wire.protocol.task import TaskSpec
+
+MAX_ROUND_COST = 2000
+"""The work of one round's transaction, in units of one stored move. All other writes wait for that transaction."""
+_COST_PER_NODE = 3
+"""The work of encoding, encrypting and storing one assignment."""
 
 
 @dataclass(frozen=True)
@@ -31,13 +39,32 @@ class StateChanges:
 
 def add_wait_reasons(state: ClusterState, moves: tuple[Move, ...]) -> tuple[Move, ...]:
     """Return the planned changes with a wait reason set on each one that cannot run now."""
+    if not moves:
+        return ()
     waits = MoveGate(state, compute_cluster_diff(state), moves)
-    return tuple(_with_wait_reason(move, waits.find_blocker(move)) for move in moves)
+    return tuple(_with_wait_reason(move, waits.find_blocker(move)) for move in with_pauses(moves))
 
 
 def _with_wait_reason(move: Move, wait: Wait) -> Move:
     """Return a planned change with the reason that it waits, and the node and component that it waits for."""
     return replace(move, waits_for=wait.message, waits_on=wait.on) if wait.message != move.waits_for else move
+
+
+def limit_moves(state: ClusterState, ready: tuple[Move, ...]) -> tuple[Move, ...]:
+    """Return as many of the ready planned changes as one short transaction can store. The next round starts the rest.
+
+    The moves of a node stay together, and control plane nodes are never postponed.
+    """
+    if len(ready) * (_COST_PER_NODE + 1) <= MAX_ROUND_COST:
+        return ready
+    claims = (*plan_membership(state).claims, *state.fleet.list_claims(state.cluster.name))
+    selected, cost = {claim.node_id for claim in claims if claim.role is NodeRole.CONTROL_PLANE}, 0
+    for node_id, count in Counter(move.node_id for move in ready).items():
+        cost += _COST_PER_NODE + count
+        if cost > MAX_ROUND_COST:
+            break
+        selected.add(node_id)
+    return tuple(move for move in ready if move.node_id in selected)
 
 
 def apply_moves(state: ClusterState, ready: Iterable[Move]) -> StateChanges:
@@ -57,10 +84,10 @@ def _compute_changes(state: ClusterState, cluster_diff: ClusterDiff, by_node: Ma
     """Compute the cluster memberships and node assignments to store when each node's ready planned changes run."""
     assignments = {
         node_diff.node.id: _build_next_revision(node_diff, _apply_staying_moves(node_diff, by_node[node_diff.node.id]))
-        for node_diff in cluster_diff.staying
+        for node_diff in with_pauses(cluster_diff.staying)
         if node_diff.node.id in by_node
     }
-    for node_diff in cluster_diff.leaving:
+    for node_diff in with_pauses(cluster_diff.leaving):
         if node_diff.node.id in by_node:
             assignments[node_diff.node.id] = _build_next_revision(
                 node_diff, _apply_leaving_moves(state, node_diff, by_node[node_diff.node.id])
@@ -109,11 +136,8 @@ def _has_action(by_node: Mapping[str, list[Move]], node_id: str, action: MoveAct
 def _build_next_revision(node_diff: NodeDiff | NodeRemoval, after: Assignment) -> Assignment | None:
     """Return a node's updated assignment with the next revision number, or None if its content is unchanged."""
     after = normalize_assignment(after)
-    return (
-        None
-        if after.has_same_content(normalize_assignment(node_diff.current))
-        else replace(after, revision=node_diff.current.revision + 1)
-    )
+    is_unchanged = after.has_same_content(normalize_assignment(node_diff.current))
+    return None if is_unchanged else replace(after, revision=node_diff.current.revision + 1)
 
 
 def _apply_staying_moves(node_diff: NodeDiff, moves: list[Move]) -> Assignment:

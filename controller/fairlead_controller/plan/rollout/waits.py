@@ -16,7 +16,7 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from functools import cached_property
 
-from fairlead_controller.model.cluster_state import ClusterPhase, ClusterState
+from fairlead_controller.model.cluster_state import ClusterPhase, ClusterState, NodeImages
 from fairlead_controller.model.move import Move, MoveAction
 from fairlead_controller.model.node import NodeRecovery
 from fairlead_controller.plan import catalog
@@ -122,9 +122,9 @@ class MoveGate:
         node_diff = self._staying[move.node_id]
         if not node_diff.new_addon_images:
             return self._check_place(move)
-        failed_ids = {id for id, status in (self._state.images or {}).items() if status.failed}
+        images = self._state.images or {}
         awaited = self._cluster_diff.staying if node_diff.is_control_plane else (node_diff,)
-        nodes = (other.node for other in awaited if other.node.id not in failed_ids)
+        nodes = (other.node for other in awaited if not images.get(other.node.id, NodeImages()).failed)
         missing_images = (
             node for node in nodes if node.id in self._image_waits and node.id in self._state.fleet.reachable
         )

@@ -22,7 +22,7 @@ from fairlead_controller.model.move import Move, MoveAction
 from fairlead_controller.model.node import Node, NodeRole
 from fairlead_controller.model.pools.membership import DEFAULT_POOL, find_pool_name, get_max_unavailable
 from fairlead_controller.plan import catalog
-from fairlead_controller.plan.memo import Memo
+from fairlead_controller.plan.memo import ClusterMemo
 from fairlead_controller.plan.observations import ObservedStatus, get_task_status
 from fairlead_controller.plan.placement import quorum
 from fairlead_controller.plan.rollout.node_diff import ClusterDiff, NodeDiff, get_component_rank
@@ -88,7 +88,7 @@ def _list_unhealthy_tasks(node_diff: NodeDiff, observed: NodeObservations) -> tu
     return tuple(observed_task for observed_task in observed_tasks if not observed_task.status.is_settled)
 
 
-_UNHEALTHY_MEMO = Memo(_list_unhealthy_tasks)
+_UNHEALTHY_MEMO = ClusterMemo(_list_unhealthy_tasks)
 
 
 def find_worker_pool(state: ClusterState, node: Node) -> str:
@@ -167,11 +167,16 @@ class WaveScheduler:
             if node_id in reachable
             for observed_task in unhealthy
         ]
-        worst_first = sorted(
-            observed_tasks,
-            key=lambda observed_task: (not observed_task.status.failed, observed_task.rank, observed_task.node),
-        )
+        worst_first = sorted(observed_tasks, key=_rank_worst_first)
         return {observed_task.key: observed_task for observed_task in worst_first}
+
+    @cached_property
+    def _unhealthy_by_node(self) -> Mapping[str, Sequence[ObservedTask]]:
+        """The unhealthy tasks of each reachable node by node ID, in the order of `_unhealthy_tasks`."""
+        by_node: dict[str, list[ObservedTask]] = {}
+        for observed_task in self._unhealthy_tasks.values():
+            by_node.setdefault(observed_task.node_id, []).append(observed_task)
+        return by_node
 
     @cached_property
     def _control_plane_ids(self) -> frozenset[str]:
@@ -184,9 +189,10 @@ class WaveScheduler:
         being replaced, the two go in replacement order.
         """
         move_rank = get_component_rank(catalog.REPLACEMENT_ORDER, move.component)
-        for other in self._unhealthy_tasks.values():
-            is_relevant = other.node_id == move.node_id or other.node_id in self._control_plane_ids
-            if not is_relevant or other.key == (move.node_id, move.component) or other.rank > move_rank:
+        node_ids = sorted(self._control_plane_ids | {move.node_id})
+        relevant = (other for node_id in node_ids for other in self._unhealthy_by_node.get(node_id, ()))
+        for other in sorted(relevant, key=_rank_worst_first):
+            if other.key == (move.node_id, move.component) or other.rank > move_rank:
                 continue
             if other.key not in self._outstanding:
                 return other.blocker
@@ -196,16 +202,8 @@ class WaveScheduler:
 
     def _wait_for_same_node(self, move: Move) -> Wait:
         """Allow one replacement at a time on a node, and only while all of its other components are healthy."""
-        unhealthy = next(
-            (
-                observed_task
-                for observed_task in self._unhealthy_tasks.values()
-                if observed_task.node_id == move.node_id
-            ),
-            None,
-        )
-        if unhealthy is not None:
-            return unhealthy.blocker
+        if unhealthy := self._unhealthy_by_node.get(move.node_id):
+            return unhealthy[0].blocker
         first = self._moves_by_node[move.node_id][0]
         return NO_WAIT if first.key == move.key else _wait_for_replacement(first)
 
@@ -322,6 +320,11 @@ class WaveScheduler:
     def _wait_for_quorum(self, move: Move) -> Wait:
         """Block the replacement of an etcd member if stopping it would lose quorum."""
         return Wait(quorum.find_stop_blocker(self._state, move.node_id)) if move.component == catalog.ETCD else NO_WAIT
+
+
+def _rank_worst_first(observed_task: ObservedTask) -> tuple[bool, int, str]:
+    """Return the sort key that puts failed tasks first, and then orders by component and node."""
+    return (not observed_task.status.failed, observed_task.rank, observed_task.node)
 
 
 def _get_replacement_rank(move: Move) -> int:

@@ -4,14 +4,13 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import replace
-from functools import lru_cache
 
 from fairlead_controller.model import addons
 from fairlead_controller.model.cluster_state import ClusterState, NodeObservations
 from fairlead_controller.plan.catalog import APISERVER, NETWORK_POLICIES
 from fairlead_controller.plan.desired.addons.registry import ADDONS
 from fairlead_controller.plan.formatting import join_names
-from fairlead_controller.plan.memo import Memo
+from fairlead_controller.plan.memo import ClusterMemo, cache_per_instance
 from fairlead_controller.plan.observations import NOT_OBSERVED, ObservedStatus, get_object_status, get_task_status
 from fairlead_controller.plan.rollout.node_diff import NodeDiff, compute_cluster_diff
 from fairlead_wire.kubernetes.annotations import get_object_policy
@@ -29,7 +28,7 @@ _IN_PROGRESS_SEVERITY = 3
 _NO_REPORT = ObservedStatus(TaskState.PENDING, "waiting for a healthy API server")
 
 
-@lru_cache(maxsize=1)
+@cache_per_instance
 def compute_addon_object_statuses(state: ClusterState) -> Mapping[str, ObservedStatus]:
     """Return the worst status among the objects of each add-on, by add-on name.
 
@@ -99,7 +98,7 @@ def _summarize_by_addon(objects: tuple[ObjectSpec, ...], observed: NodeObservati
     return {owner: _pick_worst_status(statuses) for owner, statuses in statuses_by_addon.items()}
 
 
-_STATUS_MEMO = Memo(_summarize_by_addon)
+_STATUS_MEMO = ClusterMemo(_summarize_by_addon)
 
 
 def _pick_worst_status(statuses: Iterable[ObservedStatus]) -> ObservedStatus:

@@ -10,6 +10,7 @@ from fairlead_controller.model.concern import Concern
 from fairlead_controller.model.move import Move
 from fairlead_controller.model.operation import Operation, OperationState, Step
 from fairlead_controller.plan.desired.connectivity_checks import PODS
+from fairlead_controller.plan.memo import with_pauses
 from fairlead_controller.plan.rollout import moves, schedule
 from fairlead_controller.plan.status import pod_startup
 from fairlead_controller.plan.status.causes import Place
@@ -72,15 +73,16 @@ def find_blocking_concerns(
         if (concern.nodes[0], "") in concerns_by_place
     }
     progressing = [concern for concern in in_progress if concern not in blocked_by_node]
-    waiting: dict[Concern, list[Place]] = {}
+    blocked: list[tuple[Concern, Place]] = []
     for move, blocker in _list_blocked_moves(
         schedule.add_wait_reasons(state, moves.plan_moves(state)), _index_by_place((*concerns, *progressing))
     ):
         if scope.covers(move.node, move.component):
-            waiting.setdefault(blocker, []).append((move.node, move.component))
+            blocked.append((blocker, (move.node, move.component)))
     for concern, blocker in blocked_by_node.items():
         if scope.covers(concern.nodes[0], concern.subject):
-            waiting.setdefault(blocker, []).append((concern.nodes[0], concern.subject))
+            blocked.append((blocker, (concern.nodes[0], concern.subject)))
+    waiting = _group_by_blocker(blocked)
     in_scope = [concern for concern in concerns if _is_in_scope(concern, state, scope)]
     if not (in_scope or waiting):
         in_scope = [concern for concern in progressing if _is_in_scope(concern, state, scope)][:1]
@@ -89,6 +91,17 @@ def find_blocking_concerns(
     return tuple(
         BlockingConcern(concern, tuple(waiting.get(concern, ()))) for concern in dict.fromkeys((*in_scope, *waiting))
     )
+
+
+def _group_by_blocker(blocked: Sequence[tuple[Concern, Place]]) -> Mapping[Concern, Sequence[Place]]:
+    """Group the blocked places by their concern. Each concern is hashed once, because it may name every node."""
+    groups: dict[Concern, list[Place]] = {}
+    groups_by_identity: dict[int, list[Place]] = {}
+    for blocker, place in blocked:
+        if id(blocker) not in groups_by_identity:
+            groups_by_identity[id(blocker)] = groups.setdefault(blocker, [])
+        groups_by_identity[id(blocker)].append(place)
+    return groups
 
 
 def _is_in_scope(concern: Concern, state: ClusterState, scope: ExplainScope) -> bool:
@@ -125,7 +138,7 @@ def _list_blocked_moves(
     """Yield each waiting planned change with the cluster problem that ultimately blocks it."""
     outstanding = {(move.node, move.component): move for move in reversed(moves)}
     blockers: dict[object, Concern] = {}
-    for move in moves:
+    for move in with_pauses(moves):
         if move.waits_for:
             last = _find_end_of_wait_chain(move, outstanding, concerns_by_place)
             subject = f"{last.component} on {last.node}" if last.component else last.node

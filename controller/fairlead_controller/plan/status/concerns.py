@@ -17,7 +17,7 @@ from fairlead_controller.plan.catalog import ETCD
 from fairlead_controller.plan.desired.addons.registry import ADDONS
 from fairlead_controller.plan.desired.objects import iter_core_objects
 from fairlead_controller.plan.formatting import choose_verb, join_names
-from fairlead_controller.plan.memo import Memo
+from fairlead_controller.plan.memo import ClusterMemo
 from fairlead_controller.plan.observations import ObservedStatus, get_object_status, get_task_status, list_failed_files
 from fairlead_controller.plan.phases.progress import is_halted, is_running
 from fairlead_controller.plan.placement.nodes import place_nodes
@@ -196,7 +196,7 @@ def _list_node_concerns(
     )
 
 
-_NODE_CONCERNS_MEMO = Memo(_list_node_concerns)
+_NODE_CONCERNS_MEMO = ClusterMemo(_list_node_concerns)
 
 
 def _list_task_concerns(

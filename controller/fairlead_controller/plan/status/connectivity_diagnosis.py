@@ -110,6 +110,8 @@ def list_connectivity_concerns(state: ClusterState) -> tuple[Concern, ...]:
 
     Nodes with the same fault share one concern.
     """
+    if not find_failed_checks(state):
+        return ()
     names = _map_node_names(state)
     failures = [
         (names[node_id], failure)
@@ -164,11 +166,13 @@ def select_assessable_nodes(state: ClusterState, nodes: Collection[str]) -> froz
     """Return the given nodes whose check results are meaningful: they are reachable and their required components are
     healthy.
     """
-    names = _map_node_names(state)
+    if not nodes:
+        return frozenset()
+    names, selected = _map_node_names(state), set(nodes)
     candidates = (
         (name, state.assignments.get(node_id), state.get_observations(node_id))
         for node_id, name in names.items()
-        if name in nodes
+        if name in selected
     )
     reachable = {names[node_id] for node_id in state.fleet.reachable if node_id in names}
     return frozenset(

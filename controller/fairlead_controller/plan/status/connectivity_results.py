@@ -7,7 +7,7 @@ from dataclasses import dataclass
 
 from fairlead_controller.model.cluster_state import ClusterState, NodeObservations
 from fairlead_controller.plan.desired.connectivity_checks import get_target_node
-from fairlead_controller.plan.memo import Memo
+from fairlead_controller.plan.memo import ClusterMemo, cache_per_instance
 from fairlead_controller.plan.observations import ObservedStatus, get_check_status
 from fairlead_wire.protocol.assignment import Assignment, Question
 from fairlead_wire.protocol.task import TaskState
@@ -27,6 +27,7 @@ class FailedCheck:
         return state in (TaskState.UNHEALTHY, TaskState.FAILED) or (state is TaskState.PENDING and self.status.at > 0)
 
 
+@cache_per_instance
 def find_failed_checks(state: ClusterState) -> Mapping[str, tuple[FailedCheck, ...]]:
     """Return the failed connectivity checks of each reachable node, by node ID.
 
@@ -34,7 +35,9 @@ def find_failed_checks(state: ClusterState) -> Mapping[str, tuple[FailedCheck, .
     """
     fleet, cluster = state.fleet, state.cluster.name
     members = {claim.node_id: claim.node_id in fleet.reachable for claim in fleet.list_claims(cluster)}
-    unreachable = {node.name for node in fleet.nodes if not members.get(node.id, True)}
+    unreachable = {
+        node.name for id, reachable in members.items() if not reachable and (node := fleet.nodes_by_id.get(id))
+    }
     assignments = (
         (node_id, state.assignments.get(node_id, _EMPTY_ASSIGNMENT))
         for node_id, reachable in members.items()
@@ -65,4 +68,4 @@ def _list_failed_checks_on_node(assignment: Assignment, observed: NodeObservatio
     return tuple(failure for failure in results if not failure.status.is_settled)
 
 
-_FAILED_CHECKS_MEMO = Memo(_list_failed_checks_on_node)
+_FAILED_CHECKS_MEMO = ClusterMemo(_list_failed_checks_on_node)

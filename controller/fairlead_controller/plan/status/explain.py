@@ -128,7 +128,8 @@ def _suggest_forgetting_node(state: ClusterState, blocker: BlockingConcern) -> s
     claims = state.fleet.list_claims(state.cluster.name)
     is_active = state.cluster.phase is ClusterPhase.ACTIVE
     needed = {claim.node_id for claim in claims if is_active and claim.role is NodeRole.CONTROL_PLANE}
-    unreachable = [node for node in state.fleet.nodes if node.name in blocker.concern.nodes]
+    names = set(blocker.concern.nodes)
+    unreachable = [node for node in state.fleet.nodes if node.name in names]
     if is_active and (leaving := next((node.name for node in unreachable if node.leaves), "")):
         return (
             f"If etcd has quorum without {leaving}, Fairlead forgets {leaving} automatically after "
@@ -214,7 +215,8 @@ def _summarize_healthy_components(state: ClusterState, scope: ExplainScope, runn
 
 def _all_run_checks(state: ClusterState, nodes: Sequence[str]) -> bool:
     """Return whether all of these nodes run connectivity checks. Older agents run none."""
-    return all(state.assignments[node.id].questions for node in state.fleet.nodes if node.name in nodes)
+    names = set(nodes)
+    return all(state.assignments[node.id].questions for node in state.fleet.nodes if node.name in names)
 
 
 def _find_components_in_scope(state: ClusterState, scope: ExplainScope) -> Mapping[Place, float]:

@@ -13,7 +13,7 @@ from fairlead_controller.model.node import NodeRole
 from fairlead_controller.model.pools.membership import find_pool_name, is_dedicated_pool
 from fairlead_controller.plan.catalog import APISERVER, KUBELET
 from fairlead_controller.plan.formatting import join_names
-from fairlead_controller.plan.memo import Memo
+from fairlead_controller.plan.memo import ClusterMemo
 from fairlead_controller.plan.status.cordons import find_cordoned, is_component_healthy
 from fairlead_wire.protocol import conditions
 from fairlead_wire.protocol.assignment import Observation, Subject
@@ -75,7 +75,7 @@ def _check_node(node: str, observed: NodeObservations) -> tuple[Concern, ...]:
     return (*_check_node_conditions(node, observed), *_check_cni(node, observed), *_check_pod_firewall(node, observed))
 
 
-_NODE_CONCERNS_MEMO = Memo(_check_node)
+_NODE_CONCERNS_MEMO = ClusterMemo(_check_node)
 
 
 def _check_node_conditions(node: str, observed: NodeObservations) -> Iterator[Concern]:

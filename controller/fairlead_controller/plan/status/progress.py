@@ -14,7 +14,7 @@ from fairlead_controller.plan.catalog import REMOVAL_ORDER
 from fairlead_controller.plan.desired.connectivity_checks import PODS, describe_target
 from fairlead_controller.plan.desired.objects import is_drain, iter_core_objects
 from fairlead_controller.plan.formatting import join_names
-from fairlead_controller.plan.memo import Memo
+from fairlead_controller.plan.memo import ClusterMemo
 from fairlead_controller.plan.observations import (
     ObservedStatus,
     get_object_status,
@@ -131,7 +131,7 @@ def _compute_node_progress(
     return Progress(steps, is_settled and not moves, next(_describe_node_failures(node_diff, observed), ""))
 
 
-_NODE_PROGRESS_MEMO = Memo(_compute_node_progress)
+_NODE_PROGRESS_MEMO = ClusterMemo(_compute_node_progress)
 
 
 class _NodeStepBuilder:

@@ -4,13 +4,12 @@ from __future__ import annotations
 
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
-from functools import lru_cache
 
 from fairlead_controller.model import addons
 from fairlead_controller.model.edition import Edition
 from fairlead_controller.plan.desired import certificates
 from fairlead_controller.plan.desired.addons import ingress, load_balancer, manifests, memory, metrics, storage, tenants
-from fairlead_controller.plan.desired.context import ClusterContext, NodeContext
+from fairlead_controller.plan.desired.context import ClusterContext, NodeContext, cache_per_cluster
 from fairlead_controller.plan.desired.key_rotation import stamp_workload
 from fairlead_controller.plan.desired.objects import RUNTIME_LABEL, list_runtime_classes
 from fairlead_controller.plan.k8s_objects import (
@@ -93,7 +92,7 @@ def list_addon_image_names(enabled: Collection[str]) -> list[str]:
     return sorted({image for name, addon in ADDONS.items() if name in enabled for image in addon.images})
 
 
-@lru_cache(maxsize=64)
+@cache_per_cluster
 def build_image_list_file(cluster: ClusterContext) -> tuple[FileSpec, ...]:
     """Build the file that lists the add-on images that each node must have. Return no file if there are none."""
     lines = "".join(f"{cluster.get_addon_image(name)}\n" for name in list_addon_image_names(cluster.addons))

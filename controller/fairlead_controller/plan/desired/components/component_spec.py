@@ -8,7 +8,7 @@ from functools import lru_cache
 
 from fairlead_controller.model.edition import Edition
 from fairlead_controller.plan import paths
-from fairlead_controller.plan.desired.context import ClusterContext, NodeContext
+from fairlead_controller.plan.desired.context import ClusterContext, NodeContext, cache_per_cluster
 from fairlead_controller.plan.desired.rendering import merge_flag_lists
 from fairlead_wire.protocol.assignment import CertificateSpec, FileSpec
 from fairlead_wire.protocol.task import Input, Mount, OnChange, Probe, ProbeKind, Propagation, TaskSpec
@@ -64,7 +64,7 @@ def build_ca_files(node: NodeContext, *names: str) -> tuple[FileSpec, ...]:
     return tuple(_build_ca_file(node.cluster, name) for name in names)
 
 
-@lru_cache(maxsize=1024)
+@cache_per_cluster
 def _build_ca_file(cluster: ClusterContext, name: str) -> FileSpec:
     return FileSpec.from_content(paths.CA_FILES[name], cluster.pki.authorities.get(name, b""))
 

@@ -6,7 +6,6 @@ Neither changes a task, so neither replaces a container.
 from __future__ import annotations
 
 from dataclasses import replace
-from functools import lru_cache
 from ipaddress import IPv4Address
 
 from fairlead_controller.model.security.settings import resolve_security
@@ -14,7 +13,7 @@ from fairlead_controller.plan import catalog, ports
 from fairlead_controller.plan.desired.addons import metrics
 from fairlead_controller.plan.desired.components import cri_dockerd, kubelet
 from fairlead_controller.plan.desired.components.component_spec import ComponentSpec
-from fairlead_controller.plan.desired.context import ClusterContext, NodeContext
+from fairlead_controller.plan.desired.context import ClusterContext, NodeContext, cache_per_cluster
 from fairlead_wire.protocol.assignment import FileSpec
 from fairlead_wire.protocol.pod_firewall import PodFirewall, encode_pod_firewall
 
@@ -40,7 +39,7 @@ def add_pod_firewall(node: NodeContext, component: ComponentSpec) -> ComponentSp
     return replace(component, files=(*component.files, _build_firewall_file(node.cluster)))
 
 
-@lru_cache(maxsize=64)
+@cache_per_cluster
 def _build_firewall_file(cluster: ClusterContext) -> FileSpec:
     firewall = PodFirewall(
         cluster.spec.spec.network.pods,
