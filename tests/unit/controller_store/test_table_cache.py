@@ -6,15 +6,14 @@ import asyncio
 import threading
 from collections.abc import Callable
 from dataclasses import replace
-from pathlib import Path
 
 import pytest
 
 from fairlead_controller.store.key_sources import KeySource
+from fairlead_controller.store.opening import DatabaseLocation, create_store, open_shared
 from fairlead_controller.store.port import Repositories, Store
 from fairlead_controller.store.repositories.assignment_parts import encode_base, encode_patch, join_parts
 from fairlead_controller.store.sqlite.table_cache import MAX_VERSIONS
-from fairlead_controller.store.sqlite_store import SqliteStore
 from fairlead_testing.agent.tasks import build_assignment, build_service
 from fairlead_testing.controller.memory_store import record_sql
 from fairlead_testing.planner.world import build_node
@@ -39,7 +38,8 @@ async def test_cached_rows_are_reused_without_queries(store: Store) -> None:
     await store.write(enroll(2))
     with record_sql() as statements:
         nodes, _, observed = await store.read(lambda r: (r.nodes.all(), r.claims.all(), read_count_and_revision(r)))
-    assert (observed, [statement for statement in statements if "SELECT" in statement]) == ((2, 2), [])
+    queries = [statement for statement in statements if "SELECT" in statement and "fairlead_stamp" not in statement]
+    assert (observed, queries) == ((2, 2), [])
     assert nodes[0] is first
 
 
@@ -57,8 +57,8 @@ async def test_rolled_back_write_is_visible_only_to_its_transaction(store: Store
     assert await store.read(lambda r: r.nodes.all()) is before
 
 
-async def test_writes_of_another_store_are_visible(data: Path, key: KeySource) -> None:
-    stores = SqliteStore.create(data, key), SqliteStore.open_shared(data)
+async def test_writes_of_another_store_are_visible(location: DatabaseLocation, key: KeySource) -> None:
+    stores = create_store(location, key), open_shared(location)
     for number in range(1, 5):
         await stores[number % 2].write(enroll(number))
         assert [await store.read(read_count_and_revision) for store in stores] == [(number, number)] * 2
@@ -66,8 +66,8 @@ async def test_writes_of_another_store_are_visible(data: Path, key: KeySource) -
         await store.close()
 
 
-async def test_a_slow_reader_sees_the_state_at_which_it_began(data: Path, key: KeySource) -> None:
-    store, started, written = SqliteStore.create(data, key), threading.Event(), threading.Event()
+async def test_a_slow_reader_sees_the_state_at_which_it_began(location: DatabaseLocation, key: KeySource) -> None:
+    store, started, written = create_store(location, key), threading.Event(), threading.Event()
 
     def read_slowly(repositories: Repositories) -> tuple[int, int]:
         repositories.events.get_newest_id()
@@ -96,8 +96,8 @@ def test_decoded_assignments_share_equal_parts() -> None:
     assert first.files[0] is second.files[0]
 
 
-async def test_node_lookup_needs_no_query_and_sees_revocation(data: Path, key: KeySource) -> None:
-    store = SqliteStore.create(data, key)
+async def test_node_lookup_needs_no_query_and_sees_revocation(location: DatabaseLocation, key: KeySource) -> None:
+    store = create_store(location, key)
     await store.write(enroll(1))
     with pytest.raises(ZeroDivisionError):
         await store.write(lambda r: (r.nodes.remove(build_node(1).id), 1 / 0))
