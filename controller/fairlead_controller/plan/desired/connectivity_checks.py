@@ -7,12 +7,12 @@ each probes the next three. This avoids a full mesh, and a new node changes the 
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from functools import lru_cache
 from ipaddress import ip_address
 
 from fairlead_controller.plan import addresses, ports
 from fairlead_controller.plan.desired.components import coredns
 from fairlead_controller.plan.desired.context import NodeContext
+from fairlead_controller.plan.memo import ClusterMemo
 from fairlead_wire.protocol.assignment import CONNECTIVITY_CHECK_PORT, Question, QuestionKind
 
 DNS, CONFIGURATION, OUTSIDE_NAMES = "dns", "dns-configuration", "outside-names"
@@ -54,10 +54,14 @@ def build_checks(nodes: Iterable[NodeContext]) -> Mapping[str, tuple[Question, .
     ring = sorted(nodes, key=lambda node: node.range_index)
     probing_nodes = [node for node in ring if node.facts.asks_questions]
     kubelets = {node.name: _get_next_in_ring(index, ring) for index, node in enumerate(ring) if node.is_control_plane}
-    return {
-        node.name: _build_node_checks(node, _get_next_in_ring(index, probing_nodes), kubelets.get(node.name, ()))
+    if not probing_nodes:
+        return {}
+    requests = (
+        (node.name, (node, _get_next_in_ring(index, probing_nodes), kubelets.get(node.name, ())))
         for index, node in enumerate(probing_nodes)
-    }
+    )
+    cluster = probing_nodes[0].cluster.cluster
+    return _CHECKS_MEMO.get_many(cluster.name, requests, cluster.revision)
 
 
 def _get_next_in_ring(index: int, ring: Sequence[NodeContext]) -> tuple[NodeContext, ...]:
@@ -66,7 +70,6 @@ def _get_next_in_ring(index: int, ring: Sequence[NodeContext]) -> tuple[NodeCont
     return tuple(ring[(index + step) % len(ring)] for step in range(1, count + 1))
 
 
-@lru_cache(maxsize=8192)
 def _build_node_checks(
     node: NodeContext, neighbors: tuple[NodeContext, ...], kubelets: tuple[NodeContext, ...]
 ) -> tuple[Question, ...]:
@@ -93,6 +96,9 @@ def _build_node_checks(
     return tuple(sorted(checks, key=lambda check: check.key))
 
 
+_CHECKS_MEMO = ClusterMemo(_build_node_checks)
+
+
 def _build_control_plane_checks(node: NodeContext, source: str) -> Iterator[Question]:
     """Yield the checks that only control plane nodes run: etcd health and traffic to outside the cluster.
 
@@ -112,7 +118,6 @@ def _is_remote_ipv4(resolver: str, local_addresses: tuple[str, ...]) -> bool:
     return address.version == 4 and not address.is_loopback and resolver not in local_addresses
 
 
-@lru_cache(maxsize=8192)
 def _get_source_address(node: NodeContext) -> str:
     """Return the address in the node's pod CIDR at which its agent sends and accepts connectivity checks."""
     return str(addresses.get_probe_address(node.pod_cidr))
