@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from functools import cache
 
@@ -58,6 +58,7 @@ def write_updates(
     }
     clusters |= {node.id: repositories.assignments.get(node.id).cluster for node in nodes if node.lost}
     get_plain_objects = cache(lambda node_id: _find_plain_objects(repositories.assignments.get(node_id)))
+    events = []
     for update in batch:
         if (
             isinstance(update, ObservationChange)
@@ -67,11 +68,29 @@ def write_updates(
             continue
         event = update.to_event(names.get(update.node_id, ""), clusters.get(update.node_id, ""))
         if event is not None and update.node_id in names:
-            repositories.events.append(event, at)
-    for node_id, observations in _group_observations_by_node(batch).items():
-        if node_id in names:
-            repositories.observations.put(node_id, observations)
+            events.append(event)
+    repositories.events.append_many(events, at)
+    observations = _group_observations_by_node(batch)
+    repositories.observations.put_many({node_id: observations[node_id] for node_id in observations if node_id in names})
     return frozenset(clusters.values())
+
+
+def write_unreachable_nodes(
+    repositories: Repositories, last_seen: Mapping[str, float], at: float
+) -> dict[str, frozenset[str]]:
+    """Store each node's last-seen time and a `node-unreachable` event, and return the affected clusters by node ID.
+
+    Nodes that were forgotten in the meantime are skipped.
+    """
+    nodes = [node for node_id in last_seen if (node := repositories.nodes.get(node_id)) is not None]
+    clusters = {node.id: claim.cluster for node in nodes if (claim := repositories.claims.get(node.id)) is not None}
+    repositories.nodes.set_last_seen({node.id: last_seen[node.id] for node in nodes})
+    message = "Node {} is unreachable (missed 3 heartbeats). Its containers are left unchanged."
+    repositories.events.append_many(
+        (Event("node-unreachable", message.format(node.name), clusters.get(node.id, ""), node.name) for node in nodes),
+        at,
+    )
+    return {node_id: frozenset({cluster}) for node_id, cluster in clusters.items()}
 
 
 def _find_plain_objects(assignment: Assignment) -> set[str]:

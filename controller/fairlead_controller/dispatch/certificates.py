@@ -2,26 +2,38 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable, Mapping, Sequence
+from functools import cache, partial
 from typing import Any
 
 from fairlead.agent.v1 import session_pb2 as pb
 from fairlead.agent.v1.session_pb2_grpc import CertificateServiceServicer
+from fairlead_controller.background import BackgroundTasks
+from fairlead_controller.dispatch.batches import Batcher
 from fairlead_controller.dispatch.enrollment import renew_node_certificate
 from fairlead_controller.dispatch.seeds import SeedRegistry
 from fairlead_controller.feed import ChangeFeed
-from fairlead_controller.grpc_server.caller import authenticate_node
+from fairlead_controller.grpc_server.caller import ENROLL_AGAIN_HINT, authenticate_node
 from fairlead_controller.model.event import Event
 from fairlead_controller.model.fleet import FLEET
 from fairlead_controller.model.node import Node
+from fairlead_controller.model.security.keys import KeyName, KeyRing
 from fairlead_controller.pki.cluster import sign_planned_certificate
 from fairlead_controller.pki.fleet_ca import issue_seed_certificate
+from fairlead_controller.pki.key_rings import read_rings
 from fairlead_controller.pki.signing import IssueStamp
 from fairlead_controller.ports import Clock
 from fairlead_controller.store.port import Repositories, Store
-from fairlead_wire.errors import Denied, Invalid, Refused
+from fairlead_wire.errors import Denied, FairleadError, Invalid, Refused
+from fairlead_wire.protocol.assignment import Assignment
 
 # A control plane node has about 15 certificates.
 MAX_REQUESTS = 100
+MAX_BATCH_NODES = 50
+"""Signing takes about a millisecond per certificate, so these batches are smaller than others."""
+
+_IssueRequest = tuple[Node, pb.IssueCertificatesRequest]
+_IssueResult = list[pb.IssuedCertificate] | FairleadError
 
 
 class CertificateService(CertificateServiceServicer):
@@ -29,6 +41,9 @@ class CertificateService(CertificateServiceServicer):
 
     def __init__(self, store: Store, feed: ChangeFeed, clock: Clock, seeds: SeedRegistry) -> None:
         self._store, self._feed, self._clock, self._seeds = store, feed, clock, seeds
+        background = BackgroundTasks()
+        self._issue_batcher = Batcher("issue certificates", self._issue_batch, background, MAX_BATCH_NODES)
+        self._renewal_batcher = Batcher("renew agent certificates", self._renew_batch, background, MAX_BATCH_NODES)
 
     async def IssueCertificates(
         self, request: pb.IssueCertificatesRequest, context: Any
@@ -43,17 +58,15 @@ class CertificateService(CertificateServiceServicer):
                 f"Too many certificates in one request ({len(request.requests)}).",
                 f"Request at most {MAX_REQUESTS} at a time.",
             )
-        issued = await self._store.write(lambda repositories: self._sign_requests(repositories, node, request))
-        self._feed.publish("events")
+        issued = await self._issue_batcher.submit((node, request))
+        if isinstance(issued, FairleadError):
+            raise issued
         return pb.IssueCertificatesResponse(certificates=issued)
 
     async def Renew(self, request: pb.RenewRequest, context: Any) -> pb.RenewResponse:
         """Renew the calling agent's own certificate."""
-        node, stamp = await authenticate_node(context, self._store), IssueStamp.generate(self._clock)
-        chain = await self._store.write(
-            lambda repositories: renew_node_certificate(repositories, node, request.csr, stamp)
-        )
-        self._feed.publish("events")
+        node = await authenticate_node(context, self._store)
+        chain = await self._renewal_batcher.submit((node.id, request.csr))
         return pb.RenewResponse(certificate_chain=chain.decode())
 
     async def IssueSeedCertificate(
@@ -82,23 +95,64 @@ class CertificateService(CertificateServiceServicer):
         self._feed.publish("events")
         return pb.IssueSeedCertificateResponse(certificate_chain=chain.decode())
 
+    async def _issue_batch(self, requests: Sequence[_IssueRequest]) -> Sequence[_IssueResult]:
+        """Sign the requests of several nodes and record an event for each node. Signing does not block the writer."""
+        results = await self._store.read(partial(self._sign_batch, requests=requests))
+        events = [
+            _make_issued_event(node, request.cluster, len(result))
+            for (node, request), result in zip(requests, results, strict=True)
+            if not isinstance(result, FairleadError)
+        ]
+        if events:
+            await self._store.write(lambda repositories: repositories.events.append_many(events, self._clock.now()))
+            self._feed.publish("events")
+        return results
+
+    def _sign_batch(self, repositories: Repositories, requests: Sequence[_IssueRequest]) -> list[_IssueResult]:
+        """Return each node's certificates, or the error that its request caused."""
+        get_rings, results = cache(partial(read_rings, repositories)), list[_IssueResult]()
+        assignments = repositories.assignments.get_many(node.id for node, _ in requests)
+        for node, request in requests:
+            try:
+                results.append(self._sign_requests(node, assignments[node.id], request, get_rings))
+            except FairleadError as error:
+                results.append(error)
+        return results
+
     def _sign_requests(
-        self, repositories: Repositories, node: Node, request: pb.IssueCertificatesRequest
+        self,
+        node: Node,
+        assignment: Assignment,
+        request: pb.IssueCertificatesRequest,
+        get_rings: Callable[[str], Mapping[KeyName, KeyRing]],
     ) -> list[pb.IssuedCertificate]:
-        """Sign each request according to the node's assignment and record an event."""
-        assignment = repositories.assignments.get(node.id)
+        """Sign each of a node's requests according to its assignment."""
         planned = {spec.path: spec for spec in assignment.certificates if assignment.cluster == request.cluster}
         issued = []
         for certificate_request in request.requests:
             if (spec := planned.get(certificate_request.path)) is None:
                 raise _make_unplanned_error(node, request.cluster, certificate_request.path)
-            stamp = IssueStamp.generate(self._clock)
-            certificate = sign_planned_certificate(repositories, request.cluster, spec, certificate_request.csr, stamp)
+            rings, stamp = get_rings(request.cluster), IssueStamp.generate(self._clock)
+            certificate = sign_planned_certificate(rings, request.cluster, spec, certificate_request.csr, stamp)
             issued.append(pb.IssuedCertificate(path=certificate_request.path, certificate=certificate.decode()))
-        count_text = f"{len(issued)} certificate{'' if len(issued) == 1 else 's'}"
-        event = Event("certificates-issued", f"Issued {count_text} for {node.name}.", request.cluster, node.name)
-        repositories.events.append(event, self._clock.now())
         return issued
+
+    async def _renew_batch(self, requests: Sequence[tuple[str, bytes]]) -> Sequence[bytes]:
+        """Renew the certificates of several agents in one transaction. Each request is a node ID and a CSR."""
+
+        def renew(repositories: Repositories, node_id: str, csr: bytes) -> bytes:
+            if (node := repositories.nodes.get(node_id)) is None or node.revoked:
+                raise Denied(f"Node {node_id} is revoked or unknown.", ENROLL_AGAIN_HINT)
+            return renew_node_certificate(repositories, node, csr, IssueStamp.generate(self._clock))
+
+        chains = await self._store.write(lambda repositories: [renew(repositories, *request) for request in requests])
+        self._feed.publish("events")
+        return chains
+
+
+def _make_issued_event(node: Node, cluster: str, count: int) -> Event:
+    count_text = f"{count} certificate{'' if count == 1 else 's'}"
+    return Event("certificates-issued", f"Issued {count_text} for {node.name}.", cluster, node.name)
 
 
 def _make_unplanned_error(node: Node, cluster: str, path: str) -> Denied:

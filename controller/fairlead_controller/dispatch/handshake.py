@@ -2,14 +2,14 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections import ChainMap
+from collections.abc import Sequence
 from dataclasses import dataclass, replace
-from functools import cache, partial
+from functools import cache, cached_property, partial
 
 from fairlead_controller.dispatch.host_updates import DnsForwarders, make_address_event, merge_facts
 from fairlead_controller.model.cluster_state import ClusterPhase
 from fairlead_controller.model.event import Event
-from fairlead_controller.model.fleet import FleetRecord
 from fairlead_controller.model.node import Claim, Node, NodeRecovery
 from fairlead_controller.plan.addresses import get_dns_service_ip
 from fairlead_controller.store.port import Repositories
@@ -116,35 +116,114 @@ def perform_handshakes(
 
     Raises `Denied` if a node has been revoked or removed in the meantime.
     """
-    fleet, fleet_size = repositories.fleets.get(), len(repositories.nodes.all())
-    get_active_clusters = cache(partial(_list_active_clusters, repositories))
-    repositories.nodes.set_last_seen({handshake.node_id: now for handshake in handshakes})
-    return [
-        replace(_perform_handshake(repositories, handshake, fleet, get_active_clusters, now), fleet_size=fleet_size)
-        for handshake in handshakes
+    batch, node_ids = _NodeBatch(repositories), [handshake.node_id for handshake in handshakes]
+    assignments = repositories.assignments.get_many(node_ids)
+    epochs = repositories.nodes.start_sessions(node_ids, now)
+    results = [
+        _perform_handshake(batch, handshake, assignments[handshake.node_id], epoch)
+        for handshake, epoch in zip(handshakes, epochs, strict=True)
     ]
+    batch.write(now)
+    _record_connection_events(repositories, results, now)
+    return results
+
+
+def update_facts(repositories: Repositories, reports: Sequence[tuple[str, Facts]], now: float) -> list[frozenset[str]]:
+    """Store the host facts that agents report during their sessions, as pairs of node ID and facts.
+
+    Returns the clusters that each report may affect.
+    """
+    batch, affected = _NodeBatch(repositories), list[frozenset[str]]()
+    for node_id, reported in reports:
+        node = batch.get_node(node_id)
+        is_changed = node is not None and batch.put_node(batch.merge_reported_facts(node, reported))
+        affected.append(batch.list_dependent_clusters(node_id) if is_changed else frozenset())
+    batch.write(now)
+    return affected
+
+
+def update_node_facts(repositories: Repositories, node_id: str, reported: Facts, now: float) -> frozenset[str]:
+    """Store the host facts that an agent reports during a session, and return the clusters that may be affected."""
+    return update_facts(repositories, [(node_id, reported)], now)[0]
+
+
+class _NodeBatch:
+    """Collects changes to nodes within one transaction, and writes them with one statement."""
+
+    def __init__(self, repositories: Repositories) -> None:
+        self._repositories = repositories
+        self._changed: dict[str, Node] = {}
+        self._events: list[Event] = []
+        self._forwarders: dict[str, tuple[str, ...]] | None = None
+        self._get_cluster = cache(repositories.clusters.get)
+        self.get_running_operation = cache(repositories.operations.get_running)
+        self.fleet, self.fleet_size = repositories.fleets.get(), len(repositories.nodes.all())
+
+    def get_node(self, node_id: str) -> Node | None:
+        """Return a node with the changes of this batch."""
+        return self._changed.get(node_id) or self._repositories.nodes.get(node_id)
+
+    def put_node(self, node: Node) -> bool:
+        """Queue an existing node for writing if it has changed, and return whether it has."""
+        previous = self.get_node(node.id)
+        if previous is None or previous == node:
+            return False
+        self._changed[node.id] = node
+        if previous.address != node.address:
+            self._forwarders = None
+        elif self._forwarders is not None:
+            self._forwarders[node.address] = node.facts.resolvers
+        return True
+
+    def merge_reported_facts(self, node: Node, reported: Facts) -> Node:
+        """Return the node with the reported facts merged in, and queue an event if its address changed."""
+        claim = self._repositories.claims.get(node.id)
+        get_forwarders = partial(self._get_dns_forwarders, (node.address, reported.address), claim)
+        updated = replace(node, facts=merge_facts(node, reported, claim.role if claim else None, get_forwarders))
+        if (event := make_address_event(node, updated, claim.cluster if claim else "")) is not None:
+            self._events.append(event)
+        return updated
+
+    def list_dependent_clusters(self, node_id: str) -> frozenset[str]:
+        """Return the node's cluster, or for a free node all clusters that could claim it."""
+        claim = self._repositories.claims.get(node_id)
+        return frozenset({claim.cluster}) if claim else self._active_clusters
+
+    def write(self, now: float) -> None:
+        """Store the queued nodes and events."""
+        self._repositories.nodes.put_many(self._changed.values())
+        self._repositories.events.append_many(self._events, now)
+
+    @cached_property
+    def _active_clusters(self) -> frozenset[str]:
+        clusters = self._repositories.clusters.all()
+        return frozenset(cluster.name for cluster in clusters if cluster.phase is ClusterPhase.ACTIVE)
+
+    def _get_dns_forwarders(self, node_addresses: tuple[str, ...], claim: Claim | None) -> DnsForwarders:
+        """Return the upstream resolvers of each node's CoreDNS, by node address.
+
+        The cluster's DNS Service routes to the CoreDNS of the querying node, so its IP maps to `node_addresses`.
+        """
+        if self._forwarders is None:
+            nodes = (self._changed.get(node.id, node) for node in self._repositories.nodes.all())
+            self._forwarders = {node.address: node.facts.resolvers for node in nodes}
+        if claim is None or (cluster := self._get_cluster(claim.cluster)) is None:
+            return self._forwarders
+        return ChainMap({str(get_dns_service_ip(cluster.spec.spec.network)): node_addresses}, self._forwarders)
 
 
 def _perform_handshake(
-    repositories: Repositories,
-    handshake: HandshakeRequest,
-    fleet: FleetRecord | None,
-    get_active_clusters: Callable[[], frozenset[str]],
-    now: float,
+    batch: _NodeBatch, handshake: HandshakeRequest, newest: Assignment, epoch: int
 ) -> HandshakeResult:
-    """Update a connecting agent's node from its hello message, decide what to send it, and number its new session."""
-    node_id, hello = handshake.node_id, handshake.hello
-    node = repositories.nodes.get(node_id)
+    """Update a connecting agent's node from its hello message, and decide what to send it."""
+    node_id, hello, fleet = handshake.node_id, handshake.hello, batch.fleet
+    node = batch.get_node(node_id)
     if node is None or node.revoked:
         raise Denied(f"Node {node_id} is revoked or unknown.", "Enroll the server again with a new join token.")
-    claim = repositories.claims.get(node_id)
-    updated = replace(
-        _apply_reported_facts(repositories, node, claim, hello.facts, now), key_digest=handshake.key_digest
-    )
+    updated = replace(batch.merge_reported_facts(node, hello.facts), key_digest=handshake.key_digest)
     generation = fleet.generation if fleet else 0
     unconfirmed = fleet is not None and fleet.restored_at > 0
-    newest = repositories.assignments.get(node_id)
-    running = repositories.operations.get_running(newest.cluster) if hello.revision < newest.revision else None
+    running = batch.get_running_operation(newest.cluster) if hello.revision < newest.revision else None
     baseline = choose_baseline(newest, hello, generation, unconfirmed)
     if node.recovery is NodeRecovery.REENROLLED:
         baseline = SyncBaseline(objection=REENROLLED_OBJECTION, ahead=True)
@@ -152,75 +231,41 @@ def _perform_handshake(
         updated = replace(updated, recovery=NodeRecovery.NONE)
     elif node.recovery is NodeRecovery.UNSEEN:
         updated = replace(updated, recovery=NodeRecovery.AHEAD)
-    if updated != node:
-        repositories.nodes.put(updated)
-    clusters = frozenset({claim.cluster}) if claim else get_active_clusters()
+    clusters = batch.list_dependent_clusters(node_id)
     if updated.lost:  # the cluster that cleans the node up may have been deleted
-        clusters |= {repositories.assignments.get(updated.id).cluster}
-    _record_connection_events(repositories, updated, baseline, claim.cluster if claim else "", now)
-    epoch, request = repositories.nodes.increment_epoch(node_id), running.request_id if running else ""
-    revision = 0 if baseline.objection else newest.revision
+        clusters |= {newest.cluster}
     return HandshakeResult(
-        updated, epoch, generation, baseline, clusters, hello.generation, request=request, revision=revision
+        # Each session keeps its node, so an unchanged node is shared with the store's cache.
+        updated if batch.put_node(updated) else node,
+        epoch,
+        generation,
+        baseline,
+        clusters,
+        hello.generation,
+        fleet_size=batch.fleet_size,
+        request=running.request_id if running else "",
+        revision=0 if baseline.objection else newest.revision,
     )
 
 
-def update_node_facts(repositories: Repositories, node_id: str, reported: Facts, now: float) -> frozenset[str]:
-    """Store the host facts that an agent reports during a session, and return the clusters that may be affected."""
-    node, claim = repositories.nodes.get(node_id), repositories.claims.get(node_id)
-    if node is None:
-        return frozenset()
-    updated = _apply_reported_facts(repositories, node, claim, reported, now)
-    if updated == node:
-        return frozenset()
-    repositories.nodes.put(updated)
-    return frozenset({claim.cluster}) if claim else _list_active_clusters(repositories)
+def _record_connection_events(repositories: Repositories, results: Sequence[HandshakeResult], now: float) -> None:
+    """Record an event for each agent that connected, and another if its state is newer than the database."""
+    connected = []
+    for node in (result.node for result in results):
+        cluster = claim.cluster if (claim := repositories.claims.get(node.id)) else ""
+        connected.append(Event("node-connected", f"The agent on {node.name} connected.", cluster, node.name))
+    cause_ids = repositories.events.append_many(connected, now)
+    ahead = (
+        Event("node-ahead", _describe_ahead_node(result), cause.cluster, cause.node, cause_id=cause_id)
+        for result, cause, cause_id in zip(results, connected, cause_ids, strict=True)
+        if result.baseline.ahead
+    )
+    repositories.events.append_many(ahead, now)
 
 
-def _apply_reported_facts(
-    repositories: Repositories, node: Node, claim: Claim | None, reported: Facts, now: float
-) -> Node:
-    """Return the node with the reported facts merged in, and record an event if its address changed."""
-    get_forwarders = partial(_read_dns_forwarders, repositories, (node.address, reported.address), claim)
-    updated = replace(node, facts=merge_facts(node, reported, claim.role if claim else None, get_forwarders))
-    event = make_address_event(node, updated, claim.cluster if claim else "")
-    if event is not None:
-        repositories.events.append(event, now)
-    return updated
-
-
-def _read_dns_forwarders(
-    repositories: Repositories, node_addresses: tuple[str, ...], claim: Claim | None
-) -> DnsForwarders:
-    """Return the upstream resolvers of each node's CoreDNS, by node address.
-
-    The cluster's DNS Service routes to the CoreDNS of the querying node, so its IP maps to `node_addresses`.
-    """
-    forwarders = {node.address: node.facts.resolvers for node in repositories.nodes.all()}
-    cluster = repositories.clusters.get(claim.cluster) if claim else None
+def _describe_ahead_node(result: HandshakeResult) -> str:
     return (
-        forwarders
-        if cluster is None
-        else forwarders | {str(get_dns_service_ip(cluster.spec.spec.network)): node_addresses}
+        f"The controller makes no changes on {result.node.name}: {result.baseline.objection}. Restore a newer database "
+        "backup. Alternatively, review `fairlead fleet show`, then run `fairlead fleet confirm` to accept what the "
+        "node is running."
     )
-
-
-def _list_active_clusters(repositories: Repositories) -> frozenset[str]:
-    """Return the names of the active clusters, any of which could claim a free node."""
-    return frozenset(cluster.name for cluster in repositories.clusters.all() if cluster.phase is ClusterPhase.ACTIVE)
-
-
-def _record_connection_events(
-    repositories: Repositories, node: Node, baseline: SyncBaseline, cluster: str, now: float
-) -> None:
-    """Record an event that an agent connected, and another if its state is newer than the database."""
-    cause_id = repositories.events.append(
-        Event("node-connected", f"The agent on {node.name} connected.", cluster, node.name), now
-    ).id
-    if baseline.ahead:
-        message = (
-            f"The controller makes no changes on {node.name}: {baseline.objection}. Restore a newer database backup. "
-            "Alternatively, review `fairlead fleet show`, then run `fairlead fleet confirm` to accept what the node "
-            "is running."
-        )
-        repositories.events.append(Event("node-ahead", message, cluster, node.name, cause_id=cause_id), now)

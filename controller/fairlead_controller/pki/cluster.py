@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 
 from fairlead_controller.model.cluster_state import ClusterPki
 from fairlead_controller.model.fleet import CaRecord
@@ -47,14 +47,14 @@ def build_cluster_pki(records: Iterable[CaRecord]) -> ClusterPki:
 
 
 def sign_planned_certificate(
-    repositories: Repositories, cluster: str, spec: CertificateSpec, csr: bytes, stamp: IssueStamp
+    rings: Mapping[KeyName, KeyRing], cluster: str, spec: CertificateSpec, csr: bytes, stamp: IssueStamp
 ) -> bytes:
-    """Sign the certificate that `spec` describes and return it as PEM.
+    """Sign the certificate that `spec` describes with one of the cluster's `rings`, and return it as PEM.
 
     Only the public key of the CSR (PKCS #10, DER) is used. Raises `Invalid` for a bad CSR, and `Missing` if the cluster
     does not have the CA.
     """
-    ring = _require_ring(repositories, cluster, spec.authority)
+    ring = _require_ring(rings, cluster, spec.authority)
     # During a rotation, an assignment can still name the previous version.
     version = next((version for version in ring.trusted if version.id == spec.issuer), ring.active)
     ca = CaRecord(cluster, spec.authority, version.public, version.secret)
@@ -81,14 +81,14 @@ def issue_kubeconfig_certificate(
 
     `profile` is the subject that the planner chose. Raises `Invalid` and `Missing` like `sign_planned_certificate`.
     """
-    ring = _require_ring(repositories, cluster, KeyName.CLUSTER.value)
+    ring = _require_ring(read_rings(repositories, cluster), cluster, KeyName.CLUSTER.value)
     ca = CaRecord(cluster, KeyName.CLUSTER.value, ring.active.public, ring.active.secret)
     return sign_certificate(ca, extract_public_key(csr), profile, stamp), ring.bundle
 
 
-def _require_ring(repositories: Repositories, cluster: str, name: str) -> KeyRing:
+def _require_ring(rings: Mapping[KeyName, KeyRing], cluster: str, name: str) -> KeyRing:
     """Return the versions of the cluster's CA with this name. Raises `Missing` if it does not exist."""
-    ring = read_rings(repositories, cluster).get(KeyName(name)) if name in CA_NAMES else None
+    ring = rings.get(KeyName(name)) if name in CA_NAMES else None
     if ring is None:
         raise Missing(
             f"Certificate authority {name!r} of cluster {cluster!r} not found.",

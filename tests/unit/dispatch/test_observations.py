@@ -4,9 +4,11 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable
+from dataclasses import replace
 from typing import Any
 
 import pytest
+from structlog.testing import capture_logs
 
 from fairlead_controller.dispatch import observations as observations_module
 from fairlead_controller.dispatch.observations import ObservationCache
@@ -184,3 +186,49 @@ async def test_retried_failure_is_discarded(store: FlakyStore) -> None:
     cache.forget_subjects("n1", frozenset({identity}))
     assert identity not in cache.get_for_node("n1")
     assert not store.now(lambda repositories: repositories.observations.list_for_node("n1"))
+
+
+def observe_files(count: int) -> list[Observation]:
+    return [Observation(Subject.FILE, f"/f{n}", "h", TaskState.HEALTHY, sequence=n + 1) for n in range(count)]
+
+
+@pytest.mark.parametrize("fault", [{"message": "\udcff"}, {"observed_ms": 2**63}])
+async def test_rejected_report_is_dropped_without_blocking_others(store: FlakyStore, fault: dict[str, Any]) -> None:
+    cache, reports = create_cache(store), observe_files(200)
+    bad = reports[77] = replace(reports[77], **fault)
+    cache.add_observations("n1", 1, reports)
+    with capture_logs() as logs:
+        await cache.flush()
+    reports.remove(bad)
+    assert list(cache.get_for_node("n1").values()) == reports
+    assert set(store.now(lambda repositories: repositories.observations.list_for_node("n1"))) == set(reports)
+    assert [(line["node"], line["subject"]) for line in logs] == [("n1", bad.name)]
+    assert (cache.get_dropped_counts()["status"], store.write_count < 30) == (1, True)
+    await cache.close()
+
+
+async def test_outage_drops_no_report(store: FlakyStore) -> None:
+    cache, store.failures = create_cache(store), 1
+    cache.add_observations("n1", 1, observe_files(1))
+    with pytest.raises(OSError, match="no space"):
+        await cache.flush()
+    await cache.close()
+    assert (len(cache.get_for_node("n1")), any(cache.get_dropped_counts().values())) == (1, False)
+
+
+async def test_large_backlog_is_written_in_limited_transactions(store: FlakyStore) -> None:
+    cache = create_cache(store)
+    cache.add_observations("n1", 1, observe_files(observations_module.MAX_BATCH_UPDATES + 1))
+    await cache.close()
+    assert (store.write_count, len(cache.get_for_node("n1"))) == (2, observations_module.MAX_BATCH_UPDATES + 1)
+
+
+async def test_return_to_the_written_state_is_not_lost_behind_a_pending_change(store: FlakyStore) -> None:
+    cache = create_cache(store)
+    cache.add_observations("n1", 1, [observe_etcd(TaskState.HEALTHY, 1)])
+    await cache.flush()
+    cache.add_observations("n1", 1, [observe_etcd(TaskState.FAILED, 2)])
+    cache.forget_subjects("n1", frozenset({(Subject.TASK, "etcd")}))
+    cache.add_observations("n1", 1, [observe_etcd(TaskState.HEALTHY, 3)])
+    await cache.close()
+    assert cache.get_for_node("n1")[Subject.TASK, "etcd"].state is TaskState.HEALTHY

@@ -27,6 +27,7 @@ from fairlead_controller.pki.cluster import (
     sign_planned_certificate,
 )
 from fairlead_controller.pki.csr import extract_public_key
+from fairlead_controller.pki.key_rings import read_rings
 from fairlead_controller.pki.signing import CertificateProfile, IssueStamp
 from fairlead_controller.plan.desired import assignments
 from fairlead_controller.plan.placement.etcd_members import plan_membership
@@ -64,7 +65,9 @@ SPECS = st.builds(
 
 def sign_spec(spec: CertificateSpec, csr: bytes = CSR) -> x509.Certificate:
     pem = STORE.now(
-        lambda repositories: sign_planned_certificate(repositories, "lab", spec, csr, IssueStamp.generate(CLOCK))
+        lambda repositories: sign_planned_certificate(
+            read_rings(repositories, "lab"), "lab", spec, csr, IssueStamp.generate(CLOCK)
+        )
     )
     return x509.load_pem_x509_certificate(pem)
 
@@ -192,7 +195,9 @@ def test_unknown_ca_is_rejected(authority: str) -> None:
 def test_cluster_without_cas_signs_nothing() -> None:
     with pytest.raises(Missing):
         STORE.now(
-            lambda repositories: sign_planned_certificate(repositories, "other", SPEC, CSR, IssueStamp.generate(CLOCK))
+            lambda repositories: sign_planned_certificate(
+                read_rings(repositories, "other"), "other", SPEC, CSR, IssueStamp.generate(CLOCK)
+            )
         )
     assert STORE.now(lambda repositories: read_cluster_pki(repositories, "other")).authorities == {}
 
