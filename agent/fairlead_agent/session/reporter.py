@@ -12,6 +12,7 @@ from dataclasses import replace
 
 from fairlead_wire.protocol.assignment import Observation, Subject
 from fairlead_wire.protocol.task import TaskState
+from fairlead_wire.util.storable_text import clean_text
 
 # Changes that happen together are sent together. During bring-up, ten components change almost at once.
 COALESCE_SECONDS = 0.02
@@ -99,7 +100,9 @@ class Reporter:
         """Record a status report as sent to the controller, and return it with the next sequence number."""
         self._sequence += 1
         self._sent[observation.identity] = observation
-        return replace(observation, sequence=self._sequence)
+        # Protobuf cannot encode the lone surrogates that stand for undecodable bytes, such as those of a file name.
+        name, message = clean_text(observation.name), clean_text(observation.message)
+        return replace(observation, name=name, message=message, sequence=self._sequence)
 
 
 def _is_unchanged(previous: Observation | None, item: Observation) -> bool:

@@ -15,6 +15,7 @@ from fairlead_controller.api import access
 from fairlead_controller.api.access import AccessRule, CallContext, ClusterScope
 from fairlead_controller.api.subjects import describe_subject, find_resource_cluster, list_resource_names, read_subject
 from fairlead_controller.feed import ChangeFeed
+from fairlead_controller.grpc_server.values import check_request
 from fairlead_controller.pki.users import record_certificate_holder
 from fairlead_controller.ports import Clock
 from fairlead_controller.store.port import Store
@@ -23,6 +24,7 @@ from fairlead_wire.reasons import Reason
 from fairlead_wire.security.audit_chain import OUTCOME_ABANDONED, OUTCOME_DONE, OUTCOME_REQUESTED, AuditLine
 from fairlead_wire.security.sso import is_sso_name
 from fairlead_wire.util.cancellation import run_shielded
+from fairlead_wire.util.storable_text import describe_unstorable
 
 _log = structlog.get_logger(__name__)
 
@@ -143,6 +145,8 @@ class Authorizer:
         names = list_resource_names(subject)
         if not names:
             raise access.build_scope_error(call.principal, "the request does not name a cluster or node")
+        if any(map(describe_unstorable, names)):
+            check_request(subject)  # Reject the name before it is looked up.
         for name in dict.fromkeys(names):
             if not call.principal.can_access(await self._store.read(partial(find_resource_cluster, resource=name))):
                 raise access.build_scope_error(

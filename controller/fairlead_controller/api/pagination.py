@@ -5,12 +5,14 @@ from __future__ import annotations
 import base64
 import binascii
 import json
+import math
 from bisect import bisect_right
 from collections.abc import Callable, Sequence
 from typing import TypeVar
 
 from fairlead_wire.errors import Invalid
 from fairlead_wire.reasons import Reason
+from fairlead_wire.util.storable_text import describe_unstorable
 
 DEFAULT_PAGE_SIZE, MAX_PAGE_SIZE = 100, 1000
 
@@ -46,7 +48,7 @@ def decode_page_token(listing: str, token: str) -> SortKey | None:
         token_listing, key = "", ""
     if isinstance(key, list):
         key = tuple(key)
-    if token_listing != listing or not isinstance(key, str | int | float | tuple):
+    if token_listing != listing or not all(map(_is_valid_key_part, key if isinstance(key, tuple) else (key,))):
         raise build_page_token_error()
     return key
 
@@ -74,6 +76,13 @@ def paginate(
     page_entries = list(entries[start : start + resolve_page_size(size)])
     has_more = start + len(page_entries) < len(entries)
     return page_entries, encode_page_token(listing, key(page_entries[-1])) if has_more and page_entries else ""
+
+
+def _is_valid_key_part(value: object) -> bool:
+    """Return whether a value from a page token is text or a number that a database query can compare."""
+    if isinstance(value, str):
+        return not describe_unstorable(value)
+    return math.isfinite(value) if isinstance(value, float) else isinstance(value, int) and -(2**63) <= value < 2**63
 
 
 def build_page_token_error() -> Invalid:

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from fairlead_wire.errors import Invalid, Missing, Problem
 from fairlead_wire.reasons import Reason
+from fairlead_wire.util.storable_text import describe_unstorable
 
 CLUSTERS, NODES, TOKENS, OPERATIONS = "clusters", "nodes", "tokens", "operations"
 SNAPSHOTS, REGISTRIES, WAITING = "snapshots", "registries", "waiting"
@@ -32,7 +33,7 @@ def format_resource_name(collection: str, name: str) -> str:
 def parse_resource_name(collection: str, text: str, field: str = "name") -> str:
     """Return the NAME in "COLLECTION/NAME". Raises `Invalid` for any other form."""
     prefix, _, name = text.partition("/")
-    if prefix != collection or not name or "/" in name:
+    if prefix != collection or not name or "/" in name or describe_unstorable(name):
         raise Invalid(
             f"Invalid resource name {text!r}.",
             f'Use the format "{collection}/NAME".',

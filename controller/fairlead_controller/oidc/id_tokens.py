@@ -12,6 +12,7 @@ from fairlead_controller.oidc.discovery import SIGNING_ALGORITHMS
 from fairlead_controller.oidc.transport import quote_text
 from fairlead_wire.errors import Denied
 from fairlead_wire.reasons import Reason
+from fairlead_wire.util.storable_text import MAX_KEY_BYTES, describe_unstorable
 
 CLOCK_SKEW_SECONDS = 60
 JsonWebKey = dict[str, Any]
@@ -33,12 +34,18 @@ def verify_id_token(token: str, keys: Sequence[JsonWebKey], settings: SsoSetting
         claims = _decode(token, keys, settings)
     except jwt.PyJWTError as error:
         raise _build_invalid_token_error(quote_text(error)) from None
+    except OverflowError:  # JSON parsers accept Infinity
+        raise _build_invalid_token_error("one of its times is not a finite number") from None
     if claims.get("azp", settings.client_id) != settings.client_id:
         raise _build_invalid_token_error("it was issued to another client")
     if nonce and claims.get("nonce") != nonce:
         raise _build_invalid_token_error("it belongs to another login (wrong nonce)")
     if not claims["sub"]:
         raise _build_invalid_token_error("its subject is empty")
+    if character := describe_unstorable(claims["sub"]):
+        raise _build_invalid_token_error(f"its subject (`sub`) contains {character}")
+    if len(claims["sub"].encode()) > MAX_KEY_BYTES:
+        raise _build_invalid_token_error(f"its subject (`sub`) is longer than {MAX_KEY_BYTES} bytes")
     return claims
 
 

@@ -9,6 +9,7 @@ import yaml
 
 from fairlead_wire.errors import Problem
 from fairlead_wire.kubernetes.manifest_paths import MAX_SPEC_LENGTH
+from fairlead_wire.util.storable_text import clean_text, describe_unstorable
 from fairlead_wire.util.text_files import normalize_invisible
 
 MAX_VALUES = 50_000
@@ -77,6 +78,16 @@ class LineIndex:
     def list_duplicate_keys(self) -> list[Problem]:
         """Return a problem for each repeated key, of which YAML would silently use the last."""
         return self._duplicates
+
+    def list_unstorable_text(self) -> list[Problem]:
+        """Return a problem for each key or value with an escape sequence that a database cannot store."""
+        problems = []
+        for path, node in self._values.items():
+            value = node.value if isinstance(node, yaml.ScalarNode) else ""
+            if character := describe_unstorable(path + value):
+                message = f"must not contain {character}. Remove the escape sequence."
+                problems.append(Problem(clean_text(self.format_location(path)), message))
+        return problems
 
     def sort_by_line(self, problems: Iterable[Problem]) -> list[Problem]:
         """Sort problems by the line of their field."""

@@ -22,6 +22,7 @@ from fairlead_controller.spec.rules import find_zone_record_problems
 from fairlead_wire.errors import Invalid, Problem
 from fairlead_wire.kubernetes.manifest_paths import MAX_SOURCE_LENGTH
 from fairlead_wire.reasons import Reason
+from fairlead_wire.util.storable_text import clean_text, describe_unstorable
 
 NEXT_STEP = "Fix the file and run the command again. Nothing was changed."
 
@@ -46,7 +47,10 @@ def parse_spec(
         raise _build_invalid_error(file_name, [_explain_syntax_error(error, spec_yaml, file_name)]) from None
     except yaml.YAMLError as error:
         raise _build_invalid_error(file_name, [Problem(file_name, f"invalid YAML: {error}")]) from None
-    problems = [*lines.list_duplicate_keys(), *_check_top_level(content, file_name)]
+    problems = [*lines.list_unstorable_text(), *_check_files(files)] or [
+        *lines.list_duplicate_keys(),
+        *_check_top_level(content, file_name),
+    ]
     if problems:
         raise _build_invalid_error(file_name, problems)
     return _validate_content(content, files, lines, file_name, None if accepted else schema_lookup)
@@ -181,6 +185,13 @@ def _convert_validation_error(error: ValidationError, content: Any, lines: LineI
             reported.add(location)
             problems.append(Problem(location, message))
     return problems
+
+
+def _check_files(files: Mapping[str, str]) -> Iterator[Problem]:
+    """Yield a problem for each of the spec's files with a character that a database cannot store."""
+    for path in sorted(files):
+        if character := describe_unstorable(path + files[path]):
+            yield Problem(clean_text(path), f"must not contain {character}. Save the file as UTF-8 text.")
 
 
 def _check_top_level(content: Any, file_name: str) -> Iterator[Problem]:

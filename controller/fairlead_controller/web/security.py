@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from urllib.parse import urlsplit
+from urllib.parse import unquote, urlsplit
 
 from starlette.datastructures import MutableHeaders
 from starlette.requests import Request
 from starlette.responses import PlainTextResponse, Response
 from starlette.types import ASGIApp, Message, Receive, Scope, Send
+
+from fairlead_wire.util.storable_text import describe_unstorable
 
 CONTENT_SECURITY_POLICY = (
     "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; form-action 'self'; "
@@ -24,7 +26,7 @@ SECURITY_HEADERS = {
 
 
 class SecurityMiddleware:
-    """ASGI middleware that adds security headers and rejects unknown hosts and cross-origin writes.
+    """ASGI middleware that adds security headers and rejects unknown hosts, invalid URLs and cross-origin writes.
 
     Responding only to `hosts` prevents DNS rebinding attacks.
     """
@@ -42,13 +44,16 @@ class SecurityMiddleware:
         await (self._check_request(Request(scope)) or self._app)(scope, receive, send_with_headers)
 
     def _check_request(self, request: Request) -> Response | None:
-        """Return an error response for an unknown host or a cross-origin write, or None if the request is allowed."""
+        """Return an error response for a request that is not allowed, or None."""
         if parse_host_header(request)[0] not in self._hosts:
             return PlainTextResponse(
                 f"This dashboard is served only at {self._hosts[0]}. To use another hostname, start the "
                 "controller with --web-host.",
                 421,
             )
+        # Pages look up parts of the URL in the database.
+        if character := describe_unstorable(request.scope["path"] + unquote(request.scope["query_string"])):
+            return PlainTextResponse(f"The URL must not contain {character}.", 400)
         # SameSite cookies ignore the port, so they do not protect against another service on this host.
         if request.method not in ("GET", "HEAD") and request.headers.get("sec-fetch-site") != "same-origin":
             return PlainTextResponse("Cross-origin requests are not allowed.", 403)

@@ -27,6 +27,7 @@ from fairlead_controller.dispatch.sessions import SessionSettings
 from fairlead_controller.dispatch.snapshot_transfer import add_snapshot_transfer_service
 from fairlead_controller.feed import ChangeFeed
 from fairlead_controller.grpc_server.errors import ErrorInterceptor
+from fairlead_controller.grpc_server.values import ValueInterceptor
 from fairlead_controller.images.fleet_images import StoredImages
 from fairlead_controller.model.event import Event
 from fairlead_controller.model.fleet import FleetRecord, TokenRecord
@@ -249,8 +250,12 @@ async def open_test_channel(endpoint: str, credentials: Credentials) -> AsyncIte
 def _create_listeners(controller: FleetServer) -> tuple[grpc.aio.Server, grpc.aio.Server]:
     identity = controller.authority.issue_server()
     access = AccessInterceptor(controller.deps)
-    enrollment = grpc.aio.server(options=SERVER_OPTIONS, interceptors=(controller.calls, ErrorInterceptor()))
-    fleet = grpc.aio.server(options=SERVER_OPTIONS, interceptors=(controller.calls, ErrorInterceptor(), access))
+    enrollment = grpc.aio.server(
+        options=SERVER_OPTIONS, interceptors=(controller.calls, ErrorInterceptor(), ValueInterceptor())
+    )
+    fleet = grpc.aio.server(
+        options=SERVER_OPTIONS, interceptors=(controller.calls, ErrorInterceptor(), access, ValueInterceptor())
+    )
     server_only = build_enrollment_server_credentials(lambda: identity)
     mutual = build_fleet_server_credentials(lambda: identity)
     controller.enrollment_endpoint = f"127.0.0.1:{enrollment.add_secure_port('127.0.0.1:0', server_only)}"

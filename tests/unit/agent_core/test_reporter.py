@@ -95,3 +95,13 @@ def test_only_progress_updates_are_delayed_for_batching(state: TaskState, waits:
         assert [item.message for item in batch] == ["has a leader", "answered 500"]
 
     run_virtual(main())
+
+
+def test_undecodable_bytes_in_a_report_are_replaced() -> None:
+    async def main() -> None:
+        reporter = Reporter()
+        reporter.update(1, (replace(ETCD, message="cannot read /etc/\udcff"),), 10.0)
+        _, (report,) = await reporter.next_batch()
+        assert report.message == "cannot read /etc/\ufffd"
+
+    run_virtual(main())

@@ -9,6 +9,7 @@ from sqlmodel import and_, col, or_, select
 from fairlead_controller.model.operation import Operation, OperationKind, OperationState
 from fairlead_controller.store.repositories.base import Repository
 from fairlead_controller.store.tables import OperationRow
+from fairlead_wire.util.storable_text import clean_text
 
 
 class SqlOperations(Repository):
@@ -74,7 +75,7 @@ def _operation_to_row(operation: Operation) -> OperationRow:
         kind=operation.kind.value,
         revision=operation.revision,
         state=operation.state.value,
-        error=operation.error,
+        error=clean_text(operation.error),
         request_id=operation.request_id,
         cause_id=operation.cause_id,
         created_at=operation.created_at,
