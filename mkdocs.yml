@@ -101,6 +101,7 @@ nav:
       - internals/architecture.md
       - internals/design-decisions.md
       - internals/performance.md
+      - internals/assignments.md
       - internals/testing.md
       - internals/lab.md
       - internals/releasing.md
