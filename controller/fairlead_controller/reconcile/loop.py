@@ -348,7 +348,7 @@ class ClusterReconciler:
 
 def _read_planner_inputs(
     repositories: Repositories, name: str, ahead: Mapping[str, AheadAgent]
-) -> tuple[Fleet, ClusterPki, dict[str, Assignment]]:
+) -> tuple[Fleet, ClusterPki, Mapping[str, Assignment]]:
     """Read the fleet, the cluster's PKI and the assignments of the cluster's nodes and of all free nodes.
 
     Free nodes are included because a node's revision keeps increasing from one cluster to the next.
@@ -359,9 +359,7 @@ def _read_planner_inputs(
     if unconfirmed:  # plans show the state after the confirmation, and no round is stored until then
         fleet = read_recovered_fleet(repositories, ahead).fleet
     other_cluster_ids = {claim.node_id for claim in fleet.claims if claim.cluster != name}
-    assignments = {
-        node.id: repositories.assignments.get(node.id) for node in fleet.nodes if node.id not in other_cluster_ids
-    }
+    assignments = repositories.assignments.get_many(node.id for node in fleet.nodes if node.id not in other_cluster_ids)
     return fleet, read_cluster_pki(repositories, name), assignments
 
 

@@ -258,7 +258,7 @@ def write_round(
     effective_cause_id = operation.cause_id if operation is not None else cause_id
     released = _store_claims(repositories, round_plan.changes)
     dropped_removals = find_dropped_removals(repositories, round_plan.changes)
-    assigned = frozenset(_store_assignments(repositories, round_plan))
+    assigned = _store_assignments(repositories, round_plan)
     transition = write_transition(repositories, round_plan.state, round_plan.phase, effective_cause_id, at)
     failures = retry_failed_subjects(repositories, round_plan.state, operation, assigned)
     forgotten = discard_observations(repositories, dropped_removals, failures)
@@ -327,23 +327,26 @@ def _store_claims(repositories: Repositories, changes: StateChanges) -> frozense
     return frozenset(released)
 
 
-def _store_assignments(repositories: Repositories, round_plan: RoundPlan) -> Iterator[str]:
-    """Store the assignments whose content changed, and yield their node IDs.
+def _store_assignments(repositories: Repositories, round_plan: RoundPlan) -> frozenset[str]:
+    """Store the assignments whose content changed, and return their node IDs.
 
     A node's revision always increases, even from one cluster to the next.
     """
+    changed: dict[str, Assignment] = {}
     for node_id, assignment in round_plan.changes.assignments.items():
         newest = repositories.assignments.get(node_id)
         if newest.revision != round_plan.state.assignments.get(node_id, newest).revision:
             raise OutdatedError("a node's configuration has changed")
         if not assignment.has_same_content(newest):
-            repositories.assignments.put(node_id, _ensure_newer_revision(newest, assignment))
-            yield node_id
+            changed[node_id] = _ensure_newer_revision(newest, assignment)
+    if changed:
+        repositories.assignments.put_many(changed)
+    return frozenset(changed)
 
 
 def _ensure_newer_revision(newest: Assignment, assignment: Assignment) -> Assignment:
     """Return a node's new assignment with a revision number above that of its stored one, `newest`."""
-    return replace(assignment, revision=max(assignment.revision, newest.revision + 1))
+    return assignment if assignment.revision > newest.revision else replace(assignment, revision=newest.revision + 1)
 
 
 def _record_moves(

@@ -39,7 +39,7 @@ async def check_nodes(deps: ApiDependencies, request: nodes_pb2.CheckNodesReques
     fleet, clusters = await deps.store.read(_read_fleet)
     nodes, members = _select_nodes(fleet, names), _group_nodes_by_cluster(fleet)
     assignments = await deps.store.read(
-        lambda repositories: {node.id: repositories.assignments.get(node.id) for node in nodes}
+        lambda repositories: repositories.assignments.get_many(node.id for node in nodes)
     )
     claims, inventory = {claim.node_id: claim for claim in fleet.claims}, deps.images.inventory
     targets = [
