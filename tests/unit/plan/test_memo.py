@@ -7,7 +7,7 @@ from dataclasses import replace
 
 import pytest
 
-from fairlead_controller.plan.memo import MAX_GROUPS, Memo, clear_memos
+from fairlead_controller.plan.memo import MAX_GROUPS, ClusterMemo, Memo, clear_memos, sweep_memos
 from fairlead_controller.reconcile.round import plan_round
 from fairlead_testing.planner.world import World, build_cluster, build_node
 from fairlead_wire.protocol.assignment import Observation, Subject
@@ -38,6 +38,18 @@ def test_oldest_groups_are_evicted() -> None:
     memo.get("group 1", 1)
     memo.get("group 0", 0)
     assert calls == [*range(MAX_GROUPS + 1), 0]
+
+
+def test_sweeps_drop_only_unused_plans_and_deleted_clusters() -> None:
+    calls: list[str] = []
+    memo = ClusterMemo(calls.append)
+    groups = {"running": ("a", 1), "unapplied plan": ("a", 2), "deleted": ("b", 0)}
+    for sweeps in (0, 1, 2):
+        for _ in range(sweeps):
+            sweep_memos({"a": 1})
+        for name, (cluster, revision) in groups.items():
+            memo.get(cluster, name, revision=revision)
+    assert calls == [*groups, "unapplied plan", "deleted"]
 
 
 @pytest.fixture
