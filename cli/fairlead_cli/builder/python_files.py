@@ -26,7 +26,7 @@ GLIBC_MINOR = 41  # Debian 13 has glibc 2.41
 FETCH_TIMEOUT_SECONDS = 900.0
 REQUIREMENT_NAME = re.compile(r"\s*([A-Za-z0-9][\w.-]*)")
 CA_DISTRIBUTION = "certifi"  # the distribution with Mozilla's CA bundle
-CONTROLLER_DISTRIBUTIONS = frozenset({"pyjwt"})
+CONTROLLER_DISTRIBUTIONS = frozenset({"psycopg", "psycopg-binary", "pyjwt"})
 """Dependencies that only the controller's image gets, so that a new version changes no layer on the nodes.
 
 Their own dependencies must be among the shared ones.
@@ -72,8 +72,10 @@ def read_project_table(root: Path) -> Mapping[str, Any]:
 
 
 def read_runtime_lock(root: Path) -> str:
-    """Return the project's locked runtime dependencies with their hashes, in requirements format."""
-    names = {match[1] for line in read_project_table(root)["dependencies"] if (match := REQUIREMENT_NAME.match(line))}
+    """Return the project's locked runtime dependencies and its `postgres` extra, with hashes, in requirements format."""
+    project_table = read_project_table(root)
+    lines = [*project_table["dependencies"], *project_table.get("optional-dependencies", {}).get("postgres", ())]
+    names = {match[1] for line in lines if (match := REQUIREMENT_NAME.match(line))}
     return select_locked_requirements((root / "constraints.txt").read_text(encoding="utf-8"), names)
 
 

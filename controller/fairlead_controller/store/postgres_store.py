@@ -78,7 +78,7 @@ def create_store(data_dir: Path, url_file: Path, key: KeySource, random_bytes: C
     if (data_dir / DATABASE_FILE).exists():
         raise Refused(
             f"{data_dir} already contains a SQLite database.",
-            f"{_format_migration_hint(url_file)} To create a new fleet, use an empty directory for --data.",
+            f"{_format_migration_hint(data_dir, url_file)} For a new fleet, use an empty directory for --data.",
         )
     with _connect_for_command(url_file) as (database, cleanup):
         _require_no_fleet(database)
@@ -233,7 +233,7 @@ def _unlock(data_dir: Path, database: PostgresDatabase, key: KeySource | None) -
     if not database.has_rows("seal"):
         raise Missing(
             f"No fleet found in the PostgreSQL database in {database.url_file}.",
-            _format_migration_hint(database.url_file)
+            _format_migration_hint(data_dir, database.url_file)
             if (data_dir / DATABASE_FILE).exists()
             else f"Create a fleet with `fairlead-controller init --database-url-file {database.url_file} --address "
             "HOST`, on one controller only.",
@@ -266,8 +266,8 @@ def _require_no_fleet(database: PostgresDatabase) -> None:
         )
 
 
-def _format_migration_hint(url_file: Path) -> str:
+def _format_migration_hint(data_dir: Path, url_file: Path) -> str:
     return (
-        "To move the fleet to PostgreSQL, run `fairlead-controller backup`, and then `fairlead-controller restore "
-        f"--from FILE --database-url-file {url_file}`."
+        f"To move the fleet to PostgreSQL, stop the controller and run `fairlead-controller restore --data {data_dir} "
+        f"--from {data_dir / DATABASE_FILE} --database-url-file {url_file}`."
     )

@@ -94,3 +94,11 @@ def test_dependency_of_the_controller_does_not_change_the_shared_layer(root: Pat
     assert python_files.read_image_lock(root, for_controller=True) == block
     assert python_files.compute_dependencies_key(root) == shared_key
     assert python_files.compute_dependencies_key(root, for_controller=True) != controller_key
+
+
+def test_only_the_controller_gets_the_postgres_driver() -> None:
+    repository = Path(__file__).parents[3]
+    controller_lock = python_files.read_image_lock(repository, for_controller=True)
+    assert "psycopg==" in controller_lock
+    assert "psycopg-binary==" in controller_lock
+    assert "psycopg" not in python_files.read_image_lock(repository)
