@@ -139,6 +139,9 @@ class ObservationView(Protocol):
     """Read access to the latest observations of each node, cached in memory."""
 
     def get_for_node(self, node_id: str) -> Mapping[tuple[Subject, str], Observation]: ...
+    def get_dropped_counts(self) -> Mapping[str, int]:
+        """Return the number of reports about nodes that could not be stored, by kind."""
+        ...
 
 
 class RelayPipe(Protocol):

@@ -57,11 +57,12 @@ from fairlead_controller.api.services.tokens import TokenService
 from fairlead_controller.api.services.users import InvitationService, UserService
 from fairlead_controller.api.services.web import Dashboard, WebService
 from fairlead_controller.grpc_server.errors import ErrorInterceptor
+from fairlead_controller.grpc_server.values import ValueInterceptor
 
 
 def build_fleet_interceptors(deps: ApiDependencies) -> Sequence[grpc.aio.ServerInterceptor]:
-    """Return the gRPC interceptors of the fleet listener, outermost first: error mapping, then access control."""
-    return (ErrorInterceptor(), AccessInterceptor(deps))
+    """Return the gRPC interceptors of the fleet listener, outermost first: errors, access control, value checks."""
+    return (ErrorInterceptor(), AccessInterceptor(deps), ValueInterceptor())
 
 
 def add_api_services(server: grpc.aio.Server, deps: ApiDependencies, dashboard: Dashboard) -> None:

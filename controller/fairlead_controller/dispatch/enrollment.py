@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import hashlib
 from dataclasses import dataclass, replace
 from typing import Any
@@ -60,6 +61,8 @@ class EnrollmentService(EnrollmentServiceServicer):
 
     def __init__(self, store: Store, feed: ChangeFeed, clock: Clock) -> None:
         self._store, self._feed, self._clock = store, feed, clock
+        # One transaction at a time is queued, so that users do not wait behind hundreds of joining servers.
+        self._write_lock = asyncio.Lock()
 
     async def Enroll(self, request: pb.EnrollRequest, context: Any) -> pb.EnrollResponse:
         """Enroll the calling server and return its node ID and certificate.
@@ -87,7 +90,8 @@ class EnrollmentService(EnrollmentServiceServicer):
             repositories.nodes.put(node)
             return issuer, node, chain
 
-        result = await self._store.write(enroll_and_sign)
+        async with self._write_lock:
+            result = await self._store.write(enroll_and_sign)
         self._feed.publish("events")
         if isinstance(result, WaitingServer):
             raise Unreachable(
@@ -109,9 +113,10 @@ class EnrollmentService(EnrollmentServiceServicer):
         """
         certificate = _parse_certificate(request.certificate)
         stamp = IssueStamp.generate(self._clock)
-        chain = await self._store.write(
-            lambda repositories: _renew_expired_certificate(repositories, certificate, request, stamp)
-        )
+        async with self._write_lock:
+            chain = await self._store.write(
+                lambda repositories: _renew_expired_certificate(repositories, certificate, request, stamp)
+            )
         self._feed.publish("events")
         return pb.RenewExpiredResponse(certificate_chain=chain.decode())
 

@@ -10,26 +10,26 @@ from functools import partial
 
 from fairlead.agent.v1 import images_pb2, session_pb2
 from fairlead_controller.background import BackgroundTasks
+from fairlead_controller.dispatch.agent_updates import write_unreachable_nodes
 from fairlead_controller.dispatch.batches import Batcher
 from fairlead_controller.dispatch.handshake import (
     AgentHello,
     HandshakeRequest,
     HandshakeResult,
     perform_handshakes,
-    update_node_facts,
+    update_facts,
 )
 from fairlead_controller.dispatch.newer_assignments import AheadAgentRegistry, adopt_emptied_node
-from fairlead_controller.dispatch.observations import ObservationCache
+from fairlead_controller.dispatch.observations import ObservationCache, ReportKind
 from fairlead_controller.dispatch.presence import PresenceTracker
 from fairlead_controller.dispatch.seeds import SeedRegistry
 from fairlead_controller.dispatch.session import SendSlots, Session
 from fairlead_controller.dispatch.usage import UsageCache
 from fairlead_controller.feed import ChangeFeed
 from fairlead_controller.grpc_server.caller import ENROLL_AGAIN_HINT
-from fairlead_controller.model.event import Event
 from fairlead_controller.model.seed import Seed
 from fairlead_controller.ports import AheadAgent, Clock, FleetImages
-from fairlead_controller.store.port import Repositories, Store
+from fairlead_controller.store.port import Store
 from fairlead_wire.protocol.assignment import Assignment, Observation
 from fairlead_wire.protocol.facts import Facts
 from fairlead_wire.protocol.usage import Usage
@@ -77,7 +77,13 @@ class SessionRegistry:
         self._background = BackgroundTasks()
         self._handshake_batcher = Batcher("perform agent handshakes", self._perform_handshakes, self._background)
         self._assignment_batcher = Batcher("read node configurations", self._read_assignments, self._background)
-        self._loss_batcher = Batcher("record unreachable nodes", self._record_losses, self._background)
+        count_loss, count_facts = (
+            partial(observations.count_dropped, kind) for kind in (ReportKind.UNREACHABLE, ReportKind.FACTS)
+        )
+        self._loss_batcher = Batcher(
+            "record unreachable nodes", self._record_losses, self._background, on_dropped=count_loss
+        )
+        self._facts_batcher = Batcher("store host facts", self._store_facts, self._background, on_dropped=count_facts)
         self.wake: Callable[[str], None] = lambda cluster: None
         images.on_change(self.push_image_sources)
         images.on_change(self.seeds.schedule_refresh)
@@ -236,12 +242,11 @@ class SessionRegistry:
         unreachable = {
             node_id: last_seen.get(node_id, 0.0) for node_id in node_ids if not self._presence.is_present(node_id)
         }
-        clusters = await self._store.write_relaxed(
-            lambda repositories: {
-                node_id: _record_unreachable_node(repositories, node_id, at, now) for node_id, at in unreachable.items()
-            }
-        )
+        clusters = await self._store.write_relaxed(partial(write_unreachable_nodes, last_seen=unreachable, at=now))
         return [clusters.get(node_id, frozenset()) for node_id in node_ids]
+
+    async def _store_facts(self, reports: Sequence[tuple[str, Facts]]) -> Sequence[frozenset[str]]:
+        return await self._store.write_relaxed(partial(update_facts, reports=reports, now=self._clock.now()))
 
     def _register_session(self, session: Session) -> None:
         """Make the session the node's current one.
@@ -300,8 +305,7 @@ class SessionRegistry:
 
     async def _update_facts(self, node_id: str, facts: Facts) -> None:
         """Store a node's new host facts and wake the affected clusters."""
-        now = self._clock.now()
-        clusters = await self._store.write_relaxed(partial(update_node_facts, node_id=node_id, reported=facts, now=now))
+        clusters = await self._facts_batcher.submit((node_id, facts))
         self._feed.publish("events")
         for cluster in sorted(clusters):
             self.wake(cluster)
@@ -312,15 +316,3 @@ class SessionRegistry:
         self._feed.publish("events")
         for cluster in sorted(clusters):
             self.wake(cluster)
-
-
-def _record_unreachable_node(repositories: Repositories, node_id: str, last_seen: float, now: float) -> frozenset[str]:
-    """Store the node's last-seen time and a `node-unreachable` event, and return the affected clusters."""
-    node = repositories.nodes.get(node_id)
-    claim = repositories.claims.get(node_id)
-    clusters = frozenset({claim.cluster} if claim else ())
-    if node is not None:  # the node may have been forgotten in the meantime
-        repositories.nodes.set_last_seen({node_id: last_seen})
-        message = f"Node {node.name} is unreachable (missed 3 heartbeats). Its containers are left unchanged."
-        repositories.events.append(Event("node-unreachable", message, next(iter(clusters), ""), node.name), now)
-    return clusters

@@ -16,6 +16,7 @@ from fairlead_controller.config import format_endpoint
 from fairlead_controller.dispatch.server import add_enrollment_services, add_fleet_services
 from fairlead_controller.dispatch.snapshot_transfer import add_snapshot_transfer_service
 from fairlead_controller.grpc_server.errors import ErrorInterceptor
+from fairlead_controller.grpc_server.values import ValueInterceptor
 from fairlead_controller.process.build import Subsystems
 from fairlead_controller.process.reflection import enable_reflection
 from fairlead_wire.errors import Refused
@@ -50,7 +51,7 @@ async def open_listeners(
     subsystems: Subsystems, get_credentials: CredentialsProvider, listen: str, enroll_port: int, fleet_port: int
 ) -> Listeners:
     """Bind both ports and start serving. Raises `Refused`, and starts neither server, if a port cannot be bound."""
-    enrollment = grpc.aio.server(interceptors=(ErrorInterceptor(),), options=SERVER_OPTIONS)
+    enrollment = grpc.aio.server(interceptors=(ErrorInterceptor(), ValueInterceptor()), options=SERVER_OPTIONS)
     add_enrollment_services(enrollment, subsystems.dispatch)
     add_invitation_service(enrollment, subsystems.deps)
     fleet = grpc.aio.server(interceptors=build_fleet_interceptors(subsystems.deps), options=SERVER_OPTIONS)

@@ -60,6 +60,7 @@ async def render_metrics(deps: ApiDependencies, full_survey: FleetSummary) -> st
                 _collect_controller_metrics(await deps.get_disk_usage(), dict(deps.authorizer.call_counts))
             )
         )
+        registry.register(_StaticCollector(_collect_report_metrics(deps.observations.get_dropped_counts())))
         if deps.controller_backups is not None:
             registry.register(_StaticCollector(_collect_s3_backup_metrics(deps.controller_backups.get_status())))
         upgrade = await deps.store.read(lambda repositories: repositories.agent_upgrades.get())
@@ -97,6 +98,15 @@ def _collect_controller_metrics(disk_usage: ControllerDisk, calls: Mapping[tuple
         "Completed API calls by method and outcome, excluding calls from agents.",
         "method outcome",
         calls.items(),
+    )
+
+
+def _collect_report_metrics(dropped: Mapping[str, int]) -> Iterator[Metric]:
+    yield _build_metric_family(
+        "node_reports_dropped_total",
+        "Reports about nodes that the controller could not store and dropped, by kind.",
+        "kind",
+        (([kind], count) for kind, count in dropped.items()),
     )
 
 
