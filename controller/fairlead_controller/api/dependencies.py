@@ -12,6 +12,7 @@ from typing import Protocol
 from fairlead_controller.api.authorization import Authorizer
 from fairlead_controller.backups.manager import SnapshotManager
 from fairlead_controller.feed import ChangeFeed
+from fairlead_controller.loop_lag import LoopLagMonitor
 from fairlead_controller.model.controllers.status import HighAvailabilityStatus
 from fairlead_controller.model.disk_usage import ControllerDisk
 from fairlead_controller.model.operation import Operation, Step
@@ -73,6 +74,7 @@ class ApiDependencies:
     get_availability: Callable[[], HighAvailabilityStatus] = HighAvailabilityStatus
     require_lease: Callable[[], None] | None = None
     """Exits the process unless this controller is still the leader. None if the database allows no standbys."""
+    loop_lag: LoopLagMonitor = field(default_factory=LoopLagMonitor)
 
     @cached_property
     def authorizer(self) -> Authorizer:
