@@ -27,7 +27,7 @@ PAUSE_FACTOR = 20
 
 
 async def back_up_changes(
-    store: Store, data_dir: Path, clock: Clock, sleep: Callable[[float], Awaitable[None]] = asyncio.sleep
+    store: backup.CopyableStore, data_dir: Path, clock: Clock, sleep: Callable[[float], Awaitable[None]] = asyncio.sleep
 ) -> None:
     """Back up the database after each relevant change, until canceled.
 
@@ -40,7 +40,9 @@ async def back_up_changes(
         try:
             fingerprint = await store.read(read_fingerprint)
             if fingerprint not in ("", saved):
-                await asyncio.to_thread(backup.backup_if_changed, data_dir, fingerprint, clock.now())
+                await asyncio.to_thread(
+                    backup.backup_if_changed, data_dir, fingerprint, clock.now(), store.copy_to_file
+                )
                 saved = fingerprint
             pause = max(CHECK_INTERVAL_SECONDS, PAUSE_FACTOR * (time.monotonic() - started))
         except FairleadError as error:

@@ -184,7 +184,9 @@ class S3Backups:
     async def _upload_database(self, bucket: FleetBucket, name: BackupName) -> None:
         path = self._data_dir / sqlite_backup.BACKUP_DIR / UPLOAD_FILE
         try:
-            await run_shielded(asyncio.to_thread(sqlite_backup.write_backup, self._data_dir, path))
+            await run_shielded(
+                asyncio.to_thread(sqlite_backup.write_backup, self._data_dir, path, self._store.copy_to_file)
+            )
             async with aclosing(read_file(path)) as chunks:
                 await bucket.objects.write(name.database_object, chunks, path.stat().st_size)
         except OSError as error:

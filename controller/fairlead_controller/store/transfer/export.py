@@ -4,15 +4,30 @@ from __future__ import annotations
 
 import sqlite3
 import threading
+from collections.abc import Mapping
 from contextlib import closing
 from functools import cache
 from pathlib import Path
+from typing import Any
 
-from sqlalchemy import Column, Connection, Integer, LargeBinary, MetaData, Table, select
+from sqlalchemy import (
+    Boolean,
+    Column,
+    Connection,
+    Float,
+    Integer,
+    LargeBinary,
+    MetaData,
+    String,
+    Table,
+    inspect,
+    select,
+)
 from sqlalchemy.dialects import sqlite
 from sqlalchemy.schema import CreateTable
 
 from fairlead_controller.store import migrate
+from fairlead_controller.store.errors import StorageFault
 from fairlead_controller.store.sqlite.backup import check_integrity
 from fairlead_controller.store.sqlite.engine import create_memory_engine
 from fairlead_controller.store.transfer.sequences import read_last_id, write_last_sqlite_id
@@ -21,6 +36,12 @@ from fairlead_wire.errors import Refused
 BATCH_ROWS = 500
 LARGE_BATCH_ROWS = 16
 """The batch size of tables with binary columns. One assignment or revision can have several megabytes."""
+_SUPPORT_TABLE_PREFIX = "fairlead_"  # the tables with which controllers coordinate
+_SELECT_KEY_COLUMNS = """
+SELECT relname, attname FROM pg_index JOIN pg_class ON oid = indrelid JOIN pg_attribute ON attrelid = indrelid
+WHERE indisprimary AND attnum = ANY(indkey) AND pg_table_is_visible(oid)
+"""
+_SQLITE_TYPES: Mapping[type, Any] = {int: Integer, float: Float, bool: Boolean, bytes: LargeBinary}
 # Alembic keeps the state of a running migration in global variables.
 _MIGRATION_LOCK = threading.Lock()
 
@@ -31,32 +52,40 @@ def export_database(source: Connection, target: Path) -> None:
     `source` must use the isolation level REPEATABLE READ, so that all tables are read in one snapshot. Raises
     `sqlite3.Error` and SQLAlchemy's errors.
     """
-    revision, metadata = migrate.read_schema_revision(source), MetaData()
-    metadata.reflect(source)
+    revision = migrate.read_schema_revision(source)
+    if not revision:  # also the case if a restore has replaced the tables since the snapshot
+        raise StorageFault("Cannot back up the PostgreSQL database, because it has no tables.", "Try again.")
+    tables = _reflect_tables(source, list_fairlead_tables(source))
     with closing(sqlite3.connect(target)) as copy:
         # The caller discards an incomplete file, and syncs a complete one.
         copy.executescript("PRAGMA journal_mode=OFF; PRAGMA synchronous=OFF")
-        for statement in list_schema_statements(revision) or map(_build_create_statement, metadata.sorted_tables):
+        for statement in _read_sqlite_schema(revision).values() or map(_build_create_statement, tables):
             copy.execute(statement)
-        names = {name for (name,) in copy.execute("SELECT name FROM sqlite_master WHERE type = 'table'")}
-        for table in metadata.sorted_tables:
-            if table.name in names:
-                _copy_table(source, table, copy)
+        for table in tables:
+            _copy_table(source, table, copy)
         copy.commit()
     check_integrity(target)
 
 
+def list_fairlead_tables(connection: Connection) -> list[str]:
+    """Return the names of the tables that a backup contains. For a newer release's schema, these are all tables."""
+    if not (revision := migrate.read_schema_revision(connection)):
+        return []
+    names, schema = inspect(connection).get_table_names(), _read_sqlite_schema(revision)
+    return [name for name in names if (name in schema if schema else not name.startswith(_SUPPORT_TABLE_PREFIX))]
+
+
 @cache
-def list_schema_statements(revision: str) -> tuple[str, ...]:
-    """Return the statements that create a schema revision in SQLite, or nothing if this release does not know it."""
+def _read_sqlite_schema(revision: str) -> Mapping[str, str]:
+    """Return the statement that creates each table and index of a revision in SQLite, or nothing if it is unknown."""
     engine = create_memory_engine()
     try:
         with _MIGRATION_LOCK, engine.begin() as connection:
-            migrate.upgrade_schema(connection, revision or "base")
-            query = "SELECT sql FROM sqlite_master WHERE name NOT LIKE 'sqlite_%' ORDER BY type DESC, name"
-            return tuple(connection.exec_driver_sql(query).scalars())
+            migrate.upgrade_schema(connection, revision)
+            query = "SELECT name, sql FROM sqlite_master WHERE name NOT LIKE 'sqlite_%' ORDER BY type DESC, name"
+            return {row.name: row.sql for row in connection.exec_driver_sql(query)}
     except Refused:
-        return ()
+        return {}
     finally:
         engine.dispose()
 
@@ -66,12 +95,21 @@ def choose_batch_rows(table: Table) -> int:
     return LARGE_BATCH_ROWS if any(isinstance(column.type, LargeBinary) for column in table.columns) else BATCH_ROWS
 
 
+def _reflect_tables(source: Connection, names: list[str]) -> list[Table]:
+    """Return the tables with their columns and primary keys. `MetaData.reflect` fails with `PortableDialect`."""
+    keys, tables = set(map(tuple, source.exec_driver_sql(_SELECT_KEY_COLUMNS))), []
+    for (_, name), columns in inspect(source).get_multi_columns(filter_names=names).items():
+        definitions = (Column(item["name"], item["type"], primary_key=(name, item["name"]) in keys) for item in columns)
+        tables.append(Table(name, MetaData(), *definitions))
+    return tables
+
+
 def _build_create_statement(table: Table) -> str:
     """Return the statement that creates a table of a newer release in SQLite, with its columns and primary key."""
     columns = (
         Column(
             column.name,
-            Integer() if isinstance(column.type, Integer) else column.type.as_generic(),
+            _SQLITE_TYPES.get(column.type.python_type, String)(),
             primary_key=column.primary_key,
         )
         for column in table.columns

@@ -1,0 +1,46 @@
+"""Replaces the content of a PostgreSQL database with that of a SQLite file."""
+
+from __future__ import annotations
+
+import sqlite3
+from collections.abc import Callable
+from contextlib import closing
+from pathlib import Path
+
+from sqlalchemy import Connection, Table
+
+from fairlead_controller.store import migrate
+from fairlead_controller.store.tables import Row
+from fairlead_controller.store.transfer.export import choose_batch_rows, list_fairlead_tables
+from fairlead_controller.store.transfer.sequences import read_last_sqlite_id, restart_sequence
+from fairlead_controller.store.transfer.values import convert_row
+
+
+def import_database(source: Path, target: Connection, on_batch: Callable[[], None] = lambda: None) -> int:
+    """Replace Fairlead's tables with those of a SQLite file, and return the number of rows that had to be cleaned.
+
+    The file must have this release's schema. Everything happens in the transaction of `target`, which the caller
+    commits. `on_batch` is called regularly, and can raise to cancel the import.
+    """
+    # The old tables are not reused, because they may have any schema revision, including a newer one.
+    if old_tables := list_fairlead_tables(target):
+        target.exec_driver_sql(f"DROP TABLE {', '.join(map(target.dialect.identifier_preparer.quote, old_tables))}")
+    migrate.upgrade_schema(target)
+    with closing(sqlite3.connect(source)) as backup:
+        return sum(_import_table(backup, table, target, on_batch) for table in Row.metadata.sorted_tables)
+
+
+def _import_table(backup: sqlite3.Connection, table: Table, target: Connection, on_batch: Callable[[], None]) -> int:
+    """Copy one table in batches, and return the number of rows that were cleaned or omitted."""
+    names, cleaned_count = table.columns.keys(), 0
+    quoted_names = ", ".join(f'"{name}"' for name in names)
+    cursor = backup.execute(f'SELECT {quoted_names} FROM "{table.name}"')  # noqa: S608
+    while batch := cursor.fetchmany(choose_batch_rows(table)):
+        on_batch()
+        rows = [dict(zip(names, values, strict=True)) for values in batch]
+        converted = [convert_row(table, row) for row in rows]
+        cleaned_count += sum(row != result for row, result in zip(rows, converted, strict=True))
+        if kept := [row for row in converted if row is not None]:
+            target.execute(table.insert(), kept)
+    restart_sequence(target, table, read_last_sqlite_id(backup, table.name))
+    return cleaned_count
