@@ -16,6 +16,7 @@ from sqlmodel import Session, col, func, select
 
 from fairlead_controller.store.encryption import ValueCipher
 from fairlead_controller.store.repositories.base import Repository
+from fairlead_controller.store.repositories.packed_audit_lines import unpack_line
 from fairlead_controller.store.tables import AuditEndRow, AuditRow
 from fairlead_wire.errors import Refused
 from fairlead_wire.security.audit_chain import AuditLine, link_line
@@ -66,7 +67,7 @@ class SqlAudit(Repository):
         return AuditLine(hash="unsealed")
 
     def _fetch_lines(self, query: Any) -> tuple[AuditLine, ...]:
-        return tuple(AuditLine(**row) for row in self._session.connection().execute(query).mappings())
+        return tuple(unpack_line(AuditLine(**row)) for row in self._session.connection().execute(query).mappings())
 
 
 def _clean_line(line: AuditLine) -> AuditLine:
