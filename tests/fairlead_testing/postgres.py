@@ -122,10 +122,10 @@ class PostgresServer:
             cursor = connection.execute(statement.encode())
             return cursor.fetchall() if cursor.description else []
 
-    def create_database(self, options: str = "") -> str:
+    def create_database(self, options: str = "", template: str = "template0") -> str:
         """Create an empty database and return its name. `options` are those of CREATE DATABASE."""
         name = f"fleet{next(_database_numbers)}"
-        self.execute(f"CREATE DATABASE {name} OWNER {ROLE} TEMPLATE template0 {options}")
+        self.execute(f"CREATE DATABASE {name} OWNER {ROLE} TEMPLATE {template} {options}")
         return name
 
     def format_url(self, database: str, *others: PostgresServer) -> str:

@@ -72,7 +72,7 @@ def read_project_table(root: Path) -> Mapping[str, Any]:
 
 
 def read_runtime_lock(root: Path) -> str:
-    """Return the project's locked runtime dependencies and its `postgres` extra, with hashes, in requirements format."""
+    """Return the locked runtime dependencies and the `postgres` extra, with hashes, in requirements format."""
     project_table = read_project_table(root)
     lines = [*project_table["dependencies"], *project_table.get("optional-dependencies", {}).get("postgres", ())]
     names = {match[1] for line in lines if (match := REQUIREMENT_NAME.match(line))}

@@ -7,6 +7,7 @@ A data directory that was used with PostgreSQL stores the path of the URL file, 
 from __future__ import annotations
 
 import os
+import re
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -34,6 +35,11 @@ class DatabaseLocation:
 def locate_database(data_dir: Path, url_file: Path | None = None) -> DatabaseLocation:
     """Return the database's location. Without `url_file`, use the file that the data directory remembers, if any."""
     if url_file is not None:
+        if re.search(r"(^|/)postgres(ql)?:/", str(url_file)):
+            raise Invalid(
+                "--database-url-file requires the path of a file, not a URL.",
+                "Write the URL to a file, because other users can see a command's arguments.",
+            )
         # Symbolic links are kept, because the target of a mounted Kubernetes Secret changes with every update.
         return DatabaseLocation(data_dir, url_file.absolute())
     path = data_dir / URL_PATH_FILE

@@ -146,6 +146,7 @@ class SqlStore(ABC):
         self._disconnect()
         if self._lock is not None:
             self._lock.release()
+            self._lock = None
 
     def _run_read(self, work: Callable[[Repositories], T]) -> T:
         return self._run_transaction(self._engines.read_only, work)

@@ -10,10 +10,10 @@ from collections.abc import Callable
 from typing import Any
 
 import psycopg
-from sqlalchemy import Column, Engine, create_engine
+from sqlalchemy import Column, Engine, Integer, create_engine
 from sqlalchemy.dialects import registry
 from sqlalchemy.dialects.postgresql.base import PGTypeCompiler
-from sqlalchemy.dialects.postgresql.psycopg import PGDialect_psycopg
+from sqlalchemy.dialects.postgresql.psycopg import PGCompiler_psycopg, PGDialect_psycopg
 
 
 class _TypeCompiler(PGTypeCompiler):
@@ -25,10 +25,19 @@ class _TypeCompiler(PGTypeCompiler):
         return 'VARCHAR COLLATE "C"' if is_column_definition else "VARCHAR"
 
 
+class _StatementCompiler(PGCompiler_psycopg):
+    def render_bind_cast(self, type_: Any, dbapi_type: Any, sqltext: str) -> str:
+        # The driver picks an integer's type by its value. Some catalog functions do not accept BIGINT.
+        if isinstance(dbapi_type, Integer):
+            return sqltext
+        return str(super().render_bind_cast(type_, dbapi_type, sqltext))  # type: ignore[no-untyped-call]
+
+
 class PortableDialect(PGDialect_psycopg):
     """The psycopg dialect with SQLite's integer width and text order."""
 
     supports_statement_cache = True
+    statement_compiler = _StatementCompiler
     type_compiler_cls = _TypeCompiler
 
 

@@ -32,11 +32,6 @@ def read_url_file(path: Path) -> DatabaseUrl:
 
     Empty lines, comment lines and quotes around the URL are ignored.
     """
-    if re.search(r"(^|/)postgres(ql)?:/", str(path)):
-        raise Invalid(
-            "--database-url-file requires the path of a file, not a URL.",
-            "Write the URL to a file, because other users can see a command's arguments.",
-        )
     try:
         text = read_text(path, comment="#")
     except OSError as error:
