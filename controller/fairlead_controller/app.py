@@ -114,6 +114,7 @@ def init(
         str, typer.Option(metavar="NAME", help="Name of the CLI context. Default: the name of the context file.")
     ] = "",
     name: Annotated[str, typer.Option(metavar="NAME", help="User name of the first admin.")] = "admin",
+    database_url_file: DatabaseUrlOption = None,
     key_file: KeyFileOption = None,
     passphrase_file: PassphraseFileOption = None,
     systemd_credential: CredentialOption = False,
@@ -128,11 +129,16 @@ def init(
     key = setup.parse_key_options(key_file, passphrase_file, systemd_credential) or setup.get_default_key_source(data)
     context_path = context_file or get_default_context_path(context_name or address)
     admin = setup.ContextRequest(setup.make_user_principal(name, UserRole.ADMIN), context_path, context_name)
-    fleet = asyncio.run(setup.init_fleet(data, endpoints, key, admin, create_system_clock()))
-    typer.echo(f"Created fleet {fleet.id} in {data}. Wrote the admin context to {context_path}.")
+    fleet = asyncio.run(setup.init_fleet(data, endpoints, key, admin, create_system_clock(), database_url_file))
+    location = "PostgreSQL" if database_url_file else data
+    typer.echo(f"Created fleet {fleet.id} in {location}. Wrote the admin context to {context_path}.")
     if not (passphrase_file or systemd_credential):
         typer.echo(f"Copy the encryption key {key.path} to another machine. Backups cannot be restored without it.")
     typer.echo(f"Next, start the controller's container, or run `fairlead-controller serve --data {data}`.")
+    if database_url_file:
+        typer.echo(
+            "To add a standby, run `fairlead-controller serve` with this database and key on another server."
+        )
 
 
 @app.command("admin-cert")
@@ -151,6 +157,7 @@ def admin_cert(
         str, typer.Option(metavar="NAME", help="Name of the CLI context. Default: the name of the context file.")
     ] = "",
     days: Annotated[int, typer.Option(min=1, max=3650, help="Certificate lifetime in days.")] = 365,
+    database_url_file: DatabaseUrlOption = None,
     key_file: KeyFileOption = None,
     passphrase_file: PassphraseFileOption = None,
     systemd_credential: CredentialOption = False,
@@ -164,11 +171,16 @@ def admin_cert(
     context_path = context_file or get_default_context_path(context_name or name)
     request = setup.ContextRequest(setup.make_user_principal(name, role), context_path, context_name, days)
     key = setup.parse_key_options(key_file, passphrase_file, systemd_credential)
-    fleet = asyncio.run(setup.issue_user_context(data, request, create_system_clock(), key))
+    fleet = asyncio.run(setup.issue_user_context(data, request, create_system_clock(), key, database_url_file))
     typer.echo(f"Wrote {context_path}. It grants {name} the {role.value} role in fleet {fleet.id} for {days} days.")
 
 
-@app.command()
+@app.command(
+    epilog="\b\nExamples:\n"
+    "  fairlead-controller serve --web-port 7074\n"
+    "  fairlead-controller serve --database-url-file database-url --key-file seal.key \\\n"
+    "    --advertise-address 192.0.2.11 --shared-dir /mnt/fairlead --health-port 7075"
+)
 def serve(
     data: DataOption = DEFAULT_DATA_DIR,
     listen: Annotated[str, typer.Option(metavar="ADDRESS", help="IP address to listen on.")] = "0.0.0.0",  # noqa: S104
@@ -224,6 +236,29 @@ def serve(
         ),
     ] = None,
     log_format: Annotated[LogFormatChoice, typer.Option(help="Format of log lines.")] = LogFormatChoice.CONSOLE,
+    database_url_file: DatabaseUrlOption = None,
+    shared_dir: SharedDirOption = None,
+    name: Annotated[
+        str,
+        typer.Option(
+            "--name", metavar="NAME", help="Name of this controller in `fairlead fleet show`. Default: the hostname."
+        ),
+    ] = "",
+    advertise_address: Annotated[
+        str,
+        typer.Option(
+            metavar="HOST",
+            help="Hostname or IP address of this controller, which agents and clients add to the addresses that they "
+            "fail over to. Omit it behind a load balancer.",
+        ),
+    ] = "",
+    health_port: Annotated[
+        int,
+        typer.Option(
+            help="Plain HTTP port for health checks, such as 7075. /healthz returns 200 on the leader and 503 on a "
+            "standby. /livez returns 200 on both. 0 disables the port."
+        ),
+    ] = 0,
     key_file: KeyFileOption = None,
     passphrase_file: PassphraseFileOption = None,
     systemd_credential: CredentialOption = False,
@@ -231,6 +266,10 @@ def serve(
     """Run the controller.
 
     Runs in the foreground until it receives SIGTERM or you press Ctrl-C.
+
+    For high availability, run several controllers with the same PostgreSQL database and encryption key. One of them is
+    the leader, and the others wait as standbys. A leader that loses its database connection exits with status 75.
+    Restart it, and it becomes a standby.
     """
     # gRPC logs every failed handshake of every port scanner. The controller logs the relevant failures itself.
     os.environ.setdefault("GRPC_VERBOSITY", "NONE")
@@ -251,13 +290,18 @@ def serve(
         program,
         registry_port,
         WebConfig(web_port, web_host, web_certificate, web_key),
+        database_url_file,
+        shared_dir,
+        name,
+        advertise_address,
+        health_port,
     )
-    if init_address and not setup.has_database(data):
+    if init_address and not setup.has_database(data, database_url_file):
         endpoints = setup.FleetEndpoints(init_address, enrol_port or ENROLL_PORT, fleet_port or FLEET_PORT)
         context_path = init_context_file or get_default_context_path(init_address)
         admin = setup.ContextRequest(setup.make_user_principal("admin", UserRole.ADMIN), context_path)
         new_key = key or setup.get_default_key_source(data)
-        asyncio.run(setup.init_fleet(data, endpoints, new_key, admin, create_system_clock()))
+        asyncio.run(setup.init_fleet(data, endpoints, new_key, admin, create_system_clock(), database_url_file))
     asyncio.run(serve_until_signal(config, key, create_system_clock()))
 
 

@@ -81,11 +81,6 @@ class ServeConfig:
             check_port(self.health_port)
 
     @property
-    def shared_root(self) -> Path:
-        """The directory that contains the registry's images and the controller's snapshot copies."""
-        return self.shared_dir or self.data_dir
-
-    @property
     def controller_name(self) -> str:
         """The name under which `fairlead fleet show` lists this controller."""
         return self.name or socket.gethostname()

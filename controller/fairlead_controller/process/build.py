@@ -10,6 +10,7 @@ from fairlead_controller.backups.dependencies import BackupDependencies
 from fairlead_controller.backups.manager import SnapshotManager
 from fairlead_controller.dispatch.server import Dispatch
 from fairlead_controller.feed import ChangeFeed
+from fairlead_controller.model.controllers.status import HighAvailabilityStatus
 from fairlead_controller.model.disk_usage import ControllerDisk
 from fairlead_controller.plan.validation.component_options import SchemaLookup
 from fairlead_controller.ports import Clock, ControllerBackups, FleetImages, SnapshotStorages
@@ -54,6 +55,8 @@ def build_subsystems(
     read_disk_usage: Callable[[], Awaitable[ControllerDisk]] = get_empty_disk_usage,
     storages: SnapshotStorages | None = None,
     controller_backups: ControllerBackups | None = None,
+    get_availability: Callable[[], HighAvailabilityStatus] = HighAvailabilityStatus,
+    require_lease: Callable[[], None] | None = None,
 ) -> Subsystems:
     """Create and connect the agent dispatch, the reconciler, the backups, the API dependencies and the dashboard.
 
@@ -85,5 +88,7 @@ def build_subsystems(
         option_schemas,
         read_disk_usage,
         controller_backups=controller_backups,
+        get_availability=get_availability,
+        require_lease=require_lease,
     )
     return Subsystems(dispatch, reconciler, deps, DashboardSite(deps))

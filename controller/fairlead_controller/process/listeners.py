@@ -18,6 +18,7 @@ from fairlead_controller.dispatch.snapshot_transfer import add_snapshot_transfer
 from fairlead_controller.grpc_server.errors import ErrorInterceptor
 from fairlead_controller.grpc_server.values import ValueInterceptor
 from fairlead_controller.process.build import Subsystems
+from fairlead_controller.process.leadership.lease import LeaseInterceptor
 from fairlead_controller.process.reflection import enable_reflection
 from fairlead_wire.errors import Refused
 from fairlead_wire.security.channels import (
@@ -51,10 +52,12 @@ async def open_listeners(
     subsystems: Subsystems, get_credentials: CredentialsProvider, listen: str, enroll_port: int, fleet_port: int
 ) -> Listeners:
     """Bind both ports and start serving. Raises `Refused`, and starts neither server, if a port cannot be bound."""
-    enrollment = grpc.aio.server(interceptors=(ErrorInterceptor(), ValueInterceptor()), options=SERVER_OPTIONS)
+    require_lease = subsystems.deps.require_lease
+    lease = (LeaseInterceptor(require_lease),) if require_lease else ()
+    enrollment = grpc.aio.server(interceptors=(*lease, ErrorInterceptor(), ValueInterceptor()), options=SERVER_OPTIONS)
     add_enrollment_services(enrollment, subsystems.dispatch)
     add_invitation_service(enrollment, subsystems.deps)
-    fleet = grpc.aio.server(interceptors=build_fleet_interceptors(subsystems.deps), options=SERVER_OPTIONS)
+    fleet = grpc.aio.server(interceptors=(*lease, *build_fleet_interceptors(subsystems.deps)), options=SERVER_OPTIONS)
     add_fleet_services(fleet, subsystems.dispatch)
     add_snapshot_transfer_service(fleet, subsystems.deps.store, subsystems.deps.backups)
     add_api_services(fleet, subsystems.deps, subsystems.site)

@@ -1,21 +1,19 @@
-"""Runs the controller: opens the store, starts the subsystems, and listens until it is stopped."""
+"""Runs the controller: becomes the leader, starts the subsystems, and listens until it is stopped."""
 
 from __future__ import annotations
 
 import asyncio
 import signal
 from collections.abc import AsyncIterator, Callable, Coroutine
-from contextlib import AsyncExitStack, asynccontextmanager
+from contextlib import AsyncExitStack, ExitStack, asynccontextmanager
 from pathlib import Path
 from typing import Any
 
 import structlog
 
 from fairlead_controller.api.dependencies import get_agent_image
-from fairlead_controller.backups.storages import FleetSnapshotStorages
 from fairlead_controller.config import ServeConfig, format_endpoint, parse_endpoint_host, parse_endpoint_port
 from fairlead_controller.dispatch.fleet_ca_rotator import FleetCaRotator
-from fairlead_controller.images.fleet_images import StoredImages
 from fairlead_controller.images.registry_process import RegistryProcess, RegistryProcessConfig
 from fairlead_controller.model.fleet import FleetRecord
 from fairlead_controller.pki.fleet_ca import issue_registry_certificate
@@ -24,18 +22,18 @@ from fairlead_controller.pki.server_certificate import ControllerCertificate
 from fairlead_controller.pki.signing import IssueStamp
 from fairlead_controller.ports import Clock
 from fairlead_controller.process.build import build_subsystems
+from fairlead_controller.process.capacity import release_memory_forever
 from fairlead_controller.process.change_backups import back_up_changes
+from fairlead_controller.process.controller_files import open_controller_files
 from fairlead_controller.process.daily import run_maintenance_forever
-from fairlead_controller.process.image_backups import IMAGES_DIR
+from fairlead_controller.process.leadership.candidate import Candidate, Leadership
+from fairlead_controller.process.leadership.directory import REPORT_INTERVAL_SECONDS
+from fairlead_controller.process.leadership.health import HealthChecks, serve_health
 from fairlead_controller.process.listeners import Listeners, open_listeners
-from fairlead_controller.process.s3_backups import S3Backups
 from fairlead_controller.process.setup import read_fleet_and_ca
-from fairlead_controller.reconcile.pinned_images import list_pinned_images
 from fairlead_controller.spec.option_schemas import load_option_schemas
 from fairlead_controller.store.key_sources import KeySource
-from fairlead_controller.store.sqlite.backup import DiskUsageMonitor
 from fairlead_controller.store.sqlite.filesystem_check import detect_network_filesystem
-from fairlead_controller.store.sqlite_store import SqliteStore
 from fairlead_controller.web.certificate import WebCertificate
 from fairlead_wire.images.references import get_repository
 from fairlead_wire.security.channels import Credentials
@@ -43,56 +41,83 @@ from fairlead_wire.security.identity import encode_key_pem, generate_key
 
 _log = structlog.get_logger(__name__)
 
+TAKEOVER_TIMEOUT_SECONDS = 300.0
+SHUTDOWN_TIMEOUT_SECONDS = 15.0
+"""A leader that hangs while it starts or stops serves nothing, but would keep the standbys waiting."""
+
 
 async def serve_until_signal(config: ServeConfig, key: KeySource | None, clock: Clock) -> None:
-    """Run the controller until SIGTERM or SIGINT. Raises `FairleadError` if it cannot start."""
-    stop = asyncio.Event()
+    """Run the controller until SIGTERM or SIGINT. Raises `FairleadError` if it cannot start.
+
+    On PostgreSQL, the controller first waits as a standby, and the process exits with status 75 if it loses leadership.
+    """
+    stop, serving = asyncio.Event(), asyncio.Event()
     for signal_number in (signal.SIGTERM, signal.SIGINT):
         asyncio.get_running_loop().add_signal_handler(signal_number, stop.set)
-    async with run_controller(config, key, clock) as listeners:
-        _log.info("serving", enrolment=listeners.enrollment_endpoint, fleet=listeners.fleet_endpoint)
-        if config.registry is None:
-            _log.warning(
-                "registry program not found, nodes cannot pull images from this controller",
-                next_step="Start the controller with --registry PROGRAM.",
-            )
-        if kind := detect_network_filesystem(config.data_dir):
-            _log.warning(
-                f"the database is on a network file system ({kind}) and can become corrupted",
-                next_step="Move the data directory to a local disk.",
-            )
-        await stop.wait()
-        _log.info("stopping")
+    candidate, leadership = Candidate(config, key, clock), None
+
+    def is_serving() -> bool:
+        return serving.is_set() and not stop.is_set() and leadership is not None and leadership.store.has_lease()
+
+    with ExitStack() as deadline:
+        async with AsyncExitStack() as stack:
+            if config.health_port:
+                checks = HealthChecks(is_serving, candidate.can_reach_database)
+                await stack.enter_async_context(serve_health(config.listen, config.health_port, checks))
+            if (leadership := await stack.enter_async_context(candidate.lead(stop))) is not None:
+                with leadership.limit_duration("The takeover", TAKEOVER_TIMEOUT_SECONDS):
+                    listeners = await stack.enter_async_context(_run_leader(config, leadership, clock))
+                serving.set()
+                _log_startup(config, leadership, listeners)
+                await stop.wait()
+                _log.info("stopping")
+                deadline.enter_context(leadership.limit_duration("The shutdown", SHUTDOWN_TIMEOUT_SECONDS))
     _log.info("stopped")
+
+
+def _log_startup(config: ServeConfig, leadership: Leadership, listeners: Listeners) -> None:
+    _log.info("serving", enrolment=listeners.enrollment_endpoint, fleet=listeners.fleet_endpoint)
+    if config.registry is None:
+        _log.warning(
+            "registry program not found, nodes cannot pull images from this controller",
+            next_step="Start the controller with --registry PROGRAM.",
+        )
+    if not leadership.has_standbys and (kind := detect_network_filesystem(config.data_dir)):
+        _log.warning(
+            f"the database is on a network file system ({kind}) and can become corrupted",
+            next_step="Move the data directory to a local disk.",
+        )
 
 
 @asynccontextmanager
 async def run_controller(config: ServeConfig, key: KeySource | None, clock: Clock) -> AsyncIterator[Listeners]:
-    """Run a controller for the duration of the block, and yield its listeners. Shutdown is in reverse order."""
+    """Become the leader, run the controller for the duration of the block, and yield its listeners."""
+    async with Candidate(config, key, clock).lead(asyncio.Event()) as leadership:
+        assert leadership is not None  # nothing stops the wait
+        async with _run_leader(config, leadership, clock) as listeners:
+            yield listeners
+
+
+@asynccontextmanager
+async def _run_leader(config: ServeConfig, leadership: Leadership, clock: Clock) -> AsyncIterator[Listeners]:
+    """Start the subsystems and the listeners for the duration of the block. Shutdown is in reverse order."""
     async with AsyncExitStack() as stack:
-        store = await asyncio.to_thread(SqliteStore.open_exclusive, config.data_dir, key)
-        stack.push_async_callback(store.close)
+        store, require_lease = leadership.store, leadership.require_lease
         fleet, ca = await store.read(lambda repositories: read_fleet_and_ca(repositories, config.data_dir))
-        # The path must be absolute, because the registry process has another working directory.
-        images = StoredImages(
-            (config.data_dir / IMAGES_DIR).absolute(),
-            clock.now,
-            read_pinned_builds=lambda: store.read(list_pinned_images),
+        files = await open_controller_files(
+            stack, store, config.data_dir, leadership.shared, fleet.id, clock, require_lease or (lambda: None)
         )
-        stack.push_async_callback(images.close)
-        await images.open()
-        storages = FleetSnapshotStorages(store, config.data_dir, fleet.id, await store.read_backup_key())
-        stack.callback(storages.close)
-        await storages.open()
-        s3_backups = S3Backups(store, storages, images, config.data_dir, clock)
+        images, s3_backups = files.images, files.s3_backups
         subsystems = build_subsystems(
             store,
             clock,
             images,
             load_option_schemas,
-            DiskUsageMonitor(config.data_dir).read,
-            storages,
+            files.read_disk_usage,
+            files.storages,
             s3_backups,
+            leadership.directory.get_status,
+            require_lease,
         )
         stack.push_async_callback(subsystems.close)
         await subsystems.start()
@@ -101,6 +126,7 @@ async def run_controller(config: ServeConfig, key: KeySource | None, clock: Cloc
         server_certificate, trust = ControllerCertificate(fleet.id, ca, clock), subsystems.deps.fleet_trust
         trust.on_ca_change(lambda latest: server_certificate.set_cas(latest.serving, latest.bundle))
         await trust.reload()
+        await leadership.refresh_replication()
         listeners = await open_listeners(
             subsystems, server_certificate.get_credentials, config.listen, enroll_port, fleet_port
         )
@@ -119,12 +145,21 @@ async def run_controller(config: ServeConfig, key: KeySource | None, clock: Cloc
         _start_background_task(stack, "back up after changes", back_up_changes(store, config.data_dir, clock))
         _start_background_task(stack, "back up to S3", s3_backups.run())
         _start_background_task(stack, "delete unused image blobs", images.collect_garbage_forever())
+        _start_background_task(stack, "release memory", release_memory_forever(store))
+        if leadership.has_standbys:
+            _start_background_task(stack, "monitor the database", _refresh_forever(leadership))
         if config.registry is not None:
             registry_config = _build_registry_config(config, config.registry, images.directory, fleet, trust, clock)
             registry = RegistryProcess(registry_config, images.set_registry_endpoint, images.set_anonymous_pulls)
             trust.on_ca_change(lambda _: registry.restart())
             _start_background_task(stack, "registry", registry.run())
         yield listeners
+
+
+async def _refresh_forever(leadership: Leadership) -> None:
+    while True:
+        await asyncio.sleep(REPORT_INTERVAL_SECONDS)
+        await leadership.refresh_replication()
 
 
 def _build_registry_config(

@@ -27,7 +27,11 @@ TIMEOUT_SECONDS = 90.0
 
 @dataclass
 class ControllerProcess:
-    """A controller subprocess with its data in `directory`. `args` are extra arguments for `serve`."""
+    """A controller subprocess with its data in `directory`. `args` are extra arguments for `serve`.
+
+    The fleet is created in the PostgreSQL database in `url_file`, or else in SQLite. A controller with
+    `creates_fleet=False` joins an existing fleet. `host` is the loopback address to listen on.
+    """
 
     directory: Path
     args: tuple[str, ...] = ()
@@ -35,11 +39,16 @@ class ControllerProcess:
     fleet_port: int = field(default_factory=reserve_port)
     registry_port: int = field(default_factory=reserve_port)
     process: subprocess.Popen[str] | None = None
+    url_file: Path | None = None
+    host: str = "127.0.0.1"
+    enroll_port: int = field(default_factory=reserve_port)
+    creates_fleet: bool = True
 
     def __post_init__(self) -> None:
-        args = ["init", "--data", str(self.data), "--address", "127.0.0.1", "--enrol-port", str(reserve_port())]
-        args += ["--fleet-port", str(self.fleet_port), "--context-file", str(self.directory / "admin.json")]
-        assert main(args) == 0
+        if self.creates_fleet:
+            args = ["init", *self._database_args, "--address", self.host, "--enrol-port", str(self.enroll_port)]
+            args += ["--fleet-port", str(self.fleet_port), "--context-file", str(self.directory / "admin.json")]
+            assert main(args) == 0
         self._lines: queue.Queue[dict[str, Any]] = queue.Queue()
 
     @property
@@ -47,8 +56,12 @@ class ControllerProcess:
         return self.directory / "data"
 
     @property
+    def _database_args(self) -> list[str]:
+        return ["--data", str(self.data), *(["--database-url-file", str(self.url_file)] if self.url_file else [])]
+
+    @property
     def registry(self) -> str:
-        return f"127.0.0.1:{self.registry_port}"
+        return f"{self.host}:{self.registry_port}"
 
     @property
     def pid(self) -> int:
@@ -56,7 +69,7 @@ class ControllerProcess:
         return self.process.pid
 
     def start(self) -> None:
-        args = ["serve", "--data", str(self.data), "--listen", "127.0.0.1", "--log-format", "json"]
+        args = ["serve", *self._database_args, "--listen", self.host, "--log-format", "json"]
         args += ["--registry-port", str(self.registry_port), *self.args]
         environment = {**self.environment, "PYTHONPATH": os.pathsep.join(path for path in sys.path if path)}
         self.process = subprocess.Popen(
@@ -91,6 +104,19 @@ class ControllerProcess:
         self.process.terminate()
         return self.process.wait(TIMEOUT_SECONDS)
 
+    def send_signal(self, number: int) -> None:
+        assert self.process is not None
+        self.process.send_signal(number)
+
+    def wait_for_exit(self) -> int:
+        """Wait until the controller exits, and return its exit code."""
+        assert self.process is not None
+        return self.process.wait(TIMEOUT_SECONDS)
+
+    @property
+    def is_running(self) -> bool:
+        return self.process is not None and self.process.poll() is None
+
     def close(self) -> None:
         if self.process is not None:
             self.kill()
@@ -102,7 +128,7 @@ class ControllerProcess:
         )
 
     def channel(self) -> grpc.aio.Channel:
-        return open_channel(f"127.0.0.1:{self.fleet_port}", self.credentials())
+        return open_channel(f"{self.host}:{self.fleet_port}", self.credentials())
 
 
 def list_child_pids(pid: int) -> list[int]:

@@ -7,9 +7,10 @@ from collections.abc import Sequence
 from fairlead.api.v1 import controllers_pb2 as pb
 from fairlead_controller.api.dependencies import ApiDependencies
 from fairlead_controller.api.views.messages import build_concern_message, to_timestamp
+from fairlead_controller.model.backups.shared_storage import describe_unshared_storage
 from fairlead_controller.model.concern import Concern
 from fairlead_controller.model.controllers.status import ControllerRecord, ControllerRole
-from fairlead_controller.plan.status.controllers import list_availability_concerns
+from fairlead_controller.plan.status.controllers import SHARED_STORAGE, list_availability_concerns
 
 _ROLES = {
     ControllerRole.LEADER: pb.CONTROLLER_ROLE_LEADER,
@@ -22,7 +23,14 @@ _REPLICATION = {None: pb.REPLICATION_UNSPECIFIED, True: pb.REPLICATION_SYNCHRONO
 
 async def read_availability_concerns(deps: ApiDependencies) -> Sequence[Concern]:
     """Return the warnings about the controllers, their storage and PostgreSQL's replication."""
-    return [*list_availability_concerns(deps.get_availability())]
+    status = deps.get_availability()
+    concerns = [*list_availability_concerns(status)]
+    ids = {controller.name: controller.shared_dir_id for controller in status.list_running()}
+    if len({*ids.values()}) > 1:
+        s3 = await deps.store.read(lambda repositories: repositories.s3_settings.get())
+        if (warning := describe_unshared_storage(ids, s3)) is not None:
+            concerns.append(Concern((), SHARED_STORAGE, warning[0], cure=warning[1], warning=True))
+    return concerns
 
 
 async def read_high_availability(deps: ApiDependencies) -> pb.HighAvailability:
