@@ -145,6 +145,7 @@ async def _run_leader(config: ServeConfig, leadership: Leadership, clock: Clock)
         _start_background_task(stack, "back up after changes", back_up_changes(store, config.data_dir, clock))
         _start_background_task(stack, "back up to S3", s3_backups.run())
         _start_background_task(stack, "delete unused image blobs", images.collect_garbage_forever())
+        _start_background_task(stack, "measure the event loop lag", subsystems.deps.loop_lag.run())
         _start_background_task(stack, "release memory", release_memory_forever(store))
         if leadership.has_standbys:
             _start_background_task(stack, "monitor the database", _refresh_forever(leadership))

@@ -1,12 +1,13 @@
-"""Builds the Prometheus metrics of the leader, the standbys and the database."""
+"""Builds the Prometheus metrics of the leader, the standbys, the database and the event loop."""
 
 from __future__ import annotations
 
 from collections.abc import Iterator
 
 from prometheus_client import Metric
-from prometheus_client.core import GaugeMetricFamily
+from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily
 
+from fairlead_controller.loop_lag import LoopLagMonitor
 from fairlead_controller.model.controllers.status import ControllerRole, HighAvailabilityStatus
 
 
@@ -37,3 +38,19 @@ def collect_availability_metrics(status: HighAvailabilityStatus) -> Iterator[Met
         "Unix time at which the current leader took over or started.",
         max((leader.since for leader in status.list_with_role(ControllerRole.LEADER)), default=0.0),
     )
+
+
+def collect_loop_metrics(monitor: LoopLagMonitor) -> list[Metric]:
+    """Return the current lag and the number of stalls of the event loop. Call this from the event loop."""
+    return [
+        GaugeMetricFamily(
+            "fairlead_controller_event_loop_lag_seconds",
+            "Longest time in the last minute that heartbeats and API calls waited for other work in the controller.",
+            monitor.max_lag_seconds,
+        ),
+        CounterMetricFamily(
+            "fairlead_controller_event_loop_stalls_total",
+            "Number of times that heartbeats and API calls waited for more than a second.",
+            monitor.stalls,
+        ),
+    ]

@@ -5,7 +5,6 @@ Agents do not listen on a port, so the controller exports their metrics too.
 
 from __future__ import annotations
 
-import asyncio
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import dataclass
@@ -17,11 +16,13 @@ from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily
 from fairlead.api.v1 import clusters_pb2, concerns_pb2, nodes_pb2
 from fairlead_controller.api.access import get_caller
 from fairlead_controller.api.dependencies import ApiDependencies
-from fairlead_controller.api.views.controller_metrics import collect_availability_metrics
+from fairlead_controller.api.views.controller_metrics import collect_availability_metrics, collect_loop_metrics
 from fairlead_controller.api.views.fleet_ca_metrics import collect_fleet_ca_metrics
 from fairlead_controller.model.agents.upgrade import AgentUpgrade, NodeState
 from fairlead_controller.model.backups.snapshot import BackupStep, CopyLocation
 from fairlead_controller.model.disk_usage import ControllerBackupStatus, ControllerDisk
+from fairlead_controller.offload import run_sized
+from fairlead_controller.plan.memo import with_pauses
 from fairlead_wire.display.backups import is_restoring
 from fairlead_wire.display.component_counts import split_counts
 from fairlead_wire.display.fleet_summary import FleetSummary, get_cluster_state, get_node_health
@@ -67,15 +68,16 @@ async def render_metrics(deps: ApiDependencies, full_survey: FleetSummary) -> st
         registry.register(_StaticCollector(_collect_agent_upgrade_metrics(upgrade)))
         registry.register(_StaticCollector(await collect_fleet_ca_metrics(deps)))
         registry.register(_StaticCollector(collect_availability_metrics(deps.get_availability())))
+        registry.register(_StaticCollector(collect_loop_metrics(deps.loop_lag)))
         ProcessCollector(registry=registry)
-    return (await asyncio.to_thread(generate_latest, registry)).decode()
+    return (await run_sized(len(survey.nodes), generate_latest, registry)).decode()
 
 
 def _build_metric_family(name: str, help_text: str, labels: str, samples: Samples) -> Metric:
     """Build a gauge, or a counter if `name` ends in "_total". `labels` is a space-separated list."""
     kind = CounterMetricFamily if name.endswith("_total") else GaugeMetricFamily
     family = kind(f"fairlead_{name}", help_text, labels=labels.split())
-    for values, number in samples:
+    for values, number in with_pauses(samples):
         family.add_metric([*values], number)
     return family
 
