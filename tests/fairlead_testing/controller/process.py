@@ -43,6 +43,8 @@ class ControllerProcess:
     host: str = "127.0.0.1"
     enroll_port: int = field(default_factory=reserve_port)
     creates_fleet: bool = True
+    prelude: str = ""
+    """Python code that the process runs first, for example to inject a fault."""
 
     def __post_init__(self) -> None:
         if self.creates_fleet:
@@ -73,7 +75,10 @@ class ControllerProcess:
         args += ["--registry-port", str(self.registry_port), *self.args]
         environment = {**self.environment, "PYTHONPATH": os.pathsep.join(path for path in sys.path if path)}
         self.process = subprocess.Popen(
-            [sys.executable, "-c", PROGRAM, *args], env=environment, stderr=subprocess.PIPE, text=True
+            [sys.executable, "-c", f"{self.prelude}\n{PROGRAM}", *args],
+            env=environment,
+            stderr=subprocess.PIPE,
+            text=True,
         )
         self._lines = queue.Queue()
         threading.Thread(target=_read_log, args=(self.process, self._lines), daemon=True).start()
