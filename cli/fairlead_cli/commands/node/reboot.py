@@ -24,7 +24,7 @@ from fairlead_cli.render.console import print_err, print_out
 from fairlead_cli.render.plain_values import to_plain
 from fairlead_cli.render.rollouts.reboots import RebootDisplay, format_node_count, format_preview
 from fairlead_wire.display.formatting import format_duration, get_short_name
-from fairlead_wire.errors import FairleadError, Invalid, Overdue, Refused
+from fairlead_wire.errors import FairleadError, Invalid, Overdue, Refused, Unreachable
 from fairlead_wire.reasons import Reason
 
 CALL_TIMEOUT_SECONDS = 90.0
@@ -211,7 +211,13 @@ async def _wait_for_new_boots(client: Client, preview: Preview, write: Callable[
     """Wait until each free node has reported another boot. Raises `Overdue`."""
     deadline, waiting = time.monotonic() + RETURN_TIMEOUT_SECONDS, ""
     while True:
-        boots = {node.name: node.boot_id for node in await list_nodes(client, "")}
+        try:
+            boots = {node.name: node.boot_id for node in await list_nodes(client, "")}
+        except Unreachable:  # the controller is restarting or failing over
+            if time.monotonic() >= deadline:
+                raise
+            await asyncio.sleep(POLL_INTERVAL_SECONDS)
+            continue
         names = ", ".join(get_short_name(node.name) for node in preview.nodes if boots.get(node.name) == node.boot_id)
         if not names:
             return
