@@ -54,6 +54,7 @@ from fairlead_agent.host.paths import HostPaths, resolve_engine_url
 from fairlead_agent.host.reboot import HostRebooter, run_on_host
 from fairlead_agent.host.unused_files import UnusedFileCleaner
 from fairlead_agent.host.usage import UsageMeter
+from fairlead_agent.identity.endpoint_book import EndpointBook
 from fairlead_agent.identity.enroll import Enroller
 from fairlead_agent.identity.renewer import IdentityRenewer
 from fairlead_agent.identity.store import IdentityStore
@@ -109,7 +110,15 @@ app = typer.Typer(rich_markup_mode=None, pretty_exceptions_enable=False, add_com
 
 @app.command("run")
 def run_agent(
-    controller: Annotated[str, typer.Option(help="Address of the controller's enrollment port, as HOST:PORT.")],
+    controller: Annotated[
+        list[str],
+        typer.Option(
+            metavar="<str>",
+            help="Address of the controller's enrollment port, as HOST:PORT. For several controllers, repeat the "
+            "option or separate the addresses with commas. After the node has joined, it uses the addresses that the "
+            "controller sends, unless you change this option.",
+        ),
+    ],
     state: Annotated[
         str, typer.Option(metavar="<path>", help="Directory for the agent's identity, node policy and state.")
     ] = "/var/lib/fairlead",
@@ -126,7 +135,8 @@ def run_agent(
     """Join this server to the fleet and manage it as a node."""
     os.environ.setdefault("GRPC_VERBOSITY", "NONE")  # the agent logs gRPC failures itself
     logs.configure_logging()
-    config = parse_settings(controller, Path(state), host_root, docker, address)
+    # Older agents use only the last option, so that one is the preferred address.
+    config = parse_settings(",".join(reversed(controller)), Path(state), host_root, docker, address)
     asyncio.run(check_startup(config) if dry_run else serve(config))
 
 
@@ -261,16 +271,25 @@ async def _build_agent(config: AgentSettings, exit_stack: AsyncExitStack) -> _Ag
     user_docker = DockerUserEngine(engine, logins=lambda: sources.current.logins)
     exit_stack.callback(user_docker.close)
     agent_resolv_conf = Path(RESOLV_CONF) if config.host_root else None
+    store = IdentityStore(config.state)
+    book = EndpointBook(store)
+    arguments = config.controller.split(",")
+    if identity := store.load():  # fails on an unreadable identity before anything runs
+        book.open(identity, arguments)
     reader = FactsReader(
-        config.controller_host, get_agent_version(), config.address, paths, agent_resolv_conf=agent_resolv_conf
+        config.controller_host,
+        get_agent_version(),
+        config.address,
+        paths,
+        agent_resolv_conf=agent_resolv_conf,
+        list_fallbacks=lambda: [book.known.last.host] if book.known.last else [],
     )
     guard = policy.find_removal_refusal if isinstance(policy, NodePolicy) else policy.find_file_refusal
     host = LinuxHost(reader, guard, paths, state=config.state)
     refusal = policy.find_reboot_refusal() if isinstance(policy, NodePolicy) else policy.find_check_refusal()
     rebooter = HostRebooter(paths, config.state / "last-reboot", host.read_boot_id, refusal, run_on_host)
     clock = Clock(time.monotonic, time.time, random.SystemRandom().random)
-    reporter, event_queue, store = Reporter(), EventQueue(), IdentityStore(config.state)
-    store.load()  # fail on an unreadable identity before anything runs
+    reporter, event_queue = Reporter(), EventQueue()
 
     async def read_facts() -> Facts:
         return rebooter.add_facts(await host.read_facts(runtime))
@@ -322,7 +341,7 @@ async def _build_agent(config: AgentSettings, exit_stack: AsyncExitStack) -> _Ag
         config.state / "seed", store.load, lambda request: connection.issue_seed_certificate(request), clock.wall
     )
     connection = ControllerConnection(
-        Enroller(config.controller, store, read_facts, clock.random),
+        Enroller(config.controller, store, read_facts, clock.random, book),
         IdentityRenewer(store, clock.wall, clock.random),
         Outbox(reporter, event_queue),
         SessionServices(
@@ -395,8 +414,8 @@ async def _build_agent(config: AgentSettings, exit_stack: AsyncExitStack) -> _Ag
 
     def list_controller_endpoints() -> tuple[str, ...]:
         """Return the controller's listeners as HOST:PORT. Its registry comes after the zone's seed."""
-        identity = store.load()
-        return (config.controller, *([identity.fleet_endpoint] if identity else ()), *sources.current.registries[-1:])
+        listeners = [address for item in book.known.candidates for address in (item.fleet, item.enrollment)]
+        return (*(listeners or arguments), *sources.current.registries[-1:])
 
     firewall = PodFirewallReconciler(paths, loop.get_persistent_state, list_controller_endpoints, loop.report_condition)
     return _Agent(

@@ -7,7 +7,7 @@ from importlib.metadata import PackageNotFoundError, version
 from pathlib import Path
 
 from fairlead_wire.errors import Invalid
-from fairlead_wire.util.hosts import is_host
+from fairlead_wire.util.hosts import is_host, split_address
 
 # The credentials with which the agent on a control plane node applies objects. See fairlead_controller.plan.paths.
 APISERVER_CLIENT_CERTIFICATE = "/etc/kubernetes/pki/agent/client.crt"
@@ -25,7 +25,7 @@ ETCD_CA = "/etc/kubernetes/pki/authorities/etcd-ca.crt"
 class AgentSettings:
     """The agent's command-line settings.
 
-    - `controller`: HOST:PORT of the controller's enrollment listener.
+    - `controller`: HOST:PORT of the controller's enrollment listener, or several separated by commas.
     - `state`: the agent's state directory.
     - `host_root`: where the host's `/` is mounted, or "" if the agent runs directly on the host.
     - `docker`: the URL of the Docker Engine's socket.
@@ -40,15 +40,16 @@ class AgentSettings:
 
     @property
     def controller_host(self) -> str:
-        """The controller's hostname or IP address, without port and brackets."""
-        return self.controller.rpartition(":")[0].strip("[]")
+        """The hostname or IP address in the first controller address, without port and brackets."""
+        return self.controller.partition(",")[0].rpartition(":")[0].strip("[]")
 
 
 def parse_settings(controller: str, state: Path, host_root: str, docker: str, address: str = "") -> AgentSettings:
     """Validate the command-line values and return them as settings. Raises `Invalid` for a malformed address."""
-    host, _, port = controller.rpartition(":")
-    if not host or not port.isdigit() or not 0 < int(port) < 65536:
-        raise Invalid(f"Invalid controller address {controller!r}.", "Use HOST:PORT, for example fleet:7070.")
+    for entry in controller.split(","):
+        host, port = split_address(entry)
+        if not host or not 0 < port < 65536:
+            raise Invalid(f"Invalid controller address {entry!r}.", "Use HOST:PORT, for example fleet:7070.")
     if address and not is_host(address):
         raise Invalid(f"Invalid node address {address!r}.", "Use this server's IPv4 address, for example 192.0.2.11.")
     return AgentSettings(controller, state, host_root.rstrip("/"), docker, address)

@@ -8,6 +8,7 @@ import json
 import os
 import re
 import socket
+from collections.abc import Callable, Sequence
 from contextlib import suppress
 from pathlib import Path
 from typing import NamedTuple
@@ -55,7 +56,8 @@ class FactsReader:
     """Reads the host's facts, such as its OS, addresses, DNS settings and Docker version.
 
     `controller` is the controller's hostname or address. The node's address is the source address of the route to the
-    controller, unless `address` overrides it.
+    controller, unless `address` overrides it. `list_fallbacks` returns the hosts to use if `controller` has no route,
+    as after a move of the fleet to another DNS name.
 
     `agent_resolv_conf` is the agent's resolv.conf if that is a copy, which is then kept up to date. Docker creates the
     copy when the container starts, and with outdated DNS servers the agent could no longer find the controller.
@@ -70,7 +72,9 @@ class FactsReader:
         mounts: HostMounts | None = None,
         agent_resolv_conf: Path | None = None,
         routes: Path = FIB_TRIE_FILE,
+        list_fallbacks: Callable[[], Sequence[str]] = tuple,
     ) -> None:
+        self._list_fallbacks = list_fallbacks
         self._controller, self._agent_version, self._address = controller, agent_version, address
         self._paths, self._mounts = paths or HostPaths(), mounts or HostMounts()
         self._agent_resolv_conf, self._routes = agent_resolv_conf, routes
@@ -91,7 +95,7 @@ class FactsReader:
 
     async def find_address(self) -> str:
         """Return the node's IP address, or "" if it has none."""
-        return self._address or await find_source_address(self._controller)
+        return self._address or await find_source_address(self._controller, *self._list_fallbacks())
 
     async def wait_for_network_change(self, reported: Facts, period: float = POLL_INTERVAL_SECONDS) -> None:
         """Wait until the host's addresses or DNS settings differ from `reported`.
@@ -181,12 +185,12 @@ class FactsReader:
         return 2 if mount is not None and mount.filesystem == "cgroup2" else 1
 
 
-async def find_source_address(controller: str) -> str:
+async def find_source_address(*controllers: str) -> str:
     """Return the host's IPv4 source address for packets to the controller, or "" if there is none.
 
     If the controller is on this host or has only IPv6, the source address of the default route is used.
     """
-    for target in (controller, UNASSIGNED_ADDRESS):
+    for target in dict.fromkeys((*controllers, UNASSIGNED_ADDRESS)):
         address = await _look_up_route_source(target)
         if address and not _is_loopback(address):
             return address

@@ -10,22 +10,24 @@ import asyncio
 import logging
 import os
 from collections.abc import Awaitable, Callable
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 
 import grpc
 
 from fairlead.agent.v1 import enrollment_pb2
 from fairlead.agent.v1.enrollment_pb2_grpc import EnrollmentServiceStub
 from fairlead_agent.host import disk_errors
+from fairlead_agent.identity.endpoint_book import EndpointBook
 from fairlead_agent.identity.store import Identity, IdentityStore
 from fairlead_wire.errors import FairleadError, Unreachable
-from fairlead_wire.protocol.codec import to_message
+from fairlead_wire.protocol.codec import from_message, to_message
+from fairlead_wire.protocol.endpoints import Endpoint
 from fairlead_wire.protocol.facts import Facts
 from fairlead_wire.protocol.grpc_status import from_rpc_error
 from fairlead_wire.security.channels import Credentials, open_channel
 from fairlead_wire.security.identity import build_csr, encode_key_pem
 from fairlead_wire.security.join_token import JoinToken
-from fairlead_wire.security.tls_bootstrap import fetch_ca_certificate, parse_fleet_id
+from fairlead_wire.security.tls_bootstrap import find_controller, parse_fleet_id
 from fairlead_wire.util.backoff import generate_delays
 
 ENROLL_TIMEOUT_SECONDS = 15.0
@@ -39,14 +41,24 @@ _log = logging.getLogger(__name__)
 class Enroller:
     """Exchanges a join token for a node identity at the controller.
 
-    `endpoint` is HOST:PORT of the enrollment listener. `facts` returns the host's facts. `random` returns numbers in
-    [0, 1).
+    `endpoint` is HOST:PORT of the enrollment listener, or several separated by commas. `facts` returns the host's
+    facts. `random` returns numbers in [0, 1). `book` receives the controller's addresses.
     """
 
     endpoint: str
     store: IdentityStore
     facts: Callable[[], Awaitable[Facts]]
     random: Callable[[], float]
+    book: EndpointBook = field(default_factory=EndpointBook)
+
+    @property
+    def arguments(self) -> tuple[str, ...]:
+        """The enrollment listeners from the agent's command line."""
+        return tuple(self.endpoint.split(","))
+
+    def list_addresses(self) -> tuple[str, ...]:
+        """Return all known enrollment listeners, in the order in which to try them."""
+        return tuple(dict.fromkeys((*(item.enrollment for item in self.book.known.candidates), *self.arguments)))
 
     async def enroll_with_retries(self) -> Identity:
         """Retry enrollment until it succeeds, and return the identity. A repeated error is logged only once."""
@@ -89,26 +101,27 @@ class Enroller:
         token = self.store.read_token()
         if token is None:
             return None
-        ca_pem = await fetch_ca_certificate(self.endpoint, token.ca_digest)
-        identity = await self._request_identity(token, ca_pem)
+        address, ca_pem = await find_controller(self.list_addresses(), token.ca_digest)
+        identity, endpoints = await self._request_identity(address, token, ca_pem)
         self.store.complete_enrollment(identity)
+        self.book.record_enrollment(identity, self.arguments, endpoints, address)
         _log.info("enrolled as node %s of fleet %s", identity.node_id, identity.fleet_id)
         return identity
 
-    async def _request_identity(self, token: JoinToken, ca_pem: bytes) -> Identity:
-        """Send the token's secret and a CSR to the controller, and return the identity that it issues."""
+    async def _request_identity(self, address: str, token: JoinToken, ca_pem: bytes) -> tuple[Identity, list[Endpoint]]:
+        """Send the token's secret and a CSR to the controller, and return the new identity and its addresses."""
         key, fleet_id = self.store.ensure_enrollment_key(), parse_fleet_id(ca_pem)
         request = enrollment_pb2.EnrollRequest(
             token_secret=token.secret,
             csr=build_csr(key),
             facts=to_message(await self.facts(), enrollment_pb2.Facts),
         )
-        async with open_channel(self.endpoint, Credentials(fleet_id, ca_pem)) as channel:
+        async with open_channel(address, Credentials(fleet_id, ca_pem)) as channel:
             try:
                 response = await EnrollmentServiceStub(channel).Enroll(request, timeout=ENROLL_TIMEOUT_SECONDS)
             except grpc.RpcError as error:
                 raise from_rpc_error(error) from None
-        return Identity(
+        identity = Identity(
             response.node_id,
             response.fleet_id,
             response.fleet_endpoint,
@@ -116,6 +129,7 @@ class Enroller:
             response.certificate_chain,
             encode_key_pem(key).decode(),
         )
+        return identity, [from_message(item, Endpoint) for item in response.endpoints]
 
     def _read_token_and_hostname(self) -> tuple[bytes, str]:
         """Return the two inputs that a user can change after a refused enrollment."""

@@ -16,6 +16,7 @@ from fairlead_wire.util.atomic_files import read_or_empty, remove_file, write_pr
 from fairlead_wire.util.text_files import decode_text
 
 FORMAT = 1
+ENDPOINTS_FILE = "endpoints.json"
 IDENTITY_FILE, ENROLLMENT_KEY_FILE, RENEWAL_KEY_FILE, TOKEN_FILE = (
     "identity.json",
     "enrolment.key",
@@ -70,7 +71,7 @@ class IdentityStore:
 
     def __init__(self, state: Path) -> None:
         self._state = state
-        self.token_path = state / TOKEN_FILE
+        self.token_path, self.endpoints_path = state / TOKEN_FILE, state / ENDPOINTS_FILE
 
     def load(self) -> Identity | None:
         """Return the stored identity, or None if the server is not enrolled.

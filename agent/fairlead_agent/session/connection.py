@@ -22,6 +22,7 @@ from fairlead_agent.identity.membership import FleetMembership
 from fairlead_agent.identity.renewer import IdentityRenewer
 from fairlead_agent.identity.store import Identity
 from fairlead_agent.runtime.port import RuntimeFailure
+from fairlead_agent.session.failover import ControllerFailover
 from fairlead_agent.session.session import (
     WELCOME_TIMEOUT_SECONDS,
     AgentLoopPort,
@@ -35,6 +36,7 @@ from fairlead_wire.protocol.assignment import RevisionGapError
 from fairlead_wire.protocol.grpc_status import from_rpc_error
 from fairlead_wire.reasons import Reason
 from fairlead_wire.security.channels import Credentials, open_channel
+from fairlead_wire.security.failover import find_address
 from fairlead_wire.security.fleet_trust import list_ca_ids
 from fairlead_wire.util.backoff import ReconnectBackoff
 from fairlead_wire.util.cancellation import is_cancelled
@@ -66,6 +68,7 @@ class ControllerConnection:
         self._get_hello_info, self._welcome_timeout = get_hello_info, welcome_timeout
         self._dial, self._dial_bulk = dial or open_channel, dial or partial(open_channel, bulk=True)
         self._backoff = ReconnectBackoff(random)
+        self._failover = ControllerFailover(enroller.book, self._backoff, random)
         self._channel: grpc.aio.Channel | None = None
         self._bulk_channel: grpc.aio.Channel | None = None
         self._membership = FleetMembership(enroller)
@@ -78,22 +81,21 @@ class ControllerConnection:
         """
         identity = await self._membership.resolve_identity(self._enroller.store.load(), was_rejected=False)
         time = asyncio.get_running_loop().time
-        backoff, attempt = self._backoff, 0
+        backoff = self._backoff
         while True:
             self._identity_rejected, started_at, previous = False, time(), identity
-            session, identity = await self._run_session(identity, self._choose_endpoint(identity, attempt), agent_loop)
-            if session is not None and session.welcome is not None and identity != previous:
-                delay, self._last_warning = 0.0, ""  # new credentials are not a failure, so they cause no backoff
+            self._enroller.book.open(identity, self._enroller.arguments)
+            session, identity = await self._run_session(identity, agent_loop)
+            is_planned = identity != previous or self._failover.is_switching
+            if session is not None and session.welcome is not None and is_planned:
+                delay, self._last_warning = 0.0, ""  # new credentials or a new address cause no backoff
             elif session is not None and session.welcome is not None:
                 delay, self._last_warning = (
                     backoff.get_delay_after_session(time() - started_at, session.welcome.spread_ms / 1000),
                     "",
                 )
             else:
-                identity, attempt = (
-                    await self._membership.resolve_identity(identity, self._identity_rejected),
-                    attempt + 1,
-                )
+                identity = await self._membership.resolve_identity(identity, self._identity_rejected)
                 delay = backoff.get_delay_after_failure()
             await asyncio.sleep(max(_MIN_RECONNECT_SECONDS, delay))
 
@@ -156,9 +158,7 @@ class ControllerConnection:
                 "The connection to the controller closed before the certificate was signed.", "The agent will retry."
             ) from None
 
-    async def _run_session(
-        self, identity: Identity, endpoint: str, agent_loop: AgentLoopPort
-    ) -> tuple[Session | None, Identity]:
+    async def _run_session(self, identity: Identity, agent_loop: AgentLoopPort) -> tuple[Session | None, Identity]:
         """Connect and run one session until it ends.
 
         Return the session, or None if none was created, and the identity, which may have been renewed.
@@ -166,30 +166,32 @@ class ControllerConnection:
         session: Session | None = None
         try:
             if self._renewer.has_expired(identity):
-                identity = await self._renewer.renew_expired(identity, self._enroller.endpoint)
-            hello_info = replace(await self._get_hello_info(), trusted_ca_ids=list_ca_ids(identity.authority.encode()))
+                identity = await self._renew_expired(identity)
+            credentials, timeout = identity.credentials, self._welcome_timeout + self._backoff.extra_timeout
             async with AsyncExitStack() as stack:
-                control = await stack.enter_async_context(self._dial(endpoint, identity.credentials))
-                bulk = await stack.enter_async_context(self._dial_bulk(endpoint, identity.credentials))
-                welcome_options = (
-                    self._welcome_timeout + self._backoff.extra_timeout,
-                    self._membership.discard_unused_token,
+                channel = await self._failover.connect(lambda address: self._dial(address, credentials), timeout)
+                control = await stack.enter_async_context(channel)
+                bulk = await stack.enter_async_context(self._dial_bulk(self._failover.addresses[0], credentials))
+                hello_info = replace(
+                    await self._get_hello_info(),
+                    trusted_ca_ids=list_ca_ids(identity.authority.encode()),
+                    endpoint_report=self._failover.build_report(),
                 )
-                session = Session(control, bulk, agent_loop, self._outbox, self._services, *welcome_options)
+                session = Session(control, bulk, agent_loop, self._outbox, self._services, timeout, self._on_welcome)
                 self._bulk_channel = bulk
                 identity = await self._run_with_renewal(session, hello_info, identity, control)
         except grpc.RpcError as error:
             failure = from_rpc_error(error)
-            self._record_failure(failure, endpoint, session)
+            self._record_failure(failure, session)
             if failure.reason == Reason.NODE_REMOVED:
                 await self._remove_registry_settings()
         except (FairleadError, RevisionGapError, HostFailure, RuntimeFailure, OSError) as error:
-            self._record_failure(error, endpoint, session)
+            self._record_failure(error, session)
         except asyncio.CancelledError:
             if is_cancelled():
                 raise
             # gRPC raises this when it abandons a call, for example after a write on its stream is canceled.
-            self._record_failure(Unreachable("The connection to the controller was interrupted."), endpoint, session)
+            self._record_failure(Unreachable("The connection to the controller was interrupted."), session)
         finally:
             self._channel = self._bulk_channel = None
         return session, identity
@@ -197,17 +199,20 @@ class ControllerConnection:
     async def _run_with_renewal(
         self, session: Session, hello_info: HelloInfo, identity: Identity, control: grpc.aio.Channel
     ) -> Identity:
-        """Run a session until it ends or the agent's credentials change, and return the identity to use next."""
+        """Run a session until it ends or the agent's credentials or address change. Return the next identity."""
         self._channel = control
         session_task = asyncio.create_task(session.run(hello_info))
         updates = (
+            asyncio.create_task(
+                self._failover.follow(session, lambda address: self._dial(address, identity.credentials))
+            ),
             asyncio.create_task(self._renewer.renew_when_due(identity, control)),
             asyncio.create_task(self._follow_trust(session, identity, control)),
         )
         try:
             await asyncio.wait((session_task, *updates), return_when=asyncio.FIRST_COMPLETED)
             if any(task.done() and not task.cancelled() and task.exception() is None for task in updates):
-                return self._enroller.store.load() or identity  # both tasks may have saved an identity
+                return self._enroller.store.load() or identity  # several tasks may have saved an identity
             await next(task for task in (session_task, *updates) if task.done())
             return identity
         finally:
@@ -232,22 +237,23 @@ class ControllerConnection:
         except HostFailure as failure:
             _log.warning("cannot remove Docker's registry certificates and proxy settings: %s", failure)
 
-    def _choose_endpoint(self, identity: Identity, attempt: int) -> str:
-        """Return the controller address for a connection attempt, alternating the stored and enrollment hosts.
+    async def _renew_expired(self, identity: Identity) -> Identity:
+        """Renew an expired certificate at whichever enrollment listener responds."""
+        trust = Credentials(identity.fleet_id, identity.authority.encode())
+        addresses = self._enroller.list_addresses()
+        address = await find_address(addresses, lambda address: self._dial(address, trust), self._welcome_timeout)
+        return await self._renewer.renew_expired(identity, address)
 
-        The port is always that of the stored fleet endpoint.
+    def _on_welcome(self) -> None:
+        self._failover.on_welcome()
+        self._membership.discard_unused_token()
 
-        The controller may have moved to another address.
-        """
-        host = self._enroller.endpoint.rpartition(":")[0]
-        port = identity.fleet_endpoint.rpartition(":")[2]
-        return (identity.fleet_endpoint, f"{host}:{port}")[attempt % 2]
-
-    def _record_failure(self, error: Exception, endpoint: str, session: Session | None) -> None:
+    def _record_failure(self, error: Exception, session: Session | None) -> None:
         """Log why a session failed, and remember whether the controller rejected this node's identity."""
         self._identity_rejected = isinstance(error, Denied | Unidentified)
         was_open = session is not None and session.welcome is not None
-        self._warn_once(describe_session_error(error, endpoint, was_open))
+        addresses = self._failover.addresses or self._enroller.arguments
+        self._warn_once(describe_session_error(error, " or ".join(addresses), was_open))
 
     def _warn_once(self, message: str) -> None:
         """Log a warning unless it repeats the previous one."""
@@ -260,6 +266,11 @@ def describe_session_error(error: Exception, endpoint: str, was_open: bool) -> s
     """Return the log message for a session that ended or could not be opened."""
     if was_open:
         return f"Disconnected from the controller: {error}"
+    if "CERTIFICATE_VERIFY_FAILED" in str(error) and " or " in endpoint:
+        return (
+            f"Cannot connect to the controller at {endpoint}: {error} A server whose certificate is not trusted "
+            "belongs to another fleet, unless this node missed a fleet CA rotation (see `fairlead fleet rejoin`)."
+        )
     if "CERTIFICATE_VERIFY_FAILED" in str(error):
         return (
             f"The server at {endpoint} is not the controller of this agent's fleet: its TLS certificate is not "

@@ -126,6 +126,17 @@ async def connect_to_first(
     )
 
 
+async def find_address(
+    addresses: Sequence[str], open_channel: Callable[[str], grpc.aio.Channel], timeout: float
+) -> str:
+    """Return the first address that completes a TLS handshake, or the only address. Raises `Unreachable`."""
+    if len(addresses) == 1:
+        return addresses[0]
+    address, channel = await connect_to_first(addresses, open_channel, timeout=timeout)
+    await channel.close(None)
+    return address
+
+
 async def wait_until_connected(channel: grpc.aio.Channel) -> grpc.aio.Channel:
     """Connect a channel and return it. Closes the channel if that fails or is canceled. Raises `Unreachable`."""
     try:

@@ -2,7 +2,7 @@
 
 A login address consists of a version, the digest of the fleet CA's public key, and the enrollment endpoint:
 
-    FLS1-<52 base32 characters>@<host>:<port>
+    FLS1-<52 base32 characters>@<host>:<port>[,<host>:<port>...]
 
 It contains no secret. The digest lets the CLI verify the controller before it sends anything, as with an invitation.
 """
@@ -17,7 +17,9 @@ USER_PREFIX = "sso:"
 """Starts the name of every SSO user. Other users cannot have such a name, because their names have no colon."""
 DEFAULT_REDIRECT_PORT = 7075
 REDIRECT_PATH = "/callback"
-_ADDRESS_PATTERN = re.compile(r"FLS1-([a-z2-7]{52})@([\w.:\[\]-]+:\d+)")
+ENDPOINTS_PATTERN = r"[\w.:\[\]-]+:\d+(?:,[\w.:\[\]-]+:\d+)*"
+"""Matches the enrollment endpoints at the end of a login address or an invitation."""
+_ADDRESS_PATTERN = re.compile(rf"FLS1-([a-z2-7]{{52}})@({ENDPOINTS_PATTERN})")
 
 
 def is_sso_name(name: str) -> bool:
@@ -32,7 +34,7 @@ def build_loopback_uri(port: int) -> str:
 
 @dataclass(frozen=True)
 class LoginAddress:
-    """The enrollment endpoint of a controller, and the SHA-256 of its CA's SubjectPublicKeyInfo."""
+    """The comma-separated enrollment endpoints of a fleet, and the SHA-256 of its CA's SubjectPublicKeyInfo."""
 
     ca_digest: bytes
     endpoint: str

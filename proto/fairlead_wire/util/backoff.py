@@ -13,6 +13,10 @@ SESSIONS_PER_SECOND = 200
 # sessions, and would otherwise do so several times per second.
 _STABLE_SESSION_SECONDS = 30.0
 _MAX_SHORT_SESSIONS = 10
+_LARGE_SPREAD_SECONDS = 10.0
+"""A fleet with a longer spread keeps its full backoff, because a controller needs that long for all its agents."""
+# A standby takes over within seconds, so the first attempts after a session stay frequent: for about a minute.
+_FAILOVER_DELAY_SECONDS, _FAILOVER_ATTEMPTS = 4.0, 30
 
 
 def generate_delays(
@@ -39,7 +43,7 @@ class ReconnectBackoff:
 
     def __init__(self, random: Callable[[], float]) -> None:
         self._random, self._delays = random, generate_delays(random)
-        self._short_sessions, self._spread = 0, 0.0
+        self._short_sessions, self._spread, self._failover_attempts = 0, 0.0, 0
         self.extra_timeout = 0.0
         """Extra seconds to wait for the controller's welcome, because the whole fleet may be ahead in the queue."""
 
@@ -55,11 +59,15 @@ class ReconnectBackoff:
             islice(generate_delays(self._random), self._short_sessions, None),
             min(spread, MAX_DELAY_SECONDS),
         )
-        self.extra_timeout = self._spread
+        self.extra_timeout, self._failover_attempts = self._spread, _FAILOVER_ATTEMPTS
         return next(self._delays)
 
     def get_delay_after_failure(self) -> float:
         """Return the delay in seconds after a failed connection attempt."""
         if self._spread > INITIAL_DELAY_SECONDS * 2 ** (self._short_sessions + 1):
             self._delays, self._spread = generate_delays(self._random, self._spread), 0.0
-        return next(self._delays)
+        delay, limit = next(self._delays), max(_FAILOVER_DELAY_SECONDS, self.extra_timeout)
+        self._failover_attempts -= 1
+        if self._failover_attempts >= 0 and limit < _LARGE_SPREAD_SECONDS and delay > limit:
+            return self._random() * limit
+        return delay

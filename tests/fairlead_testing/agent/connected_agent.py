@@ -13,6 +13,7 @@ from typing import Any
 
 from fairlead_agent.components.etcd_snapshots import EtcdSnapshots
 from fairlead_agent.effects import RelayTargets
+from fairlead_agent.identity.endpoint_book import EndpointBook
 from fairlead_agent.identity.enroll import Enroller
 from fairlead_agent.identity.renewer import IdentityRenewer
 from fairlead_agent.identity.store import TOKEN_FILE, IdentityStore
@@ -101,7 +102,7 @@ class ConnectedAgent:
             self.runtime, sources, trust, self.policy.find_image_refusal, cleanup_delay_seconds=self.tidy_seconds
         )
         connection = self.connection = ControllerConnection(
-            Enroller(self.endpoint, store, collect_facts, clock.random),
+            Enroller(self.endpoint, store, collect_facts, clock.random, EndpointBook(store)),
             IdentityRenewer(store, clock.wall, clock.random),
             Outbox(reporter, event_queue),
             SessionServices(

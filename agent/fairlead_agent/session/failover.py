@@ -1,0 +1,136 @@
+"""Chooses the controller address for each session, and follows changes of the controller's addresses."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from collections.abc import Callable
+from contextlib import suppress
+
+import grpc
+
+from fairlead.agent.v1 import endpoints_pb2
+from fairlead_agent.identity.endpoint_book import EndpointBook
+from fairlead_agent.session.session import Session
+from fairlead_wire.errors import Unreachable
+from fairlead_wire.protocol.codec import from_message, to_message
+from fairlead_wire.protocol.endpoints import Endpoint
+from fairlead_wire.security.failover import connect_to_first
+from fairlead_wire.util.backoff import ReconnectBackoff, generate_delays
+
+STAGGER_SECONDS = 0.25
+QUICK_RETRY_SECONDS = 2.0
+"""The timeout of a large fleet's first attempt after a session, which tries only that session's address."""
+PROBE_TIMEOUT_SECONDS = 10.0
+FAILED_SWITCH_PAUSE_SECONDS = 60.0
+SAVE_RETRY_SECONDS = 10.0
+_LARGE_FLEET_SPREAD_SECONDS = 2.0
+_log = logging.getLogger(__name__)
+
+OpenChannel = Callable[[str], grpc.aio.Channel]
+
+
+class ControllerFailover:
+    """Connects to whichever known address has the active controller. `random` returns numbers in [0, 1)."""
+
+    def __init__(self, book: EndpointBook, backoff: ReconnectBackoff, random: Callable[[], float]) -> None:
+        self._book, self._backoff, self._random = book, backoff, random
+        self._skipped: set[str] = set()
+        """The addresses that accepted a connection but no session. They must not hide an address that works."""
+        self._previous = self._target = ""
+        self._paused_until = 0.0
+        self.addresses: tuple[str, ...] = ()
+        """The addresses of the current attempt. Once connected, only the address in use."""
+
+    @property
+    def is_switching(self) -> bool:
+        """Whether the last session was ended to switch to a preferred address."""
+        return bool(self._target)
+
+    async def connect(self, open_channel: OpenChannel, timeout: float) -> grpc.aio.Channel:
+        """Return the channel for the next session. Raises `Unreachable`."""
+        known = tuple(dict.fromkeys(endpoint.fleet for endpoint in self._book.known.candidates))
+        target, previous, self._target, self._previous = self._target, self._previous, "", ""
+        skipped, self._skipped = self._skipped, set()
+        self.addresses = known
+        if len(known) == 1:
+            return open_channel(known[0])
+        if target:
+            self.addresses = (target,)
+        elif previous and self._backoff.extra_timeout > _LARGE_FLEET_SPREAD_SECONDS:
+            # The new leader may already be serving, and the whole fleet must not reach it at once.
+            self.addresses, timeout = (previous,), QUICK_RETRY_SECONDS
+        else:
+            self.addresses = tuple(address for address in known if address not in skipped) or known
+        address, channel = await connect_to_first(
+            self.addresses,
+            open_channel,
+            timeout=timeout,
+            # Several addresses may lead to one controller, whose handshakes are slow while a large fleet reconnects.
+            stagger=STAGGER_SECONDS + self._backoff.extra_timeout / 10,
+            get_retry_delay=lambda: STAGGER_SECONDS + self._backoff.get_delay_after_failure(),
+        )
+        self.addresses, self._skipped = (address,), {address} | (set() if address in skipped else skipped)
+        return channel
+
+    def on_welcome(self) -> None:
+        """Record that the address in use works."""
+        self._previous, self._skipped = self.addresses[0], set()
+        self._book.record_connection(self._previous)
+
+    def build_report(self) -> endpoints_pb2.EndpointReport:
+        """Return the address in use and the saved list, for the controller."""
+        stored = [to_message(endpoint, endpoints_pb2.ControllerEndpoint) for endpoint in self._book.stored]
+        return endpoints_pb2.EndpointReport(connected=self.addresses[0], stored=stored)
+
+    async def follow(self, session: Session, open_channel: OpenChannel) -> None:
+        """Save each list that the controller sends, and return once the agent should switch to another address."""
+        has_changed = asyncio.Event()
+        saving = asyncio.create_task(self._save_lists(session, has_changed))
+        try:
+            self._target = await self._find_preferred(session, open_channel, has_changed)
+        finally:
+            saving.cancel()
+            await asyncio.wait([saving])
+        self._paused_until = asyncio.get_running_loop().time() + FAILED_SWITCH_PAUSE_SECONDS
+        _log.info("switching from the controller's address %s to %s", self.addresses[0], self._target)
+
+    async def _save_lists(self, session: Session, has_changed: asyncio.Event) -> None:
+        """Save and acknowledge each list, and retry while the disk is full."""
+        while True:
+            try:
+                async with asyncio.timeout(None if self._book.is_saved else SAVE_RETRY_SECONDS):
+                    message = await session.endpoint_updates.get()
+            except TimeoutError:
+                self._book.save()
+            else:
+                previous = self._book.known.listed
+                self._book.record_list([from_message(item, Endpoint) for item in message.endpoints])
+                if self._book.known.listed != previous:
+                    self._paused_until = 0.0
+                    has_changed.set()
+            if session.welcome is not None:
+                await session.send_endpoint_report(self.build_report())
+
+    async def _find_preferred(self, session: Session, open_channel: OpenChannel, has_changed: asyncio.Event) -> str:
+        """Wait until the address in use is not a preferred one and a preferred one accepts connections. Return it."""
+        time, delays = asyncio.get_running_loop().time, None
+        while True:
+            if self.addresses[0] in self._book.known.preferred:
+                await has_changed.wait()
+            if has_changed.is_set() or delays is None:
+                has_changed.clear()
+                delays = generate_delays(
+                    self._random, 1.0 + (session.welcome.spread_ms / 1000 if session.welcome else 0)
+                )
+            with suppress(TimeoutError):
+                async with asyncio.timeout(max(STAGGER_SECONDS + next(delays), self._paused_until - time())):
+                    await has_changed.wait()
+            preferred = self._book.known.preferred
+            if has_changed.is_set() or session.welcome is None or self.addresses[0] in preferred:
+                continue
+            with suppress(Unreachable):
+                address, channel = await connect_to_first(preferred, open_channel, timeout=PROBE_TIMEOUT_SECONDS)
+                await channel.close(None)
+                if address in self._book.known.preferred:
+                    return address
