@@ -15,6 +15,7 @@ from cryptography.hazmat.primitives.asymmetric import ec
 from fairlead.agent.v1 import enrollment_pb2 as pb
 from fairlead.agent.v1.enrollment_pb2_grpc import EnrollmentServiceServicer
 from fairlead_controller.dispatch.admission import REJOIN_HINT, Applicant, admit_applicant
+from fairlead_controller.dispatch.endpoints import encode_endpoints
 from fairlead_controller.feed import ChangeFeed
 from fairlead_controller.grpc_server.caller import get_peer_address
 from fairlead_controller.model.event import Event
@@ -104,6 +105,7 @@ class EnrollmentService(EnrollmentServiceServicer):
             certificate_chain=chain.decode(),
             fleet_id=issuer.fleet.id,
             fleet_endpoint=issuer.fleet.fleet_endpoint,
+            endpoints=encode_endpoints(issuer.fleet.known_endpoints),
         )
 
     async def RenewExpired(self, request: pb.RenewExpiredRequest, context: Any) -> pb.RenewExpiredResponse:

@@ -6,7 +6,7 @@ registries.
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 
 from fairlead.agent.v1 import images_pb2
 from fairlead_controller.model.registry import UpstreamRegistry
@@ -19,16 +19,17 @@ def build_image_sources(
     registries: Iterable[UpstreamRegistry],
     seed: str = "",
     seeding: images_pb2.Seeding | None = None,
+    addresses: Sequence[str] = (),
 ) -> images_pb2.ImageSources:
     """Build the message that tells an agent which registries to pull images from, and with which credentials.
 
     The message lists only the images for `platform`, under their tags and build tags. `seed` is the "HOST:PORT" of the
-    zone's seed, or empty if no seed is serving. If the fleet has no registry, the message lists none, so that agents
-    forget a previous one.
+    zone's seed, or empty if no seed is serving. `addresses` replace the registry's default address. If the fleet has
+    no registry, the message lists none, so that agents forget a previous one.
     """
     message = images_pb2.ImageSources(accesses=map(_build_registry_access, registries), seeding=seeding)
     if images.registry:
-        message.registries.extend(filter(None, (seed, images.registry)))
+        message.registries.extend(filter(None, (seed, *(addresses or (images.registry,)))))
         message.images.extend(
             images_pb2.FleetImage(reference=reference, digest=image.digest, image_id=image.image_id)
             for reference, image in images.inventory.select_platform(platform).items()

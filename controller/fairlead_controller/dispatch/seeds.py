@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
+from typing import Protocol
 
 import structlog
 
@@ -24,6 +25,18 @@ from fairlead_wire.protocol.codec import to_message
 
 SEED_PORT = 7073
 _log = structlog.get_logger(__name__)
+
+
+class RegistryAddresses(Protocol):
+    """Knows the addresses that lead to the fleet's registry."""
+
+    def list_registries(self, node_id: str, registry: str) -> tuple[str, ...]:
+        """Return the addresses at which a node reaches the registry that serves at `registry`, best first."""
+        ...
+
+    def list_controller_hosts(self) -> frozenset[str]:
+        """Return the hosts at which agents may expect the registry, in addition to its default address."""
+        ...
 
 
 class SeedRegistry:
@@ -51,6 +64,7 @@ class SeedRegistry:
         self._seed_nodes: Mapping[str, Node] = {}
         self._sources_batcher = Batcher("read image sources", self._read_image_sources, self._background)
         self._is_stale = self._is_refreshing = False
+        self.registry_addresses: RegistryAddresses | None = None
 
     def on_session_started(self, node: Node) -> None:
         """Clear a connecting node's failure as an image mirror, and choose the mirrors again if the choice may change.
@@ -125,19 +139,28 @@ class SeedRegistry:
         registries, proxy = await self._store.read(
             lambda repositories: (repositories.registries.all(), repositories.registries.get_node_proxy())
         )
-        messages: dict[tuple[Seed, bool, bool, str], images_pb2.ImageSources] = {}
+        messages: dict[tuple[Seed, bool, bool, str, tuple[str, ...]], images_pb2.ImageSources] = {}
 
         def get_message(node: Node) -> images_pb2.ImageSources:
             seed = self._seeds.get(get_zone(node), NO_SEED)
-            key = seed, seed.node_id == node.id, self._is_reachable(node.id), node.platform
+            addresses = self._list_registries(node)
+            key = seed, seed.node_id == node.id, self._is_reachable(node.id), node.platform, addresses
             if key not in messages:
                 seeding = self._build_seeding(node, seed)
-                messages[key] = build_image_sources(self._images, node.platform, registries, seed.at, seeding)
+                messages[key] = build_image_sources(
+                    self._images, node.platform, registries, seed.at, seeding, addresses
+                )
                 if proxy is not None:
                     messages[key].proxy.CopyFrom(to_message(proxy, images_pb2.HttpProxy))
             return messages[key]
 
         return [get_message(node) for node in nodes]
+
+    def _list_registries(self, node: Node) -> tuple[str, ...]:
+        """Return the addresses at which the node reaches the fleet's registry, best first."""
+        if self.registry_addresses is None or not self._images.registry:
+            return (self._images.registry,)
+        return self.registry_addresses.list_registries(node.id, self._images.registry)
 
     def _build_seeding(self, node: Node, seed: Seed) -> images_pb2.Seeding | None:
         """Return the message that starts or stops a node's image mirror for its zone, or None to change nothing.
@@ -150,7 +173,7 @@ class SeedRegistry:
             return images_pb2.Seeding()
         image = _choose_seed_image(self._images.inventory, node.platform)
         return images_pb2.Seeding(
-            wanted=True, image=image, address=node.address, port=SEED_PORT, source=self._images.registry
+            wanted=True, image=image, address=node.address, port=SEED_PORT, source=self._list_registries(node)[0]
         )
 
     async def _refresh_until_current(self) -> None:
@@ -181,13 +204,14 @@ class SeedRegistry:
     def _choose_seeds(self, nodes: Sequence[Node]) -> Mapping[str, Seed]:
         """Choose the node that mirrors images for each zone, among the nodes whose platform has the mirror's image.
 
-        A node at the registry's own address is never chosen. It would get a certificate for that address, and the
-        registry is already local to it.
+        A node at a controller's address is never chosen. It would get a certificate for that address, and could pose as
+        the registry.
         """
         platforms = self._images.get_platform_images(REGISTRY_IMAGE)
-        registry_host = self._images.registry.rpartition(":")[0]
+        hosts = {self._images.registry.rpartition(":")[0]}
+        hosts.update(self.registry_addresses.list_controller_hosts() if self.registry_addresses else ())
         eligible_ids = {node.id for node in nodes if node.platform in platforms and self._is_eligible(node.id)}
-        seed_ids = choose_seeds((node for node in nodes if node.address != registry_host), eligible_ids)
+        seed_ids = choose_seeds((node for node in nodes if node.address not in hosts), eligible_ids)
         return {zone: Seed(node_id, self._endpoints.get(node_id, "")) for zone, node_id in seed_ids.items()}
 
     async def _log_report(self, node_id: str, report: images_pb2.SeedReport) -> None:

@@ -13,6 +13,7 @@ from fairlead.agent.v1.session_pb2_grpc import (
     add_SessionServiceServicer_to_server,
 )
 from fairlead_controller.dispatch.certificates import CertificateService
+from fairlead_controller.dispatch.endpoints import EndpointPublisher
 from fairlead_controller.dispatch.enrollment import EnrollmentService
 from fairlead_controller.dispatch.inspections import HostInspector
 from fairlead_controller.dispatch.instructions import InstructionExecutor
@@ -48,6 +49,7 @@ class Dispatch:
     relays: RelayRegistry
     instructions: InstructionExecutor
     inspections: HostInspector
+    endpoints: EndpointPublisher
 
     @staticmethod
     def build(
@@ -62,8 +64,22 @@ class Dispatch:
         sessions = SessionRegistry(store, feed, clock, observations, effective_settings.sessions, images)
         relays, instructions = RelayRegistry(sessions, clock), InstructionExecutor(sessions, clock)
         inspections = HostInspector(instructions, clock)
+        endpoints = EndpointPublisher(store, feed, clock)
+        sessions.seeds.registry_addresses = endpoints
+        endpoints.on_change(sessions.push_image_sources)  # the registry's address and the proxy bypass list
+        endpoints.on_change(sessions.seeds.schedule_refresh)
         return Dispatch(
-            store, feed, clock, causes, effective_settings, observations, sessions, relays, instructions, inspections
+            store,
+            feed,
+            clock,
+            causes,
+            effective_settings,
+            observations,
+            sessions,
+            relays,
+            instructions,
+            inspections,
+            endpoints,
         )
 
     async def start(self, reconciler: Reconciler) -> None:
@@ -72,10 +88,12 @@ class Dispatch:
         Call before any listener opens.
         """
         await self.observations.load()
+        await self.endpoints.reload()
         self.observations.wake = self.sessions.wake = lambda cluster: reconciler.wake(cluster)
 
     async def close(self) -> None:
         """End all sessions and write the pending updates. Call after the listeners are closed."""
+        await self.endpoints.close()
         await self.sessions.close()
         await self.observations.close()
 
@@ -88,7 +106,7 @@ def add_enrollment_services(server: grpc.aio.Server, dispatch: Dispatch) -> None
 def add_fleet_services(server: grpc.aio.Server, dispatch: Dispatch) -> None:
     """Register the agent services on the fleet listener, whose interceptors check the caller's role."""
     store, feed, clock = dispatch.store, dispatch.feed, dispatch.clock
-    sessions = SessionService(dispatch.sessions, store, dispatch.settings.sessions)
+    sessions = SessionService(dispatch.sessions, store, dispatch.settings.sessions, dispatch.endpoints)
     add_SessionServiceServicer_to_server(sessions, server)
     add_CertificateServiceServicer_to_server(CertificateService(store, feed, clock, dispatch.sessions.seeds), server)
     add_RelayServiceServicer_to_server(RelayService(dispatch.relays, store), server)

@@ -10,6 +10,7 @@ import grpc
 
 from fairlead.agent.v1 import session_pb2 as pb
 from fairlead.agent.v1.session_pb2_grpc import SessionServiceServicer
+from fairlead_controller.dispatch.endpoints import EndpointPublisher
 from fairlead_controller.dispatch.enrollment import fill_missing_address
 from fairlead_controller.dispatch.handshake import AgentHello
 from fairlead_controller.dispatch.sessions import SessionRegistry, SessionSettings
@@ -32,8 +33,10 @@ _CA_ID_PATTERN = re.compile("[0-9a-f]{1,64}")
 class SessionService(SessionServiceServicer):
     """The gRPC service that identifies an agent, reads its hello and runs its session."""
 
-    def __init__(self, sessions: SessionRegistry, store: Store, settings: SessionSettings) -> None:
-        self._sessions, self._store, self._settings = sessions, store, settings
+    def __init__(
+        self, sessions: SessionRegistry, store: Store, settings: SessionSettings, endpoints: EndpointPublisher
+    ) -> None:
+        self._sessions, self._store, self._settings, self._endpoints = sessions, store, settings, endpoints
 
     async def Session(self, request_iterator: Any, context: Any) -> None:  # type: ignore[override]
         """Run the calling agent's session until it ends.
@@ -47,8 +50,11 @@ class SessionService(SessionServiceServicer):
         trusted_ids = tuple(filter(_CA_ID_PATTERN.fullmatch, message.trusted_ca_ids[:MAX_TRUSTED_CAS]))
         session.ca_report = AgentCaReport(get_peer_issuer_id(context), trusted_ids, key_digest)
         try:
+            if message.HasField("endpoint_report"):
+                self._endpoints.attach(session, message.endpoint_report)
             await session.run(context)
         finally:
+            self._endpoints.detach(session)
             self._sessions.detach(session)
 
     async def _read_hello(self, context: Any) -> pb.Hello:

@@ -89,7 +89,7 @@ class RegistryProcess:
             except OSError as error:
                 reason = f"{error.strerror or error}"
             if self._restart_due.is_set():
-                _log.info("restarting the registry with the current fleet CAs")
+                _log.info("restarting the registry with a new certificate")
                 continue
             if time.monotonic() - started_at > BACKOFF_RESET_SECONDS:
                 restart_delays = generate_delays(random.random)

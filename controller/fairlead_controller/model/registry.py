@@ -32,11 +32,11 @@ class FleetProxy:
     settings: ProxySettings
     updated_at: float = 0.0
 
-    def build_node_settings(self, fleet_endpoint: str) -> ProxySettings:
+    def build_node_settings(self, *fleet_endpoints: str) -> ProxySettings:
         """Return the settings for nodes, in which the fleet's own addresses bypass the proxy.
 
-        `fleet_endpoint` is the controller's "HOST:PORT". The fleet's registry has the same host.
+        `fleet_endpoints` are the controllers' "HOST:PORT". The fleet's registry has the same hosts.
         """
-        controller = fleet_endpoint.rpartition(":")[0].strip("[]")
-        hosts = ("" if is_ipv4_address(controller) else controller, *self.settings.no_proxy)
+        controllers = (endpoint.rpartition(":")[0].strip("[]") for endpoint in fleet_endpoints)
+        hosts = (*(host for host in controllers if not is_ipv4_address(host)), *self.settings.no_proxy)
         return replace(self.settings, no_proxy=build_no_proxy(hosts))

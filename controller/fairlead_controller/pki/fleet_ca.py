@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from ipaddress import ip_address, ip_network
 
 from cryptography import x509
@@ -73,14 +74,15 @@ def issue_server_certificate(
 
 
 def issue_registry_certificate(
-    ca: CaRecord, fleet_id: str, host: str, public_key: ec.EllipticCurvePublicKey, stamp: IssueStamp
+    ca: CaRecord, fleet_id: str, host: str | Sequence[str], public_key: ec.EllipticCurvePublicKey, stamp: IssueStamp
 ) -> bytes:
     """Sign the server certificate of the fleet's registry and return its PEM chain.
 
-    Docker verifies the certificate against `host`, at which nodes reach the registry. Raises `Invalid` if the host is
-    neither a name nor an address.
+    Docker verifies the certificate against `host`, one or more hosts at which nodes reach the registry. Raises
+    `Invalid` if a host is neither a name nor an address.
     """
-    return issue_chain(ca, public_key, _build_server_profile(f"registry.{fleet_id}", host), stamp)
+    hosts = (host,) if isinstance(host, str) else host
+    return issue_chain(ca, public_key, _build_server_profile(f"registry.{fleet_id}", *hosts), stamp)
 
 
 def generate_web_ca(name: str, host: str, stamp: IssueStamp) -> CaRecord:
@@ -102,8 +104,8 @@ def issue_web_certificate(ca: CaRecord, host: str, public_key: PublicKey, stamp:
     return issue_chain(ca, public_key, _build_server_profile("Fairlead dashboard", host), stamp)
 
 
-def _build_server_profile(common_name: str, host: str) -> CertificateProfile:
-    names, addresses = ((), (host,)) if _is_ip_address(host) else ((host,), ())
+def _build_server_profile(common_name: str, *hosts: str) -> CertificateProfile:
+    names, addresses = tuple(host for host in hosts if not _is_ip_address(host)), tuple(filter(_is_ip_address, hosts))
     return CertificateProfile(common_name, "", names, addresses, server=True, days=SERVER_VALIDITY_DAYS)
 
 

@@ -1,6 +1,6 @@
 """Changes the address that the controller advertises in join commands, invitations, contexts and image names.
 
-The ports stay the same, because each agent keeps the fleet port that it received when it enrolled.
+This works on a stopped controller, and replaces all endpoints. The ports are those on which the controller listens.
 """
 
 from __future__ import annotations
@@ -8,9 +8,9 @@ from __future__ import annotations
 from dataclasses import replace
 from pathlib import Path
 
-from fairlead_controller.config import FLEET_PORT, format_endpoint, parse_endpoint_port
+from fairlead_controller.config import FLEET_PORT, format_endpoint
 from fairlead_controller.model.event import Event
-from fairlead_controller.model.fleet import FleetRecord
+from fairlead_controller.model.fleet import FleetAddresses, FleetRecord
 from fairlead_controller.ports import Clock
 from fairlead_controller.process.setup import make_local_audit_line, read_fleet_and_ca
 from fairlead_controller.store.key_sources import KeySource
@@ -38,11 +38,13 @@ async def set_address(data_dir: Path, host: str, key: KeySource | None, clock: C
 
 
 def store_address(repositories: Repositories, fleet: FleetRecord, host: str, now: float) -> FleetRecord:
-    """Replace the host in the fleet's endpoints, and return the new record."""
+    """Replace the fleet's endpoints with one at this host, and return the new record."""
+    enrollment_port, fleet_port = fleet.listen_ports
     moved = replace(
         fleet,
-        enrolment_endpoint=format_endpoint(host, parse_endpoint_port(fleet.enrolment_endpoint)),
-        fleet_endpoint=format_endpoint(host, parse_endpoint_port(fleet.fleet_endpoint)),
+        enrolment_endpoint=format_endpoint(host, enrollment_port),
+        fleet_endpoint=format_endpoint(host, fleet_port),
+        addresses=FleetAddresses(listen_ports=fleet.listen_ports if fleet.has_endpoint_list else None),
     )
     if moved != fleet:
         repositories.fleets.put(moved)
@@ -52,11 +54,18 @@ def store_address(repositories: Repositories, fleet: FleetRecord, host: str, now
     return moved
 
 
+def choose_dashboard_host(fleet: FleetRecord, own_host: str) -> str:
+    """Return the dashboard's default host: the first endpoint, unless that is the address of another controller."""
+    first = fleet.endpoints[0].host
+    return own_host if own_host and any(endpoint.host == first for endpoint in fleet.addresses.advertised) else first
+
+
 def describe_new_address(fleet: FleetRecord) -> str:
     """Return the new address, and the steps that point existing agents and contexts to it."""
     return (
         f"The controller's address is now {fleet.fleet_endpoint}.\n"
-        f"On each existing node, recreate the agent's container with `--controller {fleet.enrolment_endpoint}`.\n"
-        f'In each existing context file, set "endpoint" to "{fleet.fleet_endpoint}", or create a new context with '
+        "Agents and contexts that still reach the controller at a known address keep working.\n"
+        f"On each other node, recreate the agent's container with `--controller {fleet.enrolment_endpoint}`.\n"
+        f'In each other context file, set "endpoint" to "{fleet.fleet_endpoint}", or create a new context with '
         "`fairlead-controller admin-cert`."
     )

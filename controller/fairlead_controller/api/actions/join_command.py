@@ -6,12 +6,14 @@ The command needs only a shell and Docker. The server does not need curl, Python
 from __future__ import annotations
 
 import shlex
+from collections.abc import Sequence
 from dataclasses import dataclass
 
 from fairlead_controller.model.fleet_image import PlatformImages
 from fairlead_controller.ports import FleetImages
 from fairlead_wire.images.platforms import KERNEL_ARCHITECTURES, SUPPORTED_PLATFORMS, get_architecture
 from fairlead_wire.images.references import get_repository
+from fairlead_wire.util.hosts import join_address, split_address
 
 DOCKER_CERTS_DIR = "/etc/docker/certs.d"
 """Docker reads trusted CAs from here on every pull. See docs.docker.com/engine/security/certificates."""
@@ -31,12 +33,14 @@ _CHECK_SNAP = (
 class AgentImageSource:
     """The location of the agent's image in the fleet's registry.
 
-    `registry` is "HOST:PORT". `ca_certificate` is the fleet's CA certificate in PEM format.
+    `registry` is "HOST:PORT". `ca_certificate` is the fleet's CA certificate in PEM format. `fallbacks` are the
+    registry's other addresses, which may lead to another controller by the time the command runs.
     """
 
     registry: str
     ca_certificate: bytes
     images: PlatformImages
+    fallbacks: tuple[str, ...] = ()
 
     @property
     def repository(self) -> str:
@@ -49,11 +53,20 @@ class AgentImageSource:
         return f"{self.repository}@{self.images[min(self.images)].digest}"
 
 
-def find_agent_image_source(images: FleetImages, reference: str, ca_certificate: bytes) -> AgentImageSource | None:
-    """Return where a joining server can pull the agent's image, or None if the fleet cannot serve it."""
+def find_agent_image_source(
+    images: FleetImages, reference: str, ca_certificate: bytes, hosts: Sequence[str] = ()
+) -> AgentImageSource | None:
+    """Return where a joining server can pull the agent's image, or None if the fleet cannot serve it.
+
+    `hosts` are all hosts of the controllers.
+    """
     by_platform = images.get_platform_images(reference)
     is_served = images.registry and images.allows_anonymous_pulls
-    return AgentImageSource(images.registry, ca_certificate, by_platform) if by_platform and is_served else None
+    if not by_platform or not is_served:
+        return None
+    addresses = dict.fromkeys(join_address(host, split_address(images.registry)[1]) for host in hosts)
+    fallbacks = tuple(address for address in addresses if address != images.registry)
+    return AgentImageSource(images.registry, ca_certificate, by_platform, fallbacks)
 
 
 def explain_missing_agent_image(images: FleetImages, reference: str) -> str:
@@ -78,6 +91,9 @@ def explain_missing_agent_image(images: FleetImages, reference: str) -> str:
 def build_join_command(token: str, endpoint: str, image: str, source: AgentImageSource | None = None) -> str:
     """Build the one-line shell command that starts the agent on a server and joins the fleet.
 
+    `endpoint` is one or more enrollment listeners, separated by commas. The first becomes the last `--controller`
+    option, which is the one that older agents use.
+
     The token is written to a file that only root can read, never to arguments or the environment.
 
     Docker never pulls the agent from a public registry, where anyone could own its name. Without a `source`, the image
@@ -91,7 +107,8 @@ def build_join_command(token: str, endpoint: str, image: str, source: AgentImage
         "--label fairlead.agent=true -v /var/run/docker.sock:/var/run/docker.sock -v /:/host:rslave "
         "-v /var/lib/fairlead:/var/lib/fairlead"
     )
-    run_agent = f"docker run -d {options} {image} run --controller {endpoint}"
+    controllers = " ".join(f"--controller {address}" for address in reversed(endpoint.split(",")))
+    run_agent = f"docker run -d {options} {image} run {controllers}"
     steps = (
         (_build_image_selection(source), save_token, _build_pull_command(source, image)) if source else (save_token,)
     )
@@ -123,9 +140,13 @@ def _build_pull_command(source: AgentImageSource, image: str) -> str:
     trusted only for this pull, through a separate file, because other files in that directory belong to an agent or to
     users.
     """
-    name = f"{shlex.quote(source.repository)}@$m"
+    repository, directory = shlex.quote(source.repository), shlex.quote(f"{DOCKER_CERTS_DIR}/{source.registry}")
+    if source.fallbacks:
+        repository = f'"$r"{shlex.quote(source.repository.removeprefix(source.registry))}'
+        directory = f"{DOCKER_CERTS_DIR}/$r"
+    name = f"{repository}@$m"
     steps = (
-        f"d={shlex.quote(f'{DOCKER_CERTS_DIR}/{source.registry}')}",
+        f"d={directory}",
         'mkdir -p "$d"',
         'trap \'rm -f "$d/joining.crt"; rmdir "$d" "${d%/*}" 2>/dev/null\' EXIT',
         f"printf '%s\\n' {shlex.join(source.ca_certificate.decode().splitlines())} > \"$d/joining.crt\"",
@@ -134,4 +155,7 @@ def _build_pull_command(source: AgentImageSource, image: str) -> str:
         f"docker rmi {name}",
     )
     local_image_id = f'"$(docker image inspect --format "{{{{.Id}}}}" {image} 2>/dev/null)"'
-    return f"case {local_image_id} in $i|$m) ;; *) ({' && '.join(steps)}) ;; esac"
+    pull = f"({' && '.join(steps)})"
+    if source.fallbacks:
+        pull = f"(for r in {shlex.join((source.registry, *source.fallbacks))}; do {pull} && exit; done; exit 1)"
+    return f"case {local_image_id} in $i|$m) ;; *) {pull} ;; esac"

@@ -18,6 +18,7 @@ from fairlead_controller.api.dependencies import ApiDependencies
 from fairlead_controller.api.resource_names import SESSIONS, USERS, parse_resource_name
 from fairlead_controller.api.services.web import Dashboard
 from fairlead_controller.api.subjects import MAX_SUBJECT_LENGTH
+from fairlead_controller.api.views.endpoints import announce_endpoints, format_enrollment_addresses
 from fairlead_controller.api.views.messages import to_timestamp
 from fairlead_controller.grpc_server.caller import get_peer_address
 from fairlead_controller.model.security.sso import ROLES, SsoSettings
@@ -173,10 +174,12 @@ class SsoLoginService(sso_pb2_grpc.SsoLoginServiceServicer):
             )
 
         completion = Completion(request.ticket, get_peer_address(context), request.code, role=request.role)
+        announce_endpoints(context, await self._deps.store.read(lambda repositories: repositories.fleets.get()))
         result = await self._logins.complete(completion, certify)
         return pb.FinishSsoLoginResponse(slow_down=result.slow_down) if isinstance(result, Waiting) else result
 
 
 def _read_login_address(repositories: Repositories) -> str:
     fleet, ca = read_issuer(repositories)
-    return str(LoginAddress(hash_public_key(x509.load_pem_x509_certificate(ca.certificate)), fleet.enrolment_endpoint))
+    digest = hash_public_key(x509.load_pem_x509_certificate(ca.certificate))
+    return str(LoginAddress(digest, format_enrollment_addresses(fleet)))

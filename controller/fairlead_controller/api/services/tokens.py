@@ -25,6 +25,7 @@ from fairlead_controller.api.resource_names import (
     parse_resource_name,
     strip_collection,
 )
+from fairlead_controller.api.views.endpoints import format_enrollment_addresses
 from fairlead_controller.api.views.messages import build_token_message
 from fairlead_controller.model.cluster_spec import NAME_PATTERN
 from fairlead_controller.model.fleet import CaRecord, FleetRecord, TokenRecord
@@ -97,12 +98,13 @@ class TokenService(nodes_pb2_grpc.TokenServiceServicer):
 
         fleet, ca, token, record = await mutations.commit_change(self._deps, store_token)
         image, endpoint, images = self._deps.agent_image, fleet.enrolment_endpoint, self._deps.images
-        source = find_agent_image_source(images, image, ca.certificate)
+        hosts = [item.host for item in fleet.known_endpoints] if fleet.has_endpoint_list else []
+        source = find_agent_image_source(images, image, ca.certificate, hosts)
         return nodes_pb2.CreateTokenResponse(
             token=build_token_message(record),
             secret=str(token),
             enrolment_endpoint=endpoint,
-            command=build_join_command(str(token), endpoint, image, source),
+            command=build_join_command(str(token), format_enrollment_addresses(fleet), image, source),
             image=image,
             image_source=source.pull_reference if source else "",
             image_advice="" if source else explain_missing_agent_image(images, image),

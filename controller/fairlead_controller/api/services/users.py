@@ -20,6 +20,7 @@ from fairlead_controller.api.authorization import AUDIT_TOPIC
 from fairlead_controller.api.dependencies import ApiDependencies
 from fairlead_controller.api.pagination import paginate
 from fairlead_controller.api.resource_names import TOKENS, USERS, format_resource_name, parse_resource_name
+from fairlead_controller.api.views.endpoints import announce_endpoints, format_enrollment_addresses
 from fairlead_controller.api.views.kubeconfigs import list_kubeconfig_messages
 from fairlead_controller.api.views.messages import to_timestamp
 from fairlead_controller.grpc_server.caller import get_peer_address, get_peer_issuer_id
@@ -78,7 +79,7 @@ class UserService(people_pb2_grpc.PeopleServiceServicer):
             mutations.record_event(
                 repositories, now, "person-invited", f"Invited user {name} as {_describe_role(user)}."
             )
-            return user, f"{token}@{fleet.enrolment_endpoint}"
+            return user, f"{token}@{format_enrollment_addresses(fleet)}"
 
         user, invitation = await mutations.commit_change(self._deps, store_invitation)
         existing = await self._deps.store.read(lambda repositories: repositories.clusters.all())
@@ -181,6 +182,7 @@ class InvitationService(people_pb2_grpc.InvitationServiceServicer):
             return pb.AcceptInvitationResponse(certificate=chain.decode(), fleet_endpoint=endpoint)
 
         await self._deps.store.read(find_invited_user)
+        announce_endpoints(context, await self._deps.store.read(lambda repositories: repositories.fleets.get()))
         response = await self._deps.store.write(redeem_invitation)
         self._deps.feed.publish(AUDIT_TOPIC)
         return response

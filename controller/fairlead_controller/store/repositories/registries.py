@@ -61,7 +61,7 @@ class SqlRegistries(Repository):
         if (proxy := self.get_proxy()) is None:
             return None
         fleet = SqlFleets(self._session).get()
-        return proxy.build_node_settings(fleet.fleet_endpoint if fleet else "")
+        return proxy.build_node_settings(*(endpoint.fleet for endpoint in (fleet.known_endpoints if fleet else ())))
 
     def put_proxy(self, proxy: FleetProxy) -> None:
         self._put_row(

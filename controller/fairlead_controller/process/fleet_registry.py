@@ -1,0 +1,59 @@
+"""Runs the fleet's registry with a certificate for every address that can lead to this controller."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+from fairlead_controller.api.dependencies import get_agent_image
+from fairlead_controller.config import ServeConfig, format_endpoint
+from fairlead_controller.dispatch.endpoints import EndpointPublisher
+from fairlead_controller.images.fleet_images import StoredImages
+from fairlead_controller.images.registry_process import RegistryProcess, RegistryProcessConfig
+from fairlead_controller.pki.fleet_ca import issue_registry_certificate
+from fairlead_controller.pki.fleet_trust import FleetTrustCache
+from fairlead_controller.pki.signing import IssueStamp
+from fairlead_controller.ports import Clock
+from fairlead_wire.images.references import get_repository
+from fairlead_wire.security.channels import Credentials
+from fairlead_wire.security.identity import encode_key_pem, generate_key
+
+
+def build_registry_process(
+    config: ServeConfig,
+    program: Path,
+    images: StoredImages,
+    trust: FleetTrustCache,
+    endpoints: EndpointPublisher,
+    clock: Clock,
+) -> RegistryProcess:
+    """Return the registry process, which restarts when the fleet CA changes or the fleet gets a new address."""
+    certified_hosts: set[str] = set()
+
+    def issue_credentials() -> Credentials:
+        assert trust.current is not None  # loaded before the listeners open
+        assert endpoints.fleet is not None
+        key, hosts, stamp = generate_key(), endpoints.registry_hosts, IssueStamp.generate(clock)
+        certified_hosts.clear()
+        certified_hosts.update(hosts)
+        chain = issue_registry_certificate(trust.current.serving, endpoints.fleet.id, hosts, key.public_key(), stamp)
+        return Credentials(endpoints.fleet.id, trust.current.bundle, chain, encode_key_pem(key))
+
+    def get_address() -> str:
+        return format_endpoint(endpoints.registry_host, config.registry_port)
+
+    def follow_endpoints() -> None:
+        if not certified_hosts.issuperset(endpoints.registry_hosts):
+            registry.restart()
+        elif images.registry:
+            images.set_registry_endpoint(get_address())
+
+    repository = get_repository(get_agent_image())
+    settings = RegistryProcessConfig(
+        program, images.directory, config.listen, config.registry_port, get_address(), issue_credentials, repository
+    )
+    registry = RegistryProcess(
+        settings, lambda address: images.set_registry_endpoint(address and get_address()), images.set_anonymous_pulls
+    )
+    trust.on_ca_change(lambda _: registry.restart())
+    endpoints.on_change(follow_endpoints)
+    return registry
