@@ -9,9 +9,10 @@ from functools import cached_property
 from importlib import import_module
 from typing import Any, TypeVar
 
+from fairlead.client.channels import dial
 from fairlead.client.connection import CALL_SECONDS as CALL_SECONDS
 from fairlead.client.connection import PATIENCE_SECONDS as PATIENCE_SECONDS
-from fairlead.client.connection import Connection, dial
+from fairlead.client.connection import Connection
 from fairlead.client.failures import UNKNOWN_THERE as UNKNOWN_THERE
 from fairlead.client.failures import NoController as NoController
 from fairlead.client.renewal import renewing

@@ -1,4 +1,4 @@
-"""`fairlead fleet`: shows the fleet, confirms a restored database, and rotates the fleet CA."""
+"""`fairlead fleet`: shows the fleet, changes its addresses, confirms a restored database, and rotates the fleet CA."""
 
 from __future__ import annotations
 
@@ -9,6 +9,7 @@ import typer
 
 from fairlead.api.v1 import fleet_pb2
 from fairlead_cli.client import Client
+from fairlead_cli.commands.endpoints import commands as endpoints
 from fairlead_cli.commands.fleet_ca import rejoin, rotate
 from fairlead_cli.framework import output as printing
 from fairlead_cli.framework.options import create_group_app, format_examples, run_with_client
@@ -88,6 +89,8 @@ def confirm(
         print_out("\n".join(lines))
 
 
+app.command("endpoints", epilog=format_examples(*endpoints.SHOW_EXAMPLES))(endpoints.show_endpoints)
+app.command("set-endpoints", epilog=format_examples(*endpoints.SET_EXAMPLES))(endpoints.set_endpoints)
 app.command("rotate-ca", epilog=format_examples(*rotate.EXAMPLES))(rotate.rotate_ca)
 app.command("rejoin", epilog=format_examples(*rejoin.EXAMPLES))(rejoin.rejoin_node)
 

@@ -10,7 +10,8 @@ from typing import Any
 from google.protobuf.message_factory import GetMessageClass
 
 from fairlead.api.v1 import events_pb2
-from fairlead.client.connection import Connection, all_pages, closed, dial
+from fairlead.client.channels import dial
+from fairlead.client.connection import Connection, all_pages, closed
 from fairlead.client.contexts import Context
 from fairlead.client.duplex import Duplex
 from fairlead.client.failures import NoController
@@ -70,12 +71,14 @@ class Caller:
         if "request_id" in fields and not request.request_id:
             request.request_id = number
 
+        can_repeat = is_repeatable(method.name, fields)
+
         def can_retry(failure: FairleadError) -> bool:
-            return isinstance(failure, NoController) and (is_repeatable(method.name, fields) or not failure.sent)
+            return isinstance(failure, NoController) and (can_repeat or not failure.sent)
 
         seconds = _TIMEOUT_OVERRIDES.get(method.name, RESPONSE_TIMEOUT_SECONDS) if seconds is None else seconds
         stub = _build_stub(connection, "unary_unary", method, number)
-        return await connection.call_again(stub, request, seconds, after=can_retry)
+        return await connection.call_again(stub, request, seconds, after=can_retry, is_repeatable=can_repeat)
 
     async def entries(self, method: Any, request: Any, field: str, seconds: float | None) -> list[Any]:
         """Return the entries in `field` from all pages of a list method, with events and audit lines oldest first."""
@@ -111,6 +114,7 @@ class Caller:
         from treating a partial upload as complete.
         """
         connection = await self.open()
+        await connection.ensure_leader()
         duplex = Duplex(connection, _build_stub(connection, "stream_stream", method, new_number())())
         sending = asyncio.create_task(_send_requests(duplex, requests))
         try:

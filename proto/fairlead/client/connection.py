@@ -1,4 +1,4 @@
-"""The connection to a controller, with deadlines, safe retries and resumable streams."""
+"""The connection to a controller, with deadlines, failover, safe retries and resumable streams."""
 
 from __future__ import annotations
 
@@ -6,17 +6,20 @@ import asyncio
 import random
 import time
 from collections.abc import AsyncGenerator, Awaitable, Callable, Iterator
-from contextlib import aclosing, contextmanager
-from typing import Any, NamedTuple, Self, TypeVar
+from contextlib import aclosing, contextmanager, suppress
+from dataclasses import replace
+from typing import Any, Self, TypeVar
 
 import grpc
 
+from fairlead.client.channels import Channels
 from fairlead.client.contexts import Context
-from fairlead.client.failures import NEW_CONTEXT, NoController, SlowController, meaning
+from fairlead.client.endpoints import Announcement, apply_announcement, read_announcement
+from fairlead.client.failover import LeaderChannels
+from fairlead.client.failures import NoController, SlowController, meaning
 from fairlead.client.numbered import NumberedChannel
-from fairlead.client.proxy import host_and_port, needs_proxy
-from fairlead_wire.errors import FairleadError, Invalid, Refused, Unreachable
-from fairlead_wire.security.channels import REISSUE_METADATA, Credentials, open_channel
+from fairlead_wire.errors import FairleadError, Refused, Unreachable
+from fairlead_wire.security.channels import REISSUE_METADATA
 from fairlead_wire.util.backoff import generate_delays
 from fairlead_wire.util.cancellation import is_cancelled
 
@@ -27,37 +30,11 @@ PATIENCE_SECONDS = 120.0
 _MAX_RETRY_DELAY_SECONDS = 4.0
 # A stream that lasted this long had reached a controller, even if it received no messages.
 _ESTABLISHED_STREAM_SECONDS = 1.0
-_YEAR_SECONDS = 365 * 86_400.0
+# A larger request can delay the health check of its own connection on a slow link.
+_MAX_INTERRUPTIBLE_BYTES = 64 * 1024
 _DOWNLOAD_METHODS = ("/ExportSnapshot", "/ReadFiles")
 
 T = TypeVar("T")
-
-
-class Channels(NamedTuple):
-    """The two gRPC channels to one controller: one for watches and one for all other calls.
-
-    Each connects on first use. `watches` carries server streams, which have no deadline, so it detects a frozen
-    controller quickly. `calls` carries everything else and tolerates large transfers on slow links.
-    """
-
-    calls: grpc.aio.Channel
-    watches: grpc.aio.Channel
-
-
-async def dial(context: Context) -> Channels:
-    """Create the two gRPC channels to the controller, with the address and credentials in `context`.
-
-    Raises `Invalid` if the context's PEM data is malformed.
-    """
-    credentials = Credentials(
-        context.fleet_id, context.authority.encode(), context.certificate.encode(), context.key.encode()
-    )
-    try:
-        by_proxy = await needs_proxy(*host_and_port(context.endpoint))
-        calls = open_channel(context.endpoint, credentials, by_proxy, bulk=True)
-        return Channels(calls, watches=open_channel(context.endpoint, credentials, by_proxy))
-    except (ValueError, TypeError) as error:
-        raise Invalid(f"Context {context.name} is invalid: {error}.", NEW_CONTEXT) from None
 
 
 def closed() -> Refused:
@@ -71,7 +48,7 @@ def _is_unanswered(failure: FairleadError) -> bool:
 
 
 class Connection:
-    """A connection to one controller that converts gRPC errors to `FairleadError`.
+    """A connection to the fleet's active controller that converts gRPC errors to `FairleadError`.
 
     `patience` is how many seconds to keep retrying after the controller becomes unreachable.
     """
@@ -79,60 +56,90 @@ class Connection:
     def __init__(
         self, context: Context, channel: Channels | grpc.aio.Channel, patience: float = PATIENCE_SECONDS
     ) -> None:
-        self.context = context
-        self._channels = channel if isinstance(channel, Channels) else Channels(channel, channel)
-        self._patience = patience
-        self._retired_channels: dict[grpc.aio.Channel, asyncio.Task[None]] = {}
-        self._has_connected = self._closed = False
+        channels = channel if isinstance(channel, Channels) else Channels(channel, channel, context.endpoint)
+        self._leader, self._patience = LeaderChannels(context, channels), patience
+        self._has_connected = self._has_answered = False
         self.is_reissue_due = False
         """Whether a response has requested a certificate from another fleet CA."""
         self.on_reissue_due: Callable[[], None] = lambda: None
+        self.on_endpoints: Callable[[Announcement, str], None] = lambda announcement, connected: None
+        """Called with the controller's addresses and the address in use, when they change the context."""
+
+    @property
+    def context(self) -> Context:
+        """The context with the current certificate and the latest addresses."""
+        return self._leader.context
+
+    @property
+    def has_only_streamed(self) -> bool:
+        """Whether the controller has responded, but never to a unary call."""
+        return self._has_connected and not self._has_answered
 
     async def __aenter__(self) -> Self:
+        try:
+            with suppress(NoController):  # the first call reports it
+                await self.ensure_leader()
+        except BaseException:
+            await self._leader.close()
+            raise
         return self
 
     async def __aexit__(self, *_: object) -> None:
-        self._closed = True
-        for channel in (*self._channels, *self._retired_channels):
-            await channel.close(None)
-        await asyncio.gather(*self._retired_channels.values(), return_exceptions=True)
+        await self._leader.close()
 
     async def go_on_as(self, context: Context) -> None:
         """Switch to the certificate of `context` for new calls, and let running calls finish."""
-        channels = await dial(context)
-        previous, self._channels, self.context = self._channels, channels, context
-        # `failure` uses this state to distinguish slow from unreachable
-        channels.calls.get_state(try_to_connect=True)
-        for channel in set(previous):
-            self._close_when_idle(channel)
+        await self._leader.set_credentials(context)
 
-    def _close_when_idle(self, channel: grpc.aio.Channel) -> None:
-        """Close a replaced channel in the background once its running calls have finished."""
-        self._retired_channels[channel] = asyncio.create_task(channel.close(grace=_YEAR_SECONDS))
-        self._retired_channels[channel].add_done_callback(lambda _: self._retired_channels.pop(channel))
+    async def ensure_leader(self) -> None:
+        """Connect to the active controller if the context has several addresses. Raises `NoController`."""
+        await self._leader.ensure_leader()
 
     def _select_channel(self, kind: str, path: str) -> grpc.aio.Channel:
         """Return the channel for a method: `watches` for server streams other than downloads, and `calls` otherwise."""
         is_watch = kind == "unary_stream" and not path.endswith(_DOWNLOAD_METHODS)
-        return self._channels.watches if is_watch else self._channels.calls
+        return self._leader.current.watches if is_watch else self._leader.current.calls
 
     def numbered(self, number: str) -> NumberedChannel:
         """Return a channel for stubs that sends `number` as the request ID of each call."""
         return NumberedChannel(self._select_channel, number)
 
-    async def call(self, method: Callable[..., Awaitable[T]], request: Any, timeout: float = CALL_SECONDS) -> T:
+    async def call(
+        self,
+        method: Callable[..., Awaitable[T]],
+        request: Any,
+        timeout: float = CALL_SECONDS,
+        *,
+        is_repeatable: bool = False,
+    ) -> T:
         """Send a unary request once and return its response.
 
-        Raises `FairleadError`, which is `Unreachable` if the controller does not respond.
+        Raises `FairleadError`, which is `Unreachable` if the controller does not respond. If `is_repeatable` is set,
+        the call fails with `NoController` as soon as another controller has taken over.
         """
+        await self._leader.ensure_leader(timeout)
+        address = self._leader.current.address
+        is_interruptible = (
+            is_repeatable and self._leader.can_fail_over and request.ByteSize() <= _MAX_INTERRUPTIBLE_BYTES
+        )
         with self.in_our_words(timeout):
             call = method(request, timeout=timeout)
-            response = await call
-        self._has_connected = True
-        if isinstance(call, grpc.aio.Call) and (await call.trailing_metadata()).get(REISSUE_METADATA):
+            response: T = await self._leader.wait_for_response(call, is_interruptible)
+        self._has_connected = self._has_answered = True
+        if isinstance(call, grpc.aio.Call):
+            self._read_metadata(await call.trailing_metadata(), address)
+        return response
+
+    def _read_metadata(self, metadata: Any, address: str) -> None:
+        """Learn the controller's addresses from a response that came from `address`, and note a due reissue."""
+        if announcement := read_announcement(metadata):
+            context = apply_announcement(self.context, announcement, address)
+            if context != self.context:
+                self._leader.context = context
+                self.on_endpoints(announcement, address)
+        if metadata.get(REISSUE_METADATA):
             self.is_reissue_due = True
             self.on_reissue_due()
-        return response
 
     async def call_again(
         self,
@@ -141,27 +148,30 @@ class Connection:
         timeout: float = CALL_SECONDS,
         rest: Callable[[float], Awaitable[None]] = asyncio.sleep,
         after: Callable[[FairleadError], bool] = _is_unanswered,
+        is_repeatable: bool = True,
     ) -> T:
         """Send a unary request, and retry it with backoff for up to `patience` seconds.
 
-        Use this only for reads and for requests with a `request_id`. `after` decides which errors are retried. By
-        default these are the calls that got no response. `rest` sleeps between attempts. If the controller has never
-        responded on this connection, the first error is raised immediately.
+        Use this only for reads and for requests with a `request_id`, or else clear `is_repeatable`. `after` decides
+        which errors are retried. By default these are the calls that got no response. `rest` sleeps between attempts.
+        If the controller has never responded on this connection, the first error is raised immediately.
         """
         retry_delays, deadline, sent = _generate_retry_delays(), None, False
         while True:
             try:
-                return await self.call(method, request, timeout)
+                return await self.call(method, request, timeout, is_repeatable=is_repeatable)
             except FairleadError as failure:
                 deadline = deadline or time.monotonic() + self._patience
                 if isinstance(failure, NoController):
                     failure.sent = sent = sent or failure.sent
+                    self._has_connected = self._has_connected or sent
                 if not (self._has_connected and after(failure)) or time.monotonic() >= deadline:
                     raise
             await rest(next(retry_delays))
 
     async def stream(self, method: Callable[..., Any], request: Any) -> AsyncGenerator[Any]:
         """Yield the responses of a server stream until it ends. Keepalive pings detect a lost controller."""
+        await self.ensure_leader()
         with self.in_our_words():
             call = method(request)
             try:
@@ -210,22 +220,25 @@ class Connection:
 
     def failure(self, error: grpc.RpcError, seconds: float = 0.0) -> FairleadError:
         """Convert the gRPC error of a call to a `FairleadError`. `seconds` is the call's timeout."""
-        connected = any(channel.get_state() is grpc.ChannelConnectivity.READY for channel in self._channels)
-        converted = meaning(error, self.context, connected, seconds)
+        calls, watches, address = self._leader.current
+        connected = any(channel.get_state() is grpc.ChannelConnectivity.READY for channel in (calls, watches))
+        converted = meaning(error, replace(self.context, endpoint=address), connected, seconds)
+        if _is_unanswered(converted):
+            self._leader.report_silence()
         self._has_connected = self._has_connected or not isinstance(converted, NoController) or converted.sent
         return converted
 
     @contextmanager
     def in_our_words(self, seconds: float = 0.0) -> Iterator[None]:
         """Convert gRPC errors in the block to `FairleadError`. Raises `Refused` if the connection is closed."""
-        if self._closed:
+        if self._leader.is_closed:
             raise closed()
         try:
             yield
         except grpc.RpcError as error:
             raise self.failure(error, seconds) from None
         except asyncio.CancelledError:
-            if self._closed and not is_cancelled():
+            if self._leader.is_closed and not is_cancelled():
                 raise closed() from None
             raise
 

@@ -18,10 +18,12 @@ from pathlib import Path
 from fairlead_wire.errors import Invalid, Missing
 from fairlead_wire.util.atomic_files import write_private
 from fairlead_wire.util.config_paths import find_config_file, list_config_directories
+from fairlead_wire.util.hosts import is_address
 from fairlead_wire.util.text_files import read_text
 
 NAME = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]{0,62}")
 _STORED_FIELDS = ("name", "endpoint", "fleet_id", "authority", "certificate", "key")
+_OPTIONAL_FIELDS = ("sso_endpoint", "endpoints", "sso_endpoints")
 
 
 @dataclass(frozen=True)
@@ -45,6 +47,10 @@ class Context:
     """
     sso_endpoint: str = ""
     """The enrollment endpoint at which `fairlead login` repeats a single sign-on. Empty for other contexts."""
+    endpoints: tuple[str, ...] = ()
+    """The "host:port" of the fleet listeners to fail over to. Clients learn them from the controller."""
+    sso_endpoints: tuple[str, ...] = ()
+    """The enrollment endpoints to try if `sso_endpoint` does not respond."""
 
 
 def config_directory(environment: Mapping[str, str] = os.environ) -> Path:
@@ -70,7 +76,7 @@ def renewal_mark(path: Path) -> Path:
 def save(context: Context, directory: Path | None = None) -> Path:
     """Write the context's file atomically with mode 0600, and return its path."""
     path = context_path(context.name, directory)
-    keys = (*_STORED_FIELDS, "sso_endpoint") if context.sso_endpoint else _STORED_FIELDS
+    keys = (*_STORED_FIELDS, *(key for key in _OPTIONAL_FIELDS if getattr(context, key)))
     write_private(path, (json.dumps({key: getattr(context, key) for key in keys}, indent=2) + "\n").encode())
     return path
 
@@ -165,7 +171,24 @@ def _parse_context(path: Path, content: object) -> Context:
         )
     # Users select a context by its file name, so that overrides the name stored in the file.
     values = {key: content[key] for key in _STORED_FIELDS} | {"name": path.stem}
-    return Context(**values, file=str(path.absolute()), sso_endpoint=str(content.get("sso_endpoint") or ""))
+    return Context(
+        **values,
+        file=str(path.absolute()),
+        sso_endpoint=str(content.get("sso_endpoint") or ""),
+        endpoints=_parse_addresses(path, content, "endpoints"),
+        sso_endpoints=_parse_addresses(path, content, "sso_endpoints"),
+    )
+
+
+def _parse_addresses(path: Path, content: dict[str, object], key: str) -> tuple[str, ...]:
+    """Return an optional list of addresses from a context file. Raises `Invalid` if it is malformed."""
+    addresses = content.get(key) or []
+    if not isinstance(addresses, list) or not all(isinstance(item, str) and is_address(item) for item in addresses):
+        raise Invalid(
+            f'The key "{key}" in the context file {path} must be a list of HOST:PORT strings.',
+            "Fix the list, or remove the key.",
+        )
+    return tuple(dict.fromkeys(addresses))
 
 
 _LIST_CONTEXTS_HINT = "Run `fairlead context ls` to list contexts."

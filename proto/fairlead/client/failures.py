@@ -80,7 +80,7 @@ def unreachable(context: Context, reason: str) -> NoController:
             "Run `fairlead context ls` and check that the endpoint is the address of the controller that issued "
             "your certificate. If the fleet CA was rotated, ask an admin for a new invitation.",
         )
-    if proxy := proxy_for(host := host_and_port(context.endpoint)[0]):
+    if proxy := proxy_for(host := host_and_port(context.endpoint.partition(" ")[0])[0]):
         return NoController(
             f"Cannot connect to the controller at {endpoint}, either directly or through the proxy ({proxy}).",
             f"Check that the controller is running. To bypass the proxy, set no_proxy={host}.",

@@ -1,6 +1,6 @@
 """Renews the client certificate in the background after a third of its lifetime, and during a fleet CA rotation.
 
-A failed renewal never fails the caller's work.
+The same task saves the controller addresses that the connection learns. A failed renewal never fails the caller's work.
 """
 
 from __future__ import annotations
@@ -15,9 +15,11 @@ from dataclasses import replace
 from fairlead.client.ca_refresh import needs_ca_refresh, refresh_ca
 from fairlead.client.connection import Connection
 from fairlead.client.contexts import Context
+from fairlead.client.endpoints import Announcement
 from fairlead.client.failures import NoController
 from fairlead.client.lifetime import lifetime
 from fairlead.client.renewed_file import RETRY_SECONDS, RenewedFile
+from fairlead_wire.errors import FairleadError
 from fairlead_wire.util.cancellation import is_cancelled
 
 # Poll the clock instead of sleeping until the due time, because timers stop while a laptop is suspended.
@@ -27,6 +29,8 @@ GRACE_SECONDS = 0.5
 # The same during a fleet CA rotation. A context that misses the rotation loses access.
 CA_GRACE_SECONDS = 5.0
 CA_RETRY_SECONDS = 1.0
+# Only unary responses list the controller's addresses. A client that has only watched for this long requests one.
+FIRST_LOOK_SECONDS = 2.0
 
 log = logging.getLogger("fairlead")
 
@@ -37,13 +41,15 @@ async def renewing(connection: Connection, number: Callable[[], str]) -> AsyncIt
     renewal = _CertificateRenewer(connection, number)
     initial_check = asyncio.create_task(renewal.renew_if_due(long_running=False))
     periodic_checks = asyncio.create_task(renewal.check_periodically())
-    connection.on_reissue_due = renewal.start_ca_refresh
+    connection.on_reissue_due, connection.on_endpoints = renewal.start_ca_refresh, renewal.save_endpoints
+    first_look = asyncio.get_running_loop().call_later(FIRST_LOOK_SECONDS, renewal.request_endpoints)
     if needs_ca_refresh(connection):
         renewal.start_ca_refresh()
     try:
         yield
     finally:
         periodic_checks.cancel()
+        first_look.cancel()
         connection.on_reissue_due = lambda: None
         tasks = [initial_check, *filter(None, [renewal.ca_refresh])]
         try:
@@ -72,6 +78,20 @@ class _CertificateRenewer:
         is_recent = self._ca_refreshed_at is not None and now - self._ca_refreshed_at < CA_RETRY_SECONDS
         if not is_recent and (self.ca_refresh is None or self.ca_refresh.done()):
             self._ca_refreshed_at, self.ca_refresh = now, asyncio.create_task(self._refresh_ca())
+
+    def request_endpoints(self) -> None:
+        """Send any unary request if the connection has only received streams so far."""
+        if self._connection.has_only_streamed:
+            self.start_ca_refresh()
+
+    def save_endpoints(self, announcement: Announcement, connected: str) -> None:
+        """Save the controller's addresses to the context's file, if possible."""
+        try:
+            self._file.store_endpoints(announcement, connected)
+        except (OSError, ValueError, FairleadError) as error:  # not fatal, because the connection remembers them
+            log.info(
+                "Failed to save the controller's addresses in context %s: %s", self._connection.context.name, error
+            )
 
     async def _refresh_ca(self) -> None:
         try:

@@ -1,4 +1,4 @@
-"""Saves a renewed certificate to a context file that other processes may be using.
+"""Saves a renewed certificate or new addresses to a context file that other processes may be using.
 
 If two processes still renew at the same time, each writes a complete file with a matching key and certificate. Either
 result is valid.
@@ -14,6 +14,7 @@ from pathlib import Path
 
 from fairlead.client import contexts
 from fairlead.client.contexts import Context
+from fairlead.client.endpoints import Announcement, apply_announcement
 from fairlead_wire.errors import FairleadError
 from fairlead_wire.util.atomic_files import replace_file
 from fairlead_wire.util.text_files import read_text
@@ -79,13 +80,32 @@ class RenewedFile:
         """
         if not self.is_writable():
             return False
-        content, file_stat = json.loads(read_text(self._path)), self._path.stat()
+        content = json.loads(read_text(self._path))
         if content["certificate"] != self._context.certificate:
             return False
         changes = {"certificate": renewed.certificate, "key": renewed.key}
         if renewed.authority != self._context.authority:
             changes["authority"] = renewed.authority
-        text = json.dumps(content | changes, indent=2) + "\n"
+        self._write(content | changes)
+        self._context = renewed
+        return True
+
+    def store_endpoints(self, announcement: Announcement, connected: str) -> None:
+        """Save the controller's addresses, unless the file is read-only, deleted or now belongs to another fleet.
+
+        `connected` is the address in use. Raises `OSError`, `ValueError` or `FairleadError`.
+        """
+        if not self.is_writable():
+            return
+        stored = contexts.load(self._path)
+        updated = apply_announcement(stored, announcement, connected)
+        if stored.fleet_id == self._context.fleet_id and updated != stored:
+            keys = ("endpoint", "endpoints", "sso_endpoints")
+            changes = {key: getattr(updated, key) for key in keys if getattr(updated, key) != getattr(stored, key)}
+            self._write(json.loads(read_text(self._path)) | changes)
+
+    def _write(self, content: dict[str, object]) -> None:
+        text, file_stat = json.dumps(content, indent=2) + "\n", self._path.stat()
         # Keep the owner when running under sudo, and keep the group if it can read the file.
         owner = (
             (file_stat.st_uid, file_stat.st_gid)
@@ -93,8 +113,6 @@ class RenewedFile:
             else None
         )
         replace_file(self._path, text.encode(), file_stat.st_mode & 0o660, owner)
-        self._context = renewed
-        return True
 
     def is_writable(self) -> bool:
         """Return whether the context file exists and is writable.

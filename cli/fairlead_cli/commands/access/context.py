@@ -8,6 +8,7 @@ from typing import Annotated, Any
 
 import typer
 
+from fairlead.client.endpoints import list_candidates
 from fairlead_cli import contexts
 from fairlead_cli.contexts import Context
 from fairlead_cli.framework.options import create_group_app, format_examples, get_global_options
@@ -119,6 +120,7 @@ def summarize_context(context: Context, current: str) -> dict[str, Any]:
         "name": context.name,
         "current": context.name == current,
         "endpoint": context.endpoint,
+        "endpoints": list(list_candidates(context)) if context.endpoint else [],
         "fleet_id": context.fleet_id,
         "principal": principal.name if principal else None,
         "role": str(principal.role) if principal else None,

@@ -12,6 +12,7 @@ import grpc
 import typer
 
 from fairlead.api.v1 import people_pb2, people_pb2_grpc
+from fairlead.client.endpoints import apply_announcement, read_announcement
 from fairlead.client.lifetime import lifetime
 from fairlead_cli import contexts
 from fairlead_cli.browser import has_display
@@ -27,12 +28,12 @@ from fairlead_wire.protocol.grpc_status import from_rpc_error
 from fairlead_wire.security.channels import Credentials, open_channel
 from fairlead_wire.security.identity import build_csr, encode_key_pem, generate_key
 from fairlead_wire.security.join_token import JoinToken, parse_token
-from fairlead_wire.security.sso import DEFAULT_REDIRECT_PORT, LoginAddress, find_login_address
-from fairlead_wire.security.tls_bootstrap import fetch_ca_certificate, parse_fleet_id
+from fairlead_wire.security.sso import DEFAULT_REDIRECT_PORT, ENDPOINTS_PATTERN, LoginAddress, find_login_address
+from fairlead_wire.security.tls_bootstrap import find_controller, parse_fleet_id
 from fairlead_wire.util.text_files import decode_text, normalize_invisible
 
 MAX_INPUT_BYTES = 64 * 1024
-_INVITATION_PATTERN = re.compile(r"(FLT1-[a-z2-7]{52}-[a-z2-7]{26})@([\w.:\[\]-]+:\d+)")
+_INVITATION_PATTERN = re.compile(rf"(FLT1-[a-z2-7]{{52}}-[a-z2-7]{{26}})@({ENDPOINTS_PATTERN})")
 _OVERWRITE_HINT = "Choose another name with --name, or overwrite the context with --force."
 
 app = create_command_app()
@@ -139,7 +140,7 @@ def _read_input() -> str:
 
 
 def _derive_context_name(endpoint: str) -> str:
-    return re.sub(r"[^\w.]+", "-", endpoint.rpartition(":")[0]).strip("-")[:63]
+    return re.sub(r"[^\w.]+", "-", endpoint.partition(",")[0].rpartition(":")[0]).strip("-")[:63]
 
 
 def _log_in_at_address(address: LoginAddress, name: str, force: bool, options: LoginOptions) -> contexts.Context:
@@ -149,7 +150,7 @@ def _log_in_at_address(address: LoginAddress, name: str, force: bool, options: L
     if (
         contexts.context_path(name).exists()
         and not force
-        and not (existing and existing.sso_endpoint == address.endpoint)
+        and not (existing and existing.sso_endpoint in address.endpoint.split(","))
     ):
         raise Exists(f"Context {name} already exists.", _OVERWRITE_HINT)
     return asyncio.run(log_in_at_address(name, address, options))
@@ -188,7 +189,7 @@ def _log_in_with_invitation(text: str, name: str, force: bool) -> contexts.Conte
 async def _accept_invitation(name: str, token: JoinToken, endpoint: str) -> contexts.Context:
     """Verify the controller, redeem the invitation for a certificate, and return the new context."""
     try:
-        ca_pem = await fetch_ca_certificate(endpoint, token.ca_digest)
+        address, ca_pem = await find_controller(endpoint.split(","), token.ca_digest)
     except Refused:
         message = (
             f"The server at {endpoint} is not the controller that issued this invitation. The invitation was not "
@@ -197,13 +198,13 @@ async def _accept_invitation(name: str, token: JoinToken, endpoint: str) -> cont
         raise Refused(message, "Ask the admin who invited you for the controller's address.") from None
     key, fleet_id = generate_key(), parse_fleet_id(ca_pem)
     request = people_pb2.AcceptInvitationRequest(secret=token.secret, csr=build_csr(key))
-    async with open_channel(endpoint, Credentials(fleet_id, ca_pem)) as channel:
+    async with open_channel(address, Credentials(fleet_id, ca_pem)) as channel:
         try:
-            response = await people_pb2_grpc.InvitationServiceStub(channel).AcceptInvitation(
-                request, timeout=CALL_SECONDS
-            )
+            call = people_pb2_grpc.InvitationServiceStub(channel).AcceptInvitation(request, timeout=CALL_SECONDS)
+            response, announcement = await call, read_announcement(await call.trailing_metadata())
         except grpc.RpcError as error:
             raise from_rpc_error(error) from None
-    return contexts.Context(
+    context = contexts.Context(
         name, response.fleet_endpoint, fleet_id, ca_pem.decode(), response.certificate, encode_key_pem(key).decode()
     )
+    return apply_announcement(context, announcement) if announcement else context

@@ -12,6 +12,7 @@ import grpc
 
 from fairlead.api.v1 import sso_pb2 as pb
 from fairlead.api.v1 import sso_pb2_grpc
+from fairlead.client.endpoints import Announcement, apply_announcement, read_announcement
 from fairlead_cli import browser
 from fairlead_cli.client import UNKNOWN_THERE
 from fairlead_cli.commands.access.loopback import listen_for_redirect
@@ -22,9 +23,10 @@ from fairlead_wire.errors import Denied, FairleadError, Overdue, Refused, Unreac
 from fairlead_wire.protocol.grpc_status import from_rpc_error
 from fairlead_wire.reasons import Reason
 from fairlead_wire.security.channels import Credentials, open_channel
+from fairlead_wire.security.failover import find_address
 from fairlead_wire.security.identity import build_csr, encode_key_pem, generate_key
 from fairlead_wire.security.sso import LoginAddress
-from fairlead_wire.security.tls_bootstrap import fetch_ca_certificate, parse_fleet_id
+from fairlead_wire.security.tls_bootstrap import TIMEOUT_SECONDS, find_controller, parse_fleet_id
 
 CALL_SECONDS = 30.0
 """One call may wait for three requests to the provider."""
@@ -45,20 +47,22 @@ class LoginOptions:
 async def log_in_at_address(name: str, address: LoginAddress, options: LoginOptions) -> Context:
     """Verify the controller against the CA digest in a login address, log in, and return the new context."""
     try:
-        ca_pem = await fetch_ca_certificate(address.endpoint, address.ca_digest)
+        endpoint, ca_pem = await find_controller(address.endpoint.split(","), address.ca_digest)
     except Refused:
         raise Refused(
             f"The server at {address.endpoint} is not the controller of this login address, or the fleet's CA was "
             "rotated. Nothing was sent to that server.",
             _NEW_ADDRESS_HINT,
         ) from None
-    return await _log_in(name, address.endpoint, Credentials(parse_fleet_id(ca_pem), ca_pem), options)
+    return await _log_in(name, endpoint, Credentials(parse_fleet_id(ca_pem), ca_pem), options)
 
 
 async def log_in_again(context: Context, options: LoginOptions) -> Context:
     """Log in to the controller of a context from an earlier login, and return the context with a new certificate."""
     trust = Credentials(context.fleet_id, context.authority.encode())
-    return await _log_in(context.name, context.sso_endpoint, trust, options)
+    addresses = tuple(dict.fromkeys((*context.sso_endpoints, context.sso_endpoint)))
+    endpoint = await find_address(addresses, lambda address: open_channel(address, trust), TIMEOUT_SECONDS)
+    return await _log_in(context.name, endpoint, trust, options)
 
 
 async def _log_in(name: str, endpoint: str, trust: Credentials, options: LoginOptions) -> Context:
@@ -67,7 +71,7 @@ async def _log_in(name: str, endpoint: str, trust: Credentials, options: LoginOp
     async with open_channel(endpoint, trust) as channel:
         flow = _LoginFlow(sso_pb2_grpc.SsoLoginServiceStub(channel), endpoint, request)
         response = await (flow.run_on_device() if options.uses_device_flow else flow.run_in_browser(options.port))
-    return Context(
+    context = Context(
         name,
         response.fleet_endpoint,
         trust.fleet_id,
@@ -76,6 +80,7 @@ async def _log_in(name: str, endpoint: str, trust: Credentials, options: LoginOp
         encode_key_pem(key).decode(),
         sso_endpoint=endpoint,
     )
+    return apply_announcement(context, flow.announcement) if flow.announcement else context
 
 
 class _LoginFlow:
@@ -83,6 +88,7 @@ class _LoginFlow:
 
     def __init__(self, stub: Any, endpoint: str, request: pb.FinishSsoLoginRequest) -> None:
         self._stub, self._endpoint, self._request = stub, endpoint, request
+        self.announcement: Announcement | None = None
 
     async def run_in_browser(self, port: int) -> pb.FinishSsoLoginResponse:
         """Open the provider's page, wait for its redirect, and exchange the code for a certificate."""
@@ -131,7 +137,9 @@ class _LoginFlow:
 
     async def _finish(self) -> pb.FinishSsoLoginResponse:
         try:
-            response: pb.FinishSsoLoginResponse = await self._stub.FinishSsoLogin(self._request, timeout=CALL_SECONDS)
+            call = self._stub.FinishSsoLogin(self._request, timeout=CALL_SECONDS)
+            response: pb.FinishSsoLoginResponse = await call
+            self.announcement = read_announcement(await call.trailing_metadata())
         except grpc.RpcError as error:
             raise self._convert_error(error) from None
         return response
