@@ -26,6 +26,12 @@ class TcpProxy:
         for writer in self._writers:
             writer.transport.abort()
 
+    async def partition(self) -> None:
+        """Stop forwarding on the open connections, and tell neither end."""
+        for writer in self._writers:
+            assert isinstance(writer.transport, asyncio.ReadTransport)
+            writer.transport.pause_reading()
+
     async def close(self) -> None:
         self._server.close()
         await self.cut()

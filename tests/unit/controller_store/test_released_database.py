@@ -10,10 +10,14 @@ from contextlib import closing
 from dataclasses import asdict
 from pathlib import Path
 
+import pytest
+
 from fairlead_controller.app import main
-from fairlead_controller.store.port import Repositories
+from fairlead_controller.store.opening import DatabaseLocation, connect_postgres, open_exclusive
+from fairlead_controller.store.port import Repositories, Store
 from fairlead_controller.store.sqlite.engine import DATABASE_FILE
 from fairlead_controller.store.sqlite_store import SqliteStore
+from fairlead_controller.store.transfer.importing import import_database
 from fairlead_testing.released import Release, each_release
 from fairlead_wire.protocol.assignment import Subject
 from fairlead_wire.security.audit_chain import hash_line
@@ -167,4 +171,31 @@ async def test_revisions_pin_no_images_until_the_next_one_does(release: Release)
         assert stored == [{}, {}, pins]
 
     store.now(check)
+    await store.close()
+
+
+def read_everything(repositories: Repositories) -> tuple[object, ...]:
+    nodes = repositories.nodes.all()
+    return (
+        nodes,
+        [(repositories.assignments.get(node.id), repositories.observations.list_for_node(node.id)) for node in nodes],
+        [(record, repositories.moves.list_for_operation(record.id)) for record in repositories.operations.all()],
+        [(cluster, repositories.cas.list_scope(cluster.name)) for cluster in repositories.clusters.all()],
+        [getattr(repositories, name).all() for name in ("claims", "tokens", "registries", "users", "waiting")],
+        repositories.events.list_page(limit=1000),
+        repositories.audit.list_page(limit=1000),
+        repositories.audit.get_chain_end(),
+    )
+
+
+@pytest.mark.slow
+async def test_every_record_reads_the_same_from_postgres(release: Release, tmp_path: Path, url_file: Path) -> None:
+    key, location = release.write_database(tmp_path), DatabaseLocation(tmp_path, url_file)
+    store: Store = SqliteStore.open_exclusive(tmp_path, key)
+    expected = await store.read(read_everything)
+    await store.close()
+    with connect_postgres(location, exclusive=True) as database, database.write_engine.begin() as connection:
+        import_database(tmp_path / DATABASE_FILE, connection)
+    store = open_exclusive(location, key)
+    assert await store.read(read_everything) == expected
     await store.close()

@@ -17,11 +17,11 @@ import psycopg
 from psycopg.pq import TransactionStatus
 from sqlalchemy import event
 
-from fairlead_controller.store.postgres import locks
+from fairlead_controller.store.postgres import heartbeats, locks
 from fairlead_controller.store.postgres.connections import apply_settings, open_connection, pin_to_server
 from fairlead_controller.store.postgres.dialect import build_engine
 from fairlead_controller.store.postgres.errors import ConnectionLost
-from fairlead_controller.store.postgres.lease import read_clock
+from fairlead_controller.store.postgres.lease import TAKEOVER_SECONDS, read_clock
 from fairlead_controller.store.postgres.leased_connection import LeasedConnection
 from fairlead_controller.store.postgres.url import DatabaseUrl
 
@@ -32,15 +32,6 @@ _WATCH_INTERVAL_SECONDS = 0.05
 _SETTINGS = {"lock_timeout": "20s", "idle_in_transaction_session_timeout": "30s"}
 # A slow statement must fail before the lease expires. Otherwise it would stop each leader in turn.
 _LEADER_SETTINGS = {"lock_timeout": "3s", "statement_timeout": "5s"}
-# These tables are not part of the schema or of backups.
-_CREATE_TABLES = """
-CREATE TABLE IF NOT EXISTS fairlead_stamp (id integer PRIMARY KEY, stamp bigint NOT NULL);
-CREATE TABLE IF NOT EXISTS fairlead_heartbeat (id integer PRIMARY KEY, at timestamptz NOT NULL);
-INSERT INTO fairlead_stamp VALUES (1, 0) ON CONFLICT DO NOTHING;
-INSERT INTO fairlead_heartbeat VALUES (1, now()) ON CONFLICT (id) DO UPDATE SET at = now()
-"""
-# A primary that is cut off from its synchronous replica still responds to queries, but confirms no write.
-_WRITE_HEARTBEAT = "UPDATE fairlead_heartbeat SET at = now()"
 _BEGIN = f"BEGIN; SELECT pg_advisory_xact_lock({locks.WRITE_LOCK})".encode()
 
 
@@ -56,7 +47,7 @@ class Writer:
         # The watchdog needs a descriptor that stays valid when libpq closes its own.
         self._socket = socket.socket(fileno=os.dup(self._connection.fileno()))
         self._has_leader_lock = False
-        self._transaction_started_at = 0.0
+        self._connected_at = self._heartbeat_sent_at = self._transaction_started_at = read_clock()
         self._on_lost: Callable[[str], None] | None = None
         self._loss_lock = threading.Lock()
         self._stopped = threading.Event()
@@ -75,14 +66,17 @@ class Writer:
 
     def try_leader_lock(self) -> bool:
         """Return whether the leader lock was acquired. If it was, PostgreSQL has also confirmed a first write."""
-        if not locks.try_leader_lock(self._connection):
+        if self._is_former_lease_possible() or not locks.try_leader_lock(self._connection):
             return False
-        self._connection.execute(_CREATE_TABLES)
+        heartbeats.create_support_tables(self._connection)
+        self._write_heartbeat()
         self._has_leader_lock = True
         return True
 
     def describe_leader_lock(self) -> str:
         """Return a sentence that explains why the leader lock is not available."""
+        if self._is_former_lease_possible():
+            return "A PostgreSQL replica was just promoted, and the former leader's lease may not have expired yet."
         return locks.describe_leader_lock(self._connection)
 
     def set_lease_duration(self, seconds: float) -> None:
@@ -123,6 +117,15 @@ class Writer:
         self._connection.close()
         self._socket.close()
 
+    def _is_former_lease_possible(self) -> bool:
+        """Return whether to wait for a leader on the former primary. A wrong server clock cannot prolong the wait."""
+        is_new = read_clock() - self._connected_at < TAKEOVER_SECONDS
+        return is_new and heartbeats.has_recent_foreign_heartbeat(self._connection)
+
+    def _write_heartbeat(self) -> None:
+        self._heartbeat_sent_at = read_clock()
+        heartbeats.write_heartbeat(self._connection)
+
     def _get_open_connection(self) -> LeasedConnection:
         if self._connection.closed:
             raise ConnectionLost
@@ -133,6 +136,9 @@ class Writer:
         with self._connection.boundary_lock:
             if not self.has_lease():
                 raise ConnectionLost
+            # With a queue of writes, the heartbeat thread may never find the connection idle.
+            if self._has_leader_lock and read_clock() - self._heartbeat_sent_at > HEARTBEAT_SECONDS:
+                self._write_heartbeat()
             self._transaction_started_at = read_clock()
             try:
                 self._connection.execute(_BEGIN, prepare=False)
@@ -146,7 +152,7 @@ class Writer:
             with self._connection.boundary_lock, suppress(psycopg.Error):
                 is_idle = self._connection.info.transaction_status is TransactionStatus.IDLE
                 if is_idle and self._has_leader_lock:
-                    self._connection.execute(_WRITE_HEARTBEAT, prepare=False)
+                    self._write_heartbeat()
                 elif is_idle or read_clock() - self._transaction_started_at < MAX_TRANSACTION_SECONDS:
                     self._connection.execute("", prepare=False)
 
