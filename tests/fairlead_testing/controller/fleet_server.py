@@ -39,6 +39,7 @@ from fairlead_controller.web.site import DashboardSite
 from fairlead_testing.certificates import FleetCa
 from fairlead_testing.controller.memory_store import MemoryStore
 from fairlead_testing.controller.snapshot_storage import MemorySnapshotStorages
+from fairlead_testing.controller.store_choice import create_test_store
 from fairlead_testing.images.fake_fleet_images import FakeFleetImages
 from fairlead_testing.images.fleet_images import create_image_store
 from fairlead_wire.protocol.assignment import Assignment
@@ -80,7 +81,7 @@ class FleetServer:
     settings: DispatchSettings = LONG_TIMEOUTS
     ahead: float = 0.0
     keeps_store: bool = False
-    store: MemoryStore = field(default_factory=MemoryStore)
+    store: MemoryStore = field(default_factory=create_test_store)
     authority: FleetCa = field(default_factory=lambda: FleetCa(time.time()))
     feed: ChangeFeed = field(default_factory=ChangeFeed)
     calls: CallLog = field(default_factory=CallLog)
