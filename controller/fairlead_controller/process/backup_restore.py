@@ -3,12 +3,15 @@
 A restored database is older than the agents' state. A restore therefore increments the fleet's generation, and the
 controller only observes. Nothing is changed until an admin has reviewed the plan and confirmed it with `fairlead fleet
 confirm`.
+
+A migration is a restore of the data directory's current SQLite database into an empty PostgreSQL database. It loses
+nothing, so it needs no confirmation.
 """
 
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass, replace
 from datetime import UTC, datetime
@@ -21,7 +24,8 @@ from fairlead_controller.model.fleet import FleetRecord
 from fairlead_controller.model.user import User
 from fairlead_controller.ports import Clock
 from fairlead_controller.process.address import store_address
-from fairlead_controller.process.restored_fleet_ca import keep_newer_fleet_ca, read_fleet_ca_state
+from fairlead_controller.process.postgres_restore import PostgresRestore
+from fairlead_controller.process.restored_fleet_ca import FleetCaState, keep_newer_fleet_ca, read_fleet_ca_state
 from fairlead_controller.process.setup import (
     create_data_dir,
     get_default_key_source,
@@ -30,22 +34,25 @@ from fairlead_controller.process.setup import (
 )
 from fairlead_controller.reconcile.recovery import mark_nodes_unseen
 from fairlead_controller.store.key_sources import KeySource
+from fairlead_controller.store.opening import DatabaseLocation, connect_postgres, locate_database
 from fairlead_controller.store.port import Repositories
 from fairlead_controller.store.sqlite import backup as sqlite_backup
 from fairlead_controller.store.sqlite import restore as sqlite_restore
 from fairlead_controller.store.sqlite.process_lock import DataDirLock
 from fairlead_controller.store.sqlite_store import SqliteStore, require_database
-from fairlead_wire.errors import Exists, FairleadError, Refused
+from fairlead_wire.errors import Exists, FairleadError, Missing, Refused
+from fairlead_wire.util.cancellation import run_shielded
 
 
 @dataclass(frozen=True)
 class RestoreResult:
     """The result of restoring the database from a backup.
 
-    `replaced` is the new path of the previous database, or None if there was none. `revoked` is the number of revoked
-    join tokens. `has_revocations` is whether the user revocations since the backup could be read from the previous
-    database. `s3_settings` is the S3 storage that the restored controller uses. `restoring_clusters` had a
-    running etcd restore when the backup was created.
+    `replaced` is the new path of the previous SQLite database, and `replaced_postgres` is a backup of the previous
+    PostgreSQL database. `revoked` is the number of revoked join tokens. `has_revocations` is whether the user
+    revocations since the backup could be read from the previous database. `s3_settings` is the S3 storage that the
+    restored controller uses. `restoring_clusters` had a running etcd restore when the backup was created.
+    `cleaned_rows` had text that PostgreSQL cannot store.
     """
 
     fleet: FleetRecord
@@ -54,33 +61,76 @@ class RestoreResult:
     has_revocations: bool
     s3_settings: S3Settings | None = None
     restoring_clusters: tuple[str, ...] = ()
+    is_migration: bool = False
+    replaced_postgres: Path | None = None
+    cleaned_rows: int = 0
 
 
-def create_backup(data_dir: Path, out: Path | None, clock: Clock) -> Path:
+@dataclass(frozen=True)
+class _Restore:
+    """The options of a restore, and the directory that contains a copy of the backup."""
+
+    location: DatabaseLocation
+    source: Path
+    key: KeySource | None
+    clock: Clock
+    address: str
+    scratch_dir: Path
+
+
+@dataclass(frozen=True)
+class _ReplacedState:
+    """The state of a replaced database that a restore must not undo. Each part is None if it is unreadable."""
+
+    fleet: tuple[str, int] | None
+    epochs: Mapping[str, int] | None
+    ca: FleetCaState | None
+
+
+def create_backup(data_dir: Path, out: Path | None, clock: Clock, url_file: Path | None = None) -> Path:
     """Back up the database and return the backup's path. Works while the controller runs.
 
     Raises `Missing`, `Exists` or `StorageFault`.
     """
-    require_database(data_dir)
+    location = locate_database(data_dir, url_file)
     target = out or data_dir / sqlite_backup.BACKUP_DIR / f"by-hand-{_format_timestamp(clock.now())}.db"
-    if target.exists():
-        raise Exists(f"{target} already exists.", "Remove the file, or choose another path with --out.")
-    sqlite_backup.write_backup(data_dir, target)
+    with _open_for_backup(location) as copy:
+        if target.exists():
+            raise Exists(f"{target} already exists.", "Remove the file, or choose another path with --out.")
+        if out is None:
+            create_data_dir(data_dir)
+        sqlite_backup.write_backup(data_dir, target, copy)
     return target
 
 
+@contextmanager
+def _open_for_backup(location: DatabaseLocation) -> Iterator[sqlite_backup.CopyToFile | None]:
+    """Yield the function that copies the database, or None for SQLite. Raises `Missing` if there is no fleet."""
+    if not location.is_postgres:
+        require_database(location.data_dir)
+        yield None
+        return
+    with connect_postgres(location, exclusive=False) as database:
+        if not database.has_rows("fleet"):
+            raise Missing(
+                f"No fleet found in the PostgreSQL database in {location.url_file}.",
+                "Check that --database-url-file names the file that the controllers use.",
+            )
+        yield database.copy_to_file
+
+
 async def restore_backup(
-    data_dir: Path, source: Path, key: KeySource | None, clock: Clock, address: str = ""
+    data_dir: Path, source: Path, key: KeySource | None, clock: Clock, address: str = "", url_file: Path | None = None
 ) -> RestoreResult:
-    """Replace the database with the backup at `source`, and keep the previous database under another name.
+    """Replace the database with the backup at `source`, and keep the previous database in the data directory.
 
-    `address` is the controller's new hostname or IP address, or empty to keep it.
+    `address` is the controller's new hostname or IP address, or empty to keep it. `url_file` selects PostgreSQL.
 
-    Raises `Refused` while a controller uses the data directory, or if the backup belongs to another fleet. Also raises
-    `Missing`, `Invalid` or `StorageFault`.
+    Raises `Refused` while a controller uses the data directory or the database, or if the backup belongs to another
+    fleet. Also raises `Missing`, `Invalid` or `StorageFault`.
     """
     with lock_data_dir(data_dir):
-        return await restore_with_lock_held(data_dir, source, key, clock, address)
+        return await restore_with_lock_held(data_dir, source, key, clock, address, url_file)
 
 
 @contextmanager
@@ -95,32 +145,100 @@ def lock_data_dir(data_dir: Path) -> Iterator[None]:
 
 
 async def restore_with_lock_held(
-    data_dir: Path, source: Path, key: KeySource | None, clock: Clock, address: str
+    data_dir: Path, source: Path, key: KeySource | None, clock: Clock, address: str, url_file: Path | None = None
 ) -> RestoreResult:
     """Prepare a database backup in a scratch directory, and then replace the controller's database with it."""
-    current_fleet = await asyncio.to_thread(sqlite_restore.read_fleet_identity, data_dir)
-    epochs = await asyncio.to_thread(sqlite_restore.read_revocation_epochs, data_dir)
-    current_ca = await read_fleet_ca_state(data_dir, key) if current_fleet else None
+    location = locate_database(data_dir, url_file)
     with sqlite_restore.use_scratch_dir(data_dir) as scratch_dir:
         await asyncio.to_thread(sqlite_restore.copy_backup, source, scratch_dir)
-        store = _open_backup(scratch_dir, data_dir, key)
-        try:
-            fleet, revoked = await store.write(
-                lambda repositories: mark_restored(repositories, source, current_fleet, clock.now())
-            )
-            await store.write(lambda repositories: _reapply_revocations(repositories, epochs or {}, clock.now()))
-            await store.write(lambda repositories: keep_newer_fleet_ca(repositories, current_ca, clock.now()))
-            if address:
-                fleet = await store.write(partial(store_address, fleet=fleet, host=address, now=clock.now()))
-            s3_settings = await store.read(lambda repositories: repositories.s3_settings.get())
-            clusters = await store.read(lambda repositories: repositories.clusters.all())
-        finally:
-            await store.close()
-        replaced = await asyncio.to_thread(
-            sqlite_restore.replace_database, data_dir, scratch_dir, _format_timestamp(clock.now())
-        )
-    restoring = tuple(cluster.name for cluster in clusters if cluster.phased and cluster.phased.is_running)
-    return RestoreResult(fleet, replaced, revoked, epochs is not None, s3_settings, restoring)
+        restore = _Restore(location, source, key, clock, address, scratch_dir)
+        if location.is_postgres:
+            return await _restore_into_postgres(restore)
+        result = await _prepare_backup(restore, [await _read_replaced_state(data_dir, restore)])
+        timestamp = _format_timestamp(clock.now())
+        replaced = await asyncio.to_thread(sqlite_restore.replace_database, data_dir, scratch_dir, timestamp)
+        return replace(result, replaced=replaced)
+
+
+async def _restore_into_postgres(restore: _Restore) -> RestoreResult:
+    """Replace the fleet in PostgreSQL and the data directory's SQLite database, whichever exist."""
+    data_dir, scratch_dir = restore.location.data_dir, restore.scratch_dir
+    with connect_postgres(restore.location, exclusive=True) as database:
+        target = PostgresRestore(database, restore.location, scratch_dir)
+        previous_dir = await run_shielded(asyncio.to_thread(target.export_previous))
+        if previous_dir is None and await asyncio.to_thread(sqlite_restore.has_same_content, data_dir, scratch_dir):
+            result = await _prepare_migration(restore)
+        else:
+            directories = filter(None, (data_dir, previous_dir))
+            result = await _prepare_backup(restore, [await _read_replaced_state(path, restore) for path in directories])
+        imported = await target.replace_database(_format_timestamp(restore.clock.now()))
+    return replace(
+        result,
+        replaced=imported.previous_sqlite,
+        replaced_postgres=imported.previous_postgres,
+        cleaned_rows=imported.cleaned_rows,
+    )
+
+
+async def _read_replaced_state(directory: Path, restore: _Restore) -> _ReplacedState:
+    """Read the SQLite database in a directory, which is the data directory or contains an export of PostgreSQL."""
+    fleet = await asyncio.to_thread(sqlite_restore.read_fleet_identity, directory)
+    epochs = await asyncio.to_thread(sqlite_restore.read_revocation_epochs, directory)
+    ca = await read_fleet_ca_state(directory, restore.key) if fleet else None
+    if fleet and ca is None and restore.key is None:
+        ca = await read_fleet_ca_state(directory, get_default_key_source(restore.location.data_dir))
+    return _ReplacedState(fleet, epochs, ca)
+
+
+async def _prepare_backup(restore: _Restore, replaced: Sequence[_ReplacedState]) -> RestoreResult:
+    """Mark the copy of the backup as restored, and apply the state of the replaced databases to it."""
+    fleets = [state.fleet for state in replaced if state.fleet]
+
+    def prepare(repositories: Repositories) -> RestoreResult:
+        now, (stored, _) = restore.clock.now(), read_fleet_and_ca(repositories, restore.source)
+        # Another fleet sorts last, so that `mark_restored` refuses it.
+        newest = max(fleets, key=lambda fleet: (fleet[0] != stored.id, fleet[1]), default=None)
+        fleet, revoked = mark_restored(repositories, restore.source, newest, now)
+        for state in replaced:
+            _reapply_revocations(repositories, state.epochs or {}, now)
+            keep_newer_fleet_ca(repositories, state.ca, now)
+        clusters = repositories.clusters.all()
+        restoring = tuple(cluster.name for cluster in clusters if cluster.phased and cluster.phased.is_running)
+        has_revocations = any(state.epochs is not None for state in replaced)
+        return RestoreResult(fleet, None, revoked, has_revocations, repositories.s3_settings.get(), restoring)
+
+    return await _change_backup(restore, prepare)
+
+
+async def _prepare_migration(restore: _Restore) -> RestoreResult:
+    """Record a migration in the copy of the backup.
+
+    The generation increases as for any restore, so agents reject a controller that runs on the old SQLite database.
+    """
+
+    def prepare(repositories: Repositories) -> RestoreResult:
+        now, (stored, _) = restore.clock.now(), read_fleet_and_ca(repositories, restore.source)
+        fleet = replace(stored, generation=stored.generation + 1)
+        repositories.fleets.put(fleet)
+        message = f"Migrated the database from SQLite to PostgreSQL (fleet generation {fleet.generation})."
+        repositories.events.append(Event("database-migrated", message), now)
+        repositories.audit.append(make_local_audit_line("restore", restore.source.name), now)
+        return RestoreResult(fleet, None, 0, True, repositories.s3_settings.get(), is_migration=True)
+
+    return await _change_backup(restore, prepare)
+
+
+async def _change_backup(restore: _Restore, prepare: Callable[[Repositories], RestoreResult]) -> RestoreResult:
+    """Migrate the copy of the backup to this release's schema, run `prepare` on it, and store the new address."""
+    store = _open_backup(restore.scratch_dir, restore.location.data_dir, restore.key)
+    try:
+        result = await store.write(prepare)
+        if not restore.address:
+            return result
+        move = partial(store_address, fleet=result.fleet, host=restore.address, now=restore.clock.now())
+        return replace(result, fleet=await store.write(move))
+    finally:
+        await store.close()
 
 
 def _open_backup(scratch_dir: Path, data_dir: Path, key: KeySource | None) -> SqliteStore:

@@ -14,7 +14,9 @@ from fairlead_controller.process.address import check_host, describe_new_address
 from fairlead_controller.process.backup_restore import RestoreResult, restore_backup
 from fairlead_controller.process.image_backups import IMAGES_DIR, RestoredImages
 from fairlead_controller.process.s3_restore import restore_from_s3
+from fairlead_controller.process.shared_dir import find_shared_dir
 from fairlead_controller.store.key_sources import KeySource
+from fairlead_controller.store.location import locate_database
 from fairlead_wire.errors import Invalid
 from fairlead_wire.security.ca_bundle import MAX_CA_FILE_BYTES, normalize_ca_file
 from fairlead_wire.security.s3_credentials import read_credentials_file
@@ -37,13 +39,14 @@ class S3Flags:
 
 @dataclass(frozen=True)
 class RestoreRequest:
-    """The options of the command. `source` is a path or an s3:// URL."""
+    """The options of the command. `source` is a path or an s3:// URL. `url_file` selects PostgreSQL."""
 
     data_dir: Path
     source: str
     s3: S3Flags
     key: KeySource | None
     address: str
+    url_file: Path | None = None
 
 
 async def run_restore(request: RestoreRequest, clock: Clock, report: Callable[[str], None]) -> None:
@@ -53,18 +56,20 @@ async def run_restore(request: RestoreRequest, clock: Clock, report: Callable[[s
         check_host(address)
     if is_s3_url(request.source):
         settings = _read_s3_settings(request.source, request.s3)
-        restored = await restore_from_s3(data_dir, settings, key, address, clock, report)
+        restored = await restore_from_s3(data_dir, settings, key, address, clock, report, request.url_file)
         created = f"{datetime.fromtimestamp(restored.created_at, UTC):%Y-%m-%d %H:%M:%S} UTC"
         result, origin, images = restored.database, f"the backup of {created}", restored.images
         storage_notes = list(_describe_other_storage(result.s3_settings, settings))
     elif request.s3 != S3Flags():
         raise Invalid("The --s3-… options require a backup in S3.", "Use `--from s3://BUCKET/PREFIX`.")
     else:
-        result = await restore_backup(data_dir, Path(request.source), key, clock, address)
+        if locate_database(data_dir, request.url_file).is_postgres:
+            report(f"Copying {request.source} into PostgreSQL")
+        result = await restore_backup(data_dir, Path(request.source), key, clock, address, request.url_file)
         origin, images, storage_notes = request.source, None, []
     for line in (
         *_describe_database(result, origin),
-        *_describe_images(images, data_dir),
+        *_describe_images(images, data_dir, result),
         *storage_notes,
         *_describe_next_steps(result, request),
     ):
@@ -91,10 +96,17 @@ def _read_ca_file(path: Path) -> bytes:
 
 
 def _describe_database(result: RestoreResult, origin: str) -> Iterator[str]:
-    yield (
-        f"Restored fleet {result.fleet.id} from {origin}. The fleet generation (a counter that increases with each "
-        f"restore) is now {result.fleet.generation}."
-    )
+    if result.is_migration:
+        yield f"Migrated fleet {result.fleet.id} from SQLite to PostgreSQL."
+    else:
+        yield (
+            f"Restored fleet {result.fleet.id} from {origin}. The fleet generation (a counter that increases with each "
+            f"restore) is now {result.fleet.generation}."
+        )
+    if result.cleaned_rows:
+        yield f"Cleaned {result.cleaned_rows} row(s) with NUL characters or overlong names, which PostgreSQL rejects."
+    if result.replaced_postgres is not None:
+        yield f"Saved the previous content of the PostgreSQL database as {result.replaced_postgres}."
     if result.replaced is not None:
         yield f"Moved the previous database to {result.replaced}."
     if result.revoked:
@@ -115,9 +127,9 @@ def _describe_database(result: RestoreResult, origin: str) -> Iterator[str]:
         )
 
 
-def _describe_images(images: RestoredImages | None, data_dir: Path) -> Iterator[str]:
+def _describe_images(images: RestoredImages | None, data_dir: Path, result: RestoreResult) -> Iterator[str]:
     if images is None:
-        if not (data_dir / IMAGES_DIR).exists():
+        if not result.is_migration and not (find_shared_dir(data_dir) / IMAGES_DIR).exists():
             yield f"The backup does not include the registry's images. {_IMPORT_HINT}"
     elif images.unreadable_blobs:
         yield f"Some images are incomplete: {images.unreadable_blobs} blob(s) are missing or damaged. {_IMPORT_HINT}"
@@ -140,13 +152,14 @@ def _describe_other_storage(stored: S3Settings | None, used: S3Settings) -> Iter
 def _describe_next_steps(result: RestoreResult, request: RestoreRequest) -> Iterator[str]:
     if request.address:
         yield describe_new_address(result.fleet)
-    elif result.replaced is None:
+    elif result.replaced is None and result.replaced_postgres is None:
         yield (
             f"Nodes and users expect the controller at {result.fleet.fleet_endpoint}. If this machine has another "
             f"address, run `fairlead-controller set-address HOST --data {request.data_dir}`."
         )
     yield f"Next, start the controller's container, or run `fairlead-controller serve --data {request.data_dir}`."
-    yield (
-        "Then review `fairlead fleet show` and run `fairlead fleet confirm`. Until then, the controller changes "
-        "nothing on nodes."
-    )
+    if result.fleet.restored_at:
+        yield (
+            "Then review `fairlead fleet show` and run `fairlead fleet confirm`. Until then, the controller changes "
+            "nothing on nodes."
+        )

@@ -23,6 +23,7 @@ from fairlead_controller.model.backups.s3_settings import S3Settings
 from fairlead_controller.ports import Clock
 from fairlead_controller.process import backup_restore, image_backups
 from fairlead_controller.process.setup import get_default_key_source
+from fairlead_controller.process.shared_dir import find_shared_dir
 from fairlead_controller.store.encryption import BackupKey, derive_backup_key
 from fairlead_controller.store.key_sources import SALT_BYTES, KeySource, load_key
 from fairlead_controller.store.sqlite import restore as sqlite_restore
@@ -60,6 +61,7 @@ async def restore_from_s3(
     address: str,
     clock: Clock,
     report: Callable[[str], None],
+    url_file: Path | None = None,
 ) -> S3RestoreResult:
     """Restore the newest backup that the key decrypts, and its images. `report` receives progress messages.
 
@@ -75,8 +77,8 @@ async def restore_from_s3(
             report(f"Downloading {url}")
             with sqlite_restore.use_scratch_dir(data_dir, "downloading") as download_dir:
                 path = await _download_database(objects, fleet.names, download_dir)
-                database = await backup_restore.restore_with_lock_held(data_dir, path, key, clock, address)
-            images = await _restore_images(objects, data_dir, name, report)
+                database = await backup_restore.restore_with_lock_held(data_dir, path, key, clock, address, url_file)
+            images = await _restore_images(objects, find_shared_dir(data_dir), name, report)
     return S3RestoreResult(database, url, name.created_at, images)
 
 
@@ -150,7 +152,7 @@ async def _download_database(objects: EncryptedStore, names: list[BackupName], d
 
 
 async def _restore_images(
-    objects: EncryptedStore, data_dir: Path, backup: BackupName, report: Callable[[str], None]
+    objects: EncryptedStore, shared_dir: Path, backup: BackupName, report: Callable[[str], None]
 ) -> image_backups.RestoredImages | None:
     """Restore the images that belong to a backup, if there are any, and report progress in a few steps."""
     reported_steps: set[int] = set()
@@ -162,7 +164,7 @@ async def _restore_images(
 
     try:
         index = choose_image_index(await image_backups.list_image_indexes(objects), backup)
-        return await image_backups.restore_images(objects, data_dir, index, report_progress) if index else None
+        return await image_backups.restore_images(objects, shared_dir, index, report_progress) if index else None
     except FairleadError as error:
         raise Refused(
             f"The database was restored, but not the images. {error.message}",

@@ -6,6 +6,7 @@ import shutil
 import sqlite3
 from collections.abc import Iterator
 from contextlib import closing, contextmanager
+from itertools import zip_longest
 from pathlib import Path
 
 from fairlead_controller.store.sqlite import backup
@@ -92,20 +93,46 @@ def replace_database(data_dir: Path, scratch_dir: Path, timestamp: str) -> Path 
     """
     _merge_wal(scratch_dir / DATABASE_FILE)
     sync_file(scratch_dir / DATABASE_FILE)
-    replaced_path = _move_database_aside(data_dir, timestamp)
+    replaced_path = keep_as_replaced(data_dir, data_dir, timestamp)
     (scratch_dir / DATABASE_FILE).rename(data_dir / DATABASE_FILE)
     sync_directory(data_dir)
     return replaced_path
 
 
-def _move_database_aside(data_dir: Path, timestamp: str) -> Path | None:
-    """Rename the current database and its auxiliary files, and return its new path, or None if it does not exist."""
-    suffixes = [suffix for suffix in _FILE_SUFFIXES if (data_dir / f"{DATABASE_FILE}{suffix}").exists()]
+def keep_as_replaced(source_dir: Path, data_dir: Path, timestamp: str) -> Path | None:
+    """Move the database in `source_dir` and its auxiliary files into the data directory, under a timestamped name.
+
+    Return the new path, or None if the database does not exist. Raises `OSError`.
+    """
+    suffixes = [suffix for suffix in _FILE_SUFFIXES if (source_dir / f"{DATABASE_FILE}{suffix}").exists()]
     replaced_path = _find_unused_path(data_dir, f"{DATABASE_FILE}.replaced-{timestamp}")
     for suffix in suffixes:
         # The WAL file may contain the newest changes, and it is only useful together with its database.
-        (data_dir / f"{DATABASE_FILE}{suffix}").rename(f"{replaced_path}{suffix}")
+        (source_dir / f"{DATABASE_FILE}{suffix}").rename(f"{replaced_path}{suffix}")
+    sync_directory(data_dir)
     return replaced_path if "" in suffixes else None
+
+
+def has_same_content(data_dir: Path, scratch_dir: Path) -> bool:
+    """Return whether the databases in both directories are readable and have the same rows."""
+    if not (data_dir / DATABASE_FILE).is_file():
+        return False
+    try:
+        with (
+            closing(sqlite3.connect(data_dir / DATABASE_FILE, timeout=BUSY_TIMEOUT_SECONDS)) as current,
+            closing(sqlite3.connect(scratch_dir / DATABASE_FILE)) as copy,
+        ):
+            return all(ours == theirs for ours, theirs in zip_longest(_read_rows(current), _read_rows(copy)))
+    except sqlite3.Error:
+        return False
+
+
+def _read_rows(connection: sqlite3.Connection) -> Iterator[object]:
+    """Yield the name and the rows of each table. A copy made by VACUUM keeps the order of the rows."""
+    query = "SELECT name FROM sqlite_master WHERE type = 'table' AND name NOT LIKE 'sqlite_%' ORDER BY name"
+    for (name,) in connection.execute(query).fetchall():
+        yield name
+        yield from connection.execute(f'SELECT * FROM "{name}" ORDER BY rowid')  # noqa: S608
 
 
 def _find_unused_path(data_dir: Path, name: str) -> Path:
