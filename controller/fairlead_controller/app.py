@@ -312,14 +312,16 @@ def backup(
         Path | None,
         typer.Option("--out", metavar="FILE", help="Backup file to write. Default: a new file in DIR/backups."),
     ] = None,
+    database_url_file: DatabaseUrlOption = None,
 ) -> None:
     """Back up the database.
 
-    The controller can keep running. It also creates a backup automatically once a day.
+    The controller can keep running. It also creates a backup automatically once a day. The backup is a SQLite
+    file, which restores into SQLite or PostgreSQL.
     """
     from fairlead_controller.process import backup_restore
 
-    backup_path = backup_restore.create_backup(data, out, create_system_clock())
+    backup_path = backup_restore.create_backup(data, out, create_system_clock(), database_url_file)
     typer.echo(f"Wrote {backup_path} ({backup_path.stat().st_size} bytes).")
     typer.echo("The backup does not contain the encryption key. Keep a copy of the key on another machine.")
 
@@ -327,6 +329,7 @@ def backup(
 @app.command(
     epilog="\b\nExamples:\n"
     "  fairlead-controller restore --from fairlead-20260101.db\n"
+    "  fairlead-controller restore --from fairlead.db --database-url-file database-url\n"
     "  fairlead-controller restore --from s3://backups/fairlead --key-file seal.key \\\n"
     "    --s3-endpoint https://s3.example.com --s3-credentials-file credentials"
 )
@@ -376,21 +379,25 @@ def restore(
     key_file: KeyFileOption = None,
     passphrase_file: PassphraseFileOption = None,
     systemd_credential: CredentialOption = False,
+    database_url_file: DatabaseUrlOption = None,
 ) -> None:
     """Restore the controller from a backup file or from S3.
 
-    Stop the controller first. Agents and clusters keep running. After the restore, the controller changes nothing
+    Stop all controllers first. Agents and clusters keep running. After the restore, the controller changes nothing
     until an admin reviews `fairlead fleet show` and runs `fairlead fleet confirm`.
 
     On a new machine, copy seal.key into the data directory or specify it with --key-file. A restore from S3 also
     restores the registry's images if the backups include them.
+
+    To migrate from SQLite to PostgreSQL, restore the data directory's own fairlead.db with --database-url-file. A
+    migration needs no confirmation.
     """
     os.umask(0o077)
     from fairlead_controller.process import restore_command, setup
 
     key = setup.parse_key_options(key_file, passphrase_file, systemd_credential)
     s3_flags = restore_command.S3Flags(s3_endpoint, s3_credentials_file, s3_profile, s3_region, s3_ca_file)
-    request = restore_command.RestoreRequest(data, source, s3_flags, key, address)
+    request = restore_command.RestoreRequest(data, source, s3_flags, key, address, database_url_file)
     asyncio.run(restore_command.run_restore(request, create_system_clock(), typer.echo))
 
 
