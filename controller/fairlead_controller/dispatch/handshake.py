@@ -142,11 +142,6 @@ def update_facts(repositories: Repositories, reports: Sequence[tuple[str, Facts]
     return affected
 
 
-def update_node_facts(repositories: Repositories, node_id: str, reported: Facts, now: float) -> frozenset[str]:
-    """Store the host facts that an agent reports during a session, and return the clusters that may be affected."""
-    return update_facts(repositories, [(node_id, reported)], now)[0]
-
-
 class _NodeBatch:
     """Collects changes to nodes within one transaction, and writes them with one statement."""
 
