@@ -136,13 +136,13 @@ class TableNodes:
     def set_last_seen(self, last_seen: Mapping[str, float]) -> None:
         self.tables.presence |= last_seen
 
-    def increment_epoch(self, node_id: str) -> int:
+    def _increment_epoch(self, node_id: str) -> int:
         self.tables.epochs[node_id] = self.tables.epochs.get(node_id, 0) + 1
         return self.tables.epochs[node_id]
 
     def start_sessions(self, node_ids: Sequence[str], at: float) -> list[int]:
         self.set_last_seen(dict.fromkeys(node_ids, at))
-        return [self.increment_epoch(node_id) for node_id in node_ids]
+        return [self._increment_epoch(node_id) for node_id in node_ids]
 
 
 class EmptyTokens:

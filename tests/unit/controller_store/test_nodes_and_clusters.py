@@ -60,10 +60,10 @@ async def test_two_nodes_cannot_have_one_name(store: Store) -> None:
 
 async def test_session_epoch_increments_independently_of_last_seen(store: Store) -> None:
     await store.write(lambda r: r.nodes.put(NODE))
-    assert await store.write(lambda r: r.nodes.increment_epoch("n1")) == 1
+    assert await store.write(lambda r: r.nodes.start_sessions(["n1"], 1.0)) == [1]
     await store.write_relaxed(lambda r: r.nodes.set_last_seen({"n1": 5.0, "n2": 6.0}))
     await store.write(lambda r: r.nodes.put(replace(NODE, revoked=True)))
-    assert await store.write(lambda r: r.nodes.increment_epoch("n1")) == 2
+    assert await store.write(lambda r: r.nodes.start_sessions(["n1"], 1.0)) == [2]
     await store.write_relaxed(lambda r: r.nodes.set_last_seen({"n1": 7.0}))
     assert await store.read(lambda r: dict(r.nodes.get_last_seen())) == {"n1": 7.0, "n2": 6.0}
 
@@ -71,7 +71,12 @@ async def test_session_epoch_increments_independently_of_last_seen(store: Store)
 async def test_removing_node_deletes_all_its_records(store: Store) -> None:
     def read_records(repositories: Repositories) -> tuple[object, ...]:
         node, assignment = repositories.nodes.get("n1"), repositories.assignments.get("n1")
-        return node, assignment, dict(repositories.nodes.get_last_seen()), repositories.nodes.increment_epoch("n1")
+        return (
+            node,
+            assignment,
+            dict(repositories.nodes.get_last_seen()),
+            repositories.nodes.start_sessions(["n1"], 0.0),
+        )
 
     empty_records = await store.write(read_records)
     await store.write(lambda r: r.nodes.put(NODE))

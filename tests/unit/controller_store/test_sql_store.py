@@ -136,10 +136,10 @@ async def test_text_is_ordered_and_compared_as_in_python(store: Store) -> None:
 
 async def test_large_upsert_changes_only_the_named_columns(store: Store) -> None:
     last_seen = {f"node-{number}": NOW + number / 7 for number in range(2100)}
-    assert await store.write(lambda r: r.nodes.increment_epoch("node-2050")) == 1
+    assert await store.write(lambda r: r.nodes.start_sessions(["node-2050"], 1.0)) == [1]
     await store.write(lambda r: r.nodes.set_last_seen(last_seen))
-    assert await store.write(lambda r: r.nodes.increment_epoch("node-2050")) == 2
     assert await store.read(lambda r: r.nodes.get_last_seen()) == last_seen
+    assert await store.write(lambda r: r.nodes.start_sessions(["node-2050"], 1.0)) == [2]
 
 
 async def test_status_reports_kind_and_size(location: DatabaseLocation, key: KeySource) -> None:

@@ -83,9 +83,6 @@ class SqlNodes(Repository):
     def set_last_seen(self, last_seen: Mapping[str, float]) -> None:
         _SET_LAST_SEEN.execute(self._session.connection(), [(node_id, 0, at) for node_id, at in last_seen.items()])
 
-    def increment_epoch(self, node_id: str) -> int:
-        return self.start_sessions([node_id], self.get_last_seen().get(node_id, 0.0))[0]
-
     def start_sessions(self, node_ids: Sequence[str], at: float) -> list[int]:
         connection, epochs = self._session.connection(), []
         newest: dict[str, int] = dict(connection.execute(_SELECT_EPOCHS, {"nodes": list(node_ids)}).all())
