@@ -25,6 +25,7 @@ def format_fleet(fleet: fleet_pb2.Fleet) -> str:
         ("Generation", str(fleet.generation)),
         ("Enrollment endpoint", fleet.enrolment_endpoint),
         ("API endpoint", fleet.fleet_endpoint),
+        ("Other endpoints", ", ".join(fleet.endpoints[1:])),
         ("Created", format_local_time(fleet.create_time)),
         ("Nodes", f"{fleet.nodes} ({fleet.connected_nodes} connected)"),
         ("Database", describe_database(fleet.high_availability)),

@@ -21,6 +21,7 @@ from fairlead_controller.plan.validation.component_options import SchemaLookup, 
 from fairlead_controller.ports import (
     Clock,
     ControllerBackups,
+    Endpoints,
     FleetImages,
     Inspections,
     Instructions,
@@ -66,6 +67,7 @@ class ApiDependencies:
     inspections: Inspections
     images: FleetImages
     backups: SnapshotManager
+    endpoints: Endpoints
     get_option_schema: SchemaLookup = get_no_schemas
     get_disk_usage: Callable[[], Awaitable[ControllerDisk]] = get_empty_disk_usage
     parser_locks: dict[str, asyncio.Lock] = field(default_factory=dict)

@@ -13,6 +13,7 @@ import grpc
 from fairlead_controller.api.access import CallContext, authorize_method
 from fairlead_controller.api.dependencies import ApiDependencies
 from fairlead_controller.api.fleet_ca_guard import FleetCaGuard
+from fairlead_controller.api.views.endpoints import announce_endpoints
 from fairlead_controller.grpc_server.caller import (
     ENROLL_AGAIN_HINT,
     get_peer_address,
@@ -58,6 +59,7 @@ class AccessInterceptor(grpc.aio.ServerInterceptor):
             )
             async with self._deps.authorizer.authorize_call(call_context, call.peek_request):
                 await self._ca_guard.track_user(caller.name, certificate, call.context)
+                announce_endpoints(call.context, self._deps.endpoints.fleet)
                 yield
 
     async def _authorize_agent(self, method: str, caller: Principal) -> None:

@@ -12,6 +12,7 @@ from fairlead.api.v1 import (
     backups_pb2_grpc,
     certificates_pb2_grpc,
     clusters_pb2_grpc,
+    endpoints_pb2_grpc,
     events_pb2_grpc,
     fleet_ca_pb2_grpc,
     fleet_pb2_grpc,
@@ -38,6 +39,7 @@ from fairlead_controller.api.services.backups import BackupService
 from fairlead_controller.api.services.certificates import CertificateService
 from fairlead_controller.api.services.clusters import ClusterService
 from fairlead_controller.api.services.docker import DockerService
+from fairlead_controller.api.services.endpoints import EndpointService
 from fairlead_controller.api.services.events import EventService
 from fairlead_controller.api.services.fleet import FleetService
 from fairlead_controller.api.services.fleet_ca import FleetCaService
@@ -81,6 +83,7 @@ def add_api_services(server: grpc.aio.Server, deps: ApiDependencies, dashboard: 
     relays_pb2_grpc.add_RelayServiceServicer_to_server(RelayService(deps), server)
     fleet_pb2_grpc.add_FleetServiceServicer_to_server(FleetService(deps), server)
     fleet_ca_pb2_grpc.add_FleetCaServiceServicer_to_server(FleetCaService(deps), server)
+    endpoints_pb2_grpc.add_EndpointServiceServicer_to_server(EndpointService(deps, dashboard), server)
     images_pb2_grpc.add_ImageServiceServicer_to_server(ImageService(deps), server)
     snapshots_pb2_grpc.add_SnapshotServiceServicer_to_server(SnapshotService(deps), server)
     rehearsals_pb2_grpc.add_RehearsalServiceServicer_to_server(RehearsalService(deps), server)

@@ -85,6 +85,7 @@ def build_subsystems(
         dispatch.inspections,
         images,
         backups,
+        dispatch.endpoints,
         option_schemas,
         read_disk_usage,
         controller_backups=controller_backups,

@@ -6,26 +6,22 @@ import asyncio
 import signal
 from collections.abc import AsyncIterator, Callable, Coroutine
 from contextlib import AsyncExitStack, ExitStack, asynccontextmanager
-from pathlib import Path
 from typing import Any
 
 import structlog
 
-from fairlead_controller.api.dependencies import get_agent_image
-from fairlead_controller.config import ServeConfig, format_endpoint, parse_endpoint_host, parse_endpoint_port
+from fairlead_controller.config import ServeConfig
 from fairlead_controller.dispatch.fleet_ca_rotator import FleetCaRotator
-from fairlead_controller.images.registry_process import RegistryProcess, RegistryProcessConfig
-from fairlead_controller.model.fleet import FleetRecord
-from fairlead_controller.pki.fleet_ca import issue_registry_certificate
-from fairlead_controller.pki.fleet_trust import FleetTrustCache
 from fairlead_controller.pki.server_certificate import ControllerCertificate
-from fairlead_controller.pki.signing import IssueStamp
 from fairlead_controller.ports import Clock
+from fairlead_controller.process.address import choose_dashboard_host
+from fairlead_controller.process.advertised import AdvertisedAddresses
 from fairlead_controller.process.build import build_subsystems
 from fairlead_controller.process.capacity import release_memory_forever
 from fairlead_controller.process.change_backups import back_up_changes
 from fairlead_controller.process.controller_files import open_controller_files
 from fairlead_controller.process.daily import run_maintenance_forever
+from fairlead_controller.process.fleet_registry import build_registry_process
 from fairlead_controller.process.leadership.candidate import Candidate, Leadership
 from fairlead_controller.process.leadership.directory import REPORT_INTERVAL_SECONDS
 from fairlead_controller.process.leadership.health import HealthChecks, serve_health
@@ -35,9 +31,6 @@ from fairlead_controller.spec.option_schemas import load_option_schemas
 from fairlead_controller.store.key_sources import KeySource
 from fairlead_controller.store.sqlite.filesystem_check import detect_network_filesystem
 from fairlead_controller.web.certificate import WebCertificate
-from fairlead_wire.images.references import get_repository
-from fairlead_wire.security.channels import Credentials
-from fairlead_wire.security.identity import encode_key_pem, generate_key
 
 _log = structlog.get_logger(__name__)
 
@@ -121,8 +114,15 @@ async def _run_leader(config: ServeConfig, leadership: Leadership, clock: Clock)
         )
         stack.push_async_callback(subsystems.close)
         await subsystems.start()
-        enroll_port = config.enroll_port or parse_endpoint_port(fleet.enrolment_endpoint)
-        fleet_port = config.fleet_port or parse_endpoint_port(fleet.fleet_endpoint)
+        enroll_port, fleet_port = (
+            config.enroll_port or fleet.listen_ports[0],
+            config.fleet_port or fleet.listen_ports[1],
+        )
+        endpoints, own_host = subsystems.dispatch.endpoints, config.advertised_host
+        advertised = AdvertisedAddresses(
+            endpoints, leadership.directory.get_status, own_host, (enroll_port, fleet_port)
+        )
+        await advertised.publish()
         server_certificate, trust = ControllerCertificate(fleet.id, ca, clock), subsystems.deps.fleet_trust
         trust.on_ca_change(lambda latest: server_certificate.set_cas(latest.serving, latest.bundle))
         await trust.reload()
@@ -132,9 +132,8 @@ async def _run_leader(config: ServeConfig, leadership: Leadership, clock: Clock)
         )
         stack.push_async_callback(listeners.stop)
         if config.web.port:
-            certificate = WebCertificate(
-                config.web, config.web.host or parse_endpoint_host(fleet.fleet_endpoint), store, clock
-            )
+            host = config.web.host or choose_dashboard_host(endpoints.fleet or fleet, own_host)
+            certificate = WebCertificate(config.web, host, store, clock)
             await certificate.load()
             subsystems.site.listen(config.listen, config.web.port, certificate)
             _start_background_task(stack, "reload the dashboard certificate", certificate.reload_periodically())
@@ -149,10 +148,9 @@ async def _run_leader(config: ServeConfig, leadership: Leadership, clock: Clock)
         _start_background_task(stack, "release memory", release_memory_forever(store))
         if leadership.has_standbys:
             _start_background_task(stack, "monitor the database", _refresh_forever(leadership))
+            _start_background_task(stack, "publish advertised addresses", advertised.publish_forever())
         if config.registry is not None:
-            registry_config = _build_registry_config(config, config.registry, images.directory, fleet, trust, clock)
-            registry = RegistryProcess(registry_config, images.set_registry_endpoint, images.set_anonymous_pulls)
-            trust.on_ca_change(lambda _: registry.restart())
+            registry = build_registry_process(config, config.registry, images, trust, endpoints, clock)
             _start_background_task(stack, "registry", registry.run())
         yield listeners
 
@@ -161,24 +159,6 @@ async def _refresh_forever(leadership: Leadership) -> None:
     while True:
         await asyncio.sleep(REPORT_INTERVAL_SECONDS)
         await leadership.refresh_replication()
-
-
-def _build_registry_config(
-    config: ServeConfig, program: Path, root: Path, fleet: FleetRecord, trust: FleetTrustCache, clock: Clock
-) -> RegistryProcessConfig:
-    host = parse_endpoint_host(fleet.fleet_endpoint)
-
-    def issue_credentials() -> Credentials:
-        assert trust.current is not None  # loaded before the listeners open
-        key, ca = generate_key(), trust.current.serving
-        chain = issue_registry_certificate(ca, fleet.id, host, key.public_key(), IssueStamp.generate(clock))
-        return Credentials(fleet.id, trust.current.bundle, chain, encode_key_pem(key))
-
-    registry_endpoint = format_endpoint(host, config.registry_port)
-    agent_repository = get_repository(get_agent_image())
-    return RegistryProcessConfig(
-        program, root, config.listen, config.registry_port, registry_endpoint, issue_credentials, agent_repository
-    )
 
 
 def _start_background_task(stack: AsyncExitStack, name: str, coroutine: Coroutine[Any, Any, None]) -> None:

@@ -158,7 +158,7 @@ def read_fleet_and_ca(repositories: Repositories, data_dir: Path) -> tuple[Fleet
 
 def _issue_context_with_event(
     repositories: Repositories, data_dir: Path, request: ContextRequest, clock: Clock
-) -> tuple[FleetRecord, dict[str, str]]:
+) -> tuple[FleetRecord, dict[str, object]]:
     """Record a `certificate-issued` event, and return the fleet and the user's new context."""
     principal = request.principal
     message = f"Issued a certificate with the {principal.role.value} role to {principal.name} on the controller host."
@@ -171,7 +171,9 @@ def make_local_audit_line(command: str, subject: str) -> AuditLine:
     return AuditLine(principal="(controller's machine)", method=command, subject=subject, outcome=OUTCOME_DONE)
 
 
-def _make_context(repositories: Repositories, data_dir: Path, request: ContextRequest, clock: Clock) -> dict[str, str]:
+def _make_context(
+    repositories: Repositories, data_dir: Path, request: ContextRequest, clock: Clock
+) -> dict[str, object]:
     """Issue a user certificate and return the content of its context file.
 
     The certificate is valid even if the name was revoked earlier, so that an admin can regain access.
@@ -186,6 +188,7 @@ def _make_context(repositories: Repositories, data_dir: Path, request: ContextRe
     return {
         "name": request.context_name or request.context_file.stem,
         "endpoint": fleet.fleet_endpoint,
+        **({"endpoints": [item.fleet for item in fleet.known_endpoints]} if fleet.has_endpoint_list else {}),
         "fleet_id": fleet.id,
         "authority": ca.certificate.decode(),
         "certificate": chain.decode(),
@@ -193,7 +196,7 @@ def _make_context(repositories: Repositories, data_dir: Path, request: ContextRe
     }
 
 
-def _write_context_file(request: ContextRequest, context: dict[str, str]) -> None:
+def _write_context_file(request: ContextRequest, context: dict[str, object]) -> None:
     try:
         write_private(request.context_file, json.dumps(context, indent=2).encode() + b"\n")
     except OSError as error:

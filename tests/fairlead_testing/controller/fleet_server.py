@@ -139,6 +139,7 @@ class FleetServer:
             dispatch.inspections,
             self.fleet_images,
             self.backups,
+            dispatch.endpoints,
             self.get_option_schema,
             controller_backups=self.controller_backups,
         )

@@ -71,7 +71,7 @@ def build_case(role: NodeRole = NodeRole.CONTROL_PLANE, **overrides: Any) -> Pre
         "dns",
         "files",
         "kubelet_sees_image",
-        "controller",
+        "controllers",
         "shared_address",
         "addons",
         "balancer",

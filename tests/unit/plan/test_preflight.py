@@ -226,7 +226,13 @@ FAULTS: list[FaultCase] = [
         "spec.network.services",
     ),
     ("address-ranges", ERROR, {"network": Network(pods=IPv4Network("192.0.2.0/25"))}, "192.0.2.11", "network.pods"),
-    ("address-ranges", ERROR, {"controller": "10.244.1.5"}, "controller ... 10.244.1.5", "spec.network.pods"),
+    (
+        "address-ranges",
+        ERROR,
+        {"controllers": ("192.0.2.9", "10.244.1.5")},
+        "controller ... 10.244.1.5",
+        "spec.network.pods",
+    ),
     (
         "balancer-addresses",
         WARNING,

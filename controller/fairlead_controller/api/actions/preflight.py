@@ -12,7 +12,6 @@ from fairlead_controller.api.actions.image_checks import check_planned_images
 from fairlead_controller.api.actions.planning import Plan
 from fairlead_controller.api.dependencies import ApiDependencies
 from fairlead_controller.api.resource_names import NODES, format_resource_name
-from fairlead_controller.config import parse_endpoint_host
 from fairlead_controller.model.addons import (
     DEFAULT_ADDONS,
     LOAD_BALANCER,
@@ -100,13 +99,13 @@ async def run_preflight(
     """Run the preflight checks on all targets concurrently, and return the results in the same order."""
     semaphore = asyncio.Semaphore(MAX_CONCURRENT_NODES)
     record = await deps.store.read(lambda repositories: repositories.fleets.get())
-    controller = parse_endpoint_host(record.fleet_endpoint) if record is not None else ""
+    controllers = tuple(dict.fromkeys(item.host for item in record.known_endpoints)) if record is not None else ()
     proxy = await deps.store.read(lambda repositories: repositories.registries.get_node_proxy())
     index = await run_sized(len(targets), FleetIndex, fleet.nodes, deps.sessions.get_connected_ids())
 
     async def run_limited(target: PreflightTarget) -> PreflightResult:
         async with semaphore:
-            return await _check_target(deps, target, index, controller, proxy)
+            return await _check_target(deps, target, index, controllers, proxy)
 
     return tuple(await asyncio.gather(*map(run_limited, targets)))
 
@@ -213,7 +212,11 @@ def build_node_check_message(result: PreflightResult) -> nodes_pb2.NodeCheck:
 
 
 async def _check_target(
-    deps: ApiDependencies, target: PreflightTarget, fleet: FleetIndex, controller: str, proxy: ProxySettings | None
+    deps: ApiDependencies,
+    target: PreflightTarget,
+    fleet: FleetIndex,
+    controllers: tuple[str, ...],
+    proxy: ProxySettings | None,
 ) -> PreflightResult:
     """Inspect one node's host and run all preflight checks on the result."""
     node, neighbors = target.node, target.peers.iter_others(target.node.address)
@@ -235,7 +238,7 @@ async def _check_target(
         fleet=fleet,
         kubelet_sees_image=target.kubelet_sees_image,
         peers=target.peers,
-        controller=controller,
+        controllers=controllers,
         shared_address=virtual_ip,
         addons=addons,
         proxy=proxy,

@@ -160,6 +160,7 @@ class FleetService(fleet_pb2_grpc.FleetServiceServicer):
             generation=fleet.generation,
             enrolment_endpoint=fleet.enrolment_endpoint,
             fleet_endpoint=fleet.fleet_endpoint,
+            endpoints=[endpoint.fleet for endpoint in fleet.endpoints],
             create_time=to_timestamp(fleet.created_at),
             restore_time=to_timestamp(fleet.restored_at),
             nodes=len(node_ids),

@@ -24,7 +24,7 @@ class PreflightContext:
 
     - `claimed`: the node is already in a cluster, so Fairlead's own files and ports are expected.
     - `fleet`, `peers`: the nodes of the fleet and the servers of its cluster. Both may include this node.
-    - `controller`: the controller's host, as agents know it.
+    - `controllers`: the hosts of the controllers, as agents know them.
     - `files`: the files of the spec, by path.
     - `kubelet_sees_image`: the kubelet is of the first edition and uses its image's file system.
       The next apply replaces it with one that uses the server's.
@@ -43,7 +43,7 @@ class PreflightContext:
     peers: PeerIndex = field(default_factory=PeerIndex)
     dns: Dns = field(default_factory=Dns)
     files: Mapping[str, str] = field(default_factory=dict)
-    controller: str = ""
+    controllers: tuple[str, ...] = ()
     shared_address: IPv4Address | None = None
     addons: frozenset[str] = frozenset()
     balancer: tuple[AddressRange, ...] = ()

@@ -121,9 +121,9 @@ def check_address_ranges(context: PreflightContext) -> Iterator[PreflightIssue]:
                 f"spec.network.{name} {cidr} contains this server's IP address {node_address}.",
                 _format_cidr_remedy(name),
             )
-        if _contains_host(cidr, context.controller):
+        if controller := next((host for host in context.controllers if _contains_host(cidr, host)), None):
             yield build_error(
-                f"spec.network.{name} {cidr} contains the controller's IP address {context.controller}, so the agent "
+                f"spec.network.{name} {cidr} contains the controller's IP address {controller}, so the agent "
                 "would lose its connection.",
                 _format_cidr_remedy(name),
             )

@@ -50,7 +50,10 @@ def _check_fleet_is_bypassed(context: PreflightContext) -> Iterator[PreflightIss
     others = context.fleet.list_proxied_addresses(
         SEED_PORT, (entry for entry in no_proxy if entry.strip() not in own_names)
     )
-    targets = ((context.controller, REGISTRY_PORT), *((host, SEED_PORT) for host in (context.node.address, *others)))
+    targets = (
+        *((host, REGISTRY_PORT) for host in context.controllers),
+        *((host, SEED_PORT) for host in (context.node.address, *others)),
+    )
     if proxied := [host for host, port in targets if host and not is_bypassed(host, port, no_proxy)]:
         entries = dict.fromkeys(ALL_IPV4_ADDRESSES if is_ipv4_address(host) else host for host in proxied)
         yield build_warning(
