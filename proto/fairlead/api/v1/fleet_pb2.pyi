@@ -245,6 +245,7 @@ class Fleet(_message.Message):
     BLOCKED_CLUSTERS_FIELD_NUMBER: _builtins.int
     CA_FIELD_NUMBER: _builtins.int
     HIGH_AVAILABILITY_FIELD_NUMBER: _builtins.int
+    ENDPOINTS_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     """The unique ID of the fleet."""
     generation: _builtins.int
@@ -301,6 +302,10 @@ class Fleet(_message.Message):
     def high_availability(self) -> _controllers_pb2.HighAvailability:
         """The database and the controllers that use it. Unset for a caller whose role is limited to clusters."""
 
+    @_builtins.property
+    def endpoints(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """All fleet endpoints that agents and API clients fail over between, starting with `fleet_endpoint`."""
+
     def __init__(
         self,
         *,
@@ -321,10 +326,11 @@ class Fleet(_message.Message):
         blocked_clusters: _abc.Iterable[Global___BlockedCluster] | None = ...,
         ca: _fleet_ca_pb2.FleetCa | None = ...,
         high_availability: _controllers_pb2.HighAvailability | None = ...,
+        endpoints: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["ca", b"ca", "create_time", b"create_time", "disk", b"disk", "high_availability", b"high_availability", "last_backup_time", b"last_backup_time", "restore_time", b"restore_time"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["ahead_nodes", b"ahead_nodes", "blocked_clusters", b"blocked_clusters", "ca", b"ca", "connected_nodes", b"connected_nodes", "controller_version", b"controller_version", "create_time", b"create_time", "departed_nodes", b"departed_nodes", "disk", b"disk", "enrolment_endpoint", b"enrolment_endpoint", "fleet_endpoint", b"fleet_endpoint", "generation", b"generation", "high_availability", b"high_availability", "id", b"id", "last_backup_time", b"last_backup_time", "nodes", b"nodes", "recovering_nodes", b"recovering_nodes", "restore_time", b"restore_time"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["ahead_nodes", b"ahead_nodes", "blocked_clusters", b"blocked_clusters", "ca", b"ca", "connected_nodes", b"connected_nodes", "controller_version", b"controller_version", "create_time", b"create_time", "departed_nodes", b"departed_nodes", "disk", b"disk", "endpoints", b"endpoints", "enrolment_endpoint", b"enrolment_endpoint", "fleet_endpoint", b"fleet_endpoint", "generation", b"generation", "high_availability", b"high_availability", "id", b"id", "last_backup_time", b"last_backup_time", "nodes", b"nodes", "recovering_nodes", b"recovering_nodes", "restore_time", b"restore_time"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
