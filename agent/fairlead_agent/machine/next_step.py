@@ -36,6 +36,8 @@ from fairlead_wire.protocol.task import OnChange, TaskKind, TaskSpec
 _STOPPED_STATUSES = (ContainerStatus.CREATED, ContainerStatus.EXITED, ContainerStatus.DEAD)
 # Failed pulls of a replacement's image after which it is aborted, once the old container is retired.
 _MAX_PULL_ATTEMPTS = 3
+# Failed attempts to start an exited container after which it is recreated.
+_MAX_RESTART_ATTEMPTS = 2
 REPLACEMENT_WAIT_SECONDS = 10.0
 """How long an outdated container that was stopped on request stays stopped while its replacement is prepared."""
 
@@ -88,7 +90,7 @@ def _handle_up_to_date(view: View, task: TaskSpec, now: Moment) -> Instruction |
         return None
     if describe_missing_input(view, task) or not _has_start_backoff_expired(view, task, now):
         return None
-    if container.status is ContainerStatus.DEAD:
+    if container.status is ContainerStatus.DEAD or (_is_blocked(view, container) and task.image in view.images):
         return DiscardContainer(task.component, container.id, task.limits.stop_seconds)
     return StartContainer(task.component, view.assignment.cluster, task, container.id, compute_fingerprint(view, task))
 
@@ -185,6 +187,16 @@ _HANDLERS: Mapping[TaskPhase, PhaseHandler] = {
 def _needs_restart(view: View, container: Container) -> bool:
     """Return whether the container must be restarted to reload its configuration or register its Node again."""
     return needs_config_restart(view, container) or has_lost_registration(view, container)
+
+
+def _is_blocked(view: View, container: Container) -> bool:
+    """Return whether Docker cannot start a stopped container again, although a new one may start.
+
+    A restart of Docker can leave a containerd task or a layer behind that blocks this container ID permanently. A
+    container that has never run is kept, so that a permanent error keeps its backoff.
+    """
+    failures = view.count_failures(f"task/{container.component}")
+    return container.status is ContainerStatus.EXITED and failures >= _MAX_RESTART_ATTEMPTS
 
 
 def _build_launch(view: View, task: TaskSpec) -> LaunchContainer:

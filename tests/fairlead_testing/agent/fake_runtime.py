@@ -96,6 +96,7 @@ class FakeRuntime:
     - `crashes`: per component, how many of the next starts exit at once with code 1.
     - `unstartable`: per component, the error with which Docker rejects starts.
     - `stumbles`: per component, how many of the next starts fail inside Docker.
+    - `stale_tasks`: IDs of containers that never start again, because containerd still has their task.
     - `missing_sources`: host paths that do not exist, so that bind mounts fail.
     - `programs`: per component, what its containers do. By default they run silently.
     - `inside`: returns the exit code and output of an exec, given the component and argv.
@@ -116,6 +117,7 @@ class FakeRuntime:
         self.crashes: dict[str, int] = {}
         self.unstartable: dict[str, str] = {}
         self.stumbles: dict[str, int] = {}
+        self.stale_tasks: set[str] = set()
         self.missing_sources: set[str] = set()
         self.programs: dict[str, Program] = {}
         self.inside: Callable[[str, tuple[str, ...]], tuple[int, str]] = lambda component, argv: (0, "")
@@ -220,6 +222,8 @@ class FakeRuntime:
             return
         if reason := self.unstartable.get(container.component):
             raise build_api_failure(400, reason)
+        if container_id in self.stale_tasks:
+            raise build_api_failure(500, f"failed to create task for container: task {container_id}: already exists")
         if remaining := self.stumbles.get(container.component, 0):
             self.stumbles[container.component] = remaining - 1
             raise build_api_failure(500, TRANSIENT_START_ERROR)

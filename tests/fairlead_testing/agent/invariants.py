@@ -146,6 +146,8 @@ def _check_discard(view: View, item: DiscardContainer) -> str:
             return ""  # the old version must not start on data that the new one may have migrated
         return "" if current is not None and _was_healthy(view, current) else "its successor was not seen to be well"
     task = view.assignment.find_task(item.component)
+    if discarded.status is ContainerStatus.EXITED and view.count_failures(item.lane) > 1:
+        return "" if task is not None and task.image in view.images else "the image to recreate it is missing"
     replaceable = discarded.status is ContainerStatus.DEAD or (task is not None and task.kind is TaskKind.JOB)
     return "" if previous is not None or replaceable else "nothing would be left of it"
 

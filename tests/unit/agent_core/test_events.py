@@ -52,3 +52,30 @@ def test_container_observed_during_external_removal_is_reported_missing() -> Non
             assert not agent.happenings._events
 
     run_virtual(main())
+
+
+def test_container_that_docker_cannot_start_again_is_recreated() -> None:
+    async def main() -> None:
+        async with run_agent("etcd:1") as agent:
+            old_id = await start_etcd(agent)
+            agent.runtime.stale_tasks.add(old_id)
+            await agent.runtime.stop(old_id, 1)
+            await agent.advance_time(30)
+            container = agent.runtime.get_container("fairlead-etcd")
+            assert (container.id != old_id, container.status) == (True, ContainerStatus.RUNNING)
+
+    run_virtual(main())
+
+
+def test_container_with_a_permanent_start_error_is_recreated_only_once() -> None:
+    async def main() -> None:
+        async with run_agent("etcd:1") as agent:
+            old_id = await start_etcd(agent)
+            agent.runtime.unstartable["etcd"] = "no such device"
+            await agent.runtime.stop(old_id, 1)
+            await agent.advance_time(30)
+            new_id = agent.runtime.get_container("fairlead-etcd").id
+            await agent.advance_time(300)
+            assert old_id != new_id == agent.runtime.get_container("fairlead-etcd").id
+
+    run_virtual(main())
