@@ -19,8 +19,8 @@ class ConnectionLost(StorageFault):
 
     def __init__(self) -> None:
         super().__init__(
-            "The connection to PostgreSQL was lost. Nothing was changed.",
-            "Try again. If the error persists, check PostgreSQL and the network.",
+            "The connection to PostgreSQL was lost or timed out. Nothing was changed.",
+            "Try again. If the error persists, check PostgreSQL, its synchronous replica and the network.",
         )
 
 
@@ -51,7 +51,8 @@ _LIMIT_EXCEEDED = "54000"
 # libpq provides no code for a failed connection. An error in another language is treated as a temporary failure.
 _LOGIN_FAILURE = re.compile(r"authentication failed|no password supplied|pg_hba\.conf|does not exist|permission denied")
 _READ_ONLY = "session is read-only"
-_NOISE = re.compile(r"connection (failed|is bad): |\s*Is the server running.*", re.DOTALL)
+_NOISE = re.compile(r"hostaddr: \S+: |connection (failed|is bad): |\s*Is the server running.*", re.DOTALL)
+_REPEATED_HOST = re.compile(r"^host: \S+ port: \S+ (?=connection to server)")
 
 
 @contextmanager
@@ -95,7 +96,7 @@ def _convert_driver_error(error: psycopg.Error) -> FairleadError:
 def convert_connect_error(error: Exception, url: DatabaseUrl) -> StorageFault:
     """Return the error for a failed attempt to connect, with the cause for each of the URL's hosts."""
     attempts = str(error).split("\n- ")
-    causes = (_NOISE.sub("", re.sub(r"hostaddr: \S+: ", "", attempt)) for attempt in attempts[1:] or attempts)
+    causes = (_REPEATED_HOST.sub("", _NOISE.sub("", attempt)) for attempt in attempts[1:] or attempts)
     details = "; ".join(" ".join(cause.split()).rstrip(".") for cause in causes)
     if _LOGIN_FAILURE.search(details):
         return StorageFault(
@@ -109,5 +110,5 @@ def convert_connect_error(error: Exception, url: DatabaseUrl) -> StorageFault:
         )
     return ConnectFailed(
         f"Cannot connect to PostgreSQL: {details}.",
-        f"Check that PostgreSQL is running, and that the host and port in {url.file} are reachable.",
+        f"Check that PostgreSQL is running, and check the host, port and TLS parameters in {url.file}.",
     )
