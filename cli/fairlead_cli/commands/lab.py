@@ -19,6 +19,8 @@ from fairlead_cli.images.progress import StepReporter
 from fairlead_cli.lab import bringup, messages, product_cli, settings, walkthrough
 from fairlead_cli.lab import down as teardown
 from fairlead_cli.lab import status as lab_status
+from fairlead_cli.lab.controller import postgres
+from fairlead_cli.lab.controller.failover import Failover, Fault
 from fairlead_cli.lab.host import engine, machine
 from fairlead_cli.lab.host.processes import LabError
 from fairlead_cli.lab.images import cached_bundle
@@ -59,8 +61,22 @@ ControlPlanesOption = Annotated[
         show_default=False,
     ),
 ]
-
-
+ControllersOption = Annotated[
+    int | None,
+    typer.Option(
+        "--controllers",
+        metavar="C",
+        help="Number of Fairlead controllers, from 1 to 3. With 2 or 3, one is the leader and the others are standbys, "
+        "which requires PostgreSQL on this machine. Default: unchanged for an existing lab, 1 for a new lab.",
+        show_default=False,
+    ),
+]
+FaultOption = Annotated[
+    Fault,
+    typer.Option(
+        "--fault", help="How the leader fails. `kill` sends SIGKILL, like a crash. `freeze` sends SIGSTOP, like a hang."
+    ),
+]
 ZonesOption = Annotated[
     int,
     typer.Option(
@@ -135,6 +151,7 @@ BundleOption = Annotated[
     epilog=format_examples(
         "fairlead lab up",
         "fairlead lab up --servers 5 --control-planes 3",
+        "fairlead lab up --controllers 2",
         "fairlead lab up --servers 6 --zones 2",
         "fairlead lab up --servers 1 --name spare",
         "fairlead lab up --servers 2 --name newest --docker 29",
@@ -149,6 +166,7 @@ def up(
     name: NameOption = "lab",
     servers: ServersOption = None,
     control_planes: ControlPlanesOption = None,
+    controllers: ControllersOption = None,
     zones: ZonesOption = 0,
     docker: DockerOption = None,
     kubernetes: KubernetesOption = "",
@@ -172,7 +190,9 @@ def up(
     with lock_lab(Lab(name)):
         bundle_source = open_bundle_source(bundle) if bundle else None
         release = resolve_release(kubernetes, bundle_source)
-        lab = settings.resolve_lab(name, servers, control_planes, zones, docker, release)
+        lab = settings.resolve_lab(name, servers, control_planes, zones, docker, release, controllers)
+        if lab.controllers > 1:
+            postgres.require_programs()
         image_source = bundle_source or create_default_source(
             lab.kubernetes, origin or settings.load_image_origin(name)
         )
@@ -207,11 +227,36 @@ def walk(name: NameOption = "lab") -> None:
         run_with_progress(EscapingConsole(), lab, steps, "walk")
 
 
+@app.command(epilog=format_examples("fairlead lab failover", "fairlead lab failover --fault freeze -o json"))
+def failover(
+    name: NameOption = "lab", fault: FaultOption = Fault.KILL, output: OutputOption = OutputFormat.TABLE
+) -> None:
+    """Test a failover of the lab's controller.
+
+    Kills or freezes the leader, and waits until a standby has taken over and the agents have reconnected. Then restarts
+    the former leader as a standby. Requires a lab that was created with `--controllers 2` or `--controllers 3`.
+    """
+    machine.require_linux()
+    lab, console = lab_status.load_lab(name), EscapingConsole(stderr=output is not OutputFormat.TABLE)
+    with lock_lab(lab):
+        attempt = Failover(lab, fault)
+        try:
+            outcomes, total = run_with_progress(console, lab, attempt.build_steps())
+        finally:
+            attempt.resume_former_leader()
+    if output is OutputFormat.TABLE:
+        console.print(build_summary_table(outcomes, total))
+    else:
+        seconds = {outcome.step.name: round(outcome.seconds, 1) for outcome in outcomes}
+        leaders = {"former_leader": attempt.former_leader.name, "leader": attempt.leader.name}
+        print_out(format_document(output, {**leaders, "seconds": seconds}))
+
+
 @app.command(epilog=format_examples("fairlead lab down", "fairlead lab down --name spare"))
 def down(name: NameOption = "lab") -> None:
     """Delete the lab.
 
-    Removes the lab's containers, network, volumes, controller and saved state. Cached images are kept.
+    Removes the lab's containers, network, volumes, controllers, database and saved state. Cached images are kept.
     """
     machine.require_linux()
     lab = Lab(name)

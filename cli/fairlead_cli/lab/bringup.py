@@ -10,7 +10,7 @@ from functools import partial
 from pathlib import Path
 
 from fairlead_cli.lab import cluster, first_pod, install, kubectl, network, product_cli, servers
-from fairlead_cli.lab.controller import process, registry_binary
+from fairlead_cli.lab.controller import group, postgres, process, registry_binary
 from fairlead_cli.lab.host import docker, engine, machine
 from fairlead_cli.lab.images import image_source as image_sources
 from fairlead_cli.lab.images import mirror, unpacked
@@ -63,13 +63,7 @@ def build_host_steps(lab: Lab, source: ImageSource, images: Sequence[str]) -> li
             *create_registry_binary_callbacks(lab, source),
             ("lab images", "network"),
         ),
-        LabStep(
-            "controller",
-            "Controller",
-            partial(check_controller, lab),
-            partial(start_controller, lab),
-            ("registry program",),
-        ),
+        *build_controller_steps(lab, source),
         LabStep(
             "unpacked",
             "Unpacked images",
@@ -80,6 +74,23 @@ def build_host_steps(lab: Lab, source: ImageSource, images: Sequence[str]) -> li
         # kubectl shares most Go packages with the components, so a parallel build would compile them twice.
         LabStep(
             "kubectl", "kubectl", check_kubectl, partial(kubectl.ensure_kubectl, lab, source.get_program), ("images",)
+        ),
+    ]
+
+
+def build_controller_steps(lab: Lab, source: ImageSource) -> list[LabStep]:
+    """Build the steps that start the controller, or PostgreSQL and several controllers."""
+    if lab.controllers == 1:
+        callbacks = partial(check_controller, lab), partial(start_controller, lab)
+        return [LabStep("controller", "Controller", *callbacks, ("registry program",))]
+    return [
+        LabStep("postgres", "PostgreSQL", partial(check_postgres, lab), partial(start_postgres, lab), ("network",)),
+        LabStep(
+            "controller",
+            "Controllers",
+            lambda: group.check_controllers(lab, network.require_addresses(lab)),
+            partial(start_controllers, lab, source),
+            ("registry program", "postgres"),
         ),
     ]
 
@@ -279,6 +290,26 @@ def start_controller(lab: Lab, report: ReportStatus) -> str:
     """Start the controller, with the fleet's registry if its binary is available."""
     report("starting")
     return process.ensure_controller(lab, network.require_addresses(lab))
+
+
+def check_postgres(lab: Lab) -> str | None:
+    """Return a status if the lab's PostgreSQL server accepts connections, otherwise None."""
+    return f"listening on loopback port {postgres.PORT}" if postgres.is_up(lab) else None
+
+
+def start_postgres(lab: Lab, report: ReportStatus) -> str:
+    """Start the lab's PostgreSQL server, creating its database first if needed."""
+    report("starting")
+    postgres.ensure_server(lab, network.require_addresses(lab))
+    return f"listening on loopback port {postgres.PORT}"
+
+
+def start_controllers(lab: Lab, source: ImageSource, report: ReportStatus) -> str:
+    """Start the leader and its standbys, each on its own IP address."""
+    addresses = network.require_addresses(lab)
+    [server] = source.get(image_sources.SERVER_IMAGES[lab.docker])
+    group.assign_addresses(lab, addresses, server.images[0])
+    return group.ensure_controllers(lab, addresses, report)
 
 
 def create_agent_image_callbacks(node: str, image_source: ImageSource) -> tuple[StepCheck, StepAction]:

@@ -1,11 +1,11 @@
-"""Removes a lab: its controller, the Docker objects with its label, its context and its state."""
+"""Removes a lab: its controllers and database, the Docker objects with its label, its context and its state."""
 
 from __future__ import annotations
 
 import shutil
 
 from fairlead_cli import contexts
-from fairlead_cli.lab.controller import process
+from fairlead_cli.lab.controller import group, postgres, process
 from fairlead_cli.lab.host import docker
 from fairlead_cli.lab.names import Lab
 
@@ -19,6 +19,8 @@ def remove_lab(lab: Lab) -> list[str]:
     removed = []
     if process.stop_controller(lab):
         removed.append("controller")
+    if count := group.stop_controllers(lab):
+        removed.append(f"{count} controller{'s' if count > 1 else ''}")
     for kind in KINDS:
         names = docker.list_names(kind, lab.label)
         if names:
@@ -26,6 +28,8 @@ def remove_lab(lab: Lab) -> list[str]:
             removed.append(f"{len(names)} {kind}{'s' if len(names) > 1 else ''}")
     if remove_context(lab):  # first, because the state has the marker that the lab owns the context
         removed.append("context")
+    if postgres.remove_server(lab):  # after the context, whose existence shows `up` that the fleet exists
+        removed.append("PostgreSQL")
     if remove_state(lab):
         removed.append("state")
     return removed

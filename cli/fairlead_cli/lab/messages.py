@@ -62,12 +62,14 @@ def format_next_commands(lab: Lab) -> list[str]:
     """Return the lines that suggest commands to try after `lab up`."""
     fairlead = product_cli.format_executable("fairlead")
     context_option = "" if contexts.current_name() == lab.name else f" --context {lab.name}"
+    failover = product_cli.format_command_line(lab.format_command("failover"))
     return [
         "Try next:",
         f"  {fairlead}{context_option} status --watch",
         f"  {_format_kubectl(lab)} get pods --all-namespaces",
         f"  {_format_kubectl(lab)} create -f {product_cli.shorten_path(shipped_files.POD)}",
         f"To open the dashboard, run `{fairlead}{context_option} web`.",
+        *([f"To try a failover of the controller, run `{failover}`."] if lab.controllers > 1 else []),
         f"To delete the lab, run `{product_cli.format_command_line(lab.format_command('down'))}`.",
     ]
 

@@ -18,6 +18,7 @@ DEFAULT_SERVERS = 3
 CONTROL_PLANE_COUNTS = (1, 3, 5)
 """Three control plane nodes keep quorum if one fails, and five if two fail."""
 MAX_SERVERS = 20
+MAX_CONTROLLERS = 3
 ZONES = "abcdefghijklmnopqrst"  # one letter for each possible server
 VOLUMES = {
     "docker": "/var/lib/docker",
@@ -70,7 +71,8 @@ class Lab:
 
     New servers are assigned to `zones` zones in turn, or each to its own zone if that is 0. `docker` is the Docker
     version of new servers. `kubernetes` is the cluster's release, or empty for the one in the shipped spec.
-    `control_planes` is the number of servers that are control plane nodes.
+    `control_planes` is the number of servers that are control plane nodes. A lab with more than one of `controllers`
+    stores the fleet in PostgreSQL.
     """
 
     name: str = "lab"
@@ -79,6 +81,7 @@ class Lab:
     docker: DockerVersion = DockerVersion.DEBIAN
     kubernetes: str = ""
     control_planes: int = 1
+    controllers: int = 1
 
     def __post_init__(self) -> None:
         if not NAME_PATTERN.fullmatch(self.name):
@@ -94,6 +97,11 @@ class Lab:
             raise LabError(
                 f"invalid number of control plane nodes: {self.control_planes} (with --servers {self.servers})",
                 "Set --control-planes to 1, 3 or 5, and --servers to at least that number",
+            )
+        if not 1 <= self.controllers <= MAX_CONTROLLERS:
+            raise LabError(
+                f"invalid number of controllers: {self.controllers}",
+                f"Set --controllers to a number from 1 to {MAX_CONTROLLERS}",
             )
         if not 0 <= self.zones <= MAX_SERVERS:
             raise LabError(f"invalid number of zones: {self.zones}", f"Set --zones to a number from 1 to {MAX_SERVERS}")
@@ -143,8 +151,27 @@ class Lab:
 
     @property
     def controller_data(self) -> Path:
-        """The controller's data directory."""
+        """The controller's data directory, in a lab with one controller."""
         return self.directory / "controller"
+
+    def get_controller_data(self, position: int) -> Path:
+        """Return the data directory of the controller at a zero-based position, in a lab with several controllers."""
+        return self.directory / f"controller-{position + 1}"
+
+    @property
+    def shared_directory(self) -> Path:
+        """The directory in which several controllers store images and snapshot copies."""
+        return self.directory / "shared"
+
+    @property
+    def key_file(self) -> Path:
+        """The database encryption key of a lab with several controllers."""
+        return self.directory / "seal.key"
+
+    @property
+    def controller_count_file(self) -> Path:
+        """The file that records the number of controllers."""
+        return self.directory / "controllers.count"
 
     @property
     def context_marker(self) -> Path:

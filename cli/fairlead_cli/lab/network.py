@@ -13,6 +13,7 @@ from fairlead_cli.lab.names import Lab
 
 CANDIDATE_SUBNETS = [IPv4Network(f"172.30.{third}.0/24") for third in range(256)]
 FIRST_SERVER_OFFSET = 11
+FIRST_CONTROLLER_OFFSET = 241
 
 
 @dataclass(frozen=True)
@@ -39,6 +40,18 @@ class LabAddresses:
     def get_server_address(self, position: int) -> IPv4Address:
         """Return the address of the server at a zero-based position."""
         return self.subnet[FIRST_SERVER_OFFSET + position]
+
+    def get_controller_address(self, position: int) -> IPv4Address:
+        """Return the address of the controller at a zero-based position, in a lab with several controllers."""
+        return self.subnet[FIRST_CONTROLLER_OFFSET + position]
+
+    def get_database_address(self, position: int) -> IPv4Address:
+        """Return the loopback address at which a controller connects to the lab's PostgreSQL server.
+
+        It is derived from the controller's address. Two labs therefore never conflict, and a firewall rule can
+        disconnect a single controller.
+        """
+        return IPv4Address(bytes([127]) + self.get_controller_address(position).packed[1:])
 
 
 def parse_routes(table: str) -> list[IPv4Network]:

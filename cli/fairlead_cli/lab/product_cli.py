@@ -69,7 +69,7 @@ def run_fairlead(
         message = (result.errors.strip() or result.output.strip() or f"exit code {result.code}").rstrip(".")
         raise LabError(
             f"`fairlead {' '.join(arguments[:2])}` failed: {message}",
-            f"See the controller's log in {lab.directory}/controller.log",
+            f"See the controller's log in {lab.directory}/controller{'-*' if lab.controllers > 1 else ''}.log",
         )
     return result.output
 

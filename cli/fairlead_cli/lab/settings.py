@@ -15,10 +15,11 @@ def resolve_lab(
     zones: int = 0,
     docker: DockerVersion | None = None,
     kubernetes: str = "",
+    controllers: int | None = None,
 ) -> Lab:
     """Return the lab that `up` creates, using the saved value for each setting that is not given.
 
-    Raises LabError for invalid settings, and for fewer servers than the lab already has.
+    Raises LabError for invalid settings, and for fewer servers or controllers than the lab already has.
     """
     saved_count = load_server_count(name)
     count = servers if servers is not None else saved_count or DEFAULT_SERVERS
@@ -30,7 +31,37 @@ def resolve_lab(
         )
     control_plane_count = control_planes if control_planes is not None else load_control_plane_count(name)
     release = kubernetes or load_release(name)
-    return Lab(name, count, zones, docker or load_docker_version(name), release, control_plane_count)
+    controller_count = controllers if controllers is not None else load_controller_count(name)
+    lab = Lab(name, count, zones, docker or load_docker_version(name), release, control_plane_count, controller_count)
+    _check_controller_count(lab)
+    return lab
+
+
+def _check_controller_count(lab: Lab) -> None:
+    """Raise LabError if the lab already has a fleet that cannot change to this number of controllers."""
+    saved_count, down = load_controller_count(lab.name), lab.format_command("down")
+    if not has_fleet(lab):
+        return
+    if saved_count == 1 and lab.controllers > 1:
+        raise LabError(
+            f"lab `{lab.name}` has one controller with SQLite, and several controllers require PostgreSQL",
+            f"Create another lab with --name, or remove this lab first with `{down}`",
+        )
+    if lab.controllers < saved_count:
+        raise LabError(
+            f"lab `{lab.name}` already has {saved_count} controllers, and `fairlead lab up` cannot remove controllers",
+            f"Omit --controllers, or remove the lab first with `{down}`",
+        )
+
+
+def has_fleet(lab: Lab) -> bool:
+    """Return whether the creation of the lab's fleet has started."""
+    return lab.controller_data.exists() or lab.get_controller_data(0).exists()
+
+
+def load_controller_count(name: str) -> int:
+    """Return the saved number of controllers, or 1 by default."""
+    return _read_integer(Lab(name).controller_count_file) or 1
 
 
 def load_server_count(name: str) -> int | None:
@@ -72,6 +103,7 @@ def save_settings(lab: Lab) -> None:
     settings = {
         lab.server_count_file: lab.servers,
         lab.control_plane_count_file: lab.control_planes,
+        lab.controller_count_file: lab.controllers,
         lab.docker_version_file: lab.docker,
         lab.release_file: lab.kubernetes,
     }
@@ -111,7 +143,7 @@ def save_profile(lab: Lab, profile: SecurityProfile) -> None:
 
 def can_defer_addons(lab: Lab) -> bool:
     """Return whether the cluster has no add-ons yet, so that a spec without add-ons removes nothing."""
-    return lab.addons_deferred_marker.exists() or not lab.controller_data.exists()
+    return lab.addons_deferred_marker.exists() or not has_fleet(lab)
 
 
 def save_addons_deferred(lab: Lab, is_deferred: bool) -> None:

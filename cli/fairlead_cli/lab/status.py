@@ -1,11 +1,12 @@
-"""Collects the current status of a lab's network, mirror, controller and servers."""
+"""Collects the current status of a lab's network, mirror, controllers, database and servers."""
 
 from __future__ import annotations
 
 from dataclasses import dataclass
 
 from fairlead_cli.lab import cluster, install, kubectl, network, servers, settings
-from fairlead_cli.lab.controller import process
+from fairlead_cli.lab.controller import group, postgres, process
+from fairlead_cli.lab.controller.member import MemberState
 from fairlead_cli.lab.host import docker
 from fairlead_cli.lab.names import DEFAULT_SERVERS, Lab
 
@@ -24,8 +25,9 @@ class StatusLine:
 
 
 def load_lab(name: str) -> Lab:
-    """Return the lab of this name with its saved number of servers."""
-    return Lab(name, settings.load_server_count(name) or DEFAULT_SERVERS)
+    """Return the lab of this name with its saved numbers of servers and controllers."""
+    server_count = settings.load_server_count(name) or DEFAULT_SERVERS
+    return Lab(name, server_count, controllers=settings.load_controller_count(name))
 
 
 def collect_status(name: str) -> list[StatusLine]:
@@ -34,10 +36,15 @@ def collect_status(name: str) -> list[StatusLine]:
     addresses = network.find_addresses(lab)
     if addresses is None:
         return [StatusLine("lab", False, f"not found (run `{lab.format_command('up')}` to create it)")]
-    connected = install.list_connected_nodes(lab) if process.is_up(lab, addresses) else set()
+    if lab.controllers == 1:
+        is_serving, controller_lines = process.is_up(lab, addresses), [get_controller_status(lab, addresses)]
+    else:
+        is_serving = group.find_leader(group.list_members(lab, addresses)) is not None and lab.context.exists()
+        controller_lines = [get_postgres_status(lab), *list_controller_statuses(lab, addresses)]
+    connected = install.list_connected_nodes(lab) if is_serving else set()
     ready = cluster.list_ready_nodes(lab) if kubectl.find_kubectl() and lab.kubeconfig.exists() else set()
     lines = [StatusLine("network", True, f"{lab.network}, {addresses.subnet}"), get_mirror_status(lab, addresses)]
-    lines.append(get_controller_status(lab, addresses))
+    lines += controller_lines
     for position, node in enumerate(lab.nodes):
         lines.append(
             get_server_status(node, str(addresses.get_server_address(position)), node in connected, node in ready)
@@ -61,6 +68,27 @@ def get_controller_status(lab: Lab, addresses: network.LabAddresses) -> StatusLi
     return StatusLine(
         "controller", is_listening, f"{'listening' if is_listening else 'not listening'} on {endpoint}, PID {pid}"
     )
+
+
+def get_postgres_status(lab: Lab) -> StatusLine:
+    """Return the status of the PostgreSQL server of a lab with several controllers."""
+    if postgres.is_up(lab):
+        return StatusLine("postgres", True, f"listening on loopback port {postgres.PORT}, PID {postgres.find_pid(lab)}")
+    return StatusLine("postgres", False, f"not running (log: {postgres.get_log_path(lab)})")
+
+
+def list_controller_statuses(lab: Lab, addresses: network.LabAddresses) -> list[StatusLine]:
+    """Return the status of each of several controllers. A standby is healthy only while there is a leader."""
+    states = {member: member.fetch_state() for member in group.list_members(lab, addresses)}
+    lines = []
+    for member, state in states.items():
+        if state in (MemberState.STOPPED, MemberState.UNRESPONSIVE):
+            lines.append(StatusLine(member.name, False, f"{state} (log: {member.log})"))
+        elif MemberState.LEADER not in states.values():
+            lines.append(StatusLine(member.name, False, f"{state} without a leader (log: {member.log})"))
+        else:
+            lines.append(StatusLine(member.name, True, f"{state} on {member.address}, PID {member.find_pid()}"))
+    return lines
 
 
 def get_server_status(node: str, address: str, connected: bool, ready: bool) -> StatusLine:

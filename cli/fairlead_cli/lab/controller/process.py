@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 import signal
 import socket
+from collections.abc import Sequence
 from ipaddress import IPv4Address
 from pathlib import Path
 
@@ -136,7 +137,7 @@ def start_controller(lab: Lab, addresses: LabAddresses) -> None:
     The controller of a new lab also creates the fleet, which saves loading the program a second time.
     """
     if find_pid(lab) is None:
-        check_ports_free(addresses)
+        check_ports_free(addresses.host)
         program = product_cli.find_executable("fairlead-controller")
         arguments = [str(program), "serve", "--data", str(lab.controller_data), "--listen", str(addresses.host)]
         if (registry := registry_binary.find_binary(lab)) is not None:
@@ -164,14 +165,14 @@ def require_running(lab: Lab) -> bool:
     return True
 
 
-def check_ports_free(addresses: LabAddresses) -> None:
+def check_ports_free(address: IPv4Address, ports: Sequence[int] = (ENROLL_PORT, FLEET_PORT)) -> None:
     """Raise LabError if another program is listening on one of the controller's ports.
 
     The registry's port is not checked. The registry waits for it, and the controller works without the registry until
     then.
     """
-    for port in (ENROLL_PORT, FLEET_PORT):
-        if is_listening(addresses.host, port):
+    for port in ports:
+        if is_listening(address, port):
             raise LabError(
                 f"cannot start the controller: port {port} is already in use",
                 f"Run `ss -ltnp sport = :{port}` to find the process that uses it, then stop that process",
