@@ -13,6 +13,8 @@ from fairlead_agent.runtime.port import PROTECTED_LABELS
 from fairlead_controller.api.actions.join_command import build_join_command
 from fairlead_controller.api.dependencies import get_agent_image
 from fairlead_controller.config import DEFAULT_DATA_DIR
+from fairlead_controller.store.location import URL_PATH_FILE
+from fairlead_controller.store.sqlite.engine import DATABASE_FILE
 
 ROOT = Path(__file__).parents[3]
 UNITS = ROOT / "deploy" / "systemd"
@@ -46,10 +48,16 @@ def test_the_agents_unit_runs_what_token_create_prints() -> None:
 
 
 def test_the_controllers_unit_runs_what_the_documentation_says() -> None:
-    arguments = read_unit_command("fairlead-controller.service")
+    *arguments, options = read_unit_command("fairlead-controller.service")
+    assert options == "$OPTIONS", "empty unless the optional controller.env sets it"
     assert arguments == read_documented_command("docker run -d --name fairlead-controller")
     assert f"{DEFAULT_DATA_DIR}:{DEFAULT_DATA_DIR}" in arguments
     assert arguments[-2] == get_agent_image().replace("agent", "controller")
+
+
+def test_the_controllers_unit_starts_with_either_database() -> None:
+    conditions = re.findall(r"^ConditionPathExists=(.*)", (UNITS / "fairlead-controller.service").read_text(), re.M)
+    assert conditions == [f"|{DEFAULT_DATA_DIR / name}" for name in (DATABASE_FILE, "database-url", URL_PATH_FILE)]
 
 
 @pytest.mark.parametrize("name", ["fairlead-agent.service", "fairlead-controller.service"])
