@@ -91,10 +91,14 @@ class EndpointPublisher:
     def detach(self, session: Session) -> None:
         """Stop tracking a session that has ended."""
         if self._sessions.get(session.node_id) is session:
-            del self._sessions[session.node_id], self._reports[session.node_id]
+            del self._sessions[session.node_id]
+            report = self._reports.pop(session.node_id)
+            if self._is_saving:  # an agent disconnects right after its report if it switches to a new address
+                self._reports[session.node_id] = replace(report, connected="")
+                self._is_save_due = True
 
     def get_reports(self) -> Mapping[str, AgentEndpoints]:
-        """Return the addresses of each connected agent that can store a list, by node ID."""
+        """Return the addresses of each connected agent, and of those whose last report is not stored yet."""
         return dict(self._reports)
 
     @property
@@ -175,6 +179,7 @@ class EndpointPublisher:
                     _log.error("cannot record the controller addresses of nodes", error=error.message)
                     self._is_save_due = True
                     await asyncio.sleep(RETRY_SECONDS)
+            self._reports = {node_id: self._reports[node_id] for node_id in self._sessions}
         finally:
             self._is_saving = False
 

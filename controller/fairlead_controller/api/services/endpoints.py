@@ -54,9 +54,9 @@ class EndpointService(endpoints_pb2_grpc.EndpointServiceServicer):
         return pb.SetEndpointsResponse(status=await self._read_status(), changed=has_changed)
 
     async def _read_status(self, preview: FleetRecord | None = None) -> pb.FleetEndpoints:
-        sessions = self._deps.sessions
-        observed_only = sessions.get_connected_ids() - sessions.get_reachable_ids()
-        live = LiveEndpoints(self._deps.endpoints.get_reports(), observed_only, self._dashboard.url)
+        connected = self._deps.sessions.get_connected_ids()
+        observed_only = connected - self._deps.sessions.get_reachable_ids()
+        live = LiveEndpoints(self._deps.endpoints.get_reports(), connected, observed_only, self._dashboard.url)
         return await self._deps.store.read(
             lambda repositories: read_endpoints(repositories, preview or _read_fleet(repositories), live)
         )

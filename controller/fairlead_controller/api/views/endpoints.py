@@ -25,9 +25,10 @@ from fairlead_wire.protocol.facts import Capability
 
 @dataclass(frozen=True)
 class LiveEndpoints:
-    """The state that the database does not have. `reports` and `observed_only` are by node ID."""
+    """The state that the database does not have. `reports`, `connected` and `observed_only` are by node ID."""
 
     reports: Mapping[str, AgentEndpoints]
+    connected: Collection[str]
     observed_only: Collection[str]
     dashboard_url: str = ""
 
@@ -66,17 +67,20 @@ def read_endpoints(repositories: Repositories, fleet: FleetRecord, live: LiveEnd
         )
     for node in sorted((node for node in repositories.nodes.all() if not node.revoked), key=lambda node: node.name):
         report = live.reports.get(node.id)
-        if report is not None:
+        if report is not None and report.connected:
             state = assess_connected_agent(fleet, report, node.id in live.observed_only)
         elif Capability.ENDPOINTS in node.facts.capabilities:
-            state = assess_offline_agent(fleet, saved.get(node.id, ()))
+            stored = [item.fleet for item in report.stored] if report else saved.get(node.id, ())
+            state = assess_offline_agent(fleet, stored)
+            if state is NodeEndpointState.OFFLINE and node.id in live.connected:  # probably reconnecting
+                state = NodeEndpointState.PENDING
         else:
             state = NodeEndpointState.AGENT_TOO_OLD
         message.nodes.add(
             node=format_resource_name(NODES, node.name),
             state=f"NODE_ENDPOINT_STATE_{state.name}",
             connected_address=report.connected if report else "",
-            next_step=_suggest_next_step(state, node, fleet, is_connected=report is not None),
+            next_step=_suggest_next_step(state, node, fleet, is_connected=node.id in live.connected),
         )
     return message
 

@@ -12,7 +12,7 @@ from fairlead_wire.protocol.endpoints import Endpoint
 
 @dataclass(frozen=True)
 class AgentEndpoints:
-    """The fleet listener that a connected agent uses, and the list that the agent has saved."""
+    """The fleet listener that an agent uses, or "" if it has disconnected, and the list that it has saved."""
 
     connected: str
     stored: tuple[Endpoint, ...]
