@@ -79,6 +79,7 @@ nav:
       - reference/spec-files.md
       - reference/kubernetes-versions.md
       - reference/configuration.md
+      - reference/postgresql.md
       - reference/ports.md
       - reference/cis-benchmark.md
       - reference/preflight-checks.md

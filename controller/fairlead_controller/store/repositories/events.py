@@ -15,6 +15,8 @@ from fairlead_controller.store.tables import EventRow
 from fairlead_wire.util.storable_text import clean_key, clean_text
 
 _INSERT = BulkInsert(EventRow, ("at", "kind", "message", "cluster", "node", "component", "cause_id", "principal"))
+PRUNE_BATCH_ROWS = 5000
+"""Old events are deleted in batches, because PostgreSQL cancels a statement of the leader after 5 seconds."""
 
 
 class SqlEvents(Repository):
@@ -54,7 +56,11 @@ class SqlEvents(Repository):
         return self._session.exec(select(func.max(EventRow.id))).first() or 0
 
     def prune(self, before: float) -> int:
-        return self._session.exec(delete(EventRow).where(col(EventRow.at) < before)).rowcount
+        oldest = select(EventRow.id).where(col(EventRow.at) < before).order_by(col(EventRow.at)).limit(PRUNE_BATCH_ROWS)
+        statement, total = delete(EventRow).where(col(EventRow.id).in_(oldest)), 0
+        while count := self._session.connection().execute(statement).rowcount:
+            total += count
+        return total
 
 
 def _select_events(cluster: str, node: str, only: EventFilter = ALL_EVENTS) -> Any:
