@@ -14,6 +14,7 @@ from typing import Any
 
 from sqlmodel import Session, col, func, select
 
+from fairlead_controller.store.bulk import BulkInsert
 from fairlead_controller.store.encryption import ValueCipher
 from fairlead_controller.store.repositories.base import Repository
 from fairlead_controller.store.repositories.packed_audit_lines import unpack_line
@@ -23,6 +24,13 @@ from fairlead_wire.security.audit_chain import AuditLine, link_line
 from fairlead_wire.util.storable_text import clean_key
 
 _CHAIN_END_OWNER = "audit-end"
+# Each change by a user appends two lines, so these statements avoid ORM objects and their extra queries.
+_INSERT_LINE = BulkInsert(AuditRow, tuple(AuditRow.model_fields))
+_UPSERT_END = BulkInsert(AuditEndRow, ("id", "sealed"), ("sealed",))
+_SELECT_ENDS = select(
+    select(AuditEndRow.sealed).where(AuditEndRow.id == 1).scalar_subquery(),
+    select(func.max(AuditRow.number)).scalar_subquery(),
+)
 
 
 class SqlAudit(Repository):
@@ -33,17 +41,13 @@ class SqlAudit(Repository):
         self._cipher = cipher
 
     def append(self, line: AuditLine, at: float) -> None:
-        chain_end, highest_number = (
-            self.get_chain_end(),
-            self._session.exec(select(func.max(AuditRow.number))).first() or 0,
-        )
+        chain_end, highest_number = self._read_ends()
         time = datetime.fromtimestamp(at, UTC).isoformat(timespec="milliseconds").replace("+00:00", "Z")
         previous = replace(chain_end, number=max(chain_end.number, highest_number))
         linked = link_line(replace(_clean_line(line), time=time), previous)
-        self._session.add(AuditRow(**vars(linked)))
-        self._put_row(
-            AuditEndRow(id=1, sealed=self._cipher.encrypt(f"{linked.number} {linked.hash}".encode(), _CHAIN_END_OWNER))
-        )
+        encrypted_end = self._cipher.encrypt(f"{linked.number} {linked.hash}".encode(), _CHAIN_END_OWNER)
+        _INSERT_LINE.execute(self._session.connection(), [[getattr(linked, name) for name in _INSERT_LINE.columns]])
+        _UPSERT_END.execute(self._session.connection(), [(1, encrypted_end)])
 
     def list_page(self, principal: str = "", limit: int = 100, before: int = 0) -> tuple[AuditLine, ...]:
         query = (
@@ -58,11 +62,18 @@ class SqlAudit(Repository):
         return self._fetch_lines(query.order_by(col(AuditRow.number)).limit(limit))
 
     def get_chain_end(self) -> AuditLine:
-        row = self._session.get(AuditEndRow, 1)
-        if row is None:
+        return self._read_ends()[0]
+
+    def _read_ends(self) -> tuple[AuditLine, int]:
+        """Return the end of the hash chain, and the highest line number in the table."""
+        encrypted_end, highest_number = self._session.connection().execute(_SELECT_ENDS).one()
+        return self._decrypt_chain_end(encrypted_end), highest_number or 0
+
+    def _decrypt_chain_end(self, encrypted: bytes | None) -> AuditLine:
+        if encrypted is None:
             return AuditLine()
         with suppress(Refused):
-            number, digest = self._cipher.decrypt(row.sealed, _CHAIN_END_OWNER).decode().split()
+            number, digest = self._cipher.decrypt(encrypted, _CHAIN_END_OWNER).decode().split()
             return AuditLine(int(number), hash=digest)
         return AuditLine(hash="unsealed")
 
