@@ -21,6 +21,7 @@ from fairlead_controller.api.views.controllers import read_high_availability
 from fairlead_controller.api.views.fleet_ca import read_fleet_ca_summary
 from fairlead_controller.api.views.fleet_status import FleetStatusCollector
 from fairlead_controller.model.event import EventFilter
+from fairlead_controller.offload import run_sized
 from fairlead_controller.web.containers import render_containers
 from fairlead_controller.web.event_list import OBJECT_UPKEEP_KINDS, OVERVIEW_HIDDEN_KINDS, ROUTINE_KINDS, EventQuery
 from fairlead_controller.web.fleet_map import FleetMap
@@ -113,7 +114,7 @@ class Pages:
             return {
                 "summary": _FLEET.summary(survey, "" if view.clusters else await self._describe_ca_rotation()),
                 "troubles": _COMMON.troubles(survey.concerns),
-                "map": fleet_map.render(survey),
+                "map": await run_sized(len(survey.nodes), fleet_map.render, survey),
                 "controllers": await self._render_controllers(view),
                 "changes": _COMMON.changes(survey.changes, 1),
                 "events": _COMMON.events(await self._deps.store.read(event_query.read_groups), "", ""),
@@ -210,7 +211,7 @@ class Pages:
                 "head": _CLUSTER.head(cluster),
                 "troubles": _COMMON.troubles(survey.concerns),
                 "changes": _COMMON.changes(survey.changes, None),
-                "map": fleet_map.render(survey),
+                "map": await run_sized(len(survey.nodes), fleet_map.render, survey),
                 "rolling": _CLUSTER.rolling(cluster),
                 "restore": _BACKUPS.restore(cluster),
                 "backups": _BACKUPS.backups(cluster, self.collector.get_snapshots(view.name)[:MAX_SNAPSHOTS]),
