@@ -103,17 +103,19 @@ class EndpointPublisher:
 
     @property
     def registry_host(self) -> str:
-        """The host at which nodes reach this controller's registry, unless their session shows a better one.
+        """The registry's host in image names: the first endpoint, unless that is the address of another controller.
 
-        A new endpoint may not be serving yet, so the host changes only when the move is complete.
+        A new endpoint may not be serving yet, so the host changes only when the move is complete or at a restart.
         """
+        if self.fleet is None:
+            return self._own_host
         hosts = self._list_fleet_hosts()
-        return self._own_host or (self._initial_host if self._initial_host in hosts or not hosts else hosts[0])
+        return self.fleet.resolve_host(self._initial_host if self._initial_host in hosts else hosts[0], self._own_host)
 
     @property
     def registry_hosts(self) -> tuple[str, ...]:
         """All hosts that can lead to this controller's registry, for its certificate."""
-        return tuple(dict.fromkeys((self.registry_host, *self._list_fleet_hosts())))
+        return tuple(dict.fromkeys(filter(None, (self.registry_host, self._own_host, *self._list_fleet_hosts()))))
 
     def list_controller_hosts(self) -> frozenset[str]:
         """Return the hosts at which agents may expect the registry, in addition to its default address."""
@@ -124,17 +126,16 @@ class EndpointPublisher:
     def list_registries(self, node_id: str, registry: str) -> tuple[str, ...]:
         """Return the addresses at which a node reaches the registry that serves at `registry`, best first.
 
-        The host of the node's session is known to lead to this controller. Older agents do not report that host.
+        The host of the node's session is known to lead to this controller. Older agents do not report that host. Docker
+        trusts every listed address, so the image names of pods can use any configured endpoint.
         """
         if self.fleet is None or not self.fleet.has_endpoint_list:
             return (registry,)
         (default, port), report = split_address(registry), self._reports.get(node_id)
         connected = split_address(report.connected)[0] if report else ""
-        if connected in self.registry_hosts:
-            hosts: Iterable[str] = (connected, self._own_host or connected)
-        else:
-            hosts = (default,) if self._own_host else (default, *self.registry_hosts)
-        return tuple(join_address(host, port) for host in dict.fromkeys(hosts))
+        known = self.registry_hosts
+        hosts = (connected if connected in known else "", self._own_host, default, *known)
+        return tuple(join_address(host, port) for host in dict.fromkeys(hosts) if host)
 
     async def close(self) -> None:
         """Cancel the pending write. Agents repeat their reports in their next sessions."""

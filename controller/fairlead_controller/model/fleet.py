@@ -75,6 +75,10 @@ class FleetRecord:
         first_ports = split_address(self.enrolment_endpoint)[1], split_address(self.fleet_endpoint)[1]
         return self.addresses.listen_ports or first_ports
 
+    def resolve_host(self, host: str, own_host: str) -> str:
+        """Return `host`, or the leader's advertised `own_host` if `host` leads to one particular controller."""
+        return own_host if own_host and any(item.host == host for item in self.addresses.advertised) else host
+
     def move_to(self, endpoints: Sequence[Endpoint]) -> FleetRecord:
         """Return the fleet with other configured endpoints. The removed endpoints become former endpoints."""
         if tuple(endpoints) == self.configured_endpoints:

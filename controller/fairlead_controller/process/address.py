@@ -56,8 +56,7 @@ def store_address(repositories: Repositories, fleet: FleetRecord, host: str, now
 
 def choose_dashboard_host(fleet: FleetRecord, own_host: str) -> str:
     """Return the dashboard's default host: the first endpoint, unless that is the address of another controller."""
-    first = fleet.endpoints[0].host
-    return own_host if own_host and any(endpoint.host == first for endpoint in fleet.addresses.advertised) else first
+    return fleet.resolve_host(fleet.endpoints[0].host, own_host)
 
 
 def describe_new_address(fleet: FleetRecord) -> str:

@@ -12,7 +12,7 @@ from typing import Any, Self, TypeVar
 
 import grpc
 
-from fairlead.client.channels import Channels
+from fairlead.client.channels import RETRY_SECONDS, TAKEOVER_SECONDS, Channels
 from fairlead.client.contexts import Context
 from fairlead.client.endpoints import Announcement, apply_announcement, read_announcement
 from fairlead.client.failover import LeaderChannels
@@ -117,6 +117,17 @@ class Connection:
         Raises `FairleadError`, which is `Unreachable` if the controller does not respond. If `is_repeatable` is set,
         the call fails with `NoController` as soon as another controller has taken over.
         """
+        deadline = time.monotonic() + min(timeout, TAKEOVER_SECONDS)
+        while True:
+            try:
+                return await self._send(method, request, timeout, is_repeatable)
+            except NoController as failure:
+                # A load balancer has no backend while a standby takes over.
+                if failure.sent or not failure.was_dropped or time.monotonic() >= deadline:
+                    raise
+            await asyncio.sleep(RETRY_SECONDS)
+
+    async def _send(self, method: Callable[..., Awaitable[T]], request: Any, timeout: float, is_repeatable: bool) -> T:
         await self._leader.ensure_leader(timeout)
         address = self._leader.current.address
         is_interruptible = (

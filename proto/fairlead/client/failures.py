@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 import time
 
 import grpc
@@ -21,6 +22,8 @@ _EXPIRED_CERTIFICATE_HINT = (
 )
 # gRPC has no status code for a call that was never sent. These messages come from its pick_first policy and resolvers.
 _NOT_SENT_PREFIXES = ("failed to connect", "dns resolution failed", "errors resolving")
+# The connection ended during the TLS handshake, without a TLS error.
+_DROPPED_PATTERN = re.compile(r"handshake (read|write) failed")
 
 
 class NoController(Unreachable):
@@ -28,6 +31,8 @@ class NoController(Unreachable):
 
     sent = True
     """Whether the request may have reached the controller before the failure."""
+    was_dropped = False
+    """Whether a server accepted the connection and closed it, as a load balancer without a healthy backend does."""
 
 
 class SlowController(Overdue):
@@ -57,6 +62,7 @@ def meaning(error: grpc.RpcError, context: Context, connected: bool, seconds: fl
         )
     no_controller = unreachable(context, converted.message)
     no_controller.sent = not converted.message.lower().startswith(_NOT_SENT_PREFIXES)
+    no_controller.was_dropped = bool(_DROPPED_PATTERN.search(converted.message.lower()))
     return no_controller
 
 
@@ -74,11 +80,16 @@ def unreachable(context: Context, reason: str) -> NoController:
             f"Your certificate in context {context.name} expired {format_duration(expired_seconds)} ago.",
             _EXPIRED_CERTIFICATE_HINT,
         )
-    if "handshake" in reason.lower() or "certificate" in reason.lower():
+    if is_tls_rejection(reason):
         return NoController(
             f"TLS handshake with {endpoint} failed: the server or client certificate was rejected.",
             "Run `fairlead context ls` and check that the endpoint is the address of the controller that issued "
             "your certificate. If the fleet CA was rotated, ask an admin for a new invitation.",
+        )
+    if _DROPPED_PATTERN.search(reason.lower()):
+        return NoController(
+            f"Cannot connect to the controller at {endpoint}: the server closed the connection.",
+            "If the address is a load balancer, check that it has a healthy controller.",
         )
     if proxy := proxy_for(host := host_and_port(context.endpoint.partition(" ")[0])[0]):
         return NoController(
@@ -90,6 +101,12 @@ def unreachable(context: Context, reason: str) -> NoController:
         "Check that the controller is running and that no firewall blocks the port, or run `fairlead context use` "
         "to switch contexts.",
     )
+
+
+def is_tls_rejection(reason: str) -> bool:
+    """Return whether gRPC's description of a connection failure reports a TLS error."""
+    text = _DROPPED_PATTERN.sub("", reason.lower())
+    return "handshake" in text or "certificate" in text
 
 
 def _describe_endpoint(context: Context) -> str:

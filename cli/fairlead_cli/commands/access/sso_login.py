@@ -13,6 +13,7 @@ import grpc
 from fairlead.api.v1 import sso_pb2 as pb
 from fairlead.api.v1 import sso_pb2_grpc
 from fairlead.client.endpoints import Announcement, apply_announcement, read_announcement
+from fairlead.client.failures import is_tls_rejection
 from fairlead_cli import browser
 from fairlead_cli.client import UNKNOWN_THERE
 from fairlead_cli.commands.access.loopback import listen_for_redirect
@@ -154,7 +155,7 @@ class _LoginFlow:
         # An error without a next step came from gRPC itself, not from a controller.
         if converted.next_step or not isinstance(converted, Unreachable):
             return converted
-        if "handshake" in converted.message.lower() or "certificate" in converted.message.lower():
+        if is_tls_rejection(converted.message):
             return Refused(
                 f"The server at {self._endpoint} is not the controller of this context, or the fleet's CA was rotated.",
                 _NEW_ADDRESS_HINT,

@@ -56,7 +56,13 @@ class EndpointService(endpoints_pb2_grpc.EndpointServiceServicer):
     async def _read_status(self, preview: FleetRecord | None = None) -> pb.FleetEndpoints:
         connected = self._deps.sessions.get_connected_ids()
         observed_only = connected - self._deps.sessions.get_reachable_ids()
-        live = LiveEndpoints(self._deps.endpoints.get_reports(), connected, observed_only, self._dashboard.url)
+        live = LiveEndpoints(
+            self._deps.endpoints.get_reports(),
+            connected,
+            observed_only,
+            self._dashboard.url,
+            self._deps.images.registry,
+        )
         return await self._deps.store.read(
             lambda repositories: read_endpoints(repositories, preview or _read_fleet(repositories), live)
         )

@@ -21,6 +21,7 @@ from fairlead_controller.model.node import Node
 from fairlead_controller.store.port import Repositories
 from fairlead_wire.protocol.endpoints import ENDPOINTS_METADATA, ENROLLMENT_METADATA, FORMER_METADATA
 from fairlead_wire.protocol.facts import Capability
+from fairlead_wire.util.hosts import join_address, split_address
 
 
 @dataclass(frozen=True)
@@ -31,6 +32,7 @@ class LiveEndpoints:
     connected: Collection[str]
     observed_only: Collection[str]
     dashboard_url: str = ""
+    registry: str = ""
 
 
 def announce_endpoints(context: Any, fleet: FleetRecord | None) -> None:
@@ -56,7 +58,7 @@ def format_enrollment_addresses(fleet: FleetRecord) -> str:
 def read_endpoints(repositories: Repositories, fleet: FleetRecord, live: LiveEndpoints) -> pb.FleetEndpoints:
     """Return the addresses of `fleet`, which may be a preview, and the progress of each node toward them."""
     saved, counts = repositories.fleets.get_node_endpoints(), Counter(item.connected for item in live.reports.values())
-    message = pb.FleetEndpoints(notes=_list_notes(repositories, fleet, live.dashboard_url))
+    message = pb.FleetEndpoints(notes=_list_notes(repositories, fleet, live))
     for endpoint in fleet.known_endpoints:
         source = pb.ENDPOINT_SOURCE_ADVERTISED if endpoint.advertised else pb.ENDPOINT_SOURCE_CONFIGURED
         message.endpoints.add(
@@ -112,14 +114,21 @@ def _suggest_next_step(state: NodeEndpointState, node: Node, fleet: FleetRecord,
     return ""
 
 
-def _list_notes(repositories: Repositories, fleet: FleetRecord, dashboard_url: str) -> list[str]:
+def _list_notes(repositories: Repositories, fleet: FleetRecord, live: LiveEndpoints) -> list[str]:
     """Return the effects of a move on the settings that Fairlead cannot change automatically."""
     notes, former_hosts = [], {endpoint.host.lower() for endpoint in fleet.addresses.former}
     hosts = {endpoint.host.lower() for endpoint in fleet.endpoints}
-    if dashboard_url and urlsplit(dashboard_url).hostname in former_hosts - hosts:
+    if live.registry and (removed := sorted(former_hosts - hosts)):
+        port = split_address(live.registry)[1]
+        old, new = join_address(removed[0], port), join_address(fleet.endpoints[0].host, port)
         notes.append(
-            f"The dashboard stays at {dashboard_url} until the controller restarts. Without --web-host, it then moves "
-            f"to {fleet.endpoints[0].host} and gets a new CA (`fairlead web authority`)."
+            f"If the image names of your pods start with {old}, change them to {new}. Nodes stop trusting a former "
+            "address once all nodes have moved."
+        )
+    if live.dashboard_url and urlsplit(live.dashboard_url).hostname in former_hosts - hosts:
+        notes.append(
+            f"The dashboard stays at {live.dashboard_url} until the controller restarts. Without --web-host, it then "
+            f"moves to {fleet.endpoints[0].host} and gets a new CA (`fairlead web authority`)."
         )
         if repositories.sso_settings.get() is not None:
             notes.append("After that restart, register the redirect URI from `fairlead sso show` at the OIDC provider.")
