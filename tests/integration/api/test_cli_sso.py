@@ -131,6 +131,16 @@ def start_login(beside, issuer):
     return sso_pb2.FinishSsoLoginRequest(ticket=login.ticket, code=code, csr=build_csr(generate_key()))
 
 
+def test_login_works_while_the_first_address_is_down(fairlead, beside, configure):
+    enrollment_port = beside.server.enrollment_endpoint.rpartition(":")[2]
+    addresses = (f"127.0.0.2:{reserve_port()}", beside.server.fleet_endpoint)
+    assert fairlead("fleet", "set-endpoints", *addresses, "--enrol-port", enrollment_port).code == 0
+    assert fairlead("login", configure().out.split()[-1], "--name", "ben", "--port", "0").code == 0
+    assert fairlead("--context", "ben", "fleet", "show").code == 0
+    assert fairlead("login", "--name", "ben", "--port", "0").code == 0
+    assert json.loads(fairlead("context", "show", "ben", "-o", "json").out)["endpoints"] == list(addresses)
+
+
 def test_browser_login_grants_the_role_of_the_group_until_the_user_is_revoked(fairlead, issuer, log_in):
     assert log_in().code == 0
     summary = json.loads(fairlead("context", "show", "ben", "-o", "json").out)

@@ -28,7 +28,8 @@ echo "$*" >> {log}
 case "$1" in
     info) echo {docker_root} ;;
     image) [ -n "{here}" ] && echo "{here}" ;;
-    pull) cat {root}/etc/docker/certs.d/*/joining.crt > {root}/trusted; exit {pulled} ;;
+    pull) cat {root}/etc/docker/certs.d/*/joining.crt > {root}/trusted
+        case "$2" in down.test*) exit 1 ;; esac; exit {pulled} ;;
 esac
 """
 Paste = Callable[..., list[str]]
@@ -133,6 +134,16 @@ def test_different_image_with_same_name_is_replaced(paste: Paste) -> None:
         build_join_command("SECRET", "host:7070", IMAGE, build_source()), here=build_fleet_image("other").digest
     )
     assert [call.split()[0] for call in calls] == ["pull", "tag", "rmi", "run"]
+
+
+@pytest.mark.parametrize("pulled", [0, 1])
+def test_pull_tries_each_controller_address(paste: Paste, tmp_path: Path, pulled: int) -> None:
+    source = AgentImageSource("down.test:7072", CA_PEM, {AMD64: FLEET_IMAGE}, ("[2001:db8::1]:7072", "c.test:7072"))
+    calls = paste(build_join_command("SECRET", "down.test:7070,c.test:7070", IMAGE, source), pulled=pulled)
+    registries = [call.split()[1].partition("/")[0] for call in calls if call.startswith("pull")]
+    assert registries == ["down.test:7072", "[2001:db8::1]:7072", *(["c.test:7072"] if pulled else [])]
+    assert calls[-1].endswith("run --controller c.test:7070 --controller down.test:7070") == (not pulled)
+    assert not list(tmp_path.glob("etc/docker/certs.d/*"))
 
 
 def test_failed_pull_runs_nothing_and_removes_trust(paste: Paste, tmp_path: Path) -> None:
