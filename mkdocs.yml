@@ -63,6 +63,7 @@ nav:
       - guides/rotate-fleet-ca.md
       - guides/rollback.md
       - guides/maintenance.md
+      - guides/controller-address.md
       - guides/backup-and-restore.md
       - guides/disaster-recovery.md
       - guides/restore-etcd-manually.md
