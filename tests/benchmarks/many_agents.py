@@ -214,7 +214,7 @@ class FleetBenchmark:
 
     async def _measure_restart(self) -> AsyncIterator[Measurement]:
         gc.freeze()
-        start = time.monotonic()
+        start, agents_cpu_before = time.monotonic(), time.process_time()
         await asyncio.to_thread(self.controller.kill)
         self.controller.start()
         await asyncio.to_thread(self.controller.wait_for_log, "serving")
@@ -228,7 +228,8 @@ class FleetBenchmark:
                 "s",
                 60,
                 (max(member.sources_at for member in self.members) - start,),
-                f"serving after {serving:.1f} s, {self._read_cpu_seconds():.1f} s of CPU time",
+                f"serving after {serving:.1f} s, {self._read_cpu_seconds():.1f} s of CPU time, and "
+                f"{time.process_time() - agents_cpu_before:.1f} s for the fake agents",
             )
         yield latencies.measure("Slowest API response while agents reconnect", 0)
 

@@ -25,7 +25,7 @@ def list_pinned_images(repositories: Repositories) -> frozenset[str]:
         for number in list_kept_revisions(cluster, repositories.snapshots.all(cluster.name))
     )
     pinned = (build for revision in revisions if revision for build in iter_pinned_builds(revision.image_pins))
-    assignments = (repositories.assignments.get(claim.node_id) for claim in repositories.claims.all())
+    assignments = repositories.assignments.get_many(claim.node_id for claim in repositories.claims.all()).values()
     assigned = (image for assignment in assignments for image in list_required_images(assignment))
     upgrade = repositories.agent_upgrades.get()
     agents = [build.reference for build in upgrade.builds.values()] if upgrade and upgrade.is_running else []
