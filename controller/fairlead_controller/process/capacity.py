@@ -7,6 +7,7 @@ import ctypes
 import gc
 import resource
 import sys
+from collections.abc import Callable
 from contextlib import suppress
 
 from fairlead_controller.plan.memo import sweep_memos
@@ -17,12 +18,18 @@ OPEN_FILES_LIMIT = 65_536
 """Each agent uses one descriptor, and a second after its first relay. systemd and newer Docker default to 1,024."""
 GC_THRESHOLD = 50_000
 """Allocations between garbage collections. With Python's default of 700, all sessions are scanned too often."""
+GC_YOUNG_COLLECTIONS = 3
+"""Collections of the youngest generation between those of the middle one. This limits the pause of the latter."""
+GC_FULL_GROWTH = 1.5
+MAX_BLOCKS_PER_NODE = 1_000
+"""A connected node in a cluster needs about 650 memory blocks."""
+_NEVER = 2**30
 SWITCH_INTERVAL_SECONDS = 0.001
 """How long a thread waits for the GIL while another one computes. The event loop waits several times per message."""
 MAX_MALLOC_ARENAS = 2
 """By default, glibc gives each thread its own heap, and memory that is free in one cannot be used by the others."""
 TRIM_INTERVAL_SECONDS = 5.0
-SWEEP_INTERVAL_SECONDS = 300.0
+SWEEP_INTERVAL_SECONDS = 120.0
 """How long the results of a plan are kept at least, for the apply that usually follows."""
 _M_ARENA_MAX = -8
 _LIBC = ctypes.CDLL(None)
@@ -35,20 +42,52 @@ def raise_process_limits() -> None:
     if 0 <= soft < desired:
         with suppress(OSError, ValueError):
             resource.setrlimit(resource.RLIMIT_NOFILE, (desired, hard))
-    gc.set_threshold(GC_THRESHOLD)
+    gc.set_threshold(GC_THRESHOLD, GC_YOUNG_COLLECTIONS)
     sys.setswitchinterval(SWITCH_INTERVAL_SECONDS)
     _call_glibc("mallopt", _M_ARENA_MAX, MAX_MALLOC_ARENAS)
 
 
+class FullCollector:
+    """Runs a full garbage collection only if memory has grown by more than the fleet's nodes can explain.
+
+    A full collection stops all threads while it scans every session and assignment, about a second for 5,000 nodes.
+    Python would start one whenever a quarter of the objects is new, although reference counting frees nearly all.
+    """
+
+    def __init__(self, count_blocks: Callable[[], int] = sys.getallocatedblocks) -> None:
+        self._count_blocks = count_blocks
+        self._initial_blocks = self._surviving_blocks = count_blocks()
+
+    def collect_if_due(self, node_count: int) -> bool:
+        """Collect all generations if there is probably much garbage, and return whether that was the case."""
+        limit = max(
+            GC_FULL_GROWTH * self._surviving_blocks,
+            GC_FULL_GROWTH * self._initial_blocks + MAX_BLOCKS_PER_NODE * node_count,
+        )
+        if self._count_blocks() <= limit:
+            return False
+        gc.collect()
+        self._surviving_blocks = self._count_blocks()
+        return True
+
+
 async def release_memory_forever(store: Store) -> None:
-    """Periodically drop obsolete planning results, and return freed memory to the operating system."""
-    while True:
-        for _ in range(round(SWEEP_INTERVAL_SECONDS / TRIM_INTERVAL_SECONDS)):
-            await asyncio.sleep(TRIM_INTERVAL_SECONDS)
-            await asyncio.to_thread(_call_glibc, "malloc_trim", 0)
-        with suppress(FairleadError):  # the next sweep catches up
-            clusters = await store.read(lambda repositories: repositories.clusters.all())
-            sweep_memos({cluster.name: cluster.revision for cluster in clusters})
+    """Periodically drop obsolete planning results and garbage, and return freed memory to the operating system."""
+    thresholds, collector = gc.get_threshold(), FullCollector()
+    gc.set_threshold(*thresholds[:2], _NEVER)
+    try:
+        while True:
+            for _ in range(round(SWEEP_INTERVAL_SECONDS / TRIM_INTERVAL_SECONDS)):
+                await asyncio.sleep(TRIM_INTERVAL_SECONDS)
+                await asyncio.to_thread(_call_glibc, "malloc_trim", 0)
+            with suppress(FairleadError):  # the next sweep catches up
+                clusters, nodes = await store.read(
+                    lambda repositories: (repositories.clusters.all(), repositories.nodes.all())
+                )
+                sweep_memos({cluster.name: cluster.revision for cluster in clusters})
+                collector.collect_if_due(len(nodes))
+    finally:
+        gc.set_threshold(*thresholds)
 
 
 def _call_glibc(name: str, *arguments: int) -> None:

@@ -12,6 +12,7 @@ from fairlead_controller import offload
 from fairlead_controller.loop_lag import WINDOW_SECONDS, LoopLagMonitor
 from fairlead_controller.offload import MIN_OFFLOADED_NODES, run_sized
 from fairlead_controller.plan.memo import Memo
+from fairlead_controller.process.capacity import MAX_BLOCKS_PER_NODE, FullCollector
 from fairlead_controller.reconcile.rate_limit import (
     LARGE_FLEET_SIZE,
     MAX_OPERATION_REST_SECONDS,
@@ -100,3 +101,13 @@ def test_lag_is_reported_for_one_window_and_stalls_are_counted() -> None:
         task.cancel()
 
     run_virtual(main())
+
+
+def test_full_collection_runs_only_for_growth_that_nodes_do_not_explain(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("gc.collect", lambda: 0)
+    blocks = 500_000
+    collector = FullCollector(lambda: blocks)
+    blocks += 5000 * MAX_BLOCKS_PER_NODE
+    assert not collector.collect_if_due(5000)
+    assert collector.collect_if_due(10)
+    assert not collector.collect_if_due(10), "the same survivors are not scanned again"

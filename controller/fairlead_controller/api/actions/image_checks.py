@@ -18,6 +18,7 @@ from fairlead_controller.plan.validation.preflight.images import (
     run_image_checks,
 )
 from fairlead_wire.protocol.assignment import Assignment
+from fairlead_wire.protocol.task_images import list_addon_images
 
 
 def check_planned_images(state: ClusterState, inventory: ImageInventory) -> Iterator[Finding]:
@@ -27,7 +28,10 @@ def check_planned_images(state: ClusterState, inventory: ImageInventory) -> Iter
     """
     version = state.cluster.spec.spec.kubernetes
     for node_id, desired in with_pauses(build_desired_assignments(state, plan_membership(state)).items()):
-        current = list_required_images(state.assignments[node_id]) if node_id in state.assignments else ()
+        stored = state.assignments.get(node_id) or Assignment()
+        if stored.tasks == desired.tasks and list_addon_images(stored) == list_addon_images(desired):
+            continue
+        current = list_required_images(stored)
         if added := [reference for reference in list_required_images(desired) if reference not in current]:
             yield from run_image_checks(state.fleet.get_node(node_id), version, added, inventory)
 

@@ -117,8 +117,7 @@ class PeerIndex:
         """Return the fewest addresses and CIDRs that cover exactly the other servers, in ascending order."""
         names = list(self._network_names)
         if (position := self._positions.get(address)) is not None:
-            remainder = sorted(self._networks[position].address_exclude(IPv4Network(address)))
-            names[position : position + 1] = map(_format_network, remainder)
+            names[position : position + 1] = _split_around(self._networks[position], IPv4Address(address))
         return names
 
     @cached_property
@@ -138,6 +137,13 @@ class PeerIndex:
     def _positions(self) -> Mapping[str, int]:
         """The index in `_networks` of each server's address."""
         return {str(address): position for position, network in enumerate(self._networks) for address in network}
+
+
+def _split_around(network: IPv4Network, address: IPv4Address) -> list[str]:
+    """Return the rest of a network without one address. `address_exclude` is many times slower."""
+    number = int(address)
+    halves = [(((number >> bits) ^ 1) << bits, 32 - bits) for bits in range(32 - network.prefixlen)]
+    return [f"{IPv4Address(start)}/{length}".removesuffix("/32") for start, length in sorted(halves)]
 
 
 def _format_network(network: IPv4Network) -> str:
