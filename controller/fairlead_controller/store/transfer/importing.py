@@ -40,7 +40,7 @@ def _import_table(backup: sqlite3.Connection, table: Table, target: Connection, 
         rows = [dict(zip(names, values, strict=True)) for values in batch]
         converted = [convert_row(table, row) for row in rows]
         cleaned_count += sum(row != result for row, result in zip(rows, converted, strict=True))
-        if kept := [row for row in converted if row is not None]:
-            target.execute(table.insert(), kept)
+        if storable_rows := [row for row in converted if row is not None]:
+            target.execute(table.insert(), storable_rows)
     restart_sequence(target, table, read_last_sqlite_id(backup, table.name))
     return cleaned_count
