@@ -66,6 +66,8 @@ nav:
       - guides/controller-address.md
       - guides/backup-and-restore.md
       - guides/disaster-recovery.md
+      - guides/migrate-database.md
+      - guides/shared-storage.md
       - guides/restore-etcd-manually.md
       - guides/users-and-rbac.md
       - guides/single-sign-on.md
