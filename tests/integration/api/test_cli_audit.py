@@ -89,7 +89,9 @@ def test_verify_detects_line_inserted_before_the_first(beside, fairlead, six, nu
     assert (result.code, f"Line {number} was inserted" in result.out) == (1, True)
 
 
-@pytest.mark.parametrize("seal", ["SELECT 1", "DELETE FROM audit_end", "UPDATE audit_end SET sealed = x'00'"])
+@pytest.mark.parametrize(
+    "seal", ["SELECT 1", "DELETE FROM audit_end", "UPDATE audit_end SET sealed = substr(sealed, 1, 1)"]
+)
 def test_verify_detects_altered_line_with_recomputed_hash(beside, fairlead, six, seal):
     forged = compute_documented_hash({**six[-1], "principal": "ben"})
     tamper_with_database(beside, f"UPDATE audit SET principal = 'ben', hash = '{forged}' WHERE number = 6")

@@ -15,6 +15,7 @@ from fairlead_controller.store.errors import StorageFault
 from fairlead_controller.store.key_sources import KeySource
 from fairlead_controller.store.opening import DatabaseLocation, create_store, open_exclusive, open_shared
 from fairlead_controller.store.port import Store
+from fairlead_testing.controller.memory_store import record_sql
 from fairlead_wire.errors import Missing, Refused
 from fairlead_wire.protocol.assignment import Observation, Subject
 from fairlead_wire.protocol.task import TaskState
@@ -149,3 +150,12 @@ async def test_status_reports_kind_and_size(location: DatabaseLocation, key: Key
     assert status.size_bytes > 100_000
     assert store.has_lease()
     await store.close()
+
+
+async def test_old_events_are_pruned_in_batches(store: Store, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("fairlead_controller.store.repositories.events.PRUNE_BATCH_ROWS", 2)
+    await store.write(lambda r: [r.events.append(Event("k", str(at)), at) for at in range(7)])
+    with record_sql() as statements:
+        assert await store.write(lambda r: r.events.prune(5)) == 5
+    assert sum(statement.startswith("DELETE") for statement in statements) >= 3
+    assert await read_messages(store) == ["5", "6"]

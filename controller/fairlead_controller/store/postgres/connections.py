@@ -70,7 +70,7 @@ def apply_settings(connection: psycopg.Connection[Any], settings: Mapping[str, s
 
 
 def _check_server(info: psycopg.ConnectionInfo, pid: int, encoding: str, tracks_activities: bool) -> None:
-    """Raise `Refused` if the server cannot store a fleet or cannot fence a former leader."""
+    """Raise `Refused` if the server cannot store a fleet or cannot lock out a former leader."""
     # A pooler announces a process ID of its own when the client connects. A TCP proxy passes on the server's.
     if pid != info.backend_pid:
         raise Refused(
