@@ -62,8 +62,8 @@ class EndpointBook:
         if identity.fleet_id != self._fleet_id and (valid := select_valid(listed)):
             self._fleet_id, self._saved, self.known = identity.fleet_id, None, KnownEndpoints(valid)
         self.open(identity, arguments)
-        known = self.known.set_list(select_valid(listed))
-        self.known = known.set_connected(known.find_by_enrollment(address).fleet)
+        endpoints = self.known.set_list(select_valid(listed))
+        self.known = endpoints.set_connected(endpoints.find_by_enrollment(address).fleet)
         self.save()
 
     def record_list(self, listed: Sequence[Endpoint]) -> None:
@@ -110,7 +110,7 @@ class EndpointBook:
             document = json.loads(read_or_empty(self._store.endpoints_path) or b'{"fleet_id": ""}')
             if document["fleet_id"] != fleet_id:
                 return None
-            known = KnownEndpoints(
+            endpoints = KnownEndpoints(
                 _parse_endpoints(document["listed"]),
                 next(iter(_parse_endpoints([document["last"]] if document["last"] else [])), None),
                 tuple(map(str, document["arguments"])),
@@ -120,7 +120,7 @@ class EndpointBook:
         except (OSError, ValueError, KeyError, TypeError) as error:
             _log.warning("ignoring the unreadable file %s (%s)", self._store.endpoints_path, type(error).__name__)
             return None
-        return known if known.listed else None
+        return endpoints if endpoints.listed else None
 
 
 def _parse_endpoints(items: list[dict[str, object]]) -> tuple[Endpoint, ...]:

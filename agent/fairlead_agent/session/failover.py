@@ -49,19 +49,19 @@ class ControllerFailover:
 
     async def connect(self, open_channel: OpenChannel, timeout: float) -> grpc.aio.Channel:
         """Return the channel for the next session. Raises `Unreachable`."""
-        known = tuple(dict.fromkeys(endpoint.fleet for endpoint in self._book.known.candidates))
+        candidates = tuple(dict.fromkeys(endpoint.fleet for endpoint in self._book.known.candidates))
         target, previous, self._target, self._previous = self._target, self._previous, "", ""
         skipped, self._skipped = self._skipped, set()
-        self.addresses = known
-        if len(known) == 1:
-            return open_channel(known[0])
+        self.addresses = candidates
+        if len(candidates) == 1:
+            return open_channel(candidates[0])
         if target:
             self.addresses = (target,)
         elif previous and self._backoff.extra_timeout > _LARGE_FLEET_SPREAD_SECONDS:
             # The new leader may already be serving, and the whole fleet must not reach it at once.
             self.addresses, timeout = (previous,), QUICK_RETRY_SECONDS
         else:
-            self.addresses = tuple(address for address in known if address not in skipped) or known
+            self.addresses = tuple(address for address in candidates if address not in skipped) or candidates
         address, channel = await connect_to_first(
             self.addresses,
             open_channel,

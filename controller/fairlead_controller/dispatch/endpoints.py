@@ -133,8 +133,8 @@ class EndpointPublisher:
             return (registry,)
         (default, port), report = split_address(registry), self._reports.get(node_id)
         connected = split_address(report.connected)[0] if report else ""
-        known = self.registry_hosts
-        hosts = (connected if connected in known else "", self._own_host, default, *known)
+        certified = self.registry_hosts
+        hosts = (connected if connected in certified else "", self._own_host, default, *certified)
         return tuple(join_address(host, port) for host in dict.fromkeys(hosts) if host)
 
     async def close(self) -> None:

@@ -155,8 +155,9 @@ async def wait_until_connected(channel: grpc.aio.Channel) -> grpc.aio.Channel:
 
 async def check_health(channel: grpc.aio.Channel, timeout: float = 2.0) -> str:
     """Return why the server of a channel does not respond, or "" if it responds, even with an error."""
+    check: grpc.aio.UnaryUnaryMultiCallable[bytes, bytes] = channel.unary_unary(_HEALTH_METHOD)
     try:
-        await channel.unary_unary(_HEALTH_METHOD)(b"", timeout=timeout)
+        await check(b"", timeout=timeout)
     except grpc.aio.AioRpcError as error:
         if error.code() in _UNANSWERED:
             return error.details() or error.code().name

@@ -73,7 +73,7 @@ def set_endpoints(
     not stored it, for example because the node is offline. Check again with `fairlead fleet endpoints`.
     """
     request = pb.SetEndpointsRequest(
-        addresses=addresses, enrollment_port=enroll_port, validate_only=dry_run, request_id=uuid.uuid4().hex
+        addresses=addresses, enrollment_port=enroll_port or 0, validate_only=dry_run, request_id=uuid.uuid4().hex
     )
 
     async def move_fleet(client: Client) -> pb.SetEndpointsResponse:

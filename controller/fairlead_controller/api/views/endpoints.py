@@ -39,12 +39,12 @@ def announce_endpoints(context: Any, fleet: FleetRecord | None) -> None:
     """Add the controller addresses to a call's trailing metadata, unless the fleet has only its original address."""
     if fleet is None or not fleet.has_endpoint_list:
         return
-    current, known = fleet.endpoints, fleet.known_endpoints
+    current, with_former = fleet.endpoints, fleet.known_endpoints
     context.set_trailing_metadata(
         (
             *(context.trailing_metadata() or ()),
             (ENDPOINTS_METADATA, ",".join(endpoint.fleet for endpoint in current)),
-            (FORMER_METADATA, ",".join(endpoint.fleet for endpoint in known[len(current) :])),
+            (FORMER_METADATA, ",".join(endpoint.fleet for endpoint in with_former[len(current) :])),
             (ENROLLMENT_METADATA, format_enrollment_addresses(fleet)),
         )
     )
