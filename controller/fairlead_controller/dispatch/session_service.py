@@ -52,6 +52,7 @@ class SessionService(SessionServiceServicer):
         try:
             if message.HasField("endpoint_report"):
                 self._endpoints.attach(session, message.endpoint_report)
+            del node, message, hello  # otherwise every session keeps them in memory
             await session.run(context)
         finally:
             self._endpoints.detach(session)
