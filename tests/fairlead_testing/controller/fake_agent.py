@@ -8,6 +8,7 @@ import time
 from collections.abc import AsyncIterator, Callable, Iterable
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, field, replace
+from functools import lru_cache
 from typing import Any
 
 import grpc
@@ -123,11 +124,11 @@ class AgentSession:
 
     async def observe(self, *observations: Observation) -> None:
         """Send observations, assigning sequence numbers to those that have none."""
-        numbered = [self._assign_sequence(item) for item in observations]
-        message = session_pb2.Observations(
-            revision=self.assigned.revision,
-            observations=[to_message(item, session_pb2.Observation) for item in numbered],
-        )
+        message = session_pb2.Observations(revision=self.assigned.revision)
+        for item in observations:
+            self.sequence = max(self.sequence + 1, item.sequence)
+            message.observations.append(_encode_observation(item))
+            message.observations[-1].sequence = item.sequence or self.sequence
         await self.send(session_pb2.SessionRequest(observations=message))
 
     async def send_event(self, kind: str, component: str, message: str) -> None:
@@ -148,9 +149,11 @@ class AgentSession:
     async def end(self) -> None:
         await self.call.done_writing()
 
-    def _assign_sequence(self, observation: Observation) -> Observation:
-        self.sequence = max(self.sequence + 1, observation.sequence)
-        return observation if observation.sequence else replace(observation, sequence=self.sequence)
+
+@lru_cache(maxsize=4096)
+def _encode_observation(observation: Observation) -> session_pb2.Observation:
+    """Encode an observation once, because thousands of fake agents in one process report the same ones."""
+    return to_message(observation, session_pb2.Observation)
 
 
 @dataclass

@@ -78,7 +78,8 @@ class SqlAssignments(Repository):
             parameters = {"nodes": unread[first : first + _MAX_READ_ROWS]}
             for node_id, patch, base in self._session.connection().execute(_SELECT_PATCHES_AND_BASES, parameters).all():
                 entry = entries[node_id]
-                entry.patch_keys, entry.decrypted = self._decrypt_assignment(node_id, entry.part_ids, patch, base)
+                if entry.decrypted is None:  # after a restart, several threads read the same assignments
+                    entry.patch_keys, entry.decrypted = self._decrypt_assignment(node_id, entry.part_ids, patch, base)
         return {node_id: _require_decrypted(entry) for node_id, entry in entries.items()}
 
     def put(self, node_id: str, assignment: Assignment) -> None:
