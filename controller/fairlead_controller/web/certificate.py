@@ -42,12 +42,11 @@ class WebCertificate:
         Raises `Invalid` if the files are not a certificate with its key.
         """
         if self._port.certificate is not None:
-            self._load_user_certificate()
+            load_user_certificate(self._port, self.context)
         elif not -BACKDATE_PERIOD.total_seconds() <= self._clock.now() - self._issued_at < RENEW_AFTER_SECONDS:
             ca, key, stamp = await self._store.write(self._ensure_ca), generate_key(), IssueStamp.generate(self._clock)
-            self._install_certificate(
-                issue_web_certificate(ca, self.host, key.public_key(), stamp) + encode_key_pem(key)
-            )
+            pem = issue_web_certificate(ca, self.host, key.public_key(), stamp) + encode_key_pem(key)
+            _install_certificate(pem, self.context)
             self.ca_certificate, self._issued_at = ca.certificate, stamp.now
 
     async def reload_periodically(self) -> None:
@@ -63,28 +62,6 @@ class WebCertificate:
                     next_step=error.next_step,
                 )
 
-    def _load_user_certificate(self) -> None:
-        files = [path for path in (self._port.certificate, self._port.key) if path]
-        try:
-            self._install_certificate("\n".join(map(read_text, files)).encode())
-        except OSError as error:
-            cause = (
-                "the certificate is not in PEM format, or the private key is missing, is encrypted or does not match"
-                if isinstance(error, ssl.SSLError)
-                else error.strerror
-            )
-            raise Invalid(
-                f"Cannot load the dashboard's TLS certificate from {' and '.join(map(str, files))}: {cause}.",
-                "Pass the certificate chain with --web-certificate and its private key with --web-key.",
-            ) from None
-
-    def _install_certificate(self, pem: bytes) -> None:
-        """Load a PEM certificate chain and key into the TLS context."""
-        with open_memory_files(web=pem) as files:
-            # Try a temporary context first, because a mismatched key leaves a context without any key.
-            for context in (ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER), self.context):
-                context.load_cert_chain(get_descriptor_path(files["web"]), password="")
-
     def _ensure_ca(self, repositories: Repositories) -> CaRecord:
         """Return the CA for the dashboard's host, creating it on first use."""
         name = f"web/{self.host}"
@@ -92,3 +69,28 @@ class WebCertificate:
         if ca is None:
             repositories.cas.put(ca := generate_web_ca(name, self.host, IssueStamp.generate(self._clock)))
         return ca
+
+
+def load_user_certificate(config: WebConfig, context: ssl.SSLContext) -> None:
+    """Load the files of --web-certificate and --web-key into a TLS context. Raises `Invalid`."""
+    files = [path for path in (config.certificate, config.key) if path]
+    try:
+        _install_certificate("\n".join(map(read_text, files)).encode(), context)
+    except OSError as error:
+        cause = (
+            "the certificate is not in PEM format, or the private key is missing, is encrypted or does not match"
+            if isinstance(error, ssl.SSLError)
+            else error.strerror
+        )
+        raise Invalid(
+            f"Cannot load the dashboard's TLS certificate from {' and '.join(map(str, files))}: {cause}.",
+            "Pass the certificate chain with --web-certificate and its private key with --web-key.",
+        ) from None
+
+
+def _install_certificate(pem: bytes, target: ssl.SSLContext) -> None:
+    """Load a PEM certificate chain and key into a TLS context."""
+    with open_memory_files(web=pem) as files:
+        # Try a temporary context first, because a mismatched key leaves a context without any key.
+        for context in (ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER), target):
+            context.load_cert_chain(get_descriptor_path(files["web"]), password="")

@@ -16,6 +16,7 @@ from fairlead_cli.commands.node import reboot as reboot_command
 from fairlead_testing.controller.api_server import ThreadedServer, add_ready_node
 from fairlead_testing.controller.cli_runner import Run
 from fairlead_testing.controller.fake_agent import FakeAgent, report_all_healthy
+from fairlead_wire.errors import Unreachable
 from fairlead_wire.protocol.assignment import Assignment, Observation, Subject
 from fairlead_wire.protocol.facts import Capability
 from fairlead_wire.protocol.task import TaskState
@@ -188,3 +189,15 @@ def test_free_node_is_rebooted_with_an_instruction(
     assert fairlead(*REBOOT, "spare", "--yes", "--no-wait").code == 0
     assert "spare did not return" in fairlead(*REBOOT, "spare", "--yes").err
     assert boot_ids == ["boot-1"] * 3
+
+    failures = [Unreachable("The controller is failing over.", "")]
+
+    async def list_nodes_after_failover(*_: object) -> list[Any]:
+        if failures:
+            raise failures.pop()
+        return []
+
+    monkeypatch.setattr(reboot_command, "RETURN_TIMEOUT_SECONDS", 60.0)
+    monkeypatch.setattr(reboot_command, "POLL_INTERVAL_SECONDS", 0.0)
+    monkeypatch.setattr(reboot_command, "list_nodes", list_nodes_after_failover)
+    assert (fairlead(*REBOOT, "spare", "--yes").code, failures) == (0, [])

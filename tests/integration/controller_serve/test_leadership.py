@@ -10,9 +10,10 @@ from pathlib import Path
 import grpc
 import pytest
 
-from fairlead_controller.config import ServeConfig
+from fairlead_controller.config import ServeConfig, WebConfig, create_system_clock
 from fairlead_controller.grpc_server.handlers import make_raw_handler
 from fairlead_controller.process.leadership import health
+from fairlead_controller.process.leadership.candidate import Candidate
 from fairlead_controller.process.leadership.health import HealthChecks, serve_health
 from fairlead_controller.process.leadership.lease import LeaseInterceptor
 from fairlead_controller.process.leadership.step_down import limit_duration, monitor_event_loop
@@ -42,6 +43,14 @@ def test_invalid_option_is_rejected(option):
 def test_name_defaults_to_the_hostname_and_addresses_are_canonical():
     config = ServeConfig(Path("data"), advertise_address="[2001:DB8:0::1]")
     assert (config.controller_name, config.advertised_host) == (socket.gethostname(), "2001:db8::1")
+
+
+async def test_standby_checks_its_dashboard_certificate_before_it_waits(tmp_path):
+    web = WebConfig(reserve_port(), certificate=tmp_path / "missing.crt")
+    config = ServeConfig(tmp_path, web=web, database_url_file=tmp_path / "database.url")
+    with pytest.raises(Invalid, match=r"missing\.crt"):
+        async with Candidate(config, None, create_system_clock()).lead(asyncio.Event()):
+            pass
 
 
 async def send_request(port: int, line: str) -> str:

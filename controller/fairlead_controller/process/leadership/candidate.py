@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import ssl
 import threading
 from collections.abc import AsyncIterator, Callable
 from contextlib import AbstractContextManager, AsyncExitStack, asynccontextmanager, nullcontext, suppress
@@ -27,6 +28,7 @@ from fairlead_controller.store.key_sources import KeySource
 from fairlead_controller.store.migrate import HEAD_REVISION
 from fairlead_controller.store.repositories.controllers import ControllerTable
 from fairlead_controller.store.sql_store import SqlStore
+from fairlead_controller.web.certificate import load_user_certificate
 from fairlead_wire.errors import FairleadError
 
 _log = structlog.get_logger(__name__)
@@ -95,6 +97,8 @@ class Candidate:
         return Leadership(store, shared, self._directory)
 
     async def _lead_on_postgres(self, stack: AsyncExitStack, stop: asyncio.Event) -> Leadership | None:
+        if self._config.web.certificate is not None:  # otherwise, a bad file would first be noticed during a failover
+            load_user_certificate(self._config.web, ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER))
         shared = await self._open_shared_dir()
         table = ControllerTable(opening.create_side_engine(self._location))
         directory = self._directory = ControllerDirectory(self._build_record(shared), self._clock.now, table)
