@@ -86,9 +86,8 @@ class FleetRecord:
         new_addresses = {endpoint.fleet for endpoint in endpoints}
         # The oldest come first, because a series of mistaken moves must not displace the address that still works.
         previous = remove_duplicates((*self.addresses.former, *self.configured_endpoints))
-        former = tuple(endpoint for endpoint in previous if endpoint.fleet not in new_addresses)[
-            :MAX_CONFIGURED_ENDPOINTS
-        ]
+        removed = tuple(endpoint for endpoint in previous if endpoint.fleet not in new_addresses)
+        former = removed[:MAX_CONFIGURED_ENDPOINTS]
         addresses = FleetAddresses(tuple(endpoints[1:]), self.addresses.advertised, former, self.listen_ports)
         return replace(
             self, fleet_endpoint=endpoints[0].fleet, enrolment_endpoint=endpoints[0].enrollment, addresses=addresses

@@ -32,6 +32,8 @@ _MAX_RETRY_DELAY_SECONDS = 4.0
 _ESTABLISHED_STREAM_SECONDS = 1.0
 # A larger request can delay the health check of its own connection on a slow link.
 _MAX_INTERRUPTIBLE_BYTES = 64 * 1024
+# Relays and uploads use the channels directly, so opening a connection waits briefly for the active controller.
+_OPEN_SECONDS = 1.0
 _DOWNLOAD_METHODS = ("/ExportSnapshot", "/ReadFiles")
 
 T = TypeVar("T")
@@ -77,8 +79,8 @@ class Connection:
 
     async def __aenter__(self) -> Self:
         try:
-            with suppress(NoController):  # the first call reports it
-                await self.ensure_leader()
+            with suppress(NoController):  # the first call waits for the rest of the search, within its own timeout
+                await self._leader.ensure_leader(_OPEN_SECONDS)
         except BaseException:
             await self._leader.close()
             raise
