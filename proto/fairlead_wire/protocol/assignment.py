@@ -11,7 +11,7 @@ from dataclasses import dataclass, field, fields, replace
 from enum import IntEnum, StrEnum
 from functools import cached_property
 from operator import attrgetter, is_
-from typing import Protocol, TypeVar
+from typing import Any, Protocol, TypeVar
 
 from fairlead_wire.protocol.actions import Action
 from fairlead_wire.protocol.snapshots import Snapshot
@@ -344,6 +344,8 @@ class _KeyedEntry(Protocol):
 Entry = TypeVar("Entry", bound=_KeyedEntry)
 T = TypeVar("T")
 _get_key: Callable[[_KeyedEntry], str] = attrgetter("key")
+# These fields identify and order entries of one kind as their keys do, and are several times faster to read.
+_get_component, _get_path, _get_name = attrgetter("component"), attrgetter("path"), attrgetter("name")
 
 
 def get_task_key(task: TaskSpec) -> str:
@@ -355,26 +357,30 @@ def compute_increment(old: Assignment, new: Assignment) -> Increment:
     """Return the changes that turn a node's `old` desired state into the `new` one."""
     dropped: list[str] = []
 
-    def find_updates(before: tuple[T, ...], after: tuple[T, ...], get_key: Callable[[T], str]) -> tuple[T, ...]:
+    def find_updates(
+        before: tuple[T, ...], after: tuple[T, ...], get_id: Callable[[T], str], get_key: Callable[[T], str]
+    ) -> tuple[T, ...]:
         """Return the new and changed entries of one kind, and note the keys of those that are gone."""
         if before == after:
             return ()
-        remaining = {get_key(entry): entry for entry in before}
-        pairs = [(remaining.pop(get_key(entry), None), entry) for entry in after]
-        dropped.extend(remaining)
-        return tuple(entry for previous, entry in pairs if previous is not entry and previous != entry)
+        remaining = dict(zip(map(get_id, before), before, strict=True))
+        updates = [
+            entry for entry in after if (was := remaining.pop(get_id(entry), None)) is not entry and was != entry
+        ]
+        dropped.extend(map(get_key, remaining.values()))
+        return tuple(updates)
 
     return Increment(
         old.revision,
         new.revision,
         new.cluster,
         new.node,
-        tasks=find_updates(old.tasks, new.tasks, get_task_key),
-        files=find_updates(old.files, new.files, _get_key),
-        certificates=find_updates(old.certificates, new.certificates, _get_key),
-        objects=find_updates(old.objects, new.objects, _get_key),
-        removals=find_updates(old.removals, new.removals, _get_key),
-        questions=find_updates(old.questions, new.questions, _get_key),
+        tasks=find_updates(old.tasks, new.tasks, _get_component, get_task_key),
+        files=find_updates(old.files, new.files, _get_path, _get_key),
+        certificates=find_updates(old.certificates, new.certificates, _get_path, _get_key),
+        objects=find_updates(old.objects, new.objects, _get_name, _get_key),
+        removals=find_updates(old.removals, new.removals, _get_key, _get_key),
+        questions=find_updates(old.questions, new.questions, _get_name, _get_key),
         dropped=tuple(dropped),
         actions=new.actions,
         stopped=new.stopped,
@@ -414,16 +420,23 @@ def normalize_assignment(assignment: Assignment) -> Assignment:
 
     Anything that is already sorted is returned as the same object, which takes no memory and is fast to compare.
     """
-    normalized = replace(
-        assignment,
-        tasks=_sort_entries(assignment.tasks, get_task_key),
-        files=_sort_entries(assignment.files, _get_key),
-        certificates=_sort_entries(assignment.certificates, _get_key),
-        objects=_sort_entries(assignment.objects, _get_key),
-        removals=_sort_entries(assignment.removals, _get_key),
-        questions=_sort_entries(assignment.questions, _get_key),
-    )
-    return assignment if normalized == assignment else normalized
+    changes: dict[str, Any] = {}
+    for name, get_id in _SORT_ORDERS:
+        entries = getattr(assignment, name)
+        ordered = tuple(sorted(entries, key=get_id))
+        if type(entries) is not tuple or not all(map(is_, ordered, entries)):
+            changes[name] = ordered
+    return replace(assignment, **changes) if changes else assignment
+
+
+_SORT_ORDERS: tuple[tuple[str, Callable[[Any], str]], ...] = (
+    ("tasks", _get_component),
+    ("files", _get_path),
+    ("certificates", _get_path),
+    ("objects", _get_name),
+    ("removals", _get_key),
+    ("questions", _get_name),
+)
 
 
 def _merge_entries(current: tuple[Entry, ...], updates: tuple[Entry, ...], dropped: set[str]) -> tuple[Entry, ...]:
@@ -431,9 +444,3 @@ def _merge_entries(current: tuple[Entry, ...], updates: tuple[Entry, ...], dropp
     entries = {entry.key: entry for entry in current if entry.key not in dropped}
     entries |= {entry.key: entry for entry in updates}
     return tuple(sorted(entries.values(), key=_get_key))
-
-
-def _sort_entries(entries: tuple[T, ...], get_key: Callable[[T], str]) -> tuple[T, ...]:
-    """Return the entries sorted by their unique keys, as the same tuple if they are in order."""
-    ordered = tuple(sorted(entries, key=get_key))
-    return tuple(entries) if all(map(is_, ordered, entries)) else ordered

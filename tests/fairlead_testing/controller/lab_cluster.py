@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from collections.abc import Mapping
+
 from fairlead_controller.model.cluster_spec import ClusterSpec
 from fairlead_controller.model.cluster_state import ClusterPhase
 from fairlead_controller.model.event import Event
@@ -19,9 +21,11 @@ def build_lab_spec(name: str = "lab", **overrides: object) -> ClusterSpec:
     )
 
 
-def accept_revision(repositories: Repositories, spec: ClusterSpec, clock: Clock) -> Operation:
+def accept_revision(
+    repositories: Repositories, spec: ClusterSpec, clock: Clock, files: Mapping[str, str] | None = None
+) -> Operation:
     """Store the cluster's next revision with its CAs and event, and return the apply operation."""
-    cluster = repositories.clusters.add_revision(spec, "spec", {}, clock.now())
+    cluster = repositories.clusters.add_revision(spec, "spec", files or {}, clock.now())
     ensure_cluster_pki(repositories, spec.name, clock)
     return _start_operation(repositories, spec.name, OperationKind.APPLY, cluster.revision, clock)
 

@@ -2,17 +2,16 @@
 
 from __future__ import annotations
 
-import sqlite3
 from collections.abc import AsyncIterator, Mapping
-from contextlib import closing
 from dataclasses import dataclass, replace
-from pathlib import Path
 
 import pytest
+from sqlalchemy import create_engine, text
 
 from fairlead_controller.store.key_sources import KeySource
+from fairlead_controller.store.opening import DatabaseLocation, create_side_engine, create_store, open_exclusive
+from fairlead_controller.store.port import Store
 from fairlead_controller.store.sqlite.engine import DATABASE_FILE
-from fairlead_controller.store.sqlite_store import SqliteStore
 from fairlead_testing.agent.tasks import build_service
 from fairlead_testing.controller.memory_store import record_sql
 from fairlead_wire.errors import Refused
@@ -46,22 +45,28 @@ def with_file(assignment: Assignment, file: FileSpec) -> Assignment:
 
 @dataclass
 class Database:
-    """A store, with direct access to its file."""
+    """A store, with direct access to its tables."""
 
-    data: Path
-    store: SqliteStore
+    location: DatabaseLocation
+    store: Store
 
     async def put(self, assignments: Mapping[str, Assignment]) -> None:
         await self.store.write(lambda r: r.assignments.put_many(assignments))
 
     async def read_after_restart(self, *node_ids: str) -> dict[str, Assignment]:
         await self.store.close()
-        self.store = SqliteStore.open_exclusive(self.data)
+        self.store = open_exclusive(self.location)
         return await self.store.read(lambda r: dict(r.assignments.get_many(node_ids)))
 
     def query(self, statement: str) -> dict[str, bytes]:
-        with closing(sqlite3.connect(self.data / DATABASE_FILE)) as connection, connection:
-            return dict(connection.execute(statement).fetchall())
+        sqlite_url = f"sqlite:///{self.location.data_dir / DATABASE_FILE}"
+        engine = create_side_engine(self.location) if self.location.url_file else create_engine(sqlite_url)
+        try:
+            with engine.begin() as connection:
+                result = connection.execute(text(statement))
+                return {row[0]: row[1] for row in result} if result.returns_rows else {}
+        finally:
+            engine.dispose()
 
     def read_parts(self, kind: str) -> dict[str, bytes]:
         parts = self.query("SELECT id, sealed FROM assignment_part")
@@ -69,8 +74,8 @@ class Database:
 
 
 @pytest.fixture
-async def database(data: Path, key: KeySource) -> AsyncIterator[Database]:
-    instance = Database(data, SqliteStore.create(data, key))
+async def database(location: DatabaseLocation, key: KeySource) -> AsyncIterator[Database]:
+    instance = Database(location, create_store(location, key))
     yield instance
     await instance.store.close()
 
