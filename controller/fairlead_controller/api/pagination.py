@@ -48,7 +48,9 @@ def decode_page_token(listing: str, token: str) -> SortKey | None:
         token_listing, key = "", ""
     if isinstance(key, list):
         key = tuple(key)
-    if token_listing != listing or not all(map(_is_valid_key_part, key if isinstance(key, tuple) else (key,))):
+    if token_listing != listing or not isinstance(key, str | int | float | tuple):
+        raise build_page_token_error()
+    if not all(map(_is_valid_key_part, key if isinstance(key, tuple) else (key,))):
         raise build_page_token_error()
     return key
 

@@ -25,7 +25,7 @@ LONG_TEXT_FIELDS = frozenset(
 )
 """The request fields that may be longer than `MAX_KEY_BYTES`. None of them is stored in an indexed column."""
 MAX_AGENT_INTEGER = 2**62
-"""Leaves room to increment a number from an agent, such as a revision, within 64 bits."""
+"""A number from an agent, such as a revision, must still fit in 64 bits after it is incremented."""
 MAX_AGENT_TIME_MS = 2**37 * 1000
 """A later time, after the year 6000, is not plausible and could overflow a date."""
 _MAX_PROBLEMS, _MAX_SHOWN_KEY_LENGTH = 10, 80

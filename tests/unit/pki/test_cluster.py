@@ -239,7 +239,7 @@ def test_node_detects_certificate_of_replaced_ca(authority: str) -> None:
     spec = CertificateSpec("/x.crt", authority, "x", client=True, issuer=pki.issuers[authority])
     pem = STORE.now(
         lambda repositories: sign_planned_certificate(
-            repositories, "lab", spec, build_csr(key), IssueStamp.generate(CLOCK)
+            read_rings(repositories, "lab"), "lab", spec, build_csr(key), IssueStamp.generate(CLOCK)
         )
     )
     assert check_certificate(spec, pem, encode_key_pem(key), NOW, 0.0).valid
