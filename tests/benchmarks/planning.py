@@ -1,29 +1,38 @@
-"""Measures planning a 1,000-node cluster in this process, from scratch and after one observation."""
+"""Measures planning a 1,000-node cluster in this process, and how preflight and planning grow from 100 nodes."""
 
 from __future__ import annotations
 
 import gc
 import time
-from collections.abc import Callable
+import tracemalloc
+from collections.abc import Callable, Iterator
 from dataclasses import replace
+from statistics import median
 
-from benchmarks.measurement import Measurement
+from benchmarks.measurement import Measurement, format_value
 from fairlead_controller.model.cluster_state import Cluster, ClusterState
 from fairlead_controller.model.node import Node
+from fairlead_controller.plan.memo import clear_memos
+from fairlead_controller.process.capacity import raise_process_limits
 from fairlead_controller.reconcile.round import RoundPlan, plan_round
+from fairlead_testing.planner.large_clusters import SCENARIOS, Work, prepare_preflight
 from fairlead_testing.planner.world import CLUSTER_PKI, World, build_cluster, build_fleet, build_node
 from fairlead_wire.protocol.assignment import Observation, Subject
 from fairlead_wire.protocol.task import TaskState
 
 NODES, CONTROL_PLANES, REPEATS = 1000, 3, 5
+BASELINE_NODES, MAX_GROWTH, GROWTH_REPEATS = 100, 12, 3
 NETWORK = {"pods": "10.32.0.0/11", "nodePrefix": 24, "services": "10.96.0.0/12"}
 
 
 def measure() -> list[Measurement]:
-    """Measure initial planning and replanning."""
+    """Measure initial planning, replanning and growth."""
+    raise_process_limits()
     initial_times = [_time_round(_prepare_initial_round(number))[0] for number in range(REPEATS)]
     return [
-        Measurement("Plan a new 1,000-node cluster", "s", 2.0, tuple(initial_times), _REMARK),
+        Measurement(
+            "Plan a new 1,000-node cluster", "s", 2.0, tuple(initial_times), f"{_REMARK}, which starts the first nodes"
+        ),
         Measurement(
             "Replan an idle 1,000-node cluster after one status change",
             "ms",
@@ -38,7 +47,47 @@ def measure() -> list[Measurement]:
             _time_replanning(at_rest=False),
             _REMARK,
         ),
+        *_measure_growth(),
     ]
+
+
+def _measure_growth() -> Iterator[Measurement]:
+    """Yield the factors by which CPU time, memory and the requests to agents grow from 100 to 1,000 nodes."""
+    for name, prepare in SCENARIOS.items():
+        times = [[_time_work(prepare(count)) for count in (BASELINE_NODES, NODES)] for _ in range(GROWTH_REPEATS)]
+        yield _build_growth_row(f"CPU time for {name}", times, "s")
+        peaks = [_trace_peak_mib(prepare(count)) for count in (BASELINE_NODES, NODES)]
+        yield _build_growth_row(f"Memory for {name}", [peaks], "MiB")
+    sizes = [prepare_preflight(count)().sent_bytes / 1024 for count in (BASELINE_NODES, NODES)]
+    yield _build_growth_row("Data sent for preflight checks", [sizes], "KiB")
+    clear_memos()
+
+
+def _build_growth_row(name: str, samples: list[list[float]], unit: str) -> Measurement:
+    small, large = (format_value(median(values)) for values in zip(*samples, strict=True))
+    ratios = tuple(large_value / small_value for small_value, large_value in samples)
+    return Measurement(f"{name}, 1,000 nodes relative to 100", "", MAX_GROWTH, ratios, f"{small} → {large} {unit}")
+
+
+def _time_work(work: Work) -> float:
+    """Return the CPU time of `work`. Garbage collections are left out, because none falls into a short run."""
+    gc.collect()
+    gc.disable()
+    try:
+        start = time.process_time()
+        work()
+        return time.process_time() - start
+    finally:
+        gc.enable()
+
+
+def _trace_peak_mib(work: Work) -> float:
+    tracemalloc.start()
+    try:
+        work()
+        return tracemalloc.get_traced_memory()[1] / 2**20
+    finally:
+        tracemalloc.stop()
 
 
 _ISSUERS = dict.fromkeys(CLUSTER_PKI.authorities, "0123456789abcdef0123456789abcdef01234567")
@@ -70,8 +119,7 @@ def _prepare_initial_round(number: int) -> Callable[[], RoundPlan]:
 def _time_replanning(at_rest: bool) -> tuple[float, ...]:
     """Return the milliseconds of consecutive rounds, each after one component of one node has changed."""
     world = World(_build_nodes(), _build_cluster(NODES))
-    first = plan_round(world.snapshot())
-    world.claims, world.assignments = first.changes.claims_added, dict(first.changes.assignments)
+    world.perform(world.ready())
     if at_rest:
         world.settle_all()
     state = world.snapshot()

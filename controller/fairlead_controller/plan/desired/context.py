@@ -80,7 +80,7 @@ class ClusterContext:
 def cache_per_cluster(
     build: Callable[Concatenate[ClusterContext, P], T],
 ) -> Callable[Concatenate[ClusterContext, P], T]:
-    """Cache a function's results in its first argument, so that all nodes share them and they do not outlive it."""
+    """Cache a function's results in its first argument, so that all nodes share them and they are freed with it."""
 
     @wraps(build)
     def get_result(cluster: ClusterContext, /, *args: P.args, **kwargs: P.kwargs) -> T:
