@@ -51,8 +51,6 @@ SERVER_OPTIONS: tuple[tuple[str, int], ...] = (
     # Each connection keeps buffers for the largest TLS record that it has sent. The default of 16 KiB takes 20 KiB more
     # memory for each agent, and saves a tenth of the CPU time of large transfers.
     ("grpc.tsi.max_frame_size", 4096),
-    # Each connection keeps a buffer of the size of the largest TLS record that it sends, 16 KiB by default.
-    ("grpc.tsi.max_frame_size", 4_096),
 )
 
 
