@@ -64,11 +64,12 @@ class PostgresServer:
         self._process: subprocess.Popen[bytes] | None = None
         self._replicas: list[PostgresServer] = []
         # PostgreSQL refuses to run as root.
-        self._account: dict[str, Any] = {}
+        self._prefix: list[str] = []
         if os.geteuid() == 0:
             user = pwd.getpwnam("nobody")
             os.chown(self._directory, user.pw_uid, user.pw_gid)
-            self._account = {"user": user.pw_uid, "group": user.pw_gid, "extra_groups": []}
+            # With `user=`, subprocess would fork, and the child can crash in the fork handlers of a busy gRPC library.
+            self._prefix = ["setpriv", f"--reuid={user.pw_uid}", f"--regid={user.pw_gid}", "--clear-groups"]
 
     def initialize(self) -> None:
         """Create the server's files, start it, and create the role."""
@@ -83,8 +84,8 @@ class PostgresServer:
         """Start the server and wait until it accepts connections."""
         log_path = self._directory / "log"
         with log_path.open("ab") as log:
-            command = [str(find_binaries() / "postgres"), "-D", str(self._data), "-p", str(self.port)]
-            process = subprocess.Popen(command, stdout=log, stderr=log, cwd=self._directory, **self._account)
+            command = [*self._prefix, str(find_binaries() / "postgres"), "-D", str(self._data), "-p", str(self.port)]
+            process = subprocess.Popen(command, stdout=log, stderr=log, cwd=self._directory)
         self._process = process
 
         def is_ready() -> bool:
@@ -164,10 +165,8 @@ class PostgresServer:
         self.execute("SELECT pg_reload_conf()")
 
     def _run(self, program: str, *arguments: str) -> None:
-        command = [str(find_binaries() / program), *arguments]
-        result = subprocess.run(
-            command, capture_output=True, text=True, cwd=self._directory, timeout=TIMEOUT_SECONDS, **self._account
-        )
+        command = [*self._prefix, str(find_binaries() / program), *arguments]
+        result = subprocess.run(command, capture_output=True, text=True, cwd=self._directory, timeout=TIMEOUT_SECONDS)
         assert result.returncode == 0, f"{program} failed:\n{result.stderr}"
 
 
