@@ -29,7 +29,7 @@ class InlinePostgresStore(MemoryStore):
 
     def __init__(self) -> None:
         super().__init__()
-        self._database = get_shared_server().create_database(template=_create_template())
+        self._database = get_shared_server().create_database(template=create_template())
         self._writer = _connect(self._database)
 
     def now(self, work: Callable[[Repositories], T]) -> T:
@@ -51,7 +51,7 @@ class InlinePostgresStore(MemoryStore):
 
 
 @cache
-def _create_template() -> str:
+def create_template() -> str:
     """Return the name of a database that has the schema and no rows."""
     database = get_shared_server().create_database()
     with closing(_connect(database)) as writer:

@@ -17,6 +17,13 @@ from fairlead_testing.controller.api_server import (
 )
 from fairlead_testing.controller.cli_runner import CliResult, Run, write_spec
 from fairlead_testing.controller.fleet_server import FleetServer
+from fairlead_testing.controller.store_choice import prepare_test_database
+
+
+@pytest.fixture(scope="session", autouse=True)
+def database_server() -> None:
+    """Start PostgreSQL, if requested, before the deadline of the first controller's start applies."""
+    prepare_test_database()
 
 
 @pytest.fixture
