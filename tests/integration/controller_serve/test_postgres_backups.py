@@ -123,7 +123,7 @@ def test_released_database_is_equal_after_a_round_trip(release: Release, tmp_pat
     (expected_dir := tmp_path / "expected").mkdir()
     release.write_database(data)
     release.write_database(expected_dir)
-    read_fleet(expected_dir)
+    fleet = read_fleet(expected_dir)
     assert migrate_fleet(data, url_file).cleaned_rows == 0
     assert run_transaction(data, find_audit_breaks) == []
     backup = back_up(data, "postgres.db")
@@ -135,7 +135,7 @@ def test_released_database_is_equal_after_a_round_trip(release: Release, tmp_pat
     for table in ("event", "audit"):
         assert len([row for row in copied[table] if row in expected[table]]) == len(copied[table]) - 1
         assert len(copied[table]) == len(expected[table]) + 1
-    assert copied["fleet"] == [{**row, "generation": row["generation"] + 1} for row in expected["fleet"]]
+    assert read_fleet(data) == replace(fleet, generation=fleet.generation + 1)
     assert read_schema(backup) == read_schema(expected_dir / DATABASE_FILE)
 
     (returned := tmp_path / "returned").mkdir()
