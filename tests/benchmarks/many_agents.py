@@ -15,6 +15,8 @@ from collections.abc import AsyncIterator, Iterable, Sequence
 from contextlib import ExitStack, closing
 from dataclasses import dataclass, replace
 from pathlib import Path
+from typing import NoReturn
+from unittest.mock import patch
 
 from benchmarks.api_probe import probe_api
 from benchmarks.measurement import Measurement
@@ -215,9 +217,12 @@ class FleetBenchmark:
     async def _measure_restart(self) -> AsyncIterator[Measurement]:
         gc.freeze()
         start, agents_cpu_before = time.monotonic(), time.process_time()
-        await asyncio.to_thread(self.controller.kill)
-        self.controller.start()
-        await asyncio.to_thread(self.controller.wait_for_log, "serving")
+        # An attempt on a closed port fails as usual, but without preparing TLS. For thousands of agents, that would
+        # take CPU time from the starting controller, which agents on their own servers do not.
+        with patch.object(SwarmAgent, "session", _refuse_connection):
+            await asyncio.to_thread(self.controller.kill)
+            self.controller.start()
+            await asyncio.to_thread(self.controller.wait_for_log, "serving")
         serving = time.monotonic() - start
         async with probe_api(self.controller) as latencies:
             await until_all(
@@ -259,6 +264,10 @@ class FleetBenchmark:
                 count, request.page_token = count + len(page.events), page.next_page_token
                 if not page.next_page_token:
                     return count
+
+
+def _refuse_connection(_agent: SwarmAgent) -> NoReturn:
+    raise EOFError("The controller is not running.")
 
 
 def _compute_p99(values: Iterable[float]) -> float:
