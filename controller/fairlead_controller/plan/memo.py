@@ -57,15 +57,16 @@ class Memo(Generic[V]):
         """Return the memoized function's result for each key in `requests`, such as each node of a cluster.
 
         A value is computed only if the inputs of its key have changed. Each `revision` of a group has its own entries
-        and starts with those of an adjacent one, so that a plan does not evict the running revision.
+        and also reuses those of adjacent ones, so that a plan does not evict the running revision.
         """
         candidates = (self._groups.get((group, number)) for number in (revision, revision - 1, revision + 1))
-        previous = next((candidate.entries for candidate in candidates if candidate is not None), {})
+        caches = [candidate.entries for candidate in candidates if candidate is not None]
         pause, entries, values = pause_hook.get(), {}, {}
         for key, inputs in requests:
-            entry = previous.get(key)
-            if entry is not None and entry[0] == inputs:
-                value = entry[1]
+            for cache in caches:
+                if (entry := cache.get(key)) is not None and entry[0] == inputs:
+                    value = entry[1]
+                    break
             else:
                 pause()
                 value = self._compute(*inputs)

@@ -40,6 +40,14 @@ def test_oldest_groups_are_evicted() -> None:
     assert calls == [*range(MAX_GROUPS + 1), 0]
 
 
+def test_second_plan_reuses_the_running_revision_after_an_unapplied_plan() -> None:
+    calls: list[str] = []
+    memo = Memo(calls.append)
+    for revision, value in ((1, "running"), (2, "unapplied"), (1, "running"), (2, "running")):
+        memo.get("lab", value, revision=revision)
+    assert calls == ["running", "unapplied"]
+
+
 def test_sweeps_drop_only_unused_plans_and_deleted_clusters() -> None:
     calls: list[str] = []
     memo = ClusterMemo(calls.append)
