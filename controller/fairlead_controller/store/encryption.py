@@ -8,7 +8,7 @@ values (NIST SP 800-38D, 8.3).
 from __future__ import annotations
 
 import hmac
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 
 from cryptography.exceptions import InvalidTag
@@ -56,7 +56,18 @@ class ValueCipher:
 
     def encrypt(self, plaintext: bytes, owner: str) -> bytes:
         """Encrypt a value for the row that `owner` names."""
-        nonce = self._random_bytes(NONCE_BYTES)
+        return self._encrypt_with_nonce(self._random_bytes(NONCE_BYTES), plaintext, owner)
+
+    def encrypt_many(self, values: Sequence[tuple[bytes, str]]) -> list[bytes]:
+        """Encrypt each plaintext for its owner.
+
+        All nonces are read at once, because each read releases the GIL, and a busy process is slow to return it.
+        """
+        random = self._random_bytes(NONCE_BYTES * len(values)) if values else b""
+        nonces = (random[start : start + NONCE_BYTES] for start in range(0, len(random), NONCE_BYTES))
+        return [self._encrypt_with_nonce(nonce, *value) for nonce, value in zip(nonces, values, strict=True)]
+
+    def _encrypt_with_nonce(self, nonce: bytes, plaintext: bytes, owner: str) -> bytes:
         return _VERSION + nonce + self._cipher.encrypt(nonce, plaintext, _VERSION + owner.encode())
 
     def decrypt(self, encrypted: bytes, owner: str) -> bytes:

@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
+import os
 from collections.abc import AsyncIterator, Mapping
 from dataclasses import dataclass, replace
 
 import pytest
 from sqlalchemy import create_engine, text
 
+from fairlead_controller.store.encryption import KEY_BYTES, ValueCipher
 from fairlead_controller.store.key_sources import KeySource
 from fairlead_controller.store.opening import DatabaseLocation, create_side_engine, create_store, open_exclusive
 from fairlead_controller.store.port import Store
@@ -157,3 +159,10 @@ async def test_assignment_with_a_missing_part_is_refused(database: Database, dam
     database.query(damage)
     with pytest.raises(Refused):
         await database.read_after_restart("n0")
+
+
+def test_values_that_are_encrypted_together_have_different_nonces() -> None:
+    cipher = ValueCipher(bytes(KEY_BYTES), os.urandom)
+    first, second = cipher.encrypt_many([(b"text", "row"), (b"text", "row")])
+    assert first != second
+    assert cipher.decrypt(first, "row") == cipher.decrypt(second, "row") == b"text"

@@ -9,7 +9,7 @@ from __future__ import annotations
 import sys
 from collections.abc import Collection, Iterable, Mapping
 from dataclasses import dataclass
-from functools import lru_cache
+from functools import cache, lru_cache
 from weakref import WeakValueDictionary
 
 from sqlalchemy import bindparam, literal
@@ -92,18 +92,21 @@ class SqlAssignments(Repository):
         updates: dict[str, _CachedAssignment] = {}
         new_parts: dict[str, bytes] = {}
         files: dict[str, FileSpec] = {}
-        rows = []
+        patches, compute_file_id = [], cache(self._compute_file_id)
         for node_id, unsorted in assignments.items():
             assignment = normalize_assignment(unsorted)
-            shared = {self._compute_file_id(file): file for file in parts.list_shared_files(assignment)}
+            shared = {compute_file_id(file): file for file in parts.list_shared_files(assignment)}
             files |= shared
             keys = _find_patch_keys(entries.get(node_id), assignment)
             if keys is None:
                 keys, new_parts[_format_base_id(node_id)] = frozenset(), parts.encode_base(assignment)
-            entry = _CachedAssignment(sys.intern(" ".join((_BASE, *shared))), assignment, _share_keys(keys))
-            sealed = self._cipher.encrypt(parts.encode_patch(assignment, keys), _format_owner(node_id, entry.part_ids))
-            rows.append((node_id, assignment.revision, sealed, entry.part_ids))
-            updates[node_id] = entry
+            part_ids = sys.intern(" ".join((_BASE, *shared)))
+            updates[node_id] = _CachedAssignment(part_ids, assignment, _share_keys(keys))
+            patches.append((parts.encode_patch(assignment, keys), _format_owner(node_id, part_ids)))
+        rows = [
+            (node_id, assignments[node_id].revision, sealed, entry.part_ids)
+            for (node_id, entry), sealed in zip(updates.items(), self._cipher.encrypt_many(patches), strict=True)
+        ]
         stored_ids = _list_file_ids(entries[node_id] for node_id in updates if node_id in entries)
         if not files.keys() <= stored_ids:
             missing = files.keys() - _list_file_ids(entries.values())
@@ -148,8 +151,8 @@ class SqlAssignments(Repository):
         return _FILE_PREFIX + self._cipher.compute_fingerprint(parts.hash_shared_file(file))
 
     def _write_parts(self, contents: Mapping[str, bytes]) -> None:
-        rows = [(key, self._cipher.encrypt(content, _format_part_owner(key))) for key, content in contents.items()]
-        _UPSERT_PARTS.execute(self._session.connection(), rows)
+        sealed = self._cipher.encrypt_many([(content, _format_part_owner(key)) for key, content in contents.items()])
+        _UPSERT_PARTS.execute(self._session.connection(), list(zip(contents, sealed, strict=True)))
 
     def _delete_unused_files(self, candidates: set[str]) -> None:
         """Delete those of the shared files that no assignment refers to."""
