@@ -105,7 +105,7 @@ async def test_agent_does_not_trust_a_new_fleet_at_the_old_address(tmp_path: Pat
     ):
         proxy = TcpProxy(server.fleet_endpoint)
         endpoint = await proxy.open()
-        _set_fleet_endpoint(server, endpoint)
+        await _set_fleet_endpoint(server, endpoint)
         async with run_connected_agent(server.enrollment_endpoint, tmp_path, *IMAGES, token=server.token()) as agent:
             await _assign_two_revisions(server)
             before, persistent_state, connection_count = (
@@ -124,8 +124,8 @@ async def test_agent_does_not_trust_a_new_fleet_at_the_old_address(tmp_path: Pat
         await proxy.close()
 
 
-def _set_fleet_endpoint(server: FleetServer, endpoint: str) -> None:
-    """Set the fleet endpoint that agents receive at enrollment."""
+async def _set_fleet_endpoint(server: FleetServer, endpoint: str) -> None:
+    """Set the fleet endpoint that agents receive."""
 
     def work(repositories: Repositories) -> None:
         fleet = repositories.fleets.get()
@@ -133,3 +133,4 @@ def _set_fleet_endpoint(server: FleetServer, endpoint: str) -> None:
         repositories.fleets.put(replace(fleet, fleet_endpoint=endpoint))
 
     server.store.now(work)
+    await server.dispatch.endpoints.reload()
