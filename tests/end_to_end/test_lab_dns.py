@@ -2,13 +2,19 @@
 
 from __future__ import annotations
 
+import shutil
+import socket
 import tarfile
 from base64 import b64encode
 from collections.abc import Mapping
 from io import BytesIO
+from pathlib import Path
 
 import pytest
 
+from fairlead_agent.pod_network.dns import encode_query
+from fairlead_cli.lab.spec import prepare_spec
+from fairlead_cli.shipped_files import SPEC
 from fairlead_controller.plan.validation.zone_text import normalize_zone_text
 from fairlead_testing.planner.zones import INVALID_ZONES, MISLEADING_ZONES, VALID_ZONES
 
@@ -51,6 +57,46 @@ def test_a_pod_reaches_a_service_by_its_name(lab: RunningLab, pod: str) -> None:
     finally:
         lab.kubectl("delete", "service", pod)
     assert "Welcome to nginx!" in page
+
+
+def list_nodes_that_resolve(lab: RunningLab, name: str, address: str) -> set[str]:
+    """Query the CoreDNS of each node once, and return the names of the nodes that respond with this address."""
+    nodes = set()
+    for node in lab.get("nodes")["items"]:
+        host = next(item["address"] for item in node["status"]["addresses"] if item["type"] == "InternalIP")
+        with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as client:
+            client.settimeout(5)
+            client.sendto(encode_query(1, name), (host, 53))
+            if socket.inet_aton(address) in client.recv(4096):
+                nodes.add(node["metadata"]["name"])
+    return nodes
+
+
+def list_component_starts(lab: RunningLab) -> set[tuple[str, str]]:
+    """Return the ID and start time of every component's container in the lab."""
+    containers = (container for node in lab.lab.nodes for container in lab.containers(node))
+    return {
+        (container["Id"], container["State"]["StartedAt"])
+        for container in containers
+        if "fairlead.component" in container["Config"]["Labels"]
+    }
+
+
+def test_every_node_serves_new_records_when_apply_returns(lab: RunningLab, tmp_path: Path) -> None:
+    shutil.copytree(SPEC.parent / "zones", tmp_path / "zones")
+    spec = shutil.copy(prepare_spec(lab.lab), tmp_path)
+    with (tmp_path / "zones" / "example.internal.zone").open("a") as zone:
+        zone.writelines(f"host-{number} IN A 192.0.2.99\n" for number in range(5000))
+    starts = list_component_starts(lab)
+    try:
+        applied = lab.fairlead("apply", "-f", str(spec), timeout=120)
+        assert applied.ok, applied.output + applied.errors
+        assert list_nodes_that_resolve(lab, "host-4999.example.internal.", "192.0.2.99") == set(lab.lab.nodes)
+    finally:
+        reverted = lab.fairlead("apply", "-f", str(prepare_spec(lab.lab)), timeout=120)
+    assert reverted.ok, reverted.output + reverted.errors
+    assert not list_nodes_that_resolve(lab, "host-4999.example.internal.", "192.0.2.99")
+    assert list_component_starts(lab) == starts
 
 
 CHECK_ZONES_SCRIPT = """\
