@@ -9,12 +9,14 @@ from dataclasses import replace
 
 import pytest
 import yaml
+from playwright.async_api import expect
 
 from fairlead.api.v1 import fleet_pb2
 from fairlead_cli.shipped_files import MONITORING
 from fairlead_controller.model.controllers.status import ControllerRecord, ControllerRole, HighAvailabilityStatus
 from fairlead_controller.web.pages import PageRequest, Pages
 from fairlead_testing.controller.api_server import open_user_channel
+from fairlead_testing.controller.browser import check_usable, open_dashboard, run_web_command
 from fairlead_testing.controller.cluster_client import AdminClient
 from fairlead_wire.security.identity import Role
 
@@ -95,6 +97,16 @@ def test_user_with_a_cluster_scoped_role_sees_no_controllers(beside, set_status)
             )
 
     assert "ctl-" not in f"{beside.do(read_all())}{render_controllers(beside, ('lab',))}"
+
+
+@pytest.mark.slow  # needs Chromium
+async def test_dashboard_updates_the_list_of_controllers_and_is_accessible(set_status):
+    set_status(LEADER, STANDBY)
+    async with run_web_command("test") as link, open_dashboard(link) as page:
+        await expect(page.locator("#controllers")).to_contain_text("standby")
+        set_status(LEADER, MISSING)
+        await expect(page.locator("#controllers")).to_contain_text("missing", timeout=30_000)
+        await check_usable(page)
 
 
 @pytest.mark.slow  # needs promtool
