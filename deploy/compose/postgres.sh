@@ -15,7 +15,7 @@ host  fairlead    fairlead   samenet scram-sha-256
 host  replication replicator samenet scram-sha-256
 RULES
     postgres --single -D "$unfinished" --exit_on_error=on --log_min_error_statement=panic postgres >/dev/null <<SQL
-CREATE ROLE fairlead LOGIN PASSWORD '$(cat /run/secrets/database-password)' IN ROLE pg_read_all_stats
+CREATE ROLE fairlead LOGIN PASSWORD '$(cat /run/secrets/database-password)'
 CREATE ROLE replicator LOGIN REPLICATION PASSWORD '$(cat /run/secrets/replication-password)'
 CREATE DATABASE fairlead OWNER fairlead
 SQL

@@ -109,8 +109,8 @@ def ensure_server(lab: Lab, addresses: LabAddresses) -> None:
         remove_server(lab)  # from an interrupted run, or from a lab whose state directory was deleted by hand
         _create_database(lab, programs)
     listen = ",".join(str(addresses.get_database_address(position)) for position in range(MAX_CONTROLLERS))
-    command = [programs / "postgres", "-D", data, "-h", listen, "-p", str(PORT), "-c", "unix_socket_directories="]
-    pid = find_pid(lab) or start_detached(_drop_privileges(command), log)
+    options = ["-h", listen, "-p", str(PORT), "-c", "unix_socket_directories="]
+    pid = find_pid(lab) or start_detached(_drop_privileges([programs / "postgres", "-D", data, *options]), log)
 
     def format_advice() -> str:
         return f"Last lines of {log}:\n{read_log_tail(log)}"
@@ -160,7 +160,7 @@ def _create_database(lab: Lab, programs: Path) -> None:
     _run_program(lab, [programs / "initdb", "-D", unfinished, "--auth=reject", "--encoding=UTF8", "--locale=C"])
     (unfinished / "pg_hba.conf").write_text(ACCESS_RULES, encoding="ascii")
     statements = (
-        f"CREATE ROLE {ROLE} LOGIN PASSWORD '{password}' IN ROLE pg_read_all_stats",
+        f"CREATE ROLE {ROLE} LOGIN PASSWORD '{password}'",
         f"CREATE DATABASE {DATABASE} OWNER {ROLE}",
     )
     # A failed statement would otherwise be logged with the password.
