@@ -36,8 +36,10 @@ _INSPECT_CONTAINERS = "docker inspect $(docker ps -q --filter label=fairlead.com
 class UpgradeLab(BareServers):
     """The servers, the cluster and the test objects. `kube` runs kubectl in the default namespace."""
 
-    def __init__(self, name: str) -> None:
-        super().__init__(Lab(name, SERVERS, kubernetes=OLD, control_planes=CONTROL_PLANES))
+    def __init__(
+        self, name: str, servers: int = SERVERS, control_planes: int = CONTROL_PLANES, controllers: int = 1
+    ) -> None:
+        super().__init__(Lab(name, servers, kubernetes=OLD, control_planes=control_planes, controllers=controllers))
         self.name, self.kube = name, KubectlUser(self.lab, "default")
         self._record = self.lab.directory / "before-upgrade.json"
 
@@ -58,16 +60,21 @@ class UpgradeLab(BareServers):
     def is_prepared(self) -> bool:
         return self._record.exists()
 
-    def prepare(self) -> None:
-        """Create the lab, make the images of both versions available, and create and record the test objects."""
+    def create(self) -> None:
+        """Create the lab, and make the images of both versions available."""
         program = str(product_cli.find_executable("fairlead"))
-        size = ("--servers", str(SERVERS), "--control-planes", str(CONTROL_PLANES))
+        size = ["--servers", str(self.lab.servers), "--control-planes", str(self.lab.control_planes)]
+        size += ["--controllers", str(self.lab.controllers)]
         up = [program, "lab", "up", "--name", self.name, *size, "--kubernetes", OLD, "--addons", "none"]
         run_checked(up, timeout=UP_TIMEOUT_SECONDS, advice="See the output above")
         for image in NEW_IMAGES:
             build = [program, "images", "build", image, "--engine", f"unix://{get_docker_socket()}"]
             run_checked(build, timeout=UP_TIMEOUT_SECONDS, advice="See the output above")
             self.run("images", "push", image)
+
+    def prepare(self) -> None:
+        """Create the lab, and create and record the test objects."""
+        self.create()
         control_planes = [node for node, ids in self.list_container_ids().items() if catalog.APISERVER in ids]
         for namespace in (objects.NAMESPACE, load.NAMESPACE):
             self.kube("create", "namespace", namespace)
