@@ -66,6 +66,7 @@ nav:
       - guides/controller-address.md
       - guides/backup-and-restore.md
       - guides/disaster-recovery.md
+      - guides/controller-high-availability.md
       - guides/migrate-database.md
       - guides/shared-storage.md
       - guides/restore-etcd-manually.md
