@@ -17,6 +17,8 @@ from pathlib import Path
 ROOT = Path(__file__).resolve().parent.parent
 SOURCE_DIRECTORIES = ("agent", "cli", "controller", "deploy", "proto", "tests/benchmarks", "tests/fairlead_testing")
 MAX_MODULES_PER_DIRECTORY = 25
+UNLIMITED_DIRECTORY = "controller/fairlead_controller/store/migrations/versions"
+"""Alembic needs one module for each schema revision."""
 
 VAGUE_NAMES = frozenset({"asked", "found", "given", "heard", "held", "kept", "known", "made", "said", "told"})
 REPLACEMENTS = {
@@ -166,7 +168,7 @@ def check_directory_sizes(files: list[Path]) -> Iterator[str]:
     """Report source directories that should be split into subpackages."""
     modules = [path.relative_to(ROOT) for path in files if path.name != "__init__.py"]
     directories = [path.parent.as_posix() for path in modules if path.as_posix().startswith(SOURCE_DIRECTORIES)]
-    for directory in sorted(set(directories)):
+    for directory in sorted(set(directories) - {UNLIMITED_DIRECTORY}):
         if (count := directories.count(directory)) > MAX_MODULES_PER_DIRECTORY:
             yield f"{directory}: {count} modules, at most {MAX_MODULES_PER_DIRECTORY} are allowed"
 

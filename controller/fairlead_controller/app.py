@@ -136,9 +136,7 @@ def init(
         typer.echo(f"Copy the encryption key {key.path} to another machine. Backups cannot be restored without it.")
     typer.echo(f"Next, start the controller's container, or run `fairlead-controller serve --data {data}`.")
     if database_url_file:
-        typer.echo(
-            "To add a standby, run `fairlead-controller serve` with this database and key on another server."
-        )
+        typer.echo("To add a standby, run `fairlead-controller serve` with this database and key on another server.")
 
 
 @app.command("admin-cert")

@@ -32,7 +32,7 @@ from benchmarks import (
     rotations,
     upgrades,
 )
-from benchmarks.measurement import Measurement
+from benchmarks.support.measurement import Measurement
 from fairlead_cli.lab.names import Lab
 from fairlead_wire.errors import FairleadError
 

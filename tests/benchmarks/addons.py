@@ -6,7 +6,7 @@ import re
 import subprocess
 
 from benchmarks import lab_servers
-from benchmarks.measurement import Measurement, compare_timings
+from benchmarks.support.measurement import Measurement, compare_timings
 from fairlead_cli.lab import down, product_cli
 from fairlead_cli.lab.names import Lab
 from fairlead_testing.lab.workloads import KubectlUser, apply_spec, build_pod

@@ -7,7 +7,7 @@ from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from uuid import uuid4
 
-from benchmarks.measurement import Measurement, compare_timings
+from benchmarks.support.measurement import Measurement, compare_timings
 from fairlead_cli.lab.host import docker
 from fairlead_cli.lab.host.wait import wait_until
 from fairlead_testing.lab import recovery_guide

@@ -15,7 +15,7 @@ from dataclasses import dataclass, field
 import urllib3
 
 from benchmarks import baseline, lab_servers
-from benchmarks.measurement import Measurement, compare_timings
+from benchmarks.support.measurement import Measurement, compare_timings
 from fairlead.api.v1 import clusters_pb2, operations_pb2
 from fairlead_agent.components.http_pools import Endpoint, HttpPools, MissingFile
 from fairlead_agent.host.paths import HostPaths

@@ -5,7 +5,7 @@ from __future__ import annotations
 import subprocess
 import time
 
-from benchmarks.measurement import Measurement
+from benchmarks.support.measurement import Measurement
 from fairlead_cli.lab import down, product_cli
 from fairlead_cli.lab.names import Lab
 

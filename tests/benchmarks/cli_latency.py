@@ -7,7 +7,7 @@ import subprocess
 import time
 from collections.abc import Sequence
 
-from benchmarks.measurement import Measurement, format_value
+from benchmarks.support.measurement import Measurement, format_value
 from fairlead_cli.lab import product_cli
 from fairlead_cli.lab.names import Lab
 

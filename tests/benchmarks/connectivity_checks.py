@@ -15,7 +15,7 @@ from pathlib import Path
 
 from benchmarks import lab_servers
 from benchmarks.idle_usage import read_resident_mib
-from benchmarks.measurement import Measurement
+from benchmarks.support.measurement import Measurement
 from fairlead_agent.journal import Journal
 from fairlead_agent.machine.connectivity import CHECK_INTERVAL_SECONDS
 from fairlead_cli.lab.names import Lab

@@ -16,7 +16,7 @@ from pathlib import Path
 from unittest.mock import patch
 
 from benchmarks.many_agents import prepare_fleet
-from benchmarks.measurement import Measurement
+from benchmarks.support.measurement import Measurement
 from fairlead_cli import contexts
 from fairlead_controller.process.capacity import raise_process_limits
 from fairlead_testing.controller.agent_swarm import connect_swarm

@@ -9,7 +9,7 @@ from contextlib import contextmanager
 from statistics import median
 
 from benchmarks import docker_logs, lab_servers
-from benchmarks.measurement import Measurement
+from benchmarks.support.measurement import Measurement
 from fairlead_cli.client import Client, run_with_client
 from fairlead_cli.lab import product_cli
 from fairlead_cli.lab.names import Lab

@@ -11,7 +11,7 @@ from contextlib import aclosing, contextmanager, suppress
 from math import inf
 
 from benchmarks import idle_usage, lab_servers
-from benchmarks.measurement import Measurement, compare_timings
+from benchmarks.support.measurement import Measurement, compare_timings
 from fairlead.api.v1 import docker_pb2
 from fairlead_cli.client import Client, run_with_client
 from fairlead_cli.lab import product_cli

@@ -18,7 +18,7 @@ from pathlib import Path
 
 import grpc
 
-from benchmarks.measurement import Measurement
+from benchmarks.support.measurement import Measurement
 from fairlead.api.v1 import audit_pb2, clusters_pb2, fleet_pb2, nodes_pb2, operations_pb2
 from fairlead.api.v1.audit_pb2_grpc import AuditServiceStub
 from fairlead.api.v1.clusters_pb2_grpc import ClusterServiceStub

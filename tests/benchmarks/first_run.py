@@ -9,7 +9,7 @@ import time
 from collections.abc import Mapping
 from pathlib import Path
 
-from benchmarks.measurement import Measurement
+from benchmarks.support.measurement import Measurement
 from fairlead_cli.lab import down
 from fairlead_cli.lab.host.wait import wait_until
 from fairlead_cli.lab.names import Lab

@@ -7,7 +7,7 @@ import time
 from pathlib import Path
 
 from benchmarks import lab_servers
-from benchmarks.measurement import Measurement
+from benchmarks.support.measurement import Measurement
 from fairlead_cli.lab.controller import process
 from fairlead_cli.lab.names import Lab
 

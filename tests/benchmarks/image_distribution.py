@@ -12,7 +12,7 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 from benchmarks import bring_up, lab_servers
-from benchmarks.measurement import Measurement, compare_timings
+from benchmarks.support.measurement import Measurement, compare_timings
 from fairlead_cli.builder.builder import BuiltImage
 from fairlead_cli.bundle.release import ADDONS
 from fairlead_cli.lab import product_cli

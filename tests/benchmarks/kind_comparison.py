@@ -10,7 +10,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from benchmarks.measurement import Measurement, compare_timings, format_value
+from benchmarks.support.measurement import Measurement, compare_timings, format_value
 from fairlead_cli.lab import down, product_cli
 from fairlead_cli.lab.host.processes import LabError, run_checked, try_command
 from fairlead_cli.lab.names import Lab

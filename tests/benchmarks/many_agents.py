@@ -18,8 +18,8 @@ from pathlib import Path
 from typing import NoReturn
 from unittest.mock import patch
 
-from benchmarks.api_probe import probe_api
-from benchmarks.measurement import Measurement
+from benchmarks.support.api_probe import probe_api
+from benchmarks.support.measurement import Measurement
 from fairlead.api.v1 import clusters_pb2, events_pb2, registries_pb2
 from fairlead.api.v1.clusters_pb2_grpc import ClusterServiceStub
 from fairlead.api.v1.events_pb2_grpc import EventServiceStub

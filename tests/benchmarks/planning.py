@@ -9,7 +9,7 @@ from collections.abc import Callable, Iterator
 from dataclasses import replace
 from statistics import median
 
-from benchmarks.measurement import Measurement, format_value
+from benchmarks.support.measurement import Measurement, format_value
 from fairlead_controller.model.cluster_state import Cluster, ClusterState
 from fairlead_controller.model.node import Node
 from fairlead_controller.plan.memo import clear_memos

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from benchmarks import lab_servers
-from benchmarks.measurement import Measurement
+from benchmarks.support.measurement import Measurement
 from fairlead_cli.lab.names import Lab
 
 COMPONENTS = ("kubelet", "kube-proxy", "flannel", "coredns", "kube-scheduler")

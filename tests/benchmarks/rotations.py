@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from benchmarks.measurement import Measurement
+from benchmarks.support.measurement import Measurement
 from fairlead_testing.lab.rotation.rotation_lab import run_rotation_lab
 
 ROTATIONS = {

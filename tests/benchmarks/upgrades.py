@@ -6,7 +6,7 @@ import time
 from collections.abc import Callable
 
 from benchmarks import upgrade_script
-from benchmarks.measurement import Measurement, compare_timings
+from benchmarks.support.measurement import Measurement, compare_timings
 from fairlead_cli.lab import down
 from fairlead_controller.plan import catalog
 from fairlead_testing.lab.upgrade.load import LoadResults, RequestCounts

@@ -25,7 +25,7 @@ from fairlead_controller.store.repositories.transaction import SqlRepositories
 from fairlead_controller.store.sqlite import backup
 from fairlead_controller.store.sqlite.engine import READER_COUNT
 from fairlead_controller.store.sqlite.process_lock import DataDirLock
-from fairlead_controller.store.sqlite.table_cache import TableCache, TableCacheView
+from fairlead_controller.store.table_cache import TableCache, TableCacheView
 from fairlead_wire.errors import Refused
 
 T = TypeVar("T")

@@ -19,7 +19,7 @@ from fairlead_controller.store.port import Repositories
 from fairlead_controller.store.repositories.transaction import SqlRepositories
 from fairlead_controller.store.sqlite.engine import create_memory_engine
 from fairlead_controller.store.sqlite.errors import translate_database_errors
-from fairlead_controller.store.sqlite.table_cache import TableCache
+from fairlead_controller.store.table_cache import TableCache
 from fairlead_controller.store.tables import Row
 
 T = TypeVar("T")

@@ -9,8 +9,8 @@ from typing import Protocol, TypeVar
 
 from fairlead_controller.model.node import Node
 from fairlead_controller.model.operation import Operation, OperationState
+from fairlead_controller.store.errors import StorageFault
 from fairlead_controller.store.port import Repositories
-from fairlead_controller.store.sqlite.errors import StorageFault
 from fairlead_testing.simulation.process import SimulatedProcess
 from fairlead_testing.simulation.tables import TableRepositories, Tables
 from fairlead_wire.protocol.assignment import Assignment

@@ -8,8 +8,8 @@ import json
 import pytest
 
 from fairlead_cli.lab import product_cli
+from fairlead_controller.store.errors import StorageFault
 from fairlead_controller.store.repositories.audit import SqlAudit
-from fairlead_controller.store.sqlite.errors import StorageFault
 from fairlead_testing.docker_cli.scripted_agent import add_docker_agent
 from fairlead_testing.docker_cli.scripted_responses import Executed, build_run_responses
 from fairlead_testing.docker_cli.terminal import run_in_terminal

@@ -18,9 +18,9 @@ from sqlalchemy.pool import Pool
 from fairlead_controller.model.edition import Edition
 from fairlead_controller.model.event import Event
 from fairlead_controller.store import migrate
+from fairlead_controller.store.errors import StorageFault
 from fairlead_controller.store.key_sources import KeySource
 from fairlead_controller.store.sqlite.engine import create_memory_engine, create_write_engine
-from fairlead_controller.store.sqlite.errors import StorageFault
 from fairlead_controller.store.sqlite_store import SqliteStore
 from fairlead_controller.store.tables import Row
 from fairlead_wire.errors import Missing, Refused

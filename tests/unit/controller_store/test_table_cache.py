@@ -13,7 +13,7 @@ from fairlead_controller.store.key_sources import KeySource
 from fairlead_controller.store.opening import DatabaseLocation, create_store, open_shared
 from fairlead_controller.store.port import Repositories, Store
 from fairlead_controller.store.repositories.assignment_parts import encode_base, encode_patch, join_parts
-from fairlead_controller.store.sqlite.table_cache import MAX_VERSIONS
+from fairlead_controller.store.table_cache import MAX_VERSIONS
 from fairlead_testing.agent.tasks import build_assignment, build_service
 from fairlead_testing.controller.memory_store import record_sql
 from fairlead_testing.planner.world import build_node

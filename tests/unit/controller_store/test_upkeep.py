@@ -14,7 +14,7 @@ from fairlead_controller.process.daily import (
     run_maintenance_forever,
 )
 from fairlead_controller.process.logs import redact_secrets
-from fairlead_controller.store.sqlite.errors import StorageFault
+from fairlead_controller.store.errors import StorageFault
 from fairlead_testing.controller.memory_store import MemoryStore, create_deterministic_random
 
 NOW = 1_795_000_000.0

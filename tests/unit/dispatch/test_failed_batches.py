@@ -8,7 +8,7 @@ from dataclasses import dataclass, field
 
 from fairlead_controller.background import BackgroundTasks
 from fairlead_controller.dispatch.batches import Batcher
-from fairlead_controller.store.sqlite.errors import StorageFault
+from fairlead_controller.store.errors import StorageFault
 from fairlead_testing.virtual_time import run_virtual
 
 

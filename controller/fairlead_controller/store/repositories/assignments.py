@@ -19,7 +19,7 @@ from fairlead_controller.store.bulk import BulkInsert
 from fairlead_controller.store.encryption import ValueCipher
 from fairlead_controller.store.repositories import assignment_parts as parts
 from fairlead_controller.store.repositories.base import Repository
-from fairlead_controller.store.sqlite.table_cache import CachedTable, TableCacheView
+from fairlead_controller.store.table_cache import CachedTable, TableCacheView
 from fairlead_controller.store.tables import AssignmentPartRow, AssignmentRow
 from fairlead_wire.protocol.assignment import Assignment, FileSpec, normalize_assignment
 from fairlead_wire.protocol.assignment_messages import encode_shared_file

@@ -10,7 +10,7 @@ from sqlmodel import Session, col, delete, select
 from fairlead_controller.model.node import Claim, EtcdBootstrap, NodeRole
 from fairlead_controller.store.bulk import BulkInsert
 from fairlead_controller.store.repositories.base import Repository
-from fairlead_controller.store.sqlite.table_cache import CachedTable, TableCacheView
+from fairlead_controller.store.table_cache import CachedTable, TableCacheView
 from fairlead_controller.store.tables import ClaimRow
 from fairlead_wire.errors import Refused
 

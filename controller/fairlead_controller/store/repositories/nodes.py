@@ -18,7 +18,7 @@ from fairlead_controller.store.repositories.base import (
     pairs_from_json,
     pairs_to_json,
 )
-from fairlead_controller.store.sqlite.table_cache import CachedTable, TableCacheView
+from fairlead_controller.store.table_cache import CachedTable, TableCacheView
 from fairlead_controller.store.tables import NodeRow, PresenceRow
 from fairlead_wire.errors import Exists
 

@@ -19,9 +19,9 @@ from typing import Protocol
 
 from fairlead_controller.model.disk_usage import ControllerDisk
 from fairlead_controller.store.encryption import BackupKey
+from fairlead_controller.store.errors import StorageFault
 from fairlead_controller.store.port import Store
 from fairlead_controller.store.sqlite.engine import BUSY_TIMEOUT_SECONDS, DATABASE_FILE
-from fairlead_controller.store.sqlite.errors import StorageFault
 from fairlead_wire.util.atomic_files import sync_directory, sync_file
 
 BACKUP_DIR = "backups"

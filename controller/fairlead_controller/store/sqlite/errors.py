@@ -8,7 +8,7 @@ from pathlib import Path
 
 from sqlalchemy.exc import DBAPIError, IntegrityError
 
-from fairlead_controller.store.errors import StorageFault as StorageFault
+from fairlead_controller.store.errors import StorageFault
 from fairlead_wire.errors import Refused
 
 _RESTORE_HINT = (

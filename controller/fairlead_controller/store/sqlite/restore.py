@@ -9,9 +9,9 @@ from contextlib import closing, contextmanager
 from itertools import zip_longest
 from pathlib import Path
 
+from fairlead_controller.store.errors import StorageFault
 from fairlead_controller.store.sqlite import backup
 from fairlead_controller.store.sqlite.engine import BUSY_TIMEOUT_SECONDS, DATABASE_FILE
-from fairlead_controller.store.sqlite.errors import StorageFault
 from fairlead_wire.errors import Invalid, Missing
 from fairlead_wire.util.atomic_files import sync_directory, sync_file
 

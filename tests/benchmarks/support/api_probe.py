@@ -13,7 +13,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from benchmarks.measurement import Measurement, format_value
+from benchmarks.support.measurement import Measurement, format_value
 from fairlead.api.v1 import nodes_pb2
 from fairlead.api.v1.nodes_pb2_grpc import TokenServiceStub
 from fairlead_wire.security.channels import Credentials, open_channel

@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Sequence
 from pathlib import Path
 
-from benchmarks.measurement import NONE, Measurement
+from benchmarks.support.measurement import NONE, Measurement
 
-PAGE = Path(__file__).resolve().parents[2] / "docs/reference/benchmarks.md"
+PAGE = Path(__file__).resolve().parents[3] / "docs/reference/benchmarks.md"
 BEGIN, END = "<!-- {name}: written by `make bench` -->", "<!-- end of figures -->"
 TABLE_HEADER = "| Measurement | Budget | Median | Range | Budget met | Notes |\n|---|---|---|---|---|---|"
 

@@ -1,0 +1,1 @@
+"""Repositories of fleet-wide settings."""
