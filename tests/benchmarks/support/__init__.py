@@ -1,1 +1,1 @@
-"""Code that several benchmarks share: measurements, the report, the lab and an API probe."""
+"""Code that several benchmarks share: measurements, the report and an API probe."""
