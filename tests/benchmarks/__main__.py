@@ -24,14 +24,13 @@ from benchmarks import (
     image_distribution,
     kind_comparison,
     lab_servers,
-    machine,
     many_agents,
     planning,
     recovery,
-    report,
     rotations,
     upgrades,
 )
+from benchmarks.support import machine, report
 from benchmarks.support.measurement import Measurement
 from fairlead_cli.lab.names import Lab
 from fairlead_wire.errors import FairleadError
