@@ -27,8 +27,8 @@ from fairlead.api.v1.nodes_pb2_grpc import TokenServiceStub
 from fairlead.api.v1.operations_pb2_grpc import OperationServiceStub
 from fairlead_controller.process.capacity import raise_process_limits
 from fairlead_testing.controller.agent_swarm import SwarmAgent, connect_swarm, until_all
-from fairlead_testing.controller.controller_group import ControllerGroup
 from fairlead_testing.controller.process import ControllerProcess
+from fairlead_testing.controller.standbys.controller_group import ControllerGroup
 from fairlead_testing.planner.world import ZONE
 from fairlead_testing.postgres import PostgresServer, run_postgres
 

@@ -23,8 +23,8 @@ from fairlead_cli.main import main
 from fairlead_controller.store.key_sources import KEY_FILE
 from fairlead_testing.controller.agent_swarm import connect_swarm, until_all
 from fairlead_testing.controller.cluster_client import CHANGED_SPEC, SPEC, AdminClient
-from fairlead_testing.controller.controller_group import ControllerGroup
 from fairlead_testing.controller.restartable_controller import wait_until
+from fairlead_testing.controller.standbys.controller_group import ControllerGroup
 from fairlead_testing.ports import reserve_port
 from fairlead_testing.postgres import get_shared_server, run_postgres
 from fairlead_wire.display.controllers import get_role_name

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from fairlead_testing.controller.candidates import Candidates
+from fairlead_testing.controller.standbys.candidates import Candidates
 from fairlead_testing.postgres import PostgresServer, postgres_server, run_postgres, url_file  # noqa: F401
 
 

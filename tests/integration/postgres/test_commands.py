@@ -10,7 +10,7 @@ import pytest
 
 from fairlead_controller.app import main
 from fairlead_controller.store.key_sources import KeyKind, KeySource
-from fairlead_testing.controller.candidates import Candidates, read_messages
+from fairlead_testing.controller.standbys.candidates import Candidates, read_messages
 from fairlead_testing.postgres import PASSWORD
 
 pytestmark = pytest.mark.slow

@@ -12,7 +12,7 @@ import pytest
 from fairlead_controller.store.errors import StorageFault, UnknownOutcome
 from fairlead_controller.store.opening import DatabaseLocation, open_shared
 from fairlead_controller.store.port import Store
-from fairlead_testing.controller.candidates import Candidates, read_messages, write_message
+from fairlead_testing.controller.standbys.candidates import Candidates, read_messages, write_message
 from fairlead_testing.postgres import PostgresServer, wait_until
 
 pytestmark = pytest.mark.slow

@@ -19,7 +19,7 @@ from fairlead_controller.store.key_sources import KeyKind, KeySource, ensure_key
 from fairlead_controller.store.opening import DatabaseLocation, open_exclusive
 from fairlead_controller.store.postgres import leased_connection, locks, writer
 from fairlead_controller.store.postgres.lease import TAKEOVER_SECONDS
-from fairlead_testing.controller.candidates import Candidates, read_messages, write_message
+from fairlead_testing.controller.standbys.candidates import Candidates, read_messages, write_message
 from fairlead_testing.controller.tcp_proxy import TcpProxy
 from fairlead_testing.postgres import PostgresServer
 from fairlead_wire.errors import Refused

@@ -21,7 +21,7 @@ from fairlead_controller.store.errors import RejectedValue, StorageFault
 from fairlead_controller.store.key_binding import bind_key
 from fairlead_controller.store.opening import DatabaseLocation, connect_postgres, create_store, open_shared
 from fairlead_controller.store.tables import Row
-from fairlead_testing.controller.candidates import Candidates, read_messages, write_message
+from fairlead_testing.controller.standbys.candidates import Candidates, read_messages, write_message
 from fairlead_testing.postgres import PASSWORD, ROLE, PostgresServer
 from fairlead_wire.errors import FairleadError, Refused
 

@@ -236,6 +236,8 @@ _COMPONENT_ACTIONS = (MoveAction.PLACE, MoveAction.REPLACE, MoveAction.REMOVE)
 
 def _describe_node_failures(node_diff: NodeDiff | NodeRemoval, observed: NodeObservations) -> Iterator[str]:
     """Yield a message for each failed task, file, object or removal of a node."""
+    if not any(observation.state is TaskState.FAILED for observation in observed.values()):
+        return  # the usual case, which needs no comparison of tasks
     if isinstance(node_diff, NodeDiff):
         yield from _describe_assignment_failures(node_diff, observed)
     for removal in node_diff.current.removals:

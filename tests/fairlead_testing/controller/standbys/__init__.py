@@ -1,0 +1,1 @@
+"""Helpers for tests with several controllers on PostgreSQL."""
