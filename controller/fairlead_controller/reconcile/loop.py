@@ -126,7 +126,6 @@ class ClusterReconciler:
         clusters, self._rate_limiter.fleet_size = await self._store.read(
             lambda repositories: (repositories.clusters.all(), len(repositories.nodes.all()))
         )
-        self._rate_limiter.wait_for_agents(lambda: len(self._sessions.get_connected_ids()))
         for cluster in clusters:
             self.wake(cluster.name)
 
@@ -252,15 +251,12 @@ class ClusterReconciler:
             with structlog.contextvars.bound_contextvars(request=result.request):
                 self._prefetcher.sync_tasks(name, prefetch.list_images_to_prefetch(round_plan.state))
         self._concern_histories[name] = concern_update.history
-        if not round_plan.is_bulk:
-            self._step_timers.stamp_steps(name, round_plan.progress.steps)
+        self._step_timers.stamp_steps(name, round_plan.progress.steps)
         self._propagate_result(name, result)
         if not result.needs_follow_up:
             self._rate_limiter.rest(name, asyncio.get_running_loop().time() - started_at, bool(result.running))
         elif round_plan.is_partial:
             self._rate_limiter.expedite(name)
-        elif round_plan.is_bulk:
-            self._rate_limiter.wait_for_sending(name, len(result.touched))
         self._stale_node_finder.start_if_needed(round_plan.state)
         deadlines = [
             *expiry.values(),

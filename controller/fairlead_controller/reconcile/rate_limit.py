@@ -8,7 +8,7 @@ cluster whose round changed nothing also rests, and a user's change does not wai
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncIterator, Callable
+from collections.abc import AsyncIterator
 from contextlib import AsyncExitStack, asynccontextmanager, suppress
 
 LARGE_FLEET_SIZE = 100
@@ -19,12 +19,6 @@ REST_FACTOR = 30.0
 MAX_REST_SECONDS = 2.0
 """The longest that a cluster without a running operation takes to react to its agents."""
 MAX_OPERATION_REST_SECONDS = 0.5
-SENDING_SECONDS_PER_NODE = 0.002
-MAX_STARTUP_SECONDS = 60.0
-"""The longest that rounds wait for returning agents after the controller has started."""
-ARRIVAL_WINDOW_SECONDS = 3.0
-MIN_ARRIVALS = 10
-"""Rounds start once fewer agents than this have connected within one window."""
 
 
 class RoundRateLimiter:
@@ -36,18 +30,7 @@ class RoundRateLimiter:
         self._rest_ends: dict[str, float] = {}
         self._urgent: set[str] = set()
         self._waits: dict[str, asyncio.Timeout] = {}
-        self._count_connected: Callable[[], int] | None = None
-        self._startup_ends = 0.0
         self.fleet_size = 0
-
-    def wait_for_agents(self, count_connected: Callable[[], int]) -> None:
-        """Postpone the first rounds while agents are returning, because planning from scratch would slow them down."""
-        self._count_connected = count_connected
-        self._startup_ends = asyncio.get_running_loop().time() + MAX_STARTUP_SECONDS
-
-    def wait_for_sending(self, cluster: str, node_count: int) -> None:
-        """Delay the next round of a cluster, so that it does not compete with sending this many assignments."""
-        self._rest_ends[cluster] = asyncio.get_running_loop().time() + node_count * SENDING_SECONDS_PER_NODE
 
     def expedite(self, cluster: str) -> None:
         """Let the cluster's next round start without waiting for its turn."""
@@ -85,18 +68,6 @@ class RoundRateLimiter:
                 async with asyncio.timeout(None) as self._waits[cluster]:
                     await asyncio.sleep(max(0.0, rest_end - time()))
                     await turn.enter_async_context(self._lock)
-                    await self._wait_for_arrivals()
                     await asyncio.sleep(max(0.0, self._next_round_at - time()))
         finally:
             del self._waits[cluster]
-
-    async def _wait_for_arrivals(self) -> None:
-        """Wait until all agents are back, few more arrive, or the startup is over. Later calls return at once."""
-        if (count_connected := self._count_connected) is None:
-            return
-        time = asyncio.get_running_loop().time
-        while (before := count_connected()) < self.fleet_size and time() < self._startup_ends:
-            await asyncio.sleep(ARRIVAL_WINDOW_SECONDS)
-            if count_connected() - before < MIN_ARRIVALS:
-                break
-        self._count_connected = None

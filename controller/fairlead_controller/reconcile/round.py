@@ -55,10 +55,6 @@ from fairlead_wire.protocol.assignment import Assignment
 PLACEMENT_STEP, FILES_STEP = "placement", "files"
 _EMPTY_ASSIGNMENT = Assignment()
 
-MIN_BULK_NODES = 100
-"""From this many changed nodes, computing the progress would noticeably delay their new assignments."""
-_UNKNOWN_PROGRESS = Progress((), done=False, failure="")
-
 
 class OutdatedError(Exception):
     """The database changed after the cluster's state was read, so the round must be planned again."""
@@ -76,8 +72,6 @@ class RoundPlan:
     phase: PhasePlan = field(default_factory=PhasePlan)
     is_partial: bool = False
     """Whether more changes could start than fit into one round."""
-    is_bulk: bool = False
-    """Whether the round changes so many nodes that it leaves computing the progress to the next round."""
 
     @property
     def is_waiting_for_connectivity(self) -> bool:
@@ -96,7 +90,7 @@ class RoundPlan:
         """Return the rollout progress of one running operation, narrowed to its node if it has one."""
         if operation.kind is OperationKind.REBOOT:  # each wave has waited for its own nodes
             return replace(self.progress, done=self.state.cluster.rolling is None, failure="")
-        if not operation.node or self.is_bulk:
+        if not operation.node:
             return self.progress
         return narrow_progress(self.state, self.progress, operation, is_alone=len(running) == 1)
 
@@ -179,9 +173,8 @@ def plan_round(state: ClusterState) -> RoundPlan:
     )
     # A node's moves go first. The change that a finished multi-phase operation needs follows in the next round.
     changes = replace(changes, assignments={**phase.assignments, **changes.assignments})
-    is_bulk = len(changes.assignments) >= MIN_BULK_NODES and state.cluster.rolling is None
-    progress = _UNKNOWN_PROGRESS if is_bulk else add_rolling_progress(state, _compute_progress(state, moves))
-    return RoundPlan(state, ready, changes, progress, pending_drains, phase, len(ready) < len(startable), is_bulk)
+    progress = add_rolling_progress(state, _compute_progress(state, moves))
+    return RoundPlan(state, ready, changes, progress, pending_drains, phase, len(ready) < len(startable))
 
 
 def compute_round_progress(state: ClusterState) -> Progress:

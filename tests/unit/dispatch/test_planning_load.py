@@ -14,11 +14,9 @@ from fairlead_controller.offload import MIN_OFFLOADED_NODES, run_sized
 from fairlead_controller.plan.memo import Memo
 from fairlead_controller.process.capacity import MAX_BLOCKS_PER_NODE, FullCollector
 from fairlead_controller.reconcile.rate_limit import (
-    ARRIVAL_WINDOW_SECONDS,
     LARGE_FLEET_SIZE,
     MAX_OPERATION_REST_SECONDS,
     MAX_REST_SECONDS,
-    MAX_STARTUP_SECONDS,
     RoundRateLimiter,
 )
 from fairlead_testing.virtual_time import VirtualLoop, run_virtual
@@ -72,20 +70,6 @@ def test_resting_cluster_delays_no_other_cluster(size: int, has_operation: bool,
         return list(await asyncio.gather(run_round(limiter, "idle"), run_round(limiter, "other")))
 
     assert run_virtual(main()) == pytest.approx([start, 0], abs=0.001)
-
-
-@pytest.mark.parametrize(
-    ("agents_per_second", "start"),
-    [(0, ARRIVAL_WINDOW_SECONDS), (500, 4 * ARRIVAL_WINDOW_SECONDS), (10, MAX_STARTUP_SECONDS)],
-)
-def test_first_rounds_wait_for_returning_agents_but_a_change_does_not(agents_per_second: int, start: float) -> None:
-    async def main() -> list[float]:
-        limiter, time = create_limiter(5000), asyncio.get_running_loop().time
-        limiter.wait_for_agents(lambda: int(agents_per_second * time()))
-        limiter.expedite("changed")
-        return list(await asyncio.gather(*(run_round(limiter, name) for name in ("first", "second", "changed"))))
-
-    assert run_virtual(main()) == pytest.approx([start, start, 0], abs=0.001)
 
 
 @pytest.mark.parametrize("is_resting", [False, True])
