@@ -5,6 +5,7 @@ from __future__ import annotations
 import hashlib
 import itertools
 import sqlite3
+import threading
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from functools import cache
@@ -77,6 +78,7 @@ class MemoryStore:
         self._engine = _new_engine()
         self._sealer = sealer or ValueCipher(bytes(KEY_BYTES), create_deterministic_random())
         self._mirrors = TableCache()
+        self._lock = threading.RLock()  # a test may prepare data while the server runs on another thread
         (content or _template_engine().raw_connection().driver_connection).backup(self._connection)
 
     @property
@@ -87,7 +89,7 @@ class MemoryStore:
 
     def now(self, work: Callable[[Repositories], T]) -> T:
         """Run a write transaction synchronously, for test setup."""
-        with translate_database_errors("memory"), Session(self._engine) as session, session.begin():
+        with self._lock, translate_database_errors("memory"), Session(self._engine) as session, session.begin():
             return work(SqlRepositories(session, self._sealer, self._mirrors))
 
     def clone(self) -> MemoryStore:

@@ -45,7 +45,9 @@ async def test_fleet_wide_change_queries_the_database_once() -> None:
             with record_sql() as statements:
                 server.dispatch.sessions.push_image_sources()
                 await until_all(members, lambda member: member.sources_at > start)
-    assert _list_queried_tables(statements) == ["registry", "proxy"]
+    # The events of the new sessions may still cause background tasks to read the clusters.
+    assert [table for table in _list_queried_tables(statements) if table != "cluster"] == ["registry", "proxy"]
+    assert len(statements) < FLEET_SIZE
 
 
 async def test_reading_cluster_state_makes_no_per_node_queries() -> None:

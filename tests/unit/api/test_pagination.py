@@ -19,8 +19,10 @@ from fairlead_controller.api.pagination import (
 from fairlead_wire.errors import Invalid
 from fairlead_wire.reasons import Reason
 
+NAME_CHARACTERS = st.characters(codec="utf-8", exclude_characters="\0")
 
-@given(st.sets(st.text(max_size=5), max_size=40), st.integers(1, 9))
+
+@given(st.sets(st.text(NAME_CHARACTERS, max_size=5), max_size=40), st.integers(1, 9))
 def test_pages_concatenate_to_full_list(names: set[str], size: int) -> None:
     entries, collected, token = sorted(names), [], ""
     while True:
@@ -32,7 +34,7 @@ def test_pages_concatenate_to_full_list(names: set[str], size: int) -> None:
     assert collected == entries
 
 
-@given(st.sets(st.text(max_size=3), min_size=2, max_size=30), st.integers(1, 5), st.randoms())
+@given(st.sets(st.text(NAME_CHARACTERS, max_size=3), min_size=2, max_size=30), st.integers(1, 5), st.randoms())
 def test_removal_between_pages_skips_no_other_entry(names: set[str], size: int, chance: Random) -> None:
     entries, collected, token = sorted(names), [], ""
     while True:

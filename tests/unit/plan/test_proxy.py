@@ -31,7 +31,7 @@ def test_working_proxy_has_no_findings(state: dict[str, Any]) -> None:
         ({"proxy_restart_pending": True}, RESTART_COMMAND),
         ({**LOADED, "proxy_restart_pending": True, "claimed": True, "live_restore": False}, "node drain web-1"),
         ({**LOADED, "https_proxy": "http://other:1"}, "daemon.json"),
-        ({**OWN, "controller": "fleet.example.com"}, "Add fleet.example.com to"),
+        ({**OWN, "controllers": ("fleet.example.com",)}, "Add fleet.example.com to"),
     ],
 )
 def test_proxy_mismatch_is_a_warning_with_its_remedy(state: dict[str, Any], remedy: str) -> None:

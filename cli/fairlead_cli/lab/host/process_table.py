@@ -55,8 +55,12 @@ def send_signal(pid: int, number: signal.Signals) -> None:
         os.kill(pid, number)
 
 
-def stop_process(pid: int, signals: Sequence[signal.Signals] = (signal.SIGTERM, signal.SIGKILL)) -> None:
-    """Send each signal in turn until the process exits, even if it is frozen. Raises LabError if it keeps running."""
+def stop_process(pid: int, signals: Sequence[signal.Signals] = ()) -> None:
+    """Send each signal in turn until the process exits, even if it is frozen. Raises LabError if it keeps running.
+
+    The default is SIGTERM and then SIGKILL, which Windows does not have when it imports this module.
+    """
+    signals = signals or (signal.SIGTERM, signal.SIGKILL)
     for number in signals:
         send_signal(pid, number)
         send_signal(pid, signal.SIGCONT)

@@ -169,11 +169,12 @@ class NodeForgetter:
         node = await deps.store.read(lambda repositories: repositories.nodes.get_by_name(name))
         if node is None or node.id not in deps.sessions.get_connected_ids():
             return
-        last_seen = deps.sessions.get_last_seen().get(node.id)
         probe = session_pb2.Instruction(show_assignment=session_pb2.ShowAssignment())
         with suppress(FairleadError):
             await deps.instructions.execute(node.id, probe, PROBE_TIMEOUT_SECONDS)
             return
+        # A message that was in transit when the node failed has arrived by now, and is no sign of life.
+        last_seen = deps.sessions.get_last_seen().get(node.id)
         while node.id in deps.sessions.get_connected_ids() and deps.sessions.get_last_seen().get(node.id) == last_seen:  # noqa: ASYNC110
             await asyncio.sleep(POLL_INTERVAL_SECONDS)
 
