@@ -31,7 +31,7 @@ from fairlead_testing.controller.process import ControllerProcess
 from fairlead_testing.planner.world import ZONE
 from fairlead_testing.postgres import run_postgres
 
-FLEETS = "1000 5000 5x1000 5x1000-postgres"
+FLEETS = "5x1000 5x1000-postgres"
 REPEATS = 3
 REST_SECONDS = 10.0
 MEMORY_BUDGET_KIB = 200
