@@ -153,7 +153,7 @@ class Member:
         return command
 
 
-def stop_member(data: Path, signals: tuple[signal.Signals, ...] = (signal.SIGTERM, signal.SIGKILL)) -> bool:
+def stop_member(data: Path, signals: tuple[signal.Signals, ...] = ()) -> bool:
     """Stop the controller with this data directory, and return whether it was running.
 
     The supervisor is stopped first, so that it cannot restart the controller.

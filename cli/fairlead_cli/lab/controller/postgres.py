@@ -33,7 +33,7 @@ START_TIMEOUT_SECONDS = 120.0
 STATUS_LINE = 7  # in postmaster.pid, counted from zero
 ACCESS_RULES = f"host {DATABASE} {ROLE} 127.0.0.0/8 scram-sha-256\n"
 # SIGINT is PostgreSQL's fast shutdown, and SIGQUIT its immediate shutdown.
-STOP_SIGNALS = (signal.SIGINT, signal.SIGQUIT, signal.SIGKILL)
+STOP_SIGNALS = ("SIGINT", "SIGQUIT", "SIGKILL")
 
 
 def find_programs(root: Path = Path("/")) -> Path | None:
@@ -129,7 +129,7 @@ def stop_server(lab: Lab) -> bool:
     """Stop the server, and return whether it was running."""
     pid = find_pid(lab)
     if pid is not None:
-        process_table.stop_process(pid, STOP_SIGNALS)
+        process_table.stop_process(pid, [signal.Signals[name] for name in STOP_SIGNALS])
     return pid is not None
 
 
