@@ -19,7 +19,14 @@ from fairlead_controller.api.dependencies import get_agent_image
 
 VERSION = tomllib.loads((ROOT / "pyproject.toml").read_text(encoding="utf-8"))["project"]["version"]
 VERSIONED_NAME = re.compile(r"fairlead(?:/agent:|/controller:|-)(\d+\.\d+\.\d+)")
-FILES_WITH_COPIES = ("README.md", "docs/**/*.md", "docs/examples/*.*", "deploy/systemd/*", "deploy/images/*/*.*")
+FILES_WITH_COPIES = (
+    "README.md",
+    "docs/**/*.md",
+    "docs/examples/*.*",
+    "deploy/systemd/*",
+    "deploy/compose/*.yaml",
+    "deploy/images/*/*.*",
+)
 
 
 def test_installed_version_matches_pyproject() -> None:
