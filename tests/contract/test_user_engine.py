@@ -26,7 +26,7 @@ from fairlead_testing.docker_cli.socket_proxy import DockerSocketProxy
 from fairlead_testing.images.engine_image import get_docker_socket
 from fairlead_testing.images.small_registry import SmallRegistry
 
-pytestmark = [pytest.mark.engine, pytest.mark.slow]
+pytestmark = pytest.mark.engine
 RUN_FOREVER_SCRIPT = "trap 'exit 0' TERM; echo ready; while :; do sleep 0.05; done"
 
 

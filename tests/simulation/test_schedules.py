@@ -54,7 +54,7 @@ def test_sample_schedule(seed: int) -> None:
     assert not result.broken, str(result)
 
 
-@pytest.mark.slow
+@pytest.mark.exhaustive
 @pytest.mark.timeout(900)
 def test_fleet_converges_under_random_fault_schedules(seeds: range, workers: SimulationPool) -> None:
     trace_lines = 0 if len(seeds) == 1 else 60

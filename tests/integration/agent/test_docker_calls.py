@@ -17,7 +17,7 @@ from fairlead_testing.docker_cli.engine_session import DockerApiHarness, run_doc
 from fairlead_wire.errors import FairleadError
 from fairlead_wire.protocol.grpc_status import from_rpc_error
 
-pytestmark = [pytest.mark.engine, pytest.mark.slow]
+pytestmark = pytest.mark.engine
 RUN_FOREVER_SCRIPT = "trap 'exit 0' TERM; echo ready; while :; do sleep 0.05; done"
 LOG_LINE = "x" * 1015
 LOG_LINE_COUNT = 32_000

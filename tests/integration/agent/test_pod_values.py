@@ -12,7 +12,7 @@ from fairlead_agent.runtime.user_port import EngineRequest
 from fairlead_testing.docker_cli.engine_session import run_docker_api_harness
 from fairlead_wire.security.identity import Role
 
-pytestmark = [pytest.mark.engine, pytest.mark.slow]
+pytestmark = pytest.mark.engine
 SECRET = "hunter2"
 
 

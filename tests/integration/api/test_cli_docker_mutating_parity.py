@@ -19,7 +19,7 @@ from fairlead_testing.docker_cli.engine_fleet import connect_local_engine, run_r
 from fairlead_testing.docker_cli.terminal import run_in_terminal
 from fairlead_testing.images.engine_image import import_test_image
 
-pytestmark = [pytest.mark.engine, pytest.mark.timeout(180), pytest.mark.slow]
+pytestmark = [pytest.mark.engine, pytest.mark.timeout(180)]
 
 FAIRLEAD = str(Path(sys.executable).parent / "fairlead")
 HOST_CONFIG_KEYS = (

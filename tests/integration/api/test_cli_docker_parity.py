@@ -27,7 +27,7 @@ from fairlead_testing.controller.cli_runner import CliResult, Run
 from fairlead_testing.images.engine_image import get_docker_socket, import_test_image
 from fairlead_wire.protocol.docker_calls import RELAY_TARGET
 
-pytestmark = [pytest.mark.engine, pytest.mark.timeout(180), pytest.mark.slow]
+pytestmark = [pytest.mark.engine, pytest.mark.timeout(180)]
 
 SCRIPT = "echo out; echo err >&2; echo more; exec sleep 600"
 

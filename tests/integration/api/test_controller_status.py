@@ -99,7 +99,7 @@ def test_user_with_a_cluster_scoped_role_sees_no_controllers(beside, set_status)
     assert "ctl-" not in f"{beside.do(read_all())}{render_controllers(beside, ('lab',))}"
 
 
-@pytest.mark.slow  # needs Chromium
+@pytest.mark.browser
 async def test_dashboard_updates_the_list_of_controllers_and_is_accessible(set_status):
     set_status(LEADER, STANDBY)
     async with run_web_command("test") as link, open_dashboard(link) as page:
@@ -109,7 +109,7 @@ async def test_dashboard_updates_the_list_of_controllers_and_is_accessible(set_s
         await check_usable(page)
 
 
-@pytest.mark.slow  # needs promtool
+@pytest.mark.external  # needs promtool
 def test_availability_alerts_fire_only_for_the_affected_fleets(tmp_path):
     series = {}
     for fleet, kind, standbys, since in (

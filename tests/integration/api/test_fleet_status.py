@@ -57,7 +57,7 @@ def test_status_node_show_and_metrics_agree(fairlead, troubled):
     } <= set(fairlead("metrics", "show").out.splitlines())
 
 
-@pytest.mark.slow  # needs promtool
+@pytest.mark.external  # needs promtool
 def test_promtool_accepts_metrics_alert_rules_and_grafana_queries(beside, fairlead, troubled, tmp_path):
     beside.store(lambda stored: stored.snapshots.put(build_snapshot_record(time.time())))
     metrics = fairlead("metrics", "show").out
@@ -89,7 +89,7 @@ def test_promtool_accepts_metrics_alert_rules_and_grafana_queries(beside, fairle
     run_promtool("test", "rules", tmp_path / "test.yaml")
 
 
-@pytest.mark.slow  # needs promtool
+@pytest.mark.external  # needs promtool
 def test_snapshot_alerts_fire_only_for_the_affected_clusters(tmp_path):
     hour, now = 3600, 9 * 86_400
 
@@ -138,7 +138,7 @@ def test_snapshot_alerts_fire_only_for_the_affected_clusters(tmp_path):
     run_promtool("test", "rules", tmp_path / "test.yaml")
 
 
-@pytest.mark.slow  # needs promtool
+@pytest.mark.external  # needs promtool
 def test_stalled_upgrade_alert_ignores_pauses_and_progressing_waves(tmp_path):
     series = {
         ("stalled", "running", "a"): "1x20",
@@ -164,7 +164,7 @@ def test_stalled_upgrade_alert_ignores_pauses_and_progressing_waves(tmp_path):
     run_promtool("test", "rules", tmp_path / "test.yaml")
 
 
-@pytest.mark.slow  # needs promtool
+@pytest.mark.external  # needs promtool
 def test_expiry_alerts_ignore_distant_and_unknown_dates(tmp_path):
     days_left = {("ca", "old"): 179, ("ca", "new"): 181, ("certificate", "stuck"): 29, ("certificate", "renewed"): 31}
     inputs = [

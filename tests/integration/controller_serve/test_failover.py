@@ -29,7 +29,7 @@ from fairlead_testing.ports import reserve_port
 from fairlead_testing.postgres import get_shared_server, run_postgres
 from fairlead_wire.display.controllers import get_role_name
 
-pytestmark = [pytest.mark.slow, pytest.mark.timeout(300)]
+pytestmark = [pytest.mark.external, pytest.mark.timeout(300)]
 TIMEOUT_SECONDS = 60.0
 WEB_PORT = reserve_port()
 

@@ -35,7 +35,7 @@ from fairlead_wire.errors import FairleadError, Refused
 from fairlead_wire.security.audit_chain import AuditLine, ChainVerifier
 
 __all__ = ["postgres_server", "url_file"]
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.external
 
 T = TypeVar("T")
 Content = dict[str, list[dict[str, Any]]]

@@ -22,7 +22,7 @@ from fairlead_testing.ports import reserve_port
 from fairlead_testing.sso.dex import EMAIL, GROUP, Dex, run_dex
 from fairlead_testing.sso.scripted_browser import Page, ScriptedBrowser
 
-pytestmark = [pytest.mark.slow, pytest.mark.timeout(1500)]
+pytestmark = [pytest.mark.external, pytest.mark.timeout(1500)]
 
 FAIRLEAD, SECRET, TIMEOUT_SECONDS = str(product_cli.find_executable("fairlead")), "s3cret/of+the=client", 120
 

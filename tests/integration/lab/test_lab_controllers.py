@@ -18,7 +18,7 @@ from fairlead_cli.lab.controller.failover import Failover, Fault
 from fairlead_cli.lab.names import Lab
 from fairlead_cli.lab.network import LabAddresses
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.external
 
 LAB = Lab("spare", 1, controllers=2)
 ADDRESSES = LabAddresses(IPv4Network("127.35.2.0/24"))

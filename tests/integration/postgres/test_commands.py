@@ -13,7 +13,7 @@ from fairlead_controller.store.key_sources import KeyKind, KeySource
 from fairlead_testing.controller.standbys.candidates import Candidates, read_messages
 from fairlead_testing.postgres import PASSWORD
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.external
 
 
 def run_init(data: Path, url_file: Path | None = None) -> int:

@@ -15,7 +15,7 @@ from fairlead_controller.store.port import Store
 from fairlead_testing.controller.standbys.candidates import Candidates, read_messages, write_message
 from fairlead_testing.postgres import PostgresServer, wait_until
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.external
 
 
 async def write_until_crash(store: Store, server: PostgresServer) -> list[str]:

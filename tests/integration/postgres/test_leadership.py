@@ -24,7 +24,7 @@ from fairlead_testing.controller.tcp_proxy import TcpProxy
 from fairlead_testing.postgres import PostgresServer
 from fairlead_wire.errors import Refused
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.external
 
 
 @pytest.fixture(autouse=True)

@@ -25,7 +25,7 @@ from fairlead_testing.controller.standbys.candidates import Candidates, read_mes
 from fairlead_testing.postgres import PASSWORD, ROLE, PostgresServer
 from fairlead_wire.errors import FairleadError, Refused
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.external
 
 
 def read_database_name(url_file: Path) -> str:

@@ -24,7 +24,7 @@ from fairlead_testing.s3_server import S3Server
 from fairlead_wire.protocol.facts import Facts
 from fairlead_wire.security.identity import generate_key
 
-pytestmark = [pytest.mark.slow, pytest.mark.timeout(600)]
+pytestmark = [pytest.mark.external, pytest.mark.timeout(600)]
 
 IMAGE = "docker.io/example/app:1"
 

@@ -34,7 +34,7 @@ from fairlead_wire.errors import Invalid, Missing, Refused
 from fairlead_wire.reasons import Reason
 from fairlead_wire.util.atomic_files import write_private
 
-pytestmark = [pytest.mark.slow, pytest.mark.timeout(600)]
+pytestmark = [pytest.mark.external, pytest.mark.timeout(600)]
 
 NOON = 20_000.5 * DAY_SECONDS
 CLOCK = Clock(lambda: NOON, os.urandom)

@@ -25,7 +25,7 @@ from fairlead_wire.errors import Refused
 from fairlead_wire.reasons import Reason
 from fairlead_wire.security.identity import encode_key_pem, generate_key
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.external
 
 SECRET = "very/secret"
 

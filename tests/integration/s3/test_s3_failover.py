@@ -26,7 +26,7 @@ from fairlead_testing.postgres import PostgresServer, postgres_server, url_file
 from fairlead_testing.s3_server import S3Server
 
 __all__ = ["postgres_server", "url_file"]
-pytestmark = [pytest.mark.slow, pytest.mark.timeout(600)]
+pytestmark = [pytest.mark.external, pytest.mark.timeout(600)]
 
 CLOCK = create_system_clock()
 KEPT, CHANGED, DELETED, UNSENT = (f"example.com/{name}:1" for name in ("kept", "changed", "deleted", "unsent"))

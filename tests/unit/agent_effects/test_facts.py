@@ -165,7 +165,7 @@ async def test_agent_follows_current_host_resolvers(root: Path, tmp_path: Path) 
     assert agent_file.read_text() == "nameserver 192.0.2.53\n", "a host that has none yet, as at a boot, says nothing"
 
 
-@pytest.mark.slow  # needs a default route
+@pytest.mark.external  # needs a default route
 async def test_source_address_prefers_ipv4_for_dual_stack_controller(monkeypatch: pytest.MonkeyPatch) -> None:
     """A node's address must be in an address family that Services support."""
     addresses = {socket.AF_INET: ("192.0.2.1", 9), socket.AF_INET6: ("2001:db8::10", 9, 0, 0)}
@@ -224,7 +224,7 @@ async def test_docker_root_is_known_before_docker_responds(tmp_path: Path) -> No
     assert await find_docker_root(runtime, tmp_path) == "/data/docker"
 
 
-@pytest.mark.slow  # needs iproute2
+@pytest.mark.external  # needs iproute2
 @pytest.mark.parametrize(("address", "mtu"), [("127.0.0.1", 65536), ("192.0.2.1", 0), ("", 0)])
 async def test_mtu_comes_from_interface_with_node_address(address: str, mtu: int) -> None:
     assert await read_mtu(address) == mtu

@@ -240,7 +240,7 @@ def test_go_license_table_is_built_from_module_sources(tmp_path: Path) -> None:
     }
 
 
-@pytest.mark.slow  # needs Go
+@pytest.mark.external  # needs Go
 def test_module_parser_agrees_with_go_version_command(tmp_path: Path) -> None:
     """The toolchain version in a real program must match `go env GOVERSION`."""
     source = tmp_path / "main.go"

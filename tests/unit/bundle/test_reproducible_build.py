@@ -28,7 +28,7 @@ def build_bundle(checkout: Path, cache: Path) -> str:
     return contents.digest
 
 
-@pytest.mark.slow
+@pytest.mark.external
 def test_two_builds_from_source_produce_identical_bundles(tmp_path: Path) -> None:
     first = build_bundle(tmp_path / "one", tmp_path / "cache")
     second = build_bundle(tmp_path / "somewhere" / "else", tmp_path / "other" / "cache")

@@ -14,7 +14,7 @@ from fairlead_controller.store.port import Store
 from fairlead_testing.controller.memory_store import MemoryStore
 from fairlead_testing.postgres import postgres_server, url_file  # noqa: F401
 
-POSTGRES = pytest.param("postgres", marks=pytest.mark.slow)
+POSTGRES = pytest.param("postgres", marks=pytest.mark.external)
 
 
 @pytest.fixture

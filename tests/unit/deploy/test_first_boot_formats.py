@@ -20,7 +20,7 @@ from fairlead_cli.images.progress import StepReporter, ignore_progress
 from fairlead_cli.render.provisioning import JOIN_SCRIPT_PATH, ProvisioningFormat, render_first_boot_config
 from fairlead_controller.api.actions.join_command import build_join_command
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.external
 
 IGNITION = "github.com/coreos/ignition/v2/validate@v2.24.0"
 NEEDED_BY_CLOUD_INIT = ("configobj", "jinja2", "jsonpatch", "jsonschema", "oauthlib", "pyserial", "pyyaml", "requests")

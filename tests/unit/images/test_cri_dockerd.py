@@ -18,7 +18,7 @@ from fairlead_cli.shipped_files import ROOT
 TIMEOUT_SECONDS = 900
 
 
-@pytest.mark.slow
+@pytest.mark.external
 @pytest.mark.timeout(TIMEOUT_SECONDS)
 def test_working_set_excludes_the_inactive_page_cache() -> None:
     recipes, cache = load_recipes(ROOT), BuildCache(get_default_cache_root(os.environ, Path.home()))
