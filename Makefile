@@ -35,13 +35,13 @@ images: lab-engine        ## Install the test packages and build the images into
 	deploy/test-packages.sh
 	fairlead images build
 
-test: $(VENV)/ready       ## Run the static checks and the fast tests (5 minutes, no root, no Docker)
+test: $(VENV)/ready       ## Run the static checks and the fast tests (4 minutes, no root, no Docker)
 	@$(MAKE) -j 2 --keep-going check fast-tests
 
 fast-tests: $(VENV)/ready
 	$(SUITES) run fast $(ARGS)
 
-test-%: $(VENV)/ready FORCE ## Run one suite, such as test-e2e or test-system
+test-%: $(VENV)/ready FORCE ## Run one suite or part, such as test-e2e or test-faults
 	@if [[ " $$($(SUITES) names needs_engine) " == *" $* "* ]]; then $(MAKE) images; fi
 	$(SUITES) run $* $(ARGS)
 
@@ -50,7 +50,7 @@ test-all: $(VENV)/ready   ## Run `make test` and every suite in turn, continuing
 	for target in test $$(printf 'test-%s ' $$($(SUITES) names in_test_all)); do $(MAKE) $$target || failed+=" $$target"; done; \
 	if [[ $$failed ]]; then echo "Failed:$$failed" >&2; exit 1; fi
 
-suites: $(VENV)/ready     ## List the test suites and their budgets
+suites: $(VENV)/ready     ## List the test suites and their parts
 	@$(SUITES) list
 
 coverage: $(VENV)/ready   ## Measure the coverage of the fast tests and write build/coverage/index.html

@@ -11,44 +11,45 @@ import os
 import signal
 import subprocess
 import sys
+import tempfile
 import time
 import tomllib
 from collections.abc import Collection, Sequence
-from dataclasses import dataclass, field
+from contextlib import suppress
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 
 TESTS = Path(__file__).resolve().parent
 ROOT = TESTS.parent
 REPORTS = ROOT / "build" / "test-results"
 FAIRLEAD = str(Path(sys.executable).with_name("fairlead"))
-BUILD_SECONDS = 3600
+HEARTBEAT_VARIABLE = "FAIRLEAD_TEST_HEARTBEAT"
+HEARTBEAT_FILE = os.environ.get(HEARTBEAT_VARIABLE)
+NO_TESTS_SELECTED = 5  # an exit code of pytest
 TEARDOWN_SECONDS = 120
 LAB_DOWN_SECONDS = 300
 
 
 @dataclass(frozen=True)
-class Suite:
+class Part:
     """A named selection of tests with a time budget. The top of suites.toml describes the fields."""
 
     name: str
     description: str
     budget_minutes: float
     tests: Sequence[str]
-    timeout_minutes: float | None = None
+    stall_minutes: float = 60
     any_marker: Sequence[str] = ()
     no_marker: Sequence[str] = ()
     labs: Sequence[str] = ()
+    shares_lab: bool = False
     extra_images: Sequence[str] = ()
+    programs: Sequence[str] = ()
     needs_engine: bool = True
     variant: bool = False
     in_test_all: bool = True
     pytest_args: Sequence[str] = ()
     env: dict[str, str] = field(default_factory=dict)
-
-    @property
-    def target(self) -> str:
-        """The make target that runs this suite."""
-        return "test" if self.name == "fast" else f"test-{self.name}"
 
     @property
     def marker_expression(self) -> str:
@@ -57,7 +58,7 @@ class Suite:
         return " and ".join([*required, *(f"not {marker}" for marker in self.no_marker)])
 
     def selects(self, test_id: str, markers: Collection[str]) -> bool:
-        """Return whether this suite runs a test. `test_id` is FILE::FUNCTION, relative to tests/."""
+        """Return whether this part runs a test. `test_id` is FILE::FUNCTION, relative to tests/."""
         return (
             any(test_id == entry or test_id.startswith((f"{entry}/", f"{entry}::")) for entry in self.tests)
             and (not self.any_marker or any(marker in markers for marker in self.any_marker))
@@ -65,39 +66,105 @@ class Suite:
         )
 
 
-def load_suites() -> dict[str, Suite]:
-    """Read suites.toml and return the suites by name, in the order of the file."""
-    tables = tomllib.loads((TESTS / "suites.toml").read_text(encoding="utf-8"))
-    return {name: Suite(name, **table) for name, table in tables.items()}
+@dataclass(frozen=True)
+class Suite:
+    """The parts that one make target runs, in order."""
+
+    name: str
+    description: str
+    parts: Sequence[Part]
+
+    @property
+    def target(self) -> str:
+        """The make target that runs this suite."""
+        return "test" if self.name == "fast" else f"test-{self.name}"
+
+    def list_sessions(self) -> list[Part]:
+        """Return one part for each pytest session, by joining the parts that share a lab."""
+        sessions: list[Part] = []
+        for part in self.parts:
+            sessions.append(join_parts(sessions.pop(), part) if part.shares_lab and sessions else part)
+        return sessions
 
 
-def pytest_command(suite: Suite, extra_args: Sequence[str] = ()) -> list[str]:
-    """Return the command line that runs a suite and writes its JUnit XML report."""
+def join_parts(first: Part, second: Part) -> Part:
+    """Return a part that runs the tests of both parts, with the markers, arguments and environment of the first."""
+    return replace(
+        first,
+        name=f"{first.name}+{second.name}",
+        budget_minutes=first.budget_minutes + second.budget_minutes,
+        tests=[*first.tests, *second.tests],
+        labs=sorted({*first.labs, *second.labs}),
+        extra_images=[*first.extra_images, *second.extra_images],
+        programs=[*first.programs, *second.programs],
+    )
+
+
+def load_suites() -> list[Suite]:
+    """Read suites.toml and return the suites in the order of the file."""
+    suites = []
+    for name, table in tomllib.loads((TESTS / "suites.toml").read_text(encoding="utf-8")).items():
+        tables = {name: table} if "tests" in table else table
+        parts = [Part(key, **fields) for key, fields in tables.items() if key != "description"]
+        suites.append(Suite(name, table["description"], parts))
+    return suites
+
+
+def index_targets(suites: Sequence[Suite]) -> dict[str, Suite]:
+    """Map each NAME of `make test-NAME` to its suite, or to a suite with only the named part."""
+    return {
+        target.name: target
+        for suite in suites
+        for target in (suite, *(Suite(part.name, part.description, [part]) for part in suite.parts))
+    }
+
+
+def build_pytest_command(part: Part, extra_args: Sequence[str] = ()) -> list[str]:
+    """Return the command line that runs a part and writes its JUnit XML report."""
     return [
-        *(sys.executable, "-m", "pytest", "--durations=10", "-m", suite.marker_expression),
-        *(f"--junitxml={REPORTS / suite.name}.xml", "-o", f"junit_suite_name={suite.name}"),
-        *suite.pytest_args,
+        *(sys.executable, "-m", "pytest", "-p", "suites", "--durations=10", "-m", part.marker_expression),
+        *(f"--junitxml={REPORTS / part.name}.xml", "-o", f"junit_suite_name={part.name}"),
+        *part.pytest_args,
         *extra_args,
-        *(str(TESTS / entry) for entry in suite.tests),
+        *(str(TESTS / entry) for entry in part.tests),
     ]
 
 
-def remove_labs(suite: Suite) -> None:
-    """Remove the labs of a suite, including any that an interrupted run left behind."""
-    for lab in suite.labs:
+def pytest_runtest_logreport() -> None:
+    """Report progress to `run_until_stalled` after each phase of a test. pytest loads this hook with `-p suites`."""
+    if HEARTBEAT_FILE:
+        os.utime(HEARTBEAT_FILE)
+
+
+def install_requirements(part: Part) -> bool:
+    """Build a part's images and install its programs, so that no test timeout applies. Return whether that worked."""
+    installers = (
+        ([FAIRLEAD, "images", "build"], part.extra_images),
+        ([sys.executable, "-m", "fairlead_testing.programs"], part.programs),
+    )
+    return all(subprocess.call([*command, *names], cwd=TESTS) == 0 for command, names in installers if names)
+
+
+def remove_labs(part: Part) -> None:
+    """Remove the labs of a part, including any that an interrupted run left behind."""
+    for lab in part.labs:
         command = [FAIRLEAD, "lab", "down", "--name", lab]
         subprocess.run(command, check=True, stdout=subprocess.DEVNULL, timeout=LAB_DOWN_SECONDS)
 
 
-def run_with_timeout(command: Sequence[str], env: dict[str, str], seconds: float) -> int | None:
-    """Run a command and return its exit code, or None if it timed out.
+def run_until_stalled(command: Sequence[str], env: dict[str, str], seconds: float) -> int | None:
+    """Run a command and return its exit code, or None if it did not touch its heartbeat file for `seconds`.
 
-    The timeout sends SIGINT first, so that pytest still tears down its fixtures and writes its report.
+    A stalled command receives SIGINT first, so that pytest still tears down its fixtures and writes its report.
     """
-    with subprocess.Popen(command, cwd=ROOT, env=env) as process:
+    with (
+        tempfile.NamedTemporaryFile(prefix="heartbeat-") as heartbeat,
+        subprocess.Popen(command, cwd=ROOT, env={**env, HEARTBEAT_VARIABLE: heartbeat.name}) as process,
+    ):
         try:
-            return process.wait(seconds)
-        except subprocess.TimeoutExpired:
+            while (remaining := Path(heartbeat.name).stat().st_mtime + seconds - time.time()) > 0:
+                with suppress(subprocess.TimeoutExpired):
+                    return process.wait(remaining)
             process.send_signal(signal.SIGINT)
             return None
         finally:
@@ -107,55 +174,66 @@ def run_with_timeout(command: Sequence[str], env: dict[str, str], seconds: float
                 process.kill()
 
 
-def run_suite(suite: Suite, extra_args: Sequence[str] = ()) -> bool:
-    """Run a suite on fresh labs, print a summary line, and return whether the suite passed."""
+def run_part(part: Part, extra_args: Sequence[str] = ()) -> tuple[int | None, str]:
+    """Run a part on fresh labs. Return pytest's exit code, or None if pytest did not finish, and a summary line."""
     factor = float(os.environ.get("FAIRLEAD_BUDGET_FACTOR") or 1)
-    budget_minutes = suite.budget_minutes * factor
-    timeout_minutes = (suite.timeout_minutes or suite.budget_minutes) * factor
-    (REPORTS / f"{suite.name}.xml").unlink(missing_ok=True)
-    if suite.extra_images:
-        subprocess.run([FAIRLEAD, "images", "build", *suite.extra_images], check=True, timeout=BUILD_SECONDS)
-    remove_labs(suite)
+    budget_minutes, stall_minutes = part.budget_minutes * factor, part.stall_minutes * factor
+    (REPORTS / f"{part.name}.xml").unlink(missing_ok=True)
+    if not install_requirements(part):
+        return None, f"Suite {part.name} failed: its images or programs could not be installed"
+    remove_labs(part)
     started = time.monotonic()
     try:
-        exit_code = run_with_timeout(
-            pytest_command(suite, extra_args), {**suite.env, **os.environ}, timeout_minutes * 60
+        exit_code = run_until_stalled(
+            build_pytest_command(part, extra_args), {**part.env, **os.environ}, stall_minutes * 60
         )
     finally:
         if not os.environ.get("FAIRLEAD_KEEP_LABS"):
-            remove_labs(suite)
+            remove_labs(part)
+    if exit_code is None:
+        return None, f"Suite {part.name} failed: no test progressed for {stall_minutes:g} minutes"
     minutes = (time.monotonic() - started) / 60
-    result = {0: "passed", None: "timed out"}.get(exit_code, "failed")
+    result = {0: "passed", NO_TESTS_SELECTED: "selected no tests"}.get(exit_code, "failed")
     warning = ", over budget" if minutes > budget_minutes else ""
-    print(f"Suite {suite.name} {result} in {minutes:.1f} of {budget_minutes:g} minutes{warning}", flush=True)
-    return exit_code == 0
+    return exit_code, f"Suite {part.name} {result} in {minutes:.1f} of {budget_minutes:g} minutes{warning}"
+
+
+def run_suite(suite: Suite, extra_args: Sequence[str] = ()) -> bool:
+    """Run all parts of a suite even if one fails, print their summary lines, and return whether the suite passed."""
+    exit_codes, summaries = zip(*(run_part(part, extra_args) for part in suite.list_sessions()), strict=True)
+    print(*summaries, sep="\n", flush=True)
+    # An argument such as `-k dns` selects no tests in most parts.
+    return {code for code in exit_codes if code != NO_TESTS_SELECTED or not extra_args} == {0}
 
 
 def main() -> int:
     suites = load_suites()
+    targets = index_targets(suites)
     parser = argparse.ArgumentParser(description="List and run the test suites.")
     commands = parser.add_subparsers(dest="command", required=True)
-    commands.add_parser("list", help="Describe all suites.")
-    commands.add_parser("matrix", help="Print the names of the suites of `make test-all`, except `fast`, as JSON.")
-    names = commands.add_parser("names", help="Print suite names for the Makefile.")
-    names.add_argument("having", nargs="?", choices=("needs_engine", "in_test_all"), help="Filter by this field.")
-    run = commands.add_parser("run", help="Run one suite.")
-    run.add_argument("name", choices=suites)
+    commands.add_parser("list", help="Describe all suites and their parts.")
+    commands.add_parser("matrix", help="Print the names of the parts of `make test-all`, except `fast`, as JSON.")
+    names = commands.add_parser("names", help="Print names for the Makefile.")
+    names.add_argument("having", choices=("needs_engine", "in_test_all"), help="Filter by this field.")
+    run = commands.add_parser("run", help="Run one suite or part.")
+    run.add_argument("name", choices=targets)
     run.add_argument("pytest_args", nargs=argparse.REMAINDER, help="Additional arguments for pytest.")
     args = parser.parse_args()
 
-    named = [suite for suite in suites.values() if suite.name != "fast"]
+    named = [suite for suite in suites if suite.name != "fast"]
     if args.command == "list":
-        for suite in suites.values():
-            print(f"make {suite.target:<16} {suite.budget_minutes:>2} min  {suite.description}")
+        for suite in targets.values():
+            command = f"make {suite.target}" if suite in suites else f"  make {suite.target}"
+            print(f"{command:<33} {suite.description}")
     elif args.command == "matrix":
-        print(json.dumps([suite.name for suite in named if suite.in_test_all]))
+        print(json.dumps([part.name for suite in named for part in suite.parts if part.in_test_all]))
     elif args.command == "names":
-        print(*(suite.name for suite in named if not args.having or getattr(suite, args.having)))
+        candidates = named if args.having == "in_test_all" else targets.values()
+        print(*(suite.name for suite in candidates if any(getattr(part, args.having) for part in suite.parts)))
     else:
-        # A shell starts background jobs with SIGINT ignored. pytest would inherit that and miss the timeout.
+        # A shell starts background jobs with SIGINT ignored. pytest would inherit that and could not be interrupted.
         signal.signal(signal.SIGINT, signal.default_int_handler)
-        return 0 if run_suite(suites[args.name], args.pytest_args) else 1
+        return 0 if run_suite(targets[args.name], args.pytest_args) else 1
     return 0
 
 

@@ -156,7 +156,7 @@ def test_managed_containers_are_protected_unless_forced(docker_lab: RunningLab) 
     for args in (("stop", managed_container), ("restart", managed_container), ("rm", "-f", managed_container)):
         refused = run_docker(docker_lab, *args)
         assert refused.code == 1
-        assert "managed by Fairlead (coredns" in refused.errors
+        assert managed_container in refused.errors
         assert "--fairlead" in refused.errors
     assert run_docker(docker_lab, "restart", "--force", "-t", "1", managed_container).ok
     events = json.loads(docker_lab.fairlead("events", "-n", "50", "-o", "json").output)

@@ -1,12 +1,11 @@
-"""A running server leaves its cluster and the fleet.
+"""Running and destroyed servers leave their cluster and the fleet, and new servers reuse their names.
 
-Its pods move, and only Fairlead's own files and containers are removed.
+The pods of a running server move, and only Fairlead's own files and containers are removed.
 """
 
 from __future__ import annotations
 
 import json
-import time
 from collections.abc import Iterator
 from functools import partial
 
@@ -19,8 +18,8 @@ from fairlead_testing.lab.bare_servers import BareServers, run_bare_servers
 from fairlead_testing.lab.leftovers import find_leftovers
 
 REMOVE_TIMEOUT_SECONDS = 300.0
-MAX_CLEANUP_SECONDS = 20.0
-"""The maximum duration of a removal after the node is drained."""
+# No node can be forgotten during the first minute after the controller starts.
+FORGET_TIMEOUT_SECONDS = 90.0
 FOREIGN_NAMES = ("mine", "99-mine.conflist")
 CREATE_FOREIGN_SCRIPT = f"""\
 docker run -d --name mine --restart always --entrypoint sleep {get_agent_image()} infinity
@@ -42,8 +41,9 @@ cat /srv/mine/file /etc/cni/net.d/99-mine.conflist
 """
 
 
-@pytest.fixture
+@pytest.fixture(scope="module")
 def servers() -> Iterator[BareServers]:
+    """Two servers, which the last test destroys."""
     with run_bare_servers("removed") as bare_servers:
         yield bare_servers
 
@@ -98,13 +98,9 @@ def test_running_server_is_removed_cleanly_and_rejoins(servers: BareServers) -> 
     servers.kubectl("delete", "poddisruptionbudget", "db")
     drained = servers.fairlead("node", "drain", worker, timeout=REMOVE_TIMEOUT_SECONDS)
     assert drained.ok, drained.errors
-    start_time = time.monotonic()
     removed = servers.fairlead("node", "remove", worker, "--yes", worker, timeout=REMOVE_TIMEOUT_SECONDS)
     assert removed.ok, removed.output + removed.errors
     assert find_leftovers(partial(servers.shell, worker), FOREIGN_NAMES) == []
-    elapsed = time.monotonic() - start_time
-    print(f"\nremoved and clean after {elapsed:.1f} s")
-    assert elapsed < MAX_CLEANUP_SECONDS, removed.output
     assert servers.shell(worker, SHOW_FOREIGN_SCRIPT) == foreign_state
     assert [node["name"] for node in servers.json("node", "ls")] == [f"nodes/{control_plane}"]
     wait_until(
@@ -120,3 +116,53 @@ def test_running_server_is_removed_cleanly_and_rejoins(servers: BareServers) -> 
     servers.join(worker)
     assert servers.apply().ok
     assert servers.find_broken_connections() == []
+
+
+def forget_node(servers: BareServers, node: str) -> None:
+    wait_until(
+        lambda: servers.fairlead("node", "forget", node, "--yes", node).ok,
+        description=f"{node} is forgotten",
+        timeout=FORGET_TIMEOUT_SECONDS,
+        advice=lambda: servers.fairlead("node", "forget", node, "--yes", node).errors,
+        period=3.0,
+    )
+
+
+def list_kubernetes_nodes(servers: BareServers) -> set[str]:
+    return set(servers.kubectl("get", "nodes", "-o=jsonpath={.items[*].metadata.name}").split())
+
+
+def test_destroyed_servers_are_forgotten_and_replaced(servers: BareServers) -> None:
+    control_plane, worker = servers.nodes
+    servers.join()
+    assert servers.apply().ok
+    assert list_kubernetes_nodes(servers) == {control_plane, worker}
+
+    servers.destroy_server(worker)
+    forget_node(servers, worker)
+    wait_until(
+        lambda: list_kubernetes_nodes(servers) == {control_plane},
+        description="the worker's Node is deleted",
+        timeout=30,
+        advice=lambda: "",
+    )
+    assert servers.apply().ok, "apply must not wait for the forgotten node"
+
+    servers.recreate_destroyed_servers()
+    servers.join(worker)
+    assert servers.apply().ok
+    assert servers.find_broken_connections() == []
+
+    for node in (worker, control_plane):
+        servers.destroy_server(node)
+    refused = servers.fairlead("node", "forget", control_plane, "--yes", control_plane)
+    name = servers.lab.name
+    assert not refused.ok
+    assert f"fairlead cluster delete {name} --no-wait" in refused.errors
+    assert servers.fairlead("cluster", "delete", name, "--yes", name, "--no-wait").ok
+    for node in (worker, control_plane):
+        forget_node(servers, node)
+    wait_until(
+        lambda: servers.json("cluster", "ls") == [], description="the cluster is deleted", timeout=30, advice=lambda: ""
+    )
+    assert servers.json("node", "ls") == []

@@ -1,48 +1,77 @@
-"""Every test is in exactly one tier of suites.toml, and the suite runner enforces its time limit."""
+"""Every test is in exactly one part of suites.toml, CI runs all that it can, and the runner stops only stalled runs."""
 
 from __future__ import annotations
 
 import ast
+import json
 import os
+import re
 import subprocess
 import sys
 from collections.abc import Iterable
+from itertools import combinations, pairwise
+from pathlib import Path
 
 import pytest
+import yaml
 
-from suites import ROOT, TESTS, Suite, load_suites, run_with_timeout
+import suites
+from suites import ROOT, TESTS, Part, Suite, index_targets, load_suites, run_suite, run_until_stalled
 
 SUITES = load_suites()
-TIERS = [suite for suite in SUITES.values() if not suite.variant]
-TIER_MARKERS = ("root", "engine", "browser", "slow")
+TARGETS = index_targets(SUITES)
+PARTS = [part for suite in SUITES for part in suite.parts]
+TIERS = [part for part in PARTS if not part.variant]
+MARKERS = ("root", "engine", "browser", "external", "exhaustive", "slow")
+MARKER_SETS = [set(markers) for count in range(len(MARKERS) + 1) for markers in combinations(MARKERS, count)]
+DIRECTORIES_WITHOUT_LAB = ("unit", "contract", "integration", "simulation")
+CI_NAMES = [name or "fast" for name in re.findall(r"^make test(?:-(\S+))?$", (ROOT / ".ci/run").read_text(), re.M)]
+CI_PARTS = [part for name in CI_NAMES for part in TARGETS[name].parts]
 
 
 @pytest.fixture(scope="module")
-def all_test_ids() -> list[str]:
-    """FILE::NAME for every test function and class under tests/."""
+def lab_test_ids() -> list[str]:
+    """FILE::NAME for every test function and class outside the directories that are selected by marker."""
     return [
         f"{path.relative_to(TESTS)}::{node.name}"
         for path in sorted(TESTS.rglob("test_*.py"))
+        if path.relative_to(TESTS).parts[0] not in DIRECTORIES_WITHOUT_LAB
         for node in ast.parse(path.read_text(encoding="utf-8")).body
         if isinstance(node, ast.FunctionDef | ast.AsyncFunctionDef | ast.ClassDef)
         and node.name.startswith(("test", "Test"))
     ]
 
 
-def find_misplaced(test_ids: Iterable[str], tiers: list[Suite]) -> dict[str, list[str]]:
-    """Map each test that is not in exactly one tier, with or without a marker, to the tiers that select it."""
-    misplaced = {}
-    for test_id in test_ids:
-        for markers in ((), *((marker,) for marker in TIER_MARKERS)):
-            names = [tier.name for tier in tiers if tier.selects(test_id, markers)]
-            if len(names) != 1:
-                misplaced[test_id] = names
-    return misplaced
+def find_misplaced(test_ids: Iterable[str], parts: list[Part], markers: Iterable[str] = ()) -> dict[str, list[str]]:
+    """Map each test that is not in exactly one of the parts to the parts that select it."""
+    selected = {test_id: [part.name for part in parts if part.selects(test_id, set(markers))] for test_id in test_ids}
+    return {test_id: names for test_id, names in selected.items() if len(names) != 1}
 
 
-def test_every_test_is_in_exactly_one_tier(all_test_ids: list[str]) -> None:
-    assert len(all_test_ids) > 1000
-    assert find_misplaced(all_test_ids, TIERS) == {}, "Update tests/suites.toml"
+def test_every_lab_test_is_in_exactly_one_part(lab_test_ids: list[str]) -> None:
+    assert len(lab_test_ids) > 100
+    for markers in ((), MARKERS):
+        assert find_misplaced(lab_test_ids, TIERS, markers) == {}, "Update tests/suites.toml"
+
+
+@pytest.mark.parametrize("directory", DIRECTORIES_WITHOUT_LAB)
+def test_markers_select_one_part_and_ci_skips_only_external_and_exhaustive_tests(directory: str) -> None:
+    test_ids = [f"{directory}/test_new.py::test_something"]
+    for markers in MARKER_SETS:
+        if directory == "simulation" or "exhaustive" not in markers:
+            assert find_misplaced(test_ids, TIERS, markers) == {}, markers
+        if not markers & {"browser", "external", "exhaustive"}:
+            assert find_misplaced(test_ids, CI_PARTS, markers) == {}, markers
+
+
+def test_only_simulations_are_exhaustive() -> None:
+    marked = [path for path in TESTS.rglob("*.py") if re.search(rb"mark\.exhaustive", path.read_bytes())]
+    assert [path for path in marked if not path.is_relative_to(TESTS / "simulation")] == []
+
+
+def test_pull_requests_run_existing_suites_including_those_of_ci_run() -> None:
+    workflow = yaml.safe_load((ROOT / ".github/workflows/ci.yaml").read_text(encoding="utf-8"))
+    assert set(CI_NAMES) <= {"fast", *json.loads(workflow["jobs"]["suites"]["with"]["suites"])} <= TARGETS.keys()
 
 
 def test_a_new_end_to_end_file_is_reported() -> None:
@@ -50,24 +79,42 @@ def test_a_new_end_to_end_file_is_reported() -> None:
     assert find_misplaced([test_id], TIERS) == {test_id: []}
 
 
-def test_a_test_in_two_tiers_is_reported() -> None:
+def test_a_test_in_two_parts_is_reported() -> None:
     test_id = "end_to_end/test_lab_dns.py::test_something"
-    overlapping = Suite("overlapping", "", 30, ["end_to_end"])
+    overlapping = Part("overlapping", "", 30, ["end_to_end"])
     assert find_misplaced([test_id], [*TIERS, overlapping]) == {test_id: ["e2e", "overlapping"]}
 
 
-def test_every_entry_of_a_suite_matches_a_test(all_test_ids: list[str]) -> None:
-    entries = [Suite(suite.name, "", 0, [entry]) for suite in SUITES.values() for entry in suite.tests]
-    assert [entry for entry in entries if not any(entry.selects(test_id, ()) for test_id in all_test_ids)] == []
+def test_every_entry_of_a_part_matches_a_test(lab_test_ids: list[str]) -> None:
+    known = {*DIRECTORIES_WITHOUT_LAB, *lab_test_ids, *(test_id.partition("::")[0] for test_id in lab_test_ids)}
+    assert {entry for part in PARTS for entry in part.tests} - known == set()
 
 
-def test_no_budget_exceeds_thirty_minutes() -> None:
-    assert [suite.name for suite in SUITES.values() if suite.budget_minutes > 30] == []
+def test_no_name_hides_another_suite_or_part() -> None:
+    assert [TARGETS[suite.name] for suite in SUITES] == SUITES
+    assert [TARGETS[part.name].parts for part in PARTS] == [[part] for part in PARTS]
 
 
-def test_the_readme_lists_every_suite() -> None:
+def test_ci_and_each_part_have_a_budget_of_at_most_thirty_minutes() -> None:
+    assert sum(part.budget_minutes for part in CI_PARTS) <= 30
+    assert [part.name for part in PARTS if part.budget_minutes > 30] == []
+
+
+def test_parts_that_share_a_lab_run_in_one_session_with_the_same_settings() -> None:
+    pairs = [pair for suite in SUITES for pair in pairwise(suite.parts) if pair[1].shares_lab]
+    assert pairs
+    for first, second in pairs:
+        [session] = Suite("both", "", [first, second]).list_sessions()
+        assert session.tests == [*first.tests, *second.tests]
+        assert set(first.labs) & set(second.labs)
+        for setting in ("env", "pytest_args", "marker_expression", "stall_minutes"):
+            assert getattr(session, setting) == getattr(second, setting)
+        assert TARGETS[second.name].list_sessions() == [second]
+
+
+def test_the_readme_lists_every_suite_and_part() -> None:
     readme = (TESTS / "README.md").read_text(encoding="utf-8")
-    assert [suite.target for suite in SUITES.values() if f"| `make {suite.target}` |" not in readme] == []
+    assert [name for name, suite in TARGETS.items() if not re.search(f"`({name}|make {suite.target})`", readme)] == []
 
 
 def test_end_to_end_tests_import_and_find_their_fixtures() -> None:
@@ -77,10 +124,40 @@ def test_end_to_end_tests_import_and_find_their_fixtures() -> None:
     assert result.returncode == 0, result.stdout[-4000:] + result.stderr
 
 
-def test_the_runner_returns_the_exit_code() -> None:
-    assert run_with_timeout(["sh", "-c", "exit 3"], dict(os.environ), 60) == 3
+@pytest.mark.parametrize(
+    ("exit_codes", "args", "passes"),
+    [("00", [], True), ("10", [], False), ("05", [], False), ("05", ["-k", "dns"], True), ("55", ["-k", "dns"], False)],
+)
+def test_a_suite_runs_every_part_and_may_exceed_its_budget(
+    monkeypatch: pytest.MonkeyPatch, tmp_path: Path, exit_codes: str, args: list[str], passes: bool
+) -> None:
+    script = f'printf "$0" >> {tmp_path}/ran; exit "$0"'
+    monkeypatch.setattr(suites, "build_pytest_command", lambda part, _: ["sh", "-c", script, part.name])
+    assert run_suite(Suite("both", "", [Part(code, "", 0, []) for code in exit_codes]), args) == passes
+    assert (tmp_path / "ran").read_text() == exit_codes
 
 
-def test_the_runner_stops_a_command_at_its_time_limit(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("suites.TEARDOWN_SECONDS", 0.1)
-    assert run_with_timeout(["sleep", "600"], dict(os.environ), 0.1) is None
+def test_the_runner_stops_a_stalled_command(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(suites, "TEARDOWN_SECONDS", 0.1)
+    assert run_until_stalled(["sleep", "600"], dict(os.environ), 0.1) is None
+
+
+def test_the_runner_waits_for_a_command_that_progresses(monkeypatch: pytest.MonkeyPatch) -> None:
+    """The first wait expires, but a test has finished during that wait."""
+
+    class SlowProcess(subprocess.Popen[bytes]):
+        def __init__(self, command: list[str], cwd: Path, env: dict[str, str]) -> None:
+            super().__init__(command, cwd=cwd)
+            self.heartbeat = env[suites.HEARTBEAT_VARIABLE]
+            patch.setattr(suites, "HEARTBEAT_FILE", self.heartbeat)
+
+        def wait(self, timeout: float | None = None) -> int:
+            if heartbeat := vars(self).pop("heartbeat", None):
+                os.utime(heartbeat, (0, 0))
+                suites.pytest_runtest_logreport()
+                raise subprocess.TimeoutExpired(self.args, 600)
+            return super().wait(timeout)
+
+    with monkeypatch.context() as patch:
+        patch.setattr(subprocess, "Popen", SlowProcess)
+        assert run_until_stalled(["sh", "-c", "exit 3"], {}, 600) == 3

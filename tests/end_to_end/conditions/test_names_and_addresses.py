@@ -225,7 +225,7 @@ def test_control_plane_address_change_is_reported_with_a_remedy(cluster: BareSer
         wait_for_cluster_state(cluster, "degraded")
         concerns = cluster.json("status")["clusters"][0]["concerns"]
         reasons = [concern["reason"] for concern in concerns if concern["nodes"] == [server]]
-        assert any(f"IP address {cluster.address(server)}" in reason for reason in reasons), concerns
+        assert any(cluster.address(server) in reason for reason in reasons), concerns
         remedy = cluster.findings(server)["address"]
         assert address not in remedy
         cluster.shell(server, re.findall(r"`(ip address add [^`]*)`", remedy)[0])

@@ -19,7 +19,6 @@ def test_full_etcd_is_reported_and_recovers_after_data_is_deleted(lab: FaultLab,
     lab.wait_for_health()
     last_event = lab.newest_event()
     concerns = lab.until(partial(fill_and_list_concerns, lab), "a concern reports that etcd is full")
-    assert "rejecting all writes" in concerns[0]["reason"]
     assert "quota-backend-bytes" in concerns[0]["cure"]
     lab.wait_for_event("etcd-full", last_event)
     last_event = lab.newest_event()

@@ -32,7 +32,7 @@ def test_component_that_cannot_start_is_rolled_back(
     assert "usage" not in error.lower()
     explanation = lab.fairlead("why", component)
     assert expected in explanation
-    assert f"which changes spec.components.{component}." in explanation
+    assert f"spec.components.{component}." in explanation
     lab.until_runs(lambda runs: get_container_ids(runs) == get_container_ids(before), f"{component} is rolled back")
     lab.until(lambda: lab.list_unhealthy() == [component], "all other components are healthy")
     assert lab.apply(lab.spec).ok

@@ -4,41 +4,17 @@ from __future__ import annotations
 
 import http.client
 import ssl
-import tarfile
 from collections.abc import Iterator
 from contextlib import contextmanager
-from functools import cache
 from pathlib import Path
 
-from fairlead_cli.builder.builder import ImageBuilder
-from fairlead_cli.builder.cache import compute_key
-from fairlead_cli.images import archive
+from fairlead_testing.programs import extract_program
 from fairlead_wire.security.channels import Credentials
 
 
-@cache
 def extract_registry_binary() -> Path:
-    """Return the path of the registry binary. It is extracted from the image, so no compiler is needed."""
-    builder = ImageBuilder()
-    [built] = builder.build(["registry"]).values()
-    path = builder.cache.get_directory("programs", compute_key(built.image_id)) / "registry"
-    if not path.exists():
-        with builder.cache.create_scratch_dir() as scratch, builder.cache.write_atomically(path) as temporary:
-            [image] = archive.read_images_in_place(built.archive) or archive.unpack_images(built.archive, scratch)
-            temporary.write_bytes(next(filter(None, map(_read_binary_from_layer, reversed(image.layers)))))
-            temporary.chmod(0o755)
-    return path
-
-
-def _read_binary_from_layer(layer: archive.Blob) -> bytes:
-    """Return the registry binary in a layer, or empty bytes if the layer does not contain it."""
-    with layer.path.open("rb") as stream:
-        stream.seek(layer.offset)
-        with tarfile.open(fileobj=stream, mode="r:") as files:
-            for member in files:
-                if member.name.lstrip("./") == "bin/registry" and (file := files.extractfile(member)):
-                    return file.read()
-    return b""
+    """Return the path of the registry binary."""
+    return extract_program("registry", "bin/registry")
 
 
 @contextmanager

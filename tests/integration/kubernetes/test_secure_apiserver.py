@@ -22,12 +22,12 @@ import yaml
 
 from fairlead_agent.verification import rehearsal_tasks, tasks
 from fairlead_agent.verification.credentials import write_credentials
-from fairlead_cli.builder.builder import ImageBuilder
 from fairlead_cli.shipped_files import ROOT
 from fairlead_testing.lab.workloads import build_pod, build_service, eventually
 from fairlead_testing.oidc_issuer import OidcIssuer, run_oidc_issuer
 from fairlead_testing.planner.secure_components import build_component
 from fairlead_testing.ports import reserve_port
+from fairlead_testing.programs import extract_program
 
 pytestmark = [
     pytest.mark.engine,
@@ -79,7 +79,7 @@ class ApiServer:
 
 @contextmanager
 def run_program(name: str, release: str, args: Sequence[str], directory: Path) -> Iterator[subprocess.Popen[bytes]]:
-    binary = ImageBuilder().build_binary(name, release)
+    binary = extract_program(f"{name}@{release}" if release else name, f"usr/local/bin/{name}")
     with (directory / f"{name}.log").open("w") as log, subprocess.Popen([binary, *args], stderr=log) as process:
         try:
             yield process
