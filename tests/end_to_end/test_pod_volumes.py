@@ -21,6 +21,7 @@ from fairlead_cli.lab.host.processes import CommandResult
 from fairlead_cli.lab.names import Lab
 from fairlead_controller.model.edition import Edition
 from fairlead_testing.lab.fault_lab import WAIT_TIMEOUT_SECONDS, FaultLab, run_lab_command
+from fairlead_testing.lab.workloads import extend_spec
 
 UP_TIMEOUT_SECONDS, DOWN_TIMEOUT_SECONDS = 2400.0, 200.0
 NAME = "folders"
@@ -276,7 +277,7 @@ def test_database_keeps_every_row_across_kubelet_changes_and_reboot(lab: VolumeL
 
     assert insert_and_list_rows("first") == "first"
     before = lab.wait_for_health()
-    changed = lab.apply(lab.spec + "  components: {kubelet: {config: {registryBurst: 11}}}\n")
+    changed = lab.apply(extend_spec(lab.spec, "components: {kubelet: {config: {registryBurst: 11}}}"))
     assert changed.ok, changed.errors
     assert lab.runs()["kubelet"].id != before["kubelet"].id
     assert insert_and_list_rows("setting") == "first setting"

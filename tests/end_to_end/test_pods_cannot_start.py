@@ -10,6 +10,7 @@ import pytest
 
 from fairlead_cli.lab.host.wait import T, wait_until
 from fairlead_cli.lab.names import Lab
+from fairlead_testing.lab.workloads import extend_spec
 
 from .conftest import RunningLab, lab_command
 
@@ -110,7 +111,7 @@ def test_disk_pressure_is_a_concern_until_an_apply_fixes_it(lab: RunningLab) -> 
     spec = lab.lab.directory / "spec" / "cluster.yaml"
     strict = spec.with_name("strict.yaml")
     setting = "  components: {kubelet: {config: {evictionHard: {nodefs.available: 99%}, imageMinimumGCAge: 1h}}}\n"
-    strict.write_text(spec.read_text() + setting)
+    strict.write_text(extend_spec(spec.read_text(), setting))
     assert lab.fairlead("apply", "-f", str(strict), timeout=TIMEOUT_SECONDS).ok
     wait_for_concerns(lab, "pressure", CONTROL_PLANE, WORKER)
     assert lab.fairlead("apply", "-f", str(spec), timeout=TIMEOUT_SECONDS).ok

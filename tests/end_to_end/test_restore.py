@@ -14,6 +14,7 @@ from fairlead_cli.lab.controller import process
 from fairlead_cli.lab.host.processes import LabError, run_checked
 from fairlead_cli.lab.host.wait import wait_until
 from fairlead_cli.lab.spec import prepare_spec
+from fairlead_testing.lab.workloads import extend_spec
 
 from .conftest import RunningLab
 
@@ -56,7 +57,7 @@ def newer(lab: RunningLab, tmp_path: Path) -> Iterator[Path]:
     original = prepare_spec(lab.lab)
     directory = tmp_path / "spec"
     (directory / "zones").mkdir(parents=True)
-    (directory / "cluster.yaml").write_text(original.read_text() + SCHEDULER_ARGS)
+    (directory / "cluster.yaml").write_text(extend_spec(original.read_text(), SCHEDULER_ARGS))
     for zone in (original.parent / "zones").iterdir():
         (directory / "zones" / zone.name).write_text(zone.read_text() + "new  IN A   192.0.2.81\n")
     yield directory / "cluster.yaml"

@@ -22,10 +22,11 @@ pytestmark = pytest.mark.timeout(UP_TIMEOUT_SECONDS + DOWN_TIMEOUT_SECONDS)
 
 @pytest.fixture(scope="module")
 def cache(tmp_path_factory):
-    """An empty build cache, except for the Go toolchain."""
+    """An empty build cache, except for the Go toolchain and Go's caches."""
     directory = tmp_path_factory.mktemp("cache")
-    if (toolchains := ImageBuilder().cache.root / "toolchain").is_dir():
-        (directory / "toolchain").symlink_to(toolchains)
+    for name in ("toolchain", "go-build", "go-modules"):
+        if (shared := ImageBuilder().cache.root / name).is_dir():
+            (directory / name).symlink_to(shared)
     return directory
 
 

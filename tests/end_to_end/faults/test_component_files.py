@@ -14,6 +14,7 @@ import yaml
 from fairlead_cli.shipped_files import ROOT
 from fairlead_controller.plan.desired.rendering import deep_merge
 from fairlead_testing.lab.fault_lab import FaultLab, Runs
+from fairlead_testing.lab.workloads import extend_spec
 
 DIRECTORY, STATE = "/etc/kubernetes/files/kube-apiserver", "/var/lib/fairlead"
 FILE_NAMES = {
@@ -38,7 +39,7 @@ def write_examples(directory: Path) -> dict[str, Any]:
 
 def test_files_are_used_rolled_back_and_deleted(lab: FaultLab, before: Runs) -> None:
     directory = lab.lab.directory / "spec"
-    spec = f"{lab.spec}  components: {json.dumps(write_examples(directory))}\n"
+    spec = extend_spec(lab.spec, f"components: {json.dumps(write_examples(directory))}")
     applied = lab.apply(spec)
     assert applied.ok, applied.errors
     assert lab.on_server(f"stat -c %a {DIRECTORY}/*").split() == ["600"] * len(FILE_NAMES)

@@ -7,6 +7,7 @@ from functools import partial
 from typing import Any
 
 from fairlead_testing.lab.fault_lab import FaultLab, Runs
+from fairlead_testing.lab.workloads import extend_spec
 
 MIB = 1 << 20
 QUOTA = f'  components: {{etcd: {{args: {{quota-backend-bytes: "{48 * MIB}"}}}}}}\n'
@@ -15,7 +16,7 @@ QUOTA_ERROR = "database space exceeded"
 
 
 def test_full_etcd_is_reported_and_recovers_after_data_is_deleted(lab: FaultLab, before: Runs) -> None:
-    assert lab.apply(lab.spec + QUOTA).ok
+    assert lab.apply(extend_spec(lab.spec, QUOTA)).ok
     lab.wait_for_health()
     last_event = lab.newest_event()
     concerns = lab.until(partial(fill_and_list_concerns, lab), "a concern reports that etcd is full")

@@ -7,6 +7,7 @@ import time
 import pytest
 
 from fairlead_testing.lab.fault_lab import FaultLab, Runs, get_container_ids
+from fairlead_testing.lab.workloads import extend_spec
 
 # Covers three starts with Docker's increasing restart delay, under load on two CPUs.
 MAX_FAILURE_SECONDS = 60.0
@@ -24,7 +25,7 @@ def test_component_that_cannot_start_is_rolled_back(
     lab: FaultLab, before: Runs, component: str, options: str, expected: str
 ) -> None:
     start_time = time.monotonic()
-    failed = lab.apply(f"{lab.spec}  components: {{{component}: {options}}}\n")
+    failed = lab.apply(extend_spec(lab.spec, f"components: {{{component}: {options}}}"))
     assert time.monotonic() - start_time < MAX_FAILURE_SECONDS
     assert failed.code == 1
     error = failed.errors.strip().splitlines()[-2]
@@ -52,7 +53,7 @@ def test_component_that_cannot_start_is_rolled_back(
 def test_unknown_component_option_is_rejected_and_changes_nothing(
     lab: FaultLab, before: Runs, component: str, options: str, expected: str
 ) -> None:
-    refused = lab.apply(f"{lab.spec}  components: {{{component}: {options}}}\n")
+    refused = lab.apply(extend_spec(lab.spec, f"components: {{{component}: {options}}}"))
     assert refused.code == 1
     assert f" spec.components.{component}." in refused.errors
     assert expected in refused.errors

@@ -25,6 +25,7 @@ from fairlead_cli.lab.progress import create_display
 from fairlead_cli.lab.spec import prepare_spec
 from fairlead_cli.lab.steps import run_steps
 from fairlead_cli.lab.walkthrough import Kubectl, wait_for_service_account
+from fairlead_testing.lab.workloads import extend_spec
 
 NGINX_GREETING = "Welcome to nginx!"
 CONNECTED_LOG_LINE = "connected to the controller (session"
@@ -140,9 +141,9 @@ class BareServers:
         return {finding["check"]: finding["cure"] for check in checks for finding in check["findings"]}
 
     def apply(self, extra_yaml: str = "") -> CommandResult:
-        """Apply the lab's spec with `extra_yaml` appended, which must be indented by two spaces."""
+        """Apply the lab's spec with `extra_yaml` merged into its `spec` section."""
         path = prepare_spec(self.lab).with_name("tried.yaml")
-        path.write_text(prepare_spec(self.lab).read_text("utf-8") + extra_yaml, "utf-8")
+        path.write_text(extend_spec(prepare_spec(self.lab).read_text("utf-8"), extra_yaml), "utf-8")
         result = self.fairlead("apply", "-f", str(path), timeout=APPLY_TIMEOUT_SECONDS * self.patience)
         if result.ok:
             self.fairlead("kubeconfig", self.lab.name, "--out", str(self.lab.kubeconfig))

@@ -17,6 +17,7 @@ from fairlead_cli.lab.host.processes import CommandResult
 from fairlead_cli.lab.host.wait import T, wait_until
 from fairlead_cli.lab.names import Lab
 from fairlead_cli.lab.walkthrough import Kubectl
+from fairlead_testing.lab.workloads import extend_spec
 
 COMPONENTS = frozenset(
     {
@@ -155,7 +156,7 @@ class FaultLab:
     @property
     def changed_spec(self) -> str:
         """The spec with a higher kube-scheduler verbosity, which replaces that container."""
-        return self.spec + '  components: {kube-scheduler: {args: {v: "1"}}}\n'
+        return extend_spec(self.spec, 'components: {kube-scheduler: {args: {v: "1"}}}')
 
     def node_state(self) -> str:
         """Return "reachable" or "unreachable", or "" while the controller does not respond."""

@@ -43,6 +43,11 @@ def write_spec(lab, **overrides):
     return path
 
 
+def extend_spec(text: str, fields: str) -> str:
+    """Return a spec with `fields`, a YAML mapping, merged recursively into its `spec` section."""
+    return yaml.safe_dump(deep_merge(yaml.safe_load(text), {"spec": yaml.safe_load(fields) or {}}), sort_keys=False)
+
+
 def get_addon_states(lab):
     """Return the state and message of each add-on from `fairlead status`."""
     [cluster] = json.loads(product_cli.try_fairlead(lab, "status", "-o", "json").output)["clusters"]

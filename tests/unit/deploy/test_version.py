@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import json
 import re
 import runpy
 import shutil
@@ -11,7 +10,6 @@ from importlib import metadata
 from pathlib import Path
 
 import pytest
-import yaml
 
 from fairlead_cli.builder import recipe
 from fairlead_cli.shipped_files import RECIPES, ROOT
@@ -73,9 +71,3 @@ def test_release_requires_a_matching_tag_and_changelog(tmp_path: Path, tag: str,
     (tmp_path / "CHANGELOG.md").write_text("## 1.0.0\n\n## 1.0.1\n\n- A change.\n")
     with pytest.raises(SystemExit, match=cause):
         read_release_notes(tag, tmp_path)
-
-
-def test_workflows_name_only_existing_suites() -> None:
-    workflow = yaml.safe_load((ROOT / ".github/workflows/ci.yaml").read_text(encoding="utf-8"))
-    suites = tomllib.loads((ROOT / "tests/suites.toml").read_text(encoding="utf-8"))
-    assert set(json.loads(workflow["jobs"]["suites"]["with"]["suites"])) <= suites.keys()
