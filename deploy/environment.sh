@@ -1,18 +1,116 @@
 #!/bin/sh
 # Create the virtual environment: install the locked dependencies, then the project in editable mode.
-# Root is only required if Python 3.11 or newer with the venv module is missing.
+#
+#   environment.sh DIRECTORY           Create, repair or update the environment.
+#   environment.sh --check DIRECTORY   Exit with 1 if the environment must be recreated.
+#
+# FAIRLEAD_PYTHON selects the interpreter. Root is only required if a suitable Python is missing.
 set -eu
-venv=$1
-if ! python3 -c 'import ensurepip, sys; sys.exit(sys.version_info < (3, 11))' 2>/dev/null; then
-    if [ "$(id -u)" -ne 0 ]; then
-        echo "Python 3.11 or newer with the venv module is required. Run: sudo apt-get install python3 python3-venv" >&2
-        exit 1
+requested=${FAIRLEAD_PYTHON:-}
+versioned_pythons="python3.14 python3.13 python3.12 python3.11"
+
+# Print the real path of an interpreter outside any virtual environment, or fail if it cannot create one for Fairlead.
+resolve_python() {
+    "$1" -I -c '
+import ensurepip, os, sqlite3, ssl, sys, venv
+assert sys.version_info >= (3, 11)
+print(os.path.realpath(sys._base_executable))' 2>/dev/null
+}
+
+find_python() {
+    if [ -n "$requested" ]; then
+        resolve_python "$requested"
+        return
     fi
-    echo "Installing Python's venv module"
-    apt-get update -qq && DEBIAN_FRONTEND=noninteractive apt-get install -y -qq python3 python3-venv >/dev/null
+    # An old Python from conda or pyenv can hide a suitable one with the same name, so search every directory.
+    for name in python3 $versioned_pythons; do
+        (IFS=:; for directory in $PATH; do resolve_python "$directory/$name" && exit; done; exit 1) && return
+    done
+    return 1
+}
+
+# Fail if the creation was interrupted, the directory was moved, or its Python was removed, upgraded or not requested.
+is_usable() {
+    grep -qsF "$(cd "$1" 2>/dev/null && pwd -P)/bin/python" "$1/bin/pip" &&
+        "$1/bin/python" -I -c 'import pip, sys; assert sys.version_info >= (3, 11)' 2>/dev/null &&
+        { [ -z "$requested" ] || [ "$(resolve_python "$requested")" = "$(resolve_python "$1/bin/python")" ]; }
+}
+
+# Print the apt package that provides a suitable Python, or fail if apt has none.
+find_package() {
+    command -v apt-cache >/dev/null || return 1
+    for name in python3 $versioned_pythons; do
+        minor=$(LC_ALL=C apt-cache policy "$name-venv" 2>/dev/null | sed -n 's/^ *Candidate: 3\.\([0-9]*\).*/\1/p' | head -n 1)
+        # Before the first `apt-get update`, no package has a candidate.
+        if [ "${minor:-0}" -ge 11 ] || [ "$name$minor" = python3 ]; then
+            echo "$name-venv"
+            return
+        fi
+    done
+    return 1
+}
+
+install_python() {
+    current=$("${requested:-python3}" --version 2>&1) || current="not installed"
+    echo "Fairlead requires Python 3.11 or newer with the venv, ensurepip, ssl and sqlite3 modules." \
+        "${requested:-python3} is $current."
+    if [ -z "$requested" ] && package=$(find_package); then
+        if [ "$(id -u)" -ne 0 ]; then
+            echo "Run: sudo apt-get update && sudo apt-get install $package"
+            return 1
+        fi
+        echo "Installing $package"
+        apt-get update -qq || true # one unreachable repository does not prevent the installation
+        package=$(find_package) && DEBIAN_FRONTEND=noninteractive apt-get install -y -qq "$package" >/dev/null &&
+            python=$(find_python) && return
+    fi
+    echo "Install it with your package manager, or run: conda create -n fairlead -c conda-forge python=3.14"
+    echo "Then add it to PATH, or set FAIRLEAD_PYTHON to the interpreter's path."
+    return 1
+}
+
+pip_install() {
+    "$venv/bin/python" -m pip install --quiet --disable-pip-version-check --no-deps "$@"
+}
+
+get_pip_setting() {
+    for section in :env: install global; do
+        printf '%s\n' "$pip_settings" | sed -n "s/^$section\.$1='\(.*\)'\$/\1/p"
+    done | head -n 1
+}
+
+# uv is several times faster than pip, but does not read pip's configuration.
+install_with_uv() (
+    pip_settings=$("$venv/bin/python" -m pip config list) || exit
+    for setting in no-index extra-index-url proxy client-cert trusted-host; do
+        [ -z "$(get_pip_setting $setting)" ] || exit
+    done
+    sed -n '/^uv==/,/# via/p' constraints.txt >"$venv/uv-requirements.txt"
+    pip_install --require-hashes --only-binary :all: -r "$venv/uv-requirements.txt" || exit
+    index=$(get_pip_setting index-url)
+    certificate=$(get_pip_setting cert)
+    # The URL can contain a password, so it is not an argument.
+    [ -z "$index" ] || export UV_DEFAULT_INDEX="$index"
+    [ -z "$certificate" ] || export SSL_CERT_FILE="$certificate"
+    "$venv/bin/uv" pip install --quiet --no-config --system-certs --python "$venv/bin/python" --compile-bytecode \
+        --require-hashes --no-deps -r constraints.txt
+)
+
+if [ "$1" = --check ]; then
+    is_usable "$2" || exit 1
+    exit 0
 fi
-[ -x "$venv/bin/python" ] || { echo "Creating $venv"; python3 -m venv "$venv"; }
-echo "Installing the locked dependencies (a minute the first time)"
-# The lock file lists every dependency. Without --no-deps, older pip versions report a dependency with an extra as unpinned.
-"$venv/bin/python" -m pip install --quiet --disable-pip-version-check --require-hashes --no-deps -r constraints.txt
-"$venv/bin/python" -m pip install --quiet --disable-pip-version-check --no-deps --no-build-isolation -e .
+venv=$1
+if ! is_usable "$venv"; then
+    python=$(find_python) || install_python >&2
+    echo "Creating $venv with $("$python" --version) ($python)"
+    # Delete only a virtual environment, never another directory.
+    [ ! -f "$venv/pyvenv.cfg" ] || rm -rf "$venv"
+    "$python" -m venv "$venv"
+fi
+echo "Installing the locked dependencies"
+if ! install_with_uv; then
+    echo "Using pip instead of uv (a minute the first time)"
+    pip_install --require-hashes -r constraints.txt
+fi
+pip_install --no-build-isolation -e .
