@@ -20,6 +20,7 @@ from botocore.loaders import Loader
 from botocore.parsers import ResponseParserError
 from urllib3.exceptions import HTTPError
 
+from fairlead_controller.images.memory_file import create_memory_file, get_descriptor_path
 from fairlead_controller.model.backups.s3_settings import S3Settings
 from fairlead_wire.errors import FairleadError, Missing, Refused
 from fairlead_wire.reasons import Reason
@@ -66,14 +67,15 @@ def create_client(settings: S3Settings, attempts: int) -> S3Client:
         request_checksum_calculation="when_required",
         response_checksum_validation="when_required",
     )
-    ca_descriptor = _write_memory_file(settings.ca_bundle) if settings.ca_bundle else None
+    # boto3 accepts CA certificates only as a path.
+    ca_descriptor = create_memory_file("s3-ca", settings.ca_bundle.encode()) if settings.ca_bundle else None
     client: S3Client = boto3.session.Session(botocore_session=_create_isolated_session()).client(
         "s3",
         region_name=settings.region or DEFAULT_REGION,
         endpoint_url=settings.endpoint or None,
         aws_access_key_id=settings.access_key_id,
         aws_secret_access_key=settings.secret_access_key,
-        verify=True if ca_descriptor is None else f"/proc/self/fd/{ca_descriptor}",
+        verify=True if ca_descriptor is None else get_descriptor_path(ca_descriptor),
         config=config,
     )
     if ca_descriptor is not None:
@@ -144,11 +146,3 @@ def _create_isolated_session() -> botocore.session.Session:
     session.register_component("credential_provider", CredentialResolver([]))
     session.register_component("data_loader", Loader([Loader.BUILTIN_DATA_PATH], include_default_search_paths=False))
     return session
-
-
-def _write_memory_file(text: str) -> int:
-    """Return the descriptor of a file in memory, because boto3 accepts CA certificates only as a path."""
-    descriptor = os.memfd_create("s3-ca")
-    with os.fdopen(descriptor, "w", closefd=False) as file:
-        file.write(text)
-    return descriptor
