@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Set
 from dataclasses import replace
-from itertools import count
 
 from fairlead_agent.components.etcd_members import choose_next_call, describe_pending_change
 from fairlead_agent.effects import ApplyResult
@@ -24,7 +23,7 @@ class FakeEtcd:
         self._founders: set[str] = set()
         self._token = ""
         self._started_ids: set[str] = set()
-        self._ids = count(0x10)
+        self._last_id = 0xF
 
     def start(self, task: TaskSpec, has_data: bool) -> str:
         """Start the member of this task. Return the startup error, or "" on success."""
@@ -36,7 +35,7 @@ class FakeEtcd:
         # A founding member that was removed before its first start learns that from its peers and creates no cluster.
         has_founding_peers = founding == (self._founders, self._token) and bool(self._founders & set(self.members))
         if not has_data and is_new_cluster and peer not in self.members and not has_founding_peers:
-            self.members = {url: Member(f"{next(self._ids):x}", url) for url in initial_cluster.values()}
+            self.members = {url: Member(self._allocate_id(), url) for url in initial_cluster.values()}
             self._founders, self._token = founding
         member = self.members.get(peer)
         if member is None:
@@ -55,7 +54,7 @@ class FakeEtcd:
     def restore(self, initial_cluster: str) -> None:
         """Replace all members with those of a restored snapshot."""
         peers = dict(entry.split("=", 1) for entry in initial_cluster.split(","))
-        self.members = {url: Member(f"{next(self._ids):x}", url, name) for name, url in peers.items()}
+        self.members = {url: Member(self._allocate_id(), url, name) for name, url in peers.items()}
         self._started_ids |= {member.id for member in self.members.values()}
 
     def apply(self, spec: ObjectSpec, running_peers: Set[str]) -> ApplyResult:
@@ -78,7 +77,7 @@ class FakeEtcd:
                 return "etcdserver: unhealthy cluster"
             peers = content["peerURLs"]
             assert isinstance(peers, list)
-            self.members[peers[0]] = Member(f"{next(self._ids):x}", peers[0], learner=True)
+            self.members[peers[0]] = Member(self._allocate_id(), peers[0], learner=True)
             return ""
         [member] = [candidate for candidate in self.members.values() if candidate.id == f"{int(str(content['ID'])):x}"]
         if call == "remove":
@@ -91,3 +90,7 @@ class FakeEtcd:
             return "etcdserver: can only promote a learner member which is in sync with leader"
         self.members[member.peer] = replace(member, learner=False)
         return ""
+
+    def _allocate_id(self) -> str:
+        self._last_id += 1
+        return f"{self._last_id:x}"
