@@ -27,7 +27,7 @@ jobs:
     name: ${{ matrix.suite }}
     needs: images
     runs-on: ubuntu-24.04
-    # Each suite enforces its own budget. This limit also covers the images that only some suites build.
+    # A suite over its budget only prints a warning. This limit also covers the images that only some suites build.
     timeout-minutes: 90
     strategy:
       fail-fast: false

@@ -14,7 +14,10 @@ runs:
     - id: cache
       uses: actions/cache/restore@27d5ce7f107fe9357f9df03efb73ab90386fccae # v5.0.5
       with:
-        path: ${{ runner.temp }}/fairlead
+        path: |
+          ${{ runner.temp }}/fairlead/*
+          !${{ runner.temp }}/fairlead/go-build
+          !${{ runner.temp }}/fairlead/go-modules
         key: images-${{ runner.arch }}-${{ hashFiles('deploy/images/**', 'constraints.txt') }}
         restore-keys: images-${{ runner.arch }}-
 
@@ -28,5 +31,8 @@ runs:
     - if: steps.cache.outputs.cache-hit != 'true'
       uses: actions/cache/save@27d5ce7f107fe9357f9df03efb73ab90386fccae # v5.0.5
       with:
-        path: ${{ runner.temp }}/fairlead
+        path: |
+          ${{ runner.temp }}/fairlead/*
+          !${{ runner.temp }}/fairlead/go-build
+          !${{ runner.temp }}/fairlead/go-modules
         key: ${{ steps.cache.outputs.cache-primary-key }}
