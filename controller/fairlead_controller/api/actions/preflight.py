@@ -22,11 +22,15 @@ from fairlead_controller.model.addons import (
 from fairlead_controller.model.cluster_spec import Network
 from fairlead_controller.model.cluster_state import Cluster
 from fairlead_controller.model.node import Fleet, Node, NodeRole
+from fairlead_controller.model.pools.membership import find_pool_name
 from fairlead_controller.model.preflight import Finding, InspectionResult
 from fairlead_controller.offload import run_planner, run_sized
 from fairlead_controller.plan.addresses import get_load_balancer_ranges
 from fairlead_controller.plan.catalog import KUBELET
 from fairlead_controller.plan.desired.components.kubelet_legacy import is_legacy_task
+from fairlead_controller.plan.desired.eviction import (
+    find_eviction_thresholds,
+)
 from fairlead_controller.plan.placement import nodes
 from fairlead_controller.plan.validation.preflight.checks import (
     CHECK_NAMES,
@@ -245,7 +249,10 @@ async def _check_target(
     )
     if (cluster := target.cluster) is not None:
         spec = cluster.spec.spec
-        case = replace(case, dns=spec.dns, files=cluster.files, balancer=get_load_balancer_ranges(spec))
+        eviction = find_eviction_thresholds(spec, find_pool_name(spec, node, target.role))
+        case = replace(
+            case, eviction=eviction, dns=spec.dns, files=cluster.files, balancer=get_load_balancer_ranges(spec)
+        )
     return PreflightResult(target, run_checks(case), inspection)
 
 

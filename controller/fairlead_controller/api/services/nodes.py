@@ -31,6 +31,10 @@ from fairlead_controller.api.views.messages import build_concern_message, build_
 from fairlead_controller.model.cluster_state import Cluster
 from fairlead_controller.model.node import Claim, Node, NodeRole
 from fairlead_controller.model.pools.membership import find_claimed_pool
+from fairlead_controller.plan.desired.eviction import (
+    DEFAULT_THRESHOLDS,
+    find_eviction_thresholds,
+)
 from fairlead_controller.plan.status.cordons import list_cordon_warnings, pick_cordoned
 from fairlead_controller.plan.status.fleet_concerns import list_disk_concerns
 from fairlead_controller.store.port import Repositories
@@ -98,7 +102,8 @@ class NodeService(nodes_pb2_grpc.NodeServiceServicer):
         cluster = await self._deps.store.read(lambda repositories: repositories.clusters.get(cluster_name))
         assessment = await assess_cluster(self._deps, cluster, records.last_seen) if cluster is not None else None
         cluster_concerns = (*assessment.concerns, *list_cordon_warnings(assessment.state)) if assessment else ()
-        all_concerns = (*cluster_concerns, *list_disk_concerns(name, self._deps.sessions.get_usage(node.id)))
+        eviction = find_eviction_thresholds(cluster.spec.spec, message.pool) if cluster else DEFAULT_THRESHOLDS
+        all_concerns = (*cluster_concerns, *list_disk_concerns(name, self._deps.sessions.get_usage(node.id), eviction))
         message.concerns.extend(
             build_concern_message(concern, cluster_name) for concern in all_concerns if name in concern.nodes
         )

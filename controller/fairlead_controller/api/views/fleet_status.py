@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping, Sequence
+from functools import cache
 
 from fairlead.api.v1 import fleet_pb2, nodes_pb2
 from fairlead_controller.api.dependencies import ApiDependencies
@@ -21,6 +22,11 @@ from fairlead_controller.model.node import Claim, Node
 from fairlead_controller.model.operation import Operation, OperationState
 from fairlead_controller.model.pools.membership import find_claimed_pool
 from fairlead_controller.offload import run_planner, run_sized
+from fairlead_controller.plan.desired.eviction import (
+    DEFAULT_THRESHOLDS,
+    EvictionThresholds,
+    find_eviction_thresholds,
+)
 from fairlead_controller.plan.memo import Memo
 from fairlead_controller.plan.status import fleet_concerns
 from fairlead_controller.plan.status.backup_concerns import list_lost_node_concerns
@@ -80,10 +86,16 @@ class FleetStatusCollector:
         cordoned = {name: find_cordoned(assessment.state) for name, assessment in assessments.items()}
         clusters_by_name = {cluster.name: cluster for cluster in clusters}
 
+        @cache
+        def find_thresholds(cluster_name: str, pool: str) -> EvictionThresholds:
+            cluster = clusters_by_name.get(cluster_name)
+            return find_eviction_thresholds(cluster.spec.spec, pool) if cluster else DEFAULT_THRESHOLDS
+
         def get_node_inputs(node: Node) -> tuple[object, ...]:
             """Return the arguments of `_build_node_status` for a node, which are also its cache key."""
             claim = claims_by_node.get(node.id)
             is_cordoned = claim is not None and node.name in cordoned.get(claim.cluster, ())
+            pool = find_claimed_pool(node, claim, clusters_by_name)
             return (
                 node,
                 claim,
@@ -91,7 +103,8 @@ class FleetStatusCollector:
                 deps.sessions.get_usage(node.id),
                 health.get(node.id),
                 is_cordoned,
-                find_claimed_pool(node, claim, clusters_by_name),
+                pool,
+                find_thresholds(claim.cluster if claim else "", pool),
             )
 
         node_inputs = [(node.name, get_node_inputs(node)) for node in nodes]
@@ -196,10 +209,12 @@ def _build_node_status(
     health: nodes_pb2.NodeHealth.ValueType | None,
     cordoned: bool,
     pool: str,
+    eviction: EvictionThresholds,
 ) -> tuple[nodes_pb2.Node, list[tuple[str, Concern]]]:
     """Return a node's API message and its disk warnings, each paired with the cluster name."""
     message = build_node_message(node, claim, unreachable_since is None, unreachable_since or 0.0, usage)
     message.health, message.cordoned, message.pool = resolve_node_health(message, health), cordoned, pool
     return message, [
-        (claim.cluster if claim else "", concern) for concern in fleet_concerns.list_disk_concerns(node.name, usage)
+        (claim.cluster if claim else "", concern)
+        for concern in fleet_concerns.list_disk_concerns(node.name, usage, eviction)
     ]

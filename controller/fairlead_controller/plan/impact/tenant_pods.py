@@ -15,6 +15,7 @@ from fairlead_controller.plan.desired.addons.tenant_rules import ALLOWED_VOLUME_
 from fairlead_controller.plan.desired.addons.tenants import DEFAULT_LIMITS, DEFAULT_REQUESTS
 from fairlead_controller.plan.desired.objects import CONTROL_PLANE_LABEL
 from fairlead_controller.plan.k8s_objects import Document
+from fairlead_controller.plan.quantities import parse_quantity
 
 _BASELINE_CAPABILITIES = (
     "AUDIT_WRITE CHOWN DAC_OVERRIDE FOWNER FSETID KILL MKNOD NET_BIND_SERVICE SETFCAP SETGID SETPCAP SETUID SYS_CHROOT"
@@ -23,16 +24,6 @@ _BASELINE_SYSCTLS = re.compile(
     r"kernel\.shm_rmid_forced|net\.ipv4\.(ip_local_port_range|ip_unprivileged_port_start|ping_group_range|"
     r"ip_local_reserved_ports|tcp_(syncookies|fin_timeout|[rw]mem|keepalive_(time|intvl|probes)))"
 )
-_FACTORS = {
-    **{suffix: Decimal(1000) ** power for power, suffix in enumerate(("n", "u", "m", "", *"kMGTPE"), -3)},
-    **{f"{prefix}i": Decimal(1024) ** power for power, prefix in enumerate("KMGTPE", 1)},
-}
-
-
-def parse_quantity(quantity: str) -> Decimal:
-    """Convert a valid Kubernetes quantity, such as 500m, 2Gi or 1e3, to a number."""
-    number = quantity.rstrip("numkKMGTPEi")
-    return Decimal(number) * _FACTORS[quantity.removeprefix(number)]
 
 
 def find_violations(pod: Document, tenant: Tenant) -> Iterator[str]:

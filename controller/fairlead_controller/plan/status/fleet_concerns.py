@@ -9,15 +9,18 @@ from fairlead_controller.model.disk_usage import ControllerBackupStatus, Control
 from fairlead_controller.model.fleet import FleetRecord
 from fairlead_controller.model.node import Node
 from fairlead_controller.model.pending_node import WaitingServer
+from fairlead_controller.plan.desired.eviction import (
+    EvictionThresholds,
+    compute_threshold_bytes,
+)
 from fairlead_controller.plan.formatting import choose_verb, join_names
 from fairlead_controller.plan.status.concerns import CONFIRM_REMEDY, NODE, UNREACHABLE_REMEDY
-from fairlead_controller.plan.validation.preflight.storage import IMAGES_REQUIREMENT
-from fairlead_wire.protocol.usage import DOCKER, Usage
+from fairlead_wire.protocol.usage import DOCKER, Disk, Usage
 
 DISK, BACKUP, DATABASE, WAITING = "disk", "backup", "database", "waiting"
 LOW_PERCENT = 10
-DOCKER_LOW_PERCENT = IMAGES_REQUIREMENT.percent + 2
-"""Slightly above the default threshold at which the kubelet starts to free disk space."""
+EVICTION_MARGIN_PERCENT = 2
+"""The warning about Docker's disk starts this far above the kubelet's eviction threshold."""
 MAX_BACKUP_AGE_SECONDS = 2 * 86_400
 
 
@@ -86,26 +89,25 @@ def list_waiting_server_concerns(servers: Sequence[WaitingServer]) -> Iterator[C
         yield Concern((), WAITING, reason, cure=remedy, since=undecided[0].since, warning=True)
 
 
-def list_disk_concerns(node: str, usage: Usage | None) -> Iterator[Concern]:
+def list_disk_concerns(node: str, usage: Usage | None, eviction: EvictionThresholds) -> Iterator[Concern]:
     """Yield a warning if any disk of a node is low on space."""
-    disks = usage.disks if usage else ()
-    low = [
-        disk.purpose
-        for disk in disks
-        if _is_low_on_space(disk.free_bytes, disk.total_bytes, _get_min_free_percent(disk.purpose))
-    ]
+    limits = ((disk, _get_min_free_percent(disk, eviction)) for disk in (usage.disks if usage else ()))
+    low = {disk.purpose: limit for disk, limit in limits if _is_low_on_space(disk.free_bytes, disk.total_bytes, limit)}
     if low:
         purposes = " and ".join("Docker" if purpose == DOCKER else purpose for purpose in low)
-        reason = f"The disk for {purposes} on {node} has less than {max(map(_get_min_free_percent, low))}% free space."
+        reason = f"The disk for {purposes} on {node} has less than {max(low.values())}% free space."
         if DOCKER in low:
-            reason += f" Below {IMAGES_REQUIREMENT.percent}%, the kubelet deletes images and evicts pods."
+            reason += f" Below {eviction.imagefs}, the kubelet deletes images and evicts pods."
         remedy = "Free up disk space on the node. Run `docker system df` on it to see Docker's disk usage."
         yield Concern((node,), DISK, reason, cure=remedy, warning=True)
 
 
-def _get_min_free_percent(purpose: str) -> int:
-    """Return the percentage of free space below which a disk with this purpose causes a warning."""
-    return DOCKER_LOW_PERCENT if purpose == DOCKER else LOW_PERCENT
+def _get_min_free_percent(disk: Disk, eviction: EvictionThresholds) -> int:
+    """Return the percentage of free space below which a disk causes a warning."""
+    if disk.purpose != DOCKER or not disk.total_bytes:
+        return LOW_PERCENT
+    threshold_bytes = compute_threshold_bytes(eviction.imagefs, disk.total_bytes)
+    return round(100 * threshold_bytes / disk.total_bytes) + EVICTION_MARGIN_PERCENT
 
 
 def _is_low_on_space(free: int, total: int, percent: int) -> bool:

@@ -10,9 +10,7 @@ from difflib import get_close_matches
 from fairlead_controller.model.cluster_spec import ComponentOptions
 from fairlead_controller.plan.desired.components.component_spec import split_names
 from fairlead_controller.plan.desired.rendering import split_flag_list
-
-_QUANTITY = r"(\d+\.?\d*|\.\d+)([KMGTPE]i|[numkMGTPE]|[eE][+-]?\d+)?"
-_PERCENTAGE = r"(\d+\.?\d*|\.\d+)%"
+from fairlead_controller.plan.quantities import PERCENTAGE_PATTERN, QUANTITY_PATTERN
 
 
 @dataclass(frozen=True)
@@ -31,7 +29,9 @@ class _QuantityMap:
 
 def _describe_reservation_map(flag: str) -> _QuantityMap:
     """Return the syntax of a setting that reserves resources, such as `kubeReserved`."""
-    return _QuantityMap(flag, "=", split_names("cpu memory ephemeral-storage pid"), re.compile(_QUANTITY), "500Mi")
+    return _QuantityMap(
+        flag, "=", split_names("cpu memory ephemeral-storage pid"), re.compile(QUANTITY_PATTERN), "500Mi"
+    )
 
 
 def _describe_eviction_map(flag: str, separator: str) -> _QuantityMap:
@@ -40,7 +40,7 @@ def _describe_eviction_map(flag: str, separator: str) -> _QuantityMap:
         """memory.available allocatableMemory.available pid.available nodefs.available nodefs.inodesFree
         imagefs.available imagefs.inodesFree containerfs.available containerfs.inodesFree"""
     )
-    return _QuantityMap(flag, separator, signals, re.compile(f"{_QUANTITY}|{_PERCENTAGE}"), "500Mi or 5%")
+    return _QuantityMap(flag, separator, signals, re.compile(f"{QUANTITY_PATTERN}|{PERCENTAGE_PATTERN}"), "500Mi or 5%")
 
 
 _QUANTITY_MAPS: Mapping[str, _QuantityMap] = {
@@ -63,7 +63,7 @@ def validate_quantities(options: ComponentOptions) -> Iterator[tuple[str, str]]:
             key, _, value = entry.partition(syntax.separator)
             yield from ((f"args.{syntax.flag}", message) for message in _validate_entry(syntax, key, value))
     size = options.config.get(_LOG_SIZE)
-    if isinstance(size, str) and not re.fullmatch(_QUANTITY, size):
+    if isinstance(size, str) and not re.fullmatch(QUANTITY_PATTERN, size):
         yield f"config.{_LOG_SIZE}", _format_quantity_error(size, "50Mi")
 
 

@@ -10,6 +10,10 @@ from fairlead_controller.model.cluster_spec import Dns, Network
 from fairlead_controller.model.node import Node, NodeRole
 from fairlead_controller.model.preflight import InspectionResult, Severity
 from fairlead_controller.plan.addresses import AddressRange
+from fairlead_controller.plan.desired.eviction import (
+    DEFAULT_THRESHOLDS,
+    EvictionThresholds,
+)
 from fairlead_controller.plan.validation.preflight.indexes import FleetIndex, PeerIndex
 from fairlead_wire.images.proxy import ProxySettings
 from fairlead_wire.protocol.facts import Facts
@@ -31,6 +35,7 @@ class PreflightContext:
     - `shared_address`: the virtual IP of the control plane.
     - `balancer`: the addresses for LoadBalancer Services.
     - `proxy`: the fleet's HTTP proxy, as nodes receive it.
+    - `eviction`: the free disk space below which the node's kubelet evicts pods.
     """
 
     node: Node
@@ -48,6 +53,7 @@ class PreflightContext:
     addons: frozenset[str] = frozenset()
     balancer: tuple[AddressRange, ...] = ()
     proxy: ProxySettings | None = None
+    eviction: EvictionThresholds = DEFAULT_THRESHOLDS
 
     @property
     def inspection(self) -> Inspection:

@@ -7,6 +7,9 @@ from dataclasses import dataclass
 
 from fairlead_controller.plan import paths
 from fairlead_controller.plan.desired.components.cri_dockerd import CNI_CONFIG_DIRECTORY, CONFLIST
+from fairlead_controller.plan.desired.eviction import (
+    compute_threshold_bytes,
+)
 from fairlead_controller.plan.validation.preflight.context import (
     GIB,
     PreflightContext,
@@ -31,51 +34,54 @@ _MAX_LISTED_FILES = 5
 
 @dataclass(frozen=True)
 class DiskRequirement:
-    """The minimum and recommended free space on a directory's disk.
-
-    `percent` is the kubelet's default eviction threshold.
-    """
+    """The minimum and recommended free space on a directory's disk."""
 
     purpose: str
     min_bytes: int
     recommended_bytes: int
-    percent: int = 0
 
 
 ETCD_REQUIREMENT = DiskRequirement("etcd data", GIB, 8 * GIB)
 """8 GiB is the largest database that etcd's documentation suggests."""
-KUBELET_REQUIREMENT = DiskRequirement("pod volumes and logs", GIB, 5 * GIB, 10)
-IMAGES_REQUIREMENT = DiskRequirement("images and containers", 2 * GIB, 10 * GIB, 15)
+KUBELET_REQUIREMENT = DiskRequirement("pod volumes and logs", GIB, 5 * GIB)
+IMAGES_REQUIREMENT = DiskRequirement("images and containers", 2 * GIB, 10 * GIB)
 """The components' images take about 1 GiB."""
-CONTAINERD_IMAGES_REQUIREMENT = DiskRequirement("images and containers", 4 * GIB, 12 * GIB, 15)
+CONTAINERD_IMAGES_REQUIREMENT = DiskRequirement("images and containers", 4 * GIB, 12 * GIB)
 """containerd's image store keeps each image both compressed and unpacked."""
 
 
 def check_disk_space(context: PreflightContext) -> Iterator[PreflightIssue]:
     """Check the free space and inodes of the disks for etcd, the kubelet and images."""
     images = CONTAINERD_IMAGES_REQUIREMENT if context.inspection.engine.containerd_store else IMAGES_REQUIREMENT
+    requirements = {
+        ETCD_DIRECTORY: (ETCD_REQUIREMENT, "0"),
+        KUBELET_DIRECTORY: (KUBELET_REQUIREMENT, context.eviction.nodefs),
+    }
     for disk in context.inspection.disks:
         if disk.path == ETCD_DIRECTORY and not context.is_control_plane:
             continue
-        requirements = {ETCD_DIRECTORY: ETCD_REQUIREMENT, KUBELET_DIRECTORY: KUBELET_REQUIREMENT}
-        yield from _check_free_space(disk, requirements.get(disk.path, images))
+        yield from _check_free_space(disk, *requirements.get(disk.path, (images, context.eviction.imagefs)))
 
 
-def _check_free_space(disk: Disk, requirement: DiskRequirement) -> Iterator[PreflightIssue]:
+def _check_free_space(disk: Disk, requirement: DiskRequirement, threshold: str) -> Iterator[PreflightIssue]:
     if not disk.total_bytes:
         return
     percent = 100 * disk.free_bytes / disk.total_bytes
     free = f"{format_size(disk.free_bytes)} ({percent:.0f}%) is free at {disk.path} for {requirement.purpose}"
     remedy = f"Free up disk space, or mount a larger disk at {disk.path}."
+    spare = disk.free_bytes - compute_threshold_bytes(threshold, disk.total_bytes)
     if disk.free_bytes < requirement.min_bytes:
         yield build_error(f"Only {free}. At least {format_size(requirement.min_bytes)} is required.", remedy)
-    elif percent < requirement.percent:
-        yield build_error(f"Only {free}. The kubelet evicts pods below {requirement.percent}% free space.", remedy)
+    elif spare < 0:
+        yield build_error(
+            f"Only {free}. The kubelet evicts pods below {threshold} free space.",
+            f"{remedy} Alternatively, lower the kubelet's `evictionHard` in the spec.",
+        )
     elif disk.free_bytes < requirement.recommended_bytes:
         yield build_warning(
             f"Only {free}. At least {format_size(requirement.recommended_bytes)} is recommended.", remedy
         )
-    elif (spare := disk.free_bytes - disk.total_bytes * requirement.percent // 100) < requirement.recommended_bytes:
+    elif spare < requirement.recommended_bytes:
         yield build_warning(
             f"Only {free}. If another {format_size(spare)} is used, the kubelet deletes images and evicts pods.", remedy
         )

@@ -1,0 +1,54 @@
+"""Disk checks and warnings use the eviction thresholds of the spec instead of Kubernetes' defaults."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+import pytest
+import yaml
+
+from fairlead_cli.shipped_files import SPEC
+from fairlead_controller.model.cluster_spec import ClusterConfig
+from fairlead_controller.plan.desired.eviction import (
+    EvictionThresholds,
+    compute_threshold_bytes,
+    find_eviction_thresholds,
+)
+from fairlead_controller.plan.status.fleet_concerns import list_disk_concerns
+from fairlead_controller.plan.validation.preflight.storage import check_disk_space
+from fairlead_testing.planner.preflight import DISKS, GIB, build_case
+from fairlead_wire.protocol.usage import DOCKER, Disk, Usage
+
+
+def find_thresholds(pool="", **overrides):
+    config = yaml.safe_load(SPEC.read_text(encoding="utf-8"))["spec"] | overrides
+    return find_eviction_thresholds(ClusterConfig.model_validate(config), pool)
+
+
+@pytest.mark.parametrize(("overrides", "is_low"), [({}, False), ({"components": {}}, True)])
+def test_lab_spec_accepts_a_large_disk_that_is_nearly_full(overrides, is_low):
+    eviction = find_thresholds(**overrides)
+    case = build_case(disks=tuple(replace(disk, total_bytes=500 * GIB, free_bytes=25 * GIB) for disk in DISKS))
+    assert any(check_disk_space(replace(case, eviction=eviction))) is is_low
+    assert (
+        any(list_disk_concerns("web-1", Usage(0, 0, 0, 0, disks=(Disk(DOCKER, 25 * GIB, 500 * GIB),)), eviction))
+        is is_low
+    )
+
+
+@pytest.mark.parametrize(
+    ("kubelet", "expected"),
+    [
+        ({"config": {"evictionHard": {"imagefs.available": "5%"}}}, ("1Gi", "5%")),
+        ({"config": {"evictionHard": {"imagefs.available": "lots"}}}, ("1Gi", "15%")),
+        ({"args": {"eviction-hard": "nodefs.available<2%,imagefs.available<3G"}}, ("2%", "3G")),
+    ],
+)
+def test_pool_overrides_the_cluster(kubelet, expected):
+    pools = {"big": {"match": {"disk": "big"}, "components": {"kubelet": kubelet}}}
+    assert find_thresholds("big", pools=pools) == EvictionThresholds(*expected)
+
+
+@pytest.mark.parametrize(("threshold", "size"), [("2.5%", 250), ("1Ki", 1024), ("100%", 0), ("1e99999999", 10_000)])
+def test_threshold_is_converted_to_bytes(threshold, size):
+    assert compute_threshold_bytes(threshold, 10_000) == size
