@@ -36,14 +36,22 @@ resolvers=/usr/local/etc/resolv.conf
 # A killed node leaves this file behind, and dockerd does not start while it exists.
 rm -f /var/run/docker.pid
 
-# On cgroup v2, a cgroup that contains processes cannot enable controllers for its children.
+# On cgroup v2, a cgroup that contains processes cannot enable controllers for its children. `docker exec` can add a
+# process at any time, so repeat both steps. A single write enables either all controllers or none.
+delegate_controllers() {
+    xargs -rn1 < /sys/fs/cgroup/cgroup.procs > /sys/fs/cgroup/node/cgroup.procs || true # a process may have exited
+    sed 's/[^ ][^ ]*/+&/g' /sys/fs/cgroup/cgroup.controllers > /sys/fs/cgroup/cgroup.subtree_control
+}
 if [ -f /sys/fs/cgroup/cgroup.controllers ]; then
     mkdir -p /sys/fs/cgroup/node
-    while read -r process; do
-        echo "$process" > /sys/fs/cgroup/node/cgroup.procs || true
-    done < /sys/fs/cgroup/cgroup.procs
-    for controller in $(cat /sys/fs/cgroup/cgroup.controllers); do
-        echo "+$controller" > /sys/fs/cgroup/cgroup.subtree_control || true
+    attempts=0
+    until delegate_controllers 2> /run/cgroup-errors; do
+        attempts=$((attempts + 1))
+        if [ "$attempts" -ge 100 ]; then
+            echo "Cannot enable the cgroup controllers: $(tail -n 1 /run/cgroup-errors)" >&2
+            exit 1
+        fi
+        sleep 0.1
     done
 fi
 
