@@ -23,7 +23,7 @@ help:            ## List the targets
 	@grep -hE '^[a-z%-]+:.*##' $(MAKEFILE_LIST) | sed -E 's/%:/NAME:/; s/:[^#]*##/\t/' | expand -t 20
 
 lab: $(VENV)/ready        ## Create a three-node cluster on this machine and run a pod in it
-	fairlead lab up
+	fairlead lab up --quick $(ARGS)
 
 lab-down: $(VENV)/ready   ## Remove everything that `make lab` created
 	fairlead lab down

@@ -42,11 +42,13 @@ def start_process(
     )
 
 
-def read_output_lines(process: subprocess.Popen[str], timeout: float) -> Iterator[str | None]:
+def read_output_lines(
+    process: subprocess.Popen[str], timeout: float, *, extend_on_output: bool = False
+) -> Iterator[str | None]:
     """Yield each line of a process's standard output, with its newline, and None for each second without one.
 
     Stops when the process exits or after `timeout` seconds. After a timeout `process.returncode` is None, and the
-    caller must stop the process.
+    caller must stop the process. With `extend_on_output`, each line restarts the timeout.
     """
     assert process.stdout is not None
     lines: queue.Queue[str | None] = queue.Queue()
@@ -61,6 +63,8 @@ def read_output_lines(process: subprocess.Popen[str], timeout: float) -> Iterato
         if line is None:
             process.wait(timeout=max(1.0, deadline - time.monotonic()))
             return
+        if extend_on_output:
+            deadline = time.monotonic() + timeout
         yield line
 
 

@@ -20,7 +20,7 @@ from fairlead_cli.builder import option_schemas
 from fairlead_cli.builder.builder import ImageBuilder
 from fairlead_cli.builder.go import build, release_pins
 from fairlead_cli.builder.go.pins import read_requirements
-from fairlead_cli.builder.go.toolchain import ENVIRONMENT
+from fairlead_cli.builder.go.toolchain import build_go_environment
 from fairlead_cli.builder.recipe import RecipeCatalog, load_recipes
 from fairlead_cli.builder.releases import ETCD, KUBERNETES, get_minor_version
 from fairlead_cli.images.process import run_tool
@@ -120,7 +120,9 @@ def _add_release(release: str, etcd: str) -> None:
 
     def run_go(directory: Path, arguments: Sequence[str]) -> str:
         command = [ImageBuilder().ensure_toolchain().program, *arguments]
-        return run_tool(command, timeout=build.LIST_TIMEOUT_SECONDS, advice=ADVICE, cwd=directory, env=ENVIRONMENT)
+        return run_tool(
+            command, timeout=build.LIST_TIMEOUT_SECONDS, advice=ADVICE, cwd=directory, env=build_go_environment()
+        )
 
     print(f"Pinning the Go modules of Kubernetes {release}", file=sys.stderr)
     add_pins(load_recipes(ROOT), release, etcd, run_go)

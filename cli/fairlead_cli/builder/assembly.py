@@ -74,7 +74,9 @@ class ImageAssembler:
                 recipe, directory, self.keys.get_image_key(name), self.variant.architecture, out, scratch, step
             )
             if self.variant.is_pulled(name):
-                provenance = pull_image(job, self.variant.get_pinned_digest(name), self._locations, self._engine)
+                provenance = pull_image(
+                    job, self.variant.get_pinned_digest(name), self._locations, self._engine, self._cache
+                )
             else:
                 provenance = self._build_image(name, job, run)
             self._cache.prune_archives(self.keys.get_archive_name(name))

@@ -22,7 +22,7 @@ from fairlead_cli.builder import host_tools
 from fairlead_cli.builder.assembly import ImageAssembler
 from fairlead_cli.builder.cache import BuildCache, get_default_cache_root
 from fairlead_cli.builder.cache_keys import CacheKeys
-from fairlead_cli.builder.estimate import RemainingWork, list_step_costs
+from fairlead_cli.builder.estimate import BuildCost, RemainingWork, estimate_cost, list_step_costs
 from fairlead_cli.builder.go import toolchain
 from fairlead_cli.builder.parallel import BuildRun
 from fairlead_cli.builder.plan import ImageOrigin, PlannedImage, list_needed_binaries, plan_builds
@@ -120,11 +120,12 @@ class ImageBuilder:
         assembler = self._assemblers[self.choose_source(requested)]
         return plan_builds(assembler.variant, requested, assembler.keys.is_cached)
 
-    def estimate_seconds(self, names: Iterable[str] = ()) -> float:
-        """Estimate how long `build` would take."""
+    def estimate_cost(self, names: Iterable[str] = ()) -> BuildCost:
+        """Estimate the time and disk space that `build` would take."""
         requested = self._resolve_names(names)
-        assembler = self._assemblers[self.choose_source(requested)]
-        return self._measure_work(assembler, self.plan(requested)).estimate_seconds()
+        assembler, planned = self._assemblers[self.choose_source(requested)], self.plan(requested)
+        modules = assembler.programs.group_uncompiled(list_needed_binaries(assembler.variant, planned))
+        return estimate_cost(assembler.variant, planned, modules, os.cpu_count() or 1)
 
     def build(self, names: Iterable[str] = ()) -> dict[str, BuiltImage]:
         """Build or pull the images that are not cached in parallel, and return them by recipe name.

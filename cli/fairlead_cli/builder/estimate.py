@@ -1,8 +1,9 @@
-"""Estimates how long a build takes from the typical cost of its steps. No I/O."""
+"""Estimates the time and disk space of a build from the typical cost of its steps. No I/O."""
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Collection, Iterable, Mapping
+from dataclasses import dataclass
 
 from fairlead_cli.builder.plan import PlannedImage
 from fairlead_cli.builder.releases import strip_release_suffix
@@ -23,6 +24,42 @@ KIND_CPU_SECONDS = {"static": 2.0, "dockerfile": 15.0, "debian": 40.0}
 PULL_CPU_SECONDS = 6.0
 MAX_USEFUL_CPUS = 8  # linking and package installation do not scale further
 MIN_FRACTION_FOR_MEASUREMENT = 0.2
+MODULE_MEGABYTES = {"kubernetes": 4500, "docker-engine": 2000, "traefik": 4000, "cri-dockerd": 1200}
+"""The size of a Go module's sources, compiled packages and programs."""
+DEFAULT_MODULE_MEGABYTES = 300
+IMAGE_MEGABYTES = 130
+DOCKERFILE_MEGABYTES = 100  # the average of what a build leaves in Docker
+
+
+@dataclass(frozen=True)
+class BuildCost:
+    """The estimated duration of a build and its space in the cache and in Docker. `tools` must be installed for it."""
+
+    seconds: float = 0.0
+    cache_bytes: int = 0
+    docker_bytes: int = 0
+    compiles: bool = False
+    tools: tuple[str, ...] = ()
+
+
+def estimate_cost(
+    variant: BuildVariant, planned: Collection[PlannedImage], modules: Collection[str], cpus: int
+) -> BuildCost:
+    """Estimate the cost of the planned images. `modules` are the Go modules that must be compiled."""
+    built = [variant.recipes.recipes[image.name] for image in planned if image.origin == "build"]
+    megabytes = IMAGE_MEGABYTES * sum(image.origin != "cached" for image in planned)
+    megabytes += sum(MODULE_MEGABYTES.get(strip_release_suffix(name), DEFAULT_MODULE_MEGABYTES) for name in modules)
+    tools = {
+        "gcc": any(recipe.c_programs for recipe in built) or any(variant.recipes.modules[name].cgo for name in modules),
+        "mmdebstrap": any(recipe.kind == "debian" for recipe in built),
+    }
+    return BuildCost(
+        seconds=RemainingWork(list_step_costs(variant, planned, modules), cpus).estimate_seconds(),
+        cache_bytes=megabytes * 10**6,
+        docker_bytes=DOCKERFILE_MEGABYTES * 10**6 * sum(recipe.kind == "dockerfile" for recipe in built),
+        compiles=bool(modules),
+        tools=tuple(name for name, is_required in tools.items() if is_required),
+    )
 
 
 def get_compile_step_name(module: str) -> str:

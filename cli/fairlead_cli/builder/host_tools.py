@@ -5,6 +5,9 @@ from __future__ import annotations
 import os
 import shutil
 import threading
+from collections.abc import Iterable
+from contextlib import suppress
+from functools import partial
 from pathlib import Path
 
 from fairlead_cli.images.errors import ImageError
@@ -20,7 +23,11 @@ PACKAGES = {
     "gcc": ("gcc", "libc6-dev"),
     "libseccomp": ("pkg-config", "libseccomp-dev"),
     "mmdebstrap": ("mmdebstrap",),
+    "debian-archive-keyring": ("debian-archive-keyring",),
 }
+DEBIAN_KEYRING = Path("/usr/share/keyrings/debian-archive-keyring.gpg")
+# Automatic updates often hold dpkg's lock. --no-remove protects conflicting packages, such as another containerd.
+APT_INSTALL = ("apt-get", "install", "-yq", "--no-install-recommends", "--no-remove", "-o", "DPkg::Lock::Timeout=500")
 BINFMT_DIRECTORY = Path("/proc/sys/fs/binfmt_misc")
 _APT_LOCK = threading.Lock()  # a second apt-get fails instead of waiting
 
@@ -62,10 +69,26 @@ def require_library(name: str, purpose: str, step: StepReporter) -> None:
         _install_packages(name, purpose, step)
 
 
+def require_debian_keyring(step: StepReporter) -> None:
+    """Install the keys that sign Debian's packages, which Ubuntu does not have by default."""
+    if not DEBIAN_KEYRING.exists():
+        _install_packages("debian-archive-keyring", "verify Debian's packages", step)
+
+
+def can_install_packages() -> bool:
+    """Return whether this process can install missing packages."""
+    return os.geteuid() == 0 and shutil.which("apt-get") is not None
+
+
+def list_missing_packages(programs: Iterable[str]) -> list[str]:
+    """Return the Debian packages of those programs that are not installed."""
+    return [package for program in programs if not shutil.which(program) for package in PACKAGES[program]]
+
+
 def _install_packages(name: str, purpose: str, step: StepReporter) -> None:
     """Install the Debian packages for a program or library. Raises ImageError if this process cannot install them."""
     install_command = f"apt-get install -y --no-install-recommends {' '.join(PACKAGES[name])}"
-    if os.geteuid() != 0 or not shutil.which("apt-get"):
+    if not can_install_packages():
         raise ImageError(
             f"`{name}` is required to {purpose}, but is not installed.",
             f"Install it with `{install_command}` and try again.",
@@ -73,6 +96,9 @@ def _install_packages(name: str, purpose: str, step: StepReporter) -> None:
     step.update(f"installing {name}")
     environment = {"DEBIAN_FRONTEND": "noninteractive"}
     advice = f"Install it manually with `{install_command}`."
+    run_apt = partial(run_tool, timeout=INSTALL_TIMEOUT_SECONDS, advice=advice, env=environment)
+    # No progress is reported meanwhile, because a report can cancel the build, and dpkg must not be interrupted.
     with _APT_LOCK:
-        for command in (["apt-get", "update", "-q"], install_command.split()):
-            run_tool(command, timeout=INSTALL_TIMEOUT_SECONDS, advice=advice, env=environment, on_tick=step.tick)
+        with suppress(ImageError):  # an unrelated repository may be broken
+            run_apt(["apt-get", "update", "-q"])
+        run_apt([*APT_INSTALL, *PACKAGES[name]])

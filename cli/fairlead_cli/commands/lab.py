@@ -13,6 +13,7 @@ import typer
 from fairlead_cli import shipped_files
 from fairlead_cli.builder.recipe import load_recipes
 from fairlead_cli.bundle.release import ADDONS
+from fairlead_cli.commands.images import cache
 from fairlead_cli.framework.options import create_group_app, format_examples
 from fairlead_cli.framework.output import OutputFormat, OutputOption, format_document
 from fairlead_cli.images.progress import StepReporter
@@ -25,9 +26,10 @@ from fairlead_cli.lab.host import engine, machine
 from fairlead_cli.lab.host.processes import LabError
 from fairlead_cli.lab.images import cached_bundle
 from fairlead_cli.lab.images.image_source import ImageSource
-from fairlead_cli.lab.images.preparation import prepare_images
+from fairlead_cli.lab.images.preparation import choose_quick_addons, prepare_images
 from fairlead_cli.lab.lock import lock_lab
 from fairlead_cli.lab.names import AddonSet, DockerVersion, ImageOrigin, Lab, SecurityProfile
+from fairlead_cli.lab.preflight.checks import HostCheck
 from fairlead_cli.lab.progress import build_summary_table, create_display
 from fairlead_cli.lab.steps import LabStep, StepOutcome, run_steps
 from fairlead_cli.render.console import colorize, print_out
@@ -136,6 +138,17 @@ FromOption = Annotated[
         show_default=False,
     ),
 ]
+QuickOption = Annotated[
+    bool,
+    typer.Option(
+        "--quick",
+        help="Start a new lab with the `basic` add-ons if the others must be compiled. --addons takes precedence.",
+    ),
+]
+SkipCheckOption = Annotated[
+    list[HostCheck] | None,
+    typer.Option("--skip-check", metavar="NAME", help="Skip a preflight check of this machine. Can be repeated."),
+]
 BundleOption = Annotated[
     Path | None,
     typer.Option(
@@ -174,6 +187,8 @@ def up(
     profile: ProfileOption = None,
     origin: FromOption = None,
     bundle: BundleOption = None,
+    quick: QuickOption = False,
+    skipped_checks: SkipCheckOption = None,
 ) -> None:
     """Create or update a local lab cluster.
 
@@ -196,17 +211,25 @@ def up(
         image_source = bundle_source or create_default_source(
             lab.kubernetes, origin or settings.load_image_origin(name)
         )
-        if addons or settings.load_server_count(name) is None:
-            # Older bundles have no add-on images.
-            has_images = bundle_source is None or all(map(bundle_source.has_image, ADDONS))
-            settings.save_addons(lab, addons or (AddonSet.ALL if has_images else AddonSet.NONE))
+        if addons is None and settings.load_server_count(name) is None:
+            if bundle_source:  # older bundles have no add-on images
+                addons = AddonSet.ALL if all(map(bundle_source.has_image, ADDONS)) else AddonSet.NONE
+            else:
+                addons = choose_quick_addons(lab, image_source) if quick else AddonSet.ALL
+        if addons:
+            settings.save_addons(lab, addons)
         if profile:
             settings.save_profile(lab, profile)
         settings.save_settings(lab)
         selection, estimate = prepare_images(lab, image_source)
         print_lines(console, messages.format_estimate_notice(image_source.origin, estimate))
         steps = bringup.build_steps(
-            lab, image_source, selection, lambda: print_lines(console, messages.format_usable_notice(lab))
+            lab,
+            image_source,
+            selection,
+            lambda: print_lines(console, messages.format_usable_notice(lab)),
+            estimate.total,
+            skipped_checks or (),
         )
         outcomes, seconds = run_with_progress(console, lab, steps)
     console.print()
@@ -286,6 +309,9 @@ def status(name: NameOption = "lab", output: OutputOption = OutputFormat.TABLE) 
             mark = colorize("✓", "green") if line.well else colorize("✗", "red")
             print_out(f"{mark} {line.what:<14} {line.told}")
     raise typer.Exit(0 if all(line.well for line in lines) else 1)
+
+
+app.command("cache", epilog=cache.EXAMPLES)(cache.manage_cache)
 
 
 def print_lines(console: EscapingConsole, lines: Sequence[str]) -> None:

@@ -13,12 +13,13 @@ import io
 import json
 import shutil
 import tarfile
-from collections.abc import Mapping, Sequence, Set
+from collections.abc import Callable, Mapping, Sequence, Set
 from dataclasses import dataclass
 from datetime import UTC, datetime
 from pathlib import Path
 from typing import IO, Any
 
+from fairlead_cli.images.errors import ImageError
 from fairlead_wire.images.references import normalize_reference
 
 EPOCH = 1767225600  # 2026-01-01T00:00:00Z, the latest timestamp of any file or image that Fairlead builds
@@ -173,8 +174,13 @@ def read_docker_manifest(archive: Path) -> list[dict[str, Any]]:
     return entries
 
 
-def unpack_images(archive: Path, directory: Path) -> list[Image]:
-    """Extract the images of an archive into a directory as blobs, decompressing their layers."""
+def unpack_images(
+    archive: Path, directory: Path, find_layer: Callable[[str], Blob | None] = lambda digest: None
+) -> list[Image]:
+    """Extract the images of an archive into a directory as blobs, decompressing their layers.
+
+    `find_layer` provides a layer that `docker save` omitted, by its uncompressed digest. Raises ImageError otherwise.
+    """
     images = []
     with tarfile.open(archive) as tar:
         members = {member.name: member for member in tar}
@@ -182,7 +188,10 @@ def unpack_images(archive: Path, directory: Path) -> list[Image]:
         for number, entry in enumerate(entries):
             config = add_blob(directory, _open_member(tar, members[entry["Config"]]).read())
             layers = []
-            for name in entry["Layers"]:
+            for position, name in enumerate(entry["Layers"]):
+                if name not in members:
+                    layers.append(_find_omitted_layer(config, position, find_layer))
+                    continue
                 path = directory / f"layer-{number}"
                 _copy_decompressed(_open_member(tar, members[name]), path)
                 layers.append(adopt_blob(directory, path))
@@ -227,6 +236,18 @@ def extract_file(image: Image, path: str, out: Path) -> bool:
                         shutil.copyfileobj(_open_member(tar, member), target, CHUNK_BYTES)
                     return True
     return False
+
+
+def _find_omitted_layer(config: Blob, position: int, find_layer: Callable[[str], Blob | None]) -> Blob:
+    """Return a layer that an archive lists but does not contain (moby/moby#49473)."""
+    digest = json.loads(config.path.read_bytes())["rootfs"]["diff_ids"][position]
+    if layer := find_layer(digest.removeprefix("sha256:")):
+        return layer
+    raise ImageError(
+        f"`docker save` omitted the layer {digest}. With the containerd image store, Docker before 29.9 does not "
+        "download a layer that another image has already unpacked.",
+        "Upgrade Docker to 29.9 or newer, or remove the images that share this layer. Then pull or build again.",
+    )
 
 
 def _read_json_member(archive: Path, name: str) -> Any:

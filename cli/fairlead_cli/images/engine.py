@@ -6,6 +6,7 @@ import contextlib
 import os
 import re
 from collections.abc import Callable, Mapping, Sequence
+from functools import cached_property
 from pathlib import Path
 
 from fairlead_cli.images.archive import KEY_LABEL
@@ -13,7 +14,7 @@ from fairlead_cli.images.errors import ImageError
 from fairlead_cli.images.process import run_tool
 
 DEFAULT_HOST = "unix:///var/run/docker.sock"
-QUICK_TIMEOUT_SECONDS = 30.0
+QUICK_TIMEOUT_SECONDS = 120.0  # Docker responds slowly while it unpacks images
 LOAD_TIMEOUT_SECONDS = 600.0
 PULL_TIMEOUT_SECONDS = 900.0
 BUILD_TIMEOUT_SECONDS = 1800.0
@@ -21,11 +22,28 @@ DIGEST_LINE = re.compile(r"^Digest: (sha256:[0-9a-f]{64})$", re.MULTILINE)
 KEY_FORMAT = f'{{{{index .Config.Labels "{KEY_LABEL}"}}}}'
 
 
+def find_context_host() -> str:
+    """Return the address in the current Docker context, or an empty string if `docker` cannot report it."""
+    command = ["docker", "context", "inspect", "--format", "{{.Endpoints.docker.Host}}"]
+    try:
+        return run_tool(command, timeout=QUICK_TIMEOUT_SECONDS, advice="").strip().rpartition("\n")[2]
+    except ImageError:
+        return ""
+
+
 class EngineImages:
     """Inspects, loads, pulls, saves and builds images on the Docker Engine at `host`, an address as in DOCKER_HOST."""
 
     def __init__(self, host: str | None = None) -> None:
-        self.host = host or os.environ.get("DOCKER_HOST") or DEFAULT_HOST
+        self._requested_host = host or os.environ.get("DOCKER_HOST")
+
+    @cached_property
+    def host(self) -> str:
+        """The Engine's address. The default is a local Engine: that of the current Docker context, if it is local."""
+        if self._requested_host:
+            return self._requested_host
+        context_host = find_context_host()
+        return context_host if context_host.startswith("unix://") else DEFAULT_HOST
 
     def get_cache_key(self, image: str) -> str | None:
         """Return the cache key that an image was built with.

@@ -26,8 +26,9 @@ def run_tool(
 ) -> str:
     """Run a command and return its standard output and standard error, combined.
 
-    `timeout` is in seconds, and `env` is added to the current environment. `on_line` receives each line, and `on_tick`
-    is called for each second without output. The process has always exited when this function returns or raises.
+    `timeout` limits the seconds without output, so a slow command continues while it makes progress. `env` is added to
+    the current environment. `on_line` receives each line, and `on_tick` is called for each second without output. The
+    process has always exited when this function returns or raises.
 
     Raises ImageError if the program is missing, fails or times out. The error has the last lines of output, and
     `advice` as its next step.
@@ -38,7 +39,7 @@ def run_tool(
         raise ImageError(f"`{command[0]}` is not installed.", advice) from error
     lines: list[str] = []
     try:
-        for line in read_output_lines(process, timeout):
+        for line in read_output_lines(process, timeout, extend_on_output=True):
             if line is None:
                 if on_tick:
                     on_tick()
@@ -59,7 +60,7 @@ def format_failure(command: Sequence[str], code: int, lines: Sequence[str], time
 
     A negative exit code means that it was stopped after the timeout.
     """
-    outcome = f"exited with code {code}" if code >= 0 else f"timed out after {timeout:.0f} s"
+    outcome = f"exited with code {code}" if code >= 0 else f"timed out after {timeout:.0f} s without output"
     last_lines = "\n".join(f"    {line}" for line in deque(lines, MAX_ERROR_LINES))
     return (
         f"`{' '.join(command[:4])}` {outcome}:\n{last_lines}\n"

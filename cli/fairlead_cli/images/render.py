@@ -11,7 +11,8 @@ from rich.progress import Progress as ProgressBars
 
 from fairlead_cli.images.progress import BuildProgress, ProgressCallback
 
-LINE_INTERVAL_SECONDS = 10.0  # between two lines about the same step
+LINE_INTERVAL_SECONDS = 30.0  # between two lines about the same step
+MIN_SECONDS_FOR_ESTIMATE = 10.0
 DETAIL_WIDTH = 70  # characters
 MIN_UNITS_FOR_ESTIMATE = 20  # with this many units, assume that each takes about the same time
 
@@ -82,10 +83,10 @@ def format_time_left(progress: BuildProgress) -> str:
     if progress.seconds_left is not None:
         return (
             format_estimate(progress.seconds_left) + " in total"
-            if progress.seconds_left >= LINE_INTERVAL_SECONDS
+            if progress.seconds_left >= MIN_SECONDS_FOR_ESTIMATE
             else ""
         )
-    if progress.total < MIN_UNITS_FOR_ESTIMATE or progress.seconds < LINE_INTERVAL_SECONDS:
+    if progress.total < MIN_UNITS_FOR_ESTIMATE or progress.seconds < MIN_SECONDS_FOR_ESTIMATE:
         return ""
     if not 0 < progress.done < progress.total:
         return ""

@@ -5,10 +5,11 @@ Each `check_` function returns a short status if its step is already done, and N
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Collection, Sequence
 from functools import partial
 from pathlib import Path
 
+from fairlead_cli.builder.estimate import BuildCost
 from fairlead_cli.lab import cluster, first_pod, install, kubectl, network, product_cli, servers
 from fairlead_cli.lab.controller import group, postgres, process, registry_binary
 from fairlead_cli.lab.host import docker, engine, machine
@@ -17,6 +18,8 @@ from fairlead_cli.lab.images import mirror, unpacked
 from fairlead_cli.lab.images.image_source import AGENT_IMAGES, ImageSource
 from fairlead_cli.lab.images.selection import ImageSelection
 from fairlead_cli.lab.names import Lab
+from fairlead_cli.lab.preflight.checks import HostCheck
+from fairlead_cli.lab.preflight.inspection import require_suitable_host
 from fairlead_cli.lab.spec import prepare_spec
 from fairlead_cli.lab.steps import LabStep, ReportStatus, StepAction, StepCheck
 
@@ -28,14 +31,17 @@ def build_steps(
     image_source: ImageSource | None = None,
     selection: ImageSelection | None = None,
     on_usable: Callable[[], None] = lambda: None,
+    cost: BuildCost | None = None,
+    skipped_checks: Collection[HostCheck] = (),
 ) -> list[LabStep]:
     """Build the steps of `lab up` with their dependencies.
 
     `image_source` provides the images in `selection`, by default all of them. If images are deferred, `on_usable` is
-    called between the first pod and their build.
+    called between the first pod and their build. `cost` is that of the images that are not cached.
     """
     source, selection = image_source or ImageSource(), selection or ImageSelection()
     return [
+        *build_preflight_steps(lab, cost or BuildCost(), skipped_checks),
         *build_host_steps(lab, source, selection.initial),
         *(step for node in lab.nodes for step in build_server_steps(lab, node, source, selection.initial)),
         *build_cluster_steps(lab, source),
@@ -43,20 +49,34 @@ def build_steps(
     ]
 
 
-def build_host_steps(lab: Lab, source: ImageSource, images: Sequence[str]) -> list[LabStep]:
-    """Build the steps that prepare this machine. The three image builds start together, to use all CPUs."""
+def build_preflight_steps(lab: Lab, cost: BuildCost, skipped: Collection[HostCheck]) -> list[LabStep]:
+    """Build the quick steps that precede every build, so that an unsuitable machine is reported at once."""
     return [
         LabStep("engine", "Docker Engine", check_engine, lambda report: str(engine.ensure_engine())),
         LabStep("network", "Network", partial(check_network, lab), lambda report: create_network(lab), ("engine",)),
-        LabStep("images", "Component images", *create_image_build_callbacks(source, *images), ("engine",)),
+        # The checks change nothing, so they are the step's `check`, and the step is never reported as a change.
+        LabStep(
+            "preflight",
+            "Preflight checks",
+            partial(require_suitable_host, lab, cost, skipped),
+            lambda report: "",
+            ("network",),
+        ),
+    ]
+
+
+def build_host_steps(lab: Lab, source: ImageSource, images: Sequence[str]) -> list[LabStep]:
+    """Build the steps that prepare this machine. The three image builds start together, to use all CPUs."""
+    return [
+        LabStep("images", "Component images", *create_image_build_callbacks(source, *images), ("preflight",)),
         LabStep(
             "lab images",
             "Lab images",
             partial(check_lab_images, lab, source),
             create_lab_images_action(lab, source),
-            ("engine",),
+            ("preflight",),
         ),
-        LabStep("agent image", "Agent image", *create_image_build_callbacks(source, *AGENT_IMAGES), ("engine",)),
+        LabStep("agent image", "Agent image", *create_image_build_callbacks(source, *AGENT_IMAGES), ("preflight",)),
         LabStep(
             "registry program",
             "Fleet registry",
@@ -84,7 +104,7 @@ def build_controller_steps(lab: Lab, source: ImageSource) -> list[LabStep]:
         callbacks = partial(check_controller, lab), partial(start_controller, lab)
         return [LabStep("controller", "Controller", *callbacks, ("registry program",))]
     return [
-        LabStep("postgres", "PostgreSQL", partial(check_postgres, lab), partial(start_postgres, lab), ("network",)),
+        LabStep("postgres", "PostgreSQL", partial(check_postgres, lab), partial(start_postgres, lab), ("preflight",)),
         LabStep(
             "controller",
             "Controllers",

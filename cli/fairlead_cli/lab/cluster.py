@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 
 from fairlead_cli.lab import kubectl, product_cli, settings
 from fairlead_cli.lab.host.processes import try_command
-from fairlead_cli.lab.host.wait import wait_until
+from fairlead_cli.lab.host.wait import STALL_TIMEOUT_SECONDS, wait_until
 from fairlead_cli.lab.names import Lab
 from fairlead_cli.lab.spec import prepare_spec
 from fairlead_cli.lab.steps import ReportStatus
@@ -15,7 +15,6 @@ from fairlead_cli.lab.steps import ReportStatus
 if TYPE_CHECKING:
     from fairlead.api.v1.operations_pb2 import Operation
 
-READY_TIMEOUT_SECONDS = 120.0
 CONTROL_PLANE_LABEL = "node-role.kubernetes.io/control-plane"
 POD_PREREQUISITES = frozenset({"kube-controller-manager", "kube-scheduler", "kubelet", "flannel"})
 """The components that must be healthy for a pod to start immediately.
@@ -31,8 +30,8 @@ def list_ready_nodes(lab: Lab) -> set[str]:
 
 def _fetch_nodes_json(lab: Lab) -> str:
     """Return the JSON from `kubectl get nodes`, or an empty node list if the API server does not respond."""
-    command = [str(kubectl.require_kubectl(lab)), "get", "nodes", "--request-timeout=5s", "--output", "json"]
-    result = try_command(command, timeout=10, env={"KUBECONFIG": str(lab.kubeconfig)})
+    command = [str(kubectl.require_kubectl(lab)), "get", "nodes", "--request-timeout=20s", "--output", "json"]
+    result = try_command(command, timeout=60, env={"KUBECONFIG": str(lab.kubeconfig)})
     return result.output if result.ok else '{"items": []}'
 
 
@@ -78,7 +77,7 @@ def ensure_cluster(lab: Lab, report: ReportStatus) -> str:
     wait_until(
         lambda: is_ready(lab),
         description=f"every server is a Ready node ({', '.join(lab.nodes)})",
-        timeout=READY_TIMEOUT_SECONDS,
+        timeout=STALL_TIMEOUT_SECONDS,
         advice=lambda: (
             f"Run `{product_cli.format_executable('fairlead')} --context {lab.name} status` to check each component"
         ),
@@ -92,22 +91,23 @@ def enable_addons(lab: Lab, report: ReportStatus) -> str:
     from fairlead_cli.lab.controller import api
 
     settings.save_addons_deferred(lab, False)
-    api.apply_spec(lab, prepare_spec(lab), report, lambda operation: False)
+    api.apply_spec(lab, prepare_spec(lab), report)
     lab.spec_changed_marker.unlink(missing_ok=True)
     return "healthy"
 
 
 def is_settled(lab: Lab) -> bool:
-    """Return whether the cluster has no running operation."""
+    """Return whether no operation is running, and the latest apply of `lab up` has not failed."""
     from fairlead_cli.lab.controller import api
 
-    return api.find_running_operation(lab) is None
+    return api.find_unfinished_operation(lab) is None
 
 
 def wait_until_settled(lab: Lab, report: ReportStatus) -> str:
-    """Wait for the cluster's running operation to finish, if there is one."""
+    """Wait for the cluster's operation to finish. If `lab up` started the operation, resume it after a failure."""
     from fairlead_cli.lab.controller import api
 
-    if operation := api.find_running_operation(lab):
-        api.wait_for_operation(lab, operation, report)
+    if operation := api.find_unfinished_operation(lab):
+        spec = prepare_spec(lab) if api.is_own_operation(lab, operation) else None
+        api.finish_operation(lab, operation, spec, report)
     return "healthy"

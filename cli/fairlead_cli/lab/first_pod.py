@@ -3,14 +3,12 @@
 from __future__ import annotations
 
 from fairlead_cli.lab.host.processes import CommandResult, LabError
-from fairlead_cli.lab.host.wait import wait_until
+from fairlead_cli.lab.host.wait import STALL_TIMEOUT_SECONDS, wait_until
 from fairlead_cli.lab.names import Lab
 from fairlead_cli.lab.steps import ReportStatus
 from fairlead_cli.lab.walkthrough import Kubectl
 
 POD = "fairlead-first-pod"
-CREATE_TIMEOUT_SECONDS = 60.0
-READY_TIMEOUT_SECONDS = 120
 
 
 def run_pod(lab: Lab, image: str, report: ReportStatus) -> str:
@@ -20,7 +18,7 @@ def run_pod(lab: Lab, image: str, report: ReportStatus) -> str:
     wait_until(
         lambda: is_pod_created(kubectl.try_run("run", POD, f"--image={image}")),
         description="the API server accepts the test pod",
-        timeout=CREATE_TIMEOUT_SECONDS,
+        timeout=STALL_TIMEOUT_SECONDS,
         advice=lambda: f"Run `{lab.format_command('status')}` to see what is unhealthy",
         period=0.25,
     )
@@ -28,8 +26,8 @@ def run_pod(lab: Lab, image: str, report: ReportStatus) -> str:
         "wait",
         "--for=condition=Ready",
         f"pod/{POD}",
-        f"--timeout={READY_TIMEOUT_SECONDS}s",
-        timeout=READY_TIMEOUT_SECONDS + 5,
+        f"--timeout={STALL_TIMEOUT_SECONDS:.0f}s",
+        timeout=STALL_TIMEOUT_SECONDS + 60,
     )
     if not ready.ok:
         advice = f"Run `kubectl describe pod {POD}` for details"

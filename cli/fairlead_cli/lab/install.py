@@ -9,15 +9,13 @@ from threading import Lock
 
 from fairlead_cli.lab.host import docker
 from fairlead_cli.lab.host.processes import LabError
-from fairlead_cli.lab.host.wait import wait_until
+from fairlead_cli.lab.host.wait import STALL_TIMEOUT_SECONDS, wait_until
 from fairlead_cli.lab.names import Lab
 
 AGENT_CONTAINER = "fairlead-agent"
 RUN_PREFIX = "docker run "
 WRITE_POLICY_COMMAND = 'mkdir -p /var/lib/fairlead && echo \'{"docker": "full"}\' > /var/lib/fairlead/policy.json'
 """Allows users to run all Docker commands on a lab server. The default policy allows only read-only commands."""
-INSTALL_TIMEOUT_SECONDS = 60.0
-ENROLL_TIMEOUT_SECONDS = 60.0
 
 
 def is_installed(lab: Lab, node: str, image_ids: Set[str]) -> bool:
@@ -116,7 +114,7 @@ def strip_token(command: str) -> str:
 
 def run_script(node: str, script: str) -> None:
     """Run a shell script on a server through standard input, which keeps a token out of the process's arguments."""
-    result = docker.try_run("exec", "-i", node, "sh", "-e", timeout=INSTALL_TIMEOUT_SECONDS, stdin=script)
+    result = docker.try_run("exec", "-i", node, "sh", "-e", timeout=STALL_TIMEOUT_SECONDS, stdin=script)
     if not result.ok:
         raise LabError(
             f"failed to start the agent on {node}: {result.last_message}", f"Run `docker logs {node}` for details"
@@ -129,8 +127,11 @@ def ensure_agent(lab: Lab, node: str, image: str, image_ids: Set[str]) -> str:
     wait_until(
         lambda: node in list_connected_nodes(lab),
         description=f"the agent on {node} connects to the controller",
-        timeout=ENROLL_TIMEOUT_SECONDS,
-        advice=lambda: f"Last lines of the agent's log:\n{read_agent_log(node)}",
+        timeout=STALL_TIMEOUT_SECONDS,
+        advice=lambda: (
+            f"Check that this machine's firewall allows incoming traffic on {lab.bridge}. "
+            f"Last lines of the agent's log:\n{read_agent_log(node)}"
+        ),
         period=0.1,
     )
     return "installed and connected"

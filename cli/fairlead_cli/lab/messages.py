@@ -11,15 +11,15 @@ from fairlead_cli.lab.host import machine
 from fairlead_cli.lab.images.image_source import MIN_ESTIMATE_SECONDS
 from fairlead_cli.lab.images.preparation import BuildEstimate
 from fairlead_cli.lab.images.selection import ImageSelection
-from fairlead_cli.lab.names import ImageOrigin, Lab
+from fairlead_cli.lab.names import AddonSet, ImageOrigin, Lab
 
 
 def format_estimate_notice(origin: ImageOrigin, estimate: BuildEstimate) -> list[str]:
     """Return the lines that announce a long build, or no lines if the images are ready soon."""
     verb = "Building images from source" if origin is ImageOrigin.SOURCE else "Pulling and assembling images"
     phases = {
-        "before the cluster starts": estimate.initial,
-        "for the add-ons while the cluster runs": estimate.deferred,
+        "before the cluster starts": estimate.initial.seconds,
+        "for the add-ons while the cluster runs": estimate.total.seconds - estimate.initial.seconds,
     }
     parts = [
         f"{format_estimate(seconds).removesuffix(' left')} {phase}"
@@ -43,7 +43,10 @@ def format_usable_notice(lab: Lab) -> list[str]:
 def format_notes(lab: Lab, selection: ImageSelection) -> list[str]:
     """Return a line for each limit of a finished lab, with the command that removes the limit."""
     notes = []
-    if selection.omitted:
+    if settings.load_addons(lab.name) is AddonSet.BASIC:
+        command = product_cli.format_command_line(f"{lab.format_command('up')} --addons all")
+        notes.append(f"To add metrics-server, the load balancer and the ingress controller, run `{command}`.")
+    elif selection.omitted:
         options = f"--from {settings.load_image_origin(lab.name)} {' '.join(selection.omitted)}"
         build = product_cli.format_command_line(f"fairlead images build {options}")
         notes.append(

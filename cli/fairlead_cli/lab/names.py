@@ -224,6 +224,11 @@ class Lab:
         return self.directory / "spec-changed"
 
     @property
+    def operation_file(self) -> Path:
+        """The file that records the latest operation that `lab up` started, as opposed to a user's own `apply`."""
+        return self.directory / "operation"
+
+    @property
     def kubeconfig(self) -> Path:
         """The kubeconfig of the lab's cluster."""
         return self.directory / "kubeconfig"

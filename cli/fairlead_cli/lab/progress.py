@@ -6,49 +6,71 @@ import functools
 import time
 from collections.abc import Callable, Sequence
 from contextlib import AbstractContextManager
-from threading import Lock
+from threading import Event, Lock, Thread
 from types import TracebackType
+from typing import Self
 
 from rich.console import Console
 from rich.markup import escape
 from rich.table import Table
 
+from fairlead_cli.images.render import LINE_INTERVAL_SECONDS
 from fairlead_cli.lab.steps import LabStep, StepOutcome
 from fairlead_cli.render.display import LineDisplay, TableDisplay
 
-LINE_INTERVAL_SECONDS = 5.0  # between two plain lines of one step, so that a log of a long build stays short
 SPINNER_FRAMES = "⠋⠙⠹⠸⠼⠴⠦⠧⠇⠏"
 
 
 class StepLineDisplay(LineDisplay):
-    """Prints a line for a step's first status, occasional lines after that, and a line when the step finishes."""
+    """Prints each step's first status and its result, and one line about all running steps every `interval` seconds."""
 
-    def __init__(self, console: Console, clock: Callable[[], float] = time.monotonic) -> None:
+    def __init__(self, console: Console, interval: float = LINE_INTERVAL_SECONDS) -> None:
         super().__init__(functools.partial(console.print, markup=False, highlight=False, soft_wrap=True))
-        self._clock = clock
-        self._last_printed: dict[str, float] = {}
+        self._interval = interval
+        self._statuses: dict[str, str] = {}
         self._lock = Lock()
+        self._closed = Event()
+        self._printer = Thread(target=self._print_periodically, daemon=True, name="lab-progress")
+
+    def __enter__(self) -> Self:
+        self._printer.start()
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self._closed.set()
+        self._printer.join()
 
     def on_start(self, step: LabStep) -> None:
         """Print nothing, because most steps of a repeated run finish immediately."""
+        with self._lock:
+            self._statuses[step.title] = ""
 
     def on_status(self, step: LabStep, text: str) -> None:
-        """Print a step's status, unless its previous status was printed recently."""
+        """Print a step's first status, and store later ones for the next progress line."""
         with self._lock:
-            now = self._clock()
-            if now - self._last_printed.get(step.name, -LINE_INTERVAL_SECONDS) < LINE_INTERVAL_SECONDS:
-                return
-            self._last_printed[step.name] = now
-        self._write(f"  … {step.title}: {text}")
+            if not self._statuses.get(step.title):
+                self._write(f"  … {step.title}: {text}")
+            self._statuses[step.title] = text
 
     def on_success(self, outcome: StepOutcome) -> None:
         """Print a step's result."""
         mark = "=" if outcome.skipped else "✓"
-        self._write(f"  {mark} {outcome.step.title}: {outcome.result} ({outcome.seconds:.1f} s)")
+        self._finish(outcome.step, f"  {mark} {outcome.step.title}: {outcome.result} ({outcome.seconds:.1f} s)")
 
     def on_failure(self, step: LabStep) -> None:
         """Print that a step failed."""
-        self._write(f"  ✗ {step.title}")
+        self._finish(step, f"  ✗ {step.title}")
+
+    def _finish(self, step: LabStep, line: str) -> None:
+        with self._lock:
+            self._statuses.pop(step.title, None)
+            self._write(line)
+
+    def _print_periodically(self) -> None:
+        while not self._closed.wait(self._interval):
+            with self._lock:
+                if parts := [f"{title}: {text.strip() or 'running'}" for title, text in self._statuses.items()]:
+                    self._write(f"  … {' | '.join(parts)}")
 
 
 class StepTableDisplay(TableDisplay):

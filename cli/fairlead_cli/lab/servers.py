@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 import tarfile
 from collections.abc import Callable
+from contextlib import suppress
 from io import BytesIO
 from ipaddress import IPv4Address
 from pathlib import Path
@@ -14,7 +15,7 @@ from fairlead_cli import shipped_files
 from fairlead_cli.lab import network
 from fairlead_cli.lab.host import docker, machine
 from fairlead_cli.lab.host.processes import LabError
-from fairlead_cli.lab.host.wait import wait_until
+from fairlead_cli.lab.host.wait import STALL_TIMEOUT_SECONDS, wait_until
 from fairlead_cli.lab.names import Lab
 from fairlead_cli.lab.network import LabAddresses
 
@@ -22,7 +23,12 @@ from fairlead_cli.lab.network import LabAddresses
 RUNTIME_PATH = "/usr/local/bin/fairlead-lab-runtime"
 SETTINGS_PATH = "/etc/docker/daemon.json"
 RESOLVERS_PATH = "/usr/local/etc/resolv.conf"  # the server copies this to its resolv.conf at each boot
-START_TIMEOUT_SECONDS = 60.0
+HOST_RESOLVER_FILES = (
+    Path("/etc/resolv.conf"),
+    # The upstream servers of a local stub resolver.
+    Path("/run/systemd/resolve/resolv.conf"),
+    Path("/run/NetworkManager/no-stub-resolv.conf"),
+)
 VERSION_COMMAND = "docker version --format '{{.Server.Version}}'"
 AWAIT_SOCKET_COMMAND = "for _ in $(seq 100); do [ -S /var/run/docker.sock ] && break; sleep 0.05; done"
 """Waits up to 5 seconds on the server, because each `docker exec` takes CPU time from the starting Engine."""
@@ -40,15 +46,23 @@ def parse_nameservers(text: str) -> list[str]:
     return [address for address in nameservers if not address.startswith("127.") and ":" not in address]
 
 
+def find_nameservers() -> list[str]:
+    """Return the DNS servers of this machine that a container can reach."""
+    for path in HOST_RESOLVER_FILES:
+        with suppress(OSError):
+            if nameservers := parse_nameservers(path.read_text(encoding="utf-8", errors="replace")):
+                return nameservers
+    return []
+
+
 def write_server_files(lab: Lab, node: str, registry: IPv4Address) -> Path:
     """Write a tar archive of the files that a server needs before its first start, and return its path.
 
     `docker cp` of a directory would apply this user's ID and umask to the server's /etc and /usr.
     """
-    resolvers = parse_nameservers(Path("/etc/resolv.conf").read_text(encoding="utf-8"))
     files = {
         SETTINGS_PATH: (json.dumps(build_daemon_config(registry), indent=2) + "\n").encode(),
-        RESOLVERS_PATH: "".join(f"nameserver {address}\n" for address in resolvers).encode(),
+        RESOLVERS_PATH: "".join(f"nameserver {address}\n" for address in find_nameservers()).encode(),
     }
     if machine.needs_runtime_wrapper():
         files[RUNTIME_PATH] = shipped_files.RUNTIME.read_bytes()
@@ -67,20 +81,18 @@ def get_temporary_name(node: str) -> str:
     return f"{node}-unfinished"
 
 
+def list_container_options(lab: Lab, name: str) -> list[str]:
+    """Return the options of `docker create` that every container of the server image requires."""
+    options = ["--pull=never", "--privileged", "--name", name, "--label", lab.label]
+    if machine.has_cgroup_v2():  # the server rearranges its root cgroup, which must not be this machine's
+        options.append("--cgroupns=private")
+    return [*options, "--tmpfs", "/run", "--tmpfs", "/tmp:exec"]  # noqa: S108
+
+
 def build_create_arguments(lab: Lab, node: str, address: IPv4Address, image: str) -> list[str]:
     """Build the arguments of the `docker create` command for a server."""
-    arguments = [
-        "create",
-        "--pull=never",
-        "--privileged",
-        "--name",
-        get_temporary_name(node),
-        "--hostname",
-        node,
-        "--label",
-        lab.label,
-    ]
-    arguments += ["--network", lab.network, "--ip", str(address), "--tmpfs", "/run", "--tmpfs", "/tmp:exec"]  # noqa: S108
+    arguments = ["create", *list_container_options(lab, get_temporary_name(node)), "--hostname", node]
+    arguments += ["--network", lab.network, "--ip", str(address)]
     for volume, path in lab.get_volumes(node).items():
         arguments += ["--mount", f"type=volume,source={volume},target={path},volume-label={lab.label}"]
     if Path("/lib/modules").is_dir():
@@ -120,7 +132,7 @@ def start_server(node: str) -> str:
     return wait_until(
         lambda: poll_engine_version(node),
         description=f"Docker Engine on {node} responds",
-        timeout=START_TIMEOUT_SECONDS,
+        timeout=STALL_TIMEOUT_SECONDS,
         advice=lambda: f"Last lines of the server's log:\n{docker.read_logs(node)}",
     )
 
@@ -130,7 +142,7 @@ def poll_engine_version(node: str) -> str | None:
 
     Raises LabError if the server has exited, because waiting longer is pointless.
     """
-    result = docker.run_on_node(node, f"{AWAIT_SOCKET_COMMAND}; {VERSION_COMMAND}", timeout=20)
+    result = docker.run_on_node(node, f"{AWAIT_SOCKET_COMMAND}; {VERSION_COMMAND}")
     if result.ok:
         return result.output.strip()
     if not docker.is_running(node):

@@ -23,7 +23,7 @@ def resolve_lab(
     """
     saved_count = load_server_count(name)
     count = servers if servers is not None else saved_count or DEFAULT_SERVERS
-    if saved_count is not None and 0 < count < saved_count:
+    if saved_count is not None and 0 < count < saved_count and has_started(Lab(name)):
         raise LabError(
             f"lab `{name}` already has {saved_count} servers, and `fairlead lab up` cannot remove servers",
             f"Set --servers to {saved_count} or more, or remove the lab first with "
@@ -52,6 +52,11 @@ def _check_controller_count(lab: Lab) -> None:
             f"lab `{lab.name}` already has {saved_count} controllers, and `fairlead lab up` cannot remove controllers",
             f"Omit --controllers, or remove the lab first with `{down}`",
         )
+
+
+def has_started(lab: Lab) -> bool:
+    """Return whether the lab may have servers. After failed preflight checks, it has none and can still shrink."""
+    return has_fleet(lab) or (lab.directory / "servers").exists()
 
 
 def has_fleet(lab: Lab) -> bool:

@@ -7,6 +7,7 @@ from collections.abc import Callable, Iterator, Sequence
 from concurrent.futures import FIRST_COMPLETED, Future, ThreadPoolExecutor, wait
 from contextlib import contextmanager
 from dataclasses import dataclass
+from threading import Event
 from typing import Protocol
 
 from fairlead_cli.lab.host.processes import CHILDREN
@@ -45,6 +46,10 @@ class StepOutcome:
     skipped: bool
 
 
+class StepCanceled(Exception):
+    """Another step failed, or the user pressed Ctrl-C."""
+
+
 class StepDisplay(Protocol):
     """Receives the progress of steps in order to show it."""
 
@@ -71,13 +76,21 @@ def list_startable_steps(steps: Sequence[LabStep], started: set[str], finished: 
     ]
 
 
-def run_step(step: LabStep, display: StepDisplay, clock: Callable[[], float]) -> StepOutcome:
+def run_step(step: LabStep, display: StepDisplay, clock: Callable[[], float], canceled: Event) -> StepOutcome:
     """Run a step's action, unless its check finds that it is already done."""
+
+    def report(text: str) -> None:
+        if canceled.is_set():
+            raise StepCanceled
+        display.on_status(step, text)
+
     start_time = clock()
     display.on_start(step)
     try:
         status = step.check()
-        result = step.action(lambda text: display.on_status(step, text)) if status is None else status
+        result = step.action(report) if status is None else status
+    except StepCanceled:
+        raise
     except BaseException:
         display.on_failure(step)
         raise
@@ -87,13 +100,16 @@ def run_step(step: LabStep, display: StepDisplay, clock: Callable[[], float]) ->
 
 
 @contextmanager
-def stop_children_on_interrupt() -> Iterator[None]:
-    """Terminate all child processes on Ctrl-C, so that the steps that wait for them end too."""
+def cancel_on_exit() -> Iterator[Event]:
+    """Yield an event that is set after the block. Ctrl-C also terminates all child processes."""
+    canceled = Event()
     try:
-        yield
+        yield canceled
     except KeyboardInterrupt:
         CHILDREN.stop()
         raise
+    finally:
+        canceled.set()
 
 
 def run_steps(
@@ -101,19 +117,19 @@ def run_steps(
 ) -> list[StepOutcome]:
     """Run each step as soon as its dependencies have finished, and return the outcomes in the order of completion.
 
-    If a step fails, no further step starts, and the error is raised after the running steps have finished. Ctrl-C does
-    the same and also terminates the steps' child processes.
+    If a step fails, no further step starts, and the running steps stop at their next status report. A long build
+    therefore does not delay the error. Ctrl-C does the same and also terminates the steps' child processes.
     """
     unknown = {name for step in steps for name in step.after} - {step.name for step in steps}
     assert not unknown, f"steps depend on unknown steps: {unknown}"
     outcomes: list[StepOutcome] = []
     started: set[str] = set()
     running: set[Future[StepOutcome]] = set()
-    with ThreadPoolExecutor(MAX_PARALLEL_STEPS, thread_name_prefix="lab-step") as pool, stop_children_on_interrupt():
+    with ThreadPoolExecutor(MAX_PARALLEL_STEPS, thread_name_prefix="lab-step") as pool, cancel_on_exit() as canceled:
         while len(outcomes) < len(steps):
             for step in list_startable_steps(steps, started, {outcome.step.name for outcome in outcomes}):
                 started.add(step.name)
-                running.add(pool.submit(run_step, step, display, clock))
+                running.add(pool.submit(run_step, step, display, clock, canceled))
             assert running, "steps have a circular dependency"
             finished, running = wait(running, return_when=FIRST_COMPLETED)
             outcomes += [future.result() for future in finished]

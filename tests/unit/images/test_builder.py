@@ -200,10 +200,10 @@ def test_concurrent_builders_compile_once(checkout: Path) -> None:
 
 def test_estimate_counts_only_uncached_work_and_falls_to_zero(checkout: Path) -> None:
     updates: list[BuildProgress] = []
-    assert make_builder(checkout).estimate_seconds() > 0
+    assert make_builder(checkout).estimate_cost().seconds > 0
     make_builder(checkout, updates).build()
     assert (updates[0].seconds_left > 0, updates[-1].seconds_left) == (True, 0)
-    assert make_builder(checkout).estimate_seconds() == 0
+    assert make_builder(checkout).estimate_cost().seconds == 0
 
 
 def test_refresh_expires_debian_packages_and_moving_tags_only(tmp_path: Path) -> None:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 import sys
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 
@@ -59,3 +60,9 @@ def test_environment_and_directory_are_passed_on(tmp_path: Path) -> None:
     script = "import os; print(os.getcwd(), os.environ['WORD'])"
     output = run_tool([PYTHON, "-c", script], timeout=60, advice="", cwd=tmp_path, env={"WORD": "x"})
     assert output == f"{tmp_path} x"
+
+
+def test_a_program_that_keeps_printing_outlasts_the_timeout(monkeypatch):
+    lines = []
+    monkeypatch.setattr("fairlead_cli.child_process.time", SimpleNamespace(monotonic=lambda: 40.0 * len(lines)))
+    assert run_tool(["seq", "5"], timeout=60, advice="", on_line=lines.append).split() == list("12345")

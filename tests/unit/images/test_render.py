@@ -13,13 +13,13 @@ from fairlead_cli.images.render import create_line_callback, format_time_left, s
 def test_plain_log_prints_start_periodic_and_final_lines() -> None:
     lines: list[str] = []
     report = create_line_callback(lines.append)
-    for second in range(25):
+    for second in range(65):
         report(BuildProgress("etcd", f"at {second}", seconds=float(second)))
-    report(BuildProgress("etcd", "built", seconds=25.0, finished=True))
+    report(BuildProgress("etcd", "built", seconds=65.0, finished=True))
     assert [text.partition(" [")[0] for text in lines] == [
         "etcd: at 0",
-        "etcd: at 10",
-        "etcd: at 20",
+        "etcd: at 30",
+        "etcd: at 60",
         "etcd: built",
     ]
 

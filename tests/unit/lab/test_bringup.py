@@ -11,6 +11,7 @@ from rich.console import Console
 from fairlead_cli.images.progress import BuildProgress
 from fairlead_cli.lab import bringup, cluster
 from fairlead_cli.lab.bringup import build_steps
+from fairlead_cli.lab.host.wait import wait_until
 from fairlead_cli.lab.images.image_source import format_build_progress
 from fairlead_cli.lab.names import Lab
 from fairlead_cli.lab.progress import StepLineDisplay, StepTableDisplay, build_summary_table, create_display
@@ -64,13 +65,18 @@ def test_plain_lines_are_printed_without_terminal() -> None:
     ]
 
 
-def test_a_long_build_does_not_flood_a_log() -> None:
+def test_one_periodic_line_covers_busy_and_silent_steps() -> None:
     console, out = make_console()
-    times = iter(range(100))
-    display = StepLineDisplay(console, clock=lambda: float(next(times)))
+    display = StepLineDisplay(console, interval=0.01)
+    display.on_start(make_step("Silent"))
     for package in range(20):
         display.on_status(make_step(), f"package {package}")
-    assert len(out.getvalue().splitlines()) == 4
+    with display:
+        wait_until(lambda: "Silent" in out.getvalue(), description="a line is printed", timeout=60, advice=str)
+    assert set(out.getvalue().splitlines()) == {
+        "  … Server lab-1: package 0",
+        "  … Silent: running | Server lab-1: package 19",
+    }
 
 
 def test_terminal_display_shows_all_steps_with_status() -> None:

@@ -11,12 +11,13 @@ import pytest
 import yaml
 
 from fairlead_cli.builder.builder import ImageBuilder
+from fairlead_cli.builder.estimate import BuildCost
 from fairlead_cli.images.progress import BuildProgress
 from fairlead_cli.lab import bringup, cluster, messages, network, settings
 from fairlead_cli.lab.controller import api
 from fairlead_cli.lab.host.processes import LabError
 from fairlead_cli.lab.images.image_source import COMPONENTS, OPTIONAL_IMAGES, ImageSource, format_build_progress
-from fairlead_cli.lab.images.preparation import BuildEstimate, prepare_images
+from fairlead_cli.lab.images.preparation import BuildEstimate, choose_quick_addons, prepare_images
 from fairlead_cli.lab.images.selection import ADDON_SET_IMAGES, ImageSelection, select_images
 from fairlead_cli.lab.lock import lock_lab
 from fairlead_cli.lab.names import AddonSet, ImageOrigin, Lab
@@ -145,7 +146,7 @@ def test_locked_lab_keeps_its_settings(capsys: pytest.CaptureFixture[str]) -> No
 def test_origin_is_decided_once_for_all_builds_and_later_runs(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(ImageBuilder, "choose_source", lambda builder, names: "upstream")
     monkeypatch.setattr(ImageBuilder, "find", lambda builder, names: {})
-    monkeypatch.setattr(ImageBuilder, "estimate_seconds", lambda builder, names: 60.0 * len(names))
+    monkeypatch.setattr(ImageBuilder, "estimate_cost", lambda builder, names: BuildCost(60.0 * len(names)))
     settings.save_addons(LAB, AddonSet.BASIC)
     source = ImageSource()
     selection, estimate = prepare_images(LAB, source)
@@ -157,10 +158,26 @@ def test_origin_is_decided_once_for_all_builds_and_later_runs(monkeypatch: pytes
 
 
 def test_only_long_builds_show_an_estimate() -> None:
-    assert messages.format_estimate_notice(ImageOrigin.SOURCE, BuildEstimate(10, 0)) == []
+    assert messages.format_estimate_notice(ImageOrigin.SOURCE, BuildEstimate(BuildCost(10), BuildCost(10))) == []
     assert format_build_progress(BuildProgress("etcd", "", seconds_left=300)).endswith(", about 5 min left")
 
 
 def test_origin_and_bundle_exclude_each_other(capsys: pytest.CaptureFixture[str]) -> None:
     assert main(["lab", "up", "--name", LAB.name, "--from", "source", "--bundle", "lab.tar"]) == 1
     assert "--from cannot be used" in capsys.readouterr().err
+
+
+def test_nothing_is_built_or_started_before_the_preflight_checks_pass():
+    steps = bringup.build_steps(Lab("spare", controllers=2), selection=NOTHING_CACHED)
+    assert list_startable_without(steps, "preflight") == {"engine", "network", "preflight"}
+
+
+@pytest.mark.parametrize(
+    ("origin", "addons"), [(ImageOrigin.SOURCE, AddonSet.BASIC), (ImageOrigin.UPSTREAM, AddonSet.ALL)]
+)
+def test_quick_lab_omits_only_addons_that_must_be_compiled(tmp_path, monkeypatch, origin, addons):
+    monkeypatch.setenv("FAIRLEAD_CACHE", str(tmp_path / "cache"))
+    assert choose_quick_addons(LAB, ImageSource(origin=origin)) is addons
+    settings.save_addons(LAB, addons)
+    notes = " ".join(messages.format_notes(LAB, select_images(addons, (), can_defer=True)))
+    assert ("lab up --name spare --addons all" in notes) is (addons is AddonSet.BASIC)

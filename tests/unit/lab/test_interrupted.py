@@ -125,6 +125,7 @@ def broken(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
         program.write_text("#!/bin/sh\necho 'Error: it is broken.' >&2\necho '  → Fix it.' >&2\nexit 1\n")
         program.chmod(0o755)
     monkeypatch.setenv("PATH", str(tmp_path / "bin"))
+    monkeypatch.setattr("fairlead_cli.lab.host.machine.find_program", shutil.which)
     monkeypatch.setattr(product_cli, "find_executable", lambda name: tmp_path / "bin" / name)
     monkeypatch.setattr(kubectl, "LOCAL_KUBECTL", tmp_path / "bin" / "kubectl")
 
@@ -140,7 +141,7 @@ def assert_safe_advice(error: FairleadError) -> None:
 
 @pytest.mark.usefixtures("broken")
 def test_every_step_failure_names_this_lab(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(first_pod, "CREATE_TIMEOUT_SECONDS", 0.0)
+    monkeypatch.setattr(first_pod, "STALL_TIMEOUT_SECONDS", 0.0)
     failed = set()
     for with_network in (False, True):
         if with_network:

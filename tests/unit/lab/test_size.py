@@ -32,6 +32,7 @@ def test_lab_size_is_remembered_and_can_grow() -> None:
 
 def test_lab_cannot_shrink() -> None:
     save_settings(Lab("lab", 3))
+    Lab().controller_data.mkdir()
     with pytest.raises(LabError, match="has 3 servers"):
         resolve_lab("lab", 2, 1)
 
@@ -44,6 +45,7 @@ def test_invalid_control_plane_count_is_rejected(servers: int, control_planes: i
 
 def test_shrinking_below_control_plane_count_reports_existing_size() -> None:
     save_settings(resolve_lab("lab", 3, 3))
+    Lab().controller_data.mkdir()
     with pytest.raises(LabError, match="has 3 servers"):
         resolve_lab("lab", 2)
 

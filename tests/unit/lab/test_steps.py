@@ -9,6 +9,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from fairlead_cli.lab.host.processes import LabError
+from fairlead_cli.lab.host.wait import wait_until
 from fairlead_cli.lab.steps import LabStep, ReportStatus, StepOutcome, run_steps
 
 
@@ -98,3 +99,16 @@ def test_failure_starts_no_new_steps_and_lets_running_ones_finish() -> None:
         run_steps(steps, display)
     assert "images ended" in display.events
     assert "server started" not in display.events
+
+
+def test_failure_stops_a_running_build():
+    def fail(report):
+        raise LabError("the network is taken", "Remove it")
+
+    def build(report):
+        wait_until(lambda: report("compiling"), description="never", timeout=30, advice=str, period=0.01)
+
+    display = RecordingDisplay()
+    with pytest.raises(LabError, match="network is taken"):
+        run_steps([LabStep("images", "", lambda: None, build), LabStep("network", "", lambda: None, fail)], display)
+    assert [event for event in display.events if event.endswith("failed")] == ["network failed"]

@@ -12,7 +12,7 @@ from pathlib import Path
 from fairlead_cli.builder import host_tools
 from fairlead_cli.builder.cache import BuildCache, compute_key, compute_tree_digest
 from fairlead_cli.builder.go import overrides
-from fairlead_cli.builder.go.toolchain import ENVIRONMENT, GoToolchain
+from fairlead_cli.builder.go.toolchain import GoToolchain, build_go_environment
 from fairlead_cli.builder.locks import lock_entry
 from fairlead_cli.builder.recipe import GoModule, ModuleFiles
 from fairlead_cli.images.errors import ImageError
@@ -20,7 +20,7 @@ from fairlead_cli.images.process import run_tool
 from fairlead_cli.images.progress import StepReporter
 
 LIST_TIMEOUT_SECONDS = 900.0  # downloads the modules too
-BUILD_TIMEOUT_SECONDS = 5400.0
+BUILD_TIMEOUT_SECONDS = 1800.0  # for one package, or for linking
 ADVICE = "If this is a network error, check that the Go module proxy is reachable and try again."
 DEFAULT_PINS = "go.mod"  # the file that Go reads without -modfile
 LOCAL_SOURCES_GLOB = "*.go"  # for a module that has its own main package
@@ -93,8 +93,10 @@ def prepare_sources(
 
 def build_environment(module: GoModule) -> dict[str, str]:
     """Return the environment variables to add when running `go` for a module."""
-    pins = {} if module.pins == DEFAULT_PINS else {"GOFLAGS": f"-modfile={module.pins}"}
-    return {**ENVIRONMENT, **GC_ENVIRONMENT, **pins, "CGO_ENABLED": "1" if module.cgo else "0"}
+    environment = {**build_go_environment(), **GC_ENVIRONMENT, "CGO_ENABLED": "1" if module.cgo else "0"}
+    if module.pins != DEFAULT_PINS:
+        environment["GOFLAGS"] += f" -modfile={module.pins}"
+    return environment
 
 
 def build_go_command(module: GoModule, packages: Iterable[str], toolchain: GoToolchain, out: Path) -> list[str]:
@@ -120,7 +122,12 @@ def fetch_module_source(package: str, module_dir: Path, toolchain: GoToolchain, 
     go = toolchain.program
     for arguments in ([go, "mod", "download", package], [go, "list", "-m", "-f", "{{.Dir}}", package]):
         output = run_tool(
-            arguments, timeout=LIST_TIMEOUT_SECONDS, advice=ADVICE, cwd=module_dir, env=ENVIRONMENT, on_tick=step.tick
+            arguments,
+            timeout=LIST_TIMEOUT_SECONDS,
+            advice=ADVICE,
+            cwd=module_dir,
+            env=build_go_environment(),
+            on_tick=step.tick,
         )
     return Path(output.splitlines()[-1])
 

@@ -17,7 +17,7 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
-from fairlead_cli.builder.cache import BuildCache
+from fairlead_cli.builder.cache import BuildCache, compute_key, get_default_cache_root
 from fairlead_cli.images.errors import ImageError
 from fairlead_cli.images.process import run_tool
 from fairlead_cli.images.progress import StepReporter
@@ -39,7 +39,8 @@ MODULE = "golang.org/toolchain"
 DEFAULT_PROXY = "https://proxy.golang.org"
 QUICK_TIMEOUT_SECONDS = 60.0
 MEGABYTE = 1_000_000
-ENVIRONMENT = {"GOTOOLCHAIN": "local", "GOFLAGS": "", "GOWORK": "off", "GOROOT": ""}
+ENVIRONMENT = {"GOTOOLCHAIN": "local", "GOFLAGS": "-modcacherw", "GOWORK": "off", "GOROOT": ""}
+CACHE_DIRECTORIES = {"GOCACHE": "go-build", "GOMODCACHE": "go-modules"}
 DEFAULT_LOCATIONS = ("/usr/local/go/bin/go", "/usr/lib/go/bin/go")
 ADVICE = "Set GOPROXY to a reachable Go module proxy, or install that Go release and add `go` to PATH."
 
@@ -51,6 +52,19 @@ class GoToolchain:
     program: str
     version: str
     architecture: str
+
+
+def build_go_environment() -> dict[str, str]:
+    """Return the environment variables to add for `go`.
+
+    Unless the user has chosen other locations, Go's caches are in Fairlead's cache. They are its largest part, and can
+    then be deleted without affecting the user's own Go projects.
+    """
+    cache = BuildCache(get_default_cache_root(os.environ, Path.home()).absolute())
+    return ENVIRONMENT | {
+        variable: os.environ.get(variable) or str(cache.get_directory(name, compute_key(variable)))
+        for variable, name in CACHE_DIRECTORIES.items()
+    }
 
 
 def ensure_toolchain(

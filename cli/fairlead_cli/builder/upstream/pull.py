@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import json
+from functools import partial
 
+from fairlead_cli.builder.cache import BuildCache
 from fairlead_cli.builder.job import BuildJob
 from fairlead_cli.builder.provenance import Provenance, Source
 from fairlead_cli.builder.upstream.locations import UpstreamLocations
@@ -15,7 +17,9 @@ from fairlead_wire.images.references import normalize_reference
 ADVICE = "Try again, or add `--from source` to build all images instead."
 
 
-def pull_image(job: BuildJob, pinned_digest: str, locations: UpstreamLocations, engine: EngineImages) -> Provenance:
+def pull_image(
+    job: BuildJob, pinned_digest: str, locations: UpstreamLocations, engine: EngineImages, cache: BuildCache
+) -> Provenance:
     """Write the archive of a recipe's upstream image, which is pulled by `pinned_digest` unless that is empty.
 
     The Engine's own images stay as they were. Raises ImageError if the pull fails or returns another platform.
@@ -36,10 +40,16 @@ def pull_image(job: BuildJob, pinned_digest: str, locations: UpstreamLocations, 
         engine.save([name], saved)
     finally:
         engine.restore_name(name, previous_id)
-    [image, *_] = archive.unpack_images(saved, job.scratch)
+    [image, *_] = archive.unpack_images(saved, job.scratch, partial(find_cached_layer, cache))
     _check_image(image, reference, job.architecture)
     archive.write_archive([archive.Image(image.config, image.layers, job.recipe.images)], job.out)
     return Provenance("pulled", (Source(normalize_reference(reference), pinned_digest or digest),))
+
+
+def find_cached_layer(cache: BuildCache, digest: str) -> archive.Blob | None:
+    """Return a layer of any cached image. Docker may omit a layer from a pull because a build has loaded it before."""
+    images = (image for path in cache.list_archives() for image in archive.read_images_in_place(path))
+    return next((layer for image in images for layer in image.layers if layer.digest == digest), None)
 
 
 def _check_image(image: archive.Image, reference: str, architecture: str) -> None:

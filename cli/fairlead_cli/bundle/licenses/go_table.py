@@ -13,20 +13,19 @@ from __future__ import annotations
 import json
 import os
 import re
-import subprocess
 import sys
 from collections.abc import Iterable, Mapping
 from importlib import resources
 from pathlib import Path
 
 from fairlead_cli.builder.cache import get_default_cache_root
+from fairlead_cli.builder.go.toolchain import build_go_environment
 from fairlead_cli.bundle.document import UNKNOWN_LICENSE
 from fairlead_cli.bundle.licenses import go_info, spdx
 
 TABLE = "go_licenses.json"
 LICENSE_FILE = re.compile(r"(licen[sc]e|copying|unlicense)\b.*", re.IGNORECASE)
 NOT_LICENSE_TEXT = re.compile(r".*\.(csv|docs|go)", re.IGNORECASE)
-GO_TIMEOUT_SECONDS = 60.0
 
 
 def load_license_table() -> Mapping[str, str]:
@@ -72,11 +71,8 @@ def detect_directory_licenses(directory: Path) -> set[str]:
 
 def main() -> int:
     """Update the license table from the cached programs, and print the modules whose licenses are unknown."""
-    result = subprocess.run(
-        ["go", "env", "GOMODCACHE"], check=True, capture_output=True, text=True, timeout=GO_TIMEOUT_SECONDS
-    )
     programs = sorted((get_default_cache_root(os.environ, Path.home()) / "go").glob("*/*"))
-    table = {**load_license_table(), **scan_module_licenses(programs, Path(result.stdout.strip()))}
+    table = {**load_license_table(), **scan_module_licenses(programs, Path(build_go_environment()["GOMODCACHE"]))}
     content = json.dumps(table, indent=0, sort_keys=True) + "\n"
     Path(__file__).with_name(TABLE).write_text(content, encoding="ascii")
     unknown = [path for path, expression in table.items() if expression == UNKNOWN_LICENSE]

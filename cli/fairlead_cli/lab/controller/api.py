@@ -21,15 +21,19 @@ from fairlead_cli.client import PLAN_TIMEOUT_SECONDS, Client, connect
 from fairlead_cli.framework.follow import check_succeeded, follow_operation
 from fairlead_cli.kubeconfig_issuing import issue_kubeconfig, write_kubeconfig
 from fairlead_cli.lab.host.processes import CHILDREN, LabError, raise_if_interrupted
+from fairlead_cli.lab.host.wait import STALL_TIMEOUT_SECONDS
 from fairlead_cli.lab.names import Lab
 from fairlead_cli.lab.steps import ReportStatus
 from fairlead_cli.lookup import list_nodes
 from fairlead_cli.render.plain_values import to_plain
 from fairlead_cli.render.progress import OperationLineDisplay
-from fairlead_wire.errors import FairleadError
+from fairlead_wire.errors import FairleadError, Refused
+from fairlead_wire.reasons import Reason
 
 INTERRUPT_POLL_SECONDS = 0.2  # how often a call checks for Ctrl-C
-APPLY_TIMEOUT_SECONDS = 300.0
+OPERATION_STALL_SECONDS = 2 * STALL_TIMEOUT_SECONDS  # longer than a component's start timeout, whose error is clearer
+SKIPPED_CHECKS = ("etcd-disk",)  # a disk that is busy with a build must not stop a test cluster
+PREFLIGHT_ATTEMPTS = 3  # on a busy machine, an agent can miss the deadline of its inspection
 
 T = TypeVar("T")
 Operation = operations_pb2.Operation
@@ -88,42 +92,102 @@ def create_join_command(lab: Lab, labels: Mapping[str, str]) -> str:
     return response.command
 
 
-def apply_spec(lab: Lab, spec: Path, report: ReportStatus, can_stop: Callable[[Operation], bool]) -> None:
+def apply_spec(
+    lab: Lab, spec: Path, report: ReportStatus, can_stop: Callable[[Operation], bool] = lambda _: False
+) -> None:
     """Apply a spec, follow the operation until it ends or `can_stop` returns true, and write the kubeconfig.
 
     Raises FairleadError if the operation fails.
     """
+    finish_operation(lab, submit_spec(lab, spec), spec, report, can_stop)
+    write_kubeconfig(lab.kubeconfig, run_with_client(lab, lambda client: issue_kubeconfig(client, lab.name))[0])
+
+
+def submit_spec(lab: Lab, spec: Path, attempts: int = PREFLIGHT_ATTEMPTS) -> Operation:
+    """Apply a spec without waiting, and record that the operation belongs to `lab up`."""
     request = clusters_pb2.ApplyClusterRequest(
-        source=read_source(str(spec)), request_id=request_id.allocate_for_mutation()
+        source=read_source(str(spec)), request_id=request_id.allocate_for_mutation(), skip_checks=SKIPPED_CHECKS
     )
+    try:
+        response: clusters_pb2.ApplyClusterResponse = run_with_client(
+            lab, lambda client: client.call_again(client.clusters.ApplyCluster, request, PLAN_TIMEOUT_SECONDS)
+        )
+    except Refused as error:
+        if error.reason != Reason.CHECKS_FAILED:
+            raise
+        if attempts > 1:
+            return submit_spec(lab, spec, attempts - 1)
+        next_step = f"Fix the listed problems on this machine, then run `{lab.format_command('up')}`."
+        raise Refused(error.message, next_step, error.problems, error.reason) from None
+    lab.operation_file.write_text(response.operation.name, encoding="utf-8")
+    return response.operation
 
-    async def work(client: Client) -> None:
-        async with asyncio.timeout(APPLY_TIMEOUT_SECONDS):
-            response = await client.call_again(client.clusters.ApplyCluster, request, PLAN_TIMEOUT_SECONDS)
-            operation = await follow_operation(
-                client, response.operation, OperationLineDisplay(time.time, report), can_stop
-            )
-        check_succeeded(operation, lab.format_command("up"))
-        write_kubeconfig(lab.kubeconfig, (await issue_kubeconfig(client, lab.name))[0])
 
-    run_with_client(lab, work)
+def is_own_operation(lab: Lab, operation: Operation) -> bool:
+    """Return whether `lab up` started an operation."""
+    return lab.operation_file.exists() and lab.operation_file.read_text(encoding="utf-8") == operation.name
 
 
-def find_running_operation(lab: Lab) -> Operation | None:
-    """Return the running operation of the lab's cluster, or None."""
+def find_unfinished_operation(lab: Lab) -> Operation | None:
+    """Return the cluster's latest operation if it is running, or if `lab up` started it and it failed."""
     request = operations_pb2.ListOperationsRequest(cluster=f"clusters/{lab.name}", page_size=1)
     response: operations_pb2.ListOperationsResponse = run_with_client(
         lab, lambda client: client.call(client.operations.ListOperations, request)
     )
-    running = operations_pb2.OPERATION_STATE_RUNNING
-    return next((operation for operation in response.operations if operation.state == running), None)
+    for operation in response.operations:
+        can_resume = operation.state == operations_pb2.OPERATION_STATE_FAILED and is_own_operation(lab, operation)
+        if can_resume or operation.state == operations_pb2.OPERATION_STATE_RUNNING:
+            return operation
+    return None
 
 
-def wait_for_operation(lab: Lab, operation: Operation, report: ReportStatus) -> None:
-    """Follow an operation until it ends. Raises FairleadError if it fails."""
+def finish_operation(
+    lab: Lab,
+    operation: Operation,
+    spec: Path | None,
+    report: ReportStatus,
+    can_stop: Callable[[Operation], bool] = lambda _: False,
+) -> None:
+    """Follow an operation until it ends or `can_stop` returns true. Raises FairleadError if it fails.
+
+    On a slow machine, a component can miss its start timeout. `spec` is therefore applied again after a failure, as
+    long as each attempt ends with more healthy components than the one before.
+    """
+    most_healthy = -1
+    while True:
+        operation = watch_operation(lab, operation, report, can_stop)
+        healthy = sum(step.state == "healthy" for step in operation.steps)
+        has_failed = operation.state == operations_pb2.OPERATION_STATE_FAILED
+        # A stopped upgrade requires a user's decision.
+        if not has_failed or spec is None or healthy <= most_healthy or operation.HasField("rolling"):
+            check_succeeded(operation, lab.format_command("up"))
+            return
+        report(f"retrying: {operation.error}")
+        most_healthy, operation = healthy, submit_spec(lab, spec)
+
+
+def watch_operation(
+    lab: Lab, operation: Operation, report: ReportStatus, can_stop: Callable[[Operation], bool]
+) -> Operation:
+    """Return an operation once it ends or `can_stop` returns true. Raises LabError if it stops making progress."""
+    reached: set[tuple[str, ...]] = set()
 
     async def work(client: Client) -> Operation:
-        async with asyncio.timeout(APPLY_TIMEOUT_SECONDS):
-            return await follow_operation(client, operation, OperationLineDisplay(time.time, report))
+        def observe(update: Operation) -> bool:
+            states: set[tuple[str, ...]] = {(step.node, step.component, step.state) for step in update.steps}
+            states |= {(phase.name, phase.state) for phase in update.phases}
+            if not states <= reached:  # a component that keeps restarting makes no progress
+                reached.update(states)
+                deadline.reschedule(asyncio.get_running_loop().time() + OPERATION_STALL_SECONDS)
+            return can_stop(update)
 
-    check_succeeded(run_with_client(lab, work), lab.format_command("up"))
+        try:
+            async with asyncio.timeout(OPERATION_STALL_SECONDS) as deadline:
+                return await follow_operation(client, operation, OperationLineDisplay(time.time, report), observe)
+        except TimeoutError:
+            raise LabError(
+                f"the cluster made no progress for {OPERATION_STALL_SECONDS:.0f} s",
+                f"Run `fairlead --context {lab.name} why` to see the cause, then `{lab.format_command('up')}`",
+            ) from None
+
+    return run_with_client(lab, work)

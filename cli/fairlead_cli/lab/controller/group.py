@@ -10,7 +10,7 @@ from fairlead_cli.lab.controller import postgres, process
 from fairlead_cli.lab.controller.member import Member, MemberState, stop_member
 from fairlead_cli.lab.host import docker
 from fairlead_cli.lab.host.processes import CommandResult, LabError, try_command
-from fairlead_cli.lab.host.wait import wait_until
+from fairlead_cli.lab.host.wait import STALL_TIMEOUT_SECONDS, wait_until
 from fairlead_cli.lab.names import MAX_CONTROLLERS, Lab
 from fairlead_cli.lab.network import LabAddresses
 from fairlead_cli.lab.steps import ReportStatus
@@ -124,7 +124,7 @@ def _initialize_fleet(first: Member) -> None:
 def _run_controller_command(member: Member, *arguments: str) -> CommandResult:
     program = product_cli.find_executable("fairlead-controller")
     command = [str(program), *arguments, *member.database_options, "--context-file", str(member.lab.context)]
-    return try_command(command, timeout=process.START_TIMEOUT_SECONDS)
+    return try_command(command, timeout=STALL_TIMEOUT_SECONDS)
 
 
 def _format_status(leader: Member) -> str:

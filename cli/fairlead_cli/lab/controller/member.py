@@ -15,7 +15,7 @@ from fairlead_cli.lab import product_cli
 from fairlead_cli.lab.controller import process, registry_binary
 from fairlead_cli.lab.host import process_table
 from fairlead_cli.lab.host.processes import LabError, read_log_tail, start_detached
-from fairlead_cli.lab.host.wait import wait_until
+from fairlead_cli.lab.host.wait import STALL_TIMEOUT_SECONDS, wait_until
 from fairlead_cli.lab.names import Lab
 from fairlead_cli.lab.network import LabAddresses
 
@@ -131,7 +131,7 @@ class Member:
         wait_until(
             is_ready,
             description=f"{self.name} responds on {self.address}:{HEALTH_PORT}",
-            timeout=process.START_TIMEOUT_SECONDS,
+            timeout=STALL_TIMEOUT_SECONDS,
             advice=self.format_log_tail,
         )
 

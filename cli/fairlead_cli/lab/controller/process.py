@@ -12,14 +12,13 @@ from pathlib import Path
 from fairlead_cli.lab import product_cli
 from fairlead_cli.lab.controller import registry_binary
 from fairlead_cli.lab.host.processes import CommandResult, LabError, read_log_tail, start_detached, try_command
-from fairlead_cli.lab.host.wait import wait_until
+from fairlead_cli.lab.host.wait import STALL_TIMEOUT_SECONDS, wait_until
 from fairlead_cli.lab.names import Lab
 from fairlead_cli.lab.network import LabAddresses
 
 ENROLL_PORT = 7070
 FLEET_PORT = 7071
 REGISTRY_PORT = 7072  # the fleet's image registry
-START_TIMEOUT_SECONDS = 120.0  # it takes 2 seconds on an idle machine and has taken over 30 on a busy one
 STOP_TIMEOUT_SECONDS = 15.0
 POLL_INTERVAL_SECONDS = 0.05  # a check starts no process
 
@@ -127,7 +126,7 @@ def run_controller_command(lab: Lab, *arguments: str) -> CommandResult:
     """Run a `fairlead-controller` command that writes the lab's context."""
     files = ["--data", str(lab.controller_data), "--context-file", str(lab.context)]
     return try_command(
-        [product_cli.find_executable("fairlead-controller"), *arguments, *files], timeout=START_TIMEOUT_SECONDS
+        [product_cli.find_executable("fairlead-controller"), *arguments, *files], timeout=STALL_TIMEOUT_SECONDS
     )
 
 
@@ -149,7 +148,7 @@ def start_controller(lab: Lab, addresses: LabAddresses) -> None:
     wait_until(
         lambda: require_running(lab) and is_up(lab, addresses),
         description=f"the controller is listening on {addresses.host}",
-        timeout=START_TIMEOUT_SECONDS,
+        timeout=STALL_TIMEOUT_SECONDS,
         advice=lambda: f"Last lines of {get_log_path(lab)}:\n{read_log_tail(get_log_path(lab))}",
         period=POLL_INTERVAL_SECONDS,
     )

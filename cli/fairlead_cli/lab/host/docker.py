@@ -7,12 +7,13 @@ from pathlib import Path
 from typing import Any
 
 from fairlead_cli.lab.host.processes import CommandResult, LabError, run_checked, try_command
+from fairlead_cli.lab.host.wait import STALL_TIMEOUT_SECONDS
 
 CALL_TIMEOUT_SECONDS = 60.0
 ADVICE = "Run `docker info` to check that Docker is running, then run the command again"
 
 
-def run(*arguments: str, timeout: float = CALL_TIMEOUT_SECONDS, advice: str = ADVICE, stdin: str | None = None) -> str:
+def run(*arguments: str, timeout: float = STALL_TIMEOUT_SECONDS, advice: str = ADVICE, stdin: str | None = None) -> str:
     """Run a `docker` command and return its output. Raises LabError if it fails."""
     return run_checked(["docker", *arguments], timeout=timeout, advice=advice, stdin=stdin)
 

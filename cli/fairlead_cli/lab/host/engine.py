@@ -5,23 +5,30 @@ To run it by hand, use `python -m fairlead_cli.lab.host.engine up` (or `status`)
 
 from __future__ import annotations
 
+import json
 import os
-import shutil
 import sys
+from collections.abc import Mapping
 from dataclasses import dataclass
 from pathlib import Path
+from typing import Any
 
 from fairlead_cli import shipped_files
-from fairlead_cli.lab.host import machine
+from fairlead_cli.builder.host_tools import APT_INSTALL
+from fairlead_cli.images.engine import find_context_host
+from fairlead_cli.lab.host import docker, machine
 from fairlead_cli.lab.host.processes import LabError, read_log_tail, run_checked, start_detached, try_command
-from fairlead_cli.lab.host.wait import wait_until
+from fairlead_cli.lab.host.wait import STALL_TIMEOUT_SECONDS, wait_until
 
 SOCKET_PATH = Path("/var/run/docker.sock")
 SOCKET = f"unix://{SOCKET_PATH}"
 RUNTIME = "fairlead-eased"  # the name of Fairlead's OCI runtime wrapper in dockerd's configuration
 PIDFILE = Path("/var/run/docker.pid")
-START_TIMEOUT_SECONDS = 60.0
-INSTALL_TIMEOUT_SECONDS = 600.0
+INSTALL_TIMEOUT_SECONDS = 1800.0
+USE_STANDARD_ENGINE = (
+    "Install Docker Engine (the package `docker.io` or `docker-ce`), run `docker context use default`, and unset "
+    "DOCKER_HOST. Alternatively, run the lab in a Linux virtual machine"
+)
 APT_ENVIRONMENT = {"DEBIAN_FRONTEND": "noninteractive"}
 
 
@@ -46,8 +53,8 @@ def get_state_directory() -> Path:
 
 
 def get_version() -> str | None:
-    """Return the version of the Docker Engine at DOCKER_HOST or the default socket, or None if it does not respond."""
-    result = try_command(["docker", "version", "--format", "{{.Server.Version}}"], timeout=15)
+    """Return the version of the Docker Engine that the `docker` command uses, or None if it does not respond."""
+    result = docker.try_run("version", "--format", "{{.Server.Version}}")
     return result.output.strip() if result.ok and result.output.strip() else None
 
 
@@ -56,7 +63,7 @@ def find_engine() -> HostEngine | None:
     version = get_version()
     if version is None:
         return None
-    check_default_runtime()
+    check_suitable(read_info())
     return HostEngine(version)
 
 
@@ -72,6 +79,11 @@ def ensure_engine() -> HostEngine:
         raise LabError(
             f"cannot connect to Docker Engine at DOCKER_HOST={host}", "Start Docker on that host, or unset DOCKER_HOST"
         )
+    if (context_host := find_context_host()) not in ("", SOCKET):
+        raise LabError(
+            f"cannot connect to Docker Engine at {context_host}, which the current Docker context selects",
+            "Run `docker context use default`",
+        )
     if SOCKET_PATH.exists() and not os.access(SOCKET_PATH, os.W_OK):
         raise LabError(
             f"cannot connect to Docker Engine at {SOCKET}: permission denied",
@@ -80,15 +92,40 @@ def ensure_engine() -> HostEngine:
     if not machine.is_root():
         raise LabError(f"cannot connect to Docker Engine at {SOCKET}", "Start Docker, or run the command again as root")
     installed = install_docker()
-    return HostEngine(start_dockerd(), installed=installed, started=True)
+    version = start_dockerd()
+    check_suitable(read_info())
+    return HostEngine(version, installed=installed, started=True)
 
 
-def check_default_runtime() -> None:
-    """Raise LabError if the Engine's default runtime cannot run a server here. runc's own error would be obscure."""
-    if not machine.needs_runtime_wrapper():
-        return
-    runtime = try_command(["docker", "info", "--format", "{{.DefaultRuntime}}"], timeout=15).output.strip()
-    if runtime == "runc":
+def read_info() -> dict[str, Any]:
+    """Return the output of `docker info`."""
+    info: dict[str, Any] = json.loads(docker.run("info", "--format", "{{json .}}"))
+    return info
+
+
+def check_suitable(info: Mapping[str, Any]) -> None:
+    """Raise LabError if the Engine with this `docker info` cannot run a lab. Later errors would be obscure."""
+    security = info.get("SecurityOptions") or ()
+    unsuitable = {
+        "Podman": "buildahVersion" in info.get("host", ()) or "BuildahVersion" in info,
+        "Docker Desktop, whose networks exist only in its virtual machine": (
+            "Docker Desktop" in info.get("OperatingSystem", "")
+        ),
+        "rootless Docker, because the servers require root privileges": "name=rootless" in security,
+        "Docker's snap package, which cannot read the image cache": (
+            info.get("DockerRootDir", "").startswith("/var/snap/")
+        ),
+    }
+    for description, applies in unsuitable.items():
+        if applies:
+            raise LabError(f"the lab cannot use {description}", USE_STANDARD_ENGINE)
+    if "name=userns" in security:
+        raise LabError(
+            "Docker remaps user IDs (userns-remap), but the lab's servers require root privileges",
+            'Run the lab in a Linux virtual machine, or remove "userns-remap" from /etc/docker/daemon.json and restart '
+            "Docker. That change hides your existing images and containers",
+        )
+    if info.get("DefaultRuntime") == "runc" and machine.needs_runtime_wrapper():
         raise LabError(
             "Docker Engine cannot run privileged containers with runc because this machine does not have "
             "CAP_SYS_RESOURCE",
@@ -98,39 +135,24 @@ def check_default_runtime() -> None:
 
 
 def install_docker() -> bool:
-    """Install Debian's Docker packages if they are missing, and return whether anything was installed."""
-    packages = list_missing_packages()
-    if not packages:
+    """Install the distribution's Docker packages if they are missing, and return whether anything was installed."""
+    if machine.find_program("dockerd") and machine.find_program("docker"):
         return False
     if not machine.has_apt():
         raise LabError("Docker Engine is not installed", "Install and start Docker, then run the command again")
-    advice = f"Run `apt-get update && apt-get install {' '.join(packages)}` to see the error, then try again"
-    run_checked(["apt-get", "update", "-q"], timeout=INSTALL_TIMEOUT_SECONDS, advice=advice, env=APT_ENVIRONMENT)
-    for package in packages:
-        apt_install(package, advice)
+    # The update fails if any unrelated repository is broken. If Docker's is broken, the installation reports it.
+    try_command(["apt-get", "update", "-q"], timeout=INSTALL_TIMEOUT_SECONDS, env=APT_ENVIRONMENT)
+    for package in list_missing_packages():
+        apt_install(package, f"Run `apt-get update && apt-get install {package}` to see the error, then try again")
     return True
 
 
 def list_missing_packages() -> list[str]:
-    """Return the Debian packages needed for `dockerd` and `docker`.
-
-    Since Debian 13, the client is a separate package.
-    """
-    packages = [] if shutil.which("dockerd") else ["docker.io"]
-    includes_client = read_debian_release() < 13
-    if not shutil.which("docker") and not (packages and includes_client):
-        packages.append("docker-cli")
-    return packages
-
-
-def read_debian_release() -> int:
-    """Return the major version of the Debian release, or 99 if it cannot be determined."""
-    release = Path("/etc/os-release")
-    for line in release.read_text(encoding="utf-8").splitlines() if release.exists() else []:
-        if line.startswith("VERSION_ID="):
-            number = line.partition("=")[2].strip('"').partition(".")[0]
-            return int(number) if number.isdigit() else 99
-    return 99
+    """Return the packages of the missing programs. Only some distributions package Docker's client separately."""
+    search = try_command(["apt-cache", "search", "--names-only", "^docker-cli$"], timeout=STALL_TIMEOUT_SECONDS)
+    packages = {"apparmor_parser": "apparmor"} if machine.has_apparmor() else {}
+    packages |= {"dockerd": "docker.io", "docker": "docker-cli" if search.output.strip() else "docker.io"}
+    return list(dict.fromkeys(package for program, package in packages.items() if not machine.find_program(program)))
 
 
 def apt_install(package: str, advice: str) -> None:
@@ -139,8 +161,7 @@ def apt_install(package: str, advice: str) -> None:
     Without systemd, RUNLEVEL=1 keeps the package from starting dockerd, which the lab does itself.
     """
     env = APT_ENVIRONMENT if machine.has_systemd() else {**APT_ENVIRONMENT, "RUNLEVEL": "1"}
-    command = ["apt-get", "install", "-y", "-q", "--no-install-recommends", package]
-    run_checked(command, timeout=INSTALL_TIMEOUT_SECONDS, advice=advice, env=env)
+    run_checked([*APT_INSTALL, package], timeout=INSTALL_TIMEOUT_SECONDS, advice=advice, env=env)
 
 
 def start_dockerd() -> str:
@@ -148,21 +169,21 @@ def start_dockerd() -> str:
     log = get_state_directory() / "dockerd.log"
     if machine.has_systemd():
         advice = "Run `journalctl -u docker` for details"
-        run_checked(["systemctl", "enable", "--now", "docker.service"], timeout=START_TIMEOUT_SECONDS, advice=advice)
+        run_checked(["systemctl", "enable", "--now", "docker.service"], timeout=STALL_TIMEOUT_SECONDS, advice=advice)
     else:
         remove_stale_pidfile()
         start_detached(build_dockerd_command(), log)
     return wait_until(
         get_version,
         description="Docker Engine responds",
-        timeout=START_TIMEOUT_SECONDS,
+        timeout=STALL_TIMEOUT_SECONDS,
         advice=lambda: f"Last lines of {log}:\n{read_log_tail(log)}",
     )
 
 
 def build_dockerd_command() -> list[str | Path]:
     """Build the dockerd command for a machine without systemd. It uses the default data directory and socket."""
-    command: list[str | Path] = ["dockerd", "--host", SOCKET, "--pidfile", PIDFILE]
+    command: list[str | Path] = [machine.find_program("dockerd") or "dockerd", "--host", SOCKET, "--pidfile", PIDFILE]
     if machine.needs_runtime_wrapper():
         command += ["--add-runtime", f"{RUNTIME}={install_runtime()}", "--default-runtime", RUNTIME]
     return command

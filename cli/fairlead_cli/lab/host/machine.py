@@ -47,9 +47,24 @@ def has_systemd() -> bool:
     return Path("/run/systemd/system").is_dir()
 
 
+def has_cgroup_v2() -> bool:
+    """Return whether this machine uses only the unified cgroup hierarchy."""
+    return Path("/sys/fs/cgroup/cgroup.controllers").exists()
+
+
+def has_apparmor() -> bool:
+    """Return whether the kernel enforces AppArmor profiles."""
+    return Path("/sys/kernel/security/apparmor").is_dir()
+
+
 def is_root() -> bool:
     """Return whether this process runs as root, and so may install packages and start daemons."""
     return os.geteuid() == 0
+
+
+def find_program(name: str) -> str | None:
+    """Return the path of a program, also in the sbin directories, which are not in every user's PATH."""
+    return shutil.which(name) or shutil.which(name, path="/usr/local/sbin:/usr/sbin:/sbin")
 
 
 def has_apt() -> bool:

@@ -11,6 +11,8 @@ from fairlead_cli.lab.host.processes import LabError, raise_if_interrupted
 T = TypeVar("T")
 
 POLL_INTERVAL_SECONDS = 0.2  # short compared with the second or two that a daemon takes to start
+STALL_TIMEOUT_SECONDS = 300.0
+"""How long a step of the lab may make no progress. It is sized for a busy machine: an idle one needs seconds."""
 
 
 def wait_until(

@@ -16,6 +16,7 @@ from typing import TYPE_CHECKING
 
 from fairlead_cli.builder.builder import BuiltImage, ImageBuilder
 from fairlead_cli.builder.cache import get_default_cache_root
+from fairlead_cli.builder.estimate import BuildCost
 from fairlead_cli.builder.releases import strip_release_suffix
 from fairlead_cli.lab.images import image_source
 from fairlead_cli.lab.steps import ReportStatus
@@ -55,9 +56,9 @@ class CacheFirstImageSource(image_source.ImageSource):
     def resolve_origin(self, names: Sequence[str]) -> None:
         """Decide nothing, because the images come from the bundle."""
 
-    def estimate_seconds(self, names: Sequence[str]) -> float:
-        """Return 0, because extracting images from the bundle is fast."""
-        return 0.0
+    def estimate_cost(self, names: Sequence[str]) -> BuildCost:
+        """Return no cost, because extracting images from the bundle is fast."""
+        return BuildCost()
 
     def list_available(self, names: Sequence[str]) -> list[str]:
         """Return all names without verifying the bundle, because a bundle for a lab contains the optional images."""

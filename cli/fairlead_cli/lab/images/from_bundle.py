@@ -14,6 +14,7 @@ from pathlib import Path
 
 from fairlead_cli.builder.builder import BuiltImage
 from fairlead_cli.builder.cache import BuildCache, compute_key, get_default_cache_root
+from fairlead_cli.builder.estimate import BuildCost
 from fairlead_cli.bundle import docker_archive
 from fairlead_cli.bundle import load as bundle_load
 from fairlead_cli.bundle.document import ImageEntry
@@ -59,9 +60,9 @@ class BundleImageSource(image_source.ImageSource):
     def resolve_origin(self, names: Sequence[str]) -> None:
         """Decide nothing, because the images come from the bundle."""
 
-    def estimate_seconds(self, names: Sequence[str]) -> float:
-        """Return 0, because extracting images from the bundle is fast."""
-        return 0.0
+    def estimate_cost(self, names: Sequence[str]) -> BuildCost:
+        """Return no cost, because extracting images from the bundle is fast."""
+        return BuildCost()
 
     def list_available(self, names: Sequence[str]) -> list[str]:
         """Return all names, because nothing is built for a lab that uses a bundle."""

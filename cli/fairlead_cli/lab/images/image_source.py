@@ -8,6 +8,7 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 from fairlead_cli.builder.builder import BuiltImage, ImageBuilder
+from fairlead_cli.builder.estimate import BuildCost
 from fairlead_cli.builder.releases import strip_release_suffix
 from fairlead_cli.bundle.release import ADDONS
 from fairlead_cli.images import archive
@@ -41,7 +42,7 @@ COMPONENTS = (
 )
 AGENT_IMAGES = (AGENT_BASE, AGENT)
 MAX_PARALLEL_LOADS = 3
-LOAD_TIMEOUT_SECONDS = 300.0
+LOAD_TIMEOUT_SECONDS = 900.0  # `docker load` reports no progress
 MIN_ESTIMATE_SECONDS = 30.0  # shorter estimates are not shown
 
 
@@ -65,12 +66,12 @@ class ImageSource:
         image_builder = self._create_builder()
         self.origin = ImageOrigin(image_builder.choose_source(self._resolve_recipe_names(image_builder, names)))
 
-    def estimate_seconds(self, names: Sequence[str]) -> float:
-        """Estimate how long it takes to build or pull those of the named images that are not cached."""
+    def estimate_cost(self, names: Sequence[str]) -> BuildCost:
+        """Estimate the cost of building or pulling those of the named images that are not cached."""
         if self.find(names) is not None:
-            return 0.0
+            return BuildCost()
         image_builder = self._create_builder()
-        return image_builder.estimate_seconds(self._resolve_recipe_names(image_builder, names))
+        return image_builder.estimate_cost(self._resolve_recipe_names(image_builder, names))
 
     def find(self, names: Sequence[str]) -> list[BuiltImage] | None:
         """Return the named container images from the build cache, or None if any is missing."""

@@ -11,15 +11,13 @@ from pathlib import Path
 from fairlead_cli.builder.builder import BuiltImage, ImageBuilder
 from fairlead_cli.builder.cache import compute_key
 from fairlead_cli.lab.host import docker
-from fairlead_cli.lab.host.wait import wait_until
+from fairlead_cli.lab.host.wait import STALL_TIMEOUT_SECONDS, wait_until
 from fairlead_cli.lab.images import unpacked
 from fairlead_cli.lab.names import Lab
 from fairlead_cli.lab.network import LabAddresses
 
 PORT = 5000
 DATA_DIRECTORY = "/var/lib/registry"
-PUSH_TIMEOUT_SECONDS = 120.0
-START_TIMEOUT_SECONDS = 20.0
 
 
 def create_container(lab: Lab, addresses: LabAddresses, image: str) -> None:
@@ -78,9 +76,9 @@ def push_image(lab: Lab, image: str, name: str) -> None:
     docker.run("tag", image, target)
     try:
         wait_until(
-            lambda: docker.try_run("push", "--quiet", target, timeout=PUSH_TIMEOUT_SECONDS).ok,
+            lambda: docker.try_run("push", "--quiet", target, timeout=STALL_TIMEOUT_SECONDS).ok,
             description=f"the Docker Hub mirror accepts image {name}",
-            timeout=START_TIMEOUT_SECONDS,
+            timeout=STALL_TIMEOUT_SECONDS,
             advice=lambda: f"Last lines of the mirror's log:\n{docker.read_logs(lab.registry)}",
         )
     finally:

@@ -4,29 +4,40 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
+from fairlead_cli.builder.estimate import BuildCost
 from fairlead_cli.lab import settings
 from fairlead_cli.lab.images.image_source import AGENT_IMAGES, OPTIONAL_IMAGES, ImageSource, list_host_images
-from fairlead_cli.lab.images.selection import ImageSelection, select_images
-from fairlead_cli.lab.names import Lab
+from fairlead_cli.lab.images.selection import ADDON_SET_IMAGES, ImageSelection, select_images
+from fairlead_cli.lab.names import AddonSet, Lab
 
 
 @dataclass(frozen=True)
 class BuildEstimate:
-    """The estimated seconds of building or pulling images before the cluster starts, and after its first pod."""
+    """The estimated cost of the images that the cluster requires to start, and of all images of the run."""
 
-    initial: float
-    deferred: float
+    initial: BuildCost
+    total: BuildCost
+
+
+def choose_quick_addons(lab: Lab, source: ImageSource) -> AddonSet:
+    """Return all add-ons if their images are cached or can be pulled, and otherwise the basic add-ons."""
+    _resolve_origin(lab, source, AddonSet.BASIC)
+    others = [name for name in ADDON_SET_IMAGES[AddonSet.ALL] if name not in ADDON_SET_IMAGES[AddonSet.BASIC]]
+    return AddonSet.BASIC if source.estimate_cost(others).compiles else AddonSet.ALL
 
 
 def prepare_images(lab: Lab, source: ImageSource) -> tuple[ImageSelection, BuildEstimate]:
-    """Resolve the origin of `source`, and return the images to provide with their build time. Requires the lock."""
+    """Resolve the origin of `source`, and return the images to provide with their build cost. Requires the lock."""
     addons = settings.load_addons(lab.name)
-    source.resolve_origin([*select_images(addons, (), can_defer=False).initial, *list_host_images(lab)])
+    _resolve_origin(lab, source, addons)
     settings.save_image_origin(lab, source.origin)
     selection = select_images(addons, source.list_available(OPTIONAL_IMAGES), settings.can_defer_addons(lab))
     settings.save_addons_deferred(lab, bool(selection.deferred))
     initial = [*selection.initial, *list_host_images(lab), *AGENT_IMAGES]
-    seconds = source.estimate_seconds(initial)
-    # The add-ons reuse base images and Go packages, so they are estimated as an increment.
-    total = source.estimate_seconds([*initial, *selection.deferred]) if selection.deferred else seconds
-    return selection, BuildEstimate(seconds, total - seconds)
+    cost = source.estimate_cost(initial)
+    total = source.estimate_cost([*initial, *selection.deferred]) if selection.deferred else cost
+    return selection, BuildEstimate(cost, total)
+
+
+def _resolve_origin(lab: Lab, source: ImageSource, addons: AddonSet) -> None:
+    source.resolve_origin([*select_images(addons, (), can_defer=False).initial, *list_host_images(lab)])

@@ -22,13 +22,13 @@ from fairlead_cli.builder.cache import compute_key
 from fairlead_cli.lab import servers
 from fairlead_cli.lab.host import docker, machine
 from fairlead_cli.lab.host.processes import run_checked, try_command
+from fairlead_cli.lab.host.wait import STALL_TIMEOUT_SECONDS
 from fairlead_cli.lab.images import image_source
 from fairlead_cli.lab.names import VOLUMES, Lab
 from fairlead_cli.lab.network import LabAddresses
 from fairlead_cli.lab.steps import ReportStatus
 
 MAX_CACHED_VERSIONS = 4  # versions share the files of their common layers
-COPY_TIMEOUT_SECONDS = 120.0
 LINK_SCRIPT = 'mount --bind / "$1" && cp --archive --link "$1$2" "$1$3"'
 STOP_TIMEOUT_SECONDS = 60
 SNAPSHOTS = "io.containerd.snapshotter.v1.overlayfs"
@@ -100,18 +100,7 @@ def create_temporary_server(lab: Lab, addresses: LabAddresses, server: BuiltImag
     name = f"{lab.name}-unpacking"
     remove_temporary_server(name)
     try:
-        arguments = [
-            "create",
-            "--pull=never",
-            "--privileged",
-            "--name",
-            name,
-            "--label",
-            lab.label,
-            "--network",
-            "none",
-        ]
-        arguments += ["--tmpfs", "/run", "--tmpfs", "/tmp:exec"]  # noqa: S108
+        arguments = ["create", *servers.list_container_options(lab, name), "--network", "none"]
         for store in STORE_LAYOUTS:
             docker.run("volume", "create", "--label", lab.label, f"{name}-{store.volume}")
             arguments += ["--volume", f"{name}-{store.volume}:{VOLUMES[store.volume]}"]
@@ -204,9 +193,9 @@ def try_hard_link(source: Path, target: Path) -> bool:
             source.resolve(),
             target.resolve(),
         ]
-        return try_command(arguments, timeout=COPY_TIMEOUT_SECONDS).ok
+        return try_command(arguments, timeout=STALL_TIMEOUT_SECONDS).ok
 
 
 def copy_directory(source: Path, target: Path) -> None:
     """Copy a directory into another one, preserving the owners, devices and extended attributes that layers need."""
-    run_checked(["cp", "--archive", "--reflink=auto", source, target], timeout=COPY_TIMEOUT_SECONDS, advice=ADVICE)
+    run_checked(["cp", "--archive", "--reflink=auto", source, target], timeout=STALL_TIMEOUT_SECONDS, advice=ADVICE)

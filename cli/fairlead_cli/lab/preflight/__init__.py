@@ -1,0 +1,1 @@
+"""Checks that this machine can run a lab, before anything is built."""

@@ -1,0 +1,42 @@
+"""`lab up` resumes a failed operation while it makes progress, and never resumes a user's operation."""
+
+from __future__ import annotations
+
+from contextlib import nullcontext
+
+import pytest
+
+from fairlead.api.v1 import operations_pb2
+from fairlead.api.v1.operations_pb2 import Operation, Step
+from fairlead_cli.lab import cluster
+from fairlead_cli.lab.controller import api
+from fairlead_cli.lab.names import Lab
+from fairlead_wire.errors import FairleadError
+
+SUCCEEDED = Operation(state=operations_pb2.OPERATION_STATE_SUCCEEDED)
+
+
+def build_failed(healthy):
+    return Operation(name="own", state=operations_pb2.OPERATION_STATE_FAILED, steps=[Step(state="healthy")] * healthy)
+
+
+@pytest.mark.parametrize(
+    ("recorded", "later", "unused"),
+    [
+        ("own", [build_failed(5), SUCCEEDED], []),
+        ("own", [build_failed(2), SUCCEEDED], [SUCCEEDED]),
+        ("earlier", [SUCCEEDED], [SUCCEEDED]),
+    ],
+    ids=["progress", "no progress", "a user's apply"],
+)
+def test_spec_is_applied_again_only_after_progress(tmp_path, monkeypatch, recorded, later, unused):
+    monkeypatch.setenv("XDG_STATE_HOME", str(tmp_path))
+    lab, results = Lab(), iter(later)
+    lab.directory.mkdir(parents=True)
+    lab.operation_file.write_text(recorded)
+    monkeypatch.setattr(api, "find_unfinished_operation", lambda lab: build_failed(2))
+    monkeypatch.setattr(api, "watch_operation", lambda lab, operation, *_: operation)
+    monkeypatch.setattr(api, "submit_spec", lambda lab, spec: next(results))
+    with pytest.raises(FairleadError) if unused else nullcontext():
+        cluster.wait_until_settled(lab, print)
+    assert list(results) == unused
