@@ -18,7 +18,7 @@ from fairlead_cli.lab.host import docker
 from fairlead_cli.lab.images import unpacked
 from fairlead_testing.lab.debian_disk import write_file_system
 
-SIZE = "24G"  # The file is sparse. On a smaller disk, the `disk-space` check warns.
+SIZE = "64G"  # The file is sparse. A tenth of it is enough for a lab.
 LOAD_TIMEOUT_SECONDS = 300.0
 IMAGE_STORE_DIRECTORIES = ("image", "overlay2")  # Docker 20.10 to 29 share this format
 
