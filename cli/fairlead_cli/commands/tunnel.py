@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import AsyncIterator
+from contextlib import closing
 from typing import Annotated
 
 import typer
@@ -49,10 +50,11 @@ def tunnel(
             port,
             "--listen 127.0.0.1:0",
         )
-        async with server:
+        # Since Python 3.12, `async with` and `serve_forever` wait for open connections, which would block Ctrl-C.
+        with closing(server):
             bound = server.sockets[0].getsockname()
             print_out(f"Forwarding {bound[0]}:{bound[1]} to the API server of cluster {name}. Press Ctrl-C to stop.")
-            await server.serve_forever()
+            await asyncio.Event().wait()
 
     run_with_client(context, work)
 

@@ -137,7 +137,7 @@ def test_status_watch_prints_changes(beside: ThreadedServer) -> None:
         interrupt(child)
 
 
-def test_tunnel_forwards_bytes(beside: ThreadedServer, spec: str) -> None:
+def test_tunnel_forwards_bytes_and_stops_with_an_open_connection(beside: ThreadedServer, spec: str) -> None:
     agent = beside.agent("lab-1")
     assert run_cli("apply", "-f", spec).returncode == 0
     beside.serve_uppercase_relays(agent)
@@ -149,7 +149,8 @@ def test_tunnel_forwards_bytes(beside: ThreadedServer, spec: str) -> None:
             with socket.create_connection((host, int(port)), timeout=TIMEOUT_SECONDS) as connection:
                 connection.sendall(payload)
                 assert connection.recv(100) == payload.upper()
-        interrupt(tunnel)
+                if payload == b"once more":
+                    interrupt(tunnel)
 
 
 def test_tunnel_to_unknown_cluster_fails_immediately(beside: ThreadedServer) -> None:
