@@ -30,10 +30,7 @@ def test_lab_spec_accepts_a_large_disk_that_is_nearly_full(overrides, is_low):
     eviction = find_thresholds(**overrides)
     case = build_case(disks=tuple(replace(disk, total_bytes=500 * GIB, free_bytes=25 * GIB) for disk in DISKS))
     assert any(check_disk_space(replace(case, eviction=eviction))) is is_low
-    assert (
-        any(list_disk_concerns("web-1", Usage(0, 0, 0, 0, disks=(Disk(DOCKER, 25 * GIB, 500 * GIB),)), eviction))
-        is is_low
-    )
+    assert any(list_disk_concerns("web-1", Usage(0, 0, (Disk(DOCKER, 25 * GIB, 500 * GIB),), 0, 0), eviction)) is is_low
 
 
 @pytest.mark.parametrize(
