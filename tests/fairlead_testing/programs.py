@@ -7,6 +7,8 @@ timeout.
 from __future__ import annotations
 
 import os
+import platform
+import shutil
 import subprocess
 import sys
 import time
@@ -21,35 +23,59 @@ from fairlead_cli.images.progress import StepReporter, ignore_progress
 
 GO_VERSION = "go1.27.5"
 INSTALL_TIMEOUT_SECONDS = 3600
+# The tags of Dex are not valid module versions. Its API is a separate module, which must be from the same commit.
 _DEX_COMMIT = "20261021142137-75eb19238e10"
-GO_PROGRAMS = {
-    "dex": (
-        f"github.com/dexidp/dex/api/v2@v2.4.1-0.{_DEX_COMMIT}",
-        f"github.com/dexidp/dex/cmd/dex@v0.0.0-{_DEX_COMMIT}",
-    ),
-    "weed": ("github.com/seaweedfs/seaweedfs/weed@v0.0.0-20261130024957-604d39101239",),
-}
-"""The modules that must be from the same commit, then the main package. Neither project's tags are module versions."""
+_DEX_PACKAGE = "github.com/dexidp/dex/cmd/dex"
+_DEX_MODULES = (f"github.com/dexidp/dex/api/v2@v2.4.1-0.{_DEX_COMMIT}", f"{_DEX_PACKAGE}@v0.0.0-{_DEX_COMMIT}")
+_SEAWEEDFS = "seaweedfs=4.18"
+_SEAWEEDFS_BUILDS = {"x86_64": "[sha256=9267bfd6eaa3b3c0fd8278f28cca98b8f63c8593b1ab02b309aad26043445288]"}
+_CONDA_INSTALL_SCRIPT = """\
+import asyncio, sys, rattler
+async def install():
+    records = await rattler.solve(["conda-forge"], sys.argv[1:], gateway=rattler.Gateway(cache_dir="index"))
+    await rattler.install(records, "prefix", cache_dir="packages", show_progress=False)
+asyncio.run(install())
+"""
 
 
-def ensure_go_program(name: str) -> Path:
-    """Return the path of one of `GO_PROGRAMS`, and compile it from the Go module proxy if it is not cached."""
-    *modules, package = GO_PROGRAMS[name]
+def ensure_weed() -> Path:
+    """Return the SeaweedFS program from the PATH or the cache. A missing one is installed from conda-forge."""
+    if on_path := shutil.which("weed"):
+        return Path(on_path)
+    package = _SEAWEEDFS + _SEAWEEDFS_BUILDS.get(platform.machine(), "")
     build_cache = BuildCache(get_default_cache_root(os.environ, Path.home()))
-    path = build_cache.get_directory("programs", compute_key(*modules, package)) / name
+    path = build_cache.get_directory("programs", compute_key(package)) / "weed"
     if path.exists():
         return path
-    print(f"Compiling {name} for the tests. This takes several minutes the first time.", flush=True)
+    print("Installing SeaweedFS from conda-forge. To use another build, add `weed` to the PATH.", flush=True)
+    pip_install = ("-m", "pip", "install", "--quiet", "--disable-pip-version-check", "--require-hashes", "--target=.")
+    with build_cache.create_scratch_dir() as scratch, build_cache.write_atomically(path) as temporary:
+        for arguments in (
+            (*pip_install, "-r", str(Path(__file__).with_name("conda-client.txt"))),
+            ("-c", _CONDA_INSTALL_SCRIPT, package),
+        ):
+            subprocess.run([sys.executable, *arguments], cwd=scratch, check=True, timeout=INSTALL_TIMEOUT_SECONDS)
+        shutil.copy(scratch / "prefix/bin/weed", temporary)
+    return path
+
+
+def ensure_dex() -> Path:
+    """Return the path of the Dex program, and compile it from the Go module proxy if it is not cached."""
+    build_cache = BuildCache(get_default_cache_root(os.environ, Path.home()))
+    path = build_cache.get_directory("programs", compute_key(*_DEX_MODULES)) / "dex"
+    if path.exists():
+        return path
+    print("Compiling Dex. This takes several minutes.", flush=True)
     step, search_path = StepReporter("go", ignore_progress, time.monotonic), os.environ.get("PATH", "")
     go = toolchain.ensure_toolchain(build_cache, step, search_path, toolchain.DEFAULT_LOCATIONS, GO_VERSION)
-    environment = {**os.environ, **toolchain.ENVIRONMENT, "CGO_ENABLED": "0"}
+    environment = {**os.environ, **toolchain.build_go_environment(), "CGO_ENABLED": "0"}
     # `go install` refuses a module that has a `replace` directive, so a temporary module depends on it.
     with build_cache.create_scratch_dir() as scratch, build_cache.write_atomically(path) as temporary:
         for arguments in (
-            ("mod", "init", f"fairlead.test/{name}"),
-            *(("get", module) for module in modules),
-            ("get", "-tool", package),
-            ("build", "-trimpath", "-gcflags=all=-N -l -dwarf=false", "-o", str(temporary), package.partition("@")[0]),
+            ("mod", "init", "fairlead.test/dex"),
+            ("get", _DEX_MODULES[0]),
+            ("get", "-tool", _DEX_MODULES[1]),
+            ("build", "-trimpath", "-gcflags=all=-N -l", "-o", str(temporary), _DEX_PACKAGE),
         ):
             command = [go.program, *arguments]
             subprocess.run(command, cwd=scratch, env=environment, check=True, timeout=INSTALL_TIMEOUT_SECONDS)
@@ -72,4 +98,4 @@ def extract_program(recipe: str, path_in_image: str) -> Path:
 
 if __name__ == "__main__":
     for program in sys.argv[1:]:
-        ensure_go_program(program)
+        {"dex": ensure_dex, "weed": ensure_weed}[program]()

@@ -2,11 +2,8 @@
 
 from __future__ import annotations
 
-import fcntl
 import json
-import os
 import secrets
-import shutil
 import subprocess
 import tempfile
 import time
@@ -16,16 +13,14 @@ from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from fairlead_cli.builder.cache import get_default_cache_root
 from fairlead_controller.backups.objects.s3_client import CLIENT_ERRORS, create_client
 from fairlead_controller.model.backups.s3_settings import S3Settings
 from fairlead_testing.ports import reserve_port
+from fairlead_testing.programs import ensure_weed
 
 if TYPE_CHECKING:
     from types_boto3_s3.client import S3Client
 
-SEAWEEDFS_VERSION = "4.18"
-INSTALL_TIMEOUT_SECONDS = 600.0
 START_TIMEOUT_SECONDS = 120.0
 BUCKET = "backups"
 
@@ -66,7 +61,7 @@ class S3Server:
 @contextmanager
 def run_s3_server(address: str = "127.0.0.1", directory: Path | None = None) -> Iterator[S3Server]:
     """Run an S3 server on a free port of an IPv4 address. Its data is in a temporary subdirectory of `directory`."""
-    program = find_weed()
+    program = ensure_weed()
     with tempfile.TemporaryDirectory(prefix="s3-", dir=directory) as temporary:
         root, port = Path(temporary), reserve_port()
         settings = S3Settings(BUCKET, "fairlead-test", secrets.token_hex(20), f"http://{address}:{port}")
@@ -81,22 +76,6 @@ def run_s3_server(address: str = "127.0.0.1", directory: Path | None = None) -> 
         finally:
             process.kill()
             process.wait(START_TIMEOUT_SECONDS)
-
-
-def find_weed() -> Path:
-    """Return the SeaweedFS program from the PATH or the cache. A missing one is installed from conda-forge."""
-    if on_path := shutil.which("weed"):
-        return Path(on_path)
-    prefix = get_default_cache_root(os.environ, Path.home()) / f"seaweedfs-{SEAWEEDFS_VERSION}"
-    prefix.parent.mkdir(parents=True, exist_ok=True)
-    with Path(f"{prefix}.lock").open("w") as lock:
-        fcntl.flock(lock, fcntl.LOCK_EX)
-        if not (prefix / "bin/weed").exists():
-            if (micromamba := shutil.which("micromamba")) is None:
-                raise RuntimeError("The S3 tests require SeaweedFS. Install `weed` or `micromamba` in the PATH.")
-            command = [micromamba, "create", "-q", "-y", "-p", str(prefix), "--override-channels", "-c", "conda-forge"]
-            subprocess.run([*command, f"seaweedfs={SEAWEEDFS_VERSION}"], check=True, timeout=INSTALL_TIMEOUT_SECONDS)
-    return prefix / "bin/weed"
 
 
 def _write_credentials(root: Path, settings: S3Settings) -> Path:

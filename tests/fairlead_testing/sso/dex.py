@@ -12,7 +12,7 @@ from typing import Any
 
 from fairlead_testing.controller.process import wait_until
 from fairlead_testing.ports import reserve_port
-from fairlead_testing.programs import ensure_go_program
+from fairlead_testing.programs import ensure_dex
 from fairlead_testing.sso.mock_issuer import write_loopback_certificate
 from fairlead_testing.sso.scripted_browser import ScriptedBrowser
 
@@ -48,7 +48,7 @@ def run_dex(directory: Path, clients: Sequence[Mapping[str, Any]]) -> Iterator[D
         "staticClients": clients,
     }
     config_file.write_text(json.dumps(config))
-    command, log_file = [ensure_go_program("dex"), "serve", config_file], directory / "dex.log"
+    command, log_file = [ensure_dex(), "serve", config_file], directory / "dex.log"
     with log_file.open("w") as log, subprocess.Popen(command, stdout=log, stderr=log) as process:
         try:
             wait_until(lambda: process.poll() is not None or dex.is_ready(), 60)
