@@ -14,7 +14,7 @@ PROTOC = $(abspath $(PYTHON)) -m grpc_tools.protoc -I .
 # tests/suites.toml defines the suites. ARGS passes options to pytest: make test-e2e ARGS='-x -k dns'
 SUITES = $(PYTHON) tests/suites.py
 MINIMUM_COVERAGE = 80
-COMPILE_LOCK = build/uv/bin/uv pip compile --quiet --universal --python-version 3.11 --generate-hashes \
+COMPILE_LOCK = $(VENV)/bin/uv pip compile --quiet --universal --python-version 3.11 --generate-hashes \
   --no-emit-index-url --no-header --upgrade
 
 .PHONY: help lab lab-down lab-engine images test fast-tests test-all suites coverage check vulncheck bench proto reference docs constraints clean FORCE
@@ -87,18 +87,17 @@ docs: build/docs-venv/ready ## Build the searchable documentation site in build/
 	build/docs-venv/bin/mkdocs build --strict
 
 constraints: $(VENV)/ready ## Regenerate the lock files: constraints.txt and deploy/docs-requirements.txt
-	python -m venv build/uv && build/uv/bin/pip -q install uv
 	$(COMPILE_LOCK) --all-extras pyproject.toml -o constraints.txt
 	$(COMPILE_LOCK) deploy/docs-requirements.in -o deploy/docs-requirements.txt
 
 clean:            ## Remove the virtual environment and build results, but keep the image cache
 	rm -rf $(VENV) build dist .mypy_cache .ruff_cache .pytest_cache .hypothesis .import_linter_cache
 
-build/docs-venv/ready: deploy/docs-requirements.txt
-	python3 -m venv $(@D)
+build/docs-venv/ready: deploy/docs-requirements.txt $(VENV)/ready
+	$(PYTHON) -m venv --clear $(@D)
 	$(@D)/bin/pip install --quiet --disable-pip-version-check --require-hashes --no-deps -r $<
 	touch $@
 
-$(VENV)/ready: pyproject.toml constraints.txt deploy/environment.sh
+$(VENV)/ready: pyproject.toml constraints.txt deploy/environment.sh $(shell deploy/environment.sh --check $(VENV) || echo FORCE)
 	deploy/environment.sh $(VENV)
 	touch $@
