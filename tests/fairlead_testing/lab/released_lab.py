@@ -48,9 +48,9 @@ class MixedLab(FaultLab):
     def run_agent(self, image: str) -> None:
         """Replace the agent's container as docs/guides/upgrades.md describes, and wait until the agent connects."""
         run_command = (self.lab.directory / "servers" / f"{self.node}.agent").read_text("utf-8")
-        assert RELEASED_AGENT in run_command
+        assert self.older_agent in run_command
         before = self.newest_event()
-        self.on_server(f"docker rm -f fairlead-agent && {run_command.replace(RELEASED_AGENT, image)}")
+        self.on_server(f"docker rm -f fairlead-agent && {run_command.replace(self.older_agent, image)}")
         self.wait_for_event("node-connected", before)
 
     def recreate_cluster(self) -> dict[str, str]:
