@@ -16,6 +16,7 @@ MIRROR_VARIABLE = "FAIRLEAD_DEBIAN_MIRROR"  # for machines that use a different 
 EXCLUDED_SHARE_DIRS = ("doc", "groff", "info", "lintian", "locale", "man")
 SLIM_OPTIONS = [f"--dpkgopt=path-exclude=/usr/share/{name}/*" for name in EXCLUDED_SHARE_DIRS]
 SLIM_OPTIONS += ["--dpkgopt=path-include=/usr/share/doc/*/copyright", '--aptopt=Acquire::Languages "none"']
+SLIM_OPTIONS += ["--dpkgopt=force-unsafe-io"]  # as in those images, because an image build needs no fsync
 HOST_SPECIFIC_FILES = frozenset({"etc/hostname", "etc/resolv.conf"})
 
 

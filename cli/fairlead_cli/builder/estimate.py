@@ -24,11 +24,11 @@ KIND_CPU_SECONDS = {"static": 2.0, "dockerfile": 15.0, "debian": 40.0}
 PULL_CPU_SECONDS = 6.0
 MAX_USEFUL_CPUS = 8  # linking and package installation do not scale further
 MIN_FRACTION_FOR_MEASUREMENT = 0.2
-MODULE_MEGABYTES = {"kubernetes": 4500, "docker-engine": 2000, "traefik": 4000, "cri-dockerd": 1200}
+MODULE_MEGABYTES = {"kubernetes": 2800, "docker-engine": 1500, "traefik": 2500}
 """The size of a Go module's sources, compiled packages and programs."""
-DEFAULT_MODULE_MEGABYTES = 300
+DEFAULT_MODULE_MEGABYTES = 120
 IMAGE_MEGABYTES = 130
-DOCKERFILE_MEGABYTES = 100  # the average of what a build leaves in Docker
+DOCKERFILE_MEGABYTES = 60  # the average of what a build leaves in Docker
 
 
 @dataclass(frozen=True)

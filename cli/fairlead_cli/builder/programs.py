@@ -97,7 +97,7 @@ class ProgramProvider:
             step.finish("downloaded and verified")
 
     def _compile(self, module: str, binaries: list[GoBinary], run: BuildRun) -> None:
-        """Compile the missing programs of a Go module with one `go build`."""
+        """Compile the missing programs of a Go module."""
         go, directory = self.ensure_toolchain(module, run), self._recipes.get_module_dir(module)
         # Two `go build` processes would both compile the libraries that they share, which takes minutes for Kubernetes.
         # Modules with different libraries compile in parallel, and use the CPU time that the other one leaves idle.

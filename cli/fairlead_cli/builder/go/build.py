@@ -1,7 +1,8 @@
-"""Compiles Go programs from pinned modules, with one `go build` for all missing programs of a module."""
+"""Compiles Go programs from pinned modules, all missing programs of a module together."""
 
 from __future__ import annotations
 
+import os
 import re
 import shutil
 from collections.abc import Iterable, Iterator, Mapping
@@ -29,7 +30,11 @@ SHARED_FLAGS = ("-mod=readonly", "-trimpath", "-buildvcs=false", "-gcflags=all=-
 """All modules use the same flags so that they share Go's build cache. The linker would strip DWARF data anyway."""
 GC_ENVIRONMENT = {"GOGC": "600", "GOMEMLIMIT": "3GiB"}
 """Collect garbage less often, because the compiler exits before most of it matters."""
-STALE_TEMPLATE = "{{if .Stale}}{{.ImportPath}}{{end}}"
+STALE_TEMPLATE = '{{if and .Stale (ne .Name "main")}}{{.ImportPath}}{{end}}'
+BATCH_PACKAGES = 700
+"""Until it exits, `go build` keeps a second copy of every package that it compiled: 3 GB for all of Kubernetes."""
+UNSHARED_PREFIX = "k8s.io/kubernetes/"
+"""These packages are half of Go's build cache, and no other module uses them."""
 COMMON_PACKAGES = ("net/http", "encoding/json", "html/template", "log/slog", "regexp")
 MAJOR_VERSION = re.compile(r"v\d+")
 
@@ -154,9 +159,10 @@ def _compile_packages(
     out: Path,
     step: StepReporter,
 ) -> None:
-    """Compile the missing programs into `out` with one `go build`, reporting each compiled package."""
+    """Compile the missing programs into `out`, reporting each compiled package."""
     step.update("downloading modules")
-    total = _count_packages(module, module_dir, missing.values(), toolchain, step)
+    stale = _list_stale_packages(module, module_dir, missing.values(), toolchain, step)
+    total = len(stale) + len(missing)
     step.update("compiling", done=0, total=total)
     done = 0
 
@@ -171,20 +177,35 @@ def _compile_packages(
         timeout=BUILD_TIMEOUT_SECONDS,
         advice=ADVICE,
         cwd=module_dir,
-        env=build_environment(module) | {"GOARCH": toolchain.architecture},
+        # /tmp is often a small file system in memory.
+        env=build_environment(module) | {"GOARCH": toolchain.architecture, "GOTMPDIR": str(out)},
         on_line=report_line,
         on_tick=step.tick,
     )
     # Go shares only finished packages, so modules that start together would each compile the standard library.
     with lock_entry(cache, f"{toolchain.version}-{toolchain.architecture}-std", step.tick):
         run_go([toolchain.program, "build", "-v", *SHARED_FLAGS, *COMMON_PACKAGES])
+    for end in range(BATCH_PACKAGES, len(stale), BATCH_PACKAGES):
+        run_go([toolchain.program, "build", "-v", *SHARED_FLAGS, *module.flags, *stale[end - BATCH_PACKAGES : end]])
     run_go(build_go_command(module, missing.values(), toolchain, out))
+    unshared = [package for package in stale if package.startswith(UNSHARED_PREFIX)]
+    if unshared and not os.environ.get("GOCACHE"):  # the user's own cache stays complete
+        command = [toolchain.program, "list", *SHARED_FLAGS, *module.flags, "-export", "-f", "{{.Export}}", *unshared]
+        _delete_compiled_packages(run_go(command).splitlines())
 
 
-def _count_packages(
+def _delete_compiled_packages(paths: Iterable[str]) -> None:
+    """Delete files from Go's build cache. Go compiles a missing package again when it needs the package."""
+    go_cache = build_go_environment()["GOCACHE"]
+    for path in map(Path, paths):
+        if path.is_relative_to(go_cache):
+            path.unlink(missing_ok=True)
+
+
+def _list_stale_packages(
     module: GoModule, module_dir: Path, packages: Iterable[str], toolchain: GoToolchain, step: StepReporter
-) -> int:
-    """Count the packages that a build depends on and that are not in Go's build cache."""
+) -> list[str]:
+    """Return the libraries that a build needs and that are not in Go's build cache, each after its dependencies."""
     output = run_tool(
         [toolchain.program, "list", *SHARED_FLAGS, *module.flags, "-deps", "-f", STALE_TEMPLATE, *packages],
         timeout=LIST_TIMEOUT_SECONDS,
@@ -194,7 +215,7 @@ def _count_packages(
         on_line=lambda line: step.update(line.removeprefix("go: ")) if line.startswith("go: ") else None,
         on_tick=step.tick,
     )
-    return sum(map(is_package_line, output.splitlines()))
+    return list(filter(is_package_line, output.splitlines()))
 
 
 def _move_to_cache(missing: Mapping[str, str], scratch: Path, paths: Mapping[str, Path], cache: BuildCache) -> None:
