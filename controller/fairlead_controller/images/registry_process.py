@@ -18,10 +18,10 @@ from pathlib import Path
 import structlog
 
 from fairlead_controller.images import exit_with_parent, registry_log
-from fairlead_controller.images.memory_file import get_descriptor_path, open_memory_files
 from fairlead_wire.images.registry_config import OPEN_REPOSITORY_ENV, RegistryFiles, build_registry_config
 from fairlead_wire.security.channels import Credentials
 from fairlead_wire.util.backoff import generate_delays
+from fairlead_wire.util.memory_file import get_descriptor_path, open_memory_files
 
 _log = structlog.get_logger(__name__)
 

@@ -8,7 +8,6 @@ import ssl
 import structlog
 
 from fairlead_controller.config import WebConfig, format_endpoint
-from fairlead_controller.images.memory_file import get_descriptor_path, open_memory_files
 from fairlead_controller.model.fleet import FLEET, CaRecord
 from fairlead_controller.pki.fleet_ca import generate_web_ca, issue_web_certificate
 from fairlead_controller.pki.server_certificate import RENEW_AFTER_SECONDS
@@ -17,6 +16,7 @@ from fairlead_controller.ports import Clock
 from fairlead_controller.store.port import Repositories, Store
 from fairlead_wire.errors import FairleadError, Invalid
 from fairlead_wire.security.identity import encode_key_pem, generate_key
+from fairlead_wire.util.memory_file import get_descriptor_path, open_memory_files
 from fairlead_wire.util.text_files import read_text
 
 _log = structlog.get_logger(__name__)

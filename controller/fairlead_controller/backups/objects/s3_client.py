@@ -20,10 +20,10 @@ from botocore.loaders import Loader
 from botocore.parsers import ResponseParserError
 from urllib3.exceptions import HTTPError
 
-from fairlead_controller.images.memory_file import create_memory_file, get_descriptor_path
 from fairlead_controller.model.backups.s3_settings import S3Settings
 from fairlead_wire.errors import FairleadError, Missing, Refused
 from fairlead_wire.reasons import Reason
+from fairlead_wire.util.memory_file import create_memory_file, get_descriptor_path
 
 if TYPE_CHECKING:
     from types_boto3_s3.client import S3Client

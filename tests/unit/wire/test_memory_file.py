@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from fairlead_controller.images.memory_file import create_memory_file, get_descriptor_path, open_memory_files
+from fairlead_wire.util.memory_file import create_memory_file, get_descriptor_path, open_memory_files
 
 
 def test_secret_stays_in_memory_without_os_memfd_create(monkeypatch: pytest.MonkeyPatch) -> None:
