@@ -58,9 +58,10 @@ def create_process_task(
     loop: asyncio.AbstractEventLoop,
     work: Coroutine[Any, Any, T] | Generator[Any, None, T],
     context: Context | None = None,
+    **options: Any,
 ) -> asyncio.Task[T]:
     """Create a task that belongs to the simulated process that started it. This is an event loop task factory."""
-    task: asyncio.Task[T] = asyncio.Task(work, loop=loop, context=context)
+    task: asyncio.Task[T] = asyncio.Task(work, loop=loop, context=context, **options)
     process = context.get(_CURRENT) if context is not None else _CURRENT.get()
     if process is not None:
         process.adopt(task)
