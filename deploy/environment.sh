@@ -8,13 +8,16 @@
 set -eu
 requested=${FAIRLEAD_PYTHON:-}
 versioned_pythons="python3.14 python3.13 python3.12 python3.11"
+required_modules="ensurepip venv ssl sqlite3"
 
 # Print the real path of an interpreter outside any virtual environment, or fail if it cannot create one for Fairlead.
 resolve_python() {
     "$1" -I -c '
-import ensurepip, os, sqlite3, ssl, sys, venv
+import os, sys
 assert sys.version_info >= (3, 11)
-print(os.path.realpath(sys._base_executable))' 2>/dev/null
+for module in sys.argv[1].split():
+    __import__(module)
+print(os.path.realpath(sys._base_executable))' "$required_modules" 2>/dev/null
 }
 
 find_python() {
@@ -50,10 +53,19 @@ find_package() {
     return 1
 }
 
+describe_unsuitable_python() {
+    version=$("$1" --version 2>&1) || version="not installed"
+    if "$1" -I -c 'import sys; assert sys.version_info >= (3, 11)' 2>/dev/null; then
+        for module in $required_modules; do
+            "$1" -I -c "import $module" 2>/dev/null || echo "Fairlead requires the $module module, which $1 ($version) does not have."
+        done
+    else
+        echo "Fairlead requires Python 3.11 or newer, but $1 is $version."
+    fi
+}
+
 install_python() {
-    current=$("${requested:-python3}" --version 2>&1) || current="not installed"
-    echo "Fairlead requires Python 3.11 or newer with the venv, ensurepip, ssl and sqlite3 modules." \
-        "${requested:-python3} is $current."
+    describe_unsuitable_python "${requested:-python3}"
     if [ -z "$requested" ] && package=$(find_package); then
         if [ "$(id -u)" -ne 0 ]; then
             echo "Run: sudo apt-get update && sudo apt-get install $package"
@@ -64,7 +76,7 @@ install_python() {
         package=$(find_package) && DEBIAN_FRONTEND=noninteractive apt-get install -y -qq "$package" >/dev/null &&
             python=$(find_python) && return
     fi
-    echo "Install it with your package manager, or run: conda create -n fairlead -c conda-forge python=3.14"
+    echo "Install a suitable Python with your package manager, or run: conda create -n fairlead -c conda-forge python=3.14"
     echo "Then add it to PATH, or set FAIRLEAD_PYTHON to the interpreter's path."
     return 1
 }

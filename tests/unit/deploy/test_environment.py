@@ -110,6 +110,13 @@ def test_root_installs_python_and_checks_it_again(checkout: Checkout, packaged: 
     assert checkout.venv.exists() != bool(exit_code)
 
 
+def test_first_line_names_only_the_missing_module(checkout: Checkout) -> None:
+    checkout.add_program("bin/python3", 'case "$*" in *ensurepip*) exit 1 ;; esac')
+    output = checkout.run(".venv", exit_code=1)
+    assert "ensurepip" in output.splitlines()[0]
+    assert "sqlite3" not in output
+
+
 def test_unsuitable_requested_python_fails_and_keeps_the_environment(checkout: Checkout) -> None:
     checkout.create_venv()
     checkout.add_program("bin/python3.12", SUITABLE_PYTHON)
