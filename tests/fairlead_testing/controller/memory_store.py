@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+import atexit
 import hashlib
 import itertools
 import sqlite3
 import threading
+import weakref
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from functools import cache
@@ -53,6 +55,7 @@ def _template_engine() -> Engine:
     engine = create_memory_engine()
     engine.update_execution_options(compiled_cache={})
     Row.metadata.create_all(engine)
+    atexit.register(engine.dispose)
     return engine
 
 
@@ -76,6 +79,8 @@ class MemoryStore:
 
     def __init__(self, sealer: ValueCipher | None = None, content: sqlite3.Connection | None = None) -> None:
         self._engine = _new_engine()
+        # Since Python 3.13, collecting an open connection emits a warning, which fails whichever test is running.
+        weakref.finalize(self, self._engine.dispose)
         self._sealer = sealer or ValueCipher(bytes(KEY_BYTES), create_deterministic_random())
         self._mirrors = TableCache()
         self._lock = threading.RLock()  # a test may prepare data while the server runs on another thread
