@@ -102,3 +102,16 @@ def test_an_upgrade_keeps_containers_and_the_objects_of_manifests(lab: MixedLab,
     assert (get_container_ids(lab.wait_for_health()), lab.created_since(since), list_uids()) == (containers, [], uids)
     assert json.loads(user.read("secret/login", ".data")).keys() == {"user"}
     user("get", "validatingadmissionpolicy", "fairlead-tenant-role-bindings")
+
+
+@pytest.mark.parametrize(("lab", "version"), [("8c76f9dc", "0.2.0")], indirect=["lab"])
+def test_upgrades_and_an_agent_rollback_replace_no_container(lab: MixedLab, version: str) -> None:
+    lab.components, lab.older_agent = COMPONENTS, f"fairlead/agent:{version}"
+    containers, since = get_container_ids(lab.wait_for_health()), lab.server_time()
+    lab.run_agent(lab.newer_agent)
+    assert get_container_ids(lab.wait_for_health()) == containers
+    lab.stop_controller()
+    lab.start_controller()
+    assert get_container_ids(lab.wait_for_health()) == containers
+    lab.run_agent(lab.older_agent)
+    assert (get_container_ids(lab.wait_for_health()), lab.created_since(since)) == (containers, [])

@@ -24,6 +24,7 @@ from grpc_tools import protoc
 from fairlead_controller.store import migrate
 from fairlead_controller.store.encryption import ValueCipher
 from fairlead_controller.store.key_sources import KeyKind, KeySource
+from fairlead_controller.store.port import Repositories
 from fairlead_controller.store.sqlite.engine import DATABASE_FILE, create_write_engine
 from fairlead_testing.controller.memory_store import MemoryStore, create_deterministic_random
 
@@ -47,11 +48,28 @@ class Release:
     def read_yaml(self, name: str) -> Any:
         return yaml.safe_load(self.read_text(name))
 
+    @property
+    def version(self) -> tuple[int, ...]:
+        """The version number. The two builds of 0.1.0 are named after their commits."""
+        return tuple(map(int, str(self).split("."))) if "." in str(self) else (0, 1, 0)
+
+    def copy_files(self, name: str, target: Path) -> Path:
+        """Copy a directory of fixtures to `target`, decode its .base64 files, and return `target`."""
+        shutil.copytree(self.directory / name, target)
+        for path in list(target.rglob("*.base64")):
+            path.with_suffix("").write_bytes(base64.b64decode(path.read_bytes()))
+            path.unlink()
+        return target
+
     def write_database(self, data: Path, extra_sql: str = "") -> KeySource:
         """Write the controller's database and encryption key into `data`, apply `extra_sql`, and return the key."""
         with closing(sqlite3.connect(data / DATABASE_FILE)) as database:
             database.execute("PRAGMA synchronous = OFF")
             database.executescript(self.read_text("controller/fairlead.sql") + extra_sql)
+        return self.write_key(data)
+
+    def write_key(self, data: Path) -> KeySource:
+        """Write the controller's encryption key into `data`, and return the key."""
         key = data / "seal.key"
         shutil.copy(self.directory / "controller/seal.key", key)
         key.chmod(0o600)
@@ -84,7 +102,9 @@ class Release:
         return json_format.MessageToDict(received) == json_format.MessageToDict(message)
 
 
-RELEASES = [Release(path.parent) for path in sorted(FIXTURES.glob("*/proto"))]
+RELEASES = sorted(
+    (Release(path.parent) for path in FIXTURES.glob("*/proto")), key=lambda item: (item.version, str(item))
+)
 each_release = pytest.mark.parametrize("release", RELEASES, ids=str)
 
 
@@ -93,6 +113,22 @@ def each_release_with(name: str) -> pytest.MarkDecorator:
     releases = [release for release in RELEASES if (release.directory / name).exists()]
     assert releases, f"No release has {name}."
     return pytest.mark.parametrize("release", releases, ids=str)
+
+
+def read_records(repositories: Repositories) -> dict[str, Any]:
+    """Return the records that a move to another database must not change, by kind."""
+    nodes, clusters, operations = repositories.nodes.all(), repositories.clusters.all(), repositories.operations.all()
+    listed = ("nodes", "clusters", "operations", "claims", "tokens", "registries", "users", "waiting", "snapshots")
+    return {
+        **{name: getattr(repositories, name).all() for name in listed},
+        **{name: getattr(repositories, name).get() for name in ("s3_settings", "sso_settings", "agent_upgrades")},
+        "assignments": [repositories.assignments.get(node.id) for node in nodes],
+        "observations": [repositories.observations.list_for_node(node.id) for node in nodes],
+        "moves": [repositories.moves.list_for_operation(operation.id) for operation in operations],
+        "cas": [repositories.cas.list_scope(scope) for scope in ("fleet", *(cluster.name for cluster in clusters))],
+        "proxy": repositories.registries.get_proxy(),
+        "kubeconfigs": repositories.kubeconfigs.list_unexpired(0.0),
+    }
 
 
 @cache

@@ -4,15 +4,18 @@ from __future__ import annotations
 
 import json
 from collections.abc import Mapping
+from functools import reduce
+from pathlib import Path
 
 import pytest
 
 from fairlead.agent.v1 import session_pb2
-from fairlead_agent.journal import decode_journal
+from fairlead_agent.journal import FILE_NAME, Journal
 from fairlead_agent.runtime.container_spec import parse_container
 from fairlead_testing.agent.harness import AgentHarness, run_agent
 from fairlead_testing.released import NODES, Release, each_release
 from fairlead_testing.virtual_time import run_virtual
+from fairlead_wire.protocol.assignment import Assignment
 from fairlead_wire.protocol.assignment_messages import apply_assignment
 from fairlead_wire.protocol.task import TaskSpec, TaskState
 
@@ -65,7 +68,11 @@ def test_upgraded_agent_creates_each_container_once(release: Release, node: str)
 
 
 @pytest.mark.parametrize("journal", ["state/journal.json", "undone.json"])
-def test_upgraded_agent_adopts_the_journal_and_containers(release: Release, journal: str) -> None:
+def test_upgraded_agent_adopts_the_journal_and_containers(release: Release, journal: str, tmp_path: Path) -> None:
+    node = release.copy_files("control-plane", tmp_path / "node")
+    (node / journal).replace(node / "state" / FILE_NAME)
+    reader = Journal(node / "state")
+
     async def main() -> None:
         async with run_agent(*list_required_images(release, "control-plane")) as harness:
             await replay_controller(release, harness, "control-plane")
@@ -74,10 +81,17 @@ def test_upgraded_agent_adopts_the_journal_and_containers(release: Release, jour
             } == read_released_hashes(release)
             await harness.stop()
             harness.clear_history()
-            harness.saved = decode_journal((release.directory / "control-plane" / journal).read_bytes())
+            harness.saved = reader.load()
+            assert not reader.warning
             harness.start()
             await harness.online()
             await harness.advance_time(600.0)
             assert harness.calls(*MUTATING_CALLS) == []
 
     run_virtual(main())
+
+
+def test_journal_has_the_whole_assignment_with_its_secrets(release: Release, tmp_path: Path) -> None:
+    assignment = Journal(release.copy_files("control-plane/state", tmp_path / "state")).load().assignment
+    assert assignment == reduce(apply_assignment, read_released_assignments(release, "control-plane"), Assignment())
+    assert any(file.secret and b"PRIVATE KEY" in file.content for file in assignment.files)

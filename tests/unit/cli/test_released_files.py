@@ -39,15 +39,17 @@ def test_bundle_is_valid(release: Release, tmp_path: Path, capsys: pytest.Captur
     ]
 
 
-def test_bundle_loads_with_unknown_origin(release: Release, tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+def test_bundle_has_an_sbom_and_loads(release: Release, tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     path = tmp_path / "bundle.tar"
     path.write_bytes(gzip.decompress(base64.b64decode(release.read_text("bundle.tar.gz.base64"))))
     assert main(["bundle", "show", str(path), "-o", "json"]) == 0
     document = json.loads(capsys.readouterr().out)
     assert document["platform"] == "linux/amd64"
-    assert {(image["platform"], image["origin"]) for image in document["images"]} == {("linux/amd64", "unknown")}
+    is_version_1 = release.version < (0, 2, 0)
+    origin = "unknown" if is_version_1 else "built"
+    assert {(image["platform"], image["origin"]) for image in document["images"]} == {("linux/amd64", origin)}
     assert main(["bundle", "sbom", str(path), "one"]) == 0
     output = capsys.readouterr()
     assert json.loads(output.out)["metadata"]["component"]["name"] == "example.com/one"
-    assert "version 1" in output.err
+    assert ("version 1" in output.err) == is_version_1
     assert main(["bundle", "load", str(path), "--to", f"docker-archive:{tmp_path}/images.tar"]) == 0

@@ -9,6 +9,7 @@ from collections.abc import Mapping
 from contextlib import closing
 from dataclasses import asdict
 from pathlib import Path
+from unittest.mock import ANY
 
 import pytest
 
@@ -18,7 +19,7 @@ from fairlead_controller.store.port import Repositories, Store
 from fairlead_controller.store.sqlite.engine import DATABASE_FILE
 from fairlead_controller.store.sqlite_store import SqliteStore
 from fairlead_controller.store.transfer.importing import import_database
-from fairlead_testing.released import Release, each_release
+from fairlead_testing.released import Release, each_release, read_records
 from fairlead_wire.protocol.assignment import Subject
 from fairlead_wire.security.audit_chain import hash_line
 
@@ -46,7 +47,7 @@ async def test_migration_keeps_every_value(release: Release, tmp_path: Path) -> 
     after = read_columns(tmp_path)
     changed = {column for column in before if after.get(column) != before[column]}
     # The `seal` row records the new path of the encryption key.
-    assert changed == {("alembic_version", "version_num"), ("seal", "path"), ("seal", "sealed_check")}
+    assert changed - {("alembic_version", "version_num")} == {("seal", "path"), ("seal", "sealed_check")}
 
 
 def count_records(repositories: Repositories) -> Mapping[str, int]:
@@ -69,6 +70,12 @@ def count_records(repositories: Repositories) -> Mapping[str, int]:
         "waiting": len(repositories.waiting.all()),
         "web_session": len(repositories.web_sessions.all()),
         "audit": len(repositories.audit.list_page(limit=1000)),
+        "snapshot": len(repositories.snapshots.all()),
+        "kubeconfig": len(repositories.kubeconfigs.list_unexpired(0.0)),
+        "proxy": int(repositories.registries.get_proxy() is not None),
+        "s3_settings": int(repositories.s3_settings.get() is not None),
+        "sso_settings": int(repositories.sso_settings.get() is not None),
+        "agent_upgrade": int(repositories.agent_upgrades.get() is not None),
     }
 
 
@@ -104,6 +111,9 @@ async def test_secrets_decrypt_and_task_hashes_are_unchanged(release: Release) -
     def check(repositories: Repositories) -> None:
         [registry] = repositories.registries.all()
         assert (registry.username, registry.password) == ("robot", "made for this")
+        if release.version >= (0, 2, 0):
+            assert repositories.registries.get_proxy().settings.password == "made for this"
+            assert repositories.sso_settings.get().client_secret == "made for this"
         for scope, name in (
             ("fleet", "fleet"),
             ("released", "cluster"),
@@ -161,34 +171,31 @@ async def test_audit_log_hashes_are_still_valid(release: Release) -> None:
     await store.close()
 
 
-async def test_revisions_pin_no_images_until_the_next_one_does(release: Release) -> None:
+async def test_revisions_keep_their_image_pins(release: Release) -> None:
     store, pins = release.open_store(), {"fairlead/api-proxy:3.0": {"linux/amd64": f"sha256:{'a' * 64}"}}
 
     def check(repositories: Repositories) -> None:
         [cluster] = repositories.clusters.all()
         repositories.clusters.add_revision(cluster.spec, "", cluster.files, 1.0, image_pins=pins)
         stored = [repositories.clusters.get(cluster.name, number).image_pins for number in (1, 2, 3)]
-        assert stored == [{}, {}, pins]
+        released = {"fairlead/api-proxy:3.0": {"linux/amd64": ANY}} if release.version >= (0, 2, 0) else {}
+        assert stored == [released, released, pins]
+        assert stored[0] == stored[1] != pins
 
     store.now(check)
     await store.close()
 
 
 def read_everything(repositories: Repositories) -> tuple[object, ...]:
-    nodes = repositories.nodes.all()
     return (
-        nodes,
-        [(repositories.assignments.get(node.id), repositories.observations.list_for_node(node.id)) for node in nodes],
-        [(record, repositories.moves.list_for_operation(record.id)) for record in repositories.operations.all()],
-        [(cluster, repositories.cas.list_scope(cluster.name)) for cluster in repositories.clusters.all()],
-        [getattr(repositories, name).all() for name in ("claims", "tokens", "registries", "users", "waiting")],
+        read_records(repositories),
         repositories.events.list_page(limit=1000),
         repositories.audit.list_page(limit=1000),
         repositories.audit.get_chain_end(),
     )
 
 
-@pytest.mark.slow
+@pytest.mark.external
 async def test_every_record_reads_the_same_from_postgres(release: Release, tmp_path: Path, url_file: Path) -> None:
     key, location = release.write_database(tmp_path), DatabaseLocation(tmp_path, url_file)
     store: Store = SqliteStore.open_exclusive(tmp_path, key)
