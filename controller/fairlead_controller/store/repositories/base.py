@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import asdict, fields
 from functools import cache
-from typing import Any, TypeVar
+from typing import Any, TypeVar, cast
 
+from sqlalchemy import bindparam, select
 from sqlalchemy.dialects import postgresql, sqlite
 from sqlmodel import Session
 
@@ -29,6 +30,19 @@ class Repository:
     def __init__(self, session: Session) -> None:
         self._session = session
 
+    def _read_rows(self, row_type: type[R], order: tuple[str, ...] = (), /, **values: object) -> Sequence[R]:
+        """Return the rows with these column values, sorted by the columns in `order`. "-name" sorts descending.
+
+        This bypasses the ORM, which takes most of the time of a small query. The results are read-only, and have the
+        columns of `row_type` but not its methods.
+        """
+        statement = _build_select(str(row_type.__tablename__), tuple(values), order)
+        return cast("Sequence[R]", self._session.connection().execute(statement, values).all())
+
+    def _read_row(self, row_type: type[R], /, **key: object) -> R | None:
+        """Return the row with a unique key, or None. The row is read-only, as in `_read_rows`."""
+        return next(iter(self._read_rows(row_type, **key)), None)
+
     def _put_row(self, row: Row) -> None:
         """Insert or replace a row, and flush immediately so that errors are raised here."""
         self._session.merge(row)
@@ -46,6 +60,14 @@ class Repository:
             return
         statement = _build_upsert(self._session.get_bind().dialect.name, str(row_type.__tablename__), update_columns)
         self._session.connection().execute(statement, values)
+
+
+@cache
+def _build_select(table_name: str, columns: tuple[str, ...], order: tuple[str, ...]) -> Any:
+    """Build a query that compares each of `columns` with a parameter of the same name."""
+    table = Row.metadata.tables[table_name]
+    query = select(table).where(*(table.c[name] == bindparam(name) for name in columns))
+    return query.order_by(*(table.c[name[1:]].desc() if name.startswith("-") else table.c[name] for name in order))
 
 
 @cache

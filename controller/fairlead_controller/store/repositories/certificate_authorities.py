@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from sqlmodel import Session, col, delete, select
+from sqlmodel import Session, col, delete
 
 from fairlead_controller.model.fleet import FLEET, CaRecord
 from fairlead_controller.store.encryption import ValueCipher
@@ -19,11 +19,11 @@ class SqlCas(Repository):
         self._cipher = cipher
 
     def get(self, scope: str, name: str) -> CaRecord | None:
-        row = self._session.get(CaRow, (scope, name))
+        row = self._read_row(CaRow, scope=scope, name=name)
         return None if row is None else self._decrypt_row(row)
 
     def list_scope(self, scope: str) -> tuple[CaRecord, ...]:
-        rows = self._session.exec(select(CaRow).where(CaRow.scope == scope).order_by(col(CaRow.name)))
+        rows = self._read_rows(CaRow, ("name",), scope=scope)
         return tuple(map(self._decrypt_row, rows))
 
     def _decrypt_row(self, row: CaRow) -> CaRecord:

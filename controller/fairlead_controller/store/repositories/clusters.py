@@ -33,19 +33,19 @@ class SqlClusters(Repository):
         self._cipher = cipher
 
     def get(self, name: str, revision: int = 0) -> Cluster | None:
-        row = self._session.get(ClusterRow, name)
-        revision_row = None if row is None else self._session.get(RevisionRow, (name, revision or row.revision))
+        row = self._read_row(ClusterRow, name=name)
+        revision_row = None if row is None else self._read_revision(row, revision)
         return None if row is None or revision_row is None else self._rows_to_cluster(row, revision_row)
 
     def all(self) -> tuple[Cluster, ...]:
-        rows = self._session.exec(select(ClusterRow).order_by(col(ClusterRow.name))).all()
         return tuple(
-            self._rows_to_cluster(row, self._session.get_one(RevisionRow, (row.name, row.revision))) for row in rows
+            self._rows_to_cluster(row, self._read_rows(RevisionRow, cluster=row.name, number=row.revision)[0])
+            for row in self._read_rows(ClusterRow, ("name",))
         )
 
     def get_revision(self, name: str, number: int = 0) -> Revision | None:
-        row = self._session.get(ClusterRow, name)
-        revision_row = None if row is None else self._session.get(RevisionRow, (name, number or row.revision))
+        row = self._read_row(ClusterRow, name=name)
+        revision_row = None if row is None else self._read_revision(row, number)
         if row is None or revision_row is None:
             return None
         files = self._decode_files(revision_row)
@@ -124,6 +124,10 @@ class SqlClusters(Repository):
         row = self._require_row(name)
         row.rolling_json = _ROLLING.dump_json(rolling).decode()
         self._put_row(row)
+
+    def _read_revision(self, row: ClusterRow, number: int) -> RevisionRow | None:
+        """Return a revision of the cluster, or its current revision if `number` is 0."""
+        return self._read_row(RevisionRow, cluster=row.name, number=number or row.revision)
 
     def _require_row(self, name: str) -> ClusterRow:
         """Return the cluster's row. Raises `Missing` for an unknown cluster."""

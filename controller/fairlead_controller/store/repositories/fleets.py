@@ -21,7 +21,7 @@ class SqlFleets(Repository):
     """The SQL implementation of `port.FleetRepository`."""
 
     def get(self) -> FleetRecord | None:
-        row = self._session.get(FleetRow, _ROW_ID)
+        row = self._read_row(FleetRow, row=_ROW_ID)
         if row is None:
             return None
         return FleetRecord(

@@ -47,7 +47,7 @@ class SqlNodes(Repository):
         return self._nodes.get_values()
 
     def get_by_name(self, name: str) -> Node | None:
-        row = self._session.connection().execute(select(NodeRow).where(NodeRow.name == name)).first()
+        row = self._read_row(NodeRow, name=name)
         return None if row is None else _row_to_node(row)
 
     def get_by_token_and_key(self, token_id: str, key_digest: str) -> Node | None:

@@ -23,7 +23,7 @@ class SqlOperations(Repository):
         self._put_row(_operation_to_row(operation))
 
     def get(self, operation_id: str) -> Operation | None:
-        row = self._session.get(OperationRow, operation_id)
+        row = self._read_row(OperationRow, id=operation_id)
         return None if row is None else _row_to_operation(row)
 
     def get_by_request(self, request_id: str) -> Operation | None:
@@ -34,10 +34,8 @@ class SqlOperations(Repository):
         return next(iter(self.list_running(cluster)), None)
 
     def list_running(self, cluster: str) -> tuple[Operation, ...]:
-        cluster_query = select(OperationRow).where(OperationRow.cluster == cluster)
-        running = cluster_query.where(OperationRow.state == OperationState.RUNNING.value)
-        ordered = running.order_by(col(OperationRow.node) != "", col(OperationRow.created_at).desc())
-        return tuple(map(_row_to_operation, self._session.exec(ordered)))
+        rows = self._read_rows(OperationRow, ("-created_at",), cluster=cluster, state=OperationState.RUNNING.value)
+        return tuple(map(_row_to_operation, sorted(rows, key=lambda row: row.node != "")))
 
     def get_newest_for_node(self, node: str) -> Operation | None:
         query = select(OperationRow).where(OperationRow.node == node)

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from pydantic import TypeAdapter
-from sqlmodel import col, delete, select
+from sqlmodel import col, delete
 
 from fairlead_controller.model.backups.snapshot import SnapshotRecord
 from fairlead_controller.store.repositories.base import Repository
@@ -16,7 +16,7 @@ class SqlSnapshots(Repository):
     """The SQL implementation of `port.SnapshotRepository`."""
 
     def get(self, name: str) -> SnapshotRecord | None:
-        row = self._session.get(SnapshotRow, name)
+        row = self._read_row(SnapshotRow, name=name)
         record = None if row is None else _RECORD.validate_json(row.record_json)
         return None if record is None or record.is_deleted else record
 
@@ -27,8 +27,7 @@ class SqlSnapshots(Repository):
         return tuple(record for record in self._list_records(cluster) if record.is_deleted)
 
     def _list_records(self, cluster: str) -> tuple[SnapshotRecord, ...]:
-        query = select(SnapshotRow).order_by(col(SnapshotRow.created_at).desc(), col(SnapshotRow.name).desc())
-        rows = self._session.exec(query.where(SnapshotRow.cluster == cluster) if cluster else query)
+        rows = self._read_rows(SnapshotRow, ("-created_at", "-name"), **({"cluster": cluster} if cluster else {}))
         return tuple(_RECORD.validate_json(row.record_json) for row in rows)
 
     def put(self, record: SnapshotRecord) -> None:

@@ -18,16 +18,16 @@ class SqlUsers(Repository):
     """The SQL implementation of `port.UserRepository`."""
 
     def get(self, name: str) -> User | None:
-        row = self._session.get(UserRow, name)
-        return None if row is None else User(**_row_to_fields(row))
+        row = self._read_row(UserRow, name=name)
+        return None if row is None else User(**_row_to_fields(row, UserRow))
 
     def get_by_invitation(self, invitation: str) -> User | None:
         row = self._session.exec(select(UserRow).where(UserRow.invitation == invitation)).first()
-        return None if row is None else User(**_row_to_fields(row))
+        return None if row is None else User(**_row_to_fields(row, UserRow))
 
     def all(self) -> tuple[User, ...]:
         rows = self._session.exec(select(UserRow).order_by(col(UserRow.name)))
-        return tuple(User(**_row_to_fields(row)) for row in rows)
+        return tuple(User(**_row_to_fields(row, UserRow)) for row in rows)
 
     def put(self, user: User) -> None:
         self._put_row(UserRow(**_value_to_columns(user)))
@@ -52,12 +52,13 @@ class SqlWebSessions(Repository):
 
 
 def _row_to_web_session(row: WebSessionRow) -> WebSession:
-    return WebSession(**_row_to_fields(row) | {"kind": SessionKind(row.kind)})
+    return WebSession(**_row_to_fields(row, WebSessionRow) | {"kind": SessionKind(row.kind)})
 
 
-def _row_to_fields(row: UserRow | WebSessionRow) -> dict[str, Any]:
+def _row_to_fields(row: UserRow | WebSessionRow, row_type: type[UserRow | WebSessionRow]) -> dict[str, Any]:
     """Return the model fields of a user or web session row."""
-    return {**row.model_dump(exclude={"clusters_json"}), "clusters": tuple(json.loads(row.clusters_json))}
+    columns = {name: getattr(row, name) for name in row_type.model_fields if name != "clusters_json"}
+    return {**columns, "clusters": tuple(json.loads(row.clusters_json))}
 
 
 def _value_to_columns(value: User | WebSession) -> dict[str, Any]:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import json
 
-from sqlmodel import Session, col, select
+from sqlmodel import Session
 
 from fairlead_controller.model.registry import FleetProxy, UpstreamRegistry
 from fairlead_controller.store.encryption import ValueCipher
@@ -29,8 +29,7 @@ class SqlRegistries(Repository):
         return None if row is None else self._row_to_registry(row)
 
     def all(self) -> tuple[UpstreamRegistry, ...]:
-        query = select(RegistryRow).order_by(col(RegistryRow.host))
-        return tuple(map(self._row_to_registry, self._session.exec(query)))
+        return tuple(map(self._row_to_registry, self._read_rows(RegistryRow, ("host",))))
 
     def put(self, registry: UpstreamRegistry) -> None:
         self._put_row(
@@ -49,7 +48,7 @@ class SqlRegistries(Repository):
         return self._delete_if_present(self._session.get(RegistryRow, host))
 
     def get_proxy(self) -> FleetProxy | None:
-        row = self._session.get(ProxyRow, _PROXY_ROW_ID)
+        row = self._read_row(ProxyRow, row=_PROXY_ROW_ID)
         if row is None:
             return None
         password = self._cipher.decrypt(row.sealed_password, _PROXY_OWNER).decode()
