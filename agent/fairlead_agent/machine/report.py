@@ -51,6 +51,9 @@ _STABLE_AFTER_SECONDS = 10.0
 # Users read these messages, so longer ones are truncated.
 _MAX_MESSAGE_LENGTH = 4000
 
+# Most observations are the same in every round. Reusing the object makes it cheap to detect that nothing changed.
+_build_observation = lru_cache(maxsize=1024, typed=True)(Observation)
+
 
 def collect_observations(view: View, now: Moment) -> tuple[Observation, ...]:
     """Return the status reports for the controller on the node's components, files, objects, removals and checks."""
@@ -179,7 +182,9 @@ def _observe_container(view: View, task: TaskSpec, container: Container, now: Mo
         message = f"the old container keeps running until its replacement can start: {blocker}" if blocker else message
     reason = _derive_reason(view, container, now) if message and not state.is_settled else ObservationReason.UNSPECIFIED
     text = message[:_MAX_MESSAGE_LENGTH]
-    return Observation(Subject.TASK, task.component, container.hash, state, text, container.restarts, reason=reason)
+    return _build_observation(
+        Subject.TASK, task.component, container.hash, state, text, container.restarts, reason=reason
+    )
 
 
 def _derive_reason(view: View, container: Container, now: Moment) -> ObservationReason:
@@ -293,43 +298,35 @@ def _build_task_observation(
 ) -> Observation:
     """Build a component's status report for the controller, with its assigned task hash and a truncated message."""
     text = message[:_MAX_MESSAGE_LENGTH]
-    return Observation(Subject.TASK, task.component, view.get_task_hash(task), state, text, reason=reason)
+    return _build_observation(Subject.TASK, task.component, view.get_task_hash(task), state, text, reason=reason)
 
 
 def _observe_file(view: View, file: FileSpec) -> Observation:
     """Return the observation of a managed file: healthy, being written, or failed."""
     if is_file_current(view, file):
-        return _build_healthy_file_observation(file.path, file.digest)
+        return _build_observation(Subject.FILE, file.path, file.digest, TaskState.HEALTHY)
     refusal = view.refusals.get(file.key, "")
     failed = refusal or view.count_failures(file.key) >= _FAILURE_THRESHOLD
     state = TaskState.FAILED if failed else TaskState.PREPARING
-    return Observation(Subject.FILE, file.path, file.digest, state, refusal or _get_last_error(view, file.key))
+    return _build_observation(Subject.FILE, file.path, file.digest, state, refusal or _get_last_error(view, file.key))
 
 
 def _observe_certificate(view: View, spec: CertificateSpec) -> Observation:
     """Return the observation of a certificate: healthy, being issued, or forbidden by the node policy."""
     expires_at = int(view.certificates[spec.path].not_after)
     if is_certificate_usable(view, spec):
-        return _build_healthy_file_observation(spec.path, spec.digest, expires_at)
+        return _build_observation(Subject.FILE, spec.path, spec.digest, TaskState.HEALTHY, expires_at=expires_at)
     refusal = view.refusals.get(spec.key, "")
     if refusal:
-        return Observation(Subject.FILE, spec.path, spec.digest, TaskState.FAILED, refusal, expires_at=expires_at)
+        return _build_observation(
+            Subject.FILE, spec.path, spec.digest, TaskState.FAILED, refusal, expires_at=expires_at
+        )
     blocker = (
         _get_last_error(view, get_certificate_lane(spec))
         if view.online
         else "waiting for the controller to sign the certificate"
     )
-    return Observation(Subject.FILE, spec.path, spec.digest, TaskState.PREPARING, blocker, expires_at=expires_at)
-
-
-@lru_cache(maxsize=512)
-def _build_healthy_file_observation(path: str, digest: str, expires_at: int = 0) -> Observation:
-    """Return the status report for a managed host file that is up to date.
-
-    This is the result for nearly every file in every round. The cache returns the same object, which makes it cheap to
-    detect that nothing changed.
-    """
-    return Observation(Subject.FILE, path, digest, TaskState.HEALTHY, expires_at=expires_at)
+    return _build_observation(Subject.FILE, spec.path, spec.digest, TaskState.PREPARING, blocker, expires_at=expires_at)
 
 
 def _observe_object(view: View, spec: ObjectSpec, now: Moment) -> Observation:
@@ -337,11 +334,11 @@ def _observe_object(view: View, spec: ObjectSpec, now: Moment) -> Observation:
     state = view.objects.get(spec.name)
     if state is None or state.digest != spec.digest:
         blocker = _get_last_error(view, spec.key) or "waiting for the API server on this node"
-        return Observation(Subject.OBJECT, spec.name, spec.digest, TaskState.PENDING, blocker)
+        return _build_observation(Subject.OBJECT, spec.name, spec.digest, TaskState.PENDING, blocker)
     if state.applied:
-        return Observation(Subject.OBJECT, spec.name, spec.digest, TaskState.HEALTHY)
+        return _build_observation(Subject.OBJECT, spec.name, spec.digest, TaskState.HEALTHY)
     task_state = _classify_unready_object(state, now)
-    return Observation(Subject.OBJECT, spec.name, spec.digest, task_state, state.message[:_MAX_MESSAGE_LENGTH])
+    return _build_observation(Subject.OBJECT, spec.name, spec.digest, task_state, state.message[:_MAX_MESSAGE_LENGTH])
 
 
 def _classify_unready_object(state: ObjectState, now: Moment) -> TaskState:
@@ -361,7 +358,7 @@ def _observe_removed_objects(view: View) -> Iterator[Observation]:
     removed_names = {removal.name for removal in view.assignment.removals if removal.kind is RemovalKind.OBJECT}
     if removed_names:
         for name in sorted(removed_names - {spec.name for spec in view.assignment.objects}):
-            yield Observation(Subject.OBJECT, name)
+            yield _build_observation(Subject.OBJECT, name)
 
 
 def _observe_etcd_members(view: View) -> Iterator[Observation]:
@@ -371,9 +368,9 @@ def _observe_etcd_members(view: View) -> Iterator[Observation]:
     """
     state = view.objects.get(MEMBERS_OBJECT_NAME)
     if state is not None and state.payload:
-        yield Observation(Subject.MEMBERS, "etcd", state.digest, TaskState.HEALTHY, state.payload)
+        yield _build_observation(Subject.MEMBERS, "etcd", state.digest, TaskState.HEALTHY, state.payload)
     elif view.is_halted(APISERVER) and view.assignment.find_task(ETCD) is not None:
-        yield Observation(Subject.MEMBERS, "etcd")
+        yield _build_observation(Subject.MEMBERS, "etcd")
 
 
 def _observe_removal(view: View, removal: Removal, now: Moment) -> Observation:
@@ -382,7 +379,9 @@ def _observe_removal(view: View, removal: Removal, now: Moment) -> Observation:
         message = view.removals[removal.key].message
         is_kept = removal.kind is RemovalKind.OBJECT and message != ""  # a deleted object leaves nothing to report
         reason = ObservationReason.OBJECT_KEPT if is_kept else ObservationReason.UNSPECIFIED
-        return Observation(Subject.REMOVAL, removal.name, removal.hash, TaskState.REMOVED, message, reason=reason)
+        return _build_observation(
+            Subject.REMOVAL, removal.name, removal.hash, TaskState.REMOVED, message, reason=reason
+        )
     lane = f"task/{removal.name}" if removal.kind.value == "task" else removal.key
     blocker = (
         "waiting for the agent to reconnect to the controller"
@@ -390,7 +389,9 @@ def _observe_removal(view: View, removal: Removal, now: Moment) -> Observation:
         else describe_removal_blocker(view, removal, now)
     )
     state = TaskState.FAILED if view.count_failures(lane) > _FAILURE_THRESHOLD else TaskState.PENDING
-    return Observation(Subject.REMOVAL, removal.name, removal.hash, state, blocker or _get_last_error(view, lane))
+    return _build_observation(
+        Subject.REMOVAL, removal.name, removal.hash, state, blocker or _get_last_error(view, lane)
+    )
 
 
 def _observe_orphans(view: View) -> Iterator[Observation]:
@@ -406,7 +407,7 @@ def _observe_orphans(view: View) -> Iterator[Observation]:
                 "the container has Fairlead labels but is not a component that this node should run, so the agent "
                 "does not stop or remove it"
             )
-            yield Observation(Subject.ORPHAN, container.name, container.hash, state, message)
+            yield _build_observation(Subject.ORPHAN, container.name, container.hash, state, message)
 
 
 def _get_last_error(view: View, key: str) -> str:
