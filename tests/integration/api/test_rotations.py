@@ -14,6 +14,7 @@ from fairlead.api.v1 import certificates_pb2, clusters_pb2, operations_pb2, rest
 from fairlead.api.v1.certificates_pb2_grpc import CertificateServiceStub
 from fairlead.api.v1.restores_pb2_grpc import RestoreServiceStub
 from fairlead.api.v1.rollbacks_pb2_grpc import RollbackServiceStub
+from fairlead_controller.model.operation import OperationState
 from fairlead_controller.model.security.keys import IDENTITY, KeyName, KeyRing
 from fairlead_controller.pki.key_rings import read_rings, store_ring
 from fairlead_controller.store.port import Repositories
@@ -175,6 +176,20 @@ async def test_approval_and_undo_apply_only_to_the_rotation_that_was_reviewed(
         1,
     )
     assert (await anna.expect_error(anna.undo())).reason == "ROTATION_IRREVERSIBLE"
+
+
+async def test_requests_can_be_repeated_between_the_last_phase_and_the_end_of_the_operation(
+    lab: RestorableCluster, anna: RotationClient
+) -> None:
+    operation = await anna.wait_for_operation((await anna.rotate("front-proxy")).operation)
+    await lab.server.reconciler.close()
+    [ended] = lab.server.store.now(lambda store: store.operations.all("lab", limit=1))
+    lab.server.store.now(lambda store: store.operations.put(replace(ended, state=OperationState.RUNNING)))
+    assert (await anna.approve(operation)).operation.name == operation.name
+    assert (await anna.rotate("front-proxy", resume_operation=operation.name)).operation.name == operation.name
+
+    lab.server.store.now(lambda store: store.operations.put(replace(ended, state=OperationState.SUPERSEDED)))
+    assert (await anna.expect_error(anna.approve(operation))).reason == "NO_ROTATION"
 
 
 async def test_dashboard_shows_the_rotation_and_the_expiry(lab: RestorableCluster, anna: RotationClient) -> None:

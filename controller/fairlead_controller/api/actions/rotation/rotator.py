@@ -166,7 +166,7 @@ def _store_resumption(
     operation = repositories.operations.get(operation_id)
     if operation is None or operation.cluster != name:
         raise build_not_found_error(OPERATIONS, operation_id)
-    if _is_completed_rotation(operation):
+    if _is_completed_rotation(repositories, operation):
         return AcceptedChange(operation, changed=False)
     return continue_rotation(repositories, acceptor, *_require_current_rotation(repositories, operation))
 
@@ -175,7 +175,7 @@ def _store_approval(repositories: Repositories, acceptor: ChangeAcceptor, operat
     operation = repositories.operations.get(operation_id)
     if operation is None:
         raise build_not_found_error(OPERATIONS, operation_id)
-    if _is_completed_rotation(operation):
+    if _is_completed_rotation(repositories, operation):
         return AcceptedChange(operation, changed=False)
     cluster, rolling = _require_current_rotation(repositories, operation)
     check_no_phased_operation(cluster, "approve the rotation")
@@ -194,8 +194,13 @@ def _store_approval(repositories: Repositories, acceptor: ChangeAcceptor, operat
     return acceptor.resume_rolling_operation(repositories, cluster, rolling, event)
 
 
-def _is_completed_rotation(operation: Operation) -> bool:
-    return operation.kind is OperationKind.ROTATE and operation.state is OperationState.SUCCEEDED
+def _is_completed_rotation(repositories: Repositories, operation: Operation) -> bool:
+    """Return whether the operation is a rotation past its last phase. It succeeds only in a later reconciler round."""
+    if operation.kind is not OperationKind.ROTATE:
+        return False
+    if operation.state is OperationState.RUNNING:
+        return require_active_cluster(repositories, operation.cluster).rolling is None
+    return operation.state is OperationState.SUCCEEDED
 
 
 def _require_current_rotation(repositories: Repositories, operation: Operation) -> tuple[Cluster, RollingOperation]:
