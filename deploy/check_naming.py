@@ -68,12 +68,12 @@ _Function = ast.FunctionDef | ast.AsyncFunctionDef
 
 def check_source(path: str, source: str) -> list[Finding]:
     """Return the violations in one file. `path` is relative to the repository root."""
-    tree = ast.parse(source)
+    nodes = list(ast.walk(ast.parse(source)))
     is_source = path.startswith(SOURCE_DIRECTORIES)
-    names = _list_defined_names(path, tree) if is_source else _list_test_names(tree)
+    names = _list_defined_names(path, nodes) if is_source else _list_test_names(nodes)
     findings = [(line, problem) for line, name in names for problem in _check_name(name)]
     if is_source:
-        findings += [(line, problem) for line, text in _list_prose(tree, source) for problem in _check_prose(text)]
+        findings += [(line, problem) for line, text in _list_prose(nodes, source) for problem in _check_prose(text)]
     return sorted(set(findings))
 
 
@@ -91,9 +91,9 @@ def _check_prose(text: str) -> Iterator[str]:
         yield f"replace '{word}' ({(REPLACEMENTS | BANNED_PHRASES)[word]})"
 
 
-def _list_defined_names(path: str, tree: ast.Module) -> Iterator[tuple[int, str]]:
-    released = _find_released_definitions(path, tree)
-    for node in ast.walk(tree):
+def _list_defined_names(path: str, nodes: list[ast.AST]) -> Iterator[tuple[int, str]]:
+    released = _find_released_definitions(path, nodes)
+    for node in nodes:
         if node in released:
             continue
         if isinstance(node, _Function | ast.ClassDef):
@@ -106,10 +106,10 @@ def _list_defined_names(path: str, tree: ast.Module) -> Iterator[tuple[int, str]
             yield node.lineno, node.attr
 
 
-def _find_released_definitions(path: str, tree: ast.Module) -> set[ast.AST]:
+def _find_released_definitions(path: str, nodes: list[ast.AST]) -> set[ast.AST]:
     """Return the definitions whose names are part of a released interface."""
     released: set[ast.AST] = set()
-    for node in ast.walk(tree):
+    for node in nodes:
         if isinstance(node, ast.ClassDef):
             is_enum = any("Enum" in ast.unparse(base) for base in node.bases)
             if is_enum or path.startswith((*RELEASED_FIELDS, RELEASED_PACKAGE)):
@@ -135,22 +135,26 @@ def _list_targets(statement: ast.stmt) -> list[ast.expr]:
 def _is_command(function: _Function) -> bool:
     """Return whether typer derives options and help text from this function."""
     decorators = " ".join(map(ast.unparse, function.decorator_list))
-    signature = ast.unparse(function.args)
+    arguments = (*function.args.args, *function.args.kwonlyargs)
+    has_context = any(getattr(argument.annotation, "attr", "") == "Context" for argument in arguments)
+    signature = ast.unparse(function.args) if has_context else ""
     has_options = "typer.Context" in signature and re.search(r"Option\b|Argument\b", signature)
     return bool(has_options or re.search(r"\.(command|callback)\(", decorators))
 
 
-def _list_test_names(tree: ast.Module) -> Iterator[tuple[int, str]]:
-    for node in ast.walk(tree):
+def _list_test_names(nodes: list[ast.AST]) -> Iterator[tuple[int, str]]:
+    for node in nodes:
         if isinstance(node, _Function) and node.name.startswith("test_"):
             yield node.lineno, node.name
 
 
-def _list_prose(tree: ast.Module, source: str) -> Iterator[tuple[int, str]]:
-    help_texts = {node.body[0] for node in ast.walk(tree) if isinstance(node, _Function) and _is_command(node)}
-    for node in ast.walk(tree):
+def _list_prose(nodes: list[ast.AST], source: str) -> Iterator[tuple[int, str]]:
+    help_texts = {node.body[0] for node in nodes if isinstance(node, _Function) and _is_command(node)}
+    for node in nodes:
         if isinstance(node, ast.Expr) and node not in help_texts and isinstance(node.value, ast.Constant):
             yield node.lineno, str(node.value.value)
+    if not any(_BANNED.search(" ".join(text.split())) for text in re.findall("#.*", source)):
+        return  # tokenizing is slow
     for token in tokenize.generate_tokens(io.StringIO(source).readline):
         if token.type == tokenize.COMMENT:
             yield token.start[0], token.string

@@ -44,7 +44,8 @@ def list_headings(page: Path) -> list[str]:
     return ["".join(part.content for part in line.children or []) for line in lines]
 
 
-def list_anchors(page: Path) -> set[str]:
+@cache
+def list_anchors(page: Path) -> frozenset[str]:
     """Return the link anchors of a page, following GitHub's rules."""
     counts: Counter[str] = Counter()
     page_anchors = set()
@@ -52,7 +53,7 @@ def list_anchors(page: Path) -> set[str]:
         anchor = re.sub(r"[^\w\- ]", "", heading.lower()).replace(" ", "-")
         page_anchors.add(f"{anchor}-{counts[anchor]}" if counts[anchor] else anchor)
         counts[anchor] += 1
-    return page_anchors
+    return frozenset(page_anchors)
 
 
 def list_links(page: Path) -> list[str]:

@@ -16,11 +16,12 @@ FILES = [
 
 @cache
 def list_ast_nodes() -> tuple[tuple[str, ast.AST], ...]:
-    """Return every AST node of every source file, with the file's name."""
+    """Return the calls and the literals of every source file, with the file's name."""
     return tuple(
         (file.relative_to(ROOT).as_posix(), node)
         for file in FILES
         for node in ast.walk(ast.parse(file.read_text(encoding="utf-8")))
+        if isinstance(node, (ast.Call, ast.Constant, ast.JoinedStr))
     )
 
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 from collections.abc import Mapping
 from dataclasses import dataclass
+from functools import cache
 from importlib import import_module
 from typing import Any
 
@@ -26,6 +27,7 @@ class LazyCommand:
     help: str
 
 
+@cache
 def load_command(name: str, lazy: LazyCommand) -> Any:
     """Import a lazy command and return it as a Click command."""
     module, _, attribute = lazy.target.partition(":")

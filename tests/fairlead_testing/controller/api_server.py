@@ -12,7 +12,6 @@ from pathlib import Path
 from typing import Any, TypeVar
 
 import grpc
-import structlog
 from grpc_health.v1 import health, health_pb2_grpc
 from grpc_reflection.v1alpha import reflection
 
@@ -269,12 +268,9 @@ async def _cancel_remaining_tasks() -> None:
 @contextmanager
 def run_threaded_server(directory: Path, make: Callable[[], FleetServer] = FleetServer) -> Iterator[ThreadedServer]:
     """Run a `ThreadedServer` for the duration of the block."""
-    server, before = ThreadedServer(directory, make), structlog.get_config()["logger_factory"]
-    # Keep log output off stdout, which belongs to the CLI.
-    structlog.configure(logger_factory=structlog.stdlib.LoggerFactory())
+    server = ThreadedServer(directory, make)
     server.start()
     try:
         yield server
     finally:
         server.stop()
-        structlog.configure(logger_factory=before)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field, replace
+from functools import cache
 from typing import Any
 
 from fairlead_controller.model.cluster_spec import ClusterSpec
@@ -83,11 +84,16 @@ def build_fleet(nodes: Iterable[Node], claims: Iterable[Claim] = (), away: Itera
     )
 
 
+@cache
+def _parse_cached(text: str) -> ClusterSpec:
+    return parse_spec(text, FILES, "cluster.yaml")
+
+
 def build_spec(text: str = ONE_SERVER, **overrides: Any) -> ClusterSpec:
     """Parse a spec and override fields of its `spec` section, using their YAML names."""
-    parsed = parse_spec(text, FILES, "cluster.yaml")
+    parsed = _parse_cached(text)
     if not overrides:
-        return parsed
+        return parsed.model_copy(deep=True)
     content = parsed.model_dump(by_alias=True)
     content["spec"].update(overrides)
     return ClusterSpec.model_validate(content)

@@ -23,6 +23,7 @@ def collect_unexpected_errors() -> Iterator[list[str]]:
     log.addHandler(handler)
     log.propagate = False
     log.setLevel(logging.ERROR)
+    previous = structlog.get_config()
     structlog.configure(
         processors=[lambda logger, name, event: _record_controller_error(errors, event)],
         wrapper_class=structlog.make_filtering_bound_logger(logging.ERROR),
@@ -30,7 +31,7 @@ def collect_unexpected_errors() -> Iterator[list[str]]:
     try:
         yield errors
     finally:
-        structlog.reset_defaults()
+        structlog.configure(**previous)
         log.removeHandler(handler)
         log.propagate = propagated
         log.setLevel(level)

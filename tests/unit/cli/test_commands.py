@@ -247,7 +247,7 @@ def test_kubeconfig_path_follows_environment() -> None:
 
 
 @pytest.mark.parametrize(
-    "content", ["clusters: 5", "users: [x]", "contexts: {a: b}", "- a", "x: 2024-13-40", "[" * 2000, "\x00"]
+    "content", ["clusters: 5", "users: [x]", "contexts: {a: b}", "- a", "x: 2024-13-40", "- " * 2000, "\x00"]
 )
 def test_invalid_kubeconfig_is_rejected(tmp_path: Path, content: str) -> None:
     path = tmp_path / "config"
@@ -275,7 +275,7 @@ def test_non_utf8_spec_is_rejected(tmp_path: Path, content: bytes, monkeypatch: 
         read_source("-")
 
 
-@pytest.mark.parametrize("content", ["a: 2024-13-40\n", "[" * 3000, "a: [\n"])
+@pytest.mark.parametrize("content", ["a: 2024-13-40\n", "- " * 3000, "a: [\n"])
 def test_unparsable_spec_is_left_to_controller(tmp_path: Path, content: str) -> None:
     (tmp_path / "spec").write_text(content)
     assert read_source(str(tmp_path / "spec")).spec_yaml == content

@@ -1,4 +1,4 @@
-"""The current programs accept every command that the docs and messages show. No command is run."""
+"""The commands in the docs and messages are valid, and the messages that the docs quote exist. No command is run."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ import typer
 
 from fairlead_cli.main import app as fairlead
 from fairlead_controller.app import app as controller
-from fairlead_testing.doc_pages import PAGES, format_page_path, list_code_lines, list_inline_code
+from fairlead_testing.doc_pages import PAGES, ROOT, format_page_path, list_code_lines, list_inline_code
 from fairlead_testing.source_texts import iter_strings, list_ast_nodes
 from fairlead_wire.errors import FairleadError
 
@@ -113,3 +113,15 @@ def test_invalid_command_is_detected() -> None:
     [call] = iter_calls("docker run -v a:b fairlead/controller:0.1.0 recover --from x")
     assert "recover" in find_usage_error(call)
     assert find_usage_error(["fairlead", "node", "check", "--role", "worker"]) == ""
+
+
+def test_documented_messages_exist_in_source() -> None:
+    """The messages are the code spans in each table's "Message" column, with "…" for their variable parts."""
+    page = (ROOT / "docs/guides/troubleshooting.md").read_text(encoding="utf-8")
+    tables = re.findall(r"^\| Message \|.*\n((?:\|.*\n)+)", page, re.MULTILINE)
+    cells = [row.split("|")[1] for table in tables for row in table.splitlines()]
+    documented = [message for cell in cells for message in re.findall("`([^`]+)`", cell)]
+    assert len(documented) > 20
+    source_strings = "\n".join(text for _, text in iter_strings())
+    patterns = {message: ".*".join(re.escape(part) for part in message.split("…")) for message in documented}
+    assert [message for message, pattern in patterns.items() if not re.search(pattern, source_strings)] == []
