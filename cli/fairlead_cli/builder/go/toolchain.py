@@ -9,6 +9,7 @@ import os
 import platform
 import re
 import shutil
+import urllib.error
 import urllib.parse
 import urllib.request
 import zipfile
@@ -174,6 +175,8 @@ def _download_from_proxies(path: str, out: Path, step: StepReporter) -> None:
                     file.write(chunk)
                     step.update(f"downloading {out.stem}", done=file.tell() // MEGABYTE, total=total)
         except (OSError, http.client.HTTPException) as error:
+            if isinstance(error, urllib.error.HTTPError):
+                error.close()
             failures.append(f"{request.full_url}: {error}")
         else:
             return
