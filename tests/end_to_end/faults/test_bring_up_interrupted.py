@@ -6,6 +6,7 @@ import random
 import ssl
 import subprocess
 import time
+import urllib.error
 import urllib.request
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
@@ -27,6 +28,9 @@ def is_apiserver_ready(lab: FaultLab) -> bool:
     try:
         with urllib.request.urlopen(f"https://{address}:6443/readyz", timeout=2, context=ssl_context) as response:
             return bool(response.status == 200)
+    except urllib.error.HTTPError as error:
+        error.close()
+        return False
     except OSError:
         return False
 
