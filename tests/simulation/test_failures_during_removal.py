@@ -25,6 +25,8 @@ from fairlead_testing.simulation.server import SimulatedServer
 from fairlead_testing.simulation.user import Intent
 from fairlead_testing.virtual_time import run_virtual
 
+pytestmark = pytest.mark.slow
+
 TIMEOUT_SECONDS = 300.0
 UNREACHABLE_SECONDS = 20.0
 SUCCEEDED, FAILED = OperationState.SUCCEEDED, OperationState.FAILED
@@ -113,7 +115,7 @@ def run_scenario(test: Callable[[Scenario], Awaitable[None]], servers: int = 4, 
     run_virtual(run())
 
 
-@pytest.mark.slow
+@pytest.mark.matrix
 @pytest.mark.parametrize("delay", [-3.0, 0.0, 0.3, 1.0, 2.0, 4.0, 8.0])
 def test_a_replacement_finishes_when_the_old_node_fails(delay: float) -> None:
     async def test(scenario: Scenario) -> None:
@@ -130,7 +132,6 @@ def test_a_replacement_finishes_when_the_old_node_fails(delay: float) -> None:
     run_scenario(test)
 
 
-@pytest.mark.slow
 def test_repeating_a_replacement_follows_the_same_operation() -> None:
     async def test(scenario: Scenario) -> None:
         scenario.power_off("lab-1")
@@ -146,7 +147,6 @@ def test_repeating_a_replacement_follows_the_same_operation() -> None:
     run_scenario(test, servers=5)
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("name", ["lab-1", "lab-4"], ids=["control plane", "worker"])
 def test_a_removal_finishes_when_the_node_fails(name: str) -> None:
     async def test(scenario: Scenario) -> None:
@@ -220,7 +220,6 @@ def test_the_only_control_plane_node_is_never_forgotten() -> None:
     run_scenario(test, servers=2, control_planes=1)
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("is_applying", [False, True], ids=["alone", "during an apply"])
 def test_a_replacement_does_not_wait_for_another_failed_node(is_applying: bool) -> None:
     async def test(scenario: Scenario) -> None:
@@ -237,7 +236,6 @@ def test_a_replacement_does_not_wait_for_another_failed_node(is_applying: bool) 
     run_scenario(test, servers=5)
 
 
-@pytest.mark.slow
 def test_a_replacement_does_not_wait_for_a_failed_node_that_etcd_has_dropped() -> None:
     """The state after a restore with --force-new-cluster: one member, and two failed control plane nodes."""
 
@@ -254,7 +252,6 @@ def test_a_replacement_does_not_wait_for_a_failed_node_that_etcd_has_dropped() -
     run_scenario(test, servers=5)
 
 
-@pytest.mark.slow
 def test_a_replacement_that_another_failed_member_blocks_names_it_and_resumes() -> None:
     async def test(scenario: Scenario) -> None:
         scenario.power_off("lab-1")
@@ -270,7 +267,6 @@ def test_a_replacement_that_another_failed_member_blocks_names_it_and_resumes() 
     run_scenario(test, servers=7, control_planes=5)
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("delay", [0.0, 1.0, 2.0])
 def test_a_failed_replacement_node_can_be_replaced(delay: float) -> None:
     async def test(scenario: Scenario) -> None:

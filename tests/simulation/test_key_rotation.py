@@ -78,6 +78,7 @@ def test_renewal_replaces_each_key_of_the_nodes_and_restarts_nothing(tmp_path: P
     run_rotation_scenario(test, tmp_path)
 
 
+@pytest.mark.matrix
 @pytest.mark.slow
 @ROTATIONS
 @pytest.mark.parametrize("fault", FAULTS.values(), ids=FAULTS)
@@ -96,6 +97,7 @@ def test_rotation_completes_after_a_fault_in_every_phase(
     run_rotation_scenario(test, tmp_path)
 
 
+@pytest.mark.matrix
 @pytest.mark.slow
 @ROTATIONS
 @pytest.mark.parametrize("fault", FAULTS.values(), ids=FAULTS)
@@ -113,6 +115,7 @@ def test_undo_completes_after_a_fault_in_every_phase(fault: Fault, keys: tuple[K
     run_rotation_scenario(test, tmp_path)
 
 
+@pytest.mark.matrix
 @pytest.mark.slow
 @pytest.mark.parametrize(
     ("keys", "phase"),

@@ -134,6 +134,7 @@ def test_pause_in_every_phase_starts_nothing_until_the_upgrade_is_resumed(tmp_pa
     run_upgrade_scenario(test, tmp_path)
 
 
+@pytest.mark.matrix
 @slow
 @pytest.mark.parametrize(
     ("phase", "delay"), [*((phase, 0.0) for phase in REVERSIBLE_PHASES), ("apiservers", 2.0), ("controllers", 4.0)]
@@ -189,6 +190,7 @@ def test_control_plane_node_lost_before_the_point_of_no_return(phase: str, tmp_p
     run_upgrade_scenario(test, tmp_path)
 
 
+@pytest.mark.matrix
 @slow
 @pytest.mark.parametrize("phase", IRREVERSIBLE_PHASES)
 def test_control_plane_node_lost_after_the_point_of_no_return_is_replaced(phase: str, tmp_path: Path) -> None:

@@ -38,6 +38,7 @@ def build_fault(kind: str, phase: str, server: int, delay: float) -> Fault:
     return Fault(delay, kind, server, FAULT_SECONDS[kind], component=component)
 
 
+@pytest.mark.matrix
 @pytest.mark.parametrize("kind", FAULT_SECONDS)
 @pytest.mark.parametrize(("server", "delay"), [(FIRST_CONTROL_PLANE, 0.0), (SECOND_CONTROL_PLANE, 2.5)])
 def test_upgrade_completes_after_a_fault_in_every_phase(server: int, delay: float, kind: str, tmp_path: Path) -> None:
@@ -53,6 +54,7 @@ def test_upgrade_completes_after_a_fault_in_every_phase(server: int, delay: floa
     run_upgrade_scenario(test, tmp_path, servers=4)
 
 
+@pytest.mark.matrix
 @pytest.mark.parametrize("kind", FAULT_SECONDS)
 @pytest.mark.parametrize("server", [SECOND_CONTROL_PLANE, FIRST_WORKER], ids=["drainer", "worker"])
 def test_upgrade_completes_after_a_fault_during_a_drain(server: int, kind: str, tmp_path: Path) -> None:
@@ -66,6 +68,7 @@ def test_upgrade_completes_after_a_fault_during_a_drain(server: int, kind: str, 
     run_upgrade_scenario(test, tmp_path)
 
 
+@pytest.mark.matrix
 @pytest.mark.parametrize("kind", FAULT_SECONDS)
 def test_rollback_completes_after_a_fault_in_both_phases(kind: str, tmp_path: Path) -> None:
     async def test(scenario: UpgradeScenario) -> None:

@@ -2,8 +2,12 @@
 
 from __future__ import annotations
 
+import pytest
+
 from fairlead_testing.simulation.fleet import SimulationResult, simulate
 from fairlead_testing.simulation.schedule import Fault, Schedule, SpecOptions
+
+pytestmark = pytest.mark.slow
 
 SERVERS = ("lab-1", "lab-2", "lab-3")
 # Virtual times in seconds.

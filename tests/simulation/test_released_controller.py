@@ -67,6 +67,7 @@ def test_upgraded_agent_creates_each_container_once(release: Release, node: str)
     run_virtual(main())
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("journal", ["state/journal.json", "undone.json"])
 def test_upgraded_agent_adopts_the_journal_and_containers(release: Release, journal: str, tmp_path: Path) -> None:
     node = release.copy_files("control-plane", tmp_path / "node")

@@ -24,7 +24,9 @@ def _can_remove_last_server(schedule: Schedule) -> bool:
 SEEDS = [seed for seed in range(30) if _can_remove_last_server(generate_schedule(seed))]
 
 
-@pytest.mark.parametrize("seed", [*SEEDS[:3], *(pytest.param(seed, marks=pytest.mark.slow) for seed in SEEDS[3:])])
+@pytest.mark.matrix
+@pytest.mark.slow
+@pytest.mark.parametrize("seed", SEEDS)
 def test_fleet_converges_after_a_removed_server_is_replaced(seed: int) -> None:
     async def replace_last_server(fleet: SimulatedFleet) -> None:
         await asyncio.sleep(2.0 + seed % 7 * 3.0)

@@ -21,6 +21,8 @@ from fairlead_testing.virtual_time import run_virtual
 from fairlead_wire.protocol.grpc_status import from_rpc_error
 from fairlead_wire.reasons import Reason
 
+pytestmark = pytest.mark.slow
+
 TIMEOUT_SECONDS = 600.0
 NAMED_INTENT = SpecOptions(4, (1, 2, 3)).to_intent(0.2)
 COUNT_INTENT = replace(

@@ -24,7 +24,9 @@ def _is_last_server_worker(schedule: Schedule) -> bool:
 SEEDS = [seed for seed in range(60) if _is_last_server_worker(generate_schedule(seed))]
 
 
-@pytest.mark.parametrize("seed", [*SEEDS[:3], *(pytest.param(seed, marks=pytest.mark.slow) for seed in SEEDS[3:])])
+@pytest.mark.matrix
+@pytest.mark.slow
+@pytest.mark.parametrize("seed", SEEDS)
 def test_fleet_converges_after_a_forgotten_server_is_replaced(seed: int) -> None:
     async def replace_last_server(fleet: SimulatedFleet) -> None:
         await asyncio.sleep(2.0 + seed % 7 * 3.0)

@@ -115,6 +115,7 @@ def test_restore_waits_for_a_server_and_grows_as_more_arrive(tmp_path: Path) -> 
     run_restore_scenario(test, tmp_path, servers=6, has_workers=False)
 
 
+@pytest.mark.slow
 def test_lost_members_rejoin_a_recovered_cluster_with_its_data(tmp_path: Path) -> None:
     async def test(scenario: RestoreScenario) -> None:
         original = scenario.cluster
@@ -218,6 +219,7 @@ def test_restore_that_cannot_save_the_current_state_rolls_back_while_the_disk_is
     run_restore_scenario(test, tmp_path)
 
 
+@pytest.mark.matrix
 @slow
 @pytest.mark.parametrize("phase", BEFORE_SWITCH + FROM_SWITCH)
 def test_undo_in_any_phase_returns_to_the_previous_data(phase: str, tmp_path: Path) -> None:
@@ -251,6 +253,7 @@ def test_aborted_restore_leaves_the_earlier_one_unconfirmed(tmp_path: Path) -> N
     run_restore_scenario(test, tmp_path)
 
 
+@pytest.mark.matrix
 @slow
 @pytest.mark.parametrize("victim", ["lab-1", "lab-3"])
 @pytest.mark.parametrize("phase", BEFORE_SWITCH + FROM_SWITCH)
@@ -307,6 +310,7 @@ def test_undo_of_a_repeated_restore_returns_to_the_data_before_the_first_attempt
     run_restore_scenario(test, tmp_path)
 
 
+@pytest.mark.matrix
 @slow
 @pytest.mark.parametrize("phase", BEFORE_SWITCH + FROM_SWITCH[:2])
 def test_repeated_recovery_continues_without_a_survivor_that_failed(phase: str, tmp_path: Path) -> None:
@@ -322,6 +326,7 @@ def test_repeated_recovery_continues_without_a_survivor_that_failed(phase: str, 
     run_restore_scenario(test, tmp_path, servers=5, control_planes=5)
 
 
+@pytest.mark.matrix
 @slow
 @pytest.mark.parametrize("phase", BEFORE_SWITCH + FROM_SWITCH)
 def test_lost_members_that_return_during_a_recovery_rejoin_it(phase: str, tmp_path: Path) -> None:
@@ -338,6 +343,7 @@ def test_lost_members_that_return_during_a_recovery_rejoin_it(phase: str, tmp_pa
     run_restore_scenario(test, tmp_path)
 
 
+@pytest.mark.matrix
 @slow
 @pytest.mark.parametrize("delay", [0.0, 1.0, 3.0, 6.0, 9.0, 10.0, 11.0, 12.0])
 def test_restore_during_the_replacement_of_a_member_converges(delay: float, tmp_path: Path) -> None:

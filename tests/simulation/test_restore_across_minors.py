@@ -75,6 +75,7 @@ def run_test(test: Callable[[DowngradeScenario], Awaitable[None]], directory: Pa
     run_scenario(lambda: DowngradeScenario(directory, 4, 3, 1), test, directory)
 
 
+@pytest.mark.matrix
 @pytest.mark.parametrize("phase", ["apiservers", "await-finalize", "finalize-controllers", "etcd", "nodes"])
 def test_restore_during_an_upgrade_returns_to_the_old_version(phase: str, tmp_path: Path) -> None:
     async def test(scenario: DowngradeScenario) -> None:
@@ -97,6 +98,7 @@ def test_restore_after_an_upgrade_and_its_undo_each_change_the_version(tmp_path:
     run_test(test, tmp_path)
 
 
+@pytest.mark.matrix
 @pytest.mark.parametrize("phase", ["stage", "save", "switch", "start-apiservers"])
 def test_restore_survives_a_controller_crash(phase: str, tmp_path: Path) -> None:
     async def test(scenario: DowngradeScenario) -> None:

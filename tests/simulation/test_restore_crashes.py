@@ -102,7 +102,8 @@ STORIES = {
     "new server": Story(restore_on_new_server, list_phase_names(OperationKind.RESTORE, True), 2, 1, "lab-2"),
     "rollback": Story(fail_to_save, (tables.SAVE.name, ROLLING_BACK), 3, 3),
 }
-FAST_CASES = {("restore", party, 0.1) for party in (Party.CONTROLLER, Party.AGENT, Party.SERVER)}
+FAST_CASES = {("single member", Party.EVERYTHING, 0.1)}
+MERGE_CASES = {("restore", party, 0.1) for party in Party} | {(story, Party.EVERYTHING, 0.1) for story in STORIES}
 
 
 def run_with_crashes(
@@ -116,10 +117,14 @@ def run_with_crashes(
     run_restore_scenario(test, directory, story.servers, story.control_planes, has_workers=False, seed=seed)
 
 
+def choose_marks(*case: object) -> list[pytest.MarkDecorator]:
+    return [] if case in FAST_CASES else [pytest.mark.slow if case in MERGE_CASES else pytest.mark.exhaustive]
+
+
 @pytest.mark.parametrize(
     ("story", "party", "delay"),
     [
-        pytest.param(story, party, delay, marks=() if (story, party, delay) in FAST_CASES else pytest.mark.slow)
+        pytest.param(story, party, delay, marks=choose_marks(story, party, delay))
         for story in STORIES
         for party in Party
         for delay in DELAYS
@@ -129,6 +134,7 @@ def test_operation_survives_a_crash_in_every_phase(story: str, party: Party, del
     run_with_crashes(STORIES[story], party, STORIES[story].phases, delay, tmp_path, DELAYS.index(delay))
 
 
+@pytest.mark.matrix
 @pytest.mark.slow
 @pytest.mark.parametrize("party", [Party.CONTROLLER, Party.AGENT, Party.SERVER])
 @pytest.mark.parametrize("phase", RESTORE_PHASES)
@@ -137,6 +143,7 @@ def test_restore_survives_a_single_crash(phase: str, party: Party, tmp_path: Pat
     run_with_crashes(STORIES["restore"], party, [phase], 0.1, tmp_path, RESTORE_PHASES.index(phase))
 
 
+@pytest.mark.matrix
 @pytest.mark.slow
 @pytest.mark.parametrize("party", [Party.AGENT, Party.SERVER])
 @pytest.mark.parametrize("target", RENAMES)
@@ -152,6 +159,7 @@ def test_restore_survives_a_crash_after_each_rename(
     run_restore_scenario(test, tmp_path, control_planes, control_planes)
 
 
+@pytest.mark.matrix
 @pytest.mark.slow
 @pytest.mark.parametrize("seed", range(20))
 def test_restore_under_random_faults_ends_restored_or_untouched(seed: int, tmp_path: Path) -> None:

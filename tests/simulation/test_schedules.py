@@ -22,7 +22,7 @@ from fairlead_testing.simulation.tables import Tables
 from fairlead_testing.simulation.workers import SimulationPool, open_simulation_pool, simulate_seed
 
 TESTS_DIRECTORY = Path(__file__).parent.parent
-SAMPLE_SIZE = 20
+FAST_SEEDS, MERGE_SEEDS = range(4), range(4, 20)
 
 # Each of these seeds found a bug. They are listed in the order of discovery. A change to a fake or to the generator
 # changes the schedule of a seed, so the bugs also have their own tests.
@@ -48,7 +48,7 @@ def workers() -> Iterator[SimulationPool]:
         yield pool
 
 
-@pytest.mark.parametrize("seed", range(SAMPLE_SIZE))
+@pytest.mark.parametrize("seed", [*FAST_SEEDS, *(pytest.param(seed, marks=pytest.mark.slow) for seed in MERGE_SEEDS)])
 def test_sample_schedule(seed: int) -> None:
     result = simulate_seed(seed)
     assert not result.broken, str(result)
@@ -62,6 +62,7 @@ def test_fleet_converges_under_random_fault_schedules(seeds: range, workers: Sim
     assert not broken, "\n\n".join((f"{len(broken)} of {len(seeds)} schedules broke", *broken[:3]))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", KNOWN_SEEDS, ids=KNOWN_SEEDS.get)
 def test_fleet_converges_for_known_seeds(seed: int) -> None:
     result = simulate_seed(seed)
@@ -93,6 +94,7 @@ def test_schedules_have_all_kinds_of_faults_and_sizes() -> None:
     assert any(not intent.spec_yaml for schedule in schedules for intent in schedule.intents)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("violation", ["lost update", "second container", "unrequested removal"])
 def test_convergence_check_detects_each_violation(violation: str) -> None:
     """A simulation that cannot fail proves nothing, so each invariant is violated once on purpose."""

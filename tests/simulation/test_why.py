@@ -18,6 +18,8 @@ from fairlead_testing.simulation.schedule import FAILING_VERBOSITY, Fault, Sched
 from fairlead_testing.virtual_time import run_virtual
 from fairlead_wire.security.identity import Principal, Role
 
+pytestmark = pytest.mark.slow
+
 # The fleet converges after about ten seconds. Three heartbeats and a slow start fit between the fault and the query.
 FAULT_AT, CHANGE_AT, QUERY_AT, FAULT_SECONDS = 40.0, 41.0, 75.0, 60.0
 APPLIED = "because anna ... revision 2 ... spec.components.kube-"

@@ -117,6 +117,7 @@ def test_the_readme_lists_every_suite_and_part() -> None:
     assert [name for name, suite in TARGETS.items() if not re.search(f"`({name}|make {suite.target})`", readme)] == []
 
 
+@pytest.mark.slow
 def test_end_to_end_tests_import_and_find_their_fixtures() -> None:
     """`--setup-plan` resolves fixtures without running them, so this starts no lab."""
     command = [sys.executable, "-m", "pytest", "--setup-plan", "-q", "-p", "no:cacheprovider", "tests/end_to_end"]

@@ -115,7 +115,9 @@ class SnapshotAgent:
                 if message.HasField("assignment"):
                     session.apply_assignment(message.assignment)
                     await session.observe(*report_all_healthy(session.assigned))
-                if message.HasField("instruction"):
+                if message.instruction.HasField("show_assignment"):
+                    await session.send_current_assignment(message.instruction)
+                elif message.HasField("instruction"):
                     await session.send_result(message.instruction, self.execute(message.instruction))
                 if message.HasField("relay_offer"):
                     downloads.create_task(self.serve_download(message.relay_offer))

@@ -92,22 +92,22 @@ async def _issue_credentials(server: FleetServer, role: Role) -> Credentials:
 
 
 @pytest.mark.parametrize("role", list(Role))
-@pytest.mark.parametrize("method", sorted(ROLES))
-async def test_each_method_allows_only_its_roles(server: FleetServer, method: str, role: Role) -> None:
+async def test_each_method_allows_only_its_roles(server: FleetServer, role: Role) -> None:
     async with open_channel(server.fleet_endpoint, await _issue_credentials(server, role)) as channel:
-        code = await call_for_status(channel, method, role in ROLES[method])
-    if role in ROLES[method]:
-        # Only authorization is tested here. The method may still reject the empty request as invalid.
-        assert code not in (*DENIAL_CODES, grpc.StatusCode.UNIMPLEMENTED, grpc.StatusCode.INTERNAL)
-    else:
-        assert code in DENIAL_CODES or (code is grpc.StatusCode.UNIMPLEMENTED and not ROLES[method])
+        for method, roles in sorted(ROLES.items()):
+            code = await call_for_status(channel, method, role in roles)
+            if role in roles:
+                # Only authorization is tested here. The method may still reject the empty request as invalid.
+                assert code not in (*DENIAL_CODES, grpc.StatusCode.UNIMPLEMENTED, grpc.StatusCode.INTERNAL), method
+            else:
+                assert code in DENIAL_CODES or (code is grpc.StatusCode.UNIMPLEMENTED and not roles), method
 
 
-@pytest.mark.parametrize("method", sorted(ROLES))
-async def test_every_method_requires_a_client_certificate(server: FleetServer, method: str) -> None:
+async def test_every_method_requires_a_client_certificate(server: FleetServer) -> None:
     anonymous = Credentials(server.fleet_id, server.authority.record.certificate)
-    async with open_channel(server.fleet_endpoint, anonymous) as channel:
-        assert await call_for_status(channel, method, send_request=False) is grpc.StatusCode.UNAVAILABLE
+    for method in ROLES:
+        async with open_channel(server.fleet_endpoint, anonymous) as channel:
+            assert await call_for_status(channel, method, send_request=False) is grpc.StatusCode.UNAVAILABLE, method
 
 
 async def test_certificate_from_another_ca_is_rejected(server: FleetServer) -> None:

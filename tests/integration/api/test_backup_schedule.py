@@ -29,6 +29,8 @@ from fairlead_wire.protocol.snapshots import RETAINED_SNAPSHOTS
 from fairlead_wire.reasons import Reason
 from fairlead_wire.security.channels import Credentials
 
+pytestmark = pytest.mark.slow
+
 INTERVAL_SECONDS = 600
 OFF_NODE = {CopyLocation.CONTROLLER, CopyLocation.S3}
 OUTAGE = Refused("The storage is unreachable.", "Check it.", reason=Reason.STORAGE_FAILED)

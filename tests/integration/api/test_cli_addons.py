@@ -13,6 +13,8 @@ from cryptography import x509
 from fairlead_controller.pki.signing import BACKDATE_PERIOD
 from fairlead_testing.controller.cli_runner import SPEC
 
+pytestmark = pytest.mark.slow
+
 OBJECT = "apiVersion: v1\nkind: {}\nmetadata: {{name: {}}}\n---\n"
 
 

@@ -134,6 +134,7 @@ def test_streaming_command_fails_when_the_node_disconnects(
     assert re.match(r"Error: Lost the connection .*lab-1", result.err)
 
 
+@pytest.mark.slow
 @pytest.mark.usefixtures("context")
 @pytest.mark.parametrize("words", STREAMING_COMMANDS)
 def test_streaming_command_fails_when_the_controller_disconnects(

@@ -23,7 +23,7 @@ FAIRLEAD = str(Path(sys.executable).parent / "fairlead")
 TIMEOUT_SECONDS = 60
 MIB = 2**20
 
-pytestmark = pytest.mark.timeout(120)
+pytestmark = [pytest.mark.timeout(120), pytest.mark.slow]
 
 
 @contextmanager

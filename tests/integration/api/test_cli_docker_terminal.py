@@ -18,6 +18,8 @@ from fairlead_testing.controller.api_server import ThreadedServer
 from fairlead_testing.docker_cli.scripted_agent import Answer, ScriptedCall, ScriptedDockerAgent, add_docker_agent
 from fairlead_testing.docker_cli.terminal import TerminalSession, run_in_terminal
 
+pytestmark = pytest.mark.slow
+
 FAIRLEAD = str(Path(sys.executable).parent / "fairlead")
 ID = "57b15d62ea132046c944f5e41dd2b26d04d5569dae72387b7ea5735e958afdd4"
 DETACH_KEYS = b"\x10\x11"

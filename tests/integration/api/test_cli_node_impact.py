@@ -16,6 +16,8 @@ from fairlead_testing.controller.cli_runner import Run
 from fairlead_testing.controller.fake_agent import FakeAgent
 from fairlead_testing.planner.cluster_objects import HOSTNAME, build_node, build_pod, build_selector, build_volume
 
+pytestmark = pytest.mark.slow
+
 CLAIM, DIRECTORY, RELEASED = "shop/data-db-0", "/data/db", "/data/old"
 SNAPSHOT = "lab-20260101-000000"
 

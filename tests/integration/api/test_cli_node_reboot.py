@@ -21,7 +21,6 @@ from fairlead_wire.protocol.assignment import Assignment, Observation, Subject
 from fairlead_wire.protocol.facts import Capability
 from fairlead_wire.protocol.task import TaskState
 
-pytestmark = pytest.mark.slow
 POLICY_REFUSAL = 'the node policy does not allow reboots. To allow it, set "reboot" to true'
 REBOOT = ("node", "reboot")
 
@@ -86,6 +85,7 @@ def test_cluster_reboots_in_waves_only_after_the_outage_is_accepted(fairlead: Ru
     assert (fleet.rebooted, fleet.list_drains()) == (["lab-1", "web-1", "web-2"], [])
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("node", "typed", "is_accepted"),
     [
@@ -103,6 +103,7 @@ def test_prompt_requires_the_cluster_name_for_an_outage(
     assert (fairlead(*REBOOT, node).code, fleet.rebooted) == ((0, [node]) if is_accepted else (1, []))
 
 
+@pytest.mark.slow
 def test_preview_names_lost_data_and_refuses_a_budget_that_cannot_be_met(fairlead: Run, fleet: Fleet) -> None:
     objects = fleet.agents["lab-1"].objects
     objects["pods"] = [build_pod("cache", volumes=[{"name": "data", "emptyDir": {}}])]
@@ -122,6 +123,7 @@ def test_preview_names_lost_data_and_refuses_a_budget_that_cannot_be_met(fairlea
     assert fleet.rebooted == ["web-1"]
 
 
+@pytest.mark.slow
 def test_refusals_come_before_any_drain(fairlead: Run, fleet: Fleet, beside: ThreadedServer) -> None:
     fleet.set_facts("web-2", reboot_refusal=POLICY_REFUSAL)
     fairlead(*REBOOT, "web-1", "web-2", "--yes").expect_error("web-2", "node policy", 'set "reboot" to true')
@@ -139,6 +141,7 @@ def test_refusals_come_before_any_drain(fairlead: Run, fleet: Fleet, beside: Thr
     assert (fleet.rebooted, fleet.list_drains()) == ([], [])
 
 
+@pytest.mark.slow
 def test_if_required_reboots_only_the_nodes_that_need_it(fairlead: Run, fleet: Fleet) -> None:
     command = (*REBOOT, "--cluster", "lab", "--if-required", "--yes")
     assert fairlead(*command).out == "No node needs a reboot.\n"
@@ -149,6 +152,7 @@ def test_if_required_reboots_only_the_nodes_that_need_it(fairlead: Run, fleet: F
     assert (fairlead(*command).code, fleet.rebooted) == (0, ["web-2"])
 
 
+@pytest.mark.slow
 def test_failed_reboot_stops_until_it_is_resumed(fairlead: Run, fleet: Fleet) -> None:
     fleet.errors["web-1"] = "`systemctl reboot` failed: Access denied"
     fairlead(*REBOOT, "web-1", "web-2", "--yes").expect_error(
@@ -162,6 +166,7 @@ def test_failed_reboot_stops_until_it_is_resumed(fairlead: Run, fleet: Fleet) ->
     assert (fleet.rebooted, fleet.list_drains()) == (["web-1", "web-2"], [])
 
 
+@pytest.mark.slow
 def test_cancel_uncordons_and_reboots_nothing_else(fairlead: Run, fleet: Fleet) -> None:
     fleet.errors["web-1"] = "`systemctl reboot` failed: Access denied"
     assert fairlead(*REBOOT, "web-1", "web-2", "--yes").code == 1
@@ -170,6 +175,7 @@ def test_cancel_uncordons_and_reboots_nothing_else(fairlead: Run, fleet: Fleet) 
     assert fairlead(*REBOOT, "web-2", "--yes").code == 0
 
 
+@pytest.mark.slow
 def test_free_node_is_rebooted_with_an_instruction(
     fairlead: Run, beside: ThreadedServer, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -15,6 +15,8 @@ from fairlead_testing.controller.api_server import ThreadedServer, run_threaded_
 from fairlead_testing.controller.cli_runner import SPEC, ZONE, Run
 from fairlead_testing.controller.fleet_server import FleetServer
 
+pytestmark = pytest.mark.slow
+
 RELEASE = RELEASES["v1.37.2"]
 KUBELET = OptionSchema(RELEASE.get_image("kubelet"), fields={"maxPods": "int32"})
 MISTYPED_SPEC = SPEC + "  components: {kubelet: {config: {maxpods: 200}}}\n"

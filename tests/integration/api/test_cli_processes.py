@@ -27,7 +27,7 @@ metadata: {name: lab}
 spec: {kubernetes: v1.37.2}
 """
 
-pytestmark = pytest.mark.timeout(60)
+pytestmark = [pytest.mark.timeout(60), pytest.mark.slow]
 
 
 @contextmanager

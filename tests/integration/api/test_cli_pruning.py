@@ -7,6 +7,8 @@ import yaml
 
 from fairlead_testing.controller.cli_runner import SPEC
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.fixture
 def write(spec):

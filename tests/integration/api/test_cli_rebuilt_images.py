@@ -17,6 +17,8 @@ from fairlead_testing.images.fake_fleet_images import FakeFleetImages, build_fle
 from fairlead_wire.images.build_tags import add_build_tag
 from fairlead_wire.images.references import normalize_reference
 
+pytestmark = pytest.mark.slow
+
 RELEASE = catalog.get_release("v1.37.2")
 API_PROXY, METRICS = RELEASE.get_image(catalog.API_PROXY), RELEASE.get_image("metrics-server")
 PLAN, APPLY = ("plan", "-f", "cluster.yaml"), ("apply", "-f", "cluster.yaml")

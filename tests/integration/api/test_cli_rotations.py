@@ -20,7 +20,6 @@ from fairlead_testing.controller.cli_runner import Run
 from fairlead_testing.controller.rotating_fleet import DAY_SECONDS, RotatingFleet
 from fairlead_wire.security.identity import Role
 
-pytestmark = pytest.mark.slow
 ROTATE = ("certs", "rotate", "lab")
 ROTATE_ETCD = (*ROTATE, "--ca", "etcd")
 YES = ("--yes", "lab")
@@ -55,6 +54,7 @@ def build_pod(name: str, started: str) -> dict[str, Any]:
     }
 
 
+@pytest.mark.slow
 def test_all_cas_are_replaced_with_the_restarts_that_the_dry_run_predicts(fairlead: Run, fleet: RotatingFleet) -> None:
     before = fleet.read_rings()
     preview = read_json(fairlead, *ROTATE, "--ca", "all", "--dry-run")["preview"]
@@ -68,6 +68,7 @@ def test_all_cas_are_replaced_with_the_restarts_that_the_dry_run_predicts(fairle
     fairlead("rollout", "undo", "lab", "--yes").expect_error("completed rotation", "--to N")
 
 
+@pytest.mark.slow
 def test_without_a_ca_only_the_certificates_are_reissued(fairlead: Run, fleet: RotatingFleet) -> None:
     before = fleet.read_rings()
     document = read_json(fairlead, *ROTATE, *YES)
@@ -83,6 +84,7 @@ def test_without_a_ca_only_the_certificates_are_reissued(fairlead: Run, fleet: R
     fairlead(*ROTATE, "--pause-before-drop").expect_error("requires --ca")
 
 
+@pytest.mark.slow
 def test_old_ca_is_dropped_only_after_the_cluster_name_is_typed(
     fairlead: Run, fleet: RotatingFleet, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -103,6 +105,7 @@ def test_old_ca_is_dropped_only_after_the_cluster_name_is_typed(
     assert old not in fleet.read_rings()[KeyName.ETCD].trusted
 
 
+@pytest.mark.slow
 def test_paused_rotation_shows_its_dependents_and_can_be_undone(fairlead: Run, fleet: RotatingFleet) -> None:
     before, objects = fleet.read_rings()[KeyName.CLUSTER].trusted, fleet.agents["lab-1"].objects
     objects["pods"] = [build_pod("old", "2020-01-01T00:00:00Z"), build_pod("restarted", "2999-01-01T00:00:00Z")]
@@ -130,12 +133,14 @@ def test_paused_rotation_shows_its_dependents_and_can_be_undone(fairlead: Run, f
     fairlead("certs", "dependents", "lab").expect_error("no rotation", "--dry-run")
 
 
+@pytest.mark.slow
 def test_source_that_cannot_be_checked_is_unknown(fairlead: Run, fleet: RotatingFleet) -> None:
     fleet.agents["lab-1"].listing_error = "the API server is not responding"
     output = fairlead(*ROTATE, "--ca", "service-account", "--dry-run").out
     assert (output.count(": unknown. "), output.count(": none")) == (2, 0), output
 
 
+@pytest.mark.slow
 def test_plan_explains_the_pending_restarts(fairlead: Run, fleet: RotatingFleet) -> None:
     fleet.frozen = True
     assert read_json(fairlead, *ROTATE_ETCD, *YES, "--no-wait")["operation"]["state"] == "running"
@@ -155,6 +160,7 @@ def test_only_an_admin_can_approve_the_drop(fairlead: Run, fleet: RotatingFleet,
     assert re.search(r"RotateKeys.*keys=etcd", fairlead("audit", "ls").out)
 
 
+@pytest.mark.slow
 def test_stopped_rotation_is_resumed_by_the_same_command(fairlead: Run, fleet: RotatingFleet) -> None:
     command = (*ROTATE, "--ca", "service-account", *YES)
     fleet.action_error = "a webhook denied the request"
@@ -167,6 +173,7 @@ def test_stopped_rotation_is_resumed_by_the_same_command(fairlead: Run, fleet: R
     assert fleet.read_rings()[KeyName.SERVICE_ACCOUNT].trusted == (new,)
 
 
+@pytest.mark.slow
 def test_rotation_continues_after_ctrl_c(fairlead: Run, fleet: RotatingFleet, monkeypatch: pytest.MonkeyPatch) -> None:
     async def interrupt(*_: Any, **__: Any) -> None:
         raise KeyboardInterrupt
@@ -180,6 +187,7 @@ def test_rotation_continues_after_ctrl_c(fairlead: Run, fleet: RotatingFleet, mo
     assert (document["preview"], document["operation"]["state"]) == (None, "succeeded")
 
 
+@pytest.mark.slow
 def test_encryption_key_is_rotated_and_names_the_snapshots_that_need_it(fairlead: Run, fleet: RotatingFleet) -> None:
     old = fleet.read_rings()[KeyName.ENCRYPTION].active
     needing, _ = fleet.add_snapshot(1, (old.id,)), fleet.add_snapshot(2, ("another",))
@@ -190,6 +198,7 @@ def test_encryption_key_is_rotated_and_names_the_snapshots_that_need_it(fairlead
     assert old not in fleet.read_rings()[KeyName.ENCRYPTION].trusted
 
 
+@pytest.mark.slow
 def test_listing_has_the_reported_expiry_and_no_secret(
     fairlead: Run, fleet: RotatingFleet, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -216,6 +225,7 @@ def test_listing_has_the_reported_expiry_and_no_secret(
     assert {(item["subject"], item["severity"]) for item in concerns} == {("certificates", "warning")}
 
 
+@pytest.mark.slow
 def test_status_warns_about_cas_that_expire_soon(
     fairlead: Run, fleet: RotatingFleet, monkeypatch: pytest.MonkeyPatch
 ) -> None:

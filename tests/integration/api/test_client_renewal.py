@@ -82,6 +82,7 @@ def test_a_command_renews_once_with_a_new_key(beside: ThreadedServer, fairlead: 
     assert not list(tmp_path.rglob(".*"))
 
 
+@pytest.mark.slow
 def test_concurrent_commands_leave_a_valid_renewed_certificate(beside: ThreadedServer, fairlead: Run) -> None:
     install_aged_certificate(beside, 11)
     command = [sys.executable, "-c", f"from fairlead.client import renewal; renewal.GRACE_SECONDS = 20; {COMMAND}"]

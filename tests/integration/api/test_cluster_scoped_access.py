@@ -85,7 +85,9 @@ async def call_method(channel, method, request):
 
 
 @pytest.mark.parametrize("role", USER_ROLES)
-@pytest.mark.parametrize("about", ["mine", "theirs", "nobodys"])
+@pytest.mark.parametrize(
+    "about", ["theirs", *(pytest.param(name, marks=pytest.mark.slow) for name in ("mine", "nobodys"))]
+)
 async def test_each_call_is_authorized_as_documented(server, operations, role, about):
     actual, expected = {}, {}
     async with open_user_channel(server, role, "ben", clusters=("mine",)) as ben:

@@ -25,6 +25,8 @@ from fairlead_wire.protocol.assignment import Assignment, Observation
 from fairlead_wire.protocol.conditions import CORDONED_NODES, DISK_PRESSURE, observe_condition
 from fairlead_wire.protocol.usage import Disk, Usage
 
+pytestmark = pytest.mark.slow
+
 
 def create_cluster(beside: ThreadedServer, fairlead: Run, spec: Path, conditions: dict[str, str]) -> AsyncExitStack:
     """Create cluster lab with two workers. Its control plane node reports these conditions.

@@ -63,25 +63,25 @@ async def test_operator_is_not_presented_to_the_agent_as_admin(server: FleetServ
 
 
 @pytest.mark.usefixtures("agent")
-@pytest.mark.parametrize("method", READ_METHODS)
-async def test_an_operator_may_read(server: FleetServer, method: str) -> None:
+async def test_an_operator_may_read(server: FleetServer) -> None:
     async with open_user_channel(server, Role.OPERATOR) as channel:
-        assert (await _expect_error(channel, method)).message == f"The test has no answer for {method}."
+        for method in READ_METHODS:
+            assert (await _expect_error(channel, method)).message == f"The test has no answer for {method}.", method
 
 
 @pytest.mark.usefixtures("agent")
-@pytest.mark.parametrize("method", WRITE_METHODS)
-async def test_operator_is_denied_mutating_calls(server: FleetServer, method: str) -> None:
+async def test_operator_is_denied_mutating_calls(server: FleetServer) -> None:
     async with open_user_channel(server, Role.OPERATOR) as channel:
-        assert isinstance(await _expect_error(channel, method), Denied)
+        for method in WRITE_METHODS:
+            assert isinstance(await _expect_error(channel, method), Denied), method
     assert not server.events("docker-called")
 
 
 @pytest.mark.usefixtures("agent")
-@pytest.mark.parametrize("method", sorted(NEEDS_WRITE_ACCESS))
-async def test_viewer_is_denied_all_docker_calls(server: FleetServer, method: str) -> None:
+async def test_viewer_is_denied_all_docker_calls(server: FleetServer) -> None:
     async with open_user_channel(server, Role.VIEWER) as channel:
-        assert isinstance(await _expect_error(channel, method), Denied)
+        for method in sorted(NEEDS_WRITE_ACCESS):
+            assert isinstance(await _expect_error(channel, method), Denied), method
 
 
 async def test_unknown_node_returns_not_found(admin: grpc.aio.Channel) -> None:

@@ -24,6 +24,8 @@ from fairlead_testing.controller.memory_store import MemoryStore
 from fairlead_testing.controller.restored_server import reconnect_agent, run_restored_server
 from fairlead_wire.protocol.assignment import Assignment
 
+pytestmark = pytest.mark.slow
+
 SPEC = "{apiVersion: fairlead/v1, kind: Cluster, metadata: {name: lab}, spec: {kubernetes: v1.37.2%s}}"
 OLD_SPEC, NEWER_SPEC = SPEC % "", SPEC % ', components: {kube-scheduler: {args: {v: "1"}}}'
 

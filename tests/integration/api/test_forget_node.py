@@ -29,6 +29,8 @@ from fairlead_wire.protocol.assignment import Assignment, Observation, RemovalKi
 from fairlead_wire.protocol.grpc_status import from_rpc_error
 from fairlead_wire.security.identity import generate_key
 
+pytestmark = pytest.mark.slow
+
 ADDRESSES = {"lab-1": "192.0.2.11", "web-1": "192.0.2.12"}
 WITH_WORKERS = f"{SPEC}  workers: {{match: {{}}}}\n"
 

@@ -29,6 +29,8 @@ from fairlead_testing.planner.preflight import build_inspection
 from fairlead_testing.released import Release, each_release
 from fairlead_wire.errors import Invalid
 
+pytestmark = pytest.mark.slow
+
 ID = "57b15d62ea132046c944f5e41dd2b26d04d5569dae72387b7ea5735e958afdd4"
 EVENT = {"Type": "container", "Action": "die", "Actor": {"ID": ID, "Attributes": {"name": "shop"}}, "time": 1767225600}
 DOCKER_RESPONSES: dict[str, Answer] = {

@@ -28,6 +28,8 @@ from fairlead_wire.protocol.grpc_status import from_rpc_error
 from fairlead_wire.protocol.task import TaskState
 from fairlead_wire.security.identity import generate_key
 
+pytestmark = pytest.mark.slow
+
 WITH_WORKERS = f"{SPEC}  workers: {{match: {{}}}}\n"
 PDB_MESSAGE = "the disruption budget db needs 1 healthy pods and has 1 currently"
 

@@ -18,6 +18,8 @@ from fairlead_testing.controller.restorable_fleet import RestorableFleet
 from fairlead_wire.protocol.assignment import Assignment
 from fairlead_wire.security.identity import generate_key
 
+pytestmark = pytest.mark.slow
+
 WORKERS = "workers: {}"
 MANIFEST = {"app.yaml": "{apiVersion: v1, kind: ConfigMap, metadata: {name: app}, data: {a: b}}"}
 

@@ -19,6 +19,8 @@ from fairlead_wire.protocol.actions import ActionKind
 from fairlead_wire.protocol.task import TaskState
 from fairlead_wire.protocol.verification import ObjectGroup, SnapshotComparison
 
+pytestmark = pytest.mark.slow
+
 LAB, FAILED = "clusters/lab", operations_pb2.OPERATION_STATE_FAILED
 
 

@@ -25,7 +25,6 @@ from fairlead_testing.planner import world
 from fairlead_wire.protocol.actions import ActionKind
 from fairlead_wire.protocol.task import TaskState
 
-pytestmark = pytest.mark.slow
 LAB, OLD, NEW = "clusters/lab", "v1.36.8", "v1.37.2"
 
 
@@ -99,6 +98,7 @@ async def test_undo_is_pinned_to_its_preview_and_idempotent(lab: RestorableClust
     assert [event.principal for event in lab.server.events("rollout-undone")] == ["anna"]
 
 
+@pytest.mark.slow
 async def test_undo_keeps_the_edition_of_its_target(lab: RestorableCluster, anna: RollbackClient) -> None:
     spec, text = read_cluster(lab).spec, build_spec(1)
     lab.server.store.now(lambda store: store.clusters.add_revision(spec, text, {}, 1.0, edition=Edition.REAL_HOSTS))
@@ -107,6 +107,7 @@ async def test_undo_keeps_the_edition_of_its_target(lab: RestorableCluster, anna
     assert (read_cluster(lab).revision, read_cluster(lab).edition) == (4, Edition.REAL_HOSTS)
 
 
+@pytest.mark.slow
 async def test_undo_cancels_an_upgrade_before_its_point_of_no_return(
     lab: RestorableCluster, anna: RollbackClient
 ) -> None:
@@ -117,6 +118,7 @@ async def test_undo_cancels_an_upgrade_before_its_point_of_no_return(
     assert (await anna.expect_error(anna.undo())).reason == "UPGRADE_BLOCKED"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("phase", ["etcd", ""])
 async def test_irreversible_upgrade_names_a_restore_that_returns_to_the_old_version(
     phase: str, lab: RestorableCluster, anna: RollbackClient
@@ -139,6 +141,7 @@ async def test_irreversible_upgrade_names_a_restore_that_returns_to_the_old_vers
     await anna.apply_and_wait(build_spec(1).replace(NEW, OLD))
 
 
+@pytest.mark.slow
 async def test_failed_restore_stages_with_the_old_etcd_and_returns_to_the_upgrade(
     lab: RestorableCluster, anna: RollbackClient, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from dataclasses import replace
 
+import pytest
+
 from fairlead_cli import contexts
 from fairlead_cli.client import connect
 from fairlead_cli.lab import product_cli
@@ -13,6 +15,8 @@ from fairlead_testing.docker_cli.scripted_agent import add_docker_agent, add_off
 from fairlead_testing.docker_cli.scripted_responses import build_endless_log_handler
 from fairlead_testing.docker_cli.terminal import run_in_terminal
 from fairlead_testing.ports import reserve_port
+
+pytestmark = pytest.mark.slow
 
 
 async def test_top_sorts_worst_first_and_keeps_the_selected_node(beside, cluster):

@@ -6,9 +6,13 @@ import shutil
 from contextlib import closing
 from pathlib import Path
 
+import pytest
+
 from fairlead_cli import contexts
 from fairlead_testing.controller.process import ControllerProcess
 from fairlead_testing.ports import reserve_port
+
+pytestmark = pytest.mark.slow
 
 
 def test_fleet_is_created_only_once(tmp_path: Path) -> None:

@@ -19,6 +19,8 @@ from fairlead_testing.images.fleet_images import build_small_image, upload_image
 from fairlead_wire.images.build_tags import add_build_tag
 from fairlead_wire.images.platforms import AMD64
 
+pytestmark = pytest.mark.slow
+
 API_PROXY = "docker.io/fairlead/api-proxy:3.0"
 
 

@@ -9,6 +9,7 @@ import socket
 import subprocess
 import sys
 from collections.abc import Iterator
+from contextlib import contextmanager
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
@@ -48,8 +49,7 @@ class Fleet:
         return open_channel(f"127.0.0.1:{self.fleet_port}", self.load_credentials())
 
 
-@pytest.fixture
-def fleet(tmp_path: Path) -> Fleet:
+def create_fleet(tmp_path: Path) -> Fleet:
     fleet = Fleet(tmp_path / "data", reserve_port(), reserve_port())
     ports = ["--enrol-port", str(fleet.enroll_port), "--fleet-port", str(fleet.fleet_port)]
     arguments = ["init", "--data", str(fleet.data), "--address", "127.0.0.1", *ports]
@@ -58,12 +58,17 @@ def fleet(tmp_path: Path) -> Fleet:
 
 
 @pytest.fixture
+def fleet(tmp_path: Path) -> Fleet:
+    return create_fleet(tmp_path)
+
+
+@pytest.fixture(scope="module")
 def environment() -> dict[str, str]:
     return {**os.environ, "PYTHONPATH": os.pathsep.join(path for path in sys.path if path)}
 
 
-@pytest.fixture
-def running(fleet: Fleet, environment: dict[str, str]) -> Iterator[subprocess.Popen[str]]:
+@contextmanager
+def run_controller(fleet: Fleet, environment: dict[str, str]) -> Iterator[subprocess.Popen[str]]:
     process = subprocess.Popen(
         fleet.build_serve_command("--log-format", "json"), env=environment, stderr=subprocess.PIPE, text=True
     )
@@ -76,22 +81,35 @@ def running(fleet: Fleet, environment: dict[str, str]) -> Iterator[subprocess.Po
     process.stderr.close()
 
 
+@pytest.fixture
+def running(fleet: Fleet, environment: dict[str, str]) -> Iterator[subprocess.Popen[str]]:
+    with run_controller(fleet, environment) as process:
+        yield process
+
+
+@pytest.fixture(scope="module")
+def shared(tmp_path_factory: pytest.TempPathFactory, environment: dict[str, str]) -> Iterator[Fleet]:
+    """A fleet with a running controller, for the tests that change nothing."""
+    fleet = create_fleet(tmp_path_factory.mktemp("shared"))
+    with run_controller(fleet, environment):
+        yield fleet
+
+
 async def check_health(channel: grpc.aio.Channel) -> Any:
     stub: Any = health_pb2_grpc.HealthStub(channel)
     return await stub.Check(health_pb2.HealthCheckRequest(), timeout=10)
 
 
-async def test_controller_serves_the_admin_and_reports_healthy(fleet: Fleet, running: subprocess.Popen[str]) -> None:
-    async with fleet.open_admin_channel() as channel:
+async def test_controller_serves_the_admin_and_reports_healthy(shared: Fleet) -> None:
+    async with shared.open_admin_channel() as channel:
         health = await check_health(channel)
         assert health.status == health_pb2.HealthCheckResponse.SERVING
         events = await events_pb2_grpc.EventServiceStub(channel).ListEvents(events_pb2.ListEventsRequest(), timeout=10)
         assert "fleet-made" in {event.kind for event in events.events}
 
 
-@pytest.mark.slow
-async def test_reflection_lists_all_services(fleet: Fleet, running: subprocess.Popen[str]) -> None:
-    async with fleet.open_admin_channel() as channel:
+async def test_reflection_lists_all_services(shared: Fleet) -> None:
+    async with shared.open_admin_channel() as channel:
         # the stubs do not support aio
         stub: Any = reflection_pb2_grpc.ServerReflectionStub(channel)  # type: ignore[arg-type]
         call = stub.ServerReflectionInfo(timeout=10)
@@ -102,14 +120,13 @@ async def test_reflection_lists_all_services(fleet: Fleet, running: subprocess.P
     assert {"fairlead.api.v1.ClusterService", "fairlead.agent.v1.SessionService", "grpc.health.v1.Health"} <= names
 
 
-@pytest.mark.slow
-async def test_reflection_resolves_methods(fleet: Fleet, running: subprocess.Popen[str]) -> None:
+async def test_reflection_resolves_methods(shared: Fleet) -> None:
     expected = {
         "NodeService": "file_descriptor_response",
         "NodeService.ListNodes": "file_descriptor_response",
         "NodeService.Unknown": "error_response",
     }
-    async with fleet.open_admin_channel() as channel:
+    async with shared.open_admin_channel() as channel:
         # the stubs do not support aio
         stub: Any = reflection_pb2_grpc.ServerReflectionStub(channel)  # type: ignore[arg-type]
         call = stub.ServerReflectionInfo(timeout=10)
@@ -119,18 +136,16 @@ async def test_reflection_resolves_methods(fleet: Fleet, running: subprocess.Pop
         await call.done_writing()
 
 
-async def test_joining_server_fetches_the_ca_from_the_enrollment_listener(
-    fleet: Fleet, running: subprocess.Popen[str]
-) -> None:
-    ca = fleet.load_credentials().authority
+async def test_joining_server_fetches_the_ca_from_the_enrollment_listener(shared: Fleet) -> None:
+    ca = shared.load_credentials().authority
     digest = hash_public_key(x509.load_pem_x509_certificate(ca))
-    assert await fetch_ca_certificate(f"127.0.0.1:{fleet.enroll_port}", digest) == ca
+    assert await fetch_ca_certificate(f"127.0.0.1:{shared.enroll_port}", digest) == ca
 
 
-async def test_fleet_listener_requires_a_client_certificate(fleet: Fleet, running: subprocess.Popen[str]) -> None:
-    admin = fleet.load_credentials()
+async def test_fleet_listener_requires_a_client_certificate(shared: Fleet) -> None:
+    admin = shared.load_credentials()
     anonymous = Credentials(admin.fleet_id, admin.authority)
-    async with open_channel(f"127.0.0.1:{fleet.fleet_port}", anonymous) as channel:
+    async with open_channel(f"127.0.0.1:{shared.fleet_port}", anonymous) as channel:
         with pytest.raises(grpc.aio.AioRpcError) as raised:
             await check_health(channel)
     assert raised.value.code() is grpc.StatusCode.UNAVAILABLE
@@ -178,6 +193,7 @@ def test_serve_without_a_fleet_suggests_init(tmp_path: Path, environment: dict[s
     assert "fairlead-controller init --data" in run_failing_serve(Fleet(tmp_path, 0, 0), environment)
 
 
+@pytest.mark.slow
 def test_crash_releases_the_data_lock(fleet: Fleet, running: subprocess.Popen[str]) -> None:
     running.kill()
     running.wait(10)

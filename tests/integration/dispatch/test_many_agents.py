@@ -15,6 +15,8 @@ from fairlead_testing.controller.lab_cluster import accept_revision, build_lab_s
 from fairlead_testing.controller.memory_store import record_sql
 from fairlead_testing.images.fake_fleet_images import FakeFleetImages, build_fleet_image
 
+pytestmark = pytest.mark.slow
+
 FLEET_SIZE = 40
 
 

@@ -3,6 +3,8 @@
 import asyncio
 import json
 
+import pytest
+
 from fairlead_agent.images.addon_images import keep_addon_images
 from fairlead_agent.journal import decode_journal, encode_journal
 from fairlead_agent.machine.view import PersistentState
@@ -44,6 +46,7 @@ def test_addon_state_follows_readiness_and_recovers_after_failure():
     run_virtual(main())
 
 
+@pytest.mark.slow
 def test_addon_timeout_starts_after_slow_kubelet_image_pull():
     async def main():
         async with run_agent("kube-apiserver:1") as agent:

@@ -7,6 +7,7 @@ from dataclasses import dataclass
 from functools import cache
 from random import Random
 
+import pytest
 from hypothesis import example, given, settings
 from hypothesis import strategies as st
 
@@ -16,6 +17,8 @@ from fairlead_testing.agent.tasks import build_assignment, build_service, with_c
 from fairlead_testing.virtual_time import run_virtual
 from fairlead_wire.protocol.assignment import Assignment, CertificateSpec, FileSpec, Subject
 from fairlead_wire.protocol.task import OnChange, TaskSpec, TaskState
+
+pytestmark = pytest.mark.slow
 
 COMPONENTS = ("etcd", "kube-apiserver", "api-proxy")
 PORTS = {"etcd": 2379, "kube-apiserver": 6443, "api-proxy": 0}

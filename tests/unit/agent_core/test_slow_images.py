@@ -7,6 +7,8 @@ from fairlead_testing.agent.tasks import build_assignment, build_service
 from fairlead_testing.virtual_time import run_virtual
 from fairlead_wire.protocol.task import TaskState
 
+pytestmark = pytest.mark.slow
+
 KUBELET, FLANNEL = build_service("kubelet", port=10248), build_service("flannel", port=2, seconds=300)
 SLOW_PULL_SECONDS = 900
 

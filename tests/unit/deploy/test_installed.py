@@ -37,7 +37,7 @@ print(json.dumps({"root": str(ROOT), "keys": keys, "code": compute_tree_digest(o
 
 def run_command(*arguments: str | Path, directory: Path, python_path: Path | None = None) -> str:
     """Run a program in a directory that is not a checkout, and return its output."""
-    environment = {**os.environ, "GIT_CONFIG_GLOBAL": os.devnull, "GIT_CONFIG_SYSTEM": os.devnull}
+    environment = {**os.environ, "GIT_CONFIG_GLOBAL": os.devnull, "GIT_CONFIG_SYSTEM": os.devnull, "COLUMNS": "200"}
     environment |= {"PYTHONPATH": str(python_path)} if python_path else {}
     result = subprocess.run(
         arguments, cwd=directory, env=environment, capture_output=True, text=True, timeout=110, check=False

@@ -21,6 +21,8 @@ from fairlead_testing.planner.world import World, build_cluster, build_converged
 from fairlead_wire.protocol.assignment import Assignment, Subject
 from fairlead_wire.protocol.task import TaskState
 
+pytestmark = pytest.mark.slow
+
 CHANGED: Mapping[str, Any] = {
     "components": {
         "etcd": {"args": {"snapshot-count": "5000"}},

@@ -41,6 +41,7 @@ MANIFESTS = {
 }
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("case", MANIFESTS)
 def test_oversized_manifests_are_refused_before_any_object_is_built(case, monkeypatch):
     monkeypatch.setattr(manifests, "read_documents", fail_if_called)
