@@ -47,6 +47,7 @@ def fairlead(controller, capsys):
     return run
 
 
+@pytest.mark.slow
 def test_web_port_enforces_its_security_checks(controller, fairlead):
     tls_context = ssl.create_default_context(cadata=fairlead("web", "authority"))
 
