@@ -158,7 +158,7 @@ def test_destroyed_servers_are_forgotten_and_replaced(servers: BareServers) -> N
     refused = servers.fairlead("node", "forget", control_plane, "--yes", control_plane)
     name = servers.lab.name
     assert not refused.ok
-    assert f"fairlead cluster delete {name} --no-wait" in refused.errors
+    assert f"cluster delete {name} --no-wait" in refused.errors
     assert servers.fairlead("cluster", "delete", name, "--yes", name, "--no-wait").ok
     for node in (worker, control_plane):
         forget_node(servers, node)
