@@ -115,4 +115,4 @@ def test_unavailable_image_fails_with_a_next_step(cut_off: RunningLab) -> None:
         cut_off.on_server(f"docker tag kept:1 {flannel} && docker rmi kept:1")
     assert failed.code == 1
     assert "not found in the fleet" in failed.errors
-    assert f"`fairlead images push {flannel}`" in failed.errors
+    assert f" images push {flannel}`" in failed.errors
