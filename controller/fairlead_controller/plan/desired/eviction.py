@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 from collections.abc import Mapping
 from dataclasses import dataclass
+from decimal import Decimal
 
 from fairlead_controller.model.cluster_spec import ClusterConfig
 from fairlead_controller.plan.desired.pool_settings import merge_kubelet_options
@@ -45,6 +46,6 @@ def compute_threshold_bytes(threshold: str, total_bytes: int) -> int:
     if threshold.endswith("%"):
         return int(total_bytes * min(float(threshold.removesuffix("%")), 100) / 100)
     try:
-        return int(min(parse_quantity(threshold), total_bytes))
+        return int(min(parse_quantity(threshold), Decimal(total_bytes)))
     except ArithmeticError:  # the exponent is too large
         return total_bytes
