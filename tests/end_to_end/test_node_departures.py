@@ -77,8 +77,13 @@ def test_a_control_plane_node_that_failed_a_moment_ago_is_replaced(servers: Bare
     failed, *others = servers.nodes
     snapshot = servers.json("snapshot", "create", servers.lab.name)
     owner = snapshot["node"].removeprefix("nodes/")
-    unconfirmed = servers.fairlead("node", "replace", owner, "--yes", "no")
-    assert snapshot["name"].removeprefix("snapshots/") in unconfirmed.errors
+    name = snapshot["name"].removeprefix("snapshots/")
+
+    def is_declined_without_warning() -> bool:
+        errors = servers.fairlead("node", "replace", owner, "--yes", "no").errors
+        return f"--yes {owner}" in errors and name not in errors
+
+    wait_until(is_declined_without_warning, description="the snapshot has a copy off its node", timeout=90, advice=str)
 
     docker.run("kill", failed)
     first = json.loads(start_replacement(servers, failed).output)
