@@ -24,6 +24,7 @@ from fairlead_cli.builder.cache import BuildCache, get_default_cache_root
 from fairlead_cli.builder.cache_keys import CacheKeys
 from fairlead_cli.builder.estimate import BuildCost, RemainingWork, estimate_cost, list_step_costs
 from fairlead_cli.builder.go import toolchain
+from fairlead_cli.builder.locks import WHOLE_CACHE, lock_entry
 from fairlead_cli.builder.parallel import BuildRun
 from fairlead_cli.builder.plan import ImageOrigin, PlannedImage, list_needed_binaries, plan_builds
 from fairlead_cli.builder.provenance import Provenance, read_provenance
@@ -163,7 +164,8 @@ class ImageBuilder:
         """Return the path of a Go program such as kubectl, downloading or compiling it if it is not cached."""
         binary = self._find_binary(name, release)
         programs = self._assemblers[self._decide_source((), [binary])].programs
-        return programs.obtain(binary, BuildRun(self._report, self._clock))
+        with lock_entry(self.cache, WHOLE_CACHE, lambda: None, shared=True):
+            return programs.obtain(binary, BuildRun(self._report, self._clock))
 
     def get_program_provenance(self, name: str, release: str = "") -> Provenance:
         """Return where the program that `build_binary` returned came from."""
@@ -235,7 +237,8 @@ class ImageBuilder:
             host_tools.require_emulation(self.architecture, ", ".join(with_packages))
         run = BuildRun(self._report, self._clock, self._measure_work(assembler, missing))
         binaries = list_needed_binaries(assembler.variant, missing)
-        return run.run_all([partial(assembler.ensure_image, image.name, run, binaries) for image in missing])
+        with lock_entry(self.cache, WHOLE_CACHE, run.check_canceled, shared=True):
+            return run.run_all([partial(assembler.ensure_image, image.name, run, binaries) for image in missing])
 
     def _read_built_image(self, keys: CacheKeys, name: str, origin: ImageOrigin, seconds: float) -> BuiltImage:
         """Describe an image from its archive in the cache."""

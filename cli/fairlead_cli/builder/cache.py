@@ -19,6 +19,7 @@ from pathlib import Path
 
 MAX_ARCHIVES_PER_IMAGE = 3  # keeps an older release or branch without piling up a day's builds
 KEY_LENGTH = 16  # hex digits of SHA-256: 64 bits make a collision on one machine negligible
+KEY_PATTERN = f"[0-9a-f]{{{KEY_LENGTH}}}"
 IGNORED_DIRECTORIES = frozenset({"__pycache__", ".mypy_cache", ".ruff_cache", ".pytest_cache"})
 
 
@@ -74,7 +75,7 @@ class BuildCache:
 
     def prune_archives(self, name: str) -> None:
         """Remove the oldest archives of an image before a new one is added."""
-        pattern = re.compile(rf"{re.escape(name)}-[0-9a-f]{{{KEY_LENGTH}}}\.tar")
+        pattern = re.compile(rf"{re.escape(name)}-{KEY_PATTERN}\.tar")
         archives = [path for path in self.list_archives() if pattern.fullmatch(path.name)]
         for path in sorted(archives, key=lambda archive: archive.stat().st_mtime, reverse=True)[
             MAX_ARCHIVES_PER_IMAGE - 1 :

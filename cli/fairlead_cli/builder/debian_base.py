@@ -23,7 +23,7 @@ HOST_SPECIFIC_FILES = frozenset({"etc/hostname", "etc/resolv.conf"})
 def build_debian_image(job: BuildJob) -> None:
     """Bootstrap a minimal Debian system and write it as an image archive. Requires root or user namespaces."""
     host_tools.require_program("mmdebstrap", "build the Debian base image without a registry", job.step)
-    host_tools.require_debian_keyring(job.step)
+    host_tools.require_package(host_tools.DEBIAN_KEYRING, "verify Debian's packages", job.step)
     rootfs = job.scratch / "rootfs.tar"
     run_tool(
         build_mmdebstrap_command(job.recipe.suite, rootfs, os.environ.get(MIRROR_VARIABLE, ""), job.architecture),

@@ -51,7 +51,8 @@ def estimate_cost(
     megabytes += sum(MODULE_MEGABYTES.get(strip_release_suffix(name), DEFAULT_MODULE_MEGABYTES) for name in modules)
     tools = {
         "gcc": any(recipe.c_programs for recipe in built) or any(variant.recipes.modules[name].cgo for name in modules),
-        "mmdebstrap": any(recipe.kind == "debian" for recipe in built),
+        **dict.fromkeys(("mmdebstrap", "debian-archive-keyring"), any(recipe.kind == "debian" for recipe in built)),
+        **{library: True for name in modules for library in variant.recipes.modules[name].libraries},
     }
     return BuildCost(
         seconds=RemainingWork(list_step_costs(variant, planned, modules), cpus).estimate_seconds(),

@@ -17,15 +17,15 @@ from fairlead_wire.images.platforms import KERNEL_ARCHITECTURES
 
 INSTALL_TIMEOUT_SECONDS = 600.0
 QUICK_TIMEOUT_SECONDS = 20.0
+DEBIAN_KEYRING = "debian-archive-keyring"  # Ubuntu does not install it by default
 PACKAGES = {
     "aarch64-linux-gnu-gcc": ("gcc-aarch64-linux-gnu", "libc6-dev-arm64-cross"),
     "x86_64-linux-gnu-gcc": ("gcc-x86-64-linux-gnu", "libc6-dev-amd64-cross"),
     "gcc": ("gcc", "libc6-dev"),
     "libseccomp": ("pkg-config", "libseccomp-dev"),
     "mmdebstrap": ("mmdebstrap",),
-    "debian-archive-keyring": ("debian-archive-keyring",),
+    DEBIAN_KEYRING: (DEBIAN_KEYRING,),
 }
-DEBIAN_KEYRING = Path("/usr/share/keyrings/debian-archive-keyring.gpg")
 # Automatic updates often hold dpkg's lock. --no-remove protects conflicting packages, such as another containerd.
 APT_INSTALL = ("apt-get", "install", "-yq", "--no-install-recommends", "--no-remove", "-o", "DPkg::Lock::Timeout=500")
 BINFMT_DIRECTORY = Path("/proc/sys/fs/binfmt_misc")
@@ -58,21 +58,10 @@ def require_program(program: str, purpose: str, step: StepReporter) -> str:
     return program
 
 
-def require_library(name: str, purpose: str, step: StepReporter) -> None:
-    """Install the Debian package of a C library if pkg-config does not find it.
-
-    Raises ImageError if that is impossible.
-    """
-    try:
-        run_tool(["pkg-config", "--exists", name], timeout=QUICK_TIMEOUT_SECONDS, advice="")
-    except ImageError:
+def require_package(name: str, purpose: str, step: StepReporter) -> None:
+    """Install a C library or Debian's keyring if it is missing. Raises ImageError if that is impossible."""
+    if not _is_installed(name):
         _install_packages(name, purpose, step)
-
-
-def require_debian_keyring(step: StepReporter) -> None:
-    """Install the keys that sign Debian's packages, which Ubuntu does not have by default."""
-    if not DEBIAN_KEYRING.exists():
-        _install_packages("debian-archive-keyring", "verify Debian's packages", step)
 
 
 def can_install_packages() -> bool:
@@ -80,9 +69,22 @@ def can_install_packages() -> bool:
     return os.geteuid() == 0 and shutil.which("apt-get") is not None
 
 
-def list_missing_packages(programs: Iterable[str]) -> list[str]:
-    """Return the Debian packages of those programs that are not installed."""
-    return [package for program in programs if not shutil.which(program) for package in PACKAGES[program]]
+def list_missing_packages(names: Iterable[str]) -> list[str]:
+    """Return the Debian packages of those entries of `PACKAGES` that are not installed."""
+    return [package for name in names if not _is_installed(name) for package in PACKAGES[name]]
+
+
+def _is_installed(name: str) -> bool:
+    """Return whether a program, a C library or Debian's keyring is installed."""
+    if name == DEBIAN_KEYRING:
+        return any(Path("/usr/share/keyrings").glob(f"{name}.*"))
+    if not name.startswith("lib"):
+        return shutil.which(name) is not None
+    try:
+        run_tool(["pkg-config", "--exists", name], timeout=QUICK_TIMEOUT_SECONDS, advice="")
+    except ImageError:
+        return False
+    return True
 
 
 def _install_packages(name: str, purpose: str, step: StepReporter) -> None:

@@ -10,13 +10,15 @@ from collections.abc import Callable, Iterator
 from fairlead_cli.builder.cache import BuildCache
 from fairlead_cli.images.errors import ImageError
 
+WHOLE_CACHE = "cache"
+"""Builds share this lock, and deleting the cache requires it exclusively."""
 POLL_INTERVAL_SECONDS = 0.1
 LOCK_TIMEOUT_SECONDS = 4 * 3600.0  # longer than the timeouts of everything that a holder runs
 
 
 @contextlib.contextmanager
-def lock_entry(cache: BuildCache, name: str, on_wait: Callable[[], None]) -> Iterator[None]:
-    """Hold an exclusive lock. `on_wait` is called repeatedly while another holder has it, and may raise to give up."""
+def lock_entry(cache: BuildCache, name: str, on_wait: Callable[[], None], *, shared: bool = False) -> Iterator[None]:
+    """Hold a lock. `on_wait` is called repeatedly while another holder blocks it, and may raise to give up."""
     assert sys.platform != "win32"
     import fcntl  # not available on Windows, where the rest of the CLI works
 
@@ -26,7 +28,7 @@ def lock_entry(cache: BuildCache, name: str, on_wait: Callable[[], None]) -> Ite
     with path.open("a") as file:
         while True:
             with contextlib.suppress(BlockingIOError):
-                fcntl.flock(file, fcntl.LOCK_EX | fcntl.LOCK_NB)
+                fcntl.flock(file, (fcntl.LOCK_SH if shared else fcntl.LOCK_EX) | fcntl.LOCK_NB)
                 break
             if time.monotonic() > deadline:
                 raise ImageError(

@@ -147,7 +147,9 @@ QuickOption = Annotated[
 ]
 SkipCheckOption = Annotated[
     list[HostCheck] | None,
-    typer.Option("--skip-check", metavar="NAME", help="Skip a preflight check of this machine. Can be repeated."),
+    typer.Option(
+        "--skip-check", metavar="NAME", help=f"Skip a preflight check: {', '.join(HostCheck)}. Can be repeated."
+    ),
 ]
 BundleOption = Annotated[
     Path | None,
@@ -222,6 +224,7 @@ def up(
             settings.save_profile(lab, profile)
         settings.save_settings(lab)
         selection, estimate = prepare_images(lab, image_source)
+        print_lines(console, messages.format_host_warnings(lab))
         print_lines(console, messages.format_estimate_notice(image_source.origin, estimate))
         steps = bringup.build_steps(
             lab,

@@ -15,17 +15,16 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from fairlead_cli.builder.assembly import BUILD_BASE_REPOSITORY
-from fairlead_cli.builder.cache import KEY_LENGTH, BuildCache
+from fairlead_cli.builder.cache import KEY_PATTERN, BuildCache
 from fairlead_cli.builder.go.toolchain import CACHE_DIRECTORIES
-from fairlead_cli.builder.locks import lock_entry
+from fairlead_cli.builder.locks import WHOLE_CACHE, lock_entry
+from fairlead_cli.builder.recipe import load_recipes
 from fairlead_cli.lab.host import docker, machine
 from fairlead_cli.lab.host.processes import LabError
 from fairlead_cli.lab.lock import lock_lab
 from fairlead_cli.lab.names import Lab
+from fairlead_cli.shipped_files import ROOT
 
-ENTRY_NAME = re.compile(
-    rf"([\w@.-]+-)?[0-9a-f]{{{KEY_LENGTH}}}(amd64|arm64)?(\.tar)?(\.json)?|go1\.[\d.]+-(x86_64|aarch64)"
-)
 SCRATCH_NAME = re.compile(r"\.new-\w{8}")
 DOCKER_REPOSITORIES = (BUILD_BASE_REPOSITORY, "fairlead/lab-node*")
 BLOCK_BYTES = 512
@@ -59,9 +58,10 @@ PARTS = (
 
 def list_entries(cache: BuildCache, part: CachePart) -> list[Path]:
     """Return the files and directories that Fairlead created in a part of the cache."""
-    entries = _list_matching(cache, part.directories, ENTRY_NAME)
+    entries = _list_matching(cache, part.directories, _build_entry_pattern())
     if part.is_intermediate:
-        entries += _list_matching(cache, ["", *(name for item in PARTS for name in item.directories)], SCRATCH_NAME)
+        scratch = _list_matching(cache, ["", *(name for item in PARTS for name in item.directories)], SCRATCH_NAME)
+        entries += [path for path in scratch if path.is_dir() and stat.S_IMODE(path.stat().st_mode) == 0o700]
     return entries
 
 
@@ -98,7 +98,7 @@ def remove_docker_images() -> list[str]:
 
 @contextmanager
 def lock_cache(cache: BuildCache) -> Iterator[None]:
-    """Hold the locks of all labs. Raises LabError if a lab command or an image build is running."""
+    """Hold the locks of the cache and of all labs. Raises LabError if a lab command or an image build is running."""
 
     def refuse() -> None:
         raise LabError("an image build is using the cache", "Wait for the build to finish, then try again")
@@ -106,10 +106,16 @@ def lock_cache(cache: BuildCache) -> Iterator[None]:
     with ExitStack() as locks:
         for path in (machine.get_state_home() / "labs").glob(".*.lock"):
             locks.enter_context(lock_lab(Lab(path.stem.removeprefix("."))))
-        for path in (cache.root / "locks").glob("*"):
-            with lock_entry(cache, path.name, refuse):  # there can be too many to keep open
-                pass
+        locks.enter_context(lock_entry(cache, WHOLE_CACHE, refuse))
         yield
+
+
+def _build_entry_pattern() -> re.Pattern[str]:
+    """Return the pattern of entry names: cache keys, a recipe or Go module with a key, or a Go toolchain."""
+    catalog = load_recipes(ROOT)
+    names = "|".join(map(re.escape, (*catalog.recipes, *catalog.modules)))
+    artifact = rf"({names})(@v[\d.]+)?(-upstream|-bundled)?(-amd64|-arm64)?-{KEY_PATTERN}(\.tar)?"
+    return re.compile(rf"({artifact}|({KEY_PATTERN}-?)+(amd64|arm64)?)(\.json)?|go1\.[\d.]+-(x86_64|aarch64)")
 
 
 def _list_matching(cache: BuildCache, directories: Iterable[str], pattern: re.Pattern[str]) -> list[Path]:

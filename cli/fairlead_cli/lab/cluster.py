@@ -97,7 +97,7 @@ def enable_addons(lab: Lab, report: ReportStatus) -> str:
 
 
 def is_settled(lab: Lab) -> bool:
-    """Return whether no operation is running, and the latest apply of `lab up` has not failed."""
+    """Return whether the cluster's latest operation is neither running nor failed."""
     from fairlead_cli.lab.controller import api
 
     return api.find_unfinished_operation(lab) is None
@@ -109,5 +109,7 @@ def wait_until_settled(lab: Lab, report: ReportStatus) -> str:
 
     if operation := api.find_unfinished_operation(lab):
         spec = prepare_spec(lab) if api.is_own_operation(lab, operation) else None
+        if spec is None and operation.error:
+            return f"the latest change failed, see `fairlead --context {lab.name} why`"
         api.finish_operation(lab, operation, spec, report)
     return "healthy"

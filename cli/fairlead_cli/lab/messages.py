@@ -53,12 +53,25 @@ def format_notes(lab: Lab, selection: ImageSelection) -> list[str]:
             f"Optional images that the lab's spec does not use were skipped. If your own spec needs them, run "
             f"`{build}` and then `{product_cli.format_command_line(lab.format_command('up'))}`."
         )
+    return notes
+
+
+def format_host_warnings(lab: Lab) -> list[str]:
+    """Return a line for each setting of this machine that only root can check or change."""
+    if machine.is_root():
+        return []
+    warnings = []
     if not machine.has_enough_inotify_instances(lab.servers):
-        notes.append(
+        warnings.append(
             f"The limit on inotify instances may be too low for {lab.servers} servers. "
             f"Run `sudo sysctl fs.inotify.max_user_instances={machine.MIN_INOTIFY_INSTANCES}`."
         )
-    return notes
+    if machine.is_ufw_enabled() and not lab.kubeconfig.exists():
+        warnings.append(
+            "The ufw firewall is enabled, and its rules cannot be checked without root. "
+            f"Run `sudo ufw allow in on {lab.bridge}`, so that the servers can connect to the controller."
+        )
+    return warnings
 
 
 def format_next_commands(lab: Lab) -> list[str]:

@@ -9,7 +9,7 @@ import pytest
 
 from fairlead_cli.builder.cache import BuildCache, compute_key
 from fairlead_cli.builder.go.toolchain import build_go_environment
-from fairlead_cli.builder.locks import lock_entry
+from fairlead_cli.builder.locks import WHOLE_CACHE, lock_entry
 from fairlead_cli.lab.lock import lock_lab
 from fairlead_cli.lab.names import Lab
 from fairlead_cli.main import main
@@ -29,10 +29,10 @@ def files(tmp_path, monkeypatch):
         "build": [Path(go["GOCACHE"], "package"), tmp_path / "images/.new-a1b2c3d4/partial"],
         "images": [cache.get_image_path("etcd@v1.36", KEY), cache.get_binary_path("etcd", KEY, "etcd")],
         "servers": [cache.get_directory("servers", f"{KEY}-{KEY}") / "layer"],
-        "user": [Path(go["GOMODCACHE"], "module"), tmp_path / "images/holiday.tar", tmp_path / "bundles/lab.tar"],
+        "user": [Path(go["GOMODCACHE"], "module"), tmp_path / f"images/shop-{KEY}.tar", tmp_path / "bundles/lab.tar"],
     }
     for path in (path for paths in files.values() for path in paths):
-        path.parent.mkdir(parents=True, exist_ok=True)
+        path.parent.mkdir(parents=True, exist_ok=True, mode=0o700)
         path.write_bytes(b"content" * 1000)
     (tmp_path / "servers" / KEY).symlink_to(tmp_path / "bundles")
     return files
@@ -51,7 +51,7 @@ def test_only_the_requested_parts_are_deleted(files, capsys, options, deleted):
 
 
 def test_nothing_is_deleted_during_a_build_or_a_lab_command(files, tmp_path):
-    for lock in (lock_lab(Lab("spare")), lock_entry(BuildCache(tmp_path), "etcd", pytest.fail)):
+    for lock in (lock_lab(Lab("spare")), lock_entry(BuildCache(tmp_path), WHOLE_CACHE, pytest.fail, shared=True)):
         with lock:
             assert main(["lab", "cache", "--clear"]) == 1
     assert all(path.exists() for paths in files.values() for path in paths)

@@ -69,6 +69,7 @@ def test_all_problems_are_reported_at_once_and_the_lab_can_still_shrink(monkeypa
         inspection.require_suitable_host(Lab(servers=20), BuildCost(), ())
     assert caught.value.reason == "CHECKS_FAILED"
     assert [problem.where for problem in caught.value.problems] == ["memory", "cpus"]
+    assert not Lab().context_marker.exists()  # `lab down` would delete a context that the user creates later
     assert settings.resolve_lab("lab", servers=1).servers == 1
 
 

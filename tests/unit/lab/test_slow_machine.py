@@ -17,14 +17,16 @@ SUCCEEDED = Operation(state=operations_pb2.OPERATION_STATE_SUCCEEDED)
 
 
 def build_failed(healthy):
-    return Operation(name="own", state=operations_pb2.OPERATION_STATE_FAILED, steps=[Step(state="healthy")] * healthy)
+    return Operation(
+        name="own", error="late", state=operations_pb2.OPERATION_STATE_FAILED, steps=[Step(state="healthy")] * healthy
+    )
 
 
 @pytest.mark.parametrize(
     ("recorded", "later", "unused"),
     [
-        ("own", [build_failed(5), SUCCEEDED], []),
-        ("own", [build_failed(2), SUCCEEDED], [SUCCEEDED]),
+        ("own", [*map(build_failed, (2, 3, 3, 3, 4, 5)), SUCCEEDED], []),
+        ("own", [*[build_failed(2)] * api.MAX_RETRIES, SUCCEEDED], [SUCCEEDED]),
         ("earlier", [SUCCEEDED], [SUCCEEDED]),
     ],
     ids=["progress", "no progress", "a user's apply"],
@@ -37,6 +39,6 @@ def test_spec_is_applied_again_only_after_progress(tmp_path, monkeypatch, record
     monkeypatch.setattr(api, "find_unfinished_operation", lambda lab: build_failed(2))
     monkeypatch.setattr(api, "watch_operation", lambda lab, operation, *_: operation)
     monkeypatch.setattr(api, "submit_spec", lambda lab, spec: next(results))
-    with pytest.raises(FairleadError) if unused else nullcontext():
-        cluster.wait_until_settled(lab, print)
+    with pytest.raises(FairleadError) if unused and recorded == "own" else nullcontext():
+        assert (cluster.wait_until_settled(lab, print) == "healthy") is (recorded == "own")
     assert list(results) == unused

@@ -101,12 +101,12 @@ def test_unsupported_storage_driver_is_not_cached(tmp_path: Path, monkeypatch: p
 def test_old_cache_entries_are_evicted(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("FAIRLEAD_CACHE", str(tmp_path / "cache"))
     volumes = {"docker": create_image_store(tmp_path / "docker", OVERLAY2), "containerd": tmp_path / "containerd"}
-    entries = [tmp_path / "cache" / "servers" / key for key in ("one", "two", "three", "four", "five")]
+    entries = [tmp_path / "cache" / "servers" / key for key in ("not-ours", *(digit * 16 for digit in "12345"))]
     for mtime, entry in enumerate(entries):
         assert save_to_cache(volumes, entry)
         os.utime(entry, (mtime, mtime))
     prune_old_versions(entries[-1])
-    assert [entry.is_dir() for entry in entries] == [False, True, True, True, True]
+    assert [entry.is_dir() for entry in entries] == [True, False, True, True, True, True]
 
 
 def test_new_store_starts_from_the_newest_store_of_the_same_server_image(tmp_path: Path) -> None:

@@ -14,7 +14,6 @@ from fairlead_cli.lab import bringup, kubectl, messages, servers
 from fairlead_cli.lab.host import engine, machine
 from fairlead_cli.lab.host.processes import LabError
 from fairlead_cli.lab.images.image_source import ImageSource
-from fairlead_cli.lab.images.selection import ImageSelection
 from fairlead_cli.lab.names import Lab
 from fairlead_cli.main import main
 
@@ -66,7 +65,7 @@ def test_low_inotify_limit_is_reported_for_a_large_lab(
 ) -> None:
     (tmp_path / "limit").write_text("128\n")
     monkeypatch.setattr(machine, "INOTIFY_LIMIT_FILE", tmp_path / "limit")
-    assert len(messages.format_notes(Lab("lab", count), ImageSelection())) == notes
+    assert sum("inotify" in line for line in messages.format_host_warnings(Lab("lab", count))) == notes
 
 
 @pytest.mark.parametrize("verb", ["up", "down", "status", "walk"])

@@ -68,7 +68,7 @@ def build_binaries(
         if module.cgo:
             host_tools.require_program("gcc", f"compile the C code in {name}", step)
         for library in module.libraries:
-            host_tools.require_library(library, f"link {name}", step)
+            host_tools.require_package(library, f"link {name}", step)
         with (
             cache.create_scratch_dir() as scratch,
             prepare_sources(module, module_dir, toolchain, cache, step) as source_dir,

@@ -36,7 +36,7 @@ def manage_cache(
 ) -> None:
     """Show or free the disk space of the caches.
 
-    Running labs keep working. Bundles and other files that you put in the cache directory are never deleted.
+    Running labs keep working. Only entries with the names that Fairlead generates are deleted, so bundles are kept.
     """
     machine.require_linux()
     cache = BuildCache(get_default_cache_root(os.environ, Path.home()))

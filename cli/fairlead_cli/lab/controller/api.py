@@ -33,6 +33,7 @@ from fairlead_wire.reasons import Reason
 INTERRUPT_POLL_SECONDS = 0.2  # how often a call checks for Ctrl-C
 OPERATION_STALL_SECONDS = 2 * STALL_TIMEOUT_SECONDS  # longer than a component's start timeout, whose error is clearer
 SKIPPED_CHECKS = ("etcd-disk",)  # a disk that is busy with a build must not stop a test cluster
+MAX_RETRIES = 4
 PREFLIGHT_ATTEMPTS = 3  # on a busy machine, an agent can miss the deadline of its inspection
 
 T = TypeVar("T")
@@ -129,16 +130,19 @@ def is_own_operation(lab: Lab, operation: Operation) -> bool:
 
 
 def find_unfinished_operation(lab: Lab) -> Operation | None:
-    """Return the cluster's latest operation if it is running, or if `lab up` started it and it failed."""
+    """Return the cluster's latest operation if it is running or has failed."""
     request = operations_pb2.ListOperationsRequest(cluster=f"clusters/{lab.name}", page_size=1)
     response: operations_pb2.ListOperationsResponse = run_with_client(
         lab, lambda client: client.call(client.operations.ListOperations, request)
     )
-    for operation in response.operations:
-        can_resume = operation.state == operations_pb2.OPERATION_STATE_FAILED and is_own_operation(lab, operation)
-        if can_resume or operation.state == operations_pb2.OPERATION_STATE_RUNNING:
-            return operation
-    return None
+    unfinished = (operations_pb2.OPERATION_STATE_RUNNING, operations_pb2.OPERATION_STATE_FAILED)
+    if not response.operations or response.operations[0].state not in unfinished:
+        return None
+    get_request = operations_pb2.GetOperationRequest(name=response.operations[0].name)  # a list has no steps or phases
+    details: operations_pb2.GetOperationResponse = run_with_client(
+        lab, lambda client: client.call(client.operations.GetOperation, get_request)
+    )
+    return details.operation
 
 
 def finish_operation(
@@ -150,20 +154,23 @@ def finish_operation(
 ) -> None:
     """Follow an operation until it ends or `can_stop` returns true. Raises FairleadError if it fails.
 
-    On a slow machine, a component can miss its start timeout. `spec` is therefore applied again after a failure, as
-    long as each attempt ends with more healthy components than the one before.
+    On a slow machine, a component can miss its start timeout. `spec` is therefore applied again after a failure.
+    The retries end after several attempts or minutes in which no further component became healthy.
     """
-    most_healthy = -1
+    most_healthy, retries, deadline = -1, 0, 0.0
     while True:
         operation = watch_operation(lab, operation, report, can_stop)
         healthy = sum(step.state == "healthy" for step in operation.steps)
+        if healthy > most_healthy:
+            most_healthy, retries, deadline = healthy, 0, time.monotonic() + STALL_TIMEOUT_SECONDS
+        is_stalled = retries >= MAX_RETRIES or time.monotonic() > deadline
         has_failed = operation.state == operations_pb2.OPERATION_STATE_FAILED
         # A stopped upgrade requires a user's decision.
-        if not has_failed or spec is None or healthy <= most_healthy or operation.HasField("rolling"):
+        if not has_failed or spec is None or is_stalled or operation.HasField("rolling"):
             check_succeeded(operation, lab.format_command("up"))
             return
         report(f"retrying: {operation.error}")
-        most_healthy, operation = healthy, submit_spec(lab, spec)
+        retries, operation = retries + 1, submit_spec(lab, spec)
 
 
 def watch_operation(

@@ -108,16 +108,18 @@ def initialize_fleet(lab: Lab, addresses: LabAddresses) -> None:
         )
 
 
-def claim_context(lab: Lab) -> None:
-    """Write a marker file that records that the CLI context with the lab's name belongs to this lab.
-
-    Raises LabError if the context, with its key, belongs to another fleet.
-    """
+def require_context_name(lab: Lab) -> None:
+    """Raise LabError if the CLI context with the lab's name, and its key, belong to another fleet."""
     if not lab.context_marker.exists() and lab.context.exists():
         raise LabError(
             f"context `{lab.name}` already exists and does not belong to this lab. It was not changed",
             f"Choose another lab name with --name. If you no longer need the existing context, delete {lab.context}",
         )
+
+
+def claim_context(lab: Lab) -> None:
+    """Record that the CLI context with the lab's name belongs to this lab. Raises LabError if the name is taken."""
+    require_context_name(lab)
     lab.directory.mkdir(parents=True, exist_ok=True)
     lab.context_marker.write_text("\n", encoding="ascii")
 

@@ -57,6 +57,13 @@ def has_apparmor() -> bool:
     return Path("/sys/kernel/security/apparmor").is_dir()
 
 
+def is_ufw_enabled() -> bool:
+    """Return whether the ufw firewall is enabled. Unlike `ufw status`, this does not require root."""
+    with suppress(OSError):
+        return b"ENABLED=yes" in Path("/etc/ufw/ufw.conf").read_bytes().splitlines()
+    return False
+
+
 def is_root() -> bool:
     """Return whether this process runs as root, and so may install packages and start daemons."""
     return os.geteuid() == 0

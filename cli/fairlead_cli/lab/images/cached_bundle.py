@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING
 
 from fairlead_cli.builder.builder import BuiltImage, ImageBuilder
 from fairlead_cli.builder.cache import get_default_cache_root
-from fairlead_cli.builder.estimate import BuildCost
+from fairlead_cli.builder.estimate import IMAGE_MEGABYTES, BuildCost
 from fairlead_cli.builder.releases import strip_release_suffix
 from fairlead_cli.lab.images import image_source
 from fairlead_cli.lab.steps import ReportStatus
@@ -57,8 +57,8 @@ class CacheFirstImageSource(image_source.ImageSource):
         """Decide nothing, because the images come from the bundle."""
 
     def estimate_cost(self, names: Sequence[str]) -> BuildCost:
-        """Return no cost, because extracting images from the bundle is fast."""
-        return BuildCost()
+        """Estimate the space of the images that are not cached, without verifying the bundle. Extraction is fast."""
+        return BuildCost(cache_bytes=IMAGE_MEGABYTES * 10**6 * (len(names) - len(self._find_cached(names))))
 
     def list_available(self, names: Sequence[str]) -> list[str]:
         """Return all names without verifying the bundle, because a bundle for a lab contains the optional images."""

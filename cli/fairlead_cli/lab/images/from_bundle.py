@@ -61,8 +61,9 @@ class BundleImageSource(image_source.ImageSource):
         """Decide nothing, because the images come from the bundle."""
 
     def estimate_cost(self, names: Sequence[str]) -> BuildCost:
-        """Return no cost, because extracting images from the bundle is fast."""
-        return BuildCost()
+        """Return the space of the images that are not extracted yet. Extracting them takes no significant time."""
+        entries = select_images(self._bundle, self._drop_missing_addons(names))
+        return BuildCost(cache_bytes=sum(entry.size for entry in entries if not self._get_archive_path(entry).exists()))
 
     def list_available(self, names: Sequence[str]) -> list[str]:
         """Return all names, because nothing is built for a lab that uses a bundle."""

@@ -10,6 +10,7 @@ If Docker's volumes are not accessible (a remote Engine, or not root), each serv
 
 from __future__ import annotations
 
+import re
 import shutil
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
@@ -18,7 +19,7 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 
 from fairlead_cli.builder.builder import BuiltImage, ImageBuilder
-from fairlead_cli.builder.cache import compute_key
+from fairlead_cli.builder.cache import KEY_PATTERN, compute_key
 from fairlead_cli.lab import servers
 from fairlead_cli.lab.host import docker, machine
 from fairlead_cli.lab.host.processes import run_checked, try_command
@@ -142,7 +143,7 @@ def save_to_cache(volumes: Mapping[str, Path], cache_dir: Path) -> bool:
 
 def prune_old_versions(newest: Path) -> None:
     """Remove all but the newest cache directories next to `newest`. Servers keep the files that they have linked."""
-    versions = [path for path in newest.parent.iterdir() if not path.name.startswith(".")]
+    versions = [path for path in newest.parent.iterdir() if re.fullmatch(f"({KEY_PATTERN}-?)+", path.name)]
     for path in sorted(versions, key=lambda version: version.stat().st_mtime, reverse=True)[MAX_CACHED_VERSIONS:]:
         shutil.rmtree(path, ignore_errors=True)
 

@@ -33,13 +33,13 @@ KERNEL_MODULES = ("overlay", "vxlan", "nf_tables")
 
 def require_suitable_host(lab: Lab, build: BuildCost, skipped: Collection[HostCheck]) -> str:
     """Return a status if the checks pass. Otherwise, raise `Refused` with every problem."""
-    process.claim_context(lab)
+    process.require_context_name(lab)
     if problems := list_problems(inspect_host(lab, build), skipped):
         options = " ".join(dict.fromkeys(f"--skip-check {problem.where}" for problem in problems))
         raise Refused(
             "This machine cannot run the lab yet. Nothing was built.",
-            f"Fix the listed problems and run the command again. To skip the failed checks at your own risk, run "
-            f"`{lab.format_command('up')} {options}`.",
+            f"Fix the listed problems and run the command again. To skip the failed checks at your own risk, add "
+            f"`{options}`, or `ARGS='{options}'` with `make lab`.",
             problems,
             Reason.CHECKS_FAILED,
         )
@@ -85,9 +85,12 @@ def list_disk_demands(lab: Lab, build: BuildCost, new_servers: int, docker_root:
         copies = 0 if is_linked else new_servers
         cache_bytes += IMAGE_STORE_BYTES * store_factor if machine.is_root() else 0
         docker_bytes += (copies * IMAGE_STORE_BYTES + NODE_FREE_BYTES) * store_factor + new_servers * SERVER_DATA_BYTES
+    usages = [shutil.disk_usage(path) for path in existing]
+    if usages[0].total == usages[1].total and abs(usages[0].free - usages[1].free) < SERVER_DATA_BYTES:
+        devices[1] = devices[0]  # Btrfs subvolumes have their own device numbers, but share their space
     return tuple(
-        DiskDemand(str(path), device, shutil.disk_usage(parent).free, required)
-        for path, parent, device, required in zip(paths, existing, devices, (cache_bytes, docker_bytes), strict=True)
+        DiskDemand(str(path), device, usage.free, required)
+        for path, usage, device, required in zip(paths, usages, devices, (cache_bytes, docker_bytes), strict=True)
     )
 
 
