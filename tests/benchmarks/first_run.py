@@ -1,8 +1,9 @@
-"""Measures the first run: from a fresh copy of the repository with empty caches to a pod that has run."""
+"""Measures the first run: from a fresh copy of the repository with empty caches until `make lab` exits."""
 
 from __future__ import annotations
 
 import os
+import shutil
 import subprocess
 import tempfile
 import time
@@ -11,6 +12,7 @@ from pathlib import Path
 
 from benchmarks.support.measurement import Measurement
 from fairlead_cli.lab import down
+from fairlead_cli.lab.caches import remove_docker_images
 from fairlead_cli.lab.host.wait import wait_until
 from fairlead_cli.lab.names import Lab
 from fairlead_testing.images.upstream_release import copy_checkout, publish_release
@@ -18,7 +20,9 @@ from fairlead_testing.images.upstream_server import run_upstream_server
 
 LAB = Lab("bench-first", 3)
 DEADLINE_SECONDS = 3600
-CACHE_VARIABLES = ("FAIRLEAD_CACHE", "GOCACHE", "GOMODCACHE", "PIP_CACHE_DIR")
+CACHE_VARIABLES = ("FAIRLEAD_CACHE", "PIP_CACHE_DIR", "UV_CACHE_DIR")
+IGNORED_VARIABLES = ("PYTHONPATH", "GOCACHE", "GOMODCACHE")
+BUDGET_GIGABYTES = 12
 
 
 def measure_with_upstream() -> list[Measurement]:
@@ -38,31 +42,32 @@ def measure_from_source() -> list[Measurement]:
 
 
 def time_first_run(directory: Path, source: str, mirrors: Mapping[str, str]) -> tuple[float, float]:
-    """Run the commands of `make lab` in `directory`/clone, and return the seconds to the first pod and to the end."""
+    """Run `make lab` in `directory`/clone, and return its seconds and the peak bytes that it used on that disk."""
     caches = {name: str(directory / name.lower()) for name in CACHE_VARIABLES}
-    environment = {name: value for name, value in os.environ.items() if name != "PYTHONPATH"} | caches | dict(mirrors)
-    script = f"make .venv/ready && exec .venv/bin/fairlead lab up --name {LAB.name} --from {source}"
+    inherited = {name: value for name, value in os.environ.items() if name not in IGNORED_VARIABLES}
+    command = ["make", "lab", f"ARGS=--name {LAB.name} --from {source}"]
     down.remove_lab(LAB)
-    start = time.perf_counter()
-    with subprocess.Popen(["sh", "-c", script], cwd=directory / "clone", env=environment) as process:
+    remove_docker_images()
+    start, used_bytes = time.perf_counter(), [shutil.disk_usage(directory).used]
+    with subprocess.Popen(command, cwd=directory / "clone", env=inherited | caches | dict(mirrors)) as process:
+
+        def has_exited() -> bool:
+            used_bytes.append(shutil.disk_usage(directory).used)
+            return process.poll() is not None
+
         try:
-            wait_until(
-                lambda: LAB.first_pod_marker.exists() or process.poll() is not None,
-                description="the first pod has run",
-                timeout=DEADLINE_SECONDS,
-                advice=lambda: "See the output above.",
-            )
-            first_pod_seconds = time.perf_counter() - start
-            if process.wait(DEADLINE_SECONDS):
-                raise subprocess.CalledProcessError(process.returncode, script)
-            return first_pod_seconds, time.perf_counter() - start
+            wait_until(has_exited, description="`make lab` exits", timeout=DEADLINE_SECONDS, advice=lambda: "See above")
+            if process.returncode:
+                raise subprocess.CalledProcessError(process.returncode, command)
+            return time.perf_counter() - start, max(used_bytes) - used_bytes[0]
         finally:
             process.terminate()
             down.remove_lab(LAB)
 
 
-def _format_measurements(case: str, budget_minutes: float, seconds: tuple[float, float]) -> list[Measurement]:
+def _format_measurements(case: str, budget_minutes: float, result: tuple[float, float]) -> list[Measurement]:
+    seconds, peak_bytes = result
     return [
-        Measurement(f"First pod {case}", "min", budget_minutes, (seconds[0] / 60,)),
-        Measurement(f"All add-ons {case}", "min", 0, (seconds[1] / 60,), "The cluster is usable in the meantime"),
+        Measurement(f"First `make lab` {case}", "min", budget_minutes, (seconds / 60,)),
+        Measurement(f"Peak disk space {case}", "GB", BUDGET_GIGABYTES, (peak_bytes / 1e9,)),
     ]
