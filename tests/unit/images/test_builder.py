@@ -22,7 +22,7 @@ from fairlead_wire.errors import Invalid
 FAKE_GO_SCRIPT = """#!/bin/sh
 case $1 in
 env) echo $FAKE_GO_VERSION; echo amd64 ;;
-list) [ "$2" = -m ] && exec pwd; echo errors; echo example.com/tool/part; echo example.com/tool/v3 ;;
+list) [ "$2" = -m ] && exec pwd; [ "$6" = -export ] && exec cat exports; echo errors; echo example.com/tool/part ;;
 build)
     [ "$7" = net/http ] && exit
     echo "go: downloading example.com/tool v3.0.0"
@@ -86,6 +86,19 @@ def test_progress_reports_compiled_packages_and_completion(checkout: Path) -> No
         "3 of 3 packages",
     ]
     assert (updates[-1].step, updates[-1].detail, updates[-1].finished) == ("thing", "built", True)
+
+
+def test_unshared_packages_are_deleted_only_from_our_own_go_cache(checkout, monkeypatch) -> None:
+    monkeypatch.setattr(build, "UNSHARED_PREFIX", "example.com/")
+    monkeypatch.delenv("GOCACHE", raising=False)
+    monkeypatch.setenv("FAIRLEAD_CACHE", str(checkout.parent / "cache"))
+    own, foreign = Path(toolchain.build_go_environment()["GOCACHE"], "part-d"), checkout / "part-d"
+    own.parent.mkdir(parents=True, exist_ok=True)
+    own.touch()
+    foreign.touch()
+    (checkout / "deploy/images/go/tool/exports").write_text(f"{own}\n{foreign}\n", encoding="utf-8")
+    make_builder(checkout).build()
+    assert (own.exists(), foreign.exists()) == (False, True)
 
 
 def test_default_plan_excludes_on_demand_images(checkout: Path) -> None:
