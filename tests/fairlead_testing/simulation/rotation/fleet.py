@@ -45,7 +45,7 @@ class RotationFleet(UpgradeFleet):
 
     def read_files(self, path: str) -> set[bytes]:
         """Return the different contents that a file has on the servers."""
-        return {server.host.files[path].content for server in self.servers if path in server.host.files}
+        return {server.host.files[path].content for server in self._list_members() if path in server.host.files}
 
     def _create_server(self, number: int) -> SimulatedServer:
         server = super()._create_server(number)
@@ -71,8 +71,12 @@ class RotationFleet(UpgradeFleet):
         if action.kind is ActionKind.REWRITE_SECRETS:
             self.stored_keys = {key_ids[0] for key_ids in self.list_encryption_keys()}
 
+    def _list_members(self) -> list[SimulatedServer]:
+        """Return the servers to which the invariants apply."""
+        return [node.server for node in self.nodes if node.is_powered]
+
     def _list_running(self, component: str) -> Iterator[tuple[FakeContainer, Files]]:
-        for server in (node.server for node in self.nodes if node.is_powered):
+        for server in self._list_members():
             for container in server.engine.all():
                 files = self._loaded.get((server.name, container.id))
                 if container.component == component and container.status is ContainerStatus.RUNNING and files:
@@ -103,7 +107,7 @@ class RotationFleet(UpgradeFleet):
         for name, path in paths.CA_FILES.items():
             readers = (component for component, ca in _READS_CA_AT_STARTUP.items() if ca == name)
             loaded = {files[path] for component in readers for _, files in self._list_running(component)}
-            for server in self.servers:
+            for server in self._list_members():
                 for spec in server.loop.view.assignment.certificates if hasattr(server, "loop") else ():
                     file = server.host.files.get(spec.path) if spec.authority == name else None
                     bundles = self.read_files(path) | loaded if file and file.content else ()

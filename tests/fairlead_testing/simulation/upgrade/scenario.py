@@ -40,7 +40,7 @@ class UpgradeScenario(RestoreScenario):
 
     def __init__(self, directory: Path, servers: int, control_planes: int, seed: int) -> None:
         super().__init__(directory, servers, control_planes, has_workers=True, seed=seed)
-        self.intent = self._original = _change_spec(self.intent, kubernetes=OLD)
+        self.intent = self._original = change_spec(self.intent, kubernetes=OLD)
         self._faults_end = 0.0
 
     def _create_fleet(self, schedule: Schedule, directory: Path) -> UpgradeFleet:
@@ -59,7 +59,7 @@ class UpgradeScenario(RestoreScenario):
 
     async def upgrade(self, **settings: Any) -> None:
         """Apply the original spec with the new version and further settings."""
-        intent = _change_spec(self._original, kubernetes=NEW, **settings)
+        intent = change_spec(self._original, kubernetes=NEW, **settings)
         source = clusters_pb2.ClusterSource(spec_yaml=intent.spec_yaml, files=dict(intent.files))
         request = clusters_pb2.ApplyClusterRequest(source=source, request_id=self._next_id(), skip_checks=["reachable"])
         self._acknowledge(intent, (await self._call(ClusterServiceStub, "ApplyCluster", request)).revision)
@@ -150,7 +150,7 @@ class UpgradeScenario(RestoreScenario):
         await self.fleet.advance_time(max(0.0, self._faults_end + 1.0 - asyncio.get_running_loop().time()))
 
 
-def _change_spec(intent: Intent, **settings: Any) -> Intent:
+def change_spec(intent: Intent, **settings: Any) -> Intent:
     return replace(intent, spec_yaml=yaml.safe_dump(deep_merge(yaml.safe_load(intent.spec_yaml), {"spec": settings})))
 
 

@@ -1,0 +1,1 @@
+"""The simulation in which operations interrupt each other."""

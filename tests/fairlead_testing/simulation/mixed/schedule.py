@@ -1,0 +1,72 @@
+"""Schedules of operations and interruptions. A step names a method of `MixedScenario`, a phase or a delay."""
+
+from __future__ import annotations
+
+from contextlib import nullcontext
+from pathlib import Path
+from random import Random
+
+from fairlead_testing.simulation.mixed.scenario import MixedScenario, ignore_refusal
+from fairlead_testing.simulation.restore.scenario import run_scenario
+from fairlead_testing.simulation.rotation import scenario as rotation
+from fairlead_testing.simulation.upgrade import scenario as upgrade
+
+PHASES_BY_OPERATION = {
+    "start_upgrade": upgrade.PHASES,
+    "start_rollback": ("undo-controllers", "undo-apiservers"),
+    "start_rotation": rotation.PHASES,
+    "start_rotation_undo": rotation.UNDO_PHASES,
+    "start_renewal": ("renew",),
+    "start_reboot": ("reboot",),
+    "start_restore": ("stage", "stop-etcd", "save", "switch", "start-etcd", "reconcile-objects", "start-apiservers"),
+}
+_ON_ANY_CLUSTER = (
+    "restore_oldest",
+    "restore_newest",
+    "abort_restore",
+    "restore_controller",
+    "restore_controller_later",
+    "apply_urgently",
+)
+_LOSSES = ("lose_quorum", "lose_node")
+INTERRUPTIONS = (*_ON_ANY_CLUSTER, *_LOSSES)
+
+
+def generate_steps(seed: int) -> str:
+    """Return a random schedule with one or two operations, each of which is interrupted once or twice."""
+    random, steps = Random(seed), []
+    for _ in range(random.choice((1, 1, 2))):
+        operation = random.choice((*PHASES_BY_OPERATION, "start_upgrade", "start_rotation"))
+        steps += ["settle", *random.sample(("save_snapshot", "save_backup"), random.randrange(3))] if steps else []
+        steps += [f"?{operation}", f"@{random.choice(PHASES_BY_OPERATION[operation])}"]
+        for _ in range(random.choice((1, 2))):
+            can_lose = not any("lose" in step for step in steps) and random.random() < 0.08
+            interruption = random.choice(_LOSSES if can_lose else _ON_ANY_CLUSTER)
+            steps += [f"+{random.choice((0, 0.3, 1, 3))}", f"?{interruption}"]
+    return " ".join(steps)
+
+
+def run_steps(steps: str, directory: Path, seed: int = 1, servers: int = 2) -> None:
+    """Run a schedule and check the result. `@PHASE` and `+SECONDS` wait, and a `?STEP` may be refused.
+
+    The cluster has three control plane nodes if it has the servers, which a schedule with a loss always does.
+    """
+
+    async def run(scenario: MixedScenario) -> None:
+        for step in f"save_snapshot save_backup {steps} settle".split():
+            scenario.fleet.trace.add_line("step", step)
+            if step.startswith("@"):
+                await scenario.reach(step[1:])
+            elif step.startswith("+"):
+                await scenario.fleet.advance_time(float(step))
+            else:
+                with ignore_refusal() if step.startswith("?") else nullcontext():
+                    await getattr(scenario, step.removeprefix("?"))()
+
+    servers = 4 if "lose_node" in steps else max(servers, 3) if "lose_quorum" in steps else servers
+    run_scenario(lambda: MixedScenario(directory, servers, 3 if servers >= 3 else 1, seed), run, directory)
+
+
+def run_seed(seed: int, directory: Path) -> None:
+    """Run a random schedule. Most have one server, because the cost grows faster than the number of servers."""
+    run_steps(generate_steps(seed), directory, seed, {0: 3, 1: 2, 2: 2}.get(seed % 12, 1))

@@ -1,0 +1,54 @@
+"""Operations that interrupt each other, with the real controller and agents."""
+
+from __future__ import annotations
+
+import shutil
+
+import pytest
+
+from fairlead_cli.lab.steps import run_steps
+from fairlead_testing.simulation.mixed.schedule import INTERRUPTIONS, PHASES_BY_OPERATION, run_seed
+
+pytestmark = pytest.mark.slow
+UPGRADED = "start_upgrade settle"
+REGRESSIONS = {
+    "aborted-restore-keeps-rotation": f"{UPGRADED} start_rotation @reissue abort_restore",
+    "restore-during-rotation-keeps-etcd-version": f"{UPGRADED} start_rotation @await-drop restore_oldest",
+    "restore-stops-rotation": "start_rotation @reissue restore_newest +20",
+    "older-backup-does-not-downgrade": f"{UPGRADED} restore_controller",
+    "backup-does-not-repeat-upgrade": "start_upgrade restore_controller_later",
+    "backup-does-not-repeat-restore": "start_restore restore_controller_later",
+    "change-before-upgrade-approval": "start_upgrade @await-finalize apply_urgently",
+    "change-before-rotation-approval": "start_rotation @await-drop apply_urgently",
+    "repair-before-upgrade-approval": "start_upgrade @await-finalize lose_node",
+    "restore-across-minors-keeps-spec": f"{UPGRADED} apply_urgently settle restore_oldest",
+}
+
+
+@pytest.mark.parametrize("name", REGRESSIONS)
+def test_known_combination(tmp_path, name):
+    run_steps(REGRESSIONS[name], tmp_path, servers=1)
+
+
+@pytest.mark.matrix
+@pytest.mark.parametrize("interruption", INTERRUPTIONS)
+@pytest.mark.parametrize(
+    ("operation", "phase"), [(name, phase) for name, phases in PHASES_BY_OPERATION.items() for phase in phases]
+)
+def test_each_phase_survives_each_interruption(tmp_path, operation, phase, interruption):
+    crosses_minors = interruption in ("restore_oldest", "abort_restore")
+    history = UPGRADED if crosses_minors and operation not in ("start_upgrade", "start_rollback") else ""
+    run_steps(f"{history} {operation} @{phase} ?{interruption}", tmp_path)
+
+
+@pytest.mark.parametrize("seed", range(1, 9))
+def test_sample_schedule(tmp_path, seed):
+    run_seed(seed, tmp_path)
+
+
+@pytest.mark.exhaustive
+@pytest.mark.timeout(1800)
+def test_random_schedules(tmp_path, seeds):
+    for seed in seeds:
+        run_seed(seed, tmp_path / f"seed-{seed}")
+        shutil.rmtree(tmp_path / f"seed-{seed}")
