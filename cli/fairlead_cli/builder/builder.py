@@ -24,7 +24,7 @@ from fairlead_cli.builder.cache import BuildCache, get_default_cache_root
 from fairlead_cli.builder.cache_keys import CacheKeys
 from fairlead_cli.builder.estimate import BuildCost, RemainingWork, estimate_cost, list_step_costs
 from fairlead_cli.builder.go import toolchain
-from fairlead_cli.builder.locks import WHOLE_CACHE, lock_entry
+from fairlead_cli.builder.locks import WHOLE_CACHE, lock_entry, use_cache
 from fairlead_cli.builder.parallel import BuildRun
 from fairlead_cli.builder.plan import ImageOrigin, PlannedImage, list_needed_binaries, plan_builds
 from fairlead_cli.builder.provenance import Provenance, read_provenance
@@ -164,7 +164,7 @@ class ImageBuilder:
         """Return the path of a Go program such as kubectl, downloading or compiling it if it is not cached."""
         binary = self._find_binary(name, release)
         programs = self._assemblers[self._decide_source((), [binary])].programs
-        with lock_entry(self.cache, WHOLE_CACHE, lambda: None, shared=True):
+        with use_cache(self.cache):
             return programs.obtain(binary, BuildRun(self._report, self._clock))
 
     def get_program_provenance(self, name: str, release: str = "") -> Provenance:
@@ -174,7 +174,8 @@ class ImageBuilder:
 
     def ensure_toolchain(self) -> toolchain.GoToolchain:
         """Return the Go toolchain of Kubernetes, installing it if needed."""
-        return self._assemblers["source"].programs.ensure_toolchain(KUBERNETES, BuildRun(self._report, self._clock))
+        with use_cache(self.cache):
+            return self._assemblers["source"].programs.ensure_toolchain(KUBERNETES, BuildRun(self._report, self._clock))
 
     def _create_assembler(self, source: ImageSource) -> ImageAssembler:
         variant = BuildVariant(self.recipes, source, self.architecture)

@@ -25,7 +25,7 @@ def lock_entry(cache: BuildCache, name: str, on_wait: Callable[[], None], *, sha
     path = cache.root / "locks" / name
     path.parent.mkdir(parents=True, exist_ok=True)
     deadline = time.monotonic() + LOCK_TIMEOUT_SECONDS
-    with path.open("a") as file:
+    with path.open("a+") as file:  # on NFS, a shared lock needs read access
         while True:
             with contextlib.suppress(BlockingIOError):
                 fcntl.flock(file, (fcntl.LOCK_SH if shared else fcntl.LOCK_EX) | fcntl.LOCK_NB)
@@ -38,3 +38,8 @@ def lock_entry(cache: BuildCache, name: str, on_wait: Callable[[], None], *, sha
             on_wait()
             time.sleep(POLL_INTERVAL_SECONDS)
         yield
+
+
+def use_cache(cache: BuildCache) -> contextlib.AbstractContextManager[None]:
+    """Keep `fairlead lab cache` from deleting anything while a command uses the cache."""
+    return lock_entry(cache, WHOLE_CACHE, lambda: None, shared=True)

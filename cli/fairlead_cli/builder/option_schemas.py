@@ -23,6 +23,7 @@ from fairlead_cli.builder.builder import ImageBuilder
 from fairlead_cli.builder.go import build
 from fairlead_cli.builder.go.toolchain import GoToolchain
 from fairlead_cli.builder.help_text import parse_feature_gates, parse_flags, parse_logged_flags
+from fairlead_cli.builder.locks import use_cache
 from fairlead_cli.builder.recipe import RecipeCatalog
 from fairlead_cli.builder.releases import KUBERNETES
 from fairlead_cli.images import archive
@@ -88,7 +89,7 @@ def generate_release_schemas(builder: ImageBuilder, release: str) -> dict[str, A
     images = {components[name]: (image.images[0], image.archive) for name, image in builder.build(components).items()}
     step = StepReporter("option schemas", ignore_progress, time.monotonic)
     configuration = query_fields_and_gates(builder.recipes, release, builder.ensure_toolchain(), step)
-    with builder.cache.create_scratch_dir() as scratch:
+    with use_cache(builder.cache), builder.cache.create_scratch_dir() as scratch:
         return generate_schemas(images, configuration, scratch, step)
 
 

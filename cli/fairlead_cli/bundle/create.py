@@ -11,6 +11,7 @@ from pathlib import Path
 from typing import IO
 
 from fairlead_cli.builder.builder import BuiltImage, ImageBuilder
+from fairlead_cli.builder.locks import use_cache
 from fairlead_cli.builder.provenance import Provenance
 from fairlead_cli.builder.releases import strip_release_suffix
 from fairlead_cli.bundle import atomic_output, release, tarball
@@ -55,7 +56,8 @@ def create_bundle(
     """
     inputs: list[InputImage] = []
     programs: list[InputProgram] = []
-    with next(iter(builders.values())).cache.create_scratch_dir() as scratch:
+    cache = next(iter(builders.values())).cache
+    with use_cache(cache), cache.create_scratch_dir() as scratch:
         for platform, builder in builders.items():
             built = builder.build(release.list_release_recipes(kubernetes, builder.recipes, for_lab=for_lab))
             inputs += [_require_platform(image, platform) for image in read_input_images(built.values(), scratch)]

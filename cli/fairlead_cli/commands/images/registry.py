@@ -12,6 +12,7 @@ import typer
 
 from fairlead.api.v1 import images_pb2
 from fairlead_cli.builder.cache import BuildCache, get_default_cache_root
+from fairlead_cli.builder.locks import use_cache
 from fairlead_cli.client import Client
 from fairlead_cli.framework.options import run_with_client
 from fairlead_cli.framework.output import (
@@ -209,7 +210,7 @@ def upload_result_to_plain(result: UploadResult) -> dict[str, object]:
 def _push_image(context: typer.Context, docker: EngineImages, name: str, reference: str) -> UploadResult:
     """Export an image from a Docker Engine and upload it to the fleet's registry, showing progress."""
     cache = BuildCache(get_default_cache_root(os.environ, Path.home()))
-    with cache.create_scratch_dir() as scratch, show_progress(EscapingConsole(stderr=True)) as report:
+    with use_cache(cache), cache.create_scratch_dir() as scratch, show_progress(EscapingConsole(stderr=True)) as report:
         step = StepReporter("push", report, time.monotonic)
         step.update(f"exporting from {docker.host}")
         image = _export_image(docker, name, scratch)

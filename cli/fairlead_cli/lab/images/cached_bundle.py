@@ -58,7 +58,9 @@ class CacheFirstImageSource(image_source.ImageSource):
 
     def estimate_cost(self, names: Sequence[str]) -> BuildCost:
         """Estimate the space of the images that are not cached, without verifying the bundle. Extraction is fast."""
-        return BuildCost(cache_bytes=IMAGE_MEGABYTES * 10**6 * (len(names) - len(self._find_cached(names))))
+        archives = (self._builder.cache.root / "images").glob("*-bundled-*.tar")
+        extracted = {path.name.partition("-bundled-")[0] for path in archives}
+        return BuildCost(cache_bytes=IMAGE_MEGABYTES * 10**6 * len({*names} - {*extracted, *self._find_cached(names)}))
 
     def list_available(self, names: Sequence[str]) -> list[str]:
         """Return all names without verifying the bundle, because a bundle for a lab contains the optional images."""

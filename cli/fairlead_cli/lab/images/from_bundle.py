@@ -62,7 +62,8 @@ class BundleImageSource(image_source.ImageSource):
 
     def estimate_cost(self, names: Sequence[str]) -> BuildCost:
         """Return the space of the images that are not extracted yet. Extracting them takes no significant time."""
-        entries = select_images(self._bundle, self._drop_missing_addons(names))
+        archived = [name for name in self._drop_missing_addons(names) if name not in image_source.HOST_IMAGES]
+        entries = map(self._get_entry, archived)
         return BuildCost(cache_bytes=sum(entry.size for entry in entries if not self._get_archive_path(entry).exists()))
 
     def list_available(self, names: Sequence[str]) -> list[str]:

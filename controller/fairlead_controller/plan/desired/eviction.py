@@ -34,7 +34,8 @@ def find_eviction_thresholds(config: ClusterConfig, pool_name: str) -> EvictionT
     configured = {signal: value for signal, _, value in flag_entries} or options.config.get("evictionHard")
     if not isinstance(configured, Mapping):
         return DEFAULT_THRESHOLDS
-    values = {name: str(configured.get(f"{name}.available")) for name in ("nodefs", "imagefs")}
+    omitted = "0" if flag_entries or options.config.get("mergeDefaultEvictionSettings") is False else None
+    values = {name: str(configured.get(f"{name}.available", omitted)) for name in ("nodefs", "imagefs")}
     # Revisions from older versions of Fairlead were stored without validating these values.
     return EvictionThresholds(**{name: value for name, value in values.items() if _THRESHOLD.fullmatch(value)})
 
