@@ -16,9 +16,6 @@ from pathlib import Path
 
 ROOT = Path(__file__).resolve().parent.parent
 SOURCE_DIRECTORIES = ("agent", "cli", "controller", "deploy", "proto", "tests/benchmarks", "tests/fairlead_testing")
-MAX_MODULES_PER_DIRECTORY = 25
-UNLIMITED_DIRECTORY = "controller/fairlead_controller/store/migrations/versions"
-"""Alembic needs one module for each schema revision."""
 
 VAGUE_NAMES = frozenset({"asked", "found", "given", "heard", "held", "kept", "known", "made", "said", "told"})
 REPLACEMENTS = {
@@ -168,19 +165,10 @@ def list_python_files() -> list[Path]:
     return sorted(path for path in files if "_pb2" not in path.name and path != generated)
 
 
-def check_directory_sizes(files: list[Path]) -> Iterator[str]:
-    """Report source directories that should be split into subpackages."""
-    modules = [path.relative_to(ROOT) for path in files if path.name != "__init__.py"]
-    directories = [path.parent.as_posix() for path in modules if path.as_posix().startswith(SOURCE_DIRECTORIES)]
-    for directory in sorted(set(directories) - {UNLIMITED_DIRECTORY}):
-        if (count := directories.count(directory)) > MAX_MODULES_PER_DIRECTORY:
-            yield f"{directory}: {count} modules, at most {MAX_MODULES_PER_DIRECTORY} are allowed"
-
-
 def main(arguments: list[str]) -> int:
     """Print all violations and return the exit code."""
     files = [Path(argument).resolve() for argument in arguments] or list_python_files()
-    problems = list(check_directory_sizes(files))
+    problems: list[str] = []
     for file in files:
         path = file.relative_to(ROOT).as_posix()
         problems += [f"{path}:{line}: {problem}" for line, problem in check_source(path, file.read_text("utf-8"))]

@@ -30,6 +30,7 @@ from fairlead_agent.components.probes import HostProber
 from fairlead_agent.components.restore.etcd_data import HostEtcdData
 from fairlead_agent.components.restore.etcdutl import ContainerEtcdutl
 from fairlead_agent.components.restore.former_member import FormerMemberMonitor, query_peer
+from fairlead_agent.components.restore.objects import RestoredObjects
 from fairlead_agent.components.secret_rewrites.rewriter import ClusterSecretRewriter
 from fairlead_agent.config import (
     APISERVER_CA,
@@ -395,6 +396,7 @@ async def _build_agent(config: AgentSettings, exit_stack: AsyncExitStack) -> _Ag
         etcd_data,
         rebooter,
         secrets,
+        RestoredObjects(secrets.apiserver, lambda: loop.view.assignment.objects).perform,
         ownership=ownership,
     )
     loop = AgentLoop(worker, policy, persistent, save_state, reporter, event_queue, clock)

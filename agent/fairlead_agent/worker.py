@@ -73,7 +73,7 @@ from fairlead_agent.runtime.port import (
 )
 from fairlead_wire.errors import FairleadError, Unreachable
 from fairlead_wire.kubernetes.prune_rules import REMOVED_FROM_MANIFESTS
-from fairlead_wire.protocol.actions import ActionKind
+from fairlead_wire.protocol.actions import Action, ActionKind
 from fairlead_wire.protocol.snapshots import Snapshot
 from fairlead_wire.protocol.task import TaskSpec
 from fairlead_wire.util.cancellation import is_cancelled
@@ -123,6 +123,7 @@ class Worker:
     etcd_data: EtcdData | None = None
     rebooter: Rebooter | None = None
     secrets: SecretRewriter | None = None
+    reconcile_objects: Callable[[Action], Awaitable[None]] | None = None
     ownership: OwnershipReconciler | None = None
 
     async def perform(self, instruction: Instruction) -> Outcome:
@@ -233,6 +234,11 @@ class Worker:
             if self.secrets is None:
                 raise PermanentFailure("this agent cannot rewrite Secrets")
             await self.secrets.perform(instruction.action)
+            return ()
+        if instruction.action.kind is ActionKind.RECONCILE_OBJECTS:
+            if self.reconcile_objects is None:
+                raise PermanentFailure("this agent cannot reconcile restored objects")
+            await self.reconcile_objects(instruction.action)
             return ()
         if self.etcd_data is None:
             raise PermanentFailure("this agent cannot change etcd data")

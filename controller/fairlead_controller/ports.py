@@ -23,6 +23,7 @@ from fairlead_controller.model.fleet_image import (
 from fairlead_controller.model.preflight import InspectionResult
 from fairlead_controller.model.seed import Seed
 from fairlead_wire.errors import Unreachable
+from fairlead_wire.protocol.actions import Reconciliation
 from fairlead_wire.protocol.assignment import Assignment, Observation, Subject
 from fairlead_wire.protocol.inspection import InspectHost
 from fairlead_wire.protocol.usage import Usage
@@ -337,7 +338,9 @@ class Backups(Protocol):
         """Yield a snapshot's content from an intact copy. Raises `FairleadError` if no copy can be read."""
         ...
 
-    async def compare(self, record: SnapshotRecord, node_id: str) -> SnapshotComparison:
+    async def compare(
+        self, record: SnapshotRecord, node_id: str, settings: Reconciliation | None = None
+    ) -> SnapshotComparison:
         """Start a snapshot in a temporary etcd on a control plane node, and compare it with that node's member."""
         ...
 

@@ -6,14 +6,13 @@ import shutil
 
 import pytest
 
-from fairlead_cli.lab.steps import run_steps
-from fairlead_testing.simulation.mixed.schedule import INTERRUPTIONS, PHASES_BY_OPERATION, run_seed
+from fairlead_testing.simulation.mixed.schedule import INTERRUPTIONS, PHASES_BY_OPERATION, run_seed, run_steps
 
 pytestmark = pytest.mark.slow
 UPGRADED = "start_upgrade settle"
 REGRESSIONS = {
     "aborted-restore-keeps-rotation": f"{UPGRADED} start_rotation @reissue abort_restore",
-    "restore-during-rotation-keeps-etcd-version": f"{UPGRADED} start_rotation @await-drop restore_oldest",
+    "restore-during-rotation-keeps-etcd-version": f"{UPGRADED} start_renewal restore_oldest",
     "restore-stops-rotation": "start_rotation @reissue restore_newest +20",
     "older-backup-does-not-downgrade": f"{UPGRADED} restore_controller",
     "backup-does-not-repeat-upgrade": "start_upgrade restore_controller_later",

@@ -16,7 +16,7 @@ from fairlead_controller.api.actions.forget_node import RECONNECT_GRACE_SECONDS
 from fairlead_controller.model.operation import OperationState
 from fairlead_controller.model.phased_operation import AWAITING_CONFIRMATION, ROLLING_BACK
 from fairlead_controller.plan.catalog import APISERVER, ETCD
-from fairlead_controller.plan.phases import tables
+from fairlead_controller.plan.operations.restore import tables
 from fairlead_testing.simulation.restore.scenario import RestoreScenario, run_restore_scenario
 from fairlead_wire.protocol.grpc_status import from_rpc_error
 from fairlead_wire.reasons import Reason

@@ -18,7 +18,7 @@ from fairlead_controller.model.phased_operation import (
     PhasedOperation,
     RestoreSettings,
 )
-from fairlead_controller.plan.phases import restore_assignments, tables
+from fairlead_controller.plan.operations.restore import restore_assignments, tables
 from fairlead_testing.simulation.fleet import SimulationFailure
 from fairlead_testing.simulation.restore.crashes import Party, crash_after_rename, crash_in_phases
 from fairlead_testing.simulation.restore.scenario import RestoreScenario, run_restore_scenario

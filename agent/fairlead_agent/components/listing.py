@@ -6,6 +6,7 @@ import asyncio
 import json
 import re
 from collections.abc import Callable, Mapping
+from pathlib import Path
 from typing import Any
 from urllib.parse import quote, urlencode
 
@@ -36,6 +37,7 @@ _TYPE_SELECTOR = "type=kubernetes.io/service-account-token"
 _METADATA_ONLY = "application/json;as=PartialObjectMetadataList;g=meta.k8s.io;v=v1"
 _LAST_APPLIED = "kubectl.kubernetes.io/last-applied-configuration"
 _DEPRECATED_API_SERIES = re.compile(r"^apiserver_requested_deprecated_apis\{(.*)\} 1$", re.MULTILINE)
+_VOLUME_DIRECTORY = re.compile("pvc-[0-9a-f-]{35}[0-9a-f]_[a-z0-9-]+_[a-z0-9.-]+")
 _LABEL = re.compile(r'(\w+)="([^"]*)"')
 
 
@@ -54,12 +56,16 @@ class ObjectLister:
         paths: HostPaths | None = None,
     ) -> None:
         self._calls = HttpCalls(Endpoint(host, port, ca=ca, certificate=certificate), paths, "listing")
+        self._paths = paths or HostPaths()
 
     async def list_page(self, query: listing_pb2.ListObjects) -> listing_pb2.ObjectPage:
         """Return the next page of a Kubernetes object list, with fewer objects if they are large.
 
         Raises HostFailure.
         """
+        if query.resource == "volumedirectories":
+            directories = await asyncio.to_thread(_list_volume_directories, self._paths.resolve(query.field_selector))
+            return listing_pb2.ObjectPage(items=json.dumps(directories))
         limit, is_secret = PAGE_SIZE, query.resource == TOKEN_SECRETS
         accept, trim = (_METADATA_ONLY, _keep_only_name) if is_secret else ("application/json", _trim_metadata)
         while limit:
@@ -100,6 +106,17 @@ def parse_deprecated_apis(metrics: str) -> listing_pb2.DeprecatedApis:
             for labels in series
         ]
     )
+
+
+def _list_volume_directories(root: Path) -> list[dict[str, Any]]:
+    """Return the volume directories of a storage add-on. The pattern keeps all other file names on the host private."""
+    try:
+        paths = [path for path in root.iterdir() if _VOLUME_DIRECTORY.fullmatch(path.name)]
+        return [{"name": path.name, "changed": path.lstat().st_ctime} for path in paths]
+    except FileNotFoundError:
+        return []
+    except OSError as error:
+        raise HostFailure(f"cannot list the volume directories: {error.strerror}") from None
 
 
 def _build_target(query: listing_pb2.ListObjects, limit: int) -> str:

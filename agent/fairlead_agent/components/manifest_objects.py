@@ -8,8 +8,15 @@ from dataclasses import dataclass
 from typing import Any
 
 from fairlead_agent.components.field_ownership import MANAGER, REPLICAS, Fields, get_owned_fields, rewrite_owners
-from fairlead_agent.components.http_calls import HttpCalls
-from fairlead_wire.kubernetes.annotations import JOB_VERSION, MANIFESTS, OWNER, RUN_ONCE
+from fairlead_agent.components.http_calls import Client
+from fairlead_wire.kubernetes.annotations import (
+    JOB_VERSION,
+    MANIFESTS,
+    OWNER,
+    RUN_ONCE,
+    SUSPENDED_BY_RESTORE,
+    is_suspended_by_restore,
+)
 from fairlead_wire.kubernetes.object_fields import get_annotations, get_field, get_group_and_kind, get_list
 from fairlead_wire.kubernetes.prune_rules import (
     PRUNE,
@@ -54,7 +61,7 @@ class _LastApply:
 class ManifestApplier:
     """Applies and prunes the objects of user manifests, with safeguards against losing data."""
 
-    def __init__(self, calls: HttpCalls) -> None:
+    def __init__(self, calls: Client) -> None:
         self._calls = calls
         self._applied: dict[str, _LastApply] = {}
 
@@ -69,9 +76,12 @@ class ManifestApplier:
         """
         desired, last = json.loads(spec.manifest), self._applied.get(spec.path)
         is_changed = last is None or last.manifest != spec.manifest
-        needs_live = is_changed or desired["kind"] == "PersistentVolume" or get_field(desired, "spec", "replicas")
+        needs_live = (
+            is_changed or desired["kind"] in ("PersistentVolume", "Job") or get_field(desired, "spec", "replicas")
+        )
         live = await self._get_object(spec.path) if needs_live else None
         if live is not None:
+            desired = suspend_job(desired) if is_suspended_by_restore(live) else desired
             _check_reclaim_policy(live, desired)
             is_autoscaled = await self._is_autoscaled(live, desired)
             if is_autoscaled:
@@ -186,6 +196,12 @@ class ManifestApplier:
             raise ApiServerError(status, text)
         response: Object = json.loads(text)
         return response
+
+
+def suspend_job(job: Object) -> dict[str, Any]:
+    """Return a Job's manifest or patch with the fields that suspend it after a restore."""
+    metadata = {**job.get("metadata", {}), "annotations": {**get_annotations(job), SUSPENDED_BY_RESTORE: "true"}}
+    return {**job, "metadata": metadata, "spec": {**job.get("spec", {}), "suspend": True}}
 
 
 def _check_reclaim_policy(live: Object, desired: Object) -> None:

@@ -7,6 +7,7 @@ from typing import Any
 from urllib.parse import urlencode
 
 from fairlead_agent.components.http_errors import shorten_to_line
+from fairlead_wire.kubernetes.annotations import is_suspended_by_restore
 
 Object = Mapping[str, Any]
 
@@ -66,8 +67,9 @@ def _check_daemon_set(live: Object, pods: Sequence[Object]) -> str:
 
 
 def _check_job(live: Object, pods: Sequence[Object]) -> str:
-    """Return a problem unless the Job has completed."""
-    return "" if _get_condition(live, "Complete").get("status") == "True" else "not completed yet"
+    """Return a problem unless the Job has completed, or may have completed before a restore."""
+    is_done = _get_condition(live, "Complete").get("status") == "True" or is_suspended_by_restore(live)
+    return "" if is_done else "not completed yet"
 
 
 def _check_api_service(live: Object, pods: Sequence[Object]) -> str:

@@ -34,6 +34,8 @@ def plan_checks(view: View, now: Moment) -> Iterator[Instruction]:
         and view.is_lane_free(JoinPodNetwork.LANE, now)
     ):
         yield JoinPodNetwork(address)
+    if view.is_restoring:
+        return
     if view.checks_due > now.monotonic or not view.is_lane_free(RunChecks.LANE, now) or not _can_start_checks(view):
         return
     if ready := tuple(check for check in checks if _has_source_address(view, check)):
@@ -96,6 +98,8 @@ def observe_checks(view: View) -> Iterator[Observation]:
         status = view.check_statuses.get(check.name)
         if refusal:
             yield _build_observation(check, TaskState.FAILED, refusal)
+        elif view.is_restoring:
+            yield _build_observation(check, TaskState.STARTING, "waiting for the restore")
         elif join_failure is not None and check.source:
             yield _build_observation(check, TaskState.PENDING, join_failure.message)
         elif status is not None and (status.state is not TaskState.STARTING or status.misses > 1):

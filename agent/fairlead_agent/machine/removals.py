@@ -29,6 +29,8 @@ def plan_object_applies(view: View, now: Moment) -> Iterator[Instruction]:
         return
     if view.assignment.revision < view.announced_revision or now.monotonic < view.hold_until:
         return  # other control plane nodes may have written newer versions
+    if view.is_restoring:
+        return  # a Job would be created before the restore has suspended it
     paths_being_removed = {
         instruction.removal.path for instruction in view.in_flight.values() if isinstance(instruction, RemoveObject)
     }

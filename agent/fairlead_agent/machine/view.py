@@ -320,6 +320,11 @@ class View:
         """Whether the node is leaving its cluster, so that the host is restored and no files are maintained."""
         return any(removal.kind is RemovalKind.HOST for removal in self.assignment.removals)
 
+    @property
+    def is_restoring(self) -> bool:
+        """Whether a restore keeps the cluster's controllers stopped, which start last."""
+        return "kube-controller-manager" in self.assignment.stopped
+
     def is_stopped(self, component: str) -> bool:
         """Return whether a component must not run now."""
         return component in self.persistent.stopped

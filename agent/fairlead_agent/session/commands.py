@@ -16,7 +16,8 @@ from fairlead_agent.inspection.response import InspectionResponder
 from fairlead_agent.machine.view import PersistentState
 from fairlead_agent.runtime.port import RuntimeFailure
 from fairlead_agent.upgrade.handler import UpgradeHandler
-from fairlead_agent.verification.verifier import SnapshotVerifier
+from fairlead_agent.verification.verifier import PreviewRequest, SnapshotVerifier
+from fairlead_wire.protocol.actions import Reconciliation
 from fairlead_wire.protocol.assignment_messages import encode_assignment
 from fairlead_wire.protocol.codec import from_message, to_message
 from fairlead_wire.protocol.snapshots import Snapshot
@@ -140,7 +141,11 @@ def _build_verification_handlers(
 
     async def compare_snapshot(command: ControllerCommand) -> Result:
         request = command.instruction.compare_snapshot
-        comparison = await verifier.compare(request.name, request.sha256, command.persistent.assignment.tasks)
+        assignment, preview = command.persistent.assignment, None
+        if request.HasField("reconciliation"):
+            settings = from_message(request.reconciliation, Reconciliation)
+            preview = PreviewRequest(settings, assignment.objects, request.encryption_config)
+        comparison = await verifier.compare(request.name, request.sha256, assignment.tasks, preview)
         return Result(comparison=to_message(comparison, verification_pb2.SnapshotComparison))
 
     async def rehearse_snapshot(command: ControllerCommand) -> Result:

@@ -13,24 +13,25 @@ from contextlib import suppress
 from typing import Any
 from urllib.parse import urlencode
 
-from fairlead_agent.effects import HostFailure
-from fairlead_agent.verification.failures import SnapshotUnusable, explain_response
-from fairlead_agent.verification.private_http import JSON, HttpClient
-from fairlead_agent.verification.resources import (
+from fairlead_agent.components.api_resources import (
     API_SERVICES,
     CRDS,
+    DISCOVERY,
     Resource,
     build_readability_patch,
     find_custom_resource,
     list_stored_resources,
 )
+from fairlead_agent.effects import HostFailure
+from fairlead_agent.verification.failures import SnapshotUnusable, explain_response
+from fairlead_agent.verification.private_http import JSON, HttpClient
 
 PAGE_SIZE = 250
 CRD_PAGE_SIZE = 10
 """CRDs are read in full, and each can have more than a megabyte."""
 RETRY_DELAYS_SECONDS = (0.1, 0.2, 0.5, 1.0, 2.0, 4.0)
 TABLE = "application/json;as=Table;g=meta.k8s.io;v=v1"
-DISCOVERY = "application/json;as=APIGroupDiscoveryList;g=apidiscovery.k8s.io;v=v2"
+
 _DISCOVERY_CHECKS = (
     "poststarthook/crd-informer-synced",
     "autoregister-completion",
@@ -69,7 +70,7 @@ class ObjectReader:
         async for page in self._list_pages(CRDS, CRD_PAGE_SIZE, JSON):
             for crd in page.get("items") or ():
                 custom[crd["metadata"]["name"]] = await self._prepare_custom_resource(crd)
-        await self._wait_until(self._is_discovery_complete)
+        await self._wait_until(self.is_discovery_complete)
         counted = {API_SERVICES.name, CRDS.name, *custom}
         built_in = [resource for resource in await self._discover() if resource.name not in counted]
         for resource in (*built_in, *filter(None, custom.values())):
@@ -91,7 +92,7 @@ class ObjectReader:
                 await self._request(f"update {resource.name}", "PATCH", target, JSON, body)
         return resource
 
-    async def _is_discovery_complete(self) -> bool:
+    async def is_discovery_complete(self) -> bool:
         for check in _DISCOVERY_CHECKS:
             status, _ = await self._client.request("GET", f"/readyz/{check}", None, JSON)
             if status != 200:

@@ -6,10 +6,13 @@ import asyncio
 import logging
 from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from contextlib import asynccontextmanager
+from dataclasses import dataclass, field, replace
 
 from fairlead_agent.components.http_errors import extract_error_message
+from fairlead_agent.components.restore.objects import RestoredObjects
 from fairlead_agent.effects import HostFailure, SnapshotDamaged
 from fairlead_agent.runtime.port import RuntimeFailure
+from fairlead_agent.verification.capacity import choose_memory_limits, measure_capacity
 from fairlead_agent.verification.changes import SKIPPED_DIRECTORIES, compare_keys
 from fairlead_agent.verification.etcd_reader import EtcdReader
 from fairlead_agent.verification.failures import RETRY_ADVICE, SnapshotUnusable, explain_response
@@ -18,6 +21,8 @@ from fairlead_agent.verification.private_http import HttpClient
 from fairlead_agent.verification.rehearsal import run_rehearsal
 from fairlead_agent.verification.sandbox import Sandbox
 from fairlead_agent.verification.tasks import APISERVER, ETCD, get_key_prefix
+from fairlead_wire.protocol.actions import Reconciliation
+from fairlead_wire.protocol.assignment import ObjectSpec
 from fairlead_wire.protocol.task import TaskSpec
 from fairlead_wire.protocol.verification import (
     RehearsalProblem,
@@ -37,6 +42,15 @@ _log = logging.getLogger(__name__)
 
 class LiveMemberUnavailable(Exception):
     """The node's etcd member did not return its keys."""
+
+
+@dataclass(frozen=True)
+class PreviewRequest:
+    """The inputs for previewing the reconciliation of a snapshot's objects with the assigned `objects`."""
+
+    settings: Reconciliation
+    objects: tuple[ObjectSpec, ...]
+    encryption_config: bytes = field(repr=False)
 
 
 class SnapshotVerifier:
@@ -85,7 +99,9 @@ class SnapshotVerifier:
             return VerificationReport(failure=str(failure))
         return VerificationReport(objects, "" if objects else "the snapshot contains no Kubernetes objects")
 
-    async def compare(self, name: str, sha256: str, tasks: Sequence[TaskSpec]) -> SnapshotComparison:
+    async def compare(
+        self, name: str, sha256: str, tasks: Sequence[TaskSpec], preview: PreviewRequest | None = None
+    ) -> SnapshotComparison:
         """Check that etcd can read a snapshot, and list the objects that differ from those in the node's member."""
         etcd, prefix = _require_task(tasks, ETCD), get_key_prefix(_find_task(tasks, APISERVER))
         self._shorten_verification()
@@ -94,7 +110,14 @@ class SnapshotVerifier:
                 snapshot = await self._fetch_inputs(name, sha256, etcd)
                 limits = await self._sandbox.prepare(snapshot, with_apiserver=False)
                 data = EtcdReader(await self._sandbox.start_etcd(etcd, snapshot, limits.etcd_bytes), explain_response)
-                return await self._compare_with_live_member(data, prefix)
+                comparison = await self._compare_with_live_member(data, prefix)
+                if preview is None:
+                    return comparison
+                if await anext(data.list_keys(f"{prefix}namespaces/"), None) is None:
+                    raise SnapshotUnusable(f"it has no Kubernetes objects below the spec's etcd-prefix {prefix}")
+                return await self._add_reconciliation(
+                    comparison, data, snapshot, _require_task(tasks, APISERVER), preview
+                )
         except SnapshotUnusable as failure:
             return SnapshotComparison(failure=str(failure))
 
@@ -129,6 +152,27 @@ class SnapshotVerifier:
             return await self._ensure_snapshot(name, sha256)
         except SnapshotDamaged as failure:
             raise SnapshotUnusable(str(failure)) from None
+
+    async def _add_reconciliation(
+        self,
+        comparison: SnapshotComparison,
+        data: EtcdReader,
+        snapshot: str,
+        apiserver: TaskSpec,
+        request: PreviewRequest,
+    ) -> SnapshotComparison:
+        """Add what an API server finds in the snapshot. A node that is too small for one must still allow a restore."""
+        try:
+            await data.disarm_space_alarms()
+            path = self._sandbox.resolve(snapshot)
+            limits = choose_memory_limits(measure_capacity(path.parent), path.stat().st_size, with_apiserver=True)
+            client = await self._sandbox.start_apiserver(apiserver, limits.apiserver_bytes, request.encryption_config)
+            await self._sandbox.wait_until(ObjectReader(client, 0, self._sandbox.wait_until).is_discovery_complete)
+            objects = RestoredObjects(client, lambda: request.objects)
+            comparison = replace(comparison, service_cidr=await objects.read_service_cidr())
+            return replace(comparison, effects=await objects.preview(request.settings))
+        except (HostFailure, RuntimeFailure, SnapshotUnusable) as failure:
+            return replace(comparison, effects=(f"Could not preview the changes to the restored objects: {failure}.",))
 
     async def _compare_with_live_member(self, data: EtcdReader, prefix: str) -> SnapshotComparison:
         snapshot_keys = data.list_keys(prefix, SKIPPED_DIRECTORIES)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from dataclasses import astuple
 from functools import partial
 
 from fairlead.agent.v1 import session_pb2, snapshots_pb2
@@ -15,13 +16,13 @@ from fairlead_controller.backups.members import (
 )
 from fairlead_controller.backups.policy.retention import count_files_to_keep
 from fairlead_controller.backups.policy.state import build_node_copy
-from fairlead_controller.backups.policy.upgrades import get_data_version
 from fairlead_controller.backups.records import SYSTEM, SnapshotRecords
 from fairlead_controller.backups.secret_keys import read_trusted_ids
 from fairlead_controller.model.backups.snapshot import SnapshotKind, SnapshotRecord
 from fairlead_controller.model.cluster_state import Cluster
 from fairlead_controller.model.event import Event
 from fairlead_controller.model.node import Node
+from fairlead_controller.plan.operations.restore.restore_versions import get_data_version
 from fairlead_wire.errors import Refused, Unreachable
 from fairlead_wire.protocol.facts import Capability
 from fairlead_wire.protocol.snapshots import RETAINED_SNAPSHOTS, Snapshot
@@ -77,7 +78,7 @@ class SnapshotCreator:
             snapshot = await self._request_snapshot(
                 node, snapshots_pb2.CreateSnapshot(name=name, keep=keep, keep_all=True)
             )
-            revision, version = get_data_version(cluster)
+            revision, version = astuple(get_data_version(cluster))
             key_ids, copies = tuple(dict.fromkeys((*earlier_ids, *await read_key_ids()))), (build_node_copy(node),)
             record = SnapshotRecord(
                 snapshot, cluster.name, kind, node.name, revision, version, copies, secret_key_ids=key_ids

@@ -31,6 +31,7 @@ from fairlead_controller.model.backups.snapshot import BackupStatus, SnapshotCop
 from fairlead_controller.model.cluster_state import Cluster
 from fairlead_controller.store.port import Repositories
 from fairlead_wire.errors import FairleadError, Invalid, Refused, Unreachable
+from fairlead_wire.protocol.actions import Reconciliation
 from fairlead_wire.protocol.snapshots import parse_cluster_name
 from fairlead_wire.protocol.verification import SnapshotComparison
 from fairlead_wire.reasons import Reason
@@ -122,9 +123,11 @@ class SnapshotManager:
         """Yield a snapshot's content from an intact copy. Raises `FairleadError` if no copy can be read."""
         return self._copies.read(record)
 
-    async def compare(self, record: SnapshotRecord, node_id: str) -> SnapshotComparison:
+    async def compare(
+        self, record: SnapshotRecord, node_id: str, settings: Reconciliation | None = None
+    ) -> SnapshotComparison:
         """Start a snapshot in a temporary etcd on a control plane node, and compare it with that node's member."""
-        return await self._verifier.compare(record, node_id)
+        return await self._verifier.compare(record, node_id, settings)
 
     async def list_snapshots(self, cluster: str) -> SnapshotList:
         """Update the records from the control plane nodes, and return them. The cluster may have been deleted."""

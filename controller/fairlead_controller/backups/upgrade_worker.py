@@ -21,6 +21,8 @@ from fairlead_controller.backups.records import SYSTEM, SnapshotRecords
 from fairlead_controller.backups.rehearsal import Rehearser
 from fairlead_controller.model.backups.snapshot import SnapshotKind, SnapshotRecord
 from fairlead_controller.model.rolling_operation import RollingOperation
+from fairlead_controller.operation_state import store_operations
+from fairlead_controller.plan.operations import lifecycle
 from fairlead_controller.store.port import Repositories
 from fairlead_wire.errors import FairleadError, Unreachable
 
@@ -141,5 +143,6 @@ def _list_steps(repositories: Repositories) -> list[UpgradeStep]:
 
 
 def _store_result(repositories: Repositories, step: UpgradeStep, result: RollingOperation) -> None:
-    if find_upgrade_step(repositories.clusters.get(step.cluster)) == step:
-        repositories.clusters.set_rolling_operation(step.cluster, result)
+    cluster = repositories.clusters.get(step.cluster)
+    if cluster is not None and find_upgrade_step(cluster) == step:
+        store_operations(repositories, lifecycle.continue_with(cluster, result))

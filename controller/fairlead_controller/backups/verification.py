@@ -9,7 +9,7 @@ from functools import partial
 
 import structlog
 
-from fairlead.agent.v1 import session_pb2, verification_pb2
+from fairlead.agent.v1 import actions_pb2, session_pb2, verification_pb2
 from fairlead_controller.background import BackgroundTasks
 from fairlead_controller.backups.copies import SnapshotCopies
 from fairlead_controller.backups.dependencies import BackupDependencies
@@ -22,7 +22,8 @@ from fairlead_controller.model.backups.snapshot import SnapshotCopy, SnapshotRec
 from fairlead_controller.model.event import Event
 from fairlead_controller.model.node import Node
 from fairlead_wire.errors import FairleadError, Refused
-from fairlead_wire.protocol.codec import from_message
+from fairlead_wire.protocol.actions import Reconciliation
+from fairlead_wire.protocol.codec import from_message, to_message
 from fairlead_wire.protocol.facts import Capability
 from fairlead_wire.protocol.verification import SnapshotComparison, VerificationReport
 from fairlead_wire.reasons import Reason
@@ -84,9 +85,18 @@ class SnapshotVerifier:
                 return SnapshotResult(await self._store_report(record, report, principal))
             return SnapshotResult(await self.verify(record, principal), tuple(map(str, problems)))
 
-    async def compare(self, record: SnapshotRecord, node_id: str) -> SnapshotComparison:
+    async def compare(
+        self, record: SnapshotRecord, node_id: str, settings: Reconciliation | None = None
+    ) -> SnapshotComparison:
         """Compare a snapshot with a node's etcd member. Raises `FairleadError` if the node cannot."""
         request = verification_pb2.CompareSnapshot(name=record.name, sha256=record.snapshot.sha256)
+        if settings is not None:
+            request.reconciliation.CopyFrom(to_message(settings, actions_pb2.Reconciliation))
+            request.encryption_config = await self._deps.store.read(
+                lambda repositories: read_sandbox_config(
+                    repositories, record.cluster, read_snapshot_keys(repositories, record)
+                )
+            )
         with self._records.protect(record.name):
             result = await self._execute(record, node_id, session_pb2.Instruction(compare_snapshot=request))
         return from_message(result.comparison, SnapshotComparison)

@@ -11,7 +11,7 @@ from fairlead_controller.model.cluster_spec import ClusterSpec
 from fairlead_controller.model.edition import LATEST_EDITION, Edition
 from fairlead_controller.model.node import Fleet
 from fairlead_controller.model.phased_operation import PhasedOperation
-from fairlead_controller.model.rolling_operation import RollingOperation
+from fairlead_controller.model.rolling_operation import RollingKind, RollingOperation
 from fairlead_controller.model.security.keys import KeyName, KeyRing, KeyVersion
 from fairlead_wire.protocol.assignment import Assignment, Observation, Subject
 
@@ -62,8 +62,9 @@ class ClusterPki:
 class Cluster:
     """A cluster at its latest accepted revision.
 
-    `files` maps the paths in the spec (zone files, manifests) to their content. While `paused` is set, no component is
-    replaced. `born_with_addons` is set if the default add-ons apply to the cluster. `image_pins` has the builds
+    `files` maps the paths in the spec (zone files, manifests) to their content. `paused` is set for a pause or a
+    pending approval, which `plan.rolling_tables` tells apart.
+    `born_with_addons` is set if the default add-ons apply to the cluster. `image_pins` has the builds
     that the fleet had when the revision was accepted. `phased` is the multi-phase operation that is running or awaits
     confirmation. `rolling` is the unfinished minor upgrade, reboot or rotation. `born_secure` is set if the secure
     defaults apply to the cluster without a `security` section.
@@ -82,6 +83,21 @@ class Cluster:
     phased: PhasedOperation | None = None
     rolling: RollingOperation | None = None
     born_secure: bool = False
+
+    @property
+    def rotation(self) -> RollingOperation | None:
+        """The unfinished rotation or its undo."""
+        return self.rolling if self.rolling and self.rolling.kind is RollingKind.ROTATION else None
+
+    @property
+    def upgrade(self) -> RollingOperation | None:
+        """The unfinished minor upgrade, unless it is being rolled back."""
+        return self.rolling if self.rolling and self.rolling.kind is RollingKind.UPGRADE else None
+
+    @property
+    def reboot(self) -> RollingOperation | None:
+        """The unfinished reboot."""
+        return self.rolling if self.rolling and self.rolling.kind is RollingKind.REBOOT else None
 
 
 @dataclass(frozen=True)

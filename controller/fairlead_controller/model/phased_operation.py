@@ -6,6 +6,7 @@ from dataclasses import dataclass
 
 from fairlead_controller.model.operation import OperationKind
 from fairlead_controller.model.rolling_operation import RollingOperation
+from fairlead_wire.protocol.actions import Reconciliation
 
 ROLLING_BACK = "roll-back"
 """The phase that follows a failure or a cancellation before the point of no return."""
@@ -30,6 +31,10 @@ class RestoreSettings:
     - `source_id`, `source_snapshot`: the member with the newest data, and the name to save that data under.
     - `stale_nodes`: the Node objects in the restored data that must be deleted. None until they have been listed.
     - `listing_error`: why the last attempt to list the Node objects failed.
+    - `reconciliation`: how the restored objects are adjusted, or None to use them as they are.
+    - `volumes_listed_at`: when the live PersistentVolumes were listed, or 0 if that was not possible.
+    - `has_directories`: whether `reconciliation` includes the volume directories from after the API servers stopped.
+    - `findings`: each remaining difference between the restored objects and reality, with its next step.
     """
 
     snapshot: str = ""
@@ -43,6 +48,10 @@ class RestoreSettings:
     source_snapshot: str = ""
     stale_nodes: tuple[str, ...] | None = None
     listing_error: str = ""
+    reconciliation: Reconciliation | None = None
+    volumes_listed_at: float = 0.0
+    has_directories: bool = False
+    findings: tuple[tuple[str, str], ...] = ()
 
 
 @dataclass(frozen=True)

@@ -5,7 +5,8 @@ The ordinary planner continues to run. The stored phase only decides which of it
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from collections.abc import Mapping
+from dataclasses import dataclass, field
 from enum import StrEnum
 
 from fairlead_controller.model.node import DEFAULT_DRAIN_SECONDS
@@ -56,6 +57,8 @@ class UpgradeSettings:
 
     - `from_version`, `previous_revision`: the Kubernetes version and revision from before the upgrade.
     - `snapshot`: the snapshot from before the first replacement. `final_snapshot` is from the point of no return.
+    - `from_pins`: the image pins from before the upgrade.
+    - `has_other_changes`: a user has requested a repair or another change, which must not wait for the approval.
     """
 
     from_version: str = ""
@@ -64,6 +67,8 @@ class UpgradeSettings:
     snapshot: str = ""
     is_rehearsed: bool = False
     final_snapshot: str = ""
+    from_pins: Mapping[str, Mapping[str, str]] = field(default_factory=dict, hash=False, repr=False)
+    has_other_changes: bool = False
 
 
 @dataclass(frozen=True)
@@ -95,7 +100,8 @@ class RollingOperation:
     """A cluster's rolling operation and its current phase. Times are Unix times.
 
     It outlasts the `Operation` that started it. After a failure, `error` is set and nothing new starts until a user
-    resumes it with another `Operation`. `id` stays the same throughout.
+    resumes it with another `Operation`. `id` stays the same throughout. `is_held` is set if a user has paused the
+    rollout in a phase that awaits approval.
     """
 
     id: str
@@ -108,3 +114,4 @@ class RollingOperation:
     upgrade: UpgradeSettings = UpgradeSettings()
     reboot: RebootSettings = RebootSettings()
     rotation: RotationSettings = RotationSettings()
+    is_held: bool = False

@@ -7,7 +7,7 @@ Each version is one record. The active version has the key's name, such as `etcd
 from __future__ import annotations
 
 from base64 import urlsafe_b64encode
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable
 from dataclasses import replace
 from functools import lru_cache
 from hashlib import sha256
@@ -15,7 +15,7 @@ from hashlib import sha256
 from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat, load_pem_public_key
 
 from fairlead_controller.model.fleet import CaRecord
-from fairlead_controller.model.security.keys import IDENTITY, KeyName, KeyRing, KeyStep, KeyVersion
+from fairlead_controller.model.security.keys import IDENTITY, KeyName, KeyRing, KeyVersion
 from fairlead_controller.pki.key_archive import archive_keys
 from fairlead_controller.pki.signing import (
     MAX_NAME_LENGTH,
@@ -48,7 +48,7 @@ def generate_record(cluster: str, name: KeyName, clock: Clock) -> CaRecord:
 
 
 def generate_version(cluster: str, name: KeyName, clock: Clock) -> KeyVersion:
-    """Generate a new version of a cluster's CA or key, as for `add_next_keys`."""
+    """Generate a new version of a cluster's CA or key, as for `with_next_key`."""
     return _to_version(name, generate_record(cluster, name, clock))
 
 
@@ -76,20 +76,6 @@ def with_next_key(name: KeyName, ring: KeyRing | None, version: KeyVersion) -> K
     # The MetalLB memberlist key is derived from the first service account key. No other old secret is needed.
     first = ring.original if name is KeyName.SERVICE_ACCOUNT else replace(ring.original, secret=b"")
     return replace(ring, next=version, first=first)
-
-
-def add_next_keys(repositories: Repositories, cluster: str, versions: Mapping[KeyName, KeyVersion]) -> None:
-    """Store the new versions at the start of a rotation."""
-    rings = read_rings(repositories, cluster)
-    for name, version in versions.items():
-        store_ring(repositories, cluster, name, with_next_key(name, rings.get(name), version))
-
-
-def apply_key_step(repositories: Repositories, cluster: str, names: Iterable[KeyName], step: KeyStep) -> None:
-    """Change the roles of the stored versions when a rotation enters a phase."""
-    rings = read_rings(repositories, cluster)
-    for name in names:
-        store_ring(repositories, cluster, name, rings[name].apply_step(step))
 
 
 def store_ring(repositories: Repositories, cluster: str, name: KeyName, ring: KeyRing) -> None:

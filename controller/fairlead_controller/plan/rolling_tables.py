@@ -1,4 +1,4 @@
-"""The phases of each rolling operation, in order. The tables are plain data, which `plan.rolling` evaluates."""
+"""The phases of each rolling operation, in order. The tables are plain data, which `plan.operations` evaluates."""
 
 from __future__ import annotations
 
@@ -8,8 +8,8 @@ from enum import Enum, auto
 from functools import partial
 
 from fairlead_controller.model.cluster_state import Cluster
-from fairlead_controller.model.rolling_operation import RollingKind, RollingOperation
-from fairlead_controller.model.security.keys import KeyName, KeyStep
+from fairlead_controller.model.rolling_operation import RollingKind, RollingOperation, UpgradeSettings
+from fairlead_controller.model.security.keys import KeyName, KeyRing, KeyStep
 from fairlead_controller.plan.catalog import (
     APISERVER,
     CONTROL_PLANE,
@@ -159,3 +159,38 @@ def get_emulated_versions(cluster: Cluster) -> dict[str, str]:
     if rolling is None:
         return {}
     return dict.fromkeys(get_phase(rolling).emulates, get_minor_version(rolling.upgrade.from_version).lstrip("v"))
+
+
+def can_undo(rolling: RollingOperation) -> bool:
+    """Return whether an operation is an upgrade or a rotation that has not passed its point of no return."""
+    return get_phase(rolling).can_roll_back
+
+
+def awaits_approval(cluster: Cluster) -> bool:
+    """Return whether the cluster's operation takes its irreversible step only after a user has approved that."""
+    return cluster.paused and cluster.rolling is not None and get_phase(cluster.rolling).awaits is Awaited.RESUME
+
+
+def is_paused_by_user(cluster: Cluster) -> bool:
+    """Return whether replacements are on hold. A pending approval does not hold them."""
+    return cluster.rolling.is_held if cluster.rolling and awaits_approval(cluster) else cluster.paused
+
+
+def find_open_upgrade(cluster: Cluster) -> UpgradeSettings | None:
+    """Return the upgrade that lets other changes pass. They use the old version of all components outside the API."""
+    rolling = cluster.upgrade
+    return (
+        rolling.upgrade
+        if rolling and rolling.phase == AWAIT_FINALIZE.name and rolling.upgrade.has_other_changes
+        else None
+    )
+
+
+def align_rings(rolling: RollingOperation | None, rings: Mapping[KeyName, KeyRing]) -> dict[KeyName, KeyRing]:
+    """Return a cluster's keys after the steps of all phases up to the current one. Repeating a step has no effect."""
+    aligned = dict(rings)
+    if rolling is not None:
+        table = _get_table(rolling)
+        for step in filter(None, (phase.key_step for phase in table[: table.index(get_phase(rolling)) + 1])):
+            aligned |= {name: aligned[name].apply_step(step) for name in rolling.rotation.keys}
+    return aligned

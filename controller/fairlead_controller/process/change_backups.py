@@ -11,7 +11,7 @@ import structlog
 
 from fairlead_controller.model.cluster_state import Cluster
 from fairlead_controller.model.event import Event
-from fairlead_controller.model.rolling_operation import RollingKind
+from fairlead_controller.plan.rolling_tables import can_undo
 from fairlead_controller.ports import Clock
 from fairlead_controller.store.port import Repositories, Store
 from fairlead_controller.store.sqlite import backup
@@ -83,11 +83,11 @@ def describe_cluster(cluster: Cluster) -> tuple[object, ...]:
     """Return the state of a cluster whose change needs a new backup.
 
     It includes the phase of an etcd restore, so that the newest backup does not repeat a completed restore.
-    The same applies to a rotation.
+    The same applies to the start, the point of no return and the end of a rolling operation.
     """
     phase = () if cluster.phased is None else (cluster.phased.operation_id, cluster.phased.phase)
-    rotation = (cluster.rolling.id,) if cluster.rolling and cluster.rolling.kind is RollingKind.ROTATION else ()
-    return (cluster.name, cluster.revision, cluster.phase.value, *phase, *rotation)
+    rolling = (cluster.rolling.id, can_undo(cluster.rolling)) if cluster.rolling else ()
+    return (cluster.name, cluster.revision, cluster.phase.value, *phase, *rolling)
 
 
 async def _report_failure(store: Store, error: FairleadError, now: float) -> None:

@@ -12,6 +12,7 @@ import structlog
 
 from fairlead_controller.config import ServeConfig
 from fairlead_controller.dispatch.fleet_ca_rotator import FleetCaRotator
+from fairlead_controller.feed import ChangeFeed
 from fairlead_controller.pki.server_certificate import ControllerCertificate
 from fairlead_controller.ports import Clock
 from fairlead_controller.process.address import choose_dashboard_host
@@ -148,11 +149,23 @@ async def _run_leader(config: ServeConfig, leadership: Leadership, clock: Clock)
         _start_background_task(stack, "release memory", release_memory_forever(store))
         if leadership.has_standbys:
             _start_background_task(stack, "monitor the database", _refresh_forever(leadership))
+            _start_background_task(
+                stack, "remember changes", _remember_changes_forever(leadership, subsystems.deps.feed)
+            )
             _start_background_task(stack, "publish advertised addresses", advertised.publish_forever())
         if config.registry is not None:
             registry = build_registry_process(config, config.registry, images, trust, endpoints, clock)
             _start_background_task(stack, "registry", registry.run())
         yield listeners
+
+
+async def _remember_changes_forever(leadership: Leadership, feed: ChangeFeed) -> None:
+    """Report soon after each event, so that the remembered audit position includes the newest change."""
+    while True:
+        version = feed.get_version("events")
+        await asyncio.sleep(REPORT_INTERVAL_SECONDS / 20)
+        await leadership.directory.report()
+        await feed.wait_for_change("events", version)
 
 
 async def _refresh_forever(leadership: Leadership) -> None:

@@ -11,10 +11,11 @@ from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, replace
 
 from fairlead_controller.model.node import NodeRecovery
+from fairlead_controller.operation_state import store_operations
 from fairlead_controller.plan.catalog import ETCD
 from fairlead_controller.plan.placement.etcd_bootstrap import build_bootstrap, format_peer_url
 from fairlead_controller.ports import AheadAgent
-from fairlead_controller.reconcile.recovery import store_rotation_progress
+from fairlead_controller.reconcile.recovery import read_reached_states
 from fairlead_controller.store.port import Repositories
 from fairlead_wire.protocol.assignment import Assignment
 
@@ -90,7 +91,8 @@ def confirm_restore(repositories: Repositories, ahead: Mapping[str, AheadAgent])
     if fleet is None:
         return ConfirmationResult(False)
     agents = {node_id: agent for node_id, agent in ahead.items() if agent.assignment is not None}
-    store_rotation_progress(repositories, agents)
+    for state in list(read_reached_states(repositories, agents)):
+        store_operations(repositories, state.cluster)
     generations = [agent.generation for agent in agents.values() if agent.generation <= MAX_GENERATION]
     confirmed = replace(fleet, generation=max([fleet.generation, *generations]), restored_at=0.0)
     if confirmed != fleet:

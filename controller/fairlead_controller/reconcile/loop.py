@@ -25,10 +25,11 @@ from fairlead_controller.model.operation import Operation, Step
 from fairlead_controller.offload import run_planner
 from fairlead_controller.pki.cluster import read_cluster_pki
 from fairlead_controller.plan.memo import discard_former_revisions
-from fairlead_controller.plan.phases.lost_nodes import plan_cleanup
+from fairlead_controller.plan.operations.node_waves import get_wave_deadline
+from fairlead_controller.plan.operations.restore.lost_nodes import plan_cleanup
 from fairlead_controller.plan.placement.outages import GRACE_SECONDS, find_outages
-from fairlead_controller.plan.rolling.node_waves import get_wave_deadline
 from fairlead_controller.plan.rollout import prefetch
+from fairlead_controller.plan.status.restored_health import VERIFY_SECONDS
 from fairlead_controller.ports import AheadAgent, Clock, Instructions, ObservationView, Sessions
 from fairlead_controller.reconcile.adoption import overlay_reported_assignments
 from fairlead_controller.reconcile.concern_events import ConcernHistory, compute_concern_update
@@ -38,7 +39,7 @@ from fairlead_controller.reconcile.operations import ConnectivityWaitTimers, Ste
 from fairlead_controller.reconcile.prefetch import ImagePrefetcher
 from fairlead_controller.reconcile.rate_limit import RoundRateLimiter
 from fairlead_controller.reconcile.recovery import read_recovered_fleet
-from fairlead_controller.reconcile.restored_nodes import StaleNodeFinder
+from fairlead_controller.reconcile.restored_objects import RestoreInspector
 from fairlead_controller.reconcile.retries import Identity
 from fairlead_controller.reconcile.round import (
     OutdatedError,
@@ -119,7 +120,7 @@ class ClusterReconciler:
         self._background = BackgroundTasks()
         self._wake_scheduler = WakeScheduler(clock.now, self.wake, self._background)
         self._prefetcher = ImagePrefetcher(instructions, self.wake, self._background) if instructions else None
-        self._stale_node_finder = StaleNodeFinder(store, instructions, self.wake, self._background)
+        self._restore_inspector = RestoreInspector(store, instructions, self.wake, self._background)
 
     async def start(self) -> None:
         """Schedule a first round for every cluster."""
@@ -257,9 +258,10 @@ class ClusterReconciler:
             self._rate_limiter.rest(name, asyncio.get_running_loop().time() - started_at, bool(result.running))
         elif round_plan.is_partial:
             self._rate_limiter.expedite(name)
-        self._stale_node_finder.start_if_needed(round_plan.state)
+        self._restore_inspector.start_if_needed(round_plan.state)
         deadlines = [
             *expiry.values(),
+            cluster.phased.phase_started_at + VERIFY_SECONDS if cluster.phased and result.running else 0.0,
             get_wave_deadline(round_plan.state, now),
             *(get_connectivity_deadline(operation, awaited_since) for operation in result.running),
             *(

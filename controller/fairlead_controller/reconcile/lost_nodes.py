@@ -12,7 +12,7 @@ from dataclasses import dataclass, replace
 from fairlead_controller.model.cluster_state import ClusterState, NodeObservations
 from fairlead_controller.model.event import Event
 from fairlead_controller.model.node import Node
-from fairlead_controller.plan.phases.lost_nodes import plan_cleanup
+from fairlead_controller.plan.operations.restore.lost_nodes import plan_cleanup
 from fairlead_controller.reconcile.node_removal import delete_node
 from fairlead_controller.store.port import Repositories
 from fairlead_wire.protocol.assignment import Assignment

@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 from dataclasses import replace
 
+from fairlead_controller.model.cluster_state import ClusterState
 from fairlead_controller.model.node import Fleet, Node, NodeRecovery
 from fairlead_controller.pki.cluster import read_cluster_pki
-from fairlead_controller.pki.key_rings import apply_key_step
-from fairlead_controller.plan.recovery.keys import find_reached_phase, list_key_steps, skip_to_phase
+from fairlead_controller.plan.operations import lifecycle
 from fairlead_controller.plan.recovery.nodes import JournalReport, RecoveredFleet, RecoveryEvidence, recover_fleet
 from fairlead_controller.ports import AheadAgent
 from fairlead_controller.store.port import Repositories
@@ -52,20 +52,16 @@ def store_recovered_fleet(repositories: Repositories, fleet: Fleet) -> tuple[Nod
     return departed
 
 
-def store_rotation_progress(repositories: Repositories, ahead: Mapping[str, AheadAgent]) -> None:
-    """Advance each rotation in a restored database to the phase that these agents of its control plane have reached."""
-    witnesses = read_recovered_fleet(repositories, ahead).witnesses
-    reports = [running for node_id in witnesses if (running := ahead[node_id].assignment) is not None]
-    for cluster in repositories.clusters.all():
-        if cluster.rolling is None:
-            continue
-        pki = read_cluster_pki(repositories, cluster.name)
-        if phase := find_reached_phase(cluster, pki, (item for item in reports if item.cluster == cluster.name)):
-            advanced, _ = skip_to_phase(cluster, pki, phase)
-            for step in list_key_steps(phase):
-                apply_key_step(repositories, cluster.name, cluster.rolling.rotation.keys, step)
-            repositories.clusters.set_rolling_operation(cluster.name, advanced.rolling)
-            repositories.clusters.set_paused(cluster.name, advanced.paused)
+def read_reached_states(repositories: Repositories, ahead: Mapping[str, AheadAgent]) -> Iterator[ClusterState]:
+    """Yield each cluster whose control plane is ahead of the database, with its operations where the nodes are."""
+    recovered = read_recovered_fleet(repositories, ahead)
+    for cluster in repositories.clusters.all() if recovered.witnesses else ():
+        node_ids = [claim.node_id for claim in recovered.fleet.list_claims(cluster.name)]
+        reports = {id: report for id in node_ids if id in ahead and (report := ahead[id].assignment)}
+        if witnesses := [report for id, report in reports.items() if id in recovered.witnesses]:
+            assignments = {**repositories.assignments.get_many(node_ids), **reports}
+            pki = read_cluster_pki(repositories, cluster.name)
+            yield lifecycle.catch_up(ClusterState(cluster, recovered.fleet, pki, assignments), witnesses)
 
 
 def mark_nodes_unseen(repositories: Repositories) -> None:

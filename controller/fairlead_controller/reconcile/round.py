@@ -15,9 +15,10 @@ from fairlead_controller.model.rolling_operation import RollingOperation
 from fairlead_controller.plan.catalog import ETCD
 from fairlead_controller.plan.memo import ClusterMemo
 from fairlead_controller.plan.observations import count_unwritten_files
-from fairlead_controller.plan.phases.advance import PhasePlan, plan_phase
-from fairlead_controller.plan.phases.phase import Transition
-from fairlead_controller.plan.phases.progress import is_running
+from fairlead_controller.plan.operations.progress import describe_failure
+from fairlead_controller.plan.operations.restore.advance import PhasePlan, plan_phase
+from fairlead_controller.plan.operations.restore.phase import Transition
+from fairlead_controller.plan.operations.restore.progress import is_running
 from fairlead_controller.plan.placement.etcd_members import plan_membership
 from fairlead_controller.plan.placement.nodes import place_nodes
 from fairlead_controller.plan.placement.outages import Outage, describe_blocker
@@ -40,7 +41,6 @@ from fairlead_controller.reconcile.operations import (
     get_connectivity_deadline,
     make_operation_end_event,
 )
-from fairlead_controller.reconcile.phases import update_phased_operation, write_transition
 from fairlead_controller.reconcile.retries import (
     Identity,
     discard_observations,
@@ -48,7 +48,12 @@ from fairlead_controller.reconcile.retries import (
     make_retry_moves,
     retry_failed_subjects,
 )
-from fairlead_controller.reconcile.rolling import add_rolling_progress, get_operation_failure, write_rolling_operation
+from fairlead_controller.reconcile.transitions import (
+    add_rolling_progress,
+    update_phased_operation,
+    write_rolling_operation,
+    write_transition,
+)
 from fairlead_controller.store.port import Repositories
 from fairlead_wire.protocol.assignment import Assignment
 
@@ -270,7 +275,12 @@ def write_round(
     failed = forget_failed_leaving_nodes(repositories, round_plan.state, expired, effective_cause_id, at)
     is_cluster_deleted = _is_deletion_complete(repositories, round_plan.state)
     rolling = write_rolling_operation(
-        repositories, round_plan.state, round_plan.progress.failure, bool(failures), effective_cause_id, at
+        repositories,
+        round_plan.state,
+        round_plan.progress.failure,
+        bool(failures or transition),
+        effective_cause_id,
+        at,
     )
     outcome = _RoundOutcome(
         bool(has_moved or failed), bool(failures), is_cluster_deleted, awaited_since, draining_since, expired, rolling
@@ -394,7 +404,7 @@ def _update_operation(
     """Decide whether a running operation has ended, store any change, and return the operation."""
     done, failure = progress.done and not outcome.moved, "" if outcome.retried else progress.failure
     if outcome.rolling is not None and not operation.node:
-        failure = get_operation_failure(round_plan.state, outcome.rolling)
+        failure = outcome.rolling.error and describe_failure(round_plan.state.cluster, outcome.rolling)
     if done and not failure and not progress.answered:
         is_late = at >= get_connectivity_deadline(operation, outcome.awaited_since)
         done, failure = False, describe_connectivity_failure(round_plan.state) if is_late else ""

@@ -228,7 +228,7 @@ def describe_change(operation: operations_pb2.Operation) -> str:
         version = rolling.from_version if rolling.kind == "rollback" else rolling.to_version
         title = f"{rolling.kind.capitalize()} of {get_short_name(operation.cluster)} to {version}"
     elif rolling.kind == "rotation":
-        action = "Undo of the rotation" if rolling.undoing else action
+        action = "Undo of the rotation" if rolling.undoing else "Rotation"
         title = f"{action} of the {describe_keys(rolling.keys)} of {get_short_name(operation.cluster)}"
     elif operation.successor:
         title = f"Replacement of {operation.node} with {operation.successor} in {get_short_name(operation.cluster)}"

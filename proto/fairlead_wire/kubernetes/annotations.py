@@ -6,9 +6,12 @@ Annotations are visible with kubectl, and they need no field in the protocol or 
 from __future__ import annotations
 
 import json
+from collections.abc import Mapping
 from dataclasses import dataclass
 from functools import lru_cache
+from typing import Any
 
+from fairlead_wire.kubernetes.object_fields import get_annotations, get_field
 from fairlead_wire.kubernetes.prune_rules import PRUNE as PRUNE
 from fairlead_wire.kubernetes.prune_rules import find_keep_reason
 from fairlead_wire.protocol.assignment import ObjectSpec
@@ -21,6 +24,15 @@ JOB_VERSION, RUN_ONCE = "fairlead.dev/job-version", "once"
 
 With the value `RUN_ONCE`, the Job is never recreated.
 """
+FROM_DIRECTORY = "fairlead.dev/from-directory"
+"""Marks a PersistentVolume that a restore has created for a directory, without knowing its original settings."""
+SUSPENDED_BY_RESTORE = "fairlead.dev/suspended-by-restore"
+"""Marks a Job that may have completed after the snapshot. Its manifest does not end the suspension."""
+
+
+def is_suspended_by_restore(live: Mapping[str, Any]) -> bool:
+    """Return whether a restore has suspended a Job, and no user has resumed it."""
+    return SUSPENDED_BY_RESTORE in get_annotations(live) and bool(get_field(live, "spec", "suspend"))
 
 
 @dataclass(frozen=True)

@@ -23,6 +23,7 @@ class ActionKind(StrEnum):
     REBOOT = "reboot"
     REWRITE_SECRETS = "rewrite-secrets"
     RENEW_TOKEN_SECRETS = "renew-token-secrets"  # noqa: S105
+    RECONCILE_OBJECTS = "reconcile-objects"
 
     @property
     def is_rolling(self) -> bool:
@@ -42,6 +43,16 @@ class EtcdDataParameters:
 
 
 @dataclass(frozen=True)
+class Reconciliation:
+    """The inputs for adjusting restored Kubernetes objects."""
+
+    prunes: bool = False
+    is_recovery: bool = False
+    volumes: tuple[str, ...] = ()
+    token_key_ids: tuple[str, ...] = ()
+
+
+@dataclass(frozen=True)
 class Action:
     """A step that an agent performs once. Its observation has the name `kind.value` and the hash `digest`."""
 
@@ -49,6 +60,7 @@ class Action:
     operation_id: str
     etcd: EtcdDataParameters = field(default_factory=EtcdDataParameters)
     key_id: str = ""
+    reconciliation: Reconciliation = field(default_factory=Reconciliation)
 
     @cached_property
     def digest(self) -> str:

@@ -22,6 +22,8 @@ class Capability(StrEnum):
     """Stopped components, and the actions on etcd data."""
     FLEET_CA_ROTATION = "fleet-ca-rotation"
     """`FleetTrust` and `Hello.trusted_ca_ids`."""
+    RECONCILIATION = "reconciliation"
+    """The action that adjusts restored objects, its preview, and volume directories in `ListObjects`."""
     REHEARSAL = "rehearsal"
     """`RehearseSnapshot`."""
     UPGRADE_REVIEW = "upgrade-review"

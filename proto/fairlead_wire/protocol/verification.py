@@ -34,6 +34,8 @@ class SnapshotComparison:
     deleted: tuple[ObjectGroup, ...] = ()
     reverted: tuple[ObjectGroup, ...] = ()
     recreated: tuple[ObjectGroup, ...] = ()
+    effects: tuple[str, ...] = ()
+    service_cidr: str = ""
 
 
 @dataclass(frozen=True)

@@ -32,9 +32,9 @@ from fairlead_controller.model.rolling_operation import WaveNode, WaveStage
 from fairlead_controller.plan import rolling_tables
 from fairlead_controller.plan.desired.assignments import build_desired_assignments
 from fairlead_controller.plan.memo import clear_memos
+from fairlead_controller.plan.operations import lifecycle
+from fairlead_controller.plan.operations.upgrade import start_upgrade
 from fairlead_controller.plan.placement.etcd_members import plan_membership
-from fairlead_controller.plan.rolling.advance import advance_rolling_operation
-from fairlead_controller.plan.rolling.upgrade_requests import start_upgrade
 from fairlead_controller.plan.rollout import moves, schedule
 from fairlead_controller.plan.rollout.waves import count_waves
 from fairlead_controller.plan.status.blockers import ExplainScope, find_blocking_concerns
@@ -121,7 +121,7 @@ def plan_and_reconcile(state: ClusterState) -> object:
         count_waves(state, planned),
         schedule.apply_moves(state, (move for move in planned if not move.waits_for)),
         plan_round(state).progress,
-        rolling and advance_rolling_operation(state, rolling, 1.0),
+        rolling and lifecycle.advance(state, "", 1.0).rolling,
     )
 
 

@@ -10,11 +10,11 @@ from fairlead_controller.model.backups.snapshot import SnapshotKind, SnapshotRec
 from fairlead_controller.model.node import Node
 from fairlead_controller.model.phased_operation import PhasedOperation
 from fairlead_controller.plan.catalog import APISERVER, ETCD
-from fairlead_controller.plan.phases import restore_requests, tables
-from fairlead_controller.plan.phases.advance import advance_phase, plan_phase
-from fairlead_controller.plan.phases.lost_nodes import plan_cleanup
-from fairlead_controller.plan.phases.phase import Transition
-from fairlead_controller.plan.phases.stale_nodes import find_stale_nodes
+from fairlead_controller.plan.operations.restore import restore_requests, tables
+from fairlead_controller.plan.operations.restore.advance import advance_phase, plan_phase
+from fairlead_controller.plan.operations.restore.lost_nodes import plan_cleanup
+from fairlead_controller.plan.operations.restore.phase import Transition
+from fairlead_controller.plan.operations.restore.stale_nodes import find_stale_nodes
 from fairlead_testing.planner.world import World, build_cluster, build_node
 from fairlead_wire.protocol.actions import Action, ActionKind
 from fairlead_wire.protocol.assignment import Assignment, Observation, Subject

@@ -6,11 +6,10 @@ from collections.abc import Callable, Iterable
 from dataclasses import dataclass, field, replace
 from typing import Any
 
-from fairlead_controller.api.actions.rolling_changes import derive_rolling_operation
 from fairlead_controller.model.rolling_operation import RebootSettings, RollingOperation
 from fairlead_controller.plan import rolling_tables as tables
-from fairlead_controller.plan.rolling.advance import advance_rolling_operation
-from fairlead_controller.plan.rolling.upgrade_requests import start_reboot
+from fairlead_controller.plan.operations import lifecycle
+from fairlead_controller.plan.operations.reboot import start_reboot
 from fairlead_testing.planner.world import World, build_cluster, build_node
 from fairlead_wire.protocol.assignment import Assignment, ObjectSpec, Observation, Subject
 from fairlead_wire.protocol.draining import KIND, parse_node_name
@@ -47,7 +46,9 @@ class RollingWorld(World):
     def submit(self, version: str, is_undo: bool = False, **overrides: Any) -> None:
         """Accept the next revision, as `fairlead apply` or `fairlead rollout undo` does."""
         candidate = build_cluster(self.cluster.revision + 1, kubernetes=version, **self.layout | overrides)
-        rolling = derive_rolling_operation(self.cluster, candidate, is_undo, self.ticks)
+        rolling = lifecycle.revise(
+            self.cluster, replace(self.snapshot(), cluster=candidate), is_undo, self.ticks
+        ).rolling
         self.cluster = replace(candidate, paused=self.cluster.paused)
         self.store_rolling(rolling)
 
@@ -76,8 +77,8 @@ class RollingWorld(World):
                 return
             before, state = (self.cluster, dict(self.assignments), self.ticks), self.snapshot()
             self.perform(self.ready())
-            if rolling := self.cluster.rolling:
-                advanced = advance_rolling_operation(state, rolling, self.ticks)
+            if self.cluster.rolling:
+                advanced = lifecycle.advance(state, "", self.ticks).rolling
                 results = _RESULTS.get(advanced.phase, {}) if advanced else {}
                 self.store_rolling(advanced and replace(advanced, upgrade=replace(advanced.upgrade, **results)))
             self.check(self)

@@ -208,7 +208,8 @@ class SimulatedServer:
             FakeConnectivityChecker(),
             parts.etcd_data,
             self.rebooter,
-            SimulatedSecretRewriter(self.engine, self.process, self._report_rewrite),
+            rewriter := SimulatedSecretRewriter(self.engine, self.process, self._report_rewrite),
+            rewriter.perform,
         )
         memory = decode_journal(encode_journal(self.disk.visible))
         process, disk = self.process, self.disk

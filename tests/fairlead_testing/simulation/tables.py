@@ -14,9 +14,7 @@ from fairlead_controller.model.fleet import CaRecord, FleetRecord, TokenRecord
 from fairlead_controller.model.move import Move
 from fairlead_controller.model.node import Claim, Node
 from fairlead_controller.model.operation import Operation, OperationState
-from fairlead_controller.model.phased_operation import PhasedOperation
 from fairlead_controller.model.registry import FleetProxy, UpstreamRegistry
-from fairlead_controller.model.rolling_operation import RollingOperation
 from fairlead_controller.model.user import User
 from fairlead_controller.store import port
 from fairlead_controller.store.port import Revision
@@ -246,14 +244,11 @@ class TableClusters:
     def set_phase(self, name: str, phase: ClusterPhase, destroy_data: bool) -> None:
         self.tables.clusters[name] = replace(self.tables.clusters[name], phase=phase, destroy_data=destroy_data)
 
-    def set_paused(self, name: str, paused: bool) -> None:
-        self.tables.clusters[name] = replace(self.tables.clusters[name], paused=paused)
-
-    def set_phased_operation(self, name: str, phased: PhasedOperation | None) -> None:
-        self.tables.clusters[name] = replace(self.tables.clusters[name], phased=phased)
-
-    def set_rolling_operation(self, name: str, rolling: RollingOperation | None) -> None:
-        self.tables.clusters[name] = replace(self.tables.clusters[name], rolling=rolling)
+    def set_operations(self, cluster: Cluster) -> None:
+        stored = self.tables.clusters[cluster.name]
+        self.tables.clusters[cluster.name] = replace(
+            stored, paused=cluster.paused, phased=cluster.phased, rolling=cluster.rolling
+        )
 
     def remove(self, name: str) -> None:
         if any(claim.cluster == name for claim in self.tables.claims.values()):

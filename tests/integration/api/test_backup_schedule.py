@@ -22,6 +22,7 @@ from fairlead_controller.model.phased_operation import AWAITING_CONFIRMATION, Ph
 from fairlead_testing.controller.api_server import open_user_channel, run_api_server, run_responsive_agent
 from fairlead_testing.controller.cluster_client import SPEC, AdminClient
 from fairlead_testing.controller.fleet_server import FleetServer, open_test_channel
+from fairlead_testing.controller.operation_state import set_operation_state
 from fairlead_testing.controller.snapshot_agent import CONTENT, OBJECTS, SnapshotAgent, run_snapshot_agent
 from fairlead_testing.controller.snapshot_storage import MemorySnapshotStorages
 from fairlead_wire.errors import Missing, Refused
@@ -66,7 +67,7 @@ class Lab:
 
     def set_restore(self, phase: str, **settings: str) -> None:
         phased = PhasedOperation("restore", OperationKind.RESTORE, phase, 0, 0, RestoreSettings(**settings))
-        self.server.store.now(lambda tables: tables.clusters.set_phased_operation("lab", phased))
+        self.server.store.now(lambda tables: set_operation_state(tables, "lab", phased=phased))
 
 
 @asynccontextmanager

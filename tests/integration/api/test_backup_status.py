@@ -10,6 +10,7 @@ from dataclasses import replace
 from fairlead_controller.model.backups.snapshot import CopyLocation, SnapshotCopy
 from fairlead_controller.model.operation import Operation, OperationKind
 from fairlead_controller.model.phased_operation import PhasedOperation, RestoreSettings
+from fairlead_testing.controller.operation_state import set_operation_state
 from fairlead_testing.docker_cli.scripted_agent import add_offline_node
 from fairlead_testing.planner.snapshot_records import FAILED, build_snapshot_record
 
@@ -46,7 +47,7 @@ def test_running_restore_shows_its_phase(beside, fairlead, cluster):
         now, settings = time.time(), RestoreSettings("lab-20270101-000000", member_ids=("id-lab-1",))
         stored.operations.put(Operation("op", "lab", OperationKind.RESTORE, 1, created_at=now, principal="anna"))
         phased = PhasedOperation("op", OperationKind.RESTORE, "stop-etcd", now, now, settings)
-        stored.clusters.set_phased_operation("lab", phased)
+        set_operation_state(stored, "lab", phased=phased)
 
     beside.store(start_restore)
     for command in ("status", "cluster show lab", "why"):

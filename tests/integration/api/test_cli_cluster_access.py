@@ -21,7 +21,12 @@ from fairlead_cli.lab import product_cli
 from fairlead_controller.api.actions import planning
 from fairlead_controller.model.edition import Edition
 from fairlead_controller.model.security.keys import KeyName, KeyStep
-from fairlead_controller.pki.key_rings import add_next_keys, apply_key_step, generate_version
+from fairlead_controller.pki.key_rings import (
+    generate_version,
+    read_rings,
+    store_ring,
+    with_next_key,
+)
 from fairlead_controller.store.repositories import kubeconfigs as kubeconfig_repository
 from fairlead_testing.controller.cli_runner import SPEC
 from fairlead_testing.ports import reserve_port
@@ -83,11 +88,16 @@ def list_static(fairlead, *options):
 
 def start_rotation(beside):
     version = generate_version("lab", KeyName.CLUSTER, beside.server.clock)
-    beside.store(lambda repositories: add_next_keys(repositories, "lab", {KeyName.CLUSTER: version}))
+    change_ring(beside, lambda ring: with_next_key(KeyName.CLUSTER, ring, version))
 
 
 def apply_step(beside, step):
-    beside.store(lambda repositories: apply_key_step(repositories, "lab", [KeyName.CLUSTER], step))
+    change_ring(beside, lambda ring: ring.apply_step(step))
+
+
+def change_ring(beside, change) -> None:
+    ring = beside.store(lambda repositories: read_rings(repositories, "lab"))[KeyName.CLUSTER]
+    beside.store(lambda repositories: store_ring(repositories, "lab", KeyName.CLUSTER, change(ring)))
 
 
 def test_exec_kubeconfig_gets_ten_minute_certificates_until_the_user_is_revoked(

@@ -14,7 +14,7 @@ import pytest
 from fairlead.api.v1 import nodes_pb2, nodes_pb2_grpc
 from fairlead_controller.model.node import Node
 from fairlead_controller.model.rolling_operation import RebootSettings
-from fairlead_controller.plan.rolling.upgrade_requests import start_reboot
+from fairlead_controller.plan.operations.reboot import start_reboot
 from fairlead_testing.controller.api_server import (
     ThreadedServer,
     open_user_channel,
@@ -24,6 +24,7 @@ from fairlead_testing.controller.api_server import (
 from fairlead_testing.controller.cli_runner import Run
 from fairlead_testing.controller.cluster_client import SPEC, AdminClient
 from fairlead_testing.controller.fake_agent import FakeAgent
+from fairlead_testing.controller.operation_state import set_operation_state
 from fairlead_testing.planner.cluster_objects import HOSTNAME, build_node, build_selector, build_volume
 from fairlead_testing.planner.preflight import build_inspection
 from fairlead_wire.protocol.facts import Capability
@@ -153,7 +154,7 @@ def test_labels_that_two_clusters_select_are_refused(beside: ThreadedServer, fai
 @pytest.mark.usefixtures("control_plane")
 def test_only_moves_are_refused_during_a_rolling_operation(beside: ThreadedServer, fairlead: Run) -> None:
     rolling = replace(start_reboot("r", RebootSettings(), 0.0), error="a node did not return")
-    beside.store(lambda repositories: repositories.clusters.set_rolling_operation("lab", rolling))
+    beside.store(lambda repositories: set_operation_state(repositories, "lab", rolling=rolling))
     fairlead("node", "label", "web-1", "gpu=a100", "--yes", "web-1").expect_error("not finished")
     assert fairlead("node", "label", "web-1", "rack=1").code == 0
 

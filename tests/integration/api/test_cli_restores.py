@@ -10,7 +10,7 @@ from typing import Any, NoReturn
 
 import pytest
 
-from fairlead_cli.commands.restore import flow
+from fairlead_cli.framework import operation as flow
 from fairlead_testing.controller.api_server import ThreadedServer
 from fairlead_testing.controller.cli_runner import Run
 from fairlead_testing.controller.restore_agent import SNAPSHOT, RestorableCluster, run_restorable_cluster

@@ -12,7 +12,7 @@ from typing import Any
 import pytest
 
 from fairlead_cli.commands.keys import certs as certs_command
-from fairlead_cli.commands.keys import flow as flow_module
+from fairlead_cli.framework import operation as flow_module
 from fairlead_controller.model.security.keys import KeyName
 from fairlead_controller.plan.status.keys import expiry
 from fairlead_testing.controller.api_server import ThreadedServer

@@ -22,6 +22,7 @@ from fairlead_testing.controller.browser import (
     run_web_command,
     wait_until_live,
 )
+from fairlead_testing.controller.operation_state import set_operation_state
 from fairlead_testing.docker_cli.scripted_agent import add_docker_agent, add_offline_node
 from fairlead_testing.docker_cli.scripted_responses import build_endless_log_handler
 from fairlead_testing.planner.snapshot_records import FAILED, build_snapshot_record
@@ -116,7 +117,7 @@ async def test_cluster_page_shows_snapshots_and_follows_a_restore(beside, fleet)
     def start_restore(stored):
         stored.operations.put(Operation("op", "lab", OperationKind.RESTORE, 1, created_at=now))
         phased = PhasedOperation("op", OperationKind.RESTORE, "stage", now, now, settings)
-        stored.clusters.set_phased_operation("lab", phased)
+        set_operation_state(stored, "lab", phased=phased)
 
     beside.store(lambda stored: [stored.snapshots.put(record) for record in (verified, damaged)])
     async with run_web_command("test") as link, open_dashboard(link) as page:

@@ -20,6 +20,7 @@ from fairlead_controller.plan.catalog import get_release
 from fairlead_controller.store.port import Repositories
 from fairlead_testing.controller.cluster_client import SUCCEEDED, AdminClient
 from fairlead_testing.controller.fleet_server import FleetServer
+from fairlead_testing.controller.operation_state import set_operation_state
 from fairlead_testing.controller.restore_agent import SNAPSHOT, RestorableCluster, build_spec, run_restorable_cluster
 from fairlead_testing.planner import world
 from fairlead_wire.protocol.actions import ActionKind
@@ -77,8 +78,8 @@ def store_upgrade(lab: RestorableCluster, phase: str = "") -> None:
         repositories.snapshots.put(replace(record, snapshot=snapshot, spec_revision=2, kubernetes_version=OLD))
         settings = UpgradeSettings(OLD, NEW, 2, SNAPSHOT)
         rolling = RollingOperation("r3", RollingKind.UPGRADE, phase, error="failed", upgrade=settings)
-        repositories.clusters.set_rolling_operation("lab", rolling if phase else None)
-        repositories.clusters.set_paused("lab", bool(phase))
+        set_operation_state(repositories, "lab", rolling=rolling if phase else None)
+        set_operation_state(repositories, "lab", paused=bool(phase))
 
     lab.server.store.now(store)
 

@@ -15,6 +15,7 @@ from fairlead_testing.controller.api_server import open_user_channel, run_thread
 from fairlead_testing.controller.cluster_client import SPEC, AdminClient
 from fairlead_testing.controller.fake_agent import report_all_healthy
 from fairlead_testing.controller.fleet_server import FleetServer
+from fairlead_testing.controller.operation_state import set_operation_state
 from fairlead_testing.controller.restore_agent import RestorableCluster
 from fairlead_testing.planner.cluster_objects import build_node, build_pod
 from fairlead_testing.planner.rolling_world import NEW_VERSION, OLD_VERSION
@@ -84,8 +85,8 @@ def list_failed_checks(beside, text=NEW_SPEC):
 
 def change_upgrade(beside, **changes):
     beside.store(
-        lambda stored: stored.clusters.set_rolling_operation(
-            "lab", replace(stored.clusters.get("lab").rolling, **changes)
+        lambda stored: set_operation_state(
+            stored, "lab", rolling=replace(stored.clusters.get("lab").rolling, **changes)
         )
     )
 
@@ -95,7 +96,7 @@ def start_in_phase(beside, fairlead, phase):
     assert fairlead("rollout", "pause", "lab").code == 0
     assert fairlead(*APPLY, "--no-wait").code == 0
     change_upgrade(beside, phase=phase)
-    beside.store(lambda stored: stored.clusters.set_paused("lab", False))
+    beside.store(lambda stored: set_operation_state(stored, "lab", paused=False))
 
 
 def test_plan_lists_phases_waves_and_evictions(lab, fairlead):

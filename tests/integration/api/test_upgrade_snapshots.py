@@ -16,6 +16,7 @@ from fairlead_controller.model.rolling_operation import RollingKind, RollingOper
 from fairlead_testing.controller.api_server import open_user_channel, run_api_server, run_responsive_agent
 from fairlead_testing.controller.cluster_client import CHANGED_SPEC, SPEC, AdminClient
 from fairlead_testing.controller.fleet_server import FleetServer
+from fairlead_testing.controller.operation_state import set_operation_state
 from fairlead_testing.controller.snapshot_agent import SnapshotAgent, run_snapshot_agent
 from fairlead_testing.controller.snapshot_storage import MemorySnapshotStorages
 from fairlead_wire.errors import Refused
@@ -45,7 +46,7 @@ class Lab:
     def set_phase(self, phase: str, kind: RollingKind = RollingKind.UPGRADE, **settings: Any) -> None:
         now = self.server.clock.now()
         rolling = RollingOperation("r2", kind, phase, now, now, upgrade=replace(UPGRADE, **settings))
-        self.server.store.now(lambda tables: tables.clusters.set_rolling_operation("lab", rolling))
+        self.server.store.now(lambda tables: set_operation_state(tables, "lab", rolling=rolling))
         self.server.feed.publish("events")
 
     async def wait_for(self, condition: Callable[[], object]) -> None:
@@ -117,7 +118,7 @@ async def test_snapshot_without_a_copy_stops_the_upgrade_and_is_reused(
     assert ("The disk is full" in failed.error, failed.upgrade.snapshot) == (True, "")
 
     lab.storages.controller.error = None
-    lab.server.store.now(lambda tables: tables.clusters.set_rolling_operation("lab", replace(failed, error="")))
+    lab.server.store.now(lambda tables: set_operation_state(tables, "lab", rolling=replace(failed, error="")))
     lab.server.feed.publish("events")
     await lab.wait_for(lambda: lab.rolling.upgrade.snapshot)
     assert [record.name for record in lab.records] == [lab.rolling.upgrade.snapshot]
@@ -144,7 +145,7 @@ async def test_result_is_discarded_after_an_undo(lab: Lab, monkeypatch: pytest.M
 
     def undo_during_rehearsal(instruction: Any) -> Any:
         if instruction.HasField("rehearse_snapshot"):
-            lab.server.store.now(lambda tables: tables.clusters.set_rolling_operation("lab", undo))
+            lab.server.store.now(lambda tables: set_operation_state(tables, "lab", rolling=undo))
         return execute(instruction)
 
     monkeypatch.setattr(lab.agent, "execute", undo_during_rehearsal)

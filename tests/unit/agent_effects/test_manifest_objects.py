@@ -6,7 +6,8 @@ import pytest
 
 from fairlead_agent.components.field_ownership import get_owned_fields, rewrite_owners
 from fairlead_agent.components.objects import KubernetesApplier
-from fairlead_wire.kubernetes.annotations import JOB_VERSION, OWNER, PRUNE
+from fairlead_wire.kubernetes.annotations import JOB_VERSION, OWNER
+from fairlead_wire.kubernetes.prune_rules import PRUNE
 from fairlead_wire.protocol.assignment import ObjectSpec
 
 PATH = "/own"

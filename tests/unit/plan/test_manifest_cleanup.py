@@ -10,7 +10,8 @@ from fairlead_controller.spec.manifests import read_manifests
 from fairlead_controller.spec.parse import parse_spec
 from fairlead_testing.planner.world import FILES, ONE_SERVER
 from fairlead_wire.errors import Invalid
-from fairlead_wire.kubernetes.annotations import JOB_VERSION, PRUNE, RUN_ONCE
+from fairlead_wire.kubernetes.annotations import JOB_VERSION, RUN_ONCE
+from fairlead_wire.kubernetes.prune_rules import PRUNE
 
 CONFIG_MAP = "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: a}\n"
 EXPORTED = {"uid": "1", "resourceVersion": "2"}

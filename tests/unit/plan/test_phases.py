@@ -8,9 +8,9 @@ import pytest
 
 from fairlead_controller.model.backups.snapshot import SnapshotKind, Verification
 from fairlead_controller.plan.desired.components.api_proxy import CONFIG_PATH
-from fairlead_controller.plan.phases import progress, restore_requests
-from fairlead_controller.plan.phases.advance import plan_phase
-from fairlead_controller.plan.phases.lost_nodes import plan_cleanup
+from fairlead_controller.plan.operations.restore import progress, restore_requests
+from fairlead_controller.plan.operations.restore.advance import plan_phase
+from fairlead_controller.plan.operations.restore.lost_nodes import plan_cleanup
 from fairlead_controller.plan.placement.etcd_members import plan_membership
 from fairlead_controller.plan.placement.nodes import place_nodes
 from fairlead_testing.planner.restore_world import NOW, RECORD, build_capable_node, build_restore_world

@@ -12,8 +12,8 @@ from fairlead_controller.plan.impact.data_loss import find_unsafe_deletions, lis
 from fairlead_controller.plan.impact.pruning import plan_checks
 from fairlead_controller.plan.rollout.node_diff import compute_cluster_diff
 from fairlead_testing.planner.world import World, build_cluster, build_node
-from fairlead_wire.kubernetes.annotations import JOB_VERSION, PRUNE
-from fairlead_wire.kubernetes.prune_rules import REMOVED_FROM_MANIFESTS
+from fairlead_wire.kubernetes.annotations import JOB_VERSION
+from fairlead_wire.kubernetes.prune_rules import PRUNE, REMOVED_FROM_MANIFESTS
 from fairlead_wire.protocol.assignment import Observation, ObservationReason, Subject
 from fairlead_wire.protocol.task import TaskState
 

@@ -7,8 +7,7 @@ from dataclasses import replace
 import pytest
 
 from fairlead_controller.model.rolling_operation import RebootSettings, WaveNode, WaveStage
-from fairlead_controller.plan.rolling.upgrade_requests import start_reboot
-from fairlead_controller.plan.validation.reboots import cancel_reboot
+from fairlead_controller.plan.operations.reboot import cancel_reboot, start_reboot
 
 
 @pytest.mark.parametrize(("error", "stage"), [("", WaveStage.WORK), ("c did not return", WaveStage.UNCORDON)])

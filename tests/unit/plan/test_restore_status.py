@@ -10,7 +10,7 @@ from fairlead_controller.model.backups.snapshot import BackupStatus
 from fairlead_controller.model.concern import Concern
 from fairlead_controller.model.node import NodeRecovery
 from fairlead_controller.model.operation import Operation, OperationKind, OperationState
-from fairlead_controller.plan.phases.advance import fail_phase
+from fairlead_controller.plan.operations.restore.advance import fail_phase
 from fairlead_controller.plan.status.backup_concerns import list_backup_concerns, list_lost_node_concerns
 from fairlead_controller.plan.status.concerns import list_concerns
 from fairlead_controller.plan.status.restore_explanations import explain_running_restore

@@ -19,7 +19,7 @@ from fairlead_controller.model.cluster_state import Cluster
 from fairlead_controller.model.operation import OperationKind
 from fairlead_controller.model.phased_operation import DataVersion, PhasedOperation, VersionChange
 from fairlead_controller.model.rolling_operation import RollingKind, RollingOperation, UpgradeSettings
-from fairlead_controller.plan.phases import restore_versions as versions
+from fairlead_controller.plan.operations.restore import restore_versions as versions
 from fairlead_controller.reconcile.pinned_images import list_kept_revisions
 from fairlead_testing.planner.world import build_cluster, build_fleet
 from fairlead_wire.errors import Refused

@@ -8,8 +8,8 @@ from fairlead_controller.model.move import MoveAction
 from fairlead_controller.model.rolling_operation import WaveStage
 from fairlead_controller.plan import rolling_tables as tables
 from fairlead_controller.plan.catalog import APISERVER, CONTROLLER_MANAGER, ETCD, KUBE_PROXY, KUBELET, SCHEDULER
-from fairlead_controller.plan.rolling.node_waves import find_wave_failure
-from fairlead_controller.plan.rolling.wave_order import list_remaining_waves
+from fairlead_controller.plan.operations.node_waves import find_wave_failure
+from fairlead_controller.plan.operations.wave_order import list_remaining_waves
 from fairlead_controller.plan.rollout.node_diff import compute_cluster_diff
 from fairlead_testing.planner.rolling_world import NEW_VERSION, OLD_VERSION, build_rolling_world
 from fairlead_testing.planner.world import build_node

@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 import json
+import re
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
-from typing import Any, Protocol
+from typing import Any
 from urllib.parse import quote
 
+from fairlead_agent.components.http_calls import Client
 from fairlead_agent.components.http_errors import extract_error_message
 from fairlead_agent.components.manifest_objects import MERGE_TYPE
 from fairlead_agent.effects import HostFailure
@@ -19,16 +21,6 @@ RETRY_DELAYS_SECONDS = (0.2, 0.5, 1.0, 2.0, 4.0, 8.0, 15.0)
 _TRANSIENT_STATUSES = (0, 401, 403, 408, 409, 429, 500, 502, 503, 504)
 
 Sleep = Callable[[float], Awaitable[None]]
-
-
-class Client(Protocol):
-    """Sends HTTP requests to one server."""
-
-    async def request(
-        self, method: str, target: str, body: bytes | None, content_type: str, accept: str = JSON
-    ) -> tuple[int, str]:
-        """Send a request and return the status and body, or status 0 and the error if there was no response."""
-        ...
 
 
 @dataclass(frozen=True)
@@ -65,11 +57,13 @@ class RetryingCalls:
         if status == 0:
             raise HostFailure(f"cannot write Secret {namespace}/{name}: the API server is not responding: {body}")
         if status not in (200, 404):
+            webhook = re.search(r'webhook \\"([\w.-]{1,253})\\"', body)
+            advice = f"Repair admission webhook {webhook[1]}, or exempt Secrets from it" if webhook else "Fix the cause"
             # The response is not quoted, because validation errors and webhooks can repeat the Secret's values.
             raise HostFailure(
                 f"the API server returned HTTP {status} for Secret {namespace}/{name}. To see the reason, run "
                 f"`kubectl -n {namespace} patch secret {name} --type merge -p '{content.decode()}' --dry-run=server`. "
-                "Fix or delete the Secret"
+                f"{advice}"
             )
 
     async def _send(

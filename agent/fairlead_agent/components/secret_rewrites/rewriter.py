@@ -6,7 +6,8 @@ import asyncio
 from collections.abc import Callable
 from dataclasses import dataclass
 
-from fairlead_agent.components.secret_rewrites.calls import Client, RetryingCalls, Sleep
+from fairlead_agent.components.http_calls import Client
+from fairlead_agent.components.secret_rewrites.calls import RetryingCalls, Sleep
 from fairlead_agent.components.secret_rewrites.encryption import rewrite_secrets
 from fairlead_agent.components.secret_rewrites.tokens import renew_token_secrets
 from fairlead_wire.protocol.actions import Action, ActionKind

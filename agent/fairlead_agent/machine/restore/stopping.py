@@ -116,4 +116,4 @@ def _forget_cluster_state(view: View) -> View:
     """Forget everything that was read from or written to the cluster, whose data may be about to be replaced."""
     removals = {key: state for key, state in view.removals.items() if state.removal.kind is not RemovalKind.OBJECT}
     conditions = {name: "" if name == ADMISSION else message for name, message in view.conditions.items()}
-    return replace(view, objects={}, removals=removals, node=None, conditions=conditions)
+    return replace(view, objects={}, removals=removals, node=None, check_statuses={}, conditions=conditions)

@@ -2,35 +2,31 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from dataclasses import dataclass, field, replace
+from functools import partial
 
 from fairlead_controller.api import mutations
 from fairlead_controller.api.access import CallContext, current_call
-from fairlead_controller.api.actions.operation_guard import check_deletion_allowed, check_no_phased_operation
-from fairlead_controller.api.actions.planning import Plan, check_not_deleting
-from fairlead_controller.api.actions.rolling_changes import derive_rolling_operation
+from fairlead_controller.api.actions.cluster_lookup import read_cluster, require_active_cluster
+from fairlead_controller.api.actions.planning import Plan
 from fairlead_controller.api.actions.security.encryption_changes import apply_encryption_setting
 from fairlead_controller.api.dependencies import ApiDependencies
 from fairlead_controller.api.views.assessment import find_current_operation, find_rolling_operation
 from fairlead_controller.model.cluster_state import Cluster, ClusterPhase
 from fairlead_controller.model.event import Event
 from fairlead_controller.model.operation import Operation, OperationKind, OperationState
-from fairlead_controller.model.phased_operation import PhasedOperation
-from fairlead_controller.model.rolling_operation import RollingKind, RollingOperation, RotationSettings
-from fairlead_controller.model.security.keys import KeyName
+from fairlead_controller.operation_state import store_operations
 from fairlead_controller.pki.cluster import ensure_cluster_pki
-from fairlead_controller.pki.key_rings import add_next_keys, apply_key_step, generate_version
-from fairlead_controller.pki.signing import BACKDATE_PERIOD
-from fairlead_controller.plan.rolling.rotation_requests import start_rotation, start_rotation_undo
-from fairlead_controller.plan.rolling.upgrade_requests import resume
-from fairlead_controller.plan.rolling_tables import get_phase
+from fairlead_controller.pki.key_rings import generate_version
+from fairlead_controller.plan.operations import lifecycle
+from fairlead_controller.plan.operations.conflicts import Request, check_deletion_allowed
+from fairlead_controller.plan.operations.kinds import KINDS
 from fairlead_controller.plan.status.connectivity_results import find_failed_checks
 from fairlead_controller.ports import Clock
 from fairlead_controller.store.port import Repositories
 from fairlead_wire.errors import Refused
 from fairlead_wire.reasons import Reason
-
-_OPERATION_KINDS = {RollingKind.REBOOT: OperationKind.REBOOT, RollingKind.ROTATION: OperationKind.ROTATE}
 
 
 @dataclass(frozen=True)
@@ -72,7 +68,9 @@ class ChangeAcceptor:
             return previous_result
         _check_base_revision(repositories, plan)
         at, source, candidate = self.clock.now(), plan.source, plan.state.cluster
-        _update_rolling_operation(repositories, plan, at)
+        if newest := repositories.clusters.get(plan.cluster):
+            # An upgrade may have passed its point of no return since the plan was computed.
+            store_operations(repositories, lifecycle.revise(newest, plan.state, plan.is_undo, at))
         if plan.unchanged:
             apply_encryption_setting(repositories, plan.cluster, self.clock)
             return self._reapply_revision(repositories, plan)
@@ -107,8 +105,7 @@ class ChangeAcceptor:
             return AcceptedChange(running)
         at = self.clock.now()
         check_deletion_allowed(cluster, at)
-        repositories.clusters.set_phased_operation(name, None)
-        repositories.clusters.set_rolling_operation(name, None)
+        store_operations(repositories, replace(cluster, phase=ClusterPhase.DELETING, phased=None, rolling=None))
         repositories.clusters.set_phase(name, ClusterPhase.DELETING, destroy_data)
         data_note = "etcd data will be deleted" if destroy_data else "etcd data will be kept"
         event = mutations.record_event(
@@ -123,6 +120,7 @@ class ChangeAcceptor:
 
         Start one unless it is running already.
         """
+        store_operations(repositories, lifecycle.repair(read_cluster(repositories, cluster.name)))
         for running in repositories.operations.list_running(cluster.name):
             if running.kind is OperationKind.DELETE or (running.node, running.successor) == (event.node, successor):
                 return running
@@ -134,71 +132,43 @@ class ChangeAcceptor:
 
         Start one unless it is running already.
         """
+        store_operations(repositories, lifecycle.repair(read_cluster(repositories, cluster.name)))
         for running in repositories.operations.list_running(cluster.name):
             if not running.node:
                 return running
         return self._start_operation(repositories, cluster.name, OperationKind.APPLY, cluster.revision, event).operation
 
-    def start_phased_operation(
-        self, repositories: Repositories, cluster: Cluster, phased: PhasedOperation, event: Event
+    def accept(
+        self, repositories: Repositories, cluster: Cluster, event_kind: str, message: str, supersedes: bool = False
     ) -> AcceptedChange:
-        """Store a multi-phase operation, which supersedes all running operations of the cluster."""
-        running = repositories.operations.list_running(cluster.name)
-        for operation in running:
-            repositories.operations.put(replace(operation, state=OperationState.SUPERSEDED, ended_at=event.at))
-        repositories.clusters.set_phased_operation(cluster.name, phased)
-        started = self._start_operation(
-            repositories, cluster.name, phased.kind, cluster.revision, event, operation_id=phased.operation_id
-        )
-        return replace(started, superseded_ids=tuple(operation.id for operation in running))
+        """Store a result of `lifecycle` with its event, and return the operation to follow.
 
-    def start_reboot(
-        self, repositories: Repositories, cluster: Cluster, rolling: RollingOperation, event: Event
-    ) -> AcceptedChange:
-        """Store a reboot, and start its operation with the same ID."""
-        repositories.clusters.set_rolling_operation(cluster.name, rolling)
-        return self._start_operation(
-            repositories, cluster.name, OperationKind.REBOOT, cluster.revision, event, operation_id=rolling.id
-        )
-
-    def start_rotation(
-        self, repositories: Repositories, cluster: Cluster, keys: tuple[KeyName, ...], pauses: bool, event: Event
-    ) -> AcceptedChange:
-        """Generate new versions of the keys and start their rotation. The cluster must have no rolling operation.
-
-        Without keys, the rotation reissues the nodes' certificates.
+        A running operation continues, unless `supersedes` is set so that its watchers do not see a success. A new
+        restore supersedes all operations.
         """
-        min_not_before = 0 if keys else int(event.at - BACKDATE_PERIOD.total_seconds())
-        settings = RotationSettings(keys, pauses, min_not_before=min_not_before)
-        rolling = start_rotation(self.clock.random_bytes(6).hex(), settings, event.at)
-        versions = {name: generate_version(cluster.name, name, self.clock) for name in keys}
-        add_next_keys(repositories, cluster.name, versions)
-        repositories.clusters.set_rolling_operation(cluster.name, rolling)
-        return self._start_operation(
-            repositories, cluster.name, OperationKind.ROTATE, cluster.revision, event, operation_id=rolling.id
+        name, rolling, phased = cluster.name, cluster.rolling, cluster.phased
+        is_new = read_cluster(repositories, name).rolling is None
+        keys = rolling.rotation.keys if rolling and is_new else ()
+        store_operations(repositories, cluster, {key: generate_version(name, key, self.clock) for key in keys})
+        event = mutations.record_event(repositories, self.clock.now(), event_kind, message, name)
+        if phased is not None and phased.is_running:
+            kind, new_id = phased.kind, phased.operation_id
+        else:
+            assert rolling is not None
+            kind, new_id = KINDS[rolling.kind].operation_kind, rolling.id if is_new else ""
+            last = find_rolling_operation(repositories, cluster)
+            if last is not None and last.state is OperationState.RUNNING and not supersedes:
+                return AcceptedChange(last)
+        return self._start_operation(repositories, name, kind, cluster.revision, event, operation_id=new_id)
+
+    async def submit(self, deps: ApiDependencies, transaction: Callable[[Repositories], AcceptedChange]) -> Operation:
+        """Run a transaction once for each request ID, wake the reconciler, and return the change's operation."""
+        accepted: AcceptedChange = await mutations.commit_change(
+            deps,
+            lambda repositories: self.find_previous_result(repositories) or transaction(repositories),
+            partial(notify_accepted, deps),
         )
-
-    def undo_rotation(
-        self, repositories: Repositories, cluster: Cluster, rolling: RollingOperation, event: Event
-    ) -> AcceptedChange:
-        """Start the return to the old keys, and end a pause. `can_undo` must be true for the rotation."""
-        undo = start_rotation_undo(rolling, event.at)
-        if step := get_phase(undo).key_step:
-            apply_key_step(repositories, cluster.name, undo.rotation.keys, step)
-        repositories.clusters.set_rolling_operation(cluster.name, undo)
-        repositories.clusters.set_paused(cluster.name, False)
-        return self._start_operation(repositories, cluster.name, OperationKind.ROTATE, cluster.revision, event)
-
-    def resume_rolling_operation(
-        self, repositories: Repositories, cluster: Cluster, rolling: RollingOperation, event: Event
-    ) -> AcceptedChange:
-        """Clear the error of a rolling operation, and return its running operation or else a new one."""
-        repositories.clusters.set_rolling_operation(cluster.name, resume(rolling, event.at))
-        last = find_rolling_operation(repositories, cluster)
-        if last is not None and last.state is OperationState.RUNNING:
-            return AcceptedChange(last)
-        kind = _OPERATION_KINDS.get(rolling.kind, OperationKind.APPLY)
-        return self._start_operation(repositories, cluster.name, kind, cluster.revision, event)
+        return accepted.operation
 
     def _reapply_revision(self, repositories: Repositories, plan: Plan) -> AcceptedChange:
         """Accept a repeated apply of a cluster's unchanged spec, without storing a new revision.
@@ -230,11 +200,11 @@ class ChangeAcceptor:
         operation_id: str = "",
     ) -> AcceptedChange:
         """Store a new operation, superseding the running operation for the same cluster and node."""
-        superseded = next(
-            (running for running in repositories.operations.list_running(cluster) if running.node == node), None
-        )
-        if superseded:
-            repositories.operations.put(replace(superseded, state=OperationState.SUPERSEDED, ended_at=event.at))
+        superseded = [
+            item for item in repositories.operations.list_running(cluster) if item.node == node or kind.has_phases
+        ]
+        for item in superseded:
+            repositories.operations.put(replace(item, state=OperationState.SUPERSEDED, ended_at=event.at))
         operation = Operation(
             operation_id or self.clock.random_bytes(6).hex(),
             cluster,
@@ -250,7 +220,7 @@ class ChangeAcceptor:
         repositories.operations.add(operation)
         if self.skipped_checks_message:
             mutations.record_event(repositories, event.at, "checks-skipped", self.skipped_checks_message, cluster)
-        return AcceptedChange(operation, superseded_ids=(superseded.id,) if superseded else ())
+        return AcceptedChange(operation, superseded_ids=tuple(item.id for item in superseded))
 
 
 async def notify_accepted(deps: ApiDependencies, accepted: AcceptedChange) -> None:
@@ -260,26 +230,11 @@ async def notify_accepted(deps: ApiDependencies, accepted: AcceptedChange) -> No
     deps.reconciler.wake(accepted.operation.cluster, accepted.operation.cause_id)
 
 
-def _update_rolling_operation(repositories: Repositories, plan: Plan, at: float) -> None:
-    """Start, continue or undo the cluster's upgrade. Raises `Refused`.
-
-    The phase is read again, because the upgrade may have passed its point of no return since the plan was computed.
-    """
-    newest = repositories.clusters.get(plan.cluster)
-    rolling = derive_rolling_operation(newest, plan.state.cluster, plan.is_undo, at)
-    if newest is None or rolling is None:
-        return
-    repositories.clusters.set_rolling_operation(newest.name, rolling)
-    if plan.is_undo and rolling.kind is RollingKind.ROLLBACK:
-        repositories.clusters.set_paused(newest.name, False)
-
-
 def _check_base_revision(repositories: Repositories, plan: Plan) -> None:
     """Raise `Refused` if the cluster is being deleted or restored, or has changed since the plan was computed."""
-    newest = repositories.clusters.get(plan.cluster)
-    if newest is not None:
-        check_not_deleting(newest)
-        check_no_phased_operation(newest, "apply a spec")
+    newest = repositories.clusters.get(plan.cluster) and require_active_cluster(
+        repositories, plan.cluster, Request.APPLY
+    )
     revision = newest.revision if newest else 0
     if revision != plan.base_revision:
         raise Refused(

@@ -13,9 +13,9 @@ from dataclasses import dataclass, replace
 from fairlead.agent.v1 import draining_pb2, session_pb2
 from fairlead.api.v1 import nodes_pb2
 from fairlead_controller.api import mutations
+from fairlead_controller.api.actions.cluster_lookup import check_node_change_allowed
 from fairlead_controller.api.actions.control_planes import run_on_control_plane
 from fairlead_controller.api.actions.node_impact import build_impact_message, inspect_drain
-from fairlead_controller.api.actions.operation_guard import check_node_change_allowed
 from fairlead_controller.api.dependencies import ApiDependencies
 from fairlead_controller.api.resource_names import NODES, build_not_found_error
 from fairlead_controller.model.cluster_state import ClusterPhase

@@ -9,8 +9,8 @@ from dataclasses import dataclass
 
 from fairlead.agent.v1 import session_pb2
 from fairlead_controller.api import mutations
+from fairlead_controller.api.actions.cluster_lookup import check_node_change_allowed
 from fairlead_controller.api.actions.drain_node import require_node
-from fairlead_controller.api.actions.operation_guard import check_node_change_allowed
 from fairlead_controller.api.dependencies import ApiDependencies
 from fairlead_controller.model.cluster_state import Cluster, ClusterPhase
 from fairlead_controller.model.node import Claim, Node, NodeRole

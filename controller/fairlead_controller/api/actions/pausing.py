@@ -5,43 +5,53 @@ from __future__ import annotations
 from fairlead_controller.api import mutations
 from fairlead_controller.api.access import authorize_method
 from fairlead_controller.api.actions.accept_changes import ChangeAcceptor
-from fairlead_controller.api.actions.operation_guard import check_no_phased_operation
+from fairlead_controller.api.actions.cluster_lookup import read_cluster
 from fairlead_controller.api.dependencies import ApiDependencies
-from fairlead_controller.api.resource_names import CLUSTERS, build_not_found_error
 from fairlead_controller.api.views.assessment import find_rolling_operation
 from fairlead_controller.model.operation import Operation, OperationState
-from fairlead_controller.plan.rolling_tables import AWAIT_DROP
+from fairlead_controller.operation_state import store_operations
+from fairlead_controller.plan.operations import lifecycle
+from fairlead_controller.plan.operations.conflicts import Request, check_conflicts
+from fairlead_controller.plan.rolling_tables import awaits_approval, is_paused_by_user
 from fairlead_controller.store.port import Repositories
 
 APPROVE_ROTATION = "/fairlead.api.v1.CertificateService/ApproveRotation"
 """Resuming a rotation in phase `await-drop` drops the old keys, so it requires the same role as this method."""
 
 
-async def set_rollout_paused(deps: ApiDependencies, name: str, paused: bool) -> tuple[bool, Operation | None]:
-    """Pause or resume a rollout. Return whether anything changed, and the operation of an upgrade or reboot."""
+async def set_rollout_paused(
+    deps: ApiDependencies, name: str, paused: bool, approves: bool | None = None
+) -> tuple[bool, Operation | None]:
+    """Pause or resume a rollout. Return whether anything changed, and the cluster's rolling operation.
+
+    By default, resuming approves an operation only if nothing else holds it back.
+    """
     acceptor = ChangeAcceptor(deps.clock)
 
     def store_change(repositories: Repositories) -> tuple[int, Operation | None]:
-        """Store the change and return the ID of its event, or 0 if there is nothing to change."""
-        cluster = repositories.clusters.get(name)
-        if cluster is None:
-            raise build_not_found_error(CLUSTERS, name)
-        check_no_phased_operation(cluster, "pause the rollout" if paused else "resume the rollout")
+        """Store the change and return the ID of its cause, or 0 if there is nothing to change."""
+        cluster, now = read_cluster(repositories, name), deps.clock.now()
+        check_conflicts(Request.CONTROL, cluster, "pause the rollout" if paused else "resume the rollout")
         rolling, operation = cluster.rolling, find_rolling_operation(repositories, cluster)
         is_stopped = rolling is not None and (
             rolling.error != "" or operation is None or operation.state is not OperationState.RUNNING
         )
-        if cluster.paused is paused and (paused or not is_stopped):
+        is_held = is_paused_by_user(cluster) or (is_stopped and not paused)
+        if not paused and awaits_approval(cluster) and (not is_held if approves is None else approves):
+            if cluster.rotation:
+                authorize_method(APPROVE_ROTATION, acceptor.call.principal)
+            changed = lifecycle.approve(cluster, now)
+        elif is_held is paused:
             return 0, operation
-        if rolling is not None and rolling.phase == AWAIT_DROP.name and not paused:
-            authorize_method(APPROVE_ROTATION, acceptor.call.principal)
-        repositories.clusters.set_paused(name, paused)
+        else:
+            changed = lifecycle.pause(cluster) if paused else lifecycle.resume(cluster, now)
         kind, verb = ("rollout-paused", "paused") if paused else ("rollout-resumed", "resumed")
         message = f"The rollout of cluster {name} was {verb}."
-        event = mutations.record_event(repositories, deps.clock.now(), kind, message, name)
         if rolling is not None and not paused:
-            operation = acceptor.resume_rolling_operation(repositories, cluster, rolling, event).operation
-        return event.id, operation
+            operation = acceptor.accept(repositories, changed, kind, message).operation
+            return operation.cause_id, operation
+        store_operations(repositories, changed)
+        return mutations.record_event(repositories, now, kind, message, name).id, operation
 
     event_id, operation = await mutations.commit_change(deps, store_change)
     if event_id:

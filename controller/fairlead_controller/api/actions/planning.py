@@ -6,26 +6,27 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
 from itertools import takewhile
 
-from fairlead_controller.api.actions.operation_guard import check_no_phased_operation
+from fairlead_controller.api.actions.cluster_lookup import require_active_cluster
 from fairlead_controller.api.actions.pools.agent_support import check_pool_support
-from fairlead_controller.api.actions.rolling_changes import derive_rolling_operation
 from fairlead_controller.api.actions.security.agent_support import check_security_support, supports_secure_defaults
 from fairlead_controller.api.actions.security.encryption_changes import preview_encryption
 from fairlead_controller.api.dependencies import ApiDependencies
 from fairlead_controller.model.addons import get_enabled_addons, has_always_pull_images
 from fairlead_controller.model.cluster_spec import ClusterSpec
-from fairlead_controller.model.cluster_state import Cluster, ClusterPhase, ClusterState, ImagePins
+from fairlead_controller.model.cluster_state import Cluster, ClusterState, ImagePins
 from fairlead_controller.model.edition import LATEST_EDITION, Edition
 from fairlead_controller.model.move import Move
 from fairlead_controller.model.operation import OperationKind, OperationState
-from fairlead_controller.model.rolling_operation import RollingKind
 from fairlead_controller.offload import run_planner
 from fairlead_controller.plan import catalog
 from fairlead_controller.plan.desired.addons.custom_resources import inherit_definitions
 from fairlead_controller.plan.desired.image_pins import choose_pins
 from fairlead_controller.plan.impact.pools import list_pool_notes
 from fairlead_controller.plan.impact.security import list_security_notes
+from fairlead_controller.plan.operations import lifecycle
+from fairlead_controller.plan.operations.conflicts import Request
 from fairlead_controller.plan.placement import nodes
+from fairlead_controller.plan.rolling_tables import awaits_approval
 from fairlead_controller.plan.rollout import moves as move_planner
 from fairlead_controller.plan.rollout import pin, schedule
 from fairlead_controller.plan.validation import address_conflicts, immutable_fields
@@ -79,17 +80,16 @@ async def compute_plan(deps: ApiDependencies, source: SpecSource, undo_of: Clust
     newest, last_applied = await deps.store.read(
         lambda repositories: _read_base_revisions(repositories, source.spec.name)
     )
-    if newest is not None:
-        check_not_deleting(newest)
-        check_no_phased_operation(newest, "plan or apply a spec")
     image_pins = undo_of.image_pins if undo_of else _choose_image_pins(deps.images, source.spec, newest)
     candidate, unchanged = _build_candidate(source, newest, image_pins, undo_of.edition if undo_of else LATEST_EDITION)
     is_undo = undo_of is not None
-    rolling = derive_rolling_operation(newest, candidate, is_undo, deps.clock.now())
-    ends_pause = is_undo and rolling is not None and rolling.kind is RollingKind.ROLLBACK
-    candidate = replace(candidate, rolling=rolling, paused=candidate.paused and not ends_pause)
     source = replace(source, files=candidate.files)
     state = await deps.reconciler.read_state(candidate)
+    if newest is not None:
+        state = replace(state, cluster=lifecycle.revise(newest, state, is_undo, deps.clock.now()))
+        if awaits_approval(state.cluster) and (rolling := state.cluster.rolling):
+            note = f"The {rolling.kind} still awaits approval. This plan is applied without it."
+            source = replace(source, notes=(*source.notes, note))
     others = await deps.store.read(lambda repositories: repositories.clusters.all())
     draft = Plan(source, state, newest.revision if newest else 0, unchanged, (), "", previous=newest, is_undo=is_undo)
     return await run_planner(state, _complete_plan, draft, last_applied, others)
@@ -124,24 +124,13 @@ def _complete_plan(draft: Plan, last_applied: Cluster | None, others: Sequence[C
     )
 
 
-def check_not_deleting(cluster: Cluster) -> None:
-    """Raise `Refused` if the cluster is being deleted. A new revision can neither stop the deletion nor be applied."""
-    if cluster.phase is ClusterPhase.DELETING:
-        raise Refused(
-            f"Cluster {cluster.name} is being deleted.",
-            f"Follow the deletion with `fairlead events --follow --cluster {cluster.name}`, and apply again when it "
-            "is done.",
-            reason=Reason.CLUSTER_DELETING,
-        )
-
-
 def _read_base_revisions(repositories: Repositories, name: str) -> tuple[Cluster | None, Cluster | None]:
     """Return a cluster's newest spec revision and its last successfully applied one, which defaults to the newest.
 
     Immutable fields are compared with the applied revision. A failed revision may specify a network that Kubernetes
     rejected, and it must be possible to roll that back.
     """
-    newest = repositories.clusters.get(name)
+    newest = repositories.clusters.get(name) and require_active_cluster(repositories, name, Request.APPLY)
     # Stop at a deletion, because older operations belong to an earlier cluster with the same name.
     operations = takewhile(
         lambda operation: operation.kind is not OperationKind.DELETE, repositories.operations.all(name)
@@ -212,8 +201,6 @@ def _build_candidate(
         candidate,
         edition=edition,
         image_pins=image_pins,
-        paused=newest.paused if newest else False,
-        phased=newest.phased if newest else None,
         born_with_addons=newest.born_with_addons if newest else not has_always_pull_images(source.spec.spec),
         born_secure=newest is not None and newest.born_secure,
     )

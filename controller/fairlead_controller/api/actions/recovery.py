@@ -8,16 +8,17 @@ from dataclasses import dataclass, replace
 from fairlead.api.v1 import fleet_pb2
 from fairlead_controller.api.dependencies import ApiDependencies
 from fairlead_controller.api.resource_names import CLUSTERS, NODES, format_resource_name
-from fairlead_controller.model.cluster_state import Cluster, ClusterPhase
+from fairlead_controller.model.cluster_state import Cluster, ClusterPhase, ClusterState
 from fairlead_controller.model.node import Fleet, NodeRecovery, NodeRole
 from fairlead_controller.pki.cluster import read_cluster_pki
 from fairlead_controller.plan import addresses
 from fairlead_controller.plan.catalog import APISERVER
-from fairlead_controller.plan.recovery.keys import find_reached_phase, list_newer_keys, skip_to_phase
+from fairlead_controller.plan.operations.node_keys import list_newer_keys
+from fairlead_controller.plan.operations.upgrade import find_unexpected_minor
 from fairlead_controller.plan.recovery.nodes import RecoveredFleet
 from fairlead_controller.plan.recovery.removals import list_removals
 from fairlead_controller.ports import AheadAgent
-from fairlead_controller.reconcile.recovery import read_recovered_fleet
+from fairlead_controller.reconcile.recovery import read_reached_states, read_recovered_fleet
 from fairlead_controller.store.port import Repositories
 from fairlead_wire.security.identity import Principal
 
@@ -57,6 +58,11 @@ _BLOCK_NEXT_STEPS = {
         f"Start a control plane node. If all control plane nodes joined after the backup, {_ENROLL_HINT}. Then run "
         "`fairlead fleet confirm`."
     ),
+    fleet_pb2.BLOCK_REASON_OTHER_VERSION: (
+        "The cluster's minor version of Kubernetes changed after the backup. The cluster keeps running. Apply a spec "
+        "with the running version with `fairlead apply --no-wait`, then run `fairlead fleet confirm`. Alternatively, "
+        "restore a newer backup."
+    ),
     fleet_pb2.BLOCK_REASON_NEWER_KEYS: (
         "The cluster's keys were rotated after the backup. The older keys would disconnect its nodes or make its "
         "Secrets unreadable, so `--allow-removals` does not send them either. The cluster keeps running. Restore a "
@@ -69,7 +75,7 @@ _BLOCK_NEXT_STEPS = {
 class AdoptionBlock:
     """A cluster whose running state is not accepted into a restored database.
 
-    `--allow-removals` overrides every reason except newer keys.
+    `--allow-removals` overrides every reason except newer keys and another version.
     """
 
     cluster: str
@@ -111,9 +117,20 @@ async def preview_confirmation(
     departed = tuple((node.name, node_clusters.get(node.id, "")) for node in nodes if node.name not in names)
     active = [cluster for cluster in clusters if cluster.phase is ClusterPhase.ACTIVE]
     blocks = await deps.store.read(lambda repositories: tuple(_find_newer_keys(repositories, active, fleet, ahead)))
+    reached = await deps.store.read(
+        lambda repositories: {state.cluster.name: state for state in read_reached_states(repositories, ahead)}
+    )
+    for name, state in reached.items():
+        node_ids = frozenset(state.assignments.keys() & ahead.keys())
+        is_blocked = any(node_ids <= block.node_ids for block in blocks)
+        if state.cluster.phase is ClusterPhase.ACTIVE and find_unexpected_minor(state) and not is_blocked:
+            blocks += (AdoptionBlock(name, fleet_pb2.BLOCK_REASON_OTHER_VERSION, node_ids),)
     if not allow_removals:
         remaining = {id: agent for id, agent in ahead.items() if all(id not in block.node_ids for block in blocks)}
-        cluster_blocks = [await _find_adoption_block(deps, cluster, recovered, remaining) for cluster in active]
+        cluster_blocks = [
+            await _find_adoption_block(deps, cluster, recovered, remaining, reached.get(cluster.name))
+            for cluster in active
+        ]
         blocks += (*_find_unknown_clusters(fleet, ahead), *filter(None, cluster_blocks))
     return RecoveryPreview(fleet, {cluster.name: cluster for cluster in clusters}, departed, blocks)
 
@@ -151,7 +168,11 @@ def _find_unknown_clusters(fleet: Fleet, ahead: Mapping[str, AheadAgent]) -> Ite
 
 
 async def _find_adoption_block(
-    deps: ApiDependencies, cluster: Cluster, recovered: RecoveredFleet, ahead: Mapping[str, AheadAgent]
+    deps: ApiDependencies,
+    cluster: Cluster,
+    recovered: RecoveredFleet,
+    ahead: Mapping[str, AheadAgent],
+    reached: ClusterState | None,
 ) -> AdoptionBlock | None:
     """Return the reason why a cluster's nodes cannot be adopted after a restore, or None if they can."""
     claims = recovered.fleet.list_claims(cluster.name)
@@ -174,10 +195,8 @@ async def _find_adoption_block(
         **state.assignments,
         **{node_id: running for node_id in reported if (running := ahead[node_id].assignment) is not None},
     }
-    witnesses = (assignments[node_id] for node_id in recovered.witnesses & reported)
-    if phase := find_reached_phase(cluster, state.pki, witnesses):
-        advanced, pki = skip_to_phase(cluster, state.pki, phase)
-        state = replace(state, cluster=advanced, pki=pki)
+    if reached is not None:
+        state = replace(state, cluster=reached.cluster, pki=reached.pki)
     removals = list_removals(replace(state, fleet=fleet, assignments=assignments), reported, recovered.witnesses)
     return AdoptionBlock(cluster.name, fleet_pb2.BLOCK_REASON_REMOVALS, reported, removals) if removals else None
 

@@ -8,13 +8,14 @@ from dataclasses import dataclass, replace
 from fairlead.api.v1 import nodes_pb2
 from fairlead_controller.api import mutations
 from fairlead_controller.api.actions.accept_changes import ChangeAcceptor
+from fairlead_controller.api.actions.cluster_lookup import check_node_change_allowed
 from fairlead_controller.api.actions.drain_node import resolve_drain_timeout
 from fairlead_controller.api.actions.forget_node import NodeMembership, delete_node_records, read_membership
-from fairlead_controller.api.actions.operation_guard import check_can_configure, check_node_change_allowed
 from fairlead_controller.api.actions.replace_node import FAILURE_NOTE, find_replacement
 from fairlead_controller.api.dependencies import ApiDependencies
 from fairlead_controller.model.node import NodeRole
 from fairlead_controller.model.operation import Operation
+from fairlead_controller.plan.operations.conflicts import Request, check_conflicts
 from fairlead_controller.store.port import Repositories
 from fairlead_wire.errors import Refused
 from fairlead_wire.reasons import Reason
@@ -88,7 +89,7 @@ def _require_removable(
     """
     membership = read_membership(repositories, name, request.id)
     check_node_change_allowed(repositories, membership.node, "remove")
-    check_can_configure(membership.cluster, f"remove {membership.node.name}")
+    check_conflicts(Request.REMOVE_NODE, membership.cluster, f"remove {membership.node.name}")
     if membership.node.leaves:  # Accepted earlier, so this request only follows the removal.
         return membership
     if membership.node.id not in connected and not request.allow_unreachable:

@@ -8,6 +8,7 @@ from dataclasses import dataclass, replace
 from fairlead.api.v1 import nodes_pb2
 from fairlead_controller.api import mutations
 from fairlead_controller.api.actions.accept_changes import ChangeAcceptor
+from fairlead_controller.api.actions.cluster_lookup import check_node_change_allowed
 from fairlead_controller.api.actions.forget_node import (
     NodeForgetter,
     NodeMembership,
@@ -15,12 +16,12 @@ from fairlead_controller.api.actions.forget_node import (
     delete_node_records,
     read_membership,
 )
-from fairlead_controller.api.actions.operation_guard import check_no_phased_operation, check_node_change_allowed
 from fairlead_controller.api.dependencies import ApiDependencies
 from fairlead_controller.model.cluster_state import Cluster
 from fairlead_controller.model.node import DEFAULT_DRAIN_SECONDS, Claim, Fleet, Node, NodeRole
 from fairlead_controller.model.operation import Operation, OperationState
 from fairlead_controller.plan import addresses
+from fairlead_controller.plan.operations.conflicts import Request, check_conflicts
 from fairlead_controller.plan.placement.nodes import place_nodes
 from fairlead_controller.plan.placement.outages import GRACE_SECONDS
 from fairlead_controller.plan.status.quorum_loss import find_quorum_loss
@@ -106,7 +107,7 @@ class NodeReplacer:
             return membership.cluster if is_member else None
 
         cluster = await self._deps.store.read(find_control_plane_cluster)
-        check_no_phased_operation(cluster, f"replace {name}")
+        check_conflicts(Request.REPAIR_NODE, cluster, f"replace {name}")
         if cluster is not None and find_quorum_loss(await self._deps.reconciler.read_state(cluster)):
             raise Refused(
                 f"Cannot replace {name}: cluster {cluster.name} has lost etcd quorum, so its members cannot change.",

@@ -16,12 +16,13 @@ from fairlead_controller.model.cluster_state import Cluster, ClusterState
 from fairlead_controller.model.impact import Impact, ImpactKind
 from fairlead_controller.model.node import Node, NodeRole
 from fairlead_controller.model.preflight import Finding
-from fairlead_controller.model.rolling_operation import RollingKind
 from fairlead_controller.offload import run_planner
 from fairlead_controller.plan.impact.nodes import ClusterObjects
 from fairlead_controller.plan.impact.scheduling import Object
-from fairlead_controller.plan.rolling.upgrade_requests import compare_minor_versions
-from fairlead_controller.plan.rolling.wave_order import Wave, list_remaining_waves
+from fairlead_controller.plan.operations.lifecycle import adopts_running_version
+from fairlead_controller.plan.operations.upgrade import compare_minor_versions
+from fairlead_controller.plan.operations.wave_order import Wave, list_remaining_waves
+from fairlead_controller.plan.rolling_tables import find_open_upgrade
 from fairlead_controller.plan.validation.upgrade import names, readiness, removed_apis, versions
 from fairlead_controller.plan.validation.upgrade.disruption_budgets import check_budgets
 from fairlead_controller.plan.validation.upgrade.evictions import Eviction, list_eviction_impacts, list_evictions
@@ -62,12 +63,12 @@ async def review_upgrade(deps: ApiDependencies, plan: Plan, skipped: Collection[
     has started, because its cluster is expected to be partly upgraded or unhealthy.
     """
     previous, candidate = plan.previous, plan.state.cluster
-    if previous is None or plan.is_undo:
+    if previous is None or plan.is_undo or adopts_running_version(previous, plan.state):
         return UpgradeReview()
     step = compare_minor_versions(previous, candidate)
     if step < 0:
         raise _build_refusal(plan, previous, [*versions.check_version_step(previous, candidate)])
-    if step == 0 and (candidate.rolling is None or candidate.rolling.kind is not RollingKind.UPGRADE):
+    if step == 0 and (candidate.upgrade is None or find_open_upgrade(candidate)):
         return UpgradeReview()
     waves = await run_planner(plan.state, list_remaining_waves, plan.state)
     if step == 0:

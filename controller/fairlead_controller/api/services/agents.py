@@ -18,6 +18,7 @@ from fairlead_controller.api.resource_names import (
 )
 from fairlead_controller.model.agents.upgrade import AgentBuild, AgentUpgrade, NodeState, UpgradeState
 from fairlead_controller.model.node import Node
+from fairlead_controller.plan.operations.conflicts import Request, check_conflicts
 from fairlead_controller.plan.rollout import agent_waves
 from fairlead_controller.ports import FleetImages
 from fairlead_controller.store.port import Repositories
@@ -113,11 +114,7 @@ def _find_repeated(repositories: Repositories, request: agents_pb2.UpgradeAgents
             "Run `fairlead agents status --wait` to follow it, or `fairlead agents cancel` to stop it.",
             reason=Reason.OPERATION_IN_PROGRESS,
         )
-    if fleet is not None and fleet.restored_at:
-        raise Refused(
-            "Cannot upgrade agents: the controller's database was restored, and the restore is not confirmed.",
-            "Check `fairlead fleet show`, then run `fairlead fleet confirm`.",
-        )
+    check_conflicts(Request.UPGRADE_AGENTS, None, is_unconfirmed=fleet is not None and fleet.restored_at > 0)
     return None
 
 

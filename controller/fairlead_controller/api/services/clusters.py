@@ -166,7 +166,11 @@ class ClusterService(clusters_pb2_grpc.ClusterServiceServicer):
         self, request: clusters_pb2.ResumeRolloutRequest, context: Any
     ) -> clusters_pb2.ResumeRolloutResponse:
         """Resume a cluster's paused rollout, or its failed upgrade or reboot."""
-        changed, operation = await set_rollout_paused(self._deps, parse_resource_name(CLUSTERS, request.name), False)
+        name, approves = (
+            parse_resource_name(CLUSTERS, request.name),
+            request.approve if request.HasField("approve") else None,
+        )
+        changed, operation = await set_rollout_paused(self._deps, name, False, approves)
         message = await load_operation_message(self._deps, operation) if operation else None
         return clusters_pb2.ResumeRolloutResponse(changed=changed, operation=message)
 
@@ -225,6 +229,7 @@ def _build_plan_response(
     return clusters_pb2.PlanClusterResponse(
         cluster=format_resource_name(CLUSTERS, plan.cluster),
         base_revision=plan.base_revision,
+        unchanged=plan.unchanged,
         moves=[
             build_move_message(
                 move, move_details.describe_move(move, plan.state, desired_assignments, plan.base_edition)

@@ -23,7 +23,9 @@ class RestoreService(restores_pb2_grpc.RestoreServiceServicer):
         """Start restoring a snapshot, or preview that with `validate_only`."""
         snapshot = parse_resource_name(SNAPSHOTS, request.snapshot, "snapshot")
         cluster = parse_resource_name(CLUSTERS, request.cluster, "cluster") if request.cluster else ""
-        options = RequestOptions(request.validate_only, request.request_id, request.preview_token)
+        options = RequestOptions(
+            request.validate_only, request.request_id, request.preview_token, request.prune, request.skip_reconciliation
+        )
         result = await self._restorer.restore(snapshot, cluster, options)
         return restores_pb2.RestoreSnapshotResponse(
             operation=await self._load_operation(result), preview=result.preview

@@ -55,8 +55,7 @@ class RollbackService(rollbacks_pb2_grpc.RollbackServiceServicer):
         preflight.require_checks_passed(name, findings, skipped)
         acceptor = replace(acceptor, skipped_checks_message=preflight.describe_skipped_errors(findings, skipped))
         store = partial(_store_rollback, acceptor=acceptor, plan=plan, target_revision=number)
-        accepted: AcceptedChange = await mutations.commit_change(deps, store, partial(notify_accepted, deps))
-        operation = await load_operation_message(deps, accepted.operation)
+        operation = await load_operation_message(deps, await acceptor.submit(deps, store))
         return rollbacks_pb2.UndoRolloutResponse(preview=preview, operation=operation)
 
 
@@ -64,8 +63,6 @@ def _store_rollback(
     repositories: Repositories, acceptor: ChangeAcceptor, plan: Plan, target_revision: int
 ) -> AcceptedChange:
     """Store the plan's revision, and an event that names the revision that it is a copy of."""
-    if previous := acceptor.find_previous_result(repositories):
-        return previous
     accepted = acceptor.accept_revision(repositories, plan)
     if not plan.unchanged:
         message = (

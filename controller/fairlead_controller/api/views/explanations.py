@@ -16,7 +16,7 @@ from fairlead_controller.model.explanation import Explanation
 from fairlead_controller.model.node import Claim, Node
 from fairlead_controller.model.operation import Operation, OperationKind
 from fairlead_controller.offload import run_planner
-from fairlead_controller.plan.phases.progress import is_running
+from fairlead_controller.plan.operations.restore.progress import is_running
 from fairlead_controller.plan.status.backup_concerns import list_backup_concerns, list_lost_node_concerns
 from fairlead_controller.plan.status.blockers import WATCH_HINT, ExplainScope, find_blocking_concerns
 from fairlead_controller.plan.status.causes import EventHistory, Place, RequestedChange

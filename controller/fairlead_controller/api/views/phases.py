@@ -8,9 +8,11 @@ from fairlead.api.v1 import operations_pb2
 from fairlead_controller.api.resource_names import OPERATIONS, SNAPSHOTS, format_resource_name
 from fairlead_controller.model.cluster_state import ClusterState
 from fairlead_controller.model.rolling_operation import RollingOperation
-from fairlead_controller.plan.phases import progress
-from fairlead_controller.plan.rolling import progress as rolling_progress
-from fairlead_controller.plan.rolling.upgrade_requests import can_undo
+from fairlead_controller.plan.operations import progress as rolling_progress
+from fairlead_controller.plan.operations.restore import progress
+from fairlead_controller.plan.operations.upgrade import get_newest_snapshot
+from fairlead_controller.plan.rolling_tables import awaits_approval, can_undo, is_paused_by_user
+from fairlead_controller.plan.status.restored_health import find_restore_problem
 
 
 def add_phases(message: operations_pb2.Operation, state: ClusterState) -> operations_pb2.Operation:
@@ -18,6 +20,12 @@ def add_phases(message: operations_pb2.Operation, state: ClusterState) -> operat
     phased = state.cluster.phased
     if phased is not None and message.name == format_resource_name(OPERATIONS, phased.operation_id):
         message.phases.extend(build_phase_messages(state))
+        if not phased.is_running and message.state == operations_pb2.OPERATION_STATE_RUNNING:
+            problem = find_restore_problem(state, phased, is_late=False)
+            message.phases[-1].state, message.phases[-1].message = (
+                "running",
+                f"checking the cluster: {problem or 'done'}",
+            )
         message.restore.CopyFrom(build_restore_details(state))
     return message
 
@@ -35,9 +43,12 @@ def _build_rolling_details(state: ClusterState, rolling: RollingOperation) -> op
         kind=rolling.kind.value,
         from_version=rolling.upgrade.from_version,
         to_version=rolling.upgrade.to_version,
-        snapshot=format_resource_name(SNAPSHOTS, rolling_progress.get_newest_snapshot(rolling)),
+        snapshot=format_resource_name(SNAPSHOTS, get_newest_snapshot(rolling)),
         can_undo=can_undo(rolling),
         paused=state.cluster.paused,
+        awaits_approval=awaits_approval(state.cluster),
+        on_hold=is_paused_by_user(state.cluster),
+        has_pending_changes=awaits_approval(state.cluster) and any(rolling_progress.list_other_changes(state)),
         error=rolling.error,
         wave=_list_node_names(state, {entry.node_id for entry in rolling.wave}),
         next_step=rolling_progress.describe_next_step(state.cluster, rolling),
@@ -75,6 +86,7 @@ def build_restore_details(state: ClusterState) -> operations_pb2.RestoreDetails:
         undo_snapshot=format_resource_name(SNAPSHOTS, settings.undo_snapshot),
         members=_list_node_names(state, settings.member_ids),
         lost_nodes=_list_node_names(state, settings.lost_ids),
+        findings=map(" ".join, settings.findings),
         awaits_confirmation=progress.awaits_confirmation(state.cluster),
     )
 

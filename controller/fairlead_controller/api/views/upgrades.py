@@ -7,8 +7,8 @@ from collections.abc import Iterable
 from fairlead.api.v1 import clusters_pb2
 from fairlead_controller.api.views.phases import convert_phases
 from fairlead_controller.model.cluster_state import ClusterState
-from fairlead_controller.plan.phases.progress import PENDING, PhaseProgress
-from fairlead_controller.plan.rolling.wave_order import Wave
+from fairlead_controller.plan.operations.restore.progress import PENDING, PhaseProgress
+from fairlead_controller.plan.operations.wave_order import Wave
 from fairlead_controller.plan.rolling_tables import POINT_OF_NO_RETURN, get_phase, list_phases
 from fairlead_controller.plan.validation.upgrade.evictions import Eviction
 

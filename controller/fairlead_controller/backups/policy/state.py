@@ -10,7 +10,7 @@ from fairlead_controller.model.backups.snapshot import CopyLocation, SnapshotCop
 from fairlead_controller.model.cluster_spec import BackupSettings
 from fairlead_controller.model.cluster_state import Cluster, ClusterPhase
 from fairlead_controller.model.node import Node
-from fairlead_controller.plan.phases.progress import is_running
+from fairlead_controller.plan.operations.restore.progress import is_running
 from fairlead_wire.protocol.facts import Capability, parse_version
 
 

@@ -1,4 +1,4 @@
-"""Decides which snapshots a minor upgrade needs, and which version a snapshot records during an upgrade."""
+"""Decides which snapshots a minor upgrade needs."""
 
 from __future__ import annotations
 
@@ -7,9 +7,8 @@ from dataclasses import dataclass, replace
 from fairlead_controller.backups.policy.state import BackupState
 from fairlead_controller.model.backups.snapshot import SnapshotKind, SnapshotRecord
 from fairlead_controller.model.cluster_state import Cluster, ClusterPhase
-from fairlead_controller.model.rolling_operation import RollingKind, RollingOperation
-from fairlead_controller.plan.phases.progress import is_running
-from fairlead_controller.plan.rolling.upgrade_requests import can_undo
+from fairlead_controller.model.rolling_operation import RollingOperation
+from fairlead_controller.plan.operations.restore.progress import is_running
 from fairlead_controller.plan.rolling_tables import Awaited, get_phase
 from fairlead_wire.protocol.snapshots import parse_snapshot_time
 
@@ -78,18 +77,3 @@ def find_newest_snapshot(state: BackupState) -> SnapshotRecord | None:
         if not record.is_damaged
     )
     return max(records, key=lambda record: record.name, default=None)
-
-
-def get_data_version(cluster: Cluster) -> tuple[int, str]:
-    """Return the revision and Kubernetes version of the data in etcd.
-
-    Until an upgrade passes its point of no return, the API servers store objects as the previous version does.
-    """
-    rolling = cluster.rolling
-    if (
-        rolling is not None
-        and rolling.kind.changes_version
-        and (can_undo(rolling) or rolling.kind is RollingKind.ROLLBACK)
-    ):
-        return rolling.upgrade.previous_revision, rolling.upgrade.from_version
-    return cluster.revision, cluster.spec.spec.kubernetes

@@ -51,6 +51,7 @@ class ControllerSurvey:
 
     records: tuple[ControllerRecord, ...]
     now: float
+    lost_writes: tuple[tuple[str, str], ...] = ()
 
 
 @dataclass(frozen=True)
@@ -63,6 +64,8 @@ class HighAvailabilityStatus:
     controllers: tuple[ControllerRecord, ...] = ()
     uses_postgres: bool = False
     is_synchronous: bool | None = None
+    lost_writes: tuple[tuple[str, str], ...] = ()
+    """The start and end of each recent period whose changes the database has lost."""
 
     def list_with_role(self, role: ControllerRole) -> tuple[ControllerRecord, ...]:
         """Return the controllers that have a role."""

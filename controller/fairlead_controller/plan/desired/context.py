@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Hashable, Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from functools import cached_property, wraps
 from ipaddress import IPv4Network
 from typing import Any, Concatenate, ParamSpec, TypeVar, cast
@@ -19,7 +19,7 @@ from fairlead_controller.model.rolling_operation import RollingKind
 from fairlead_controller.plan import addresses, catalog
 from fairlead_controller.plan.desired.image_pins import resolve_addon_image, resolve_node_image
 from fairlead_controller.plan.desired.zone_sources import list_zone_only_paths
-from fairlead_controller.plan.rolling_tables import get_emulated_versions
+from fairlead_controller.plan.rolling_tables import AWAIT_FINALIZE, find_open_upgrade, get_emulated_versions
 from fairlead_wire.kubernetes.manifest_paths import is_under
 from fairlead_wire.protocol.facts import Facts
 from fairlead_wire.protocol.task import compute_digest, to_canonical_json
@@ -161,6 +161,12 @@ def build_cluster_context(
     config, workers = cluster.spec.spec, (nodes[claim.node_id] for claim in claims if claim.role is NodeRole.WORKER)
     has_workers = any(not is_dedicated_pool(config, find_pool_name(config, node)) for node in workers)
     release = catalog.get_release(cluster.spec.spec.kubernetes, cluster.edition)
+    if upgrade := find_open_upgrade(cluster):
+        upgraded = {name: release.images[name] for name in AWAIT_FINALIZE.replaces}
+        release = replace(
+            release, images={**catalog.get_release(upgrade.from_version, cluster.edition).images, **upgraded}
+        )
+        cluster = replace(cluster, image_pins={**cluster.image_pins, **upgrade.from_pins})
     platforms = {nodes[claim.node_id].platform for claim in claims}
     addon_images = {
         name: resolve_addon_image(reference, cluster.image_pins, platforms)
@@ -203,6 +209,7 @@ def _compute_cache_key(
         addon_images,
         get_emulated_versions(cluster),
         cluster.born_secure,
+        find_open_upgrade(cluster) is None,
         {name: [[version.id for version in ring.trusted], ring.first is None] for name, ring in pki.rings.items()},
         [rolling.phase, rolling.rotation.min_not_before] if rolling and rolling.kind is RollingKind.ROTATION else None,
     ]

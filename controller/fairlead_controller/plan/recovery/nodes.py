@@ -13,9 +13,9 @@ from fairlead_controller.model.cluster_state import Cluster, ClusterPhase, Clust
 from fairlead_controller.model.node import NO_ETCD_MEMBER, Claim, EtcdBootstrap, Fleet, Node, NodeRecovery, NodeRole
 from fairlead_controller.plan import addresses
 from fairlead_controller.plan.catalog import ETCD
+from fairlead_controller.plan.operations.node_keys import has_signing_key, runs_unknown_cluster
 from fairlead_controller.plan.placement.etcd_bootstrap import build_bootstrap, format_peer_url
 from fairlead_controller.plan.recovery.inventory import ListedNode, read_inventory
-from fairlead_controller.plan.recovery.keys import has_signing_key, runs_unknown_cluster
 from fairlead_wire.protocol.assignment import Assignment
 from fairlead_wire.protocol.facts import Capability, Facts
 from fairlead_wire.protocol.task import compute_digest

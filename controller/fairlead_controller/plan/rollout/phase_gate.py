@@ -9,9 +9,11 @@ from fairlead_controller.model.move import Move, MoveAction
 from fairlead_controller.model.rolling_operation import RollingKind, RollingOperation, WaveStage
 from fairlead_controller.plan import catalog
 from fairlead_controller.plan import rolling_tables as tables
+from fairlead_controller.plan.catalog import get_minor_number
 from fairlead_controller.plan.memo import cache_per_instance
 from fairlead_controller.plan.observations import get_task_status
 from fairlead_controller.plan.rollout.node_diff import compute_cluster_diff
+from fairlead_controller.plan.rollout.versions import get_image_minor
 from fairlead_wire.protocol.task import TaskState
 
 
@@ -21,16 +23,17 @@ def find_phase_wait(state: ClusterState, move: Move) -> str:
     if rolling is None:
         return ""
     phase = tables.get_phase(rolling)
+    is_open = tables.find_open_upgrade(state.cluster) is not None
     later = f"waiting for a later phase of the {rolling.kind}"
     if move.action is not MoveAction.REPLACE:
-        return "" if phase.configures else later
-    if rolling.kind is RollingKind.REBOOT:
+        return "" if phase.configures or is_open else later
+    if state.cluster.reboot or (state.cluster.rotation and _follows_restore(state, move)):
         return ""
     if rolling.error:
         return f"waiting for the {rolling.kind} to be resumed"
     if move.component == catalog.ETCD and (joining := _find_joining_member(state)):
         return f"waiting for {joining} to join etcd"
-    if move.component in phase.replaces or _is_urgent_rollback(state, rolling, move):
+    if is_open or move.component in phase.replaces or _is_urgent_rollback(state, rolling, move):
         return ""
     if phase.awaits is not tables.Awaited.WAVES:
         return later
@@ -44,6 +47,17 @@ def find_phase_wait(state: ClusterState, move: Move) -> str:
 def _index_wave_stages(state: ClusterState) -> Mapping[str, WaveStage]:
     """Return the stage of each node in the current wave, by node ID."""
     return {entry.node_id: entry.stage for entry in (state.cluster.rolling.wave if state.cluster.rolling else ())}
+
+
+def _follows_restore(state: ClusterState, move: Move) -> bool:
+    """Return whether a move replaces a component that a restore has left newer than the API servers."""
+    task = state.assignments[move.node_id].find_task(move.component)
+    is_versioned = move.component in (catalog.KUBELET, catalog.KUBE_PROXY)
+    return (
+        is_versioned
+        and task is not None
+        and get_image_minor(task) > get_minor_number(state.cluster.spec.spec.kubernetes)
+    )
 
 
 def _find_joining_member(state: ClusterState) -> str:

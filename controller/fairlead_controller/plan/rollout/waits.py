@@ -4,6 +4,7 @@ A message completes the sentence "COMPONENT on NODE is ...".
 
 - Nothing starts until a restored database is confirmed.
 - Nothing starts while a multi-phase operation, such as a restore, is running.
+- Nothing starts if the spec would downgrade etcd or an API server.
 - During a rolling operation, such as a minor upgrade, only the moves of its current phase start.
 - Nothing starts on a node that is disconnected or has newer state than a restored database.
 - A node's replacements wait until it has all new images. An add-on waits until all nodes have its images.
@@ -22,11 +23,13 @@ from fairlead_controller.model.node import NodeRecovery
 from fairlead_controller.plan import catalog
 from fairlead_controller.plan.observations import get_removal_status
 from fairlead_controller.plan.placement import etcd_members
+from fairlead_controller.plan.rolling_tables import is_paused_by_user
 from fairlead_controller.plan.rollout import prefetch
 from fairlead_controller.plan.rollout.draining import PendingDrain, list_pending_drains
 from fairlead_controller.plan.rollout.moves import HOST_COMPONENT, find_host_removal
 from fairlead_controller.plan.rollout.node_diff import ClusterDiff, NodeDiff, NodeRemoval
 from fairlead_controller.plan.rollout.phase_gate import find_phase_wait
+from fairlead_controller.plan.rollout.versions import describe_downgrade
 from fairlead_controller.plan.rollout.waves import NO_WAIT, Wait, WaveScheduler
 from fairlead_wire.protocol.assignment import Removal, RemovalKind
 
@@ -48,6 +51,7 @@ class MoveGate:
         self._waves = WaveScheduler(state, cluster_diff, replacements)
         self._first_removals = {move.node_id: move for move in reversed(moves) if move.action is MoveAction.REMOVE}
         self._bootstrap_wait = self._wait_for_initial_members()
+        self._downgrade_wait = Wait(describe_downgrade(cluster_diff))
         self._image_waits = prefetch.describe_image_waits(state, cluster_diff)
         self._rules: Mapping[MoveAction, Callable[[Move], Wait]] = {
             MoveAction.CLAIM: self._check_place,
@@ -63,7 +67,9 @@ class MoveGate:
 
         The result is falsy if the move can run now.
         """
-        cluster_wait = self._wait_for_restore_confirmation() or self._wait_for_phased_operation()
+        cluster_wait = (
+            self._wait_for_restore_confirmation() or self._wait_for_phased_operation() or self._downgrade_wait
+        )
         phase_wait = Wait(find_phase_wait(self._state, move))
         return cluster_wait or phase_wait or self._wait_for_agent(move) or self._rules[move.action](move)
 
@@ -163,7 +169,7 @@ class MoveGate:
         cluster = self._state.cluster
         return (
             Wait(f"paused (run `fairlead rollout resume {cluster.name}` to continue the rollout)")
-            if cluster.paused
+            if is_paused_by_user(cluster)
             else NO_WAIT
         )
 

@@ -12,7 +12,7 @@ from fairlead_controller.model.concern import Concern
 from fairlead_controller.model.edition import Edition
 from fairlead_controller.model.node import Fleet, Node
 from fairlead_controller.plan.formatting import choose_verb, join_names
-from fairlead_controller.plan.phases.progress import awaits_confirmation, is_running
+from fairlead_controller.plan.operations.restore.progress import awaits_confirmation, is_running
 from fairlead_wire.protocol.snapshots import parse_snapshot_time
 
 SNAPSHOT, RESTORE, LOST_NODE = "snapshot", "restore", "lost-node"
@@ -158,8 +158,11 @@ def _list_uncopied_concerns(cluster: Cluster, status: BackupStatus, now: float) 
 
 
 def _list_unconfirmed_concerns(cluster: Cluster, now: float) -> Iterator[Concern]:
-    """Yield a warning if the etcd data from before a restore has been kept for a long time."""
+    """Yield the findings of an unconfirmed restore, and a warning if the previous etcd data is old."""
     phased, name = cluster.phased, cluster.name
+    if phased is not None and awaits_confirmation(cluster):
+        for reason, next_step in phased.restore.findings:
+            yield Concern((), RESTORE, reason, cure=next_step, since=phased.phase_started_at, warning=True)
     if phased is not None and awaits_confirmation(cluster) and now > phased.phase_started_at + MAX_UNCONFIRMED_SECONDS:
         yield Concern(
             (),

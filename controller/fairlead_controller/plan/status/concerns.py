@@ -19,7 +19,7 @@ from fairlead_controller.plan.desired.objects import iter_core_objects
 from fairlead_controller.plan.formatting import choose_verb, join_names
 from fairlead_controller.plan.memo import ClusterMemo
 from fairlead_controller.plan.observations import ObservedStatus, get_object_status, get_task_status, list_failed_files
-from fairlead_controller.plan.phases.progress import is_halted, is_running
+from fairlead_controller.plan.operations.restore.progress import is_halted, is_running
 from fairlead_controller.plan.placement.nodes import place_nodes
 from fairlead_controller.plan.rollout import moves
 from fairlead_controller.plan.status.addon_health import compute_addon_object_statuses
@@ -170,7 +170,8 @@ def _list_unreachable_concerns(
         )
     if observed_only := tuple(node.name for node in nodes if node.id in fleet.observed_only):
         reason = f"Changes to {join_names(observed_only)} are on hold until an admin confirms the restored database."
-        yield Concern(observed_only, NODE, reason, cure=CONFIRM_REMEDY)
+        remedy = "Run `fairlead fleet show` to see whether these nodes need your latest spec or a newer backup."
+        yield Concern(observed_only, NODE, reason, cure=CONFIRM_REMEDY if fleet.unconfirmed else remedy)
 
 
 def _list_lost_address_concerns(nodes: Sequence[Node]) -> Iterator[Concern]:

@@ -14,6 +14,7 @@ MISSING_AFTER_SECONDS = 10.0
 FORGET_AFTER_SECONDS = 86_400.0
 
 REPLICATION = "database-replication"
+LOST_WRITES = "database-lost-writes"
 NO_STANDBY = "controller-standby"
 MISSING = "controller-missing"
 VERSION_SKEW = "controller-version"
@@ -76,6 +77,15 @@ def list_availability_concerns(status: HighAvailabilityStatus) -> Iterator[Conce
     """Yield the warnings about the controllers and PostgreSQL's replication. SQLite has none."""
     if not status.uses_postgres:
         return
+    for since, until in status.lost_writes:
+        yield Concern(
+            (),
+            LOST_WRITES,
+            f"PostgreSQL has lost the changes from {since} to {until}.",
+            cause="The audit log is missing entries that a controller has seen. Revoked access may have returned.",
+            cure="Check `fairlead user ls`, `fairlead token ls` and `fairlead plan`, and repeat the lost changes.",
+            warning=True,
+        )
     if status.is_synchronous is False:
         yield Concern(
             (),

@@ -9,7 +9,7 @@ from fairlead_controller.model.cluster_state import ClusterState
 from fairlead_controller.model.concern import Concern
 from fairlead_controller.model.explanation import Explanation, Fact
 from fairlead_controller.model.operation import Operation
-from fairlead_controller.plan.phases.progress import describe_phases
+from fairlead_controller.plan.operations.restore.progress import describe_phases
 from fairlead_controller.plan.status.blockers import WATCH_HINT
 from fairlead_controller.plan.status.explain import HEALTHY_REMARK
 

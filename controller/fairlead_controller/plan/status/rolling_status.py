@@ -8,8 +8,8 @@ from fairlead_controller.model.cluster_state import Cluster, ClusterState
 from fairlead_controller.model.concern import Concern
 from fairlead_controller.model.explanation import Explanation, Fact
 from fairlead_controller.model.operation import Operation
-from fairlead_controller.plan.rolling.progress import describe_next_step, describe_wait
-from fairlead_controller.plan.rolling_tables import get_phase, list_phases
+from fairlead_controller.plan.operations.progress import describe_next_step, describe_wait
+from fairlead_controller.plan.rolling_tables import get_phase, is_paused_by_user, list_phases
 
 
 def list_stop_concerns(cluster: Cluster) -> Iterator[Concern]:
@@ -24,7 +24,7 @@ def list_pause_warnings(cluster: Cluster) -> Iterator[Concern]:
     """Yield a warning if the cluster's rolling operation is paused, because it blocks most other changes."""
     rolling = cluster.rolling
     if rolling is not None and cluster.paused and not rolling.error:
-        reason = f"The {rolling.kind} of cluster {cluster.name} is paused in phase {rolling.phase}."
+        reason = f"The {rolling.kind} of cluster {cluster.name} {_describe_pause(cluster)} in phase {rolling.phase}."
         yield Concern((), rolling.kind.value, reason, cure=describe_next_step(cluster, rolling), warning=True)
 
 
@@ -35,7 +35,7 @@ def explain_phase(state: ClusterState, operation: Operation, default_remedy: str
         return
     phases, phase = list_phases(cluster), get_phase(rolling)
     position = f"phase {phases.index(phase) + 1} of {len(phases)}: {phase.title}"
-    verb = "stopped" if rolling.error else "is paused" if cluster.paused else "is"
+    verb = "stopped" if rolling.error else _describe_pause(cluster) if cluster.paused else "is"
     request = f"{operation.principal or 'a user'} requested {operation.subject}"
     cause = rolling.error or ("" if cluster.paused else describe_wait(state, rolling))
     yield Explanation(
@@ -47,3 +47,7 @@ def explain_phase(state: ClusterState, operation: Operation, default_remedy: str
         describe_next_step(cluster, rolling) or default_remedy,
         cause and f"{'Error' if rolling.error else 'Status'}: {cause.rstrip('.')}.",
     )
+
+
+def _describe_pause(cluster: Cluster) -> str:
+    return "is paused" if is_paused_by_user(cluster) else "awaits approval"

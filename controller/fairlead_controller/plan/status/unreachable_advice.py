@@ -8,7 +8,7 @@ from fairlead_controller.model.backups.snapshot import SnapshotRecord
 from fairlead_controller.model.cluster_state import ClusterPhase, ClusterState
 from fairlead_controller.model.node import Node, NodeRecovery, NodeRole
 from fairlead_controller.model.operation import OperationKind
-from fairlead_controller.plan.phases.progress import is_running
+from fairlead_controller.plan.operations.restore.progress import is_running
 from fairlead_controller.plan.placement import quorum
 from fairlead_controller.plan.status.backup_concerns import find_newest_usable
 

@@ -100,7 +100,7 @@ class Candidate:
         if self._config.web.certificate is not None:  # otherwise, a bad file would first be noticed during a failover
             load_user_certificate(self._config.web, ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER))
         shared = await self._open_shared_dir()
-        table = ControllerTable(opening.create_side_engine(self._location))
+        table = ControllerTable(opening.create_side_engine(self._location), self._config.data_dir)
         directory = self._directory = ControllerDirectory(self._build_record(shared), self._clock.now, table)
         reporter = _Reporter(directory)
         stack.push_async_callback(reporter.close)

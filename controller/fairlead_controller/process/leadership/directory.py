@@ -65,7 +65,7 @@ class ControllerDirectory:
             own = replace(self._own, role=ControllerRole.LEADER, last_seen=self._now())
             return HighAvailabilityStatus((own,), self._reports is not None, self.is_synchronous)
         controllers = resolve_controllers(self._survey.records, self._own.instance, self._survey.now)
-        return HighAvailabilityStatus(controllers, True, self.is_synchronous)
+        return HighAvailabilityStatus(controllers, True, self.is_synchronous, self._survey.lost_writes)
 
     async def announce_leadership(self) -> str:
         """Report this controller as the leader, and return the message for the `leader-changed` event."""

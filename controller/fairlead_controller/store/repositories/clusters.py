@@ -107,22 +107,12 @@ class SqlClusters(Repository):
         row.phase, row.destroy_data = phase, destroy_data
         self._put_row(row)
 
-    def set_paused(self, name: str, paused: bool) -> None:
-        """Pause or resume the cluster's rollout. Raises `Missing` for an unknown cluster."""
-        row = self._require_row(name)
-        row.paused = paused
-        self._put_row(row)
-
-    def set_phased_operation(self, name: str, phased: PhasedOperation | None) -> None:
-        """Store or clear the cluster's multi-phase operation. Raises `Missing` for an unknown cluster."""
-        row = self._require_row(name)
-        row.phased_json = _PHASED.dump_json(phased).decode()
-        self._put_row(row)
-
-    def set_rolling_operation(self, name: str, rolling: RollingOperation | None) -> None:
-        """Store or clear the cluster's upgrade or reboot. Raises `Missing` for an unknown cluster."""
-        row = self._require_row(name)
-        row.rolling_json = _ROLLING.dump_json(rolling).decode()
+    def set_operations(self, cluster: Cluster) -> None:
+        """Store the cluster's operations and its pause. Raises `Missing` for an unknown cluster."""
+        row = self._require_row(cluster.name)
+        row.paused = cluster.paused
+        row.phased_json = _PHASED.dump_json(cluster.phased).decode()
+        row.rolling_json = _ROLLING.dump_json(cluster.rolling).decode()
         self._put_row(row)
 
     def _read_revision(self, row: ClusterRow, number: int) -> RevisionRow | None:

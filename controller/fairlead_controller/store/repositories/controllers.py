@@ -9,11 +9,13 @@ from __future__ import annotations
 from collections.abc import Collection, Iterator
 from contextlib import contextmanager
 from dataclasses import asdict
+from pathlib import Path
 
 from sqlalchemy import Connection, Engine, text
 from sqlalchemy.exc import SQLAlchemyError
 
 from fairlead_controller.model.controllers.status import ControllerRecord, ControllerRole, ControllerSurvey
+from fairlead_controller.store.repositories.lost_writes import CREATE_LOSS_TABLE, check_audit_position
 from fairlead_wire.errors import Unreachable
 
 _CREATE = text("""
@@ -53,7 +55,8 @@ _DELETE = text("DELETE FROM fairlead_controller WHERE instance = ANY(:instances)
 class ControllerTable:
     """Blocking access to the table of controllers, from one thread at a time."""
 
-    def __init__(self, engine: Engine) -> None:
+    def __init__(self, engine: Engine, data_dir: Path) -> None:
+        self._data_dir = data_dir
         # Without transactions, a frozen controller cannot keep a row locked.
         self._engine = engine.execution_options(isolation_level="AUTOCOMMIT")
         self._exists = False
@@ -76,7 +79,7 @@ class ControllerTable:
                 connection.execute(_DELETE, {"instances": list(forget)})
             rows = connection.execute(_LIST).mappings()
             records = tuple(ControllerRecord(**{**row, "role": _parse_role(row["role"])}) for row in rows)
-        return ControllerSurvey(records, now)
+            return ControllerSurvey(records, now, check_audit_position(connection, self._data_dir))
 
     @contextmanager
     def _connect(self) -> Iterator[Connection]:
@@ -85,6 +88,7 @@ class ControllerTable:
             with self._engine.connect() as connection:
                 if not self._exists:
                     connection.execute(_CREATE)
+                    connection.execute(CREATE_LOSS_TABLE)
                 self._exists = True
                 yield connection
         except SQLAlchemyError as error:

@@ -24,17 +24,19 @@ _sym_db = _symbol_database.Default()
 
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1f\x66\x61irlead/agent/v1/actions.proto\x12\x11\x66\x61irlead.agent.v1\"p\n\x12\x45tcdDataParameters\x12\r\n\x05image\x18\x01 \x01(\t\x12\x10\n\x08snapshot\x18\x02 \x01(\t\x12\x0e\n\x06sha256\x18\x03 \x01(\t\x12\x17\n\x0finitial_cluster\x18\x04 \x01(\t\x12\x10\n\x08revision\x18\x05 \x01(\x03\"\x90\x01\n\x06\x41\x63tion\x12+\n\x04kind\x18\x01 \x01(\x0e\x32\x1d.fairlead.agent.v1.ActionKind\x12\x14\n\x0coperation_id\x18\x02 \x01(\t\x12\x33\n\x04\x65tcd\x18\x03 \x01(\x0b\x32%.fairlead.agent.v1.EtcdDataParameters\x12\x0e\n\x06key_id\x18\x04 \x01(\t*\x88\x03\n\nActionKind\x12\x1b\n\x17\x41\x43TION_KIND_UNSPECIFIED\x10\x00\x12!\n\x1d\x41\x43TION_KIND_INSPECT_ETCD_DATA\x10\x01\x12\x1e\n\x1a\x41\x43TION_KIND_SAVE_ETCD_DATA\x10\x02\x12\x1f\n\x1b\x41\x43TION_KIND_STAGE_ETCD_DATA\x10\x03\x12 \n\x1c\x41\x43TION_KIND_SWITCH_ETCD_DATA\x10\x04\x12#\n\x1f\x41\x43TION_KIND_SET_ASIDE_ETCD_DATA\x10\x05\x12(\n$ACTION_KIND_DISCARD_STAGED_ETCD_DATA\x10\x06\x12*\n&ACTION_KIND_DISCARD_PREVIOUS_ETCD_DATA\x10\x07\x12\x16\n\x12\x41\x43TION_KIND_REBOOT\x10\x08\x12\x1f\n\x1b\x41\x43TION_KIND_REWRITE_SECRETS\x10\t\x12#\n\x1f\x41\x43TION_KIND_RENEW_TOKEN_SECRETS\x10\nb\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1f\x66\x61irlead/agent/v1/actions.proto\x12\x11\x66\x61irlead.agent.v1\"p\n\x12\x45tcdDataParameters\x12\r\n\x05image\x18\x01 \x01(\t\x12\x10\n\x08snapshot\x18\x02 \x01(\t\x12\x0e\n\x06sha256\x18\x03 \x01(\t\x12\x17\n\x0finitial_cluster\x18\x04 \x01(\t\x12\x10\n\x08revision\x18\x05 \x01(\x03\"]\n\x0eReconciliation\x12\x0e\n\x06prunes\x18\x01 \x01(\x08\x12\x13\n\x0bis_recovery\x18\x02 \x01(\x08\x12\x0f\n\x07volumes\x18\x03 \x03(\t\x12\x15\n\rtoken_key_ids\x18\x04 \x03(\t\"\xcb\x01\n\x06\x41\x63tion\x12+\n\x04kind\x18\x01 \x01(\x0e\x32\x1d.fairlead.agent.v1.ActionKind\x12\x14\n\x0coperation_id\x18\x02 \x01(\t\x12\x33\n\x04\x65tcd\x18\x03 \x01(\x0b\x32%.fairlead.agent.v1.EtcdDataParameters\x12\x0e\n\x06key_id\x18\x04 \x01(\t\x12\x39\n\x0ereconciliation\x18\x05 \x01(\x0b\x32!.fairlead.agent.v1.Reconciliation*\xab\x03\n\nActionKind\x12\x1b\n\x17\x41\x43TION_KIND_UNSPECIFIED\x10\x00\x12!\n\x1d\x41\x43TION_KIND_INSPECT_ETCD_DATA\x10\x01\x12\x1e\n\x1a\x41\x43TION_KIND_SAVE_ETCD_DATA\x10\x02\x12\x1f\n\x1b\x41\x43TION_KIND_STAGE_ETCD_DATA\x10\x03\x12 \n\x1c\x41\x43TION_KIND_SWITCH_ETCD_DATA\x10\x04\x12#\n\x1f\x41\x43TION_KIND_SET_ASIDE_ETCD_DATA\x10\x05\x12(\n$ACTION_KIND_DISCARD_STAGED_ETCD_DATA\x10\x06\x12*\n&ACTION_KIND_DISCARD_PREVIOUS_ETCD_DATA\x10\x07\x12\x16\n\x12\x41\x43TION_KIND_REBOOT\x10\x08\x12\x1f\n\x1b\x41\x43TION_KIND_REWRITE_SECRETS\x10\t\x12#\n\x1f\x41\x43TION_KIND_RENEW_TOKEN_SECRETS\x10\n\x12!\n\x1d\x41\x43TION_KIND_RECONCILE_OBJECTS\x10\x0b\x62\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
 _builder.BuildTopDescriptorsAndMessages(DESCRIPTOR, 'fairlead.agent.v1.actions_pb2', _globals)
 if not _descriptor._USE_C_DESCRIPTORS:
   DESCRIPTOR._loaded_options = None
-  _globals['_ACTIONKIND']._serialized_start=316
-  _globals['_ACTIONKIND']._serialized_end=708
+  _globals['_ACTIONKIND']._serialized_start=470
+  _globals['_ACTIONKIND']._serialized_end=897
   _globals['_ETCDDATAPARAMETERS']._serialized_start=54
   _globals['_ETCDDATAPARAMETERS']._serialized_end=166
-  _globals['_ACTION']._serialized_start=169
-  _globals['_ACTION']._serialized_end=313
+  _globals['_RECONCILIATION']._serialized_start=168
+  _globals['_RECONCILIATION']._serialized_end=261
+  _globals['_ACTION']._serialized_start=264
+  _globals['_ACTION']._serialized_end=467
 # @@protoc_insertion_point(module_scope)

@@ -3,8 +3,10 @@
 isort:skip_file
 Actions: one-time steps of a multi-phase operation that are part of a node's assignment."""
 
+from collections import abc as _abc
 from google.protobuf import descriptor as _descriptor
 from google.protobuf import message as _message
+from google.protobuf.internal import containers as _containers
 from google.protobuf.internal import enum_type_wrapper as _enum_type_wrapper
 import builtins as _builtins
 import sys
@@ -45,6 +47,8 @@ class _ActionKindEnumTypeWrapper(_enum_type_wrapper._EnumTypeWrapper[_ActionKind
     """Writes every Secret again, and checks that etcd stores each of them with the key `key_id`."""
     ACTION_KIND_RENEW_TOKEN_SECRETS: _ActionKind.ValueType  # 10
     """Replaces the tokens that the key `key_id` has not signed, in all `kubernetes.io/service-account-token` Secrets."""
+    ACTION_KIND_RECONCILE_OBJECTS: _ActionKind.ValueType  # 11
+    """Adjusts restored Kubernetes objects to the assignment."""
 
 class ActionKind(_ActionKind, metaclass=_ActionKindEnumTypeWrapper):
     """The type of an action. The agent performs the actions of an assignment in this order."""
@@ -71,6 +75,8 @@ ACTION_KIND_REWRITE_SECRETS: ActionKind.ValueType  # 9
 """Writes every Secret again, and checks that etcd stores each of them with the key `key_id`."""
 ACTION_KIND_RENEW_TOKEN_SECRETS: ActionKind.ValueType  # 10
 """Replaces the tokens that the key `key_id` has not signed, in all `kubernetes.io/service-account-token` Secrets."""
+ACTION_KIND_RECONCILE_OBJECTS: ActionKind.ValueType  # 11
+"""Adjusts restored Kubernetes objects to the assignment."""
 Global___ActionKind: _TypeAlias = ActionKind  # noqa: Y015
 
 @_typing.final
@@ -112,6 +118,44 @@ class EtcdDataParameters(_message.Message):
 Global___EtcdDataParameters: _TypeAlias = EtcdDataParameters  # noqa: Y015
 
 @_typing.final
+class Reconciliation(_message.Message):
+    """The inputs for adjusting restored Kubernetes objects, in addition to the objects of the assignment."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    PRUNES_FIELD_NUMBER: _builtins.int
+    IS_RECOVERY_FIELD_NUMBER: _builtins.int
+    VOLUMES_FIELD_NUMBER: _builtins.int
+    TOKEN_KEY_IDS_FIELD_NUMBER: _builtins.int
+    prunes: _builtins.bool
+    """Whether objects that Fairlead owns and no longer assigns are deleted. Otherwise Fairlead stops managing them."""
+    is_recovery: _builtins.bool
+    """Whether the data is from a surviving etcd member, so that its Jobs and its other objects are current."""
+    @_builtins.property
+    def volumes(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """The PersistentVolumes to create if the restored data does not have them, each as JSON."""
+
+    @_builtins.property
+    def token_key_ids(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """The IDs of the service account keys that the API servers accept."""
+
+    def __init__(
+        self,
+        *,
+        prunes: _builtins.bool = ...,
+        is_recovery: _builtins.bool = ...,
+        volumes: _abc.Iterable[_builtins.str] | None = ...,
+        token_key_ids: _abc.Iterable[_builtins.str] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["is_recovery", b"is_recovery", "prunes", b"prunes", "token_key_ids", b"token_key_ids", "volumes", b"volumes"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___Reconciliation: _TypeAlias = Reconciliation  # noqa: Y015
+
+@_typing.final
 class Action(_message.Message):
     """A step that the agent performs once. The agent reports it as completed for as long as it is assigned."""
 
@@ -121,6 +165,7 @@ class Action(_message.Message):
     OPERATION_ID_FIELD_NUMBER: _builtins.int
     ETCD_FIELD_NUMBER: _builtins.int
     KEY_ID_FIELD_NUMBER: _builtins.int
+    RECONCILIATION_FIELD_NUMBER: _builtins.int
     kind: Global___ActionKind.ValueType
     """The type of the action. An assignment has at most one action of each type."""
     operation_id: _builtins.str
@@ -131,6 +176,10 @@ class Action(_message.Message):
     def etcd(self) -> Global___EtcdDataParameters:
         """The parameters of an action on etcd data."""
 
+    @_builtins.property
+    def reconciliation(self) -> Global___Reconciliation:
+        """The inputs of `ACTION_KIND_RECONCILE_OBJECTS`."""
+
     def __init__(
         self,
         *,
@@ -138,10 +187,11 @@ class Action(_message.Message):
         operation_id: _builtins.str = ...,
         etcd: Global___EtcdDataParameters | None = ...,
         key_id: _builtins.str = ...,
+        reconciliation: Global___Reconciliation | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["etcd", b"etcd"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["etcd", b"etcd", "reconciliation", b"reconciliation"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["etcd", b"etcd", "key_id", b"key_id", "kind", b"kind", "operation_id", b"operation_id"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["etcd", b"etcd", "key_id", b"key_id", "kind", b"kind", "operation_id", b"operation_id", "reconciliation", b"reconciliation"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -4,6 +4,7 @@ isort:skip_file
 Tests of etcd snapshots in temporary containers."""
 
 from collections import abc as _abc
+from fairlead.agent.v1 import actions_pb2 as _actions_pb2
 from google.protobuf import descriptor as _descriptor
 from google.protobuf import message as _message
 from google.protobuf.internal import containers as _containers
@@ -82,19 +83,29 @@ class CompareSnapshot(_message.Message):
 
     NAME_FIELD_NUMBER: _builtins.int
     SHA256_FIELD_NUMBER: _builtins.int
+    RECONCILIATION_FIELD_NUMBER: _builtins.int
+    ENCRYPTION_CONFIG_FIELD_NUMBER: _builtins.int
     name: _builtins.str
     """The name of the snapshot. The agent downloads the snapshot unless it has an intact copy."""
     sha256: _builtins.str
     """The SHA-256 checksum of the snapshot file, in hexadecimal."""
+    encryption_config: _builtins.bytes
+    """The EncryptionConfiguration of that API server. If empty, the live API server's keys are used."""
+    @_builtins.property
+    def reconciliation(self) -> _actions_pb2.Reconciliation:
+        """If set, the agent also previews the reconciliation with a temporary API server."""
+
     def __init__(
         self,
         *,
         name: _builtins.str = ...,
         sha256: _builtins.str = ...,
+        reconciliation: _actions_pb2.Reconciliation | None = ...,
+        encryption_config: _builtins.bytes = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["reconciliation", b"reconciliation"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["name", b"name", "sha256", b"sha256"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["encryption_config", b"encryption_config", "name", b"name", "reconciliation", b"reconciliation", "sha256", b"sha256"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -143,10 +154,14 @@ class SnapshotComparison(_message.Message):
     DELETED_FIELD_NUMBER: _builtins.int
     REVERTED_FIELD_NUMBER: _builtins.int
     RECREATED_FIELD_NUMBER: _builtins.int
+    EFFECTS_FIELD_NUMBER: _builtins.int
+    SERVICE_CIDR_FIELD_NUMBER: _builtins.int
     failure: _builtins.str
     """The reason that the snapshot cannot be restored. Empty if etcd could read the snapshot."""
     is_complete: _builtins.bool
     """Whether the node's etcd member could be read. If not, the lists are empty."""
+    service_cidr: _builtins.str
+    """The Service CIDR of the snapshot's cluster, if it could be read."""
     @_builtins.property
     def deleted(self) -> _containers.RepeatedCompositeFieldContainer[Global___ObjectGroup]:
         """The objects that a restore deletes, because they are not in the snapshot."""
@@ -159,6 +174,10 @@ class SnapshotComparison(_message.Message):
     def recreated(self) -> _containers.RepeatedCompositeFieldContainer[Global___ObjectGroup]:
         """The objects that a restore recreates."""
 
+    @_builtins.property
+    def effects(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """One sentence for each kind of change that the reconciliation would make."""
+
     def __init__(
         self,
         *,
@@ -167,10 +186,12 @@ class SnapshotComparison(_message.Message):
         deleted: _abc.Iterable[Global___ObjectGroup] | None = ...,
         reverted: _abc.Iterable[Global___ObjectGroup] | None = ...,
         recreated: _abc.Iterable[Global___ObjectGroup] | None = ...,
+        effects: _abc.Iterable[_builtins.str] | None = ...,
+        service_cidr: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["deleted", b"deleted", "failure", b"failure", "is_complete", b"is_complete", "recreated", b"recreated", "reverted", b"reverted"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["deleted", b"deleted", "effects", b"effects", "failure", b"failure", "is_complete", b"is_complete", "recreated", b"recreated", "reverted", b"reverted", "service_cidr", b"service_cidr"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -619,6 +619,7 @@ class PlanClusterResponse(_message.Message):
     IMPACTS_FIELD_NUMBER: _builtins.int
     IMAGE_CHANGES_FIELD_NUMBER: _builtins.int
     UPGRADE_FIELD_NUMBER: _builtins.int
+    UNCHANGED_FIELD_NUMBER: _builtins.int
     cluster: _builtins.str
     """The resource name of the cluster, in the format `clusters/NAME`."""
     base_revision: _builtins.int
@@ -627,6 +628,8 @@ class PlanClusterResponse(_message.Message):
     """An opaque identifier of this plan. Send it as `ApplyClusterRequest.pin` to apply exactly this plan."""
     waves: _builtins.int
     """The number of waves (batches of nodes) in which components are replaced. 0 if no component is replaced."""
+    unchanged: _builtins.bool
+    """Whether the spec equals the current revision, so that the moves only continue an accepted change."""
     @_builtins.property
     def moves(self) -> _containers.RepeatedCompositeFieldContainer[Global___Move]:
         """The steps of the plan, in order."""
@@ -671,10 +674,11 @@ class PlanClusterResponse(_message.Message):
         impacts: _abc.Iterable[Global___Impact] | None = ...,
         image_changes: _abc.Iterable[Global___ImageChange] | None = ...,
         upgrade: Global___UpgradeReview | None = ...,
+        unchanged: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["upgrade", b"upgrade"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["base_revision", b"base_revision", "cluster", b"cluster", "data_deletions", b"data_deletions", "findings", b"findings", "image_changes", b"image_changes", "impacts", b"impacts", "moves", b"moves", "notes", b"notes", "pin", b"pin", "upgrade", b"upgrade", "waves", b"waves"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["base_revision", b"base_revision", "cluster", b"cluster", "data_deletions", b"data_deletions", "findings", b"findings", "image_changes", b"image_changes", "impacts", b"impacts", "moves", b"moves", "notes", b"notes", "pin", b"pin", "unchanged", b"unchanged", "upgrade", b"upgrade", "waves", b"waves"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -1320,18 +1324,26 @@ class ResumeRolloutRequest(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 
     NAME_FIELD_NUMBER: _builtins.int
+    APPROVE_FIELD_NUMBER: _builtins.int
     name: _builtins.str
     """The resource name of the cluster, in the format `clusters/NAME`."""
+    approve: _builtins.bool
+    """Whether to approve the irreversible step of an operation that awaits approval. By default, the call approves the
+    step only if there is no pause or failure to resume from.
+    """
     def __init__(
         self,
         *,
         name: _builtins.str = ...,
+        approve: _builtins.bool | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_approve", b"_approve", "approve", b"approve"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["name", b"name"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_approve", b"_approve", "approve", b"approve", "name", b"name"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    def WhichOneof(self, oneof_group: _Never) -> None: ...
+    _WhichOneofReturnType__approve: _TypeAlias = _typing.Literal["approve"]  # noqa: Y015
+    _WhichOneofArgType__approve: _TypeAlias = _typing.Literal["_approve", b"_approve"]  # noqa: Y015
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__approve) -> _WhichOneofReturnType__approve | None: ...
 
 Global___ResumeRolloutRequest: _TypeAlias = ResumeRolloutRequest  # noqa: Y015
 

@@ -70,6 +70,8 @@ class _BlockReasonEnumTypeWrapper(_enum_type_wrapper._EnumTypeWrapper[_BlockReas
     """No control plane node has reported the nodes of the cluster."""
     BLOCK_REASON_NEWER_KEYS: _BlockReason.ValueType  # 4
     """The cluster's CAs or keys were rotated after the backup was taken. `allow_removals` does not override this reason."""
+    BLOCK_REASON_OTHER_VERSION: _BlockReason.ValueType  # 5
+    """The cluster runs another minor version of Kubernetes than the database expects. `allow_removals` does not apply."""
 
 class BlockReason(_BlockReason, metaclass=_BlockReasonEnumTypeWrapper):
     """The reason that `ConfirmFleet` skips a cluster."""
@@ -84,6 +86,8 @@ BLOCK_REASON_NO_CONTROL_PLANE: BlockReason.ValueType  # 3
 """No control plane node has reported the nodes of the cluster."""
 BLOCK_REASON_NEWER_KEYS: BlockReason.ValueType  # 4
 """The cluster's CAs or keys were rotated after the backup was taken. `allow_removals` does not override this reason."""
+BLOCK_REASON_OTHER_VERSION: BlockReason.ValueType  # 5
+"""The cluster runs another minor version of Kubernetes than the database expects. `allow_removals` does not apply."""
 Global___BlockReason: _TypeAlias = BlockReason  # noqa: Y015
 
 @_typing.final

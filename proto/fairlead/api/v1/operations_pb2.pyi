@@ -181,6 +181,7 @@ class RestoreDetails(_message.Message):
     MEMBERS_FIELD_NUMBER: _builtins.int
     LOST_NODES_FIELD_NUMBER: _builtins.int
     AWAITS_CONFIRMATION_FIELD_NUMBER: _builtins.int
+    FINDINGS_FIELD_NUMBER: _builtins.int
     snapshot: _builtins.str
     """The resource name of the restored snapshot. Empty until a recovery has saved the newest member's data."""
     undo_snapshot: _builtins.str
@@ -195,6 +196,10 @@ class RestoreDetails(_message.Message):
     def lost_nodes(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """The names of the control plane nodes that are left out because they were unreachable."""
 
+    @_builtins.property
+    def findings(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """The volumes and Jobs that need a decision after the restore. Each entry ends with the next step."""
+
     def __init__(
         self,
         *,
@@ -203,10 +208,11 @@ class RestoreDetails(_message.Message):
         members: _abc.Iterable[_builtins.str] | None = ...,
         lost_nodes: _abc.Iterable[_builtins.str] | None = ...,
         awaits_confirmation: _builtins.bool = ...,
+        findings: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["awaits_confirmation", b"awaits_confirmation", "lost_nodes", b"lost_nodes", "members", b"members", "snapshot", b"snapshot", "undo_snapshot", b"undo_snapshot"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["awaits_confirmation", b"awaits_confirmation", "findings", b"findings", "lost_nodes", b"lost_nodes", "members", b"members", "snapshot", b"snapshot", "undo_snapshot", b"undo_snapshot"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -229,6 +235,9 @@ class RollingDetails(_message.Message):
     NEXT_STEP_FIELD_NUMBER: _builtins.int
     KEYS_FIELD_NUMBER: _builtins.int
     UNDOING_FIELD_NUMBER: _builtins.int
+    AWAITS_APPROVAL_FIELD_NUMBER: _builtins.int
+    ON_HOLD_FIELD_NUMBER: _builtins.int
+    HAS_PENDING_CHANGES_FIELD_NUMBER: _builtins.int
     kind: _builtins.str
     """The type of the operation: `upgrade`, `rollback`, `reboot` or `rotation`. Later versions can add types."""
     from_version: _builtins.str
@@ -247,6 +256,12 @@ class RollingDetails(_message.Message):
     """The commands that continue or undo a paused or stopped operation, as human-readable text. Otherwise empty."""
     undoing: _builtins.bool
     """Whether a rotation is being undone."""
+    awaits_approval: _builtins.bool
+    """Whether the next step is irreversible and needs a user's approval. `paused` is set too."""
+    on_hold: _builtins.bool
+    """Whether a user's pause holds back the replacement of components."""
+    has_pending_changes: _builtins.bool
+    """Whether other changes are still being applied while the operation awaits approval."""
     @_builtins.property
     def wave(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """The names of the nodes in the current wave."""
@@ -269,10 +284,13 @@ class RollingDetails(_message.Message):
         next_step: _builtins.str = ...,
         keys: _abc.Iterable[_builtins.str] | None = ...,
         undoing: _builtins.bool = ...,
+        awaits_approval: _builtins.bool = ...,
+        on_hold: _builtins.bool = ...,
+        has_pending_changes: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["can_undo", b"can_undo", "error", b"error", "from_version", b"from_version", "keys", b"keys", "kind", b"kind", "next_step", b"next_step", "paused", b"paused", "snapshot", b"snapshot", "to_version", b"to_version", "undoing", b"undoing", "wave", b"wave"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["awaits_approval", b"awaits_approval", "can_undo", b"can_undo", "error", b"error", "from_version", b"from_version", "has_pending_changes", b"has_pending_changes", "keys", b"keys", "kind", b"kind", "next_step", b"next_step", "on_hold", b"on_hold", "paused", b"paused", "snapshot", b"snapshot", "to_version", b"to_version", "undoing", b"undoing", "wave", b"wave"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -191,6 +191,8 @@ class RestoreSnapshotRequest(_message.Message):
     REQUEST_ID_FIELD_NUMBER: _builtins.int
     PREVIEW_TOKEN_FIELD_NUMBER: _builtins.int
     CLUSTER_FIELD_NUMBER: _builtins.int
+    PRUNE_FIELD_NUMBER: _builtins.int
+    SKIP_RECONCILIATION_FIELD_NUMBER: _builtins.int
     snapshot: _builtins.str
     """The resource name of the snapshot, in the format `snapshots/NAME`."""
     validate_only: _builtins.bool
@@ -201,6 +203,12 @@ class RestoreSnapshotRequest(_message.Message):
     """The `token` of a preview. If set, the request fails if the members or lost nodes differ from that preview."""
     cluster: _builtins.str
     """The resource name of the snapshot's cluster. If set, the request fails for a snapshot of another cluster."""
+    prune: _builtins.bool
+    """Delete the objects that Fairlead manages in the snapshot and that the spec does not have, even if the snapshot is
+    imported or is from an earlier cluster with the same name.
+    """
+    skip_reconciliation: _builtins.bool
+    """Start the cluster on the snapshot's objects as they are. Jobs can run again, and removed objects return."""
     def __init__(
         self,
         *,
@@ -209,10 +217,12 @@ class RestoreSnapshotRequest(_message.Message):
         request_id: _builtins.str = ...,
         preview_token: _builtins.str = ...,
         cluster: _builtins.str = ...,
+        prune: _builtins.bool = ...,
+        skip_reconciliation: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["cluster", b"cluster", "preview_token", b"preview_token", "request_id", b"request_id", "snapshot", b"snapshot", "validate_only", b"validate_only"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["cluster", b"cluster", "preview_token", b"preview_token", "prune", b"prune", "request_id", b"request_id", "skip_reconciliation", b"skip_reconciliation", "snapshot", b"snapshot", "validate_only", b"validate_only"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

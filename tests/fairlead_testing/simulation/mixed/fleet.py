@@ -25,6 +25,7 @@ from fairlead_testing.simulation.rotation.fleet import RotationFleet
 from fairlead_testing.simulation.server import SimulatedServer
 from fairlead_testing.simulation.upgrade.skew import Instance
 from fairlead_testing.simulation.user import CLUSTER
+from fairlead_wire.protocol.actions import Action, ActionKind
 from fairlead_wire.protocol.assignment import Assignment
 from fairlead_wire.protocol.facts import Capability
 
@@ -92,6 +93,14 @@ class MixedFleet(RotationFleet):
         self.formats[self.model.write_count] = data_format
 
     # Invariants
+
+    def _rewrite_secrets(self, action: Action) -> None:
+        super()._rewrite_secrets(action)
+        if action.kind is ActionKind.RECONCILE_OBJECTS and self.phased and self.phased.phase == "reconcile-objects":
+            for node in (node for node in self.nodes if node.name not in self._lost):
+                has_client = node.runs(APISERVER) and (node.runs("kubelet") or self._check_apiserver(node))
+                if has_client or node.runs("kube-controller-manager"):
+                    self.record_violation(f"{node.name} can act on the restored objects before their reconciliation")
 
     def _track_phase(self) -> None:
         before = self.rolling

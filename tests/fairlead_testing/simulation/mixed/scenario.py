@@ -166,11 +166,13 @@ class MixedScenario(RotationScenario):
         awaits_approval = phase in APPROVAL_PHASES and not self.error and self.fleet.read_cluster().paused
         if phase and not awaits_approval:
             await self.pause()
-        components = {"kube-proxy": {"args": {"v": str(self._change_count)}}}
+        components = {"kubelet": {"args": {"v": str(self._change_count)}}}
         await self.apply(change_spec(self.read_spec(), dns={"forward": [address]}, components=components))
 
         def has_change(server: SimulatedServer) -> bool:
-            arguments = (argument for item in server.engine.all() if item.spec for argument in item.spec.args)
+            arguments = (
+                argument for item in server.engine.all() if item.component == "kubelet" for argument in item.spec.args
+            )
             has_file = any(f" {address}".encode() in file.content for file in server.host.files.values())
             return has_file and f"--v={self._change_count}" in arguments
 

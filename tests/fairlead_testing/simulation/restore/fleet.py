@@ -125,6 +125,8 @@ class RestoreFleet(SimulatedFleet):
         if not clusters or self.is_lost(node):
             return set()
         container = next(item for item in node.server.engine.all() if item.component == APISERVER)
+        if "--bind-address=127.0.0.1" in container.spec.args:
+            return set()
         seen = self._apiserver_clusters.setdefault((node.name, container.id, container.started_ms), set())
         seen |= clusters
         if len(seen) > 1:

@@ -25,7 +25,7 @@ from fairlead_testing.simulation.server import RestoreParts, SimulatedServer
 from fairlead_wire.protocol.facts import Capability
 from fairlead_wire.protocol.task import Footprint
 
-_CAPABILITIES = (Capability.ETCD_RESTORE.value, Capability.SNAPSHOT_DELETION.value)
+_CAPABILITIES = (Capability.ETCD_RESTORE.value, Capability.SNAPSHOT_DELETION.value, Capability.RECONCILIATION.value)
 
 
 @dataclass

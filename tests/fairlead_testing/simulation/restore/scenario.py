@@ -138,7 +138,7 @@ class RestoreScenario:
         except AioRpcError as error:  # The response to an earlier attempt may have been lost.
             if from_rpc_error(error).reason != Reason.NO_RESTORE:
                 raise
-        await self.wait_until(lambda: not self.phase, "the end of the confirmation")
+        await self.wait_until(lambda: not self.fleet.phased, "the end of the confirmation")
         members = (node for node in self.fleet.nodes if node.server.identity.node_id in phased.restore.member_ids)
         assert not [path for node in members if node.runs(ETCD) for path in node.list_directories(BEFORE)]
         await self.wait_for_convergence()

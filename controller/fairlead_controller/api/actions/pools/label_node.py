@@ -8,14 +8,10 @@ from fairlead.api.v1 import nodes_pb2
 from fairlead_controller.api import mutations
 from fairlead_controller.api.actions import preflight
 from fairlead_controller.api.actions.accept_changes import ChangeAcceptor
+from fairlead_controller.api.actions.cluster_lookup import check_node_change_allowed
 from fairlead_controller.api.actions.forget_node import NodeMembership, read_membership
 from fairlead_controller.api.actions.image_checks import check_planned_images
 from fairlead_controller.api.actions.node_impact import inspect_workloads
-from fairlead_controller.api.actions.operation_guard import (
-    check_no_phased_operation,
-    check_no_rolling_operation,
-    check_node_change_allowed,
-)
 from fairlead_controller.api.actions.pools.agent_support import check_pool_support
 from fairlead_controller.api.actions.pools.label_effects import describe_label_effects
 from fairlead_controller.api.dependencies import ApiDependencies
@@ -28,7 +24,11 @@ from fairlead_controller.model.pools.node_metadata import find_zone
 from fairlead_controller.model.preflight import Finding
 from fairlead_controller.offload import run_planner
 from fairlead_controller.plan.formatting import join_names
-from fairlead_controller.plan.phases import progress
+from fairlead_controller.plan.operations.conflicts import (
+    Request,
+    check_conflicts,
+)
+from fairlead_controller.plan.operations.restore import progress
 from fairlead_controller.plan.placement.nodes import select_roles
 from fairlead_controller.plan.placement.relabeling import PlacementChange, list_placement_changes
 from fairlead_controller.plan.validation.preflight.indexes import PeerIndex
@@ -195,8 +195,7 @@ def _check_changes(name: str, changes: tuple[PlacementChange, ...]) -> None:
             reason=Reason.LABELS_AMBIGUOUS,
         )
     for change in changes:
-        check_no_phased_operation(change.cluster, f"move {change.node.name}")
-        check_no_rolling_operation(change.cluster, f"move {change.node.name}")
+        check_conflicts(Request.MOVE_NODE, change.cluster, f"move {change.node.name}")
         if change.problems:
             raise Refused(
                 f"Cluster {change.cluster.name} cannot use {name} with the new labels. Nothing was changed.",

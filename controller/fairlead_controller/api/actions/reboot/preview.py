@@ -12,8 +12,8 @@ from fairlead_controller.api.resource_names import CLUSTERS, NODES, format_resou
 from fairlead_controller.model.cluster_state import ClusterState
 from fairlead_controller.model.node import Node
 from fairlead_controller.plan.formatting import join_names
-from fairlead_controller.plan.rolling.wave_order import Wave, list_remaining_waves
-from fairlead_controller.plan.validation.reboots import has_api_outage
+from fairlead_controller.plan.operations.reboot import has_api_outage
+from fairlead_controller.plan.operations.wave_order import Wave, list_remaining_waves
 from fairlead_controller.plan.validation.upgrade.disruption_budgets import check_budgets
 from fairlead_controller.plan.validation.upgrade.evictions import Eviction
 from fairlead_wire.errors import Problem, Refused

@@ -3,34 +3,35 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable
 from dataclasses import dataclass, replace
 from functools import partial
 
 from fairlead.agent.v1 import reboot_pb2, session_pb2
 from fairlead.api.v1 import reboots_pb2
 from fairlead_controller.api import mutations
-from fairlead_controller.api.actions.accept_changes import AcceptedChange, ChangeAcceptor, notify_accepted
+from fairlead_controller.api.actions.accept_changes import AcceptedChange, ChangeAcceptor
+from fairlead_controller.api.actions.cluster_lookup import require_active_cluster
 from fairlead_controller.api.actions.drain_node import resolve_drain_timeout
-from fairlead_controller.api.actions.operation_guard import check_no_phased_operation, check_no_rolling_operation
 from fairlead_controller.api.actions.reboot.preview import build_cluster_preview, build_free_preview
 from fairlead_controller.api.actions.reboot.selection import Selection, select_nodes
-from fairlead_controller.api.actions.restore.reachability import require_active_cluster
 from fairlead_controller.api.dependencies import ApiDependencies
 from fairlead_controller.api.views.assessment import find_rolling_operation
-from fairlead_controller.model.cluster_state import Cluster, ClusterState
 from fairlead_controller.model.node import Node
 from fairlead_controller.model.operation import Operation, OperationState
-from fairlead_controller.model.rolling_operation import RebootSettings, RollingKind, RollingOperation
-from fairlead_controller.plan.rolling.upgrade_requests import start_reboot
-from fairlead_controller.plan.validation import reboots
+from fairlead_controller.model.rolling_operation import RebootSettings, RollingOperation
+from fairlead_controller.plan.operations import lifecycle
+from fairlead_controller.plan.operations import reboot as reboots
+from fairlead_controller.plan.operations.conflicts import (
+    Request,
+    check_nodes_adopted,
+)
+from fairlead_controller.plan.operations.reboot import start_reboot
 from fairlead_controller.store.port import Repositories
 from fairlead_wire.errors import FairleadError, Refused, Unreachable
 from fairlead_wire.reasons import Reason
 
 REBOOT_ACCEPTED, REBOOT_CANCELED = "reboot-accepted", "reboot-canceled"
 INSTRUCTION_TIMEOUT_SECONDS = 45.0
-Request = reboots_pb2.RebootNodesRequest
 
 
 @dataclass(frozen=True)
@@ -47,7 +48,7 @@ class NodeRebooter:
     def __init__(self, deps: ApiDependencies) -> None:
         self._deps = deps
 
-    async def reboot(self, request: Request) -> RebootResult:
+    async def reboot(self, request: reboots_pb2.RebootNodesRequest) -> RebootResult:
         """Start or preview a reboot. A request for nodes whose reboot is running returns that operation."""
         store, acceptor = self._deps.store, ChangeAcceptor(self._deps.clock, request.request_id)
         drain_seconds = resolve_drain_timeout(request.drain_seconds)
@@ -58,13 +59,14 @@ class NodeRebooter:
             return await self._reboot_free_nodes(request, selection)
         if running := await store.read(partial(_find_same_reboot, selection=selection)):
             return RebootResult(running)
-        await store.read(partial(_require_idle_cluster, name=selection.cluster.name))
+        await store.read(partial(require_active_cluster, name=selection.cluster.name, request=Request.REBOOT))
         state = await self._deps.reconciler.read_state(selection.cluster)
         self._check_nodes(request, selection)
-        _check_may_change(state, selection)
+        check_nodes_adopted(Request.REBOOT, state, selection.node_ids)
+        reboots.check_etcd_health(state, selection.node_ids)
         settings = RebootSettings(selection.node_ids, drain_seconds=0 if request.skip_drain else drain_seconds)
         rolling = start_reboot(self._deps.clock.random_bytes(6).hex(), settings, self._deps.clock.now())
-        candidate = replace(state, cluster=replace(state.cluster, rolling=rolling))
+        candidate = replace(state, cluster=lifecycle.continue_with(state.cluster, rolling))
         preview = await build_cluster_preview(self._deps, candidate, selection)
         if request.validate_only or not selection.nodes:
             return RebootResult(preview=preview)
@@ -76,14 +78,14 @@ class NodeRebooter:
                 reason=Reason.OUTAGE_NOT_ALLOWED,
             )
         transaction = partial(_store_reboot, acceptor=acceptor, name=state.cluster.name, rolling=rolling)
-        return RebootResult(await self._commit(transaction), preview)
+        return RebootResult(await acceptor.submit(self._deps, transaction), preview)
 
     async def cancel(self, cluster: str, request_id: str) -> Operation:
         """Cancel a cluster's reboot, and return the operation that returns the current wave to service."""
         acceptor = ChangeAcceptor(self._deps.clock, request_id)
-        return await self._commit(partial(_store_cancellation, acceptor=acceptor, name=cluster))
+        return await acceptor.submit(self._deps, partial(_store_cancellation, acceptor=acceptor, name=cluster))
 
-    def _check_nodes(self, request: Request, selection: Selection) -> None:
+    def _check_nodes(self, request: reboots_pb2.RebootNodesRequest, selection: Selection) -> None:
         """Raise `Refused` if a node cannot be rebooted, or if the nodes differ from the confirmed preview."""
         reboots.check_nodes(selection.nodes, self._deps.sessions.get_connected_ids())
         reboots.check_node_policies(selection.nodes)
@@ -94,7 +96,7 @@ class NodeRebooter:
                 reason=Reason.PLAN_CHANGED,
             )
 
-    async def _reboot_free_nodes(self, request: Request, selection: Selection) -> RebootResult:
+    async def _reboot_free_nodes(self, request: reboots_pb2.RebootNodesRequest, selection: Selection) -> RebootResult:
         """Reboot free nodes all at once, because they run no pods."""
         self._check_nodes(request, selection)
         if not request.validate_only:
@@ -119,82 +121,35 @@ class NodeRebooter:
             return Refused(f"Could not reboot {node.name}. {error.message}", error.next_step)
         return None
 
-    async def _commit(self, transaction: Callable[[Repositories], AcceptedChange]) -> Operation:
-        notify = partial(notify_accepted, self._deps)
-        accepted: AcceptedChange = await mutations.commit_change(self._deps, transaction, notify)
-        return accepted.operation
-
 
 def _find_same_reboot(repositories: Repositories, selection: Selection) -> Operation | None:
     """Return the running operation of a reboot that includes all selected nodes."""
     cluster = selection.cluster
-    if cluster is None or cluster.rolling is None or cluster.rolling.kind is not RollingKind.REBOOT:
+    if cluster is None or cluster.reboot is None:
         return None
     operation = find_rolling_operation(repositories, cluster)
     is_running = operation is not None and operation.state is OperationState.RUNNING
-    return operation if is_running and set(selection.node_ids) <= set(cluster.rolling.reboot.node_ids) else None
-
-
-def _require_idle_cluster(repositories: Repositories, name: str) -> Cluster:
-    """Return a cluster that has no other operation and is not paused. Raises `Missing` or `Refused`."""
-    cluster = require_active_cluster(repositories, name)
-    check_no_phased_operation(cluster, "reboot nodes")
-    check_no_rolling_operation(cluster, "start a reboot")
-    if running := repositories.operations.list_running(name):
-        raise Refused(
-            f"Cannot reboot nodes: {running[0].subject} is in progress.",
-            "Follow it with `fairlead status --watch`, and try again when it has finished.",
-            reason=Reason.OPERATION_IN_PROGRESS,
-        )
-    if cluster.paused:
-        raise Refused(
-            f"Cannot reboot nodes: the rollout of cluster {name} is paused.",
-            f"Run `fairlead rollout resume {name}`, and try again.",
-            reason=Reason.OPERATION_IN_PROGRESS,
-        )
-    return cluster
-
-
-def _check_may_change(state: ClusterState, selection: Selection) -> None:
-    """Raise `Refused` if the controller may not change the nodes, or if etcd is not healthy enough."""
-    if state.fleet.unconfirmed or not state.fleet.observed_only.isdisjoint(selection.node_ids):
-        raise Refused(
-            "The controller's database was restored from a backup, so the controller cannot change nodes yet.",
-            "Review the fleet with `fairlead fleet show`, run `fairlead fleet confirm`, and try again.",
-        )
-    reboots.check_etcd_health(state, selection.node_ids)
+    return operation if is_running and set(selection.node_ids) <= set(cluster.reboot.reboot.node_ids) else None
 
 
 def _store_reboot(
     repositories: Repositories, acceptor: ChangeAcceptor, name: str, rolling: RollingOperation
 ) -> AcceptedChange:
-    if previous := acceptor.find_previous_result(repositories):
-        return previous
-    cluster, count = _require_idle_cluster(repositories, name), len(rolling.reboot.node_ids)
+    cluster, count = require_active_cluster(repositories, name, Request.REBOOT), len(rolling.reboot.node_ids)
     message = f"Started rebooting {count} {'node' if count == 1 else 'nodes'} of cluster {name}."
-    event = mutations.record_event(repositories, rolling.started_at, REBOOT_ACCEPTED, message, name)
-    return acceptor.start_reboot(repositories, cluster, rolling, event)
+    return acceptor.accept(repositories, lifecycle.continue_with(cluster, rolling), REBOOT_ACCEPTED, message)
 
 
 def _store_cancellation(repositories: Repositories, acceptor: ChangeAcceptor, name: str) -> AcceptedChange:
     """Supersede the reboot's operation, so that a client that watches it does not see a success."""
-    if previous := acceptor.find_previous_result(repositories):
-        return previous
-    cluster, at = require_active_cluster(repositories, name), acceptor.clock.now()
-    check_no_phased_operation(cluster, "cancel the reboot")
-    if cluster.rolling is None or cluster.rolling.kind is not RollingKind.REBOOT:
+    cluster, at = require_active_cluster(repositories, name, Request.CONTROL), acceptor.clock.now()
+    if cluster.reboot is None:
         raise Refused(
             f"Cluster {name} has no reboot to cancel.",
             f"Run `fairlead events --cluster {name}` to see how the last reboot finished.",
             reason=Reason.NO_REBOOT,
         )
-    last = find_rolling_operation(repositories, cluster)
-    superseded = [last] if last is not None and last.state is OperationState.RUNNING else []
-    for operation in superseded:
-        repositories.operations.put(replace(operation, state=OperationState.SUPERSEDED, ended_at=at))
-    repositories.clusters.set_paused(name, False)  # a reboot never starts while paused, so the pause was meant for it
-    event = mutations.record_event(repositories, at, REBOOT_CANCELED, f"Canceled the reboot of cluster {name}.", name)
-    accepted = acceptor.resume_rolling_operation(
-        repositories, cluster, reboots.cancel_reboot(cluster.rolling, at), event
+    canceled = lifecycle.abandon(cluster, reboots.cancel_reboot(cluster.reboot, at))
+    return acceptor.accept(
+        repositories, canceled, REBOOT_CANCELED, f"Canceled the reboot of cluster {name}.", supersedes=True
     )
-    return replace(accepted, superseded_ids=tuple(operation.id for operation in superseded))

@@ -5,8 +5,8 @@ from __future__ import annotations
 from dataclasses import dataclass
 
 from fairlead.api.v1 import reboots_pb2
+from fairlead_controller.api.actions.cluster_lookup import require_active_cluster
 from fairlead_controller.api.actions.drain_node import require_node
-from fairlead_controller.api.actions.restore.reachability import require_active_cluster
 from fairlead_controller.api.resource_names import CLUSTERS, NODES, parse_resource_name
 from fairlead_controller.model.cluster_state import Cluster
 from fairlead_controller.model.node import Node

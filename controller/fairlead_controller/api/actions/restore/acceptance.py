@@ -6,15 +6,15 @@ from dataclasses import dataclass
 
 from fairlead_controller.api import mutations
 from fairlead_controller.api.actions.accept_changes import AcceptedChange, ChangeAcceptor
+from fairlead_controller.api.actions.cluster_lookup import require_active_cluster
 from fairlead_controller.api.actions.restore.preview import PlannedRestore
-from fairlead_controller.api.actions.restore.reachability import require_active_cluster
 from fairlead_controller.api.actions.restore.secret_keys import store_restore_keys
 from fairlead_controller.api.resource_names import OPERATIONS, SNAPSHOTS, build_not_found_error
 from fairlead_controller.model.cluster_state import ClusterState
-from fairlead_controller.model.event import Event
 from fairlead_controller.model.operation import Operation
 from fairlead_controller.model.phased_operation import PhasedOperation
-from fairlead_controller.reconcile.restored_versions import copy_revision
+from fairlead_controller.operation_state import store_operations
+from fairlead_controller.plan.operations import lifecycle
 from fairlead_controller.store.port import Repositories
 from fairlead_wire.errors import Refused
 from fairlead_wire.reasons import Reason
@@ -37,8 +37,6 @@ def store_restore(
     repositories: Repositories, acceptor: ChangeAcceptor, planned: PlannedRestore, event_kind: str
 ) -> AcceptedChange:
     """Store a restore or recovery and its operation. Raises `Refused` if the cluster changed after the planning."""
-    if previous_result := acceptor.find_previous_result(repositories):
-        return previous_result
     cluster, record = planned.state.cluster, planned.record
     _check_unchanged(repositories, planned.state, planned.phased)
     if record is not None and repositories.snapshots.get(record.name) is None:
@@ -48,32 +46,28 @@ def store_restore(
         if record is not None
         else f"Started recovering cluster {cluster.name} from quorum loss."
     )
-    event = mutations.record_event(repositories, acceptor.clock.now(), event_kind, message, cluster.name)
-    _store_restored_cluster(repositories, planned, event)
+    restored, at = planned.restored, acceptor.clock.now()
+    accepted = acceptor.accept(repositories, restored, event_kind, message)
+    if restored.revision != cluster.revision:
+        user = acceptor.call.principal.name
+        repositories.clusters.add_revision(
+            restored.spec, planned.spec_yaml, restored.files, at, user, restored.image_pins, restored.edition
+        )
+        message = (
+            f"Stored revision {restored.revision} of cluster {cluster.name}, to run Kubernetes "
+            f"{restored.spec.spec.kubernetes} on the restored data."
+        )
+        mutations.record_event(repositories, at, "revision-accepted", message, cluster.name)
     if planned.keys is not None:
         store_restore_keys(repositories, cluster.name, planned.keys)
-    return acceptor.start_phased_operation(repositories, planned.restored, planned.phased, event)
-
-
-def _store_restored_cluster(repositories: Repositories, planned: PlannedRestore, event: Event) -> None:
-    """Store the revision, the pause and the rolling operation that the cluster has during the operation."""
-    restored, change = planned.restored, planned.phased.version_change
-    repositories.clusters.set_rolling_operation(restored.name, restored.rolling)
-    repositories.clusters.set_paused(restored.name, restored.paused)
-    if change is not None and restored.revision != planned.state.cluster.revision:
-        copy_revision(repositories, restored.name, change.source_revision, event.at, event.principal)
-        message = (
-            f"Stored revision {change.source_revision} of cluster {restored.name} again as revision "
-            f"{restored.revision}, to run Kubernetes {restored.spec.spec.kubernetes} on the restored data."
-        )
-        mutations.record_event(repositories, event.at, "revision-accepted", message, restored.name)
+    return accepted
 
 
 def store_phase_change(repositories: Repositories, change: PhaseChange, at: float) -> AcceptedChange:
     """Store an abort or a confirmation. Raises `Refused` if the cluster changed after the planning."""
     name = change.state.cluster.name
     _check_unchanged(repositories, change.state, change.phased)
-    repositories.clusters.set_phased_operation(name, change.phased)
+    store_operations(repositories, lifecycle.advance_restore(change.state.cluster, change.phased))
     mutations.record_event(repositories, at, change.event_kind, change.message, name)
     return AcceptedChange(require_operation(repositories, change.phased.operation_id))
 

@@ -2,50 +2,102 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
+from contextlib import suppress
+from dataclasses import replace
+from itertools import chain
+
 from fairlead.api.v1 import restores_pb2
+from fairlead_controller.api.actions.live_objects import list_objects
+from fairlead_controller.api.actions.restore.preview import PlannedRestore
 from fairlead_controller.api.dependencies import ApiDependencies
-from fairlead_controller.model.backups.snapshot import SnapshotRecord
-from fairlead_controller.model.cluster_state import ClusterState
-from fairlead_controller.plan.phases.restore_members import list_survivors
-from fairlead_controller.plan.phases.restore_versions import get_data_version, is_newer_minor
+from fairlead_controller.model.backups.snapshot import SnapshotKind, SnapshotRecord
+from fairlead_controller.model.security.keys import KeyName
+from fairlead_controller.plan.operations.restore.restore_members import can_reconcile, list_survivors
+from fairlead_controller.plan.operations.restore.restore_versions import get_data_version, is_newer_minor
+from fairlead_controller.plan.operations.restore.volumes import add_directories, copy_live_volumes
 from fairlead_controller.plan.placement.quorum import get_healthy_member_ids
+from fairlead_controller.reconcile.restored_objects import list_volume_directories
+from fairlead_controller.store.port import Repositories
 from fairlead_wire.errors import FairleadError, Refused
+from fairlead_wire.protocol.actions import Reconciliation
 from fairlead_wire.protocol.codec import to_message
 from fairlead_wire.protocol.facts import Capability
 from fairlead_wire.reasons import Reason
 
 
-async def compare_with_cluster(
-    deps: ApiDependencies, state: ClusterState, record: SnapshotRecord
-) -> restores_pb2.RestoreChanges:
-    """Return the objects that restoring a snapshot would change, or the reason that they are unknown.
+def is_from_this_cluster(repositories: Repositories, record: SnapshotRecord) -> bool:
+    """Return whether a snapshot is neither imported nor from a deleted cluster, so that the spec describes it."""
+    revision = repositories.clusters.get_revision(record.cluster)
+    is_newer = revision is not None and record.created_at >= revision.first_accepted_at
+    return is_newer and record.kind is not SnapshotKind.IMPORTED
 
-    Raises `Refused` if the snapshot is damaged. A node without a healthy etcd member can still detect that.
+
+async def add_reconciliation(deps: ApiDependencies, planned: PlannedRestore, prunes: bool) -> PlannedRestore:
+    """Return a restore that adjusts the restored objects, unless the agent of a member is too old for that."""
+    state, previous = planned.state, planned.state.cluster.phased
+    if not can_reconcile(state, planned.member_ids):
+        return planned
+    volumes, listed_at = tuple[str, ...](), 0.0
+    if previous and previous.is_running and previous.restore.reconciliation:
+        volumes = previous.restore.reconciliation.volumes
+    if get_healthy_member_ids(state) and not volumes:
+        with suppress(FairleadError):  # the directories on the nodes stand in for the list
+            volumes = tuple(copy_live_volumes(await list_objects(deps, state.cluster.name, "persistentvolumes")))
+            listed_at = deps.clock.now()
+    key_ids = tuple(version.id for version in state.pki.rings[KeyName.SERVICE_ACCOUNT].trusted)
+    settings = Reconciliation(prunes, planned.record is None, volumes, key_ids)
+    phased = replace(
+        planned.phased, restore=replace(planned.phased.restore, reconciliation=settings, volumes_listed_at=listed_at)
+    )
+    return replace(planned, phased=phased, restored=replace(planned.restored, phased=phased))
+
+
+async def compare_with_cluster(
+    deps: ApiDependencies, planned: PlannedRestore, record: SnapshotRecord
+) -> tuple[restores_pb2.RestoreChanges, Sequence[str]]:
+    """Return the objects that restoring a snapshot would change, and the effects of the reconciliation.
+
+    Raises `Refused` if the snapshot is damaged or does not suit the spec. That check needs no healthy etcd member.
     """
+    state, restore = planned.state, planned.phased.restore
     running = get_data_version(state.cluster).kubernetes
     if record.kubernetes_version and is_newer_minor(record.kubernetes_version, running):
         reason = f"The etcd of Kubernetes {running} cannot read a snapshot of {record.kubernetes_version}."
-        return restores_pb2.RestoreChanges(unavailable_reason=reason)
+        return restores_pb2.RestoreChanges(unavailable_reason=reason), ()
     healthy_ids = get_healthy_member_ids(state)
     nodes = [node for node in list_survivors(state) if Capability.SNAPSHOT_VERIFICATION in node.facts.capabilities]
     if not nodes:
-        return restores_pb2.RestoreChanges(unavailable_reason="No reachable control plane node can read the cluster.")
+        return restores_pb2.RestoreChanges(
+            unavailable_reason="No reachable control plane node can read the cluster."
+        ), ()
     node = min(nodes, key=lambda node: node.id not in healthy_ids)
+    if restore.reconciliation is not None:
+        restore = add_directories(restore, chain(*(await list_volume_directories(deps.instructions, state)).values()))
     try:
-        comparison = await deps.backups.compare(record, node.id)
+        comparison = await deps.backups.compare(record, node.id, restore.reconciliation)
     except FairleadError as error:
         if error.reason == Reason.SNAPSHOT_DAMAGED:
             raise
-        return restores_pb2.RestoreChanges(unavailable_reason=error.message)
+        return restores_pb2.RestoreChanges(unavailable_reason=error.message), ()
     if comparison.failure:
         raise _build_damaged_error(record, comparison.failure)
+    if comparison.service_cidr not in ("", services := str(state.cluster.spec.spec.network.services)):
+        raise Refused(
+            f"Cannot restore snapshot {record.name}: its Services use {comparison.service_cidr}, and cluster "
+            f"{record.cluster} uses {services}. Nothing was changed.",
+            f"Restore it into a cluster that was created with `network: {{services: {comparison.service_cidr}}}`.",
+            reason=Reason.SNAPSHOT_INCOMPATIBLE,
+        )
     if not comparison.is_complete:
-        return restores_pb2.RestoreChanges(unavailable_reason=f"The etcd member on {node.name} could not be read.")
+        return restores_pb2.RestoreChanges(
+            unavailable_reason=f"The etcd member on {node.name} could not be read."
+        ), comparison.effects
     deleted, reverted, recreated = (
         [to_message(group, restores_pb2.ChangedObjects) for group in groups]
         for groups in (comparison.deleted, comparison.reverted, comparison.recreated)
     )
-    return restores_pb2.RestoreChanges(deleted=deleted, reverted=reverted, recreated=recreated)
+    return restores_pb2.RestoreChanges(deleted=deleted, reverted=reverted, recreated=recreated), comparison.effects
 
 
 def _build_damaged_error(record: SnapshotRecord, failure: str) -> Refused:

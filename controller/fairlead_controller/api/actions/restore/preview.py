@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass, replace
 from functools import cached_property
 
@@ -15,9 +15,9 @@ from fairlead_controller.api.views.phases import build_phase_messages, build_res
 from fairlead_controller.backups.secret_keys import SnapshotKeys
 from fairlead_controller.model.backups.snapshot import SnapshotRecord
 from fairlead_controller.model.cluster_state import Cluster, ClusterState
-from fairlead_controller.model.phased_operation import PhasedOperation
+from fairlead_controller.model.phased_operation import PhasedOperation, RestoreSettings
 from fairlead_controller.plan.formatting import choose_verb, join_names
-from fairlead_controller.plan.phases import progress, restore_members
+from fairlead_controller.plan.operations.restore import progress, restore_members
 from fairlead_wire.protocol.task import compute_digest, to_canonical_json
 
 _VOLUME_KINDS = {"persistentvolumeclaims": "PersistentVolumeClaims", "persistentvolumes": "PersistentVolumes"}
@@ -36,11 +36,12 @@ class PlannedRestore:
     restored: Cluster
     record: SnapshotRecord | None = None
     keys: SnapshotKeys | None = None
+    spec_yaml: str = ""
 
     @cached_property
     def restored_state(self) -> ClusterState:
         """The state once the operation is accepted."""
-        return replace(self.state, cluster=replace(self.restored, phased=self.phased))
+        return replace(self.state, cluster=self.restored)
 
     @cached_property
     def member_ids(self) -> tuple[str, ...]:
@@ -64,7 +65,9 @@ class PlannedRestore:
         return compute_digest(to_canonical_json(choices).encode())
 
 
-def build_preview(planned: PlannedRestore, changes: restores_pb2.RestoreChanges | None) -> restores_pb2.RestorePreview:
+def build_preview(
+    planned: PlannedRestore, changes: restores_pb2.RestoreChanges | None, effects: Sequence[str] = ()
+) -> restores_pb2.RestorePreview:
     """Return the preview of a restore, or of a recovery, which has no `changes`."""
     cluster, record = planned.state.cluster, planned.record
     started, change = planned.restored_state, planned.phased.version_change
@@ -90,6 +93,8 @@ def build_preview(planned: PlannedRestore, changes: restores_pb2.RestoreChanges 
             *_describe_data_effects(planned),
             *(describe_key_effects(planned.state, planned.keys) if planned.keys else ()),
             *(_describe_volume_effects(changes) if changes is not None else ()),
+            *_describe_reconciliation(planned.phased.restore),
+            *effects,
             *_describe_node_effects(planned.state, details),
         ),
         token=planned.token,
@@ -133,9 +138,23 @@ def _describe_volume_effects(changes: restores_pb2.RestoreChanges) -> Iterator[s
     """Yield the consequences for volumes, whose data is not part of a snapshot."""
     yield "The contents of volumes are not in an etcd snapshot and are not restored."
     if deleted := _list_volumes(changes.deleted):
-        yield f"The restore deletes {deleted}. Their data stays on the storage, but no pod can use it."
+        yield f"The restore deletes {deleted}. Their data stays on the storage."
     if recreated := _list_volumes(changes.recreated):
-        yield f"The restore recreates {recreated}. Data that was deleted with them does not return."
+        yield f"The restore recreates {recreated}. If their data was deleted, their pods cannot start."
+
+
+def _describe_reconciliation(restore: RestoreSettings) -> Iterator[str]:
+    """Yield the limits of the reconciliation."""
+    if restore.reconciliation is None:
+        yield (
+            "The restored objects are not reconciled, because that was skipped or an agent is too old. Finished Jobs "
+            "can run again, removed manifests return, and newer apps start on empty volumes."
+        )
+    elif not restore.volumes_listed_at:
+        yield (
+            "The live volumes could not be listed. Newer volumes are reconnected only if they use local storage on a "
+            "reachable node."
+        )
 
 
 def _list_volumes(groups: Iterable[restores_pb2.ChangedObjects]) -> str:

@@ -6,13 +6,13 @@ import asyncio
 from collections.abc import Iterable
 from contextlib import suppress
 
+from fairlead_controller.api.actions.cluster_lookup import require_active_cluster
 from fairlead_controller.api.actions.forget_node import RECONNECT_GRACE_SECONDS, NodeForgetter
 from fairlead_controller.api.dependencies import ApiDependencies
-from fairlead_controller.api.resource_names import CLUSTERS, build_not_found_error
-from fairlead_controller.model.cluster_state import Cluster, ClusterPhase, ClusterState
+from fairlead_controller.model.cluster_state import ClusterState
 from fairlead_controller.plan.formatting import join_names
-from fairlead_controller.plan.phases.restore_members import list_control_plane_nodes
-from fairlead_controller.store.port import Repositories
+from fairlead_controller.plan.operations.conflicts import Request, check_nodes_adopted
+from fairlead_controller.plan.operations.restore.restore_members import list_control_plane_nodes
 from fairlead_wire.errors import Refused
 from fairlead_wire.reasons import Reason
 
@@ -45,23 +45,10 @@ class NodeProber:
             async with asyncio.timeout(PROBE_DEADLINE_SECONDS):
                 await asyncio.gather(*map(self._forgetter.wait_if_unresponsive, names))
         state = await self.read_state(name)
-        _check_fleet_confirmed(state)
+        # A node that the controller may not change would look lost.
+        check_nodes_adopted(Request.RESTORE, state, (node.id for node in list_control_plane_nodes(state)))
         _check_not_reconnecting(state, self._deps.clock.now() - self._started_at)
         return state
-
-
-def require_active_cluster(repositories: Repositories, name: str) -> Cluster:
-    """Return the stored cluster with this name. Raises `Missing`, or `Refused` if it is being deleted."""
-    cluster = repositories.clusters.get(name)
-    if cluster is None:
-        raise build_not_found_error(CLUSTERS, name)
-    if cluster.phase is ClusterPhase.DELETING:
-        raise Refused(
-            f"Cluster {name} is being deleted.",
-            f"Follow the deletion with `fairlead events --follow --cluster {name}`.",
-            reason=Reason.CLUSTER_DELETING,
-        )
-    return cluster
 
 
 def _check_not_reconnecting(state: ClusterState, uptime: float) -> None:
@@ -72,13 +59,4 @@ def _check_not_reconnecting(state: ClusterState, uptime: float) -> None:
             f"The controller started only {max(uptime, 0.0):.0f} s ago, so {join_names(names)} may still reconnect.",
             f"Try again in {RECONNECT_GRACE_SECONDS - max(uptime, 0.0):.0f} s.",
             reason=Reason.NODE_CONNECTED,
-        )
-
-
-def _check_fleet_confirmed(state: ClusterState) -> None:
-    """Raise `Refused` if the controller may not change the control plane nodes, which would make them look lost."""
-    if state.fleet.unconfirmed or any(node.id in state.fleet.observed_only for node in list_control_plane_nodes(state)):
-        raise Refused(
-            "The controller's database was restored from a backup, so the controller cannot change nodes yet.",
-            "Review the fleet with `fairlead fleet show`, run `fairlead fleet confirm`, and try again.",
         )

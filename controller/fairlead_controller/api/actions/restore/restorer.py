@@ -8,15 +8,18 @@ from functools import partial
 from typing import TypeVar
 
 from fairlead.api.v1 import restores_pb2
-from fairlead_controller.api import mutations
-from fairlead_controller.api.actions.accept_changes import AcceptedChange, ChangeAcceptor, notify_accepted
+from fairlead_controller.api.actions.accept_changes import ChangeAcceptor
 from fairlead_controller.api.actions.restore import acceptance
 from fairlead_controller.api.actions.restore.acceptance import PhaseChange
-from fairlead_controller.api.actions.restore.comparison import compare_with_cluster
+from fairlead_controller.api.actions.restore.comparison import (
+    add_reconciliation,
+    compare_with_cluster,
+    is_from_this_cluster,
+)
 from fairlead_controller.api.actions.restore.preview import PlannedRestore, build_preview
 from fairlead_controller.api.actions.restore.reachability import NodeProber
 from fairlead_controller.api.actions.restore.secret_keys import choose_restore_keys
-from fairlead_controller.api.actions.restore.versions import check_source, read_source_revision
+from fairlead_controller.api.actions.restore.versions import build_revision, check_source, read_source_revision
 from fairlead_controller.api.dependencies import ApiDependencies
 from fairlead_controller.api.resource_names import CLUSTERS, format_resource_name
 from fairlead_controller.backups.secret_keys import read_snapshot_keys
@@ -24,8 +27,8 @@ from fairlead_controller.model.backups.snapshot import SnapshotRecord
 from fairlead_controller.model.cluster_state import ClusterState
 from fairlead_controller.model.operation import Operation, OperationKind, OperationState
 from fairlead_controller.model.phased_operation import PhasedOperation
-from fairlead_controller.plan.phases import progress, restore_requests, restore_versions
-from fairlead_controller.store.port import Repositories
+from fairlead_controller.plan.operations import lifecycle
+from fairlead_controller.plan.operations.restore import progress, restore_requests, restore_versions
 from fairlead_wire.errors import Invalid, Missing, Refused
 from fairlead_wire.reasons import Reason
 
@@ -36,11 +39,13 @@ ABORT_TOKEN_PREFIX = "abort-"  # noqa: S105
 
 @dataclass(frozen=True)
 class RequestOptions:
-    """The fields that the requests to restore, recover and undo have in common."""
+    """The fields of the requests to restore, recover and undo."""
 
     validate_only: bool = False
     request_id: str = ""
     preview_token: str = ""
+    prunes: bool = False
+    skips_reconciliation: bool = False
 
 
 @dataclass(frozen=True)
@@ -105,7 +110,10 @@ class Restorer:
         operation = await self._read_operation(phased)
         if progress.is_rolling_back(cluster):
             return RestoreResult(operation, aborts=True)
-        if _can_finish(state, phased) and await self._deps.store.read(partial(acceptance.is_undo, operation=operation)):
+        is_attaching = _can_finish(state, phased) and not options.preview_token.startswith(ABORT_TOKEN_PREFIX)
+        if (
+            is_attaching or (not phased.is_running and operation.state is OperationState.RUNNING)
+        ) and await self._deps.store.read(partial(acceptance.is_undo, operation=operation)):
             return RestoreResult(operation)
         if progress.can_abort(cluster):
             return await self._abort(state, operation, options)
@@ -141,19 +149,28 @@ class Restorer:
     ) -> RestoreResult:
         """Preview or start a restore, or a recovery if `record` is None. A repeated request returns its operation."""
         state = await self._prober.read_probed_state(cluster)
-        if running := _find_same_operation(state, record):
+        running = _find_same_operation(state, record)
+        if running is None and record is not None and (phased := state.cluster.phased) and not phased.is_running:
+            operation = await self._read_operation(phased)
+            is_verifying = operation.state is OperationState.RUNNING and phased.restore.snapshot == record.name
+            running = phased if is_verifying else None
+        if running and not (options.skips_reconciliation and running.restore.reconciliation):
             return RestoreResult(await self._read_operation(running))
         planned = await self._plan(state, record)
         if planned.phased.restore.needs_server:
             planned = await self._plan(await self._prober.read_probed_state(cluster, planned.member_ids), record)
-        if options.validate_only:
-            # The real request does not compare again. Its first phase checks the file before anything stops.
-            changes = await compare_with_cluster(self._deps, planned.state, record) if record else None
-            return RestoreResult(preview=build_preview(planned, changes))
+        is_own = record is None or await self._deps.store.read(partial(is_from_this_cluster, record=record))
+        if not options.skips_reconciliation:
+            planned = await add_reconciliation(self._deps, planned, prunes=is_own or options.prunes)
+        # The first phase checks the file before anything stops, but not whether it suits this cluster.
+        if options.validate_only or not (is_own or options.preview_token):
+            changes, effects = await compare_with_cluster(self._deps, planned, record) if record else (None, ())
+            if options.validate_only:
+                return RestoreResult(preview=build_preview(planned, changes, effects))
         _check_token(options, planned.token)
         acceptor = ChangeAcceptor(self._deps.clock, options.request_id)
         store = partial(acceptance.store_restore, acceptor=acceptor, planned=planned, event_kind=event_kind)
-        return RestoreResult(await self._commit(store))
+        return RestoreResult(await acceptor.submit(self._deps, store))
 
     async def _plan(self, state: ClusterState, record: SnapshotRecord | None) -> PlannedRestore:
         """Choose the members and the first phase of a restore, or of a recovery if `record` is None."""
@@ -163,18 +180,18 @@ class Restorer:
         operation_id, now = self._deps.clock.random_bytes(6).hex(), self._deps.clock.now()
         if record is None:
             phased = restore_requests.plan_recovery(state, revision, operation_id, now)
-            rolling = restore_versions.interrupt(cluster.rolling, phased) if cluster.rolling else None
-            return PlannedRestore(state, phased, replace(cluster, rolling=rolling))
+            return PlannedRestore(state, phased, lifecycle.start_restore(cluster, phased))
         source = await self._deps.store.read(partial(read_source_revision, cluster=cluster, record=record))
-        check_source(cluster, source, state.fleet, record.name)
+        check_source(cluster, source, record.name)
         change = restore_versions.plan_version_change(cluster, source)
-        restored = restore_versions.build_restored_cluster(cluster, source, change)
+        restored, spec_yaml = await self._deps.store.read(partial(build_revision, cluster=cluster, source=source))
         if restore_versions.is_newer_minor(restored.spec.spec.kubernetes, cluster.spec.spec.kubernetes):
             record = replace(record, verification=None)  # The cluster's older etcd may have failed to read it.
         phased = restore_requests.plan_restore(replace(state, cluster=restored), record, revision, operation_id, now)
         keys = await self._deps.store.read(partial(read_snapshot_keys, record=record))
         keys = choose_restore_keys(state, restored, record, keys)
-        return PlannedRestore(state, replace(phased, version_change=change), restored, record, keys)
+        phased = replace(phased, version_change=change)
+        return PlannedRestore(state, phased, lifecycle.start_restore(restored, phased), record, keys, spec_yaml)
 
     async def _check_target(self, record: SnapshotRecord, cluster: str) -> None:
         """Raise `Invalid` for a snapshot of another cluster, and `Missing` if its cluster no longer exists."""
@@ -204,13 +221,8 @@ class Restorer:
         return await self._deps.store.read(partial(acceptance.require_operation, operation_id=phased.operation_id))
 
     async def _change_phase(self, change: PhaseChange) -> Operation:
-        return await self._commit(partial(acceptance.store_phase_change, change=change, at=self._deps.clock.now()))
-
-    async def _commit(self, transaction: Callable[[Repositories], AcceptedChange]) -> Operation:
-        """Run a transaction that accepts a change, wake the reconciler, and return the change's operation."""
-        notify = partial(notify_accepted, self._deps)
-        accepted: AcceptedChange = await mutations.commit_change(self._deps, transaction, notify)
-        return accepted.operation
+        store = partial(acceptance.store_phase_change, change=change, at=self._deps.clock.now())
+        return await ChangeAcceptor(self._deps.clock).submit(self._deps, store)
 
 
 def _find_same_operation(state: ClusterState, record: SnapshotRecord | None) -> PhasedOperation | None:

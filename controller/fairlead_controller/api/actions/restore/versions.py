@@ -3,44 +3,68 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
+from dataclasses import replace
+
+import yaml
 
 from fairlead_controller.model.backups.snapshot import SnapshotRecord
 from fairlead_controller.model.cluster_state import Cluster, ClusterState
-from fairlead_controller.model.node import Fleet
-from fairlead_controller.model.phased_operation import PhasedOperation, VersionChange
+from fairlead_controller.model.phased_operation import PhasedOperation
+from fairlead_controller.plan import catalog
 from fairlead_controller.plan.catalog import get_minor_version
-from fairlead_controller.plan.formatting import join_names
-from fairlead_controller.plan.phases.restore_versions import find_upgrade, get_data_version, is_newer_minor
-from fairlead_controller.plan.placement.nodes import place_nodes
+from fairlead_controller.plan.operations.restore.restore_versions import find_upgrade, get_data_version, is_newer_minor
+from fairlead_controller.plan.rolling_tables import is_paused_by_user
 from fairlead_controller.plan.status.spec_changes import list_changed_paths
-from fairlead_controller.plan.validation import immutable_fields
 from fairlead_controller.store.port import Repositories
 from fairlead_wire.errors import Refused
+from fairlead_wire.protocol.task import to_canonical_json
 from fairlead_wire.reasons import Reason
 
 
 def read_source_revision(repositories: Repositories, cluster: Cluster, record: SnapshotRecord) -> Cluster:
-    """Return the revision to run with a snapshot's data.
+    """Return the newest revision with the minor version of a snapshot.
 
-    This is the current revision for a snapshot of its minor version. Otherwise it is the snapshot's revision, or the
-    newest one of that minor version. If there is none, or the version is unknown, the data keeps its current version.
+    If there is none, or the version is unknown, the data keeps its current version.
     """
-    data, newest = get_data_version(cluster), repositories.clusters.get_revision(cluster.name)
+    data = get_data_version(cluster)
     minor = get_minor_version(record.kubernetes_version or data.kubernetes)
-    # The revision of an older snapshot belongs to a deleted cluster with the same name.
-    is_own = record.kubernetes_version and newest is not None and record.created_at >= newest.first_accepted_at
-    for number in (
-        cluster.revision,
-        record.spec_revision if is_own else data.revision,
-        *range(cluster.revision, 0, -1),
-    ):
+    for number in range(cluster.revision, 0, -1):
         source = cluster if number == cluster.revision else repositories.clusters.get(cluster.name, number)
         if source is not None and get_minor_version(source.spec.spec.kubernetes) == minor:
             return source
     return repositories.clusters.get(cluster.name, data.revision) or cluster
 
 
-def check_source(cluster: Cluster, source: Cluster, fleet: Fleet, snapshot: str) -> None:
+def build_revision(repositories: Repositories, cluster: Cluster, source: Cluster) -> tuple[Cluster, str]:
+    """Return the current revision with the version and the component options of `source`, and its YAML.
+
+    Options can be specific to a version. Everything else stays, so that no removed node, manifest or user returns.
+    """
+    newest, old = (repositories.clusters.get_revision(cluster.name, item.revision) for item in (cluster, source))
+    assert newest is not None and old is not None  # noqa: PT018
+    if source.revision == cluster.revision:
+        return cluster, newest.spec_yaml
+    earlier = source.spec.spec
+    pools = {
+        name: pool.model_copy(update={"components": earlier.pools.get(name, pool).components})
+        for name, pool in cluster.spec.spec.pools.items()
+    }
+    parts = {"kubernetes": earlier.kubernetes, "components": earlier.components, "pools": pools}
+    spec = cluster.spec.model_copy(update={"spec": cluster.spec.spec.model_copy(update=parts)})
+    # A removed file of a manifest directory must not return with the files that the options need.
+    options = to_canonical_json(spec.model_dump(mode="json", exclude={"spec": {"manifests"}}))
+    files = {path: text for path, text in source.files.items() if to_canonical_json(path) in options} | {
+        **cluster.files
+    }
+    pins = {**cluster.image_pins, **source.image_pins}
+    images = catalog.get_release(spec.spec.kubernetes, cluster.edition).images.values()
+    pins = {image: pins[image] for image in images if image in pins}
+    document = spec.model_dump(mode="json", by_alias=True, exclude_defaults=True)
+    spec_yaml = old.spec_yaml if spec == source.spec else yaml.safe_dump(document, sort_keys=False)
+    return replace(cluster, revision=cluster.revision + 1, spec=spec, files=files, image_pins=pins), spec_yaml
+
+
+def check_source(cluster: Cluster, source: Cluster, snapshot: str) -> None:
     """Raise `Refused` if the cluster cannot return to the revision `source` together with a snapshot."""
     version, data_version = source.spec.spec.kubernetes, get_data_version(cluster).kubernetes
     if (upgrade := find_upgrade(cluster)) and is_newer_minor(version, data_version):
@@ -51,15 +75,6 @@ def check_source(cluster: Cluster, source: Cluster, fleet: Fleet, snapshot: str)
             f"{upgrade.kind} has finished.",
             reason=Reason.OPERATION_IN_PROGRESS,
         )
-    indexes = [claim.range_index for claim in fleet.list_claims(cluster.name)]
-    if problems := immutable_fields.find_problems(cluster.spec, source.spec, indexes):
-        raise Refused(
-            f"Cannot restore snapshot {snapshot}: it requires revision {source.revision} of cluster {cluster.name}, "
-            "which differs from the current spec in immutable fields.",
-            f"Choose a newer snapshot from `fairlead snapshot ls {cluster.name}`.",
-            problems,
-            Reason.SNAPSHOT_INCOMPATIBLE,
-        )
 
 
 def describe_version_effects(state: ClusterState, restored: Cluster, phased: PhasedOperation) -> Iterator[str]:
@@ -67,7 +82,7 @@ def describe_version_effects(state: ClusterState, restored: Cluster, phased: Pha
     cluster, change = state.cluster, phased.version_change
     if cluster.rolling is not None and restored.rolling is not None:
         yield (
-            f"The {cluster.rolling.kind} stops, and all components keep the versions that they run. Afterward, run "
+            f"The {cluster.rolling.kind} stops in phase {restored.rolling.phase}. Afterward, run "
             f"`fairlead rollout resume {cluster.name}` to continue the {cluster.rolling.kind}."
         )
     elif cluster.rolling is not None:
@@ -75,30 +90,15 @@ def describe_version_effects(state: ClusterState, restored: Cluster, phased: Pha
     if change is None:
         return
     if restored.revision != cluster.revision:
-        yield from _describe_spec_change(state, restored, change)
+        yield (
+            f"Revision {restored.revision} takes these parts from revision {change.source_revision}, and keeps "
+            f"the rest: {', '.join(list_changed_paths(cluster, restored))}. Update your spec file too, or the "
+            "next `fairlead apply` changes them back."
+        )
     yield (
         f"etcd, the API servers, the controller managers and the schedulers start with the images of Kubernetes "
         f"{restored.spec.spec.kubernetes}. The kubelets, kube-proxy and the other components follow after the restore, "
         "in a rolling update without a drain."
     )
-    if cluster.paused:
+    if is_paused_by_user(cluster) and not restored.paused:
         yield "The paused rollout resumes."
-
-
-def _describe_spec_change(state: ClusterState, restored: Cluster, change: VersionChange) -> Iterator[str]:
-    cluster = state.cluster
-    yield (
-        f"The spec returns to revision {change.source_revision}, which is stored again as revision "
-        f"{restored.revision}. These parts change: {', '.join(list_changed_paths(cluster, restored))}. Update your "
-        "spec file too, or the next `fairlead apply` changes them back."
-    )
-    placement = place_nodes(restored, state.fleet)
-    staying = {claim.node_id for claim in placement.claims}
-    leaving = (claim.node_id for claim in state.fleet.list_claims(cluster.name) if claim.node_id not in staying)
-    if names := sorted(state.fleet.get_node(node_id).name for node_id in leaving):
-        yield (
-            f"Revision {change.source_revision} does not select {join_names(names)}. These nodes leave the cluster "
-            "after the restore, and pods can no longer use the data in their local volumes."
-        )
-    if placement.problems:
-        yield f"Not enough suitable nodes for revision {change.source_revision}: {'; '.join(placement.problems)}."

@@ -15,10 +15,10 @@ from fairlead_controller.backups.policy.schedule import list_schedule_impacts
 from fairlead_controller.model.impact import Impact
 from fairlead_controller.model.move import MoveAction
 from fairlead_controller.model.preflight import Finding
-from fairlead_controller.model.rolling_operation import RollingKind
 from fairlead_controller.plan.desired.assignments import build_desired_assignments
 from fairlead_controller.plan.impact.data_loss import list_data_deletions
 from fairlead_controller.plan.impact.images import list_image_changes
+from fairlead_controller.plan.operations.restore.restore_versions import find_upgrade
 from fairlead_controller.plan.placement.etcd_members import plan_membership
 from fairlead_controller.plan.rollout.pin import compute_pin
 from fairlead_controller.plan.rollout.waves import count_waves
@@ -48,7 +48,7 @@ def build_preview(
         to_version=candidate.spec.spec.kubernetes,
         changes=() if plan.unchanged else list_changed_paths(current, candidate) or ("defaults",),
         plan=_build_plan_message(plan, findings, impacts),
-        cancels_upgrade=candidate.rolling is not None and candidate.rolling.kind is RollingKind.ROLLBACK,
+        cancels_upgrade=find_upgrade(candidate) is not None and candidate.upgrade is None,
     )
 
 

@@ -5,13 +5,13 @@ from __future__ import annotations
 from collections.abc import Iterable
 from dataclasses import dataclass
 
-from fairlead_controller.api.actions.operation_guard import check_no_phased_operation
-from fairlead_controller.api.actions.restore.reachability import require_active_cluster
+from fairlead_controller.api.actions.cluster_lookup import require_active_cluster
 from fairlead_controller.model.backups.snapshot import SnapshotRecord
 from fairlead_controller.model.cluster_state import Cluster
-from fairlead_controller.model.rolling_operation import RollingKind
 from fairlead_controller.plan.catalog import get_minor_version
-from fairlead_controller.plan.rolling.upgrade_requests import compare_minor_versions
+from fairlead_controller.plan.operations.conflicts import Request
+from fairlead_controller.plan.operations.restore.restore_versions import find_upgrade
+from fairlead_controller.plan.operations.upgrade import compare_minor_versions
 from fairlead_controller.spec.source import SpecSource
 from fairlead_controller.store.port import Repositories
 from fairlead_wire.errors import Missing, Refused
@@ -28,8 +28,7 @@ class RollbackTarget:
 
 def read_target(repositories: Repositories, name: str, number: int) -> RollbackTarget:
     """Return a cluster's revision by number, or the default target for 0. Raises `Missing` or `Refused`."""
-    newest = require_active_cluster(repositories, name)
-    check_no_phased_operation(newest, "undo a rollout")
+    newest = require_active_cluster(repositories, name, Request.CONTROL)
     number = number or choose_default_revision(newest)
     is_earlier = 0 < number < newest.revision
     target = repositories.clusters.get(name, number) if is_earlier else None
@@ -42,9 +41,8 @@ def read_target(repositories: Repositories, name: str, number: int) -> RollbackT
 
 def choose_default_revision(cluster: Cluster) -> int:
     """Return the revision from before the cluster's unfinished minor upgrade, or else its previous revision."""
-    rolling = cluster.rolling
-    is_upgrading = rolling is not None and rolling.kind.changes_version
-    return rolling.upgrade.previous_revision if rolling is not None and is_upgrading else cluster.revision - 1
+    rolling = find_upgrade(cluster)
+    return rolling.upgrade.previous_revision if rolling else cluster.revision - 1
 
 
 def check_minor_version(newest: Cluster, target: Cluster, snapshots: Iterable[SnapshotRecord]) -> None:
@@ -53,7 +51,6 @@ def check_minor_version(newest: Cluster, target: Cluster, snapshots: Iterable[Sn
     The plan checks the point of no return of a running upgrade.
     """
     minors_ahead, name, version = compare_minor_versions(newest, target), newest.name, target.spec.spec.kubernetes
-    is_upgrading = newest.rolling is not None and newest.rolling.kind is RollingKind.UPGRADE
     if minors_ahead > 0:
         raise Refused(
             f"Revision {target.revision} of cluster {name} has the newer Kubernetes {version}, so returning to it is a "
@@ -62,7 +59,7 @@ def check_minor_version(newest: Cluster, target: Cluster, snapshots: Iterable[Sn
             f"--revision {target.revision}`, and review it with `fairlead plan`.",
             reason=Reason.UPGRADE_BLOCKED,
         )
-    if minors_ahead < (-1 if is_upgrading else 0):
+    if minors_ahead < (-1 if newest.upgrade else 0):
         raise Refused(
             f"Revision {target.revision} of cluster {name} has Kubernetes {version}, and the upgrade from that version "
             "has passed its point of no return. Nothing was changed.",

@@ -9,7 +9,7 @@ from fairlead_controller.api.resource_names import CLUSTERS, format_resource_nam
 from fairlead_controller.api.views.phases import convert_phases
 from fairlead_controller.model.cluster_state import ClusterState
 from fairlead_controller.model.rolling_operation import RollingOperation
-from fairlead_controller.plan.phases.progress import PENDING, PhaseProgress
+from fairlead_controller.plan.operations.restore.progress import PENDING, PhaseProgress
 from fairlead_controller.plan.status.keys.effects import predict_effects
 
 

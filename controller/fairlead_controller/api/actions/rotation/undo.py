@@ -6,22 +6,25 @@ from dataclasses import dataclass
 from functools import partial
 
 from fairlead.api.v1 import certificates_pb2, clusters_pb2, rollbacks_pb2
-from fairlead_controller.api import mutations
 from fairlead_controller.api.actions.accept_changes import AcceptedChange, ChangeAcceptor
-from fairlead_controller.api.actions.operation_guard import build_rolling_error, check_no_phased_operation
-from fairlead_controller.api.actions.restore.reachability import require_active_cluster
+from fairlead_controller.api.actions.cluster_lookup import require_active_cluster
 from fairlead_controller.api.actions.rotation.preview import build_rotation_preview
-from fairlead_controller.api.actions.rotation.rotator import commit_operation, continue_rotation, get_rotation
+from fairlead_controller.api.actions.rotation.rotator import continue_rotation
 from fairlead_controller.api.dependencies import ApiDependencies
 from fairlead_controller.api.resource_names import CLUSTERS, format_resource_name
 from fairlead_controller.api.views.assessment import find_rolling_operation
 from fairlead_controller.model.cluster_state import Cluster
 from fairlead_controller.model.operation import Operation, OperationKind
 from fairlead_controller.model.rolling_operation import RollingOperation
-from fairlead_controller.plan.rolling.progress import describe_next_step
-from fairlead_controller.plan.rolling.rotation_requests import start_rotation_undo
-from fairlead_controller.plan.rolling.upgrade_requests import can_undo
-from fairlead_controller.plan.validation.rotations import check_database_confirmed
+from fairlead_controller.plan.operations import lifecycle
+from fairlead_controller.plan.operations.conflicts import (
+    Request,
+    build_rolling_error,
+    check_nodes_adopted,
+)
+from fairlead_controller.plan.operations.progress import describe_next_step
+from fairlead_controller.plan.operations.rotation import start_rotation_undo
+from fairlead_controller.plan.rolling_tables import can_undo
 from fairlead_controller.store.port import Repositories
 from fairlead_wire.display.rolling import describe_keys
 from fairlead_wire.errors import Refused
@@ -44,10 +47,10 @@ async def undo_rotation(
     if rolling is None:
         return None
     state = await deps.reconciler.read_state(cluster)
-    check_database_confirmed(state)
+    check_nodes_adopted(Request.UNDO_ROTATION, state)
     if not request.validate_only:
         undo = partial(_store_undo, acceptor=acceptor, name=name, request=request)
-        return UndoResult(operation=await commit_operation(deps, undo))
+        return UndoResult(operation=await acceptor.submit(deps, undo))
     resource = format_resource_name(CLUSTERS, name)
     if rolling.rotation.is_undo:
         effects = certificates_pb2.RotationPreview(cluster=resource, keys=rolling.rotation.keys)
@@ -63,9 +66,8 @@ def _read_rotation(
     repositories: Repositories, name: str, request: rollbacks_pb2.UndoRolloutRequest
 ) -> tuple[Cluster, RollingOperation | None]:
     """Return a cluster and the rotation that the request undoes, if any. Raises `Missing` or `Refused`."""
-    cluster = require_active_cluster(repositories, name)
-    check_no_phased_operation(cluster, "undo a rollout")
-    rolling = get_rotation(cluster)
+    cluster = require_active_cluster(repositories, name, Request.CONTROL)
+    rolling = cluster.rotation
     if rolling is None:
         if not request.revision:
             _check_not_after_rotation(repositories, cluster)
@@ -107,8 +109,6 @@ def _store_undo(
     repositories: Repositories, acceptor: ChangeAcceptor, name: str, request: rollbacks_pb2.UndoRolloutRequest
 ) -> AcceptedChange:
     """Read the phase again, because the rotation may have passed its point of no return since the first check."""
-    if previous := acceptor.find_previous_result(repositories):
-        return previous
     cluster, rolling = _read_rotation(repositories, name, request)
     if rolling is None:
         raise Refused(
@@ -119,5 +119,5 @@ def _store_undo(
     if rolling.rotation.is_undo:
         return continue_rotation(repositories, acceptor, cluster, rolling)
     message = f"Started returning to the old {describe_keys(rolling.rotation.keys)} of cluster {name}."
-    event = mutations.record_event(repositories, acceptor.clock.now(), "rollout-undone", message, name)
-    return acceptor.undo_rotation(repositories, cluster, rolling, event)
+    undone = lifecycle.abandon(cluster, start_rotation_undo(rolling, acceptor.clock.now()))
+    return acceptor.accept(repositories, undone, "rollout-undone", message, supersedes=True)

@@ -9,13 +9,15 @@ from __future__ import annotations
 from collections.abc import Iterator
 from dataclasses import replace
 
-from fairlead_controller.api.actions.operation_guard import build_rolling_error
 from fairlead_controller.model.cluster_state import Cluster, ClusterState
 from fairlead_controller.model.rolling_operation import RotationSettings
 from fairlead_controller.model.security.keys import IDENTITY, KeyName, KeyRing, KeyVersion
 from fairlead_controller.model.security.settings import get_apiserver_flags, resolve_security
-from fairlead_controller.pki.key_rings import add_next_keys, generate_version, read_rings, store_ring
-from fairlead_controller.plan.rolling.rotation_requests import start_rotation
+from fairlead_controller.operation_state import store_operations
+from fairlead_controller.pki.key_rings import generate_version, read_rings, store_ring
+from fairlead_controller.plan.operations import lifecycle
+from fairlead_controller.plan.operations.conflicts import build_rolling_error
+from fairlead_controller.plan.operations.rotation import start_rotation
 from fairlead_controller.ports import Clock
 from fairlead_controller.store.port import Repositories
 from fairlead_wire.errors import Refused
@@ -54,9 +56,8 @@ def apply_encryption_setting(repositories: Repositories, name: str, clock: Clock
     if is_new:
         store_ring(repositories, name, KeyName.ENCRYPTION, KeyRing(version))
         return
-    add_next_keys(repositories, name, {KeyName.ENCRYPTION: version})
     rolling = start_rotation(clock.random_bytes(6).hex(), RotationSettings((KeyName.ENCRYPTION,)), clock.now())
-    repositories.clusters.set_rolling_operation(name, rolling)
+    store_operations(repositories, lifecycle.continue_with(cluster, rolling), {KeyName.ENCRYPTION: version})
 
 
 def _needs_rotation(cluster: Cluster, ring: KeyRing) -> bool:

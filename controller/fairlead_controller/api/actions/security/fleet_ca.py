@@ -13,6 +13,7 @@ from fairlead_controller.pki.fleet_ca import generate_fleet_ca
 from fairlead_controller.pki.fleet_trust import NEXT_CA, read_members, read_trust
 from fairlead_controller.pki.signing import IssueStamp, read_key_identifier
 from fairlead_controller.pki.users import read_issuer
+from fairlead_controller.plan.operations.conflicts import Request, check_conflicts
 from fairlead_controller.plan.rollout.fleet_ca import (
     Dependency,
     Dependent,
@@ -65,12 +66,7 @@ def _check_can_start(repositories: Repositories) -> None:
             _RESUME_HINT,
             reason=Reason.OPERATION_IN_PROGRESS,
         )
-    if read_issuer(repositories)[0].restored_at:
-        raise Refused(
-            "Cannot rotate the fleet CA: the database was restored, and no admin has confirmed the restore.",
-            "Run `fairlead fleet confirm` first.",
-            reason=Reason.RESTORE_UNCONFIRMED,
-        )
+    check_conflicts(Request.ROTATE_FLEET_CA, None, is_unconfirmed=read_issuer(repositories)[0].restored_at > 0)
 
 
 def pause_rotation(repositories: Repositories, now: float) -> None:

@@ -12,8 +12,8 @@ from fairlead_controller.plan.k8s_objects import (
     Document,
     add_annotations,
 )
-from fairlead_wire.kubernetes.annotations import PRUNE
 from fairlead_wire.kubernetes.manifest_paths import is_under
+from fairlead_wire.kubernetes.prune_rules import PRUNE
 
 DATA_KINDS = ("Namespace", "PersistentVolume", "PersistentVolumeClaim", CRD_KIND)
 """Kinds that are annotated as kept, for users to see. `fairlead_wire.kubernetes.prune_rules` decides what is kept."""

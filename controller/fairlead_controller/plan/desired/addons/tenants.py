@@ -26,7 +26,7 @@ from fairlead_controller.plan.k8s_objects import (
     build_document,
     build_subject,
 )
-from fairlead_wire.kubernetes.annotations import PRUNE
+from fairlead_wire.kubernetes.prune_rules import PRUNE
 
 ALL_ADDRESSES = IPv4Network("0.0.0.0/0")
 NON_PUBLIC_NETWORKS = (*PRIVATE_NETWORKS, IPv4Network("100.64.0.0/10"), IPv4Network("169.254.0.0/16"))

@@ -1,0 +1,36 @@
+"""The only writer of a cluster's operation state. `plan.operations.lifecycle` computes what it stores."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+
+from fairlead_controller.model.cluster_state import Cluster, ClusterPhase
+from fairlead_controller.model.security.keys import KeyName, KeyVersion
+from fairlead_controller.pki.key_rings import read_rings, store_ring, with_next_key
+from fairlead_controller.plan.rolling_tables import align_rings
+from fairlead_controller.store.port import Repositories
+from fairlead_wire.errors import Refused
+from fairlead_wire.reasons import Reason
+
+
+def store_operations(
+    repositories: Repositories, cluster: Cluster, next_keys: Mapping[KeyName, KeyVersion] | None = None
+) -> None:
+    """Store a cluster's operations and its pause, with the keys of the phase. `next_keys` start a rotation."""
+    name, before = cluster.name, repositories.clusters.get(cluster.name)
+    assert before is not None
+    if before.rotation or cluster.rotation:
+        rings = read_rings(repositories, name)
+        is_same = before.rotation and cluster.rotation and before.rotation.id == cluster.rotation.id
+        ends_rotation = before.rotation and not is_same and cluster.phase is ClusterPhase.ACTIVE
+        if (next_keys or ends_rotation) and any(ring.next or ring.previous for ring in rings.values()):
+            raise Refused(
+                f"The keys of cluster {name} are half rotated. Nothing was changed.",
+                f"Run `fairlead rollout resume {name}` to finish that rotation first.",
+                reason=Reason.OPERATION_IN_PROGRESS,
+            )
+        added = {key: with_next_key(key, rings.get(key), version) for key, version in (next_keys or {}).items()}
+        for key, ring in align_rings(cluster.rotation, rings | added).items():
+            if ring != rings.get(key):
+                store_ring(repositories, name, key, ring)
+    repositories.clusters.set_operations(cluster)

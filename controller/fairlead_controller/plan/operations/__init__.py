@@ -1,0 +1,1 @@
+"""The lifecycle, the conflicts and the phases of upgrades, reboots, rotations and restores."""

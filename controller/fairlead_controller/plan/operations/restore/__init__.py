@@ -1,0 +1,1 @@
+"""The phases of a restore and of a recovery from quorum loss."""

@@ -1,0 +1,131 @@
+"""Compares restored PersistentVolumes with the live ones and with the directories on the nodes.
+
+A volume that the restored data does not have is created again with only the name of its claim. Kubernetes binds it as
+soon as that claim returns, instead of provisioning an empty volume.
+"""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass, replace
+from typing import Any
+
+from fairlead_controller.model.cluster_spec import LocalStorage
+from fairlead_controller.model.cluster_state import Cluster
+from fairlead_controller.model.phased_operation import RestoreSettings
+from fairlead_controller.plan.formatting import join_names
+from fairlead_wire.kubernetes.annotations import FROM_DIRECTORY, is_suspended_by_restore
+from fairlead_wire.kubernetes.object_fields import get_field, get_list, get_map
+from fairlead_wire.protocol.task import to_canonical_json
+
+Object = Mapping[str, Any]
+CLOCK_SKEW_SECONDS = 300.0
+_HOSTNAME = "kubernetes.io/hostname"
+
+
+@dataclass(frozen=True, order=True)
+class VolumeDirectory:
+    """A directory of the local storage add-on. Its name has the form `VOLUME_NAMESPACE_CLAIM`."""
+
+    changed_at: float
+    node: str
+    path: str
+
+    @property
+    def parts(self) -> list[str]:
+        return self.path.rpartition("/")[2].split("_")
+
+
+def get_storage_root(cluster: Cluster) -> str:
+    """Return the directory of the local storage add-on on each node."""
+    return (cluster.spec.spec.addons.local_storage or LocalStorage()).path.rstrip("/")
+
+
+def copy_live_volumes(volumes: Iterable[Object]) -> Iterator[str]:
+    """Yield the manifest of each volume that a claim uses or may return to."""
+    for volume in volumes:
+        claim = get_map(volume, "spec", "claimRef")
+        if claim.get("namespace") and get_field(volume, "status", "phase") in ("Bound", "Available"):
+            metadata = {key: volume["metadata"].get(key) for key in ("name", "labels", "annotations")}
+            spec = {**volume["spec"], "claimRef": {"namespace": claim["namespace"], "name": claim.get("name")}}
+            yield to_canonical_json({"metadata": metadata, "spec": spec})
+
+
+def add_directories(restore: RestoreSettings, directories: Iterable[VolumeDirectory]) -> RestoreSettings:
+    """Add a volume for the newest directory of each claim that the list of live volumes can have missed."""
+    settings = restore.reconciliation
+    assert settings is not None
+    volumes = list(map(json.loads, settings.volumes))
+    claims = {(item["spec"]["claimRef"]["namespace"], item["spec"]["claimRef"]["name"]) for item in volumes}
+    newest = {
+        tuple(item.parts[1:]): item
+        for item in sorted(directories)
+        if item.changed_at >= restore.volumes_listed_at - CLOCK_SKEW_SECONDS
+    }
+    added = (_build_volume(item) for claim, item in newest.items() if claim not in claims)
+    return replace(restore, reconciliation=replace(settings, volumes=(*settings.volumes, *added)), has_directories=True)
+
+
+def list_findings(
+    root: str, directories: Mapping[str, Sequence[VolumeDirectory]], volumes: Sequence[Object], jobs: Iterable[Object]
+) -> Iterator[tuple[str, str]]:
+    """Yield what a user must still decide, each with the next step. `directories` has the nodes that responded."""
+    existing = {(item.node, item.path) for items in directories.values() for item in items}
+    local = {(_get_node(volume), get_field(volume, "spec", "local", "path") or ""): volume for volume in volumes}
+    missing = (
+        volume
+        for (node, path), volume in local.items()
+        if node in directories and path.startswith(f"{root}/pvc-") and (node, path) not in existing
+    )
+    unbound = (
+        item for item in volumes if get_map(item, "spec", "claimRef") and not get_field(item, "spec", "claimRef", "uid")
+    )
+    findings = (
+        (
+            "The volume directories of these PersistentVolumeClaims no longer exist, so their pods cannot start",
+            [_format_name(get_map(volume, "spec", "claimRef")) for volume in missing],
+            "Copy the data back, or delete each claim and its pod to continue with a reserved or empty volume.",
+        ),
+        (
+            "The restore has reserved volumes for these PersistentVolumeClaims",
+            [_format_name(volume["spec"]["claimRef"]) for volume in unbound],
+            "Check `kubectl get pv`. To use an Available volume, create its claim again.",
+        ),
+        (
+            "No PersistentVolume uses these directories",
+            [f"{node}:{path}" for node, path in existing - local.keys()],
+            "Copy the data that you need, and delete the directories.",
+        ),
+        (
+            "The restore has suspended these Jobs, which may have completed after the snapshot",
+            [_format_name(job["metadata"]) for job in jobs if is_suspended_by_restore(job)],
+            """To run a Job again, run `kubectl -n NAMESPACE patch job NAME -p '{"spec":{"suspend":false}}'`.""",
+        ),
+    )
+    yield from ((f"{text}: {join_names(sorted(names))}.", next_step) for text, names, next_step in findings if names)
+
+
+def _build_volume(directory: VolumeDirectory) -> str:
+    name, namespace, claim = directory.parts
+    term = {"matchExpressions": [{"key": _HOSTNAME, "operator": "In", "values": [directory.node]}]}
+    spec = {
+        "accessModes": ["ReadWriteOnce"],
+        "capacity": {"storage": "1Pi"},  # The claim's size is unknown, and a directory has no limit.
+        "claimRef": {"namespace": namespace, "name": claim},
+        "local": {"path": directory.path},
+        "nodeAffinity": {"required": {"nodeSelectorTerms": [term]}},
+        "persistentVolumeReclaimPolicy": "Retain",
+        "storageClassName": "local-path",
+    }
+    return to_canonical_json({"metadata": {"name": name, "annotations": {FROM_DIRECTORY: "true"}}, "spec": spec})
+
+
+def _get_node(volume: Object) -> str:
+    terms = get_list(volume, "spec", "nodeAffinity", "required", "nodeSelectorTerms")
+    expressions = (item for term in terms for item in get_list(term, "matchExpressions") if item["key"] == _HOSTNAME)
+    return next((str(value) for item in expressions for value in get_list(item, "values")), "")
+
+
+def _format_name(reference: Object) -> str:
+    return f"{reference.get('namespace')}/{reference.get('name')}"

@@ -1,1 +1,0 @@
-"""Multi-phase operations: the general mechanism, and the phases of a restore and a recovery."""

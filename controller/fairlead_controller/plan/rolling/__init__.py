@@ -1,1 +1,0 @@
-"""Evaluates the phases of rolling operations: minor upgrades, their rollback, and reboots."""

@@ -1,0 +1,59 @@
+"""Decides whether a restored cluster works: a pod can start and resolve a name."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from fairlead_controller.model.cluster_state import ClusterState
+from fairlead_controller.model.phased_operation import PhasedOperation
+from fairlead_controller.plan import catalog
+from fairlead_controller.plan.desired import connectivity_checks
+from fairlead_controller.plan.observations import get_task_status
+from fairlead_controller.plan.operations.restore.restore_members import list_survivors
+from fairlead_controller.plan.status.connectivity_results import find_failed_checks
+from fairlead_controller.plan.status.pod_startup import find_startup_blockers
+from fairlead_wire.protocol.assignment import ObservationReason
+
+VERIFY_SECONDS = 180.0
+_CHECKS = (connectivity_checks.DNS, connectivity_checks.APISERVER)
+_COMPONENTS = (catalog.APISERVER, catalog.CONTROLLER_MANAGER, catalog.SCHEDULER, catalog.KUBELET)
+
+
+def find_restore_problem(state: ClusterState, phased: PhasedOperation, is_late: bool) -> str:
+    """Return what keeps a restored cluster from working, or an empty string.
+
+    One working member is enough, because members repeat their checks after a restore. Until `is_late`, other nodes get
+    time to replace their results from the outage, which `fairlead status` would blame on a firewall.
+    """
+    failed = {
+        node_id: [item for item in failures if item.check.name in _CHECKS]
+        for node_id, failures in find_failed_checks(state).items()
+    }
+
+    def list_problems(node_id: str) -> Iterator[str]:
+        name = state.fleet.get_node(node_id).name
+        for task in state.assignments[node_id].tasks:
+            status = get_task_status(state.get_observations(node_id), task)
+            if (
+                task.component in _COMPONENTS
+                and not status.is_settled
+                and status.reason is not ObservationReason.ROLLED_BACK
+            ):
+                yield f"{task.component} on {name} is not healthy ({status.summary})"
+        for item in failed.get(node_id, ()):
+            yield f"pods on {name} cannot reach {connectivity_checks.describe_target(item.check.name)}"
+
+    members = [
+        next(list_problems(node.id), "") for node in list_survivors(state) if node.id in phased.restore.member_ids
+    ]
+    if all(members):
+        return next(iter(members), "no control plane node is reachable")
+    others = (
+        next(list_problems(id))
+        for id, items in failed.items()
+        if not is_late and any(item.is_confirmed for item in items)
+    )
+    blockers = (
+        item.reason for item in find_startup_blockers(state, is_changing=True) if not (item.warning or item.nodes)
+    )
+    return next(blockers, "").rstrip(".") or next(others, "")

@@ -1,0 +1,140 @@
+"""Lists the volume directories and the objects of a restored cluster in the background, and stores the results."""
+
+from __future__ import annotations
+
+import asyncio
+import json
+from collections.abc import Callable
+from contextlib import suppress
+from dataclasses import replace
+from functools import partial
+from itertools import chain
+from typing import Any
+
+import structlog
+
+from fairlead.agent.v1 import listing_pb2, session_pb2
+from fairlead_controller.background import BackgroundTasks
+from fairlead_controller.model.cluster_state import ClusterState
+from fairlead_controller.model.node import Node
+from fairlead_controller.model.phased_operation import PhasedOperation, RestoreSettings
+from fairlead_controller.operation_state import store_operations
+from fairlead_controller.plan.operations import lifecycle
+from fairlead_controller.plan.operations.restore.stale_nodes import find_stale_nodes
+from fairlead_controller.plan.operations.restore.tables import RECONCILE_NODES, RECONCILE_OBJECTS
+from fairlead_controller.plan.operations.restore.volumes import (
+    VolumeDirectory,
+    add_directories,
+    get_storage_root,
+    list_findings,
+)
+from fairlead_controller.ports import Instructions
+from fairlead_controller.store.port import Repositories, Store
+from fairlead_wire.errors import FairleadError
+from fairlead_wire.protocol.facts import Capability
+
+_log = structlog.get_logger(__name__)
+
+PAGE_TIMEOUT_SECONDS = 10.0
+RETRY_SECONDS = 2.0
+
+
+class RestoreInspector:
+    """Runs one listing at a time for each cluster whose restore waits for one."""
+
+    def __init__(
+        self, store: Store, instructions: Instructions | None, wake: Callable[[str], None], background: BackgroundTasks
+    ) -> None:
+        self._store, self._instructions, self._wake, self._background = store, instructions, wake, background
+        self._listing: set[str] = set()
+
+    def start_if_needed(self, state: ClusterState) -> None:
+        """Start a listing if the cluster's phase requires one. The cluster is woken when the listing ends."""
+        phased, name = state.cluster.phased, state.cluster.name
+        if phased is None:
+            return
+        is_needed = {
+            RECONCILE_OBJECTS.name: not phased.restore.has_directories,
+            RECONCILE_NODES.name: phased.restore.stale_nodes is None,
+        }
+        if is_needed.get(phased.phase) and name not in self._listing:
+            self._listing.add(name)
+            self._background.start(self._run_listing(state, phased), f"list the Nodes of cluster {name}")
+
+    async def _run_listing(self, state: ClusterState, phased: PhasedOperation) -> None:
+        name, is_listed = state.cluster.name, False
+        try:
+            is_listed = await self._find_and_store(state, phased)
+        except Exception:
+            _log.exception("cannot list the Nodes of a restored cluster, will retry", cluster=name)
+        if not is_listed:
+            await asyncio.sleep(RETRY_SECONDS)
+        self._listing.discard(name)
+        self._wake(name)
+
+    async def _find_and_store(self, state: ClusterState, phased: PhasedOperation) -> bool:
+        """Store the result of a listing or the reason that it failed, and return whether it succeeded."""
+        name = state.cluster.name
+        try:
+            restore = await self._inspect(state, replace(phased.restore, listing_error=""), phased.phase)
+        except FairleadError as error:
+            restore = replace(phased.restore, listing_error=error.message)
+
+        def store_result(repositories: Repositories) -> None:
+            cluster = repositories.clusters.get(name)
+            if cluster is not None and cluster.phased == phased:
+                store_operations(repositories, lifecycle.advance_restore(cluster, replace(phased, restore=restore)))
+
+        await self._store.write(store_result)
+        return not restore.listing_error
+
+    async def _inspect(self, state: ClusterState, restore: RestoreSettings, phase: str) -> RestoreSettings:
+        """Return the settings with the results that a phase waits for. Raises `FairleadError`."""
+        list_objects = partial(_list_on_node, self._instructions, restore.member_ids[0])
+        if restore.reconciliation is not None:
+            directories = await list_volume_directories(self._instructions, state)
+            if phase == RECONCILE_OBJECTS.name:
+                return add_directories(restore, chain(*directories.values()))
+            volumes, jobs = await list_objects("persistentvolumes"), await list_objects("jobs")
+            restore = replace(
+                restore, findings=tuple(list_findings(get_storage_root(state.cluster), directories, volumes, jobs))
+            )
+        pod_cidrs = {
+            item["metadata"]["name"]: item.get("spec", {}).get("podCIDR", "") for item in await list_objects("nodes")
+        }
+        return replace(restore, stale_nodes=find_stale_nodes(state, pod_cidrs))
+
+
+async def list_volume_directories(
+    instructions: Instructions | None, state: ClusterState
+) -> dict[str, list[VolumeDirectory]]:
+    """Return the directories of the local storage add-on on each node that responds, by node name."""
+    root, directories = get_storage_root(state.cluster), {}
+
+    async def query(node: Node) -> None:
+        if node.id in state.fleet.reachable and Capability.RECONCILIATION in node.facts.capabilities:
+            with suppress(FairleadError):
+                items = await _list_on_node(instructions, node.id, "volumedirectories", root)
+                entries = (VolumeDirectory(item["changed"], node.name, f"{root}/{item['name']}") for item in items)
+                directories[node.name] = [entry for entry in entries if len(entry.parts) == 3]
+
+    await asyncio.gather(
+        *(query(state.fleet.get_node(claim.node_id)) for claim in state.fleet.list_claims(state.cluster.name))
+    )
+    return directories
+
+
+async def _list_on_node(
+    instructions: Instructions | None, node_id: str, resource: str, selector: str = ""
+) -> list[Any]:
+    """Return all objects of a resource, through one node. Raises `FairleadError`."""
+    items: list[Any] = []
+    query = listing_pb2.ListObjects(resource=resource, field_selector=selector)
+    while instructions is not None:
+        instruction = session_pb2.Instruction(list_objects=query)
+        page = (await instructions.execute(node_id, instruction, PAGE_TIMEOUT_SECONDS)).object_page
+        items += json.loads(page.items or "[]")
+        if not page.next_page_token:
+            break
+        query.page_token = page.next_page_token
+    return items
