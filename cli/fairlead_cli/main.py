@@ -39,7 +39,7 @@ SECTIONS = {
         ),
         "apply": LazyCommand("fairlead_cli.commands.apply:app", "Create or update a cluster from a spec."),
         "cluster": LazyCommand("fairlead_cli.commands.clusters:app", "Manage clusters."),
-        "rollout": LazyCommand("fairlead_cli.commands.rollout:app", "Pause, resume and undo rolling updates."),
+        "rollout": LazyCommand("fairlead_cli.commands.rollout:app", "Watch, pause, approve and undo operations."),
         "snapshot": LazyCommand("fairlead_cli.commands.snapshots:app", "Back up and restore etcd with snapshots."),
         "certs": LazyCommand("fairlead_cli.commands.keys.certs:app", "List and rotate certificates and CAs."),
         "secrets": LazyCommand("fairlead_cli.commands.keys.secrets:app", "Rotate the encryption key for Secrets."),

@@ -2,38 +2,39 @@
 
 from __future__ import annotations
 
-import shlex
 import sys
 import time
-from collections.abc import Iterable
+from functools import partial
 from typing import Annotated
 
 import typer
 
 from fairlead.api.v1 import clusters_pb2, operations_pb2
 from fairlead.client.source import read_source
-from fairlead_cli import request_id
 from fairlead_cli.client import PLAN_TIMEOUT_SECONDS, Client
-from fairlead_cli.framework.follow import check_succeeded, follow_operation
+from fairlead_cli.framework.operation import (
+    OperationRun,
+    format_command,
+    handle_interrupt,
+)
 from fairlead_cli.framework.options import (
     SpecFileOption,
+    YesFlag,
     create_command_app,
     format_examples,
-    get_global_options,
     run_with_client,
 )
+from fairlead_cli.framework.prompts import is_interactive, require_consent
 from fairlead_cli.lookup import get_cluster
 from fairlead_cli.render.concerns import add_concerns_heading, format_concerns
 from fairlead_cli.render.console import colorize, print_err, print_out
 from fairlead_cli.render.findings import format_findings
 from fairlead_cli.render.impacts import format_impacts
-from fairlead_cli.render.phases import format_pause
 from fairlead_cli.render.plans import format_data_deletions, format_upgrade
+from fairlead_cli.render.rollouts.revisions import list_data_losses
 from fairlead_wire.display.formatting import format_duration, get_short_name, to_epoch_seconds
-from fairlead_wire.display.rolling import is_awaiting_approval
 from fairlead_wire.errors import Unreachable
 
-EXIT_INTERRUPTED = 130
 EXAMPLES = format_examples(
     "fairlead apply -f cluster.yaml",
     "fairlead apply -f cluster.yaml --pin 3-1f9ac2e0     # apply only the plan that you reviewed",
@@ -68,46 +69,46 @@ def apply(
         ),
     ] = None,
     wait: Annotated[bool, typer.Option("--wait/--no-wait", help="Wait for the change to complete.")] = True,
+    yes: YesFlag = False,
 ) -> None:
     """Create or update a cluster from a spec.
 
     Use this command to create a cluster, scale it, upgrade Kubernetes or change its configuration. Applying an
     unchanged spec does nothing.
 
+    On a terminal and without --pin, the command prompts before it removes nodes, deletes data or starts a minor
+    upgrade.
+
     With `spec.upgrades.pauseBeforeFinalize`, the command exits with code 0 when a minor upgrade pauses for approval.
 
     Ctrl-C stops watching the progress but does not cancel the change. Run the same command to resume watching.
     """
-    program = get_global_options(context).program
-    source, retry_command = read_source(file), f"{program} apply -f {shlex.quote(file)}"
-    accepted: list[Response] = []
-
-    async def work(client: Client) -> None:
-        response = await _submit_spec(client, source, pin, skip_checks or ())
-        accepted.append(response)
-        await _report_and_follow(client, response, program, retry_command, wait)
-
-    try:
-        run_with_client(context, work)
-    except KeyboardInterrupt:
-        print_err(_format_interruption(bool(accepted), retry_command))
-        raise typer.Exit(EXIT_INTERRUPTED) from None
+    run = OperationRun(context, wait)
+    request = clusters_pb2.ApplyClusterRequest(source=read_source(file), pin=pin, skip_checks=skip_checks)
+    if is_interactive() and not (yes or pin):
+        request.pin = _confirm_plan(run, request)
+    with handle_interrupt(format_command(context)):
+        _report_and_follow(run, run.call(lambda client: client.clusters.ApplyCluster, request, PLAN_TIMEOUT_SECONDS))
 
 
-async def _submit_spec(
-    client: Client, source: clusters_pb2.ClusterSource, pin: str, skip_checks: Iterable[str]
-) -> Response:
-    """Ask the controller to apply a cluster spec, with retries, and return its response."""
-    request = clusters_pb2.ApplyClusterRequest(
-        source=source, pin=pin, request_id=request_id.allocate_for_mutation(), skip_checks=skip_checks
-    )
-    response: Response = await client.call_again(client.clusters.ApplyCluster, request, PLAN_TIMEOUT_SECONDS)
-    return response
+def _confirm_plan(run: OperationRun, request: clusters_pb2.ApplyClusterRequest) -> str:
+    """Prompt if a spec has irreversible effects, and then return the pin of the confirmed plan."""
+    query = clusters_pb2.PlanClusterRequest(source=request.source, skip_checks=request.skip_checks)
+    plan = run.call(lambda client: client.clusters.PlanCluster, query, PLAN_TIMEOUT_SECONDS)
+    effects = list_data_losses(plan)
+    if plan.HasField("upgrade"):
+        effects.append(f"Kubernetes is upgraded to {plan.upgrade.to_version}.")
+    if plan.unchanged or not effects:
+        return ""
+    print_err("\n".join(("These effects may not be reversible:", *(f"  - {effect}" for effect in effects), "")))
+    require_consent(f"Apply the spec to cluster {get_short_name(plan.cluster)}?")
+    return str(plan.pin)
 
 
-async def _report_and_follow(client: Client, response: Response, program: str, retry_command: str, wait: bool) -> None:
-    """Print the warnings of an accepted spec and, with `wait`, follow its operation to the end."""
-    name = get_short_name(response.operation.cluster)
+def _report_and_follow(run: OperationRun, response: Response) -> None:
+    """Print the warnings of an accepted spec and follow its operation."""
+    name, program = get_short_name(response.operation.cluster), run.program
+    describe_concerns = partial(run_with_client, run.context, partial(_describe_concerns, name=name))
     for line in format_data_deletions(response.data_deletions):
         print_err(line)
     for line in format_findings(response.findings, indent="", stream=sys.stderr, with_node=True):
@@ -116,20 +117,16 @@ async def _report_and_follow(client: Client, response: Response, program: str, r
         print_err(remark)
     if not response.changed and response.operation.state != operations_pb2.OPERATION_STATE_RUNNING:
         summary = f"No changes: cluster {name} already matches the spec (revision {response.revision})."
-        print_out("\n\n".join(filter(None, (summary, await _describe_concerns(client, name)))))
+        print_out("\n\n".join(filter(None, (summary, describe_concerns()))))
         return
     print_out(f"Cluster {colorize(name, 'bold')}: revision {response.revision} accepted.")
     if response.HasField("upgrade"):
         print_out("\n".join(("", *format_upgrade(response.upgrade), "")))
-    if not wait:
-        print_out(f"The change is in progress. To watch it, run `{retry_command}` or `{program} status --watch`.")
+    operation = run.follow(response.operation)
+    if operation.state == operations_pb2.OPERATION_STATE_RUNNING:
+        print_out(run.describe(operation, ""))
         return
-    operation = await follow_operation(client, response.operation, until=is_awaiting_approval)
-    check_succeeded(operation, retry_command)
-    if is_awaiting_approval(operation):
-        print_out(format_pause(operation))
-        return
-    print_out(_format_completion(program, name, operation, await _describe_concerns(client, name)))
+    print_out(_format_completion(program, name, operation, describe_concerns()))
 
 
 async def _describe_concerns(client: Client, name: str) -> str:
@@ -151,14 +148,4 @@ def _format_completion(program: str, name: str, operation: operations_pb2.Operat
     return (
         f"{headline}\n\nNext:\n  {program} kubeconfig {name} --exec --out {name}.kubeconfig\n"
         f"  KUBECONFIG={name}.kubeconfig kubectl get nodes"
-    )
-
-
-def _format_interruption(accepted: bool, retry_command: str) -> str:
-    """Return the message after Ctrl-C in `fairlead apply`, which explains how to follow the change again."""
-    if accepted:
-        return f"\nStopped watching. The change continues in the background. Run `{retry_command}` to resume watching."
-    return (
-        f"\nInterrupted. The controller may have accepted the change. Run `{retry_command}` again to make sure "
-        "that it is applied."
     )

@@ -12,9 +12,9 @@ from fairlead.client.source import read_source
 from fairlead_cli import contexts, request_id
 from fairlead_cli.client import Client, NoController
 from fairlead_cli.commands import apply, plan
-from fairlead_cli.commands.restore.commands import RECOVER_EXAMPLES, recover
+from fairlead_cli.commands.restore import RECOVER_EXAMPLES, recover
 from fairlead_cli.framework import output as printing
-from fairlead_cli.framework.follow import check_succeeded, follow_operation
+from fairlead_cli.framework.operation import check_succeeded, follow_operation, format_command, handle_interrupt
 from fairlead_cli.framework.options import (
     ClusterName,
     SpecFileOption,
@@ -167,15 +167,9 @@ def delete(
             f"Its etcd snapshots contain Secrets and will be kept. Run `fairlead snapshot ls {name}` to list them."
         )
     confirm_by_name("cluster", name, yes, "deleted")
-    retry_command = f"{get_global_options(context).program} cluster delete {name}"
-    try:
+    retry_command = format_command(context)
+    with handle_interrupt(retry_command):
         run_with_client(context, lambda client: _delete_cluster(client, cluster, destroy_data, wait, retry_command))
-    except KeyboardInterrupt:
-        print_err(
-            "\nStopped watching. If the deletion has started, it continues in the background. Run "
-            f"`{retry_command}` to resume watching."
-        )
-        raise typer.Exit(apply.EXIT_INTERRUPTED) from None
 
 
 async def _delete_cluster(

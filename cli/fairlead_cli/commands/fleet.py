@@ -14,7 +14,7 @@ from fairlead_cli.commands.fleet_ca import rejoin, rotate
 from fairlead_cli.framework import output as printing
 from fairlead_cli.framework.options import create_group_app, format_examples, run_with_client
 from fairlead_cli.framework.output import OutputFormat, OutputOption
-from fairlead_cli.framework.prompts import run_prompt
+from fairlead_cli.framework.prompts import ask
 from fairlead_cli.render.console import colorize, print_out
 from fairlead_cli.render.fleet import format_fleet, format_recovery, needs_confirmation
 from fairlead_cli.render.plain_values import to_plain
@@ -97,7 +97,7 @@ app.command("rejoin", epilog=format_examples(*rejoin.EXAMPLES))(rejoin.rejoin_no
 
 def _prompt_for_confirmation() -> bool:
     """Ask the user whether the controller may resume applying changes."""
-    return run_prompt(lambda: typer.confirm("Confirm the restore and resume applying changes?", err=True), False)
+    return ask("Confirm the restore and resume applying changes?")
 
 
 async def get_fleet(client: Client) -> fleet_pb2.Fleet:

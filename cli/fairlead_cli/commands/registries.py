@@ -11,7 +11,7 @@ import typer
 
 from fairlead.api.v1 import registries_pb2
 from fairlead_cli.client import Client
-from fairlead_cli.framework.options import create_group_app, format_examples, run_with_client
+from fairlead_cli.framework.options import YesFlag, create_group_app, format_examples, run_with_client
 from fairlead_cli.framework.output import (
     ListFormat,
     ListOutputOption,
@@ -20,6 +20,7 @@ from fairlead_cli.framework.output import (
     print_list,
     print_result,
 )
+from fairlead_cli.framework.prompts import confirm_on_terminal
 from fairlead_cli.render.console import print_out
 from fairlead_cli.render.plain_values import to_plain
 from fairlead_cli.render.tables import format_table
@@ -129,8 +130,9 @@ def set_registry(
 
 
 @app.command("rm", epilog=format_examples("fairlead registry rm registry.example.com"))
-def rm(context: typer.Context, host: Host) -> None:
+def rm(context: typer.Context, host: Host, yes: YesFlag = False) -> None:
     """Delete the mirrors, credentials and CA for a registry."""
+    confirm_on_terminal(f"Delete the mirrors, credentials and CA for {host}?", yes)
     request = registries_pb2.DeleteRegistryRequest(name=f"registries/{host}")
     run_with_client(context, lambda client: client.call(client.registries.DeleteRegistry, request))
     print_out(f"Deleted the settings for {host}.")

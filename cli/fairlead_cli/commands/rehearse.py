@@ -53,7 +53,7 @@ def rehearse(
     Exit codes: 0 if the rehearsal passed, 1 if it found problems or could not run.
     """
     request = rehearsals_pb2.RehearseClusterRequest(
-        source=read_source(file), snapshot=f"snapshots/{snapshot}" if snapshot else ""
+        source=read_source(file), snapshot=f"snapshots/{snapshot.removeprefix('snapshots/')}" if snapshot else ""
     )
     if is_terminal(sys.stderr):
         print_err("Starting a temporary control plane on the snapshot. Missing images are pulled first.")

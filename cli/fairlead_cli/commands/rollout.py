@@ -1,32 +1,42 @@
-"""`fairlead rollout`: pauses, resumes and undoes the changes to a cluster, and lists its revisions."""
+"""`fairlead rollout`: controls every long operation, and lists a cluster's revisions."""
 
 from __future__ import annotations
 
-import time
-from functools import partial
-from typing import Annotated
+from itertools import islice
+from typing import Annotated, cast
 
 import typer
 
-from fairlead.api.v1 import clusters_pb2, operations_pb2, rollbacks_pb2
-from fairlead_cli import request_id
-from fairlead_cli.client import PLAN_TIMEOUT_SECONDS, Client
-from fairlead_cli.commands.apply import EXIT_INTERRUPTED
-from fairlead_cli.commands.keys.flow import RotationFlow
-from fairlead_cli.commands.keys.undo import undo_rotation
-from fairlead_cli.framework.follow import check_succeeded, follow_operation
-from fairlead_cli.framework.options import create_group_app, format_examples, get_global_options, run_with_client
+from fairlead.api.v1 import certificates_pb2, clusters_pb2, operations_pb2, rollbacks_pb2
+from fairlead_cli.commands import restore as restore_commands
+from fairlead_cli.commands.agents.app import cancel_upgrade, show_status
+from fairlead_cli.commands.fleet_ca.rotate import rotate_ca, show_rotation
+from fairlead_cli.commands.node.reboot import cancel_reboot
+from fairlead_cli.commands.rollout_undo import undo_rollout
+from fairlead_cli.framework.operation import (
+    OperationRun,
+    handle_interrupt,
+)
+from fairlead_cli.framework.options import (
+    WaitFlag,
+    YesFlag,
+    create_group_app,
+    format_examples,
+    run_with_client,
+)
 from fairlead_cli.framework.output import OutputFormat, OutputOption, print_result
-from fairlead_cli.framework.prompts import run_prompt
+from fairlead_cli.framework.prompts import is_interactive, require_consent
+from fairlead_cli.lookup import get_cluster
 from fairlead_cli.render.console import colorize, print_err, print_out
-from fairlead_cli.render.findings import has_errors
-from fairlead_cli.render.phases import PhaseLineDisplay, format_pause
+from fairlead_cli.render.keys.rotations import format_dependents
+from fairlead_cli.render.phases import format_rolling_summary
 from fairlead_cli.render.plain_values import to_plain
-from fairlead_cli.render.progress import OperationDisplay, OperationLineDisplay
-from fairlead_cli.render.rollouts.revisions import format_history, format_revision, format_rollback, list_data_losses
-from fairlead_wire.display.formatting import format_duration, get_short_name, to_epoch_seconds
-from fairlead_wire.display.rolling import is_awaiting_approval
-from fairlead_wire.errors import Invalid
+from fairlead_cli.render.rollouts.revisions import format_history, format_revision
+from fairlead_wire.display.fleet_summary import describe_change
+from fairlead_wire.display.formatting import get_short_name
+from fairlead_wire.display.rolling import describe_keys, is_awaiting_approval
+from fairlead_wire.errors import Invalid, Refused
+from fairlead_wire.reasons import Reason
 
 HISTORY_EXAMPLES = format_examples(
     "fairlead rollout history lab",
@@ -41,64 +51,145 @@ UNDO_EXAMPLES = format_examples(
 
 Operation = operations_pb2.Operation
 
-app = create_group_app("rollout", "Pause, resume and undo rolling updates.")
+app = create_group_app("rollout", "Watch, pause, approve and undo operations.")
+Target = Annotated[str, typer.Argument(metavar="[CLUSTER]", help="Cluster name.", show_default=False)]
+Agents = Annotated[bool, typer.Option("--agents", help="Select the agent upgrade instead of a cluster.")]
+FleetCa = Annotated[bool, typer.Option("--fleet-ca", help="Select the fleet CA rotation instead of a cluster.")]
+Restore = Annotated[bool, typer.Option("--restore", help="Select the cluster's restore or recovery.")]
 Name = Annotated[str, typer.Argument(metavar="CLUSTER", help="Cluster name.")]
 
 
-@app.command(epilog=format_examples("fairlead rollout pause lab"))
-def pause(context: typer.Context, name: Name) -> None:
-    """Pause rolling updates in a cluster.
+@app.command(epilog=format_examples("fairlead rollout status lab --wait", "fairlead rollout status --agents"))
+def status(
+    context: typer.Context,
+    name: Target = "",
+    agents: Agents = False,
+    fleet_ca: FleetCa = False,
+    wait: Annotated[bool, typer.Option("--wait", help="Wait until the operation ends or needs approval.")] = False,
+    output: OutputOption = OutputFormat.TABLE,
+) -> None:
+    """Show the current or latest operation.
+
+    With --wait, the command exits with code 1 if the operation fails. It never starts, resumes or approves anything.
+    """
+    _check_target(name, agents, fleet_ca)
+    if agents:
+        show_status(context, wait, output)
+    elif fleet_ca:
+        show_rotation(context, wait, output)
+    else:
+        run = OperationRun(context, wait, output)
+        operation = _fetch_operation(run, name, latest=True)
+        if wait:
+            with handle_interrupt(run.format_watch_command(name)):
+                operation = run.follow(operation)
+        run.print_result(_format_status(run, operation), operation=operation)
+
+
+@app.command(epilog=format_examples("fairlead rollout pause lab", "fairlead rollout pause --fleet-ca"))
+def pause(context: typer.Context, name: Target = "", agents: Agents = False, fleet_ca: FleetCa = False) -> None:
+    """Pause an operation and all rolling updates.
 
     Components that are already being updated finish their update. No other component containers are replaced until you
     run `fairlead rollout resume`.
     """
-    request = clusters_pb2.PauseRolloutRequest(name=f"clusters/{name}")
-    response = run_with_client(context, lambda client: client.call(client.clusters.PauseRollout, request))
-    program = get_global_options(context).program
-    already = "" if response.changed else " already"
-    print_out(f"The rollout of cluster {name} is{already} paused. To resume it, run `{program} rollout resume {name}`.")
+    _check_target(name, agents, fleet_ca, "To stop it after its current wave, run `fairlead rollout cancel --agents`.")
+    if fleet_ca:
+        rotate_ca(context, pause=True)
+        return
+    run, request = OperationRun(context), clusters_pb2.PauseRolloutRequest(name=f"clusters/{name}")
+    state = "paused" if run.call(lambda client: client.clusters.PauseRollout, request).changed else "already paused"
+    print_out(f"The rollout of cluster {name} is {state}. To resume it, run `{run.program} rollout resume {name}`.")
 
 
 @app.command(epilog=format_examples("fairlead rollout resume lab", "fairlead rollout resume lab --no-wait"))
 def resume(
     context: typer.Context,
-    name: Name,
-    wait: Annotated[bool, typer.Option("--wait/--no-wait", help="Wait for a resumed operation to complete.")] = True,
+    name: Target = "",
+    agents: Agents = False,
+    fleet_ca: FleetCa = False,
+    yes: YesFlag = False,
+    wait: WaitFlag = True,
+    output: OutputOption = OutputFormat.TABLE,
 ) -> None:
-    """Resume a paused or failed rollout.
+    """Resume a paused or failed operation.
 
-    Also retries a minor upgrade, its rollback, a reboot or a rotation that has failed. Approves an upgrade that
-    `spec.upgrades.pauseBeforeFinalize` has paused, and a rotation that is paused before it drops the old keys. The
-    command follows these operations until they end.
-
-    Ctrl-C stops watching the progress but does not cancel the operation. Run the same command to resume watching.
+    If a cluster's operation only awaits approval, the command acts like `fairlead rollout confirm`, but prompts only on
+    a terminal. Ctrl-C stops watching the progress but does not cancel the operation.
     """
-    request = clusters_pb2.ResumeRolloutRequest(name=f"clusters/{name}")
-    response = run_with_client(context, lambda client: client.call(client.clusters.ResumeRollout, request))
-    program, has_operation = get_global_options(context).program, response.HasField("operation")
-    if not (response.changed or has_operation):
-        print_out(f"The rollout of cluster {name} is not paused.")
+    _check_target(name, agents, fleet_ca, "To upgrade the remaining agents, run `fairlead agents upgrade`.")
+    if fleet_ca:
+        rotate_ca(context, resume=True, no_drop=True, output=output)
         return
-    noun, command = response.operation.rolling.kind or "rollout", f"{program} rollout resume {name}"
-    summary = (
-        f"Resumed the {noun} of cluster {name}." if response.changed else f"The {noun} of cluster {name} is running."
-    )
-    if not (wait and has_operation):
-        print_out(f"{summary} To watch it, run `{program} status --watch`.")
+    run, approve = OperationRun(context, wait, output), None
+    if is_interactive() and not yes:
+        operation = _fetch_operation(run, name)
+        if approve := is_awaiting_approval(operation) and not operation.rolling.on_hold:
+            _confirm_approval(run, operation)
+    _resume_cluster(run, name, approve)
+
+
+@app.command(epilog=format_examples("fairlead rollout confirm lab", "fairlead rollout confirm --fleet-ca --yes"))
+def confirm(
+    context: typer.Context,
+    name: Target = "",
+    agents: Agents = False,
+    fleet_ca: FleetCa = False,
+    restore: Restore = False,
+    yes: YesFlag = False,
+    wait: WaitFlag = True,
+    output: OutputOption = OutputFormat.TABLE,
+) -> None:
+    """Approve the irreversible step of an operation.
+
+    Finalizes a minor upgrade, drops the old keys of a rotation, or deletes the etcd data from before a restore.
+    """
+    _check_target(name, agents, fleet_ca, "It needs no approval. Run `fairlead rollout status --agents`.")
+    if fleet_ca:
+        rotate_ca(context, resume=True, yes=yes, output=output)
         return
-    print_out(summary)
-    try:
-        operation = run_with_client(
-            context, partial(follow_operation, operation=response.operation, until=is_awaiting_approval)
-        )
-    except KeyboardInterrupt:
-        print_err(f"\nStopped watching. The {noun} continues in the background. Run `{command}` to resume watching.")
-        raise typer.Exit(EXIT_INTERRUPTED) from None
-    if is_awaiting_approval(operation):
-        print_out(format_pause(operation))
+    run = OperationRun(context, wait, output)
+    operation = _fetch_operation(run, name)
+    if restore or operation.HasField("restore"):
+        restore_commands.confirm(context, name, yes, output)
         return
-    check_succeeded(operation, command)
-    print_out(colorize(f"==> The {noun} of cluster {name} is complete.", "green"))
+    if not is_awaiting_approval(operation):
+        advice = operation.rolling.next_step or f"Run `{run.program} rollout status {name}`."
+        raise Refused(f"No operation in cluster {name} awaits approval.", advice)
+    if not yes:
+        _confirm_approval(run, operation)
+    _resume_cluster(run, name, approve=True)
+
+
+@app.command(epilog=format_examples("fairlead rollout cancel lab", "fairlead rollout cancel --agents"))
+def cancel(
+    context: typer.Context,
+    name: Target = "",
+    agents: Agents = False,
+    fleet_ca: FleetCa = False,
+    wait: WaitFlag = True,
+    output: OutputOption = OutputFormat.TABLE,
+) -> None:
+    """Stop a reboot, a restore or an agent upgrade.
+
+    A restore can be canceled until it replaces the etcd data. Other operations cannot stay half done. Undo them with
+    `fairlead rollout undo`.
+    """
+    _check_target(name, agents, fleet_ca)
+    if agents:
+        cancel_upgrade(context, output)
+        return
+    run = OperationRun(context, wait, output)
+    operation = Operation() if fleet_ca else _fetch_operation(run, name, latest=True)
+    is_restore = operation.HasField("restore")
+    if operation.rolling.kind == "reboot":
+        cancel_reboot(run, name)
+    elif is_restore and any(phase.state == "running" and phase.can_roll_back for phase in operation.phases):
+        restore_commands.abort_restore(run, operation)
+    else:
+        undo = f"rollout undo {name or '--fleet-ca'}{' --restore' * is_restore}"
+        command = f"node uncordon {operation.node}" if operation.node else undo
+        raise Refused("No running operation can be canceled.", f"To reverse the change, run `{run.program} {command}`.")
 
 
 @app.command(epilog=HISTORY_EXAMPLES)
@@ -130,7 +221,10 @@ def history(
 @app.command(epilog=UNDO_EXAMPLES)
 def undo(
     context: typer.Context,
-    name: Name,
+    name: Target = "",
+    agents: Agents = False,
+    fleet_ca: FleetCa = False,
+    restore: Restore = False,
     target: Annotated[
         int | None,
         typer.Option(
@@ -142,7 +236,7 @@ def undo(
         ),
     ] = None,
     dry_run: Annotated[bool, typer.Option("--dry-run", help="Show the plan without changing the cluster.")] = False,
-    yes: Annotated[bool, typer.Option("--yes", help="Skip the confirmation prompt.")] = False,
+    yes: YesFlag = False,
     skip_checks: Annotated[
         list[str] | None,
         typer.Option("--skip-check", metavar="NAME", help="Ignore errors from this preflight check. Can be repeated."),
@@ -150,7 +244,7 @@ def undo(
     wait: Annotated[bool, typer.Option("--wait/--no-wait", help="Wait for the rollback to complete.")] = True,
     output: OutputOption = OutputFormat.TABLE,
 ) -> None:
-    """Roll back a cluster to an earlier revision.
+    """Roll back a revision, a rotation or a restore.
 
     Shows the plan, prompts for confirmation, and applies a copy of the revision with its DNS zone files, manifests and
     image builds. A minor upgrade can be undone until its point of no return. After that point, the command names the
@@ -160,80 +254,95 @@ def undo(
 
     Ctrl-C stops watching the progress but does not cancel the rollback.
     """
+    _check_target(name, agents, fleet_ca, "Run `fairlead agents upgrade --image REF` with the previous image.")
+    if target and (restore or fleet_ca):
+        raise Invalid(
+            "--to applies only to a cluster's revisions.", "Remove --to, or the option that selects an operation."
+        )
+    if fleet_ca:
+        rotate_ca(context, undo=True, dry_run=dry_run, yes=yes, output=output)
+        return
+    if restore:
+        restore_commands.undo(context, name, name if yes else "", dry_run, wait, output)
+        return
+    run = OperationRun(context, wait, output)
+    if not target:
+        _check_undo_is_unambiguous(run, name)
     request = rollbacks_pb2.UndoRolloutRequest(
         cluster=f"clusters/{name}", revision=target or 0, validate_only=True, skip_checks=skip_checks or ()
     )
-    response = run_with_client(context, partial(_request_undo, request=request))
-    preview = response.preview
-    if preview.HasField("rotation"):
-        undo_rotation(RotationFlow(context, name, f"rollout undo {name}", wait, output), response, dry_run, yes)
-        return
-    if dry_run:
-        _print_undo(output, preview, None, f"{format_rollback(preview)}\n\nThis was a dry run. Nothing was changed.")
-        return
-    print_err(f"{format_rollback(preview)}\n")
-    # Without `--to`, a second run would undo the rollback.
-    command = f"{get_global_options(context).program} rollout undo {name} --to {preview.target_revision}"
-    is_blocked = has_errors([finding for finding in preview.plan.findings if finding.check not in request.skip_checks])
-    if preview.changes and not yes and not is_blocked:  # The controller refuses a blocked plan with the next step.
-        _confirm_undo(preview, command)
-    request.validate_only, request.revision, request.pin = False, preview.target_revision, preview.plan.pin
-    request.request_id = request_id.allocate_for_mutation()
-    try:
-        operation = run_with_client(context, partial(_request_undo, request=request)).operation
-        if wait and operation.state == operations_pb2.OPERATION_STATE_RUNNING:
-            display = _create_stderr_display(operation) if output is not OutputFormat.TABLE else None
-            operation = run_with_client(context, partial(follow_operation, operation=operation, progress=display))
-    except KeyboardInterrupt:
-        print_err(f"\nStopped watching. If the rollback has started, it continues. Run `{command}` to resume watching.")
-        raise typer.Exit(EXIT_INTERRUPTED) from None
-    check_succeeded(operation, command)
-    _print_undo(output, preview, operation, _format_outcome(preview, operation, command))
+    undo_rollout(run, request, dry_run, yes)
 
 
-async def _request_undo(client: Client, request: rollbacks_pb2.UndoRolloutRequest) -> rollbacks_pb2.UndoRolloutResponse:
-    call = client.call if request.validate_only else client.call_again
-    response: rollbacks_pb2.UndoRolloutResponse = await call(
-        client.rollbacks.UndoRollout, request, PLAN_TIMEOUT_SECONDS
-    )
-    return response
-
-
-def _confirm_undo(preview: rollbacks_pb2.RollbackPreview, command: str) -> None:
-    """Prompt for confirmation, after repeating the data that the rollback puts at risk. Raises `Invalid`."""
-    if losses := list_data_losses(preview.plan):
-        print_err("\n".join(("This rollback can delete or strand data:", *(f"  - {loss}" for loss in losses), "")))
-    question = f"Roll back cluster {get_short_name(preview.plan.cluster)} to revision {preview.target_revision}?"
-    if not run_prompt(lambda: typer.confirm(question, err=True), False):
-        raise Invalid(
-            "The rollback was not confirmed. Nothing was changed.",
-            f"To confirm it without a prompt, run `{command} --yes`.",
+def _check_undo_is_unambiguous(run: OperationRun, name: str) -> None:
+    """Raise `Refused` if the latest change is a restore, because the user probably does not mean an older change."""
+    if _fetch_newest(run, name).restore.awaits_confirmation:
+        command = f"{run.program} rollout undo {name}"
+        raise Refused(
+            f"The latest change to cluster {name} is a restore that awaits confirmation. Nothing was changed.",
+            f"To undo the restore, run `{command} --restore`. To return to an earlier spec, run `{command} --to N`."
+            " To undo an interrupted rotation, confirm the restore first.",
+            reason=Reason.RESTORE_UNCONFIRMED,
         )
 
 
-def _create_stderr_display(operation: Operation) -> OperationDisplay:
-    """Create a progress display that keeps JSON or YAML on stdout valid."""
-    if operation.HasField("rolling"):
-        return PhaseLineDisplay(time.time, print_err)
-    return OperationLineDisplay(time.time, print_err)
+def _check_target(name: str, agents: bool, fleet_ca: bool, instead_for_agents: str = "") -> None:
+    """Require exactly one target. `instead_for_agents` is the advice of a verb that agent upgrades do not support."""
+    if bool(name) + agents + fleet_ca != 1:
+        raise typer.BadParameter("Specify one of CLUSTER, --agents and --fleet-ca.")
+    if agents and instead_for_agents:
+        raise Refused("This command does not apply to an agent upgrade.", instead_for_agents)
 
 
-def _format_outcome(preview: rollbacks_pb2.RollbackPreview, operation: Operation, command: str) -> str:
-    """Return the final message of `fairlead rollout undo`."""
-    name, target = get_short_name(operation.cluster), preview.target_revision
-    if operation.state == operations_pb2.OPERATION_STATE_RUNNING:
-        return f"Cluster {name}: revision {operation.revision} is being applied. To watch it, run `{command}`."
-    if not preview.changes:
-        return f"Cluster {name} matches revision {target}."
-    elapsed = format_duration(to_epoch_seconds(operation.end_time) - to_epoch_seconds(operation.create_time))
-    headline = (
-        f"==> Rolled back cluster {name} to revision {target}, as revision {operation.revision} (took {elapsed})."
-    )
-    return f"{colorize(headline, 'green')}\n\nUpdate your spec file too, or the next `apply` repeats the change."
+def _fetch_operation(run: OperationRun, name: str, latest: bool = False) -> Operation:
+    """Return a cluster's unfinished operation with phases, or an empty message. `latest` also allows other kinds."""
+    operation = run_with_client(run.context, lambda client: get_cluster(client, name)).phased_operation
+    return _fetch_newest(run, name) if latest and not operation.HasField("rolling") else operation
 
 
-def _print_undo(
-    output: OutputFormat, preview: rollbacks_pb2.RollbackPreview, operation: Operation | None, text: str
-) -> None:
-    document = {"preview": to_plain(preview), "operation": None if operation is None else to_plain(operation)}
-    print_result(output, document, lambda: text)
+def _fetch_newest(run: OperationRun, name: str) -> Operation:
+    request = operations_pb2.ListOperationsRequest(cluster=f"clusters/{name}", page_size=1)
+    for listed in run.call(lambda client: client.operations.ListOperations, request).operations:
+        response = run.call(
+            lambda client: client.operations.GetOperation, operations_pb2.GetOperationRequest(name=listed.name)
+        )
+        return cast(Operation, response.operation)
+    return Operation()
+
+
+def _confirm_approval(run: OperationRun, operation: Operation) -> None:
+    """Show what an approval makes permanent, and prompt. Raises `Invalid`."""
+    name, rolling = get_short_name(operation.cluster), operation.rolling
+    if not rolling.keys:
+        require_consent(f"Finalize {rolling.to_version} in cluster {name}? Only a restore can then undo the upgrade.")
+        return
+    request = certificates_pb2.FindKeyDependentsRequest(cluster=operation.cluster)
+    print_err(format_dependents(run.call(lambda client: client.certificates.FindKeyDependents, request).dependents))
+    require_consent(f"Drop the old {describe_keys(rolling.keys)} of cluster {name} permanently?")
+
+
+def _resume_cluster(run: OperationRun, name: str, approve: bool | None) -> None:
+    request = clusters_pb2.ResumeRolloutRequest(name=f"clusters/{name}", approve=approve)
+    response = run.call(lambda client: client.clusters.ResumeRollout, request)
+    subject = f"{response.operation.rolling.kind or 'rollout'} of cluster {name}"
+    if not response.HasField("operation"):
+        text = f"Resumed the {subject}. To watch it, run `{run.program} status --watch`."
+        run.print_result(text if response.changed else f"The {subject} is not paused.", operation=None)
+        return
+    run.write(f"Resumed the {subject}." if response.changed else f"The {subject} is running.")
+    with handle_interrupt(run.format_watch_command(name)):
+        operation = run.follow(response.operation)
+    run.print_result(run.describe(operation, colorize(f"==> The {subject} is complete.", "green")), operation=operation)
+
+
+def _format_status(run: OperationRun, operation: Operation) -> str:
+    """Format an operation's state, its phases or unfinished steps, and the commands that continue it."""
+    name, next_step = get_short_name(operation.cluster), operation.rolling.next_step
+    state = operations_pb2.OperationState.Name(operation.state).removeprefix("OPERATION_STATE_").lower()
+    if operation.restore.awaits_confirmation:
+        next_step = f"Run `{run.program} rollout confirm {name}`, or `{run.program} rollout undo {name} --restore`."
+    phases = [f"  {item.state:8} {item.title}{item.message and f': {item.message}'}" for item in operation.phases]
+    waiting = (item for item in operation.steps if state == "running" and item.message)
+    steps = phases or [f"  {item.node} {item.component}: {item.message}" for item in islice(waiting, 10)]
+    summary = format_rolling_summary(operation) or f"{describe_change(operation)}: {state}. {operation.error}".strip()
+    return "\n".join(filter(None, (summary, *steps, *operation.restore.findings, next_step and f"  → {next_step}")))

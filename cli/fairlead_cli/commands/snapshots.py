@@ -16,7 +16,7 @@ import typer
 
 from fairlead.api.v1 import snapshots_pb2
 from fairlead_cli.client import Client
-from fairlead_cli.commands.restore.commands import add_snapshot_commands
+from fairlead_cli.commands.restore import add_snapshot_commands
 from fairlead_cli.commands.snapshot_upload import upload_snapshot
 from fairlead_cli.framework.options import (
     ClusterName,
@@ -145,7 +145,10 @@ def export(
         _check_output_path(keys_out, "--keys-out")
         if keys_out.resolve() == out.resolve():
             raise Invalid("--out and --keys-out name the same file.", "Choose another file with --keys-out.")
-    snapshot = run_with_client(context, lambda client: _download_snapshot(client, f"snapshots/{name}", out, keys_out))
+    snapshot = run_with_client(
+        context,
+        lambda client: _download_snapshot(client, f"snapshots/{name.removeprefix('snapshots/')}", out, keys_out),
+    )
     print_out(f"Wrote {out} ({format_size(snapshot.size_bytes)}, SHA-256 {snapshot.sha256}).")
     if keys_out is not None and keys_out.exists():
         print_out(f"Wrote {keys_out}. Anyone who has both files can read the snapshot's Secrets.")
@@ -197,7 +200,7 @@ def verify(context: typer.Context, name: SnapshotName, output: OutputOption = Ou
 
     Exit codes: 0 if the snapshot passed, 1 if it is damaged or could not be tested.
     """
-    request = snapshots_pb2.VerifySnapshotRequest(name=f"snapshots/{name}")
+    request = snapshots_pb2.VerifySnapshotRequest(name=f"snapshots/{name.removeprefix('snapshots/')}")
     if is_terminal(sys.stderr):
         print_err(f"Verifying snapshot {name} in a temporary etcd and API server.")
     response = run_with_client(
@@ -242,7 +245,7 @@ def remove(
     if not yes:
         print_err(f"This permanently deletes snapshot {name} from the nodes, the controller and S3.")
     confirm_by_name("snapshot", name, yes, "deleted")
-    request = snapshots_pb2.DeleteSnapshotRequest(name=f"snapshots/{name}")
+    request = snapshots_pb2.DeleteSnapshotRequest(name=f"snapshots/{name.removeprefix('snapshots/')}")
     response = run_with_client(context, lambda client: client.call(client.snapshots.DeleteSnapshot, request, 60.0))
     print_out(f"Deleted snapshot {name}.")
     if places := format_places(response.remaining_copies):

@@ -96,7 +96,7 @@ _HINTS |= {
         ("node", "exec logs", "Run `fairlead docker exec` or `fairlead docker logs` for containers on a node."),
         ("certs", "rotate-ca", _ROTATE_CA_HINT),
         ("secrets", "create delete get ls", _KUBECTL_HINT),
-        ("rollout", "restart status", _KUBECTL_HINT),
+        ("rollout", "restart", _KUBECTL_HINT),
         ("user", "add create", "Run `fairlead user invite NAME --role viewer` to add a user."),
         ("registry", "add login", "Run `fairlead registry set` to configure a registry's mirror or credentials."),
     )

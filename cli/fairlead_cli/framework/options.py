@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Callable, Coroutine
+from collections.abc import Callable, Coroutine, Iterator
+from contextlib import contextmanager
 from dataclasses import dataclass
 from enum import StrEnum
 from typing import TYPE_CHECKING, Annotated, Any, TypeVar
@@ -31,6 +32,8 @@ BasicOutputOption = Annotated[BasicFormat, typer.Option("--output", "-o", help="
 SpecFileOption = Annotated[
     str, typer.Option("--file", "-f", metavar="FILE", help="Path to the cluster spec, or - for stdin.")
 ]
+YesFlag = Annotated[bool, typer.Option("--yes", "-y", help="Skip the confirmation prompt.")]
+WaitFlag = Annotated[bool, typer.Option("--wait/--no-wait", help="Wait for the operation to complete.")]
 ClusterName = Annotated[str, typer.Argument(metavar="CLUSTER", help="Name of the cluster.")]
 
 
@@ -53,17 +56,20 @@ def get_global_options(context: typer.Context) -> GlobalOptions:
 
 
 def run_with_client(context: typer.Context, work: Callable[[Client], Coroutine[Any, Any, T]]) -> T:
-    """Run `work` with a client for the selected context and return its result.
-
-    Commands that an error suggests get the same --context option.
-    """
+    """Run `work` with a client for the selected context and return its result."""
     from fairlead_cli import client
 
-    global_options = get_global_options(context)
+    with add_global_options(context):
+        return client.run_with_client(get_global_options(context).context, work)
+
+
+@contextmanager
+def add_global_options(context: typer.Context) -> Iterator[None]:
+    """Add the --context option to the commands that an error suggests."""
     try:
-        return client.run_with_client(global_options.context, work)
+        yield
     except FairleadError as error:
-        error.next_step = _CONTROLLER_COMMAND_PATTERN.sub(f"`{global_options.program} ", error.next_step)
+        error.next_step = _CONTROLLER_COMMAND_PATTERN.sub(f"`{get_global_options(context).program} ", error.next_step)
         raise
 
 

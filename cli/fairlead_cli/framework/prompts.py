@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import sys
 from collections.abc import Callable
 from typing import TypeVar
 
@@ -44,3 +45,27 @@ def confirm_by_name(kind: str, name: str, yes: str, action: str, purpose: str = 
             f"The name that you entered ({entered!r}) does not match {name!r}. Nothing was {action}.",
             f"Add `--yes {name}` to confirm without a prompt.",
         )
+
+
+def is_interactive() -> bool:
+    """Return whether a user is at a terminal. Commands that were released without a prompt ask only such a user."""
+    return sys.stdin is not None and sys.stdin.isatty() and sys.stderr.isatty()
+
+
+def ask(question: str) -> bool:
+    """Prompt for yes or no. The end of the input means no."""
+    return run_prompt(lambda: typer.confirm(question, err=True), False)
+
+
+def require_consent(question: str, option: str = "--yes") -> None:
+    """Raise `Invalid` unless the user answers yes."""
+    if not ask(question):
+        raise Invalid(
+            "The change was not confirmed. Nothing was changed.", f"Add `{option}` to confirm without a prompt."
+        )
+
+
+def confirm_on_terminal(question: str, yes: bool) -> None:
+    """Require consent to an irreversible step from a user at a terminal, but not from a script."""
+    if not yes and is_interactive():
+        require_consent(question)

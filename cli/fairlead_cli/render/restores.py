@@ -46,9 +46,10 @@ def format_completion(
     sections = [colorize(f"==> {verb} cluster {cluster}{source} in {elapsed}.", "green")]
     if preview is not None and preview.spec_revision:
         sections.append(
-            f"The control plane runs Kubernetes {preview.to_version} with revision {preview.spec_revision}.\n"
+            f"The control plane runs Kubernetes {preview.to_version}.\n"
             f"The kubelets and kube-proxy follow in a rolling update. To watch it, run `{program} status --watch`."
         )
+    sections += details.findings
     if details.lost_nodes:
         sections.append(
             f"These unreachable nodes have left the cluster: {', '.join(details.lost_nodes)}.\n"
@@ -75,7 +76,7 @@ def _list_facts(preview: restores_pb2.RestorePreview, now: float) -> Iterator[tu
         yield "Verified:", f"{verified}, {preview.verified_objects:,} objects" if verified else "never"
     if preview.from_version != preview.to_version:
         yield "Kubernetes:", f"returns from {preview.from_version} to {preview.to_version}"
-        yield "Spec:", f"returns to revision {preview.spec_revision}"
+        yield "Spec:", f"takes the version and the component options of revision {preview.spec_revision}"
     yield "etcd members:", ", ".join(preview.members) or "none available yet"
     if preview.lost_nodes:
         yield "Lost nodes:", ", ".join(preview.lost_nodes)

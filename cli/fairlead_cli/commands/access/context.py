@@ -11,7 +11,7 @@ import typer
 from fairlead.client.endpoints import list_candidates
 from fairlead_cli import contexts
 from fairlead_cli.contexts import Context
-from fairlead_cli.framework.options import create_group_app, format_examples, get_global_options
+from fairlead_cli.framework.options import YesFlag, create_group_app, format_examples, get_global_options
 from fairlead_cli.framework.output import (
     ListFormat,
     ListOutputOption,
@@ -20,6 +20,7 @@ from fairlead_cli.framework.output import (
     format_document,
     print_list,
 )
+from fairlead_cli.framework.prompts import confirm_on_terminal
 from fairlead_cli.render.console import print_out
 from fairlead_cli.render.tables import format_fields, format_table
 from fairlead_wire.display.formatting import format_duration
@@ -71,11 +72,13 @@ def use(
 @app.command(epilog=format_examples("fairlead context rm spare"))
 def rm(
     name: Annotated[str, typer.Argument(metavar="CONTEXT", help="Context name, from `fairlead context ls`.")],
+    yes: YesFlag = False,
 ) -> None:
     """Delete a context from this machine.
 
     Also deletes the context's private key. Nothing changes on the controller, and the certificate is not revoked.
     """
+    confirm_on_terminal(f"Delete context {name} and its private key?", yes)
     contexts.remove(name)
     print_out(f"Deleted context {name} from this machine.")
 

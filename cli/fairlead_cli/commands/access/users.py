@@ -12,7 +12,13 @@ import typer
 from fairlead.api.v1 import people_pb2 as pb
 from fairlead_cli.commands.access.kubeconfig_table import format_remaining_kubeconfigs
 from fairlead_cli.commands.access.tokens import parse_duration
-from fairlead_cli.framework.options import create_group_app, format_examples, get_global_options, run_with_client
+from fairlead_cli.framework.options import (
+    YesFlag,
+    create_group_app,
+    format_examples,
+    get_global_options,
+    run_with_client,
+)
 from fairlead_cli.framework.output import (
     ListFormat,
     ListOutputOption,
@@ -21,6 +27,7 @@ from fairlead_cli.framework.output import (
     print_list,
     print_result,
 )
+from fairlead_cli.framework.prompts import confirm_on_terminal
 from fairlead_cli.render.console import print_err
 from fairlead_cli.render.plain_values import to_plain
 from fairlead_cli.render.tables import format_table
@@ -110,6 +117,7 @@ def revoke(
         ),
     ] = False,
     output: OutputOption = OutputFormat.TABLE,
+    yes: YesFlag = False,
 ) -> None:
     """Revoke a user's access immediately.
 
@@ -117,6 +125,7 @@ def revoke(
     calls. Access through the kubectl exec plugin ends within 10 minutes. The command lists the user's static
     kubeconfigs, which remain valid.
     """
+    confirm_on_terminal(f"Revoke all credentials of user {name}?", yes)
     request = pb.RevokePersonRequest(name=f"people/{name}", unseen=unseen)
     response = run_with_client(context, lambda client: client.call(client.people.RevokePerson, request))
     canceled_note = f" Active API calls canceled: {response.ended_calls}." if response.ended_calls else ""

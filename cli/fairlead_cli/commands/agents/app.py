@@ -11,15 +11,16 @@ import typer
 from fairlead.api.v1 import agents_pb2
 from fairlead_cli.client import PLAN_TIMEOUT_SECONDS, Client
 from fairlead_cli.commands.agents.progress import format_progress_line, format_summary, format_upgrade
+from fairlead_cli.framework.operation import handle_interrupt
 from fairlead_cli.framework.options import create_group_app, format_examples, get_global_options, run_with_client
 from fairlead_cli.framework.output import OutputFormat, OutputOption, print_result
-from fairlead_cli.framework.prompts import run_prompt
+from fairlead_cli.framework.prompts import require_consent
 from fairlead_cli.render.console import print_err, print_out
 from fairlead_cli.render.plain_values import to_plain
-from fairlead_wire.errors import Invalid, Refused
+from fairlead_wire.errors import Refused
 
 POLL_SECONDS = 1.0
-NODES_SKIPPED, INTERRUPTED = 2, 130
+NODES_SKIPPED = 2
 app = create_group_app("agents", "Upgrade the agents on the fleet's nodes.")
 
 
@@ -68,7 +69,8 @@ def upgrade_agents(
         if not any(item.state == agents_pb2.NODE_UPGRADE_STATE_PENDING for item in plan.nodes):
             print_result(output, to_plain(plan), lambda: f"{format_upgrade(plan)}\nNo agent needs to be replaced.")
             raise typer.Exit(_get_exit_code(plan))
-        _confirm(plan)
+        print_err(format_upgrade(plan))
+        require_consent("Start the upgrade?")
     request.validate_only, request.request_id = False, str(uuid.uuid4())
     upgrade = _send_request(context, request)
     if no_wait:
@@ -120,24 +122,11 @@ async def _fetch_upgrade(client: Client) -> agents_pb2.AgentUpgrade:
     return response.upgrade
 
 
-def _confirm(plan: agents_pb2.AgentUpgrade) -> None:
-    """Show the plan and prompt for confirmation. Raises `Invalid` unless the user agrees."""
-    print_err(format_upgrade(plan))
-    if not run_prompt(lambda: typer.confirm("Start the upgrade?", err=True), False):
-        raise Invalid("The upgrade was not confirmed. Nothing was changed.", "Add `--yes` to confirm without a prompt.")
-
-
 def _wait_and_exit(context: typer.Context, started: agents_pb2.AgentUpgrade, output: OutputFormat) -> None:
     """Follow an upgrade until it finishes, print the result, and exit with its code."""
-    try:
+    program = get_global_options(context).program
+    with handle_interrupt(f"{program} agents status --wait", f"{program} agents cancel"):
         upgrade = run_with_client(context, lambda client: _follow(client, started, output is OutputFormat.TABLE))
-    except KeyboardInterrupt:
-        program = get_global_options(context).program
-        print_err(
-            f"\nInterrupted. The upgrade continues. Run `{program} agents status --wait` to follow it, or "
-            f"`{program} agents cancel` to stop it."
-        )
-        raise typer.Exit(INTERRUPTED) from None
     print_result(output, to_plain(upgrade), lambda: format_summary(upgrade))
     raise typer.Exit(_get_exit_code(upgrade))
 

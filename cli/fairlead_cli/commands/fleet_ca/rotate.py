@@ -12,16 +12,17 @@ import typer
 from fairlead.api.v1 import fleet_ca_pb2 as pb
 from fairlead_cli.client import Client
 from fairlead_cli.commands.fleet_ca.report import format_plan, format_progress_line, format_status
+from fairlead_cli.framework.operation import handle_interrupt
 from fairlead_cli.framework.options import get_global_options, run_with_client
 from fairlead_cli.framework.output import OutputFormat, OutputOption, print_result
-from fairlead_cli.framework.prompts import run_prompt
+from fairlead_cli.framework.prompts import ask, require_consent
 from fairlead_cli.render.console import print_err, print_out
 from fairlead_cli.render.plain_values import to_plain
 from fairlead_wire.display.fleet_ca import get_dropped_noun, is_dropped, is_rotating
 from fairlead_wire.errors import Invalid
 
 POLL_SECONDS = 0.5
-UNFINISHED, INTERRUPTED = 2, 130
+UNFINISHED = 2
 EXAMPLES = (
     "fairlead fleet rotate-ca --dry-run",
     "fairlead fleet rotate-ca",
@@ -76,6 +77,12 @@ def rotate_ca(
         run.finish(run.start())
 
 
+def show_rotation(context: typer.Context, wait: bool, output: OutputFormat) -> None:
+    """Print the latest rotation. With `wait`, first follow it until it needs an admin or completes."""
+    run = _RotationRun(context, output, yes=False, force=False, no_drop=True)
+    run.print_status(run.follow(run.fetch()) if wait else run.fetch())
+
+
 def _check_options(options: dict[str, bool]) -> None:
     """Raise `Invalid` if more than one of these options is set."""
     if len(selected := [name for name, is_set in options.items() if is_set]) > 1:
@@ -113,22 +120,16 @@ class _RotationRun:
         """Start a rotation. Raises `Invalid` unless the user confirms its plan."""
         if not self.yes:
             print_err(format_plan(self.send("RotateFleetCa", pb.RotateFleetCaRequest(validate_only=True))))
-            if not _confirm("Start the rotation?"):
-                raise Invalid(
-                    "The rotation was not confirmed. Nothing was changed.", "Add `--yes` to confirm without a prompt."
-                )
+            require_consent("Start the rotation?")
         return self.send("RotateFleetCa", pb.RotateFleetCaRequest(request_id=str(uuid.uuid4())))
 
     def finish(self, ca: pb.FleetCa) -> None:
         """Follow the rotation, drop the CA if that is allowed, print the result, and exit with its code."""
-        try:
-            ca = self._follow(ca)
+        with handle_interrupt(f"{self.command} --resume" + " --no-drop" * self.no_drop):
+            ca = self.follow(ca)
             if self._should_drop(ca):
                 request = pb.DropFleetCaRequest(ca_id=ca.rotation.dropped_ca_id, force=self.force)
-                ca = self._follow(self.send("DropFleetCa", request))
-        except KeyboardInterrupt:
-            print_err(f"\nInterrupted. Only this command drops a CA. Run `{self.command} --resume` to continue.")
-            raise typer.Exit(INTERRUPTED) from None
+                ca = self.follow(self.send("DropFleetCa", request))
         if not is_rotating(ca):
             hint = "Older controller backups have the dropped CA. Replace your copies with a new backup."
             self.print_status(ca, "" if ca.rotation.undo else hint)
@@ -148,9 +149,9 @@ class _RotationRun:
             return True
         print_err(format_status(ca))
         losses = " The dependents above lose access." if ca.dependents else ""
-        return _confirm(f"Drop the {get_dropped_noun(ca.rotation)}? This cannot be undone.{losses}")
+        return ask(f"Drop the {get_dropped_noun(ca.rotation)}? This cannot be undone.{losses}")
 
-    def _follow(self, ca: pb.FleetCa) -> pb.FleetCa:
+    def follow(self, ca: pb.FleetCa) -> pb.FleetCa:
         run_with_client(self.context, lambda client: self._wait_for_phases(client, ca))
         return self.fetch()
 
@@ -162,7 +163,3 @@ class _RotationRun:
                 print_out(shown)
             await asyncio.sleep(POLL_SECONDS)
             ca = (await client.call_again(client.fleet_ca.GetFleetCa, pb.GetFleetCaRequest())).ca
-
-
-def _confirm(question: str) -> bool:
-    return run_prompt(lambda: typer.confirm(question, err=True), False)

@@ -14,7 +14,7 @@ from fairlead.api.v1 import images_pb2
 from fairlead_cli.builder.cache import BuildCache, get_default_cache_root
 from fairlead_cli.builder.locks import use_cache
 from fairlead_cli.client import Client
-from fairlead_cli.framework.options import run_with_client
+from fairlead_cli.framework.options import YesFlag, run_with_client
 from fairlead_cli.framework.output import (
     ListFormat,
     ListOutputOption,
@@ -23,6 +23,7 @@ from fairlead_cli.framework.output import (
     format_document,
     print_list,
 )
+from fairlead_cli.framework.prompts import confirm_on_terminal
 from fairlead_cli.images import archive
 from fairlead_cli.images.engine import EngineImages
 from fairlead_cli.images.progress import StepReporter
@@ -131,6 +132,7 @@ def rm(
         bool, typer.Option("--force", help="Also delete the builds that clusters need to add nodes or to roll back.")
     ] = False,
     output: OutputOption = OutputFormat.TABLE,
+    yes: YesFlag = False,
 ) -> None:
     """Delete images from the fleet's registry.
 
@@ -139,6 +141,8 @@ def rm(
     """
     references, platform = [str(parse_image_name(name)) for name in names], normalize_platform(platform)
     results: list[dict[str, object]] = []
+
+    confirm_on_terminal(f"Delete {', '.join(references)} from the fleet's registry?", yes)
 
     async def delete_images(client: Client) -> None:
         if platform:

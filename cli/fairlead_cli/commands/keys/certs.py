@@ -11,8 +11,8 @@ import typer
 
 from fairlead.api.v1 import certificates_pb2
 from fairlead_cli.client import Client
-from fairlead_cli.commands.keys.flow import CALL_TIMEOUT_SECONDS, RotationFlow
 from fairlead_cli.commands.keys.rotation import DryRunOption, PauseOption, Rotation, WaitOption, YesOption
+from fairlead_cli.framework.operation import REQUEST_TIMEOUT_SECONDS, OperationRun
 from fairlead_cli.framework.options import ClusterName, create_group_app, format_examples, run_with_client
 from fairlead_cli.framework.output import OutputFormat, OutputOption, print_result
 from fairlead_cli.render.keys.certificates import format_certificates
@@ -89,8 +89,7 @@ def rotate(
     keys = [str(key) for key in CaChoice if key is not CaChoice.ALL and (key in selected or CaChoice.ALL in selected)]
     if pause_before_drop and not keys:
         raise Invalid("--pause-before-drop requires --ca.", "Add `--ca NAME`, or remove `--pause-before-drop`.")
-    arguments = " ".join(("certs rotate", name, *(f"--ca {key}" for key in selected)))
-    Rotation(RotationFlow(context, name, arguments, wait, output), keys, yes, pause_before_drop).run(dry_run)
+    Rotation(OperationRun(context, wait, output), name, keys, yes, pause_before_drop).run(dry_run)
 
 
 @app.command(epilog=format_examples("fairlead certs dependents prod", "fairlead certs dependents prod -o json"))
@@ -102,7 +101,7 @@ def dependents(context: typer.Context, name: ClusterName, output: OutputOption =
     """
     request = certificates_pb2.FindKeyDependentsRequest(cluster=f"clusters/{name}")
     response = run_with_client(
-        context, lambda client: client.call(client.certificates.FindKeyDependents, request, CALL_TIMEOUT_SECONDS)
+        context, lambda client: client.call(client.certificates.FindKeyDependents, request, REQUEST_TIMEOUT_SECONDS)
     )
     print_result(output, to_plain(response.dependents), lambda: format_dependents(response.dependents, limit=None))
 

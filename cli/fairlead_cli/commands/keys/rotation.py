@@ -9,9 +9,9 @@ from typing import Annotated
 import typer
 
 from fairlead.api.v1 import certificates_pb2, operations_pb2
-from fairlead_cli import request_id
-from fairlead_cli.commands.keys.flow import Operation, RotationFlow
-from fairlead_cli.framework.prompts import confirm_by_name, run_prompt
+from fairlead_cli.framework.operation import Operation, OperationRun, handle_interrupt
+from fairlead_cli.framework.options import run_with_client
+from fairlead_cli.framework.prompts import confirm_by_name, require_consent
 from fairlead_cli.render.console import colorize, print_err
 from fairlead_cli.render.keys.rotations import format_dependents, format_preview
 from fairlead_cli.render.phases import format_rolling_summary
@@ -35,7 +35,8 @@ WaitOption = Annotated[bool, typer.Option("--wait/--no-wait", help="Wait until t
 class Rotation:
     """One run of a rotation command. `yes` is the cluster name from --yes, or empty to prompt."""
 
-    flow: RotationFlow
+    flow: OperationRun
+    cluster: str
     keys: Sequence[str]
     yes: str
     pause_before_drop: bool
@@ -45,7 +46,7 @@ class Rotation:
     def run(self, dry_run: bool) -> None:
         """Start the rotation or attach to it, and follow it as far as the options allow."""
         if self.yes:
-            confirm_by_name("cluster", self.flow.cluster, self.yes, "rotated")
+            confirm_by_name("cluster", self.cluster, self.yes, "rotated")
         response = self._send_request(validate_only=True)
         unfinished = response.operation if response.HasField("operation") else None
         if unfinished is None:
@@ -60,7 +61,7 @@ class Rotation:
             return
         print_err(f"{text}\n")
         self._confirm(unfinished)
-        with self.flow.handle_interrupt():
+        with handle_interrupt(self.flow.format_watch_command(self.cluster)):
             response = self._send_request(validate_only=False, resume_operation=unfinished.name if unfinished else "")
             operation = self.flow.follow(response.operation)
             if is_awaiting_approval(operation):
@@ -69,11 +70,10 @@ class Rotation:
 
     def _send_request(self, validate_only: bool, resume_operation: str = "") -> certificates_pb2.RotateKeysResponse:
         request = certificates_pb2.RotateKeysRequest(
-            cluster=f"clusters/{self.flow.cluster}",
+            cluster=f"clusters/{self.cluster}",
             keys=self.keys,
             pause_before_drop=self.pause_before_drop or not self.yes,
             validate_only=validate_only,
-            request_id="" if validate_only else request_id.allocate_for_mutation(),
             resume_operation=resume_operation,
         )
         response: certificates_pb2.RotateKeysResponse = self.flow.call(
@@ -89,17 +89,14 @@ class Rotation:
             if self.pause_before_drop and not pauses:
                 raise Refused(
                     "The rotation was started without a pause before the drop, or has already been approved.",
-                    f"To pause it now, run `{self.flow.program} rollout pause {self.flow.cluster}`.",
+                    f"To pause it now, run `{self.flow.program} rollout pause {self.cluster}`.",
                     reason=Reason.OPERATION_IN_PROGRESS,
                 )
             if get_rolling_state(unfinished) == "running" or is_awaiting_approval(unfinished):
                 return
             question = "Resume the rotation?" if pauses else "Resume the rotation and complete it without a pause?"
-        if not self.yes and not run_prompt(lambda: typer.confirm(question, err=True), False):
-            raise Invalid(
-                "The rotation was not confirmed. Nothing was changed.",
-                f"Add `--yes {self.flow.cluster}` to confirm without a prompt.",
-            )
+        if not self.yes:
+            require_consent(question, f"--yes {self.cluster}")
 
     def _approve(self, operation: Operation) -> Operation:
         """Show the dependents. Unless the rotation must stay paused, approve it and follow it to its end."""
@@ -110,21 +107,25 @@ class Rotation:
             print_err("Both the old and the new keys work now. To update the dependents first, leave the prompt open.")
         try:
             purpose = f"to drop the old {describe_keys(self.keys)} permanently"
-            confirm_by_name("cluster", self.flow.cluster, self.yes, "dropped", purpose)
+            confirm_by_name("cluster", self.cluster, self.yes, "dropped", purpose)
         except Invalid as error:
             raise Invalid(f"{error.message} The rotation is paused.", self._describe_choices()) from None
         request = certificates_pb2.ApproveRotationRequest(name=operation.name)
-        return self.flow.follow(self.flow.call(lambda client: client.certificates.ApproveRotation, request).operation)
+        return self.flow.follow(
+            run_with_client(
+                self.flow.context, lambda client: client.call_again(client.certificates.ApproveRotation, request)
+            ).operation
+        )
 
     def _load_dependents(self) -> str:
-        request = certificates_pb2.FindKeyDependentsRequest(cluster=f"clusters/{self.flow.cluster}")
+        request = certificates_pb2.FindKeyDependentsRequest(cluster=f"clusters/{self.cluster}")
         dependents = self.flow.call(lambda client: client.certificates.FindKeyDependents, request).dependents
         self.dependents = dependents
         return format_dependents(dependents)
 
     def _describe_choices(self) -> str:
-        rollout, cluster = f"{self.flow.program} rollout", self.flow.cluster
-        return f"To drop the old keys, run `{rollout} resume {cluster}`. To keep them, run `{rollout} undo {cluster}`."
+        rollout, cluster = f"{self.flow.program} rollout", self.cluster
+        return f"To drop the old keys, run `{rollout} confirm {cluster}`. To keep them, run `{rollout} undo {cluster}`."
 
     def _format_outcome(self, operation: Operation) -> str:
         if is_awaiting_approval(operation):
@@ -134,7 +135,7 @@ class Rotation:
             note = ", and pauses before it drops the old keys" if pauses else ""
             return f"The rotation is in progress{note}. To watch it, run `{self.flow.program} status --watch`."
         verb = "Rotated" if self.keys else "Reissued"
-        return colorize(f"==> {verb} the {describe_keys(self.keys)} of cluster {self.flow.cluster}.", "green")
+        return colorize(f"==> {verb} the {describe_keys(self.keys)} of cluster {self.cluster}.", "green")
 
     def _print_result(self, text: str, operation: Operation | None) -> None:
         self.flow.print_result(text, preview=self.preview, dependents=self.dependents, operation=operation)

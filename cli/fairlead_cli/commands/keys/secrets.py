@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import typer
 
-from fairlead_cli.commands.keys.flow import RotationFlow
 from fairlead_cli.commands.keys.rotation import DryRunOption, PauseOption, Rotation, WaitOption, YesOption
+from fairlead_cli.framework.operation import OperationRun
 from fairlead_cli.framework.options import ClusterName, create_group_app, format_examples
 from fairlead_cli.framework.output import OutputFormat, OutputOption
 
@@ -41,5 +41,4 @@ def rotate_key(
 
     Ctrl-C stops watching the progress but does not cancel the rotation. Run the same command to continue.
     """
-    flow = RotationFlow(context, name, f"secrets rotate-key {name}", wait, output)
-    Rotation(flow, ["encryption"], yes, pause_before_drop).run(dry_run)
+    Rotation(OperationRun(context, wait, output), name, ["encryption"], yes, pause_before_drop).run(dry_run)

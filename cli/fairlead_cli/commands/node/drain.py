@@ -12,13 +12,13 @@ from fairlead.api.v1 import nodes_pb2
 from fairlead_cli.client import Client
 from fairlead_cli.commands.access.tokens import parse_duration
 from fairlead_cli.commands.node.impact import print_impact_warnings
+from fairlead_cli.framework.operation import EXIT_INTERRUPTED
 from fairlead_cli.framework.options import format_examples, get_global_options, run_with_client
 from fairlead_cli.framework.output import OutputFormat, OutputOption, print_result
 from fairlead_cli.render.console import colorize, print_err, print_out
 from fairlead_cli.render.plain_values import to_plain
 from fairlead_wire.display.formatting import format_duration
 
-EXIT_INTERRUPTED = 130
 # The controller may try two control plane nodes in turn, for a minute each.
 CORDON_TIMEOUT_SECONDS = 130.0
 UNMOVABLE_REASONS = ("LOCAL_VOLUME", "PINNED", "NO_OTHER_NODE")

@@ -10,14 +10,13 @@ import typer
 
 from fairlead.api.v1 import nodes_pb2, operations_pb2
 from fairlead_cli.client import Client
-from fairlead_cli.commands.node.drain import EXIT_INTERRUPTED
 from fairlead_cli.commands.node.impact import (
     CALL_TIMEOUT_SECONDS,
     choose_display,
     confirm_node_removal,
     describe_leftovers,
 )
-from fairlead_cli.framework.follow import follow_operation
+from fairlead_cli.framework.operation import follow_operation, handle_interrupt
 from fairlead_cli.framework.options import format_examples, get_global_options, run_with_client
 from fairlead_cli.framework.output import OutputFormat, OutputOption, print_result
 from fairlead_cli.render.console import print_err
@@ -80,12 +79,8 @@ def label(
         confirm_node_removal(name, yes, "changed", (), preview.impact)
         request.pin = preview.pin
     request.id, request.validate_only = preview.node.id, False
-    try:
+    with handle_interrupt(f"{get_global_options(context).program} status --watch"):
         response = run_with_client(context, lambda client: _change_labels(client, request, wait, output))
-    except KeyboardInterrupt:
-        program = get_global_options(context).program
-        print_err(f"\nStopped watching. An accepted change continues. Run `{program} status --watch` to follow it.")
-        raise typer.Exit(EXIT_INTERRUPTED) from None
     print_result(output, to_plain(response), lambda: _format_result(name, response))
 
 

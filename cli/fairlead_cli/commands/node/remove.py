@@ -12,7 +12,7 @@ import typer
 from fairlead.api.v1 import events_pb2, nodes_pb2, operations_pb2
 from fairlead_cli.client import Client
 from fairlead_cli.commands.access.tokens import parse_duration
-from fairlead_cli.commands.node.drain import EXIT_INTERRUPTED, DeadlineOption
+from fairlead_cli.commands.node.drain import DeadlineOption
 from fairlead_cli.commands.node.impact import (
     CALL_TIMEOUT_SECONDS,
     NODE_FORGOTTEN_EVENT,
@@ -22,11 +22,11 @@ from fairlead_cli.commands.node.impact import (
     find_departure_event,
     list_consequences,
 )
-from fairlead_cli.framework.follow import follow_operation
+from fairlead_cli.framework.operation import follow_operation, format_command, handle_interrupt
 from fairlead_cli.framework.options import format_examples, get_global_options, run_with_client
 from fairlead_cli.framework.output import OutputFormat, OutputOption, print_result
 from fairlead_cli.lookup import list_nodes
-from fairlead_cli.render.console import colorize, print_err
+from fairlead_cli.render.console import colorize
 from fairlead_cli.render.plain_values import to_plain
 from fairlead_cli.render.progress import Operation, OperationDisplay
 from fairlead_wire.display.formatting import format_duration
@@ -79,15 +79,9 @@ def remove(
     confirm_node_removal(name, yes, "removed", summary, preview.impact)
     request.id, request.validate_only, request.allow_unreachable = preview.node.id, False, True
     program = get_global_options(context).program
-    retry_command = f"{program} node remove {name}"
-    try:
+    retry_command = format_command(context)
+    with handle_interrupt(retry_command, f"{program} node uncordon {name}"):
         run_with_client(context, lambda client: _remove_node(client, name, request, wait, retry_command, output))
-    except KeyboardInterrupt:
-        print_err(
-            f"\nStopped watching. The removal continues in the background. Run `{retry_command}` to resume watching. "
-            f"To cancel the removal during the drain, run `{program} node uncordon {name}`."
-        )
-        raise typer.Exit(EXIT_INTERRUPTED) from None
 
 
 async def _remove_node(

@@ -8,7 +8,6 @@ import typer
 
 from fairlead.api.v1 import nodes_pb2, operations_pb2
 from fairlead_cli.client import Client
-from fairlead_cli.commands.node.drain import EXIT_INTERRUPTED
 from fairlead_cli.commands.node.impact import (
     CALL_TIMEOUT_SECONDS,
     NODE_FORGOTTEN_EVENT,
@@ -18,10 +17,10 @@ from fairlead_cli.commands.node.impact import (
     find_departure_event,
     list_consequences,
 )
-from fairlead_cli.framework.follow import follow_operation
+from fairlead_cli.framework.operation import follow_operation, format_command, handle_interrupt
 from fairlead_cli.framework.options import format_examples, get_global_options, run_with_client
 from fairlead_cli.framework.output import OutputFormat, OutputOption, print_result
-from fairlead_cli.render.console import colorize, print_err
+from fairlead_cli.render.console import colorize
 from fairlead_cli.render.plain_values import to_plain
 from fairlead_wire.display.formatting import get_short_name, to_epoch_seconds
 from fairlead_wire.errors import FairleadError, Refused
@@ -75,19 +74,21 @@ def replace(
     summary = [f"This will replace node {name}:", *list_consequences(preview.consequences, preview.impact)]
     confirm_node_removal(name, yes, "replaced", summary, preview.impact)
     request.id, request.successor, request.validate_only = preview.node.id, preview.successor, False
-    program = get_global_options(context).program
-    try:
-        run_with_client(context, lambda client: _replace_node(client, name, request, wait, program, output))
-    except KeyboardInterrupt:
-        print_err(
-            f"\nStopped watching. The replacement continues in the background. Run `{program} node replace {name}` "
-            "to resume watching."
+    program, retry_command = get_global_options(context).program, format_command(context)
+    with handle_interrupt(retry_command):
+        run_with_client(
+            context, lambda client: _replace_node(client, name, request, wait, program, retry_command, output)
         )
-        raise typer.Exit(EXIT_INTERRUPTED) from None
 
 
 async def _replace_node(
-    client: Client, name: str, request: nodes_pb2.ReplaceNodeRequest, wait: bool, program: str, output: OutputFormat
+    client: Client,
+    name: str,
+    request: nodes_pb2.ReplaceNodeRequest,
+    wait: bool,
+    program: str,
+    retry_command: str,
+    output: OutputFormat,
 ) -> None:
     """Request a node's replacement and, with `wait`, follow it to the end."""
     response = await client.call(client.nodes.ReplaceNode, request, CALL_TIMEOUT_SECONDS)
@@ -95,7 +96,7 @@ async def _replace_node(
     lines = [f"Replacing node {name} with {successor}. To watch the progress, run `{program} status --watch`."]
     if wait:
         response.operation.CopyFrom(await follow_operation(client, response.operation, choose_display(output)))
-        _check_replaced(response.operation, name, f"{program} node replace {name}")
+        _check_replaced(response.operation, name, retry_command)
         lines = [colorize(f"==> Replaced node {name} with {successor}.", "green")]
         departure = await find_departure_event(client, name)
         if departure.kind == NODE_FORGOTTEN_EVENT and to_epoch_seconds(departure.time) >= to_epoch_seconds(

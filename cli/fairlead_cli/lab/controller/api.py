@@ -18,7 +18,7 @@ from fairlead.api.v1 import clusters_pb2, nodes_pb2, operations_pb2
 from fairlead.client.source import read_source
 from fairlead_cli import contexts, request_id
 from fairlead_cli.client import PLAN_TIMEOUT_SECONDS, Client, connect
-from fairlead_cli.framework.follow import check_succeeded, follow_operation
+from fairlead_cli.framework.operation import check_succeeded, follow_operation
 from fairlead_cli.kubeconfig_issuing import issue_kubeconfig, write_kubeconfig
 from fairlead_cli.lab.host.processes import CHILDREN, LabError, raise_if_interrupted
 from fairlead_cli.lab.host.wait import STALL_TIMEOUT_SECONDS

@@ -2,27 +2,43 @@
 
 from __future__ import annotations
 
+import time
 from pathlib import Path
-from typing import Annotated
+from typing import Annotated, Any
 
 import typer
 
-from fairlead.api.v1 import restores_pb2
-from fairlead_cli.commands.restore.flow import RestoreFlow
+from fairlead.api.v1 import operations_pb2, restores_pb2
 from fairlead_cli.commands.snapshot_upload import upload_snapshot
-from fairlead_cli.framework.options import ClusterName, format_examples, run_with_client
+from fairlead_cli.framework.operation import OperationRun, handle_interrupt
+from fairlead_cli.framework.options import (
+    ClusterName,
+    WaitFlag,
+    YesFlag,
+    format_examples,
+    run_with_client,
+)
 from fairlead_cli.framework.output import OutputFormat, OutputOption, print_result
+from fairlead_cli.framework.prompts import confirm_by_name, confirm_on_terminal
 from fairlead_cli.render.console import print_err
 from fairlead_cli.render.plain_values import to_plain
+from fairlead_cli.render.restores import format_completion, format_preview
 from fairlead_wire.display.formatting import get_short_name
-from fairlead_wire.errors import Invalid
+from fairlead_wire.errors import Invalid, Refused
+from fairlead_wire.reasons import Reason
+
+# A preview may download a snapshot of 8 GiB and start etcd on it.
+CALL_TIMEOUT_SECONDS = 1800.0
+RECONNECT_TIMEOUT_SECONDS, RETRY_INTERVAL_SECONDS = 90.0, 1.0
+
+Request = restores_pb2.RestoreSnapshotRequest | restores_pb2.RecoverClusterRequest | restores_pb2.UndoRestoreRequest
 
 YesOption = Annotated[
     str,
     typer.Option("--yes", metavar="CLUSTER", help="Skip the confirmation prompt. The value must be the cluster name."),
 ]
 DryRunOption = Annotated[bool, typer.Option("--dry-run", help="Show the effects without changing the cluster.")]
-WaitOption = Annotated[bool, typer.Option("--wait/--no-wait", help="Wait for the operation to complete.")]
+
 
 RESTORE_EXAMPLES = format_examples(
     "fairlead snapshot restore lab-20260724-101500 --dry-run  # show what would be lost",
@@ -54,9 +70,16 @@ def restore(
     cluster: Annotated[
         str, typer.Option("--cluster", metavar="CLUSTER", help="Cluster to restore. Default: the snapshot's cluster.")
     ] = "",
+    prune: Annotated[
+        bool,
+        typer.Option("--prune", help="Delete managed objects that the spec lacks, also from an imported snapshot."),
+    ] = False,
+    skip_reconciliation: Annotated[
+        bool, typer.Option("--skip-reconciliation", help="Use the snapshot's objects as they are. Jobs can run again.")
+    ] = False,
     yes: YesOption = "",
     dry_run: DryRunOption = False,
-    wait: WaitOption = True,
+    wait: WaitFlag = True,
     output: OutputOption = OutputFormat.TABLE,
 ) -> None:
     """Restore a cluster from an etcd snapshot.
@@ -65,7 +88,7 @@ def restore(
     control plane nodes. If none is reachable, other servers become the control plane. The snapshot can be on a node, on
     the controller or in S3. The contents of volumes are not restored.
 
-    A snapshot of another minor version also returns the cluster to the snapshot's Kubernetes version and spec.
+    A snapshot of another minor version also returns the cluster to the snapshot's Kubernetes version.
 
     Afterward, run `fairlead snapshot confirm` to keep the result, or `fairlead snapshot undo` to return to the previous
     state.
@@ -79,10 +102,13 @@ def restore(
     if file is not None:
         name = _import_file(context, file, cluster)
     request = restores_pb2.RestoreSnapshotRequest(
-        snapshot=f"snapshots/{name}", cluster=cluster and f"clusters/{cluster}"
+        snapshot=f"snapshots/{name.removeprefix('snapshots/')}",
+        cluster=cluster and f"clusters/{cluster}",
+        prune=prune,
+        skip_reconciliation=skip_reconciliation,
     )
     print_err(f"Checking snapshot {name} and comparing it with the cluster.")
-    RestoreFlow(context, "RestoreSnapshot", request, f"snapshot restore {name}", yes, dry_run, wait, output).run()
+    run_restore(OperationRun(context, wait, output), request, yes, dry_run)
 
 
 def _import_file(context: typer.Context, file: Path, cluster: str) -> str:
@@ -94,12 +120,15 @@ def _import_file(context: typer.Context, file: Path, cluster: str) -> str:
     return name
 
 
-def confirm(context: typer.Context, name: ClusterName, output: OutputOption = OutputFormat.TABLE) -> None:
+def confirm(
+    context: typer.Context, name: ClusterName, yes: YesFlag = False, output: OutputOption = OutputFormat.TABLE
+) -> None:
     """Confirm a restore and delete the previous etcd data.
 
     Also confirms a recovery by `fairlead cluster recover`. The previous etcd data directories are deleted from the
     control plane nodes, and `fairlead snapshot undo` is no longer available. The previous state's snapshot is kept.
     """
+    confirm_on_terminal(f"Keep the restored data of cluster {name}, and delete its previous etcd data?", yes)
     request = restores_pb2.ConfirmRestoreRequest(cluster=f"clusters/{name}")
     operation = run_with_client(context, lambda client: client.call(client.restores.ConfirmRestore, request)).operation
     message = f"Confirmed the restored data of cluster {name}. The previous etcd data is being deleted from the nodes."
@@ -113,7 +142,7 @@ def undo(
     name: ClusterName,
     yes: YesOption = "",
     dry_run: DryRunOption = False,
-    wait: WaitOption = True,
+    wait: WaitFlag = True,
     output: OutputOption = OutputFormat.TABLE,
 ) -> None:
     """Abort a running restore, or undo a completed one.
@@ -123,7 +152,7 @@ def undo(
     cannot be undone. The command also applies to `fairlead cluster recover`.
     """
     request = restores_pb2.UndoRestoreRequest(cluster=f"clusters/{name}")
-    RestoreFlow(context, "UndoRestore", request, f"snapshot undo {name}", yes, dry_run, wait, output).run()
+    run_restore(OperationRun(context, wait, output), request, yes, dry_run)
 
 
 def recover(
@@ -131,7 +160,7 @@ def recover(
     name: ClusterName,
     yes: YesOption = "",
     dry_run: DryRunOption = False,
-    wait: WaitOption = True,
+    wait: WaitFlag = True,
     output: OutputOption = OutputFormat.TABLE,
 ) -> None:
     """Recover a cluster that has lost etcd quorum.
@@ -146,4 +175,83 @@ def recover(
     Ctrl-C stops watching the progress but does not cancel the recovery. Run the same command to resume watching.
     """
     request = restores_pb2.RecoverClusterRequest(cluster=f"clusters/{name}")
-    RestoreFlow(context, "RecoverCluster", request, f"cluster recover {name}", yes, dry_run, wait, output).run()
+    run_restore(OperationRun(context, wait, output), request, yes, dry_run)
+
+
+def run_restore(run: OperationRun, request: Request, yes: str, dry_run: bool) -> None:
+    """Show the preview, prompt for confirmation, and start and follow the operation, unless it is already running."""
+    request.validate_only = True
+    response = _send(run, request)
+    preview, operation = (
+        getattr(response, name) if response.HasField(name) else None for name in ("preview", "operation")
+    )
+    text, cluster = _describe_preview(response), get_short_name((preview or response.operation).cluster)
+    if dry_run:
+        run.print_result(
+            f"{text}\n\nThis was a dry run. The cluster was not changed.", preview=preview, operation=operation
+        )
+        return
+    print_err(f"{text}\n")
+    if preview is not None:
+        confirm_by_name("cluster", cluster, yes, "changed", _describe_consent(preview))
+    is_undo = isinstance(request, restores_pb2.UndoRestoreRequest)
+    with handle_interrupt(
+        run.format_watch_command(cluster), "" if is_undo else f"{run.program} snapshot undo {cluster}"
+    ):
+        if preview is not None:
+            request.validate_only, request.preview_token = False, preview.token
+            response = _send(run, request)
+        operation = run.follow(response.operation, may_fail=getattr(response, "aborts", False))
+    if operation.state == operations_pb2.OPERATION_STATE_FAILED:
+        text = f"==> Aborted the operation. Cluster {cluster} has its previous data."
+    else:
+        text = run.describe(operation, format_completion(operation, run.program, preview))
+    run.print_result(text, preview=preview, operation=operation)
+
+
+def abort_restore(run: OperationRun, operation: operations_pb2.Operation) -> None:
+    """Abort a restore. The token makes the controller refuse once an undo would replace the data again."""
+    request = restores_pb2.UndoRestoreRequest(
+        cluster=operation.cluster, preview_token=f"abort-{get_short_name(operation.name)}"
+    )
+    with handle_interrupt(run.format_watch_command(operation.cluster)):
+        operation = run.follow(_send(run, request).operation, may_fail=True)
+    run.print_result(
+        run.describe(operation, "==> Canceled the restore. The cluster has its previous data."), operation=operation
+    )
+
+
+def _send(run: OperationRun, request: Request) -> Any:
+    """Send the request, and repeat it while the controller waits for control plane nodes to reconnect."""
+    method = type(request).__name__.removesuffix("Request")
+    deadline, has_reported = time.monotonic() + RECONNECT_TIMEOUT_SECONDS, False
+    while True:
+        try:
+            return run.call(lambda client: getattr(client.restores, method), request, CALL_TIMEOUT_SECONDS)
+        except Refused as error:
+            if error.reason != Reason.NODE_CONNECTED or time.monotonic() >= deadline:
+                raise
+            if not has_reported:
+                print_err(f"{error.message} Waiting for up to a minute.")
+            has_reported = True
+        time.sleep(RETRY_INTERVAL_SECONDS)
+
+
+def _describe_preview(response: Any) -> str:
+    """Return the description of the command's effects."""
+    if not response.HasField("preview"):
+        return f"This operation is already in progress on cluster {get_short_name(response.operation.cluster)}."
+    if not getattr(response, "aborts", False):
+        return format_preview(response.preview, time.time())
+    noun = "recovery" if response.operation.kind == operations_pb2.OPERATION_KIND_RECOVER else "restore"
+    return (
+        f"This will abort the {noun} of cluster {get_short_name(response.preview.cluster)}. The etcd data has not been "
+        "replaced yet, so the control plane restarts with its current data."
+    )
+
+
+def _describe_consent(preview: restores_pb2.RestorePreview) -> str:
+    """Return the end of the confirmation prompt."""
+    if preview.from_version == preview.to_version:
+        return "to confirm"
+    return f"to restore the data and return to Kubernetes {preview.to_version}"

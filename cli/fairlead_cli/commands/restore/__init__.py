@@ -1,1 +1,0 @@
-"""The commands that restore an etcd snapshot and recover a cluster from quorum loss."""
