@@ -47,7 +47,7 @@ SECTIONS = {
     },
     "Nodes": {
         "node": LazyCommand("fairlead_cli.commands.node.app:app", "Manage nodes."),
-        "agents": LazyCommand("fairlead_cli.commands.agents.app:app", "Upgrade the agents on the fleet's nodes."),
+        "agents": LazyCommand("fairlead_cli.commands.agents:app", "Upgrade the agents on the fleet's nodes."),
         "token": LazyCommand("fairlead_cli.commands.access.tokens:app", "Manage join tokens."),
         "provision": LazyCommand(
             "fairlead_cli.commands.provision:app", "Generate user data that joins servers at first boot."

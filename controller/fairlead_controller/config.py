@@ -145,11 +145,6 @@ def parse_endpoint_host(endpoint: str) -> str:
     return endpoint.rpartition(":")[0].removeprefix("[").removesuffix("]")
 
 
-def parse_endpoint_port(endpoint: str) -> int:
-    """Return the port of "host:port"."""
-    return int(endpoint.rpartition(":")[2])
-
-
 def check_port(port: int) -> None:
     """Raise `Invalid` unless the port is between 1 and 65535."""
     if not 1 <= port <= 65535:

@@ -7,7 +7,6 @@ from dataclasses import dataclass
 from typing import Protocol
 
 from fairlead.agent.v1 import session_pb2
-from fairlead_controller.model.agents.endpoints import AgentEndpoints
 from fairlead_controller.model.backups.s3_settings import S3Settings
 from fairlead_controller.model.backups.snapshot import BackupStatus, CopyLocation, SnapshotRecord
 from fairlead_controller.model.cluster_state import Cluster, ClusterState
@@ -20,6 +19,7 @@ from fairlead_controller.model.fleet_image import (
     ImageInventory,
     PlatformImages,
 )
+from fairlead_controller.model.node_endpoints import AgentEndpoints
 from fairlead_controller.model.preflight import InspectionResult
 from fairlead_controller.model.seed import Seed
 from fairlead_wire.errors import Unreachable

@@ -9,21 +9,20 @@ import asyncio
 import math
 import secrets
 import time
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Iterable
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import TypeVar
 
 from fairlead_agent.effects import HostFailure
 from fairlead_agent.host.facts import can_resolve
-from fairlead_agent.host.mounts import HostMounts
-from fairlead_agent.host.paths import HostPaths
+from fairlead_agent.host.mounts import HostMounts, MountPoint
+from fairlead_agent.host.paths import HostPaths, is_within
 from fairlead_agent.inspection import boot, disks, leftovers
 from fairlead_agent.inspection.arp_probe import find_address_holders
 from fairlead_agent.inspection.kubelet_directories import KubeletLayerScanner, find_layers
 from fairlead_agent.inspection.network import HostNetwork
 from fairlead_agent.inspection.packets import FirewallTester
-from fairlead_agent.inspection.programs import find_missing_programs
 from fairlead_agent.inspection.proxy import add_proxy_details
 from fairlead_agent.inspection.settings import (
     HostSettings,
@@ -52,6 +51,12 @@ from fairlead_wire.protocol.inspection import (
     Stopped,
     SyncLatency,
 )
+
+SEARCH_PATH = ("/usr/local/sbin", "/usr/local/bin", "/usr/sbin", "/usr/bin", "/sbin", "/bin")
+"""The PATH of the kubelet's image."""
+REQUIRED_PROGRAMS = ("mount", "umount")
+MOUNT_HELPERS = {"nfs": "mount.nfs", "nfs4": "mount.nfs"}
+"""The helper that `mount` runs for each file system type. It is required only if pods have such volumes."""
 
 TIMEOUT_SECONDS = 5.0
 """The deadline for the whole inspection, even if a disk or Docker hangs."""
@@ -294,3 +299,14 @@ class HostInspection:
     def _measure_etcd_latency(self) -> SyncLatency:
         """Measure the sync latency of the disk that etcd would use."""
         return disks.measure_sync_latency(disks.find_existing_directory(self.paths, ETCD_DIRECTORY), SYNC_SECONDS)
+
+
+def find_missing_programs(paths: HostPaths, mounts: Iterable[MountPoint]) -> tuple[str, ...]:
+    """Return the mount programs that the kubelet needs and that are not installed on the host."""
+    filesystems = {mount.filesystem for mount in mounts if is_within(mount.path, KUBELET_DIRECTORY)}
+    needed = dict.fromkeys(
+        (*REQUIRED_PROGRAMS, *(MOUNT_HELPERS[filesystem] for filesystem in sorted(filesystems & set(MOUNT_HELPERS))))
+    )
+    return tuple(
+        name for name in needed if not any(paths.resolve(f"{directory}/{name}").exists() for directory in SEARCH_PATH)
+    )

@@ -10,6 +10,7 @@ from __future__ import annotations
 import asyncio
 import json
 import socket
+import struct
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from ipaddress import IPv4Address, IPv4Network
@@ -17,11 +18,15 @@ from pathlib import Path
 
 from fairlead_agent.effects import HostFailure
 from fairlead_agent.host.commands import run_checked
-from fairlead_agent.inspection.raw_packets import build_packet
 from fairlead_agent.inspection.rules import FirewallRuleSet, read_host_rule_sets
 from fairlead_agent.inspection.timeouts import scale_timeout
 from fairlead_agent.pod_network.namespace import create_namespace
-from fairlead_wire.protocol.inspection import Packet, Stopped
+from fairlead_wire.protocol.inspection import VRRP, Packet, Stopped
+
+SOURCE_PORT = 40000
+"""The source port of all test packets."""
+_UDP, _TCP, _VRRP, _SYN = 17, 6, 112, 0x02
+_TIME_TO_LIVE = 255  # VRRP requires this value, and firewall rules may check it.
 
 STEP_TIMEOUT_SECONDS = 2.0
 """The timeout for each step of a test. Most steps take a few milliseconds."""
@@ -181,3 +186,37 @@ async def _read_passed_marks(nsenter: tuple[str, ...], count: int) -> frozenset[
             if len(marks_by_set["entered"]) == count:
                 return frozenset(marks_by_set["passed"])
             await asyncio.sleep(0.01)
+
+
+def build_packet(mark: int, source: IPv4Address, target: IPv4Address, protocol: str, port: int) -> bytes:
+    """Build an IPv4 packet whose identification field (RFC 791) is `mark`, so that it can be recognized later.
+
+    `protocol` is the protocol name of a `Packet`.
+    """
+    protocol_number, body = {
+        "udp": (_UDP, _build_udp_datagram(port)),
+        "tcp": (_TCP, _build_tcp_syn(source, target, port)),
+        VRRP: (_VRRP, bytes(12)),  # No firewall inspects the payload.
+    }[protocol]
+    header_fields = (0x45, 0, 20 + len(body), mark, 0, _TIME_TO_LIVE, protocol_number)
+    header = struct.pack("!BBHHHBBxx4s4s", *header_fields, source.packed, target.packed)
+    return header[:10] + _compute_checksum(header) + header[12:] + body
+
+
+def _build_udp_datagram(port: int) -> bytes:
+    """Build an empty UDP datagram without a checksum, which is optional in UDP."""
+    return struct.pack("!HHHH", SOURCE_PORT, port, 8, 0)
+
+
+def _build_tcp_syn(source: IPv4Address, target: IPv4Address, port: int) -> bytes:
+    body = struct.pack("!HHIIBBHxxxx", SOURCE_PORT, port, 1, 0, 5 << 4, _SYN, 1024)
+    pseudo_header = struct.pack("!4s4sHH", source.packed, target.packed, _TCP, len(body))
+    return body[:16] + _compute_checksum(pseudo_header + body) + body[18:]
+
+
+def _compute_checksum(data: bytes) -> bytes:
+    """Compute the Internet checksum (RFC 1071)."""
+    total = sum(struct.unpack(f"!{len(data) // 2}H", data))
+    while total >> 16:
+        total = (total & 0xFFFF) + (total >> 16)
+    return struct.pack("!H", ~total & 0xFFFF)

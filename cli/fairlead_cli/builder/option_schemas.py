@@ -9,6 +9,7 @@ before changing anything. The controller package ships one generated file per mi
 from __future__ import annotations
 
 import json
+import re
 import sys
 import time
 from collections.abc import Mapping
@@ -22,7 +23,6 @@ from typing import Any
 from fairlead_cli.builder.builder import ImageBuilder
 from fairlead_cli.builder.go import build
 from fairlead_cli.builder.go.toolchain import GoToolchain
-from fairlead_cli.builder.help_text import parse_feature_gates, parse_flags, parse_logged_flags
 from fairlead_cli.builder.locks import use_cache
 from fairlead_cli.builder.recipe import RecipeCatalog
 from fairlead_cli.builder.releases import KUBERNETES
@@ -30,6 +30,22 @@ from fairlead_cli.images import archive
 from fairlead_cli.images.errors import ImageError
 from fairlead_cli.images.process import run_tool
 from fairlead_cli.images.progress import StepReporter, ignore_progress
+
+FLAG_TYPES = {
+    "": "bool",
+    **{name: name for name in ("int", "int32", "int64", "uint", "uint16", "uint32", "uint64", "duration")},
+    "Level": "int32",
+    **dict.fromkeys(("float", "float32", "float64"), "float"),
+    **dict.fromkeys(("string", "strings", "stringArray", "stringSlice"), "text"),
+}
+"""Maps a value type in `--help` to its type in the option schemas.
+
+Any other type has its own syntax and becomes "any".
+"""
+FLAG_LINE = re.compile(r" +(?:-\w, )?--?([A-Za-z][\w.-]*)(?:\[=\S*\])?(?: ('.*'|\S+?)(?:\[=\S*\])?)?(?: {2,}.*|\s*)")
+"""Matches three layouts: pflag's with the usage on the same line, that of Go's `flag`, and etcd's with the default."""
+GATE_LINE = re.compile(r"\s+(\w+)=true\|false \(.*")
+LOGGED_FLAG = re.compile(r'\] FLAG: --([\w.-]+)="')
 
 QUERY_TIMEOUT_SECONDS = 60.0  # it takes 0.1 seconds on an idle machine
 COMPILE_TIMEOUT_SECONDS = 3600.0
@@ -205,3 +221,22 @@ def _collect_logged_flags(program: Path, failing_flag: str) -> set[str]:
 
 if __name__ == "__main__":
     sys.stdout.write(format_schemas(generate_release_schemas(ImageBuilder(), sys.argv[1])))
+
+
+def parse_flags(text: str) -> dict[str, str]:
+    """Return the type of each flag in a `--help` text, by flag name."""
+    return {
+        match[1]: FLAG_TYPES.get(match[2] or "", "any")
+        for line in text.splitlines()
+        if (match := FLAG_LINE.fullmatch(line))
+    }
+
+
+def parse_feature_gates(text: str) -> list[str]:
+    """Return the feature gates in a `--help` text. Locked gates are not listed there."""
+    return [match[1] for line in text.splitlines() if (match := GATE_LINE.fullmatch(line))]
+
+
+def parse_logged_flags(text: str) -> set[str]:
+    """Return the flag names that a Kubernetes component logs at startup, including those that `--help` hides."""
+    return set(LOGGED_FLAG.findall(text))

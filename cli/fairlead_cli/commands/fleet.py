@@ -9,7 +9,7 @@ import typer
 
 from fairlead.api.v1 import fleet_pb2
 from fairlead_cli.client import Client
-from fairlead_cli.commands.endpoints import commands as endpoints
+from fairlead_cli.commands import endpoints
 from fairlead_cli.commands.fleet_ca import rejoin, rotate
 from fairlead_cli.framework import output as printing
 from fairlead_cli.framework.options import create_group_app, format_examples, run_with_client

@@ -9,7 +9,7 @@ import typer
 
 from fairlead.api.v1 import certificates_pb2, clusters_pb2, operations_pb2, rollbacks_pb2
 from fairlead_cli.commands import restore as restore_commands
-from fairlead_cli.commands.agents.app import cancel_upgrade, show_status
+from fairlead_cli.commands.agents import cancel_upgrade, show_status
 from fairlead_cli.commands.fleet_ca.rotate import rotate_ca, show_rotation
 from fairlead_cli.commands.node.reboot import cancel_reboot
 from fairlead_cli.commands.rollout_undo import undo_rollout

@@ -13,11 +13,12 @@ from typing import Any
 from fairlead.api.v1 import docker_pb2
 from fairlead.client.duplex import Duplex
 from fairlead_cli.client import Client
-from fairlead_cli.docker.detach_keys import DetachKeyScanner
 from fairlead_cli.docker.streams import OutputSink
 from fairlead_cli.docker.terminal import STDIN, get_window_size, handle_signals, read_input_blocks, use_raw_mode
 from fairlead_wire.errors import Unreachable
 from fairlead_wire.protocol.docker_frames import OutputDecoder
+
+DETACH_SEQUENCE = b"\x10\x11"
 
 Target = docker_pb2.AttachTarget | docker_pb2.ExecTarget
 _HANDLED_SIGNALS = tuple(
@@ -148,3 +149,25 @@ def _build_disconnect_error() -> Unreachable:
         "The connection closed before the container's process exited.",
         "Run `fairlead docker ps -a` to check the state of the container.",
     )
+
+
+class DetachKeyScanner:
+    """Scans keyboard input for the detach sequence.
+
+    A Ctrl-P is buffered until the next key shows whether it starts the sequence.
+    """
+
+    def __init__(self) -> None:
+        self._pending = b""
+
+    def feed(self, data: bytes) -> tuple[bytes, bool]:
+        """Return the input to forward to the process, and whether the detach sequence was typed.
+
+        Input after the sequence is dropped.
+        """
+        before, keys, _ = (self._pending + data).partition(DETACH_SEQUENCE)
+        if keys:
+            self._pending = b""
+            return before, True
+        self._pending = DETACH_SEQUENCE[:1] if before.endswith(DETACH_SEQUENCE[:1]) else b""
+        return before.removesuffix(self._pending), False

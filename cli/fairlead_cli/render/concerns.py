@@ -19,11 +19,6 @@ def add_concerns_heading(lines: Iterable[str]) -> list[str]:
     return ["Concerns:", *indented] if indented else []
 
 
-def format_cluster_problems(cluster: clusters_pb2.Cluster) -> list[str]:
-    """Format a cluster's concerns, followed by its components that are not healthy yet."""
-    return format_concerns(cluster.concerns) + format_unsettled_components(cluster)
-
-
 def format_unsettled_components(cluster: clusters_pb2.Cluster) -> list[str]:
     """Format one line for each component that is not healthy yet and that no concern mentions."""
     if is_restoring(cluster):  # a restore stops components on purpose

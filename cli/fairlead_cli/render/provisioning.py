@@ -11,9 +11,11 @@ from collections.abc import Mapping
 from enum import StrEnum
 
 from fairlead_cli import shipped_files
-from fairlead_cli.render.first_boot_proxy import HAND_OVER_COMMAND, add_proxy_setup
 from fairlead_cli.render.plain_values import format_json, format_yaml
-from fairlead_wire.images.proxy import ProxySettings
+from fairlead_wire.images.proxy import DROP_IN, DROP_IN_FILE, ENVIRONMENT_FILE, ProxySettings, render_environment_file
+
+HAND_OVER_COMMAND = f"rm -f {ENVIRONMENT_FILE} {DROP_IN_FILE}"
+"""Runs once Docker has loaded the proxy. The agent then installs the same files, and so can remove them later."""
 
 JOIN_SCRIPT_PATH = "/etc/fairlead/join.sh"
 JOIN_UNIT = "fairlead-join.service"
@@ -81,3 +83,27 @@ def _render_ignition(script: str, unit: str) -> str:
 def _render_shell_script(script: str, unit: str) -> str:
     """Render a server's first-boot configuration as a shell script that embeds the join script and its systemd unit."""
     return fill_template(shipped_files.FIRST_BOOT.read_text("utf-8"), {"SCRIPT": script, "UNIT": unit})
+
+
+def add_proxy_setup(script: str, proxy: ProxySettings) -> str:
+    """Return a join script that first configures the proxy for apt and Docker. `proxy` must have no credentials.
+
+    The script restarts Docker only if Docker runs no containers.
+    """
+    shebang, _, body = script.partition("\n")
+    return f"""{shebang}
+# Use the fleet's HTTP proxy for apt and Docker. Docker reads proxy settings only at startup.
+export http_proxy='{proxy.url}' https_proxy='{proxy.url}' no_proxy='{",".join(proxy.no_proxy)}'
+if [ ! -e /var/lib/fairlead/ledger ]; then
+  mkdir -p {ENVIRONMENT_FILE.rpartition("/")[0]} {DROP_IN_FILE.rpartition("/")[0]}
+  printf '%s' '{render_environment_file(proxy)}' >{ENVIRONMENT_FILE}
+  printf '%s' '{DROP_IN}' >{DROP_IN_FILE}
+  if [ -d /run/systemd/system ] && systemctl daemon-reload && command -v docker >/dev/null; then
+    if running=$(docker ps -q) && [ -z "$running" ]; then
+      echo "Restarting Docker to load the HTTP proxy settings."
+      systemctl try-restart docker
+    fi
+  fi
+fi
+
+{body}"""

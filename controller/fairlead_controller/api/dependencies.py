@@ -13,7 +13,7 @@ from fairlead_controller.api.authorization import Authorizer
 from fairlead_controller.backups.manager import SnapshotManager
 from fairlead_controller.feed import ChangeFeed
 from fairlead_controller.loop_lag import LoopLagMonitor
-from fairlead_controller.model.controllers.status import HighAvailabilityStatus
+from fairlead_controller.model.controllers import HighAvailabilityStatus
 from fairlead_controller.model.disk_usage import ControllerDisk
 from fairlead_controller.model.operation import Operation, Step
 from fairlead_controller.pki.fleet_trust import FleetTrustCache

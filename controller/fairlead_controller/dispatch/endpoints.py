@@ -13,9 +13,9 @@ from fairlead.agent.v1 import endpoints_pb2 as pb
 from fairlead_controller.background import BackgroundTasks
 from fairlead_controller.dispatch.session import Session
 from fairlead_controller.feed import ChangeFeed
-from fairlead_controller.model.agents.endpoints import AgentEndpoints, NodeEndpointState, assess_connected_agent
 from fairlead_controller.model.event import Event
 from fairlead_controller.model.fleet import FleetRecord
+from fairlead_controller.model.node_endpoints import AgentEndpoints, NodeEndpointState, assess_connected_agent
 from fairlead_controller.ports import Clock
 from fairlead_controller.store.port import Repositories, Store
 from fairlead_wire.errors import FairleadError

@@ -2,15 +2,22 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+import json
+from collections.abc import Callable, Mapping
 from functools import cache
 
 import structlog
 
 from fairlead_controller.images.blob_store import BlobStore
 from fairlead_controller.images.image_config import MAX_CONFIG_BYTES, ImageConfig, parse_image_config
-from fairlead_controller.images.image_indexes import build_index, list_index_digests
-from fairlead_controller.images.manifests import Manifest, build_fleet_image, compute_digest, parse_manifest
+from fairlead_controller.images.manifests import (
+    OCI_INDEX_TYPE,
+    OCI_MANIFEST_TYPE,
+    Manifest,
+    build_fleet_image,
+    compute_digest,
+    parse_manifest,
+)
 from fairlead_controller.images.tags import StoredTag, TagStore
 from fairlead_controller.model.fleet_image import PlatformImages
 from fairlead_wire.errors import Invalid, Missing, Problem
@@ -120,3 +127,25 @@ class ImageFiles:
 
 def _log_skipped_image(name: ImageName, error: Exception) -> None:
     _log.error("skipping an incomplete or corrupted image", image=str(name), error=str(error))
+
+
+def build_index(manifests: Mapping[str, bytes]) -> bytes:
+    """Return the index of valid image manifests by platform. The same manifests always give the same bytes."""
+    descriptors = [
+        {
+            "mediaType": json.loads(manifest).get("mediaType", OCI_MANIFEST_TYPE),
+            "digest": compute_digest(manifest),
+            "size": len(manifest),
+            "platform": dict(zip(("os", "architecture"), platform.split("/"), strict=True)),
+        }
+        for platform, manifest in sorted(manifests.items())
+    ]
+    return json.dumps({"schemaVersion": 2, "mediaType": OCI_INDEX_TYPE, "manifests": descriptors}).encode()
+
+
+def list_index_digests(content: bytes) -> tuple[str, ...]:
+    """Return the manifest digests in an index from `build_index`, or nothing for any other content."""
+    try:
+        return tuple(str(descriptor["digest"]) for descriptor in json.loads(content)["manifests"])
+    except (ValueError, KeyError, TypeError):
+        return ()

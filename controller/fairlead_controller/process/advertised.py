@@ -9,7 +9,7 @@ from dataclasses import dataclass
 import structlog
 
 from fairlead_controller.dispatch.endpoints import EndpointPublisher
-from fairlead_controller.model.controllers.status import HighAvailabilityStatus
+from fairlead_controller.model.controllers import HighAvailabilityStatus
 from fairlead_wire.errors import FairleadError
 
 POLL_SECONDS = 1.0

@@ -10,7 +10,7 @@ from fairlead_controller.backups.dependencies import BackupDependencies
 from fairlead_controller.backups.manager import SnapshotManager
 from fairlead_controller.dispatch.server import Dispatch
 from fairlead_controller.feed import ChangeFeed
-from fairlead_controller.model.controllers.status import HighAvailabilityStatus
+from fairlead_controller.model.controllers import HighAvailabilityStatus
 from fairlead_controller.model.disk_usage import ControllerDisk
 from fairlead_controller.plan.validation.component_options import SchemaLookup
 from fairlead_controller.ports import Clock, ControllerBackups, FleetImages, SnapshotStorages

@@ -3,12 +3,16 @@
 from __future__ import annotations
 
 import asyncio
+from collections.abc import Iterable
 from dataclasses import dataclass
+from typing import Any, cast
 
 import grpc
+from google.protobuf import descriptor_pool
 from grpc_health.v1 import health as grpc_health
 from grpc_health.v1 import health_pb2_grpc
 from grpc_health.v1.health_pb2 import HealthCheckResponse
+from grpc_reflection.v1alpha import reflection
 
 from fairlead_controller.api.access import RULES
 from fairlead_controller.api.server import add_api_services, add_invitation_service, build_fleet_interceptors
@@ -19,7 +23,6 @@ from fairlead_controller.grpc_server.errors import ErrorInterceptor
 from fairlead_controller.grpc_server.values import ValueInterceptor
 from fairlead_controller.process.build import Subsystems
 from fairlead_controller.process.leadership.lease import LeaseInterceptor
-from fairlead_controller.process.reflection import enable_reflection
 from fairlead_wire.errors import Refused
 from fairlead_wire.security.channels import (
     SERVER_OPTIONS,
@@ -97,3 +100,25 @@ def _bind_port(
             f"{option}.",
         ) from None
     return address
+
+
+class _PoolWithMethods:
+    """Wraps the default descriptor pool so that a lookup by symbol also finds methods."""
+
+    def __init__(self) -> None:
+        self._pool: Any = descriptor_pool.Default()
+
+    def __getattr__(self, name: str) -> Any:
+        return getattr(self._pool, name)
+
+    def FindFileContainingSymbol(self, symbol: str) -> Any:
+        """Return the proto file that defines a service, message or method."""
+        try:
+            return self._pool.FindFileContainingSymbol(symbol)
+        except KeyError:
+            return self._pool.FindMethodByName(symbol).containing_service.file
+
+
+def enable_reflection(service_names: Iterable[str], server: grpc.aio.Server) -> None:
+    """Add the gRPC reflection service for the named services to the server."""
+    reflection.enable_server_reflection(list(service_names), server, cast(Any, _PoolWithMethods()))

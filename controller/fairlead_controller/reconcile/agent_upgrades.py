@@ -12,7 +12,7 @@ from fairlead.agent.v1 import agent_upgrades_pb2 as pb
 from fairlead.agent.v1 import session_pb2
 from fairlead_controller.background import BackgroundTasks
 from fairlead_controller.feed import ChangeFeed
-from fairlead_controller.model.agents.upgrade import AgentBuild, AgentUpgrade, NodeState, NodeUpgrade, UpgradeState
+from fairlead_controller.model.agent_upgrade import AgentBuild, AgentUpgrade, NodeState, NodeUpgrade, UpgradeState
 from fairlead_controller.model.event import Event
 from fairlead_controller.plan.rollout import agent_waves
 from fairlead_controller.ports import Clock, Instructions, Sessions

@@ -35,7 +35,12 @@ from fairlead_controller.reconcile.adoption import overlay_reported_assignments
 from fairlead_controller.reconcile.concern_events import ConcernHistory, compute_concern_update
 from fairlead_controller.reconcile.lost_nodes import list_lost_nodes, write_cleanup
 from fairlead_controller.reconcile.node_removal import ConditionTimers, get_drain_deadline
-from fairlead_controller.reconcile.operations import ConnectivityWaitTimers, StepTimers, get_connectivity_deadline
+from fairlead_controller.reconcile.operations import (
+    ConnectivityWaitTimers,
+    StepTimers,
+    WakeScheduler,
+    get_connectivity_deadline,
+)
 from fairlead_controller.reconcile.prefetch import ImagePrefetcher
 from fairlead_controller.reconcile.rate_limit import RoundRateLimiter
 from fairlead_controller.reconcile.recovery import read_recovered_fleet
@@ -49,7 +54,6 @@ from fairlead_controller.reconcile.round import (
     plan_round,
     write_round,
 )
-from fairlead_controller.reconcile.timers import WakeScheduler
 from fairlead_controller.store.port import Repositories, Store
 from fairlead_wire.protocol.assignment import Assignment
 from fairlead_wire.util.backoff import generate_delays

@@ -10,7 +10,7 @@ from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Protocol, TypeVar
 
-from fairlead_controller.model.agents.upgrade import AgentUpgrade
+from fairlead_controller.model.agent_upgrade import AgentUpgrade
 from fairlead_controller.model.backups.s3_settings import S3Settings
 from fairlead_controller.model.backups.snapshot import SnapshotRecord
 from fairlead_controller.model.cluster_spec import ClusterSpec

@@ -14,9 +14,10 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 from typing import Any, Generic, TypeVar
 
+from sqlalchemy import Connection
 from sqlmodel import Session
 
-from fairlead_controller.store.stamps import STAMP_LIMIT, read_stamp, write_stamp
+STAMP_LIMIT = 2**31
 
 V = TypeVar("V")
 MAX_VERSIONS = 8
@@ -128,3 +129,18 @@ class CachedTable(Generic[V]):
             if table.values is None:
                 table.values = self.load(self.session)
             return table.values
+
+
+def read_stamp(connection: Connection) -> int:
+    """Return the stamp that the current transaction sees, which is below `STAMP_LIMIT`."""
+    is_sqlite = connection.dialect.name == "sqlite"
+    statement = "PRAGMA user_version" if is_sqlite else "SELECT stamp FROM fairlead_stamp"
+    return int(connection.exec_driver_sql(statement).scalar_one())
+
+
+def write_stamp(connection: Connection, stamp: int) -> None:
+    """Set the stamp in the current transaction."""
+    if connection.dialect.name == "sqlite":
+        connection.exec_driver_sql(f"PRAGMA user_version={stamp:d}")
+    else:
+        connection.exec_driver_sql("UPDATE fairlead_stamp SET stamp = %s", (stamp,))

@@ -17,7 +17,7 @@ from fairlead_agent.host.paths import HostPaths
 from fairlead_agent.upgrade.handler import AgentInstallation, UpgradeHandler
 from fairlead_agent.upgrade.record import UpgradeFiles
 from fairlead_agent.upgrade.updater import Updater
-from fairlead_cli.commands.agents import app as agent_commands
+from fairlead_cli.commands import agents as agent_commands
 from fairlead_controller.reconcile import agent_upgrades
 from fairlead_controller.reconcile.pinned_images import list_pinned_images
 from fairlead_testing.agent.fake_agent_docker import AGENT, BOOT_TAG, OLD_ID, FakeAgentDocker

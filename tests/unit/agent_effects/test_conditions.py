@@ -13,8 +13,7 @@ import pytest
 from fairlead_agent.components.admission import AdmissionCheck, Inconclusive
 from fairlead_agent.components.condition_monitor import ConditionMonitor
 from fairlead_agent.components.http_pools import Endpoint
-from fairlead_agent.components.node_status import parse_node_status
-from fairlead_agent.components.probes import HostProber
+from fairlead_agent.components.probes import HostProber, parse_node_status
 from fairlead_agent.host.paths import HostPaths
 from fairlead_agent.machine.outcomes import NodeStatus
 from fairlead_agent.machine.view import PersistentState

@@ -10,8 +10,8 @@ import pytest
 
 from fairlead_agent.host.mounts import parse_mountinfo
 from fairlead_agent.host.paths import HostPaths
+from fairlead_agent.inspection.host_inspection import find_missing_programs
 from fairlead_agent.inspection.kubelet_directories import KubeletLayerScanner, find_layers
-from fairlead_agent.inspection.programs import find_missing_programs
 from fairlead_agent.runtime.port import OverlayLayers
 from fairlead_wire.protocol.inspection import KubeletFolder
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
-from fairlead_agent.components.node_patches import complete_node_patch
+from fairlead_agent.components.objects import complete_node_patch
 from fairlead_wire.kubernetes.managed_keys import MANAGED_KEYS
 
 GPU = {"key": "dedicated", "value": "gpu", "effect": "NoExecute"}

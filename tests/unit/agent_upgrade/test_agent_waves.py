@@ -6,7 +6,7 @@ from dataclasses import replace
 
 import pytest
 
-from fairlead_controller.model.agents.upgrade import AgentUpgrade, NodeState, NodeUpgrade, UpgradeState
+from fairlead_controller.model.agent_upgrade import AgentUpgrade, NodeState, NodeUpgrade, UpgradeState
 from fairlead_controller.model.cluster_state import Cluster
 from fairlead_controller.model.node import Claim, Node, NodeRole
 from fairlead_controller.model.operation import OperationKind

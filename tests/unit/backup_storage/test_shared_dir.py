@@ -14,7 +14,7 @@ from fairlead_controller.backups.objects.store import read_bytes, write_bytes
 from fairlead_controller.images.fleet_images import BLOB_GRACE_SECONDS, StoredImages
 from fairlead_controller.images.tag_merge import TagMerge, TagVersion, merge_tags
 from fairlead_controller.model.backups.s3_settings import S3Settings
-from fairlead_controller.model.backups.shared_storage import describe_unshared_storage
+from fairlead_controller.plan.status.controllers import describe_unshared_storage
 from fairlead_controller.process.shared_dir import find_shared_dir, open_shared_dir, take_over_shared_dir
 from fairlead_testing.images.fleet_images import build_small_image, iter_chunks, upload_image
 from fairlead_wire.errors import Invalid, Refused, Unreachable

@@ -12,6 +12,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from fairlead_cli import main
+from fairlead_cli.docker.attach_stream import DetachKeyScanner
 from fairlead_cli.docker.command import TAKES_VALUE, split_arguments
 from fairlead_cli.docker.container_spec import (
     add_default_tag,
@@ -21,7 +22,6 @@ from fairlead_cli.docker.container_spec import (
     parse_labels,
     parse_memory_size,
 )
-from fairlead_cli.docker.detach_keys import DetachKeyScanner
 from fairlead_cli.docker.files.build_context import BuildContext, rechunk_bytes, stream_context_archive
 from fairlead_cli.docker.files.build_source import load_build_source
 from fairlead_cli.docker.files.dockerfile import find_buildkit_features

@@ -6,7 +6,7 @@ import asyncio
 
 import pytest
 
-from fairlead_controller.dispatch.relay_buffer import MAX_FRAMES, FrameBuffer
+from fairlead_controller.dispatch.relay_pipe import MAX_FRAMES, FrameBuffer
 from fairlead_wire.errors import Unreachable
 
 

@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 
 from fairlead_cli.builder import option_schemas
-from fairlead_cli.builder.help_text import parse_feature_gates, parse_flags
+from fairlead_cli.builder.option_schemas import parse_feature_gates, parse_flags
 from fairlead_cli.builder.recipe import load_recipes
 from fairlead_cli.images import archive
 from fairlead_cli.images.errors import ImageError

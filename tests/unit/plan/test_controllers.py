@@ -6,7 +6,7 @@ from dataclasses import replace
 
 import pytest
 
-from fairlead_controller.model.controllers.status import ControllerRecord, ControllerRole, HighAvailabilityStatus
+from fairlead_controller.model.controllers import ControllerRecord, ControllerRole, HighAvailabilityStatus
 from fairlead_controller.plan.status import controllers
 from fairlead_controller.plan.status.controllers import (
     FORGET_AFTER_SECONDS,

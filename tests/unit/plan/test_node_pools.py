@@ -11,8 +11,7 @@ import pytest
 from fairlead_controller.model.edition import Edition
 from fairlead_controller.model.move import MoveAction
 from fairlead_controller.model.node import NodeRole
-from fairlead_controller.model.pools.membership import find_pool_name, get_max_unavailable
-from fairlead_controller.model.pools.node_metadata import POOL_LABEL, ZONE_LABEL
+from fairlead_controller.model.pools import POOL_LABEL, ZONE_LABEL, find_pool_name, get_max_unavailable
 from fairlead_controller.plan.desired.components.kubelet import CONFIG_PATH, TAINTS_PATH
 from fairlead_controller.plan.desired.objects import CONTROL_PLANE_TAINT
 from fairlead_controller.plan.desired.pool_settings import merge_kubelet_options

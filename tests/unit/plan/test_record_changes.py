@@ -11,7 +11,7 @@ from fairlead_controller.model.move import MoveAction
 from fairlead_controller.plan.desired import assignments
 from fairlead_controller.plan.desired.components import coredns
 from fairlead_controller.plan.desired.connectivity_checks import CONFIGURATION
-from fairlead_controller.plan.desired.zone_sources import list_zone_only_paths
+from fairlead_controller.plan.desired.context import list_zone_only_paths
 from fairlead_testing.planner.world import FILES, ZONE, World, build_cluster, build_node
 from fairlead_wire.protocol.assignment import Assignment, FileSpec, compute_increment
 from fairlead_wire.protocol.component_files import ZONES_DIRECTORY, get_files_directory

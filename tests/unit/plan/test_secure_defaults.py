@@ -9,7 +9,7 @@ from typing import Any
 
 import pytest
 
-from fairlead_controller.api.actions.security.agent_support import check_security_support
+from fairlead_controller.api.actions.agent_support import check_security_support
 from fairlead_controller.model.security.settings import NO_SECURITY, resolve_security
 from fairlead_controller.plan.impact.security import list_security_notes
 from fairlead_controller.spec.parse import parse_spec

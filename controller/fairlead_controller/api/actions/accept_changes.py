@@ -9,8 +9,8 @@ from functools import partial
 from fairlead_controller.api import mutations
 from fairlead_controller.api.access import CallContext, current_call
 from fairlead_controller.api.actions.cluster_lookup import read_cluster, require_active_cluster
+from fairlead_controller.api.actions.encryption_changes import apply_encryption_setting
 from fairlead_controller.api.actions.planning import Plan
-from fairlead_controller.api.actions.security.encryption_changes import apply_encryption_setting
 from fairlead_controller.api.dependencies import ApiDependencies
 from fairlead_controller.api.views.assessment import find_current_operation, find_rolling_operation
 from fairlead_controller.model.cluster_state import Cluster, ClusterPhase

@@ -3,10 +3,11 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from functools import partial
 
 from fairlead.agent.v1 import session_pb2
+from fairlead_controller.api.actions.cluster_lookup import read_cluster
 from fairlead_controller.api.dependencies import ApiDependencies
-from fairlead_controller.api.resource_names import CLUSTERS, build_not_found_error
 from fairlead_controller.api.views.cluster_status import list_cluster_nodes
 from fairlead_controller.model.node import Node, NodeRole
 from fairlead_controller.plan.observations import get_task_status
@@ -18,9 +19,7 @@ RETRY_HINT = "Run `fairlead node ls` to check the nodes, and try again when a co
 
 async def list_control_plane_nodes(deps: ApiDependencies, cluster: str, component: str) -> Sequence[Node]:
     """Return a cluster's control plane nodes, those with a healthy `component` first. Raises `Missing`."""
-    stored_cluster = await deps.store.read(lambda repositories: repositories.clusters.get(cluster))
-    if stored_cluster is None:
-        raise build_not_found_error(CLUSTERS, cluster)
+    stored_cluster = await deps.store.read(partial(read_cluster, name=cluster))
     state = await deps.reconciler.read_state(stored_cluster)
 
     def is_unhealthy(node: Node) -> bool:

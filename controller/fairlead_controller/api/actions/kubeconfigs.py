@@ -10,7 +10,7 @@ from cryptography.hazmat.primitives import hashes
 from fairlead.api.v1 import clusters_pb2, kubeconfigs_pb2
 from fairlead_controller.api import mutations
 from fairlead_controller.api.access import current_call, get_caller
-from fairlead_controller.api.actions.security.kubernetes_identity import KubernetesIdentity, choose_identity
+from fairlead_controller.api.actions.kubernetes_identity import KubernetesIdentity, choose_identity
 from fairlead_controller.api.dependencies import ApiDependencies
 from fairlead_controller.api.views.messages import to_timestamp
 from fairlead_controller.model.cluster_state import Cluster

@@ -6,10 +6,13 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
 from itertools import takewhile
 
+from fairlead_controller.api.actions.agent_support import (
+    check_pool_support,
+    check_security_support,
+    supports_secure_defaults,
+)
 from fairlead_controller.api.actions.cluster_lookup import require_active_cluster
-from fairlead_controller.api.actions.pools.agent_support import check_pool_support
-from fairlead_controller.api.actions.security.agent_support import check_security_support, supports_secure_defaults
-from fairlead_controller.api.actions.security.encryption_changes import preview_encryption
+from fairlead_controller.api.actions.encryption_changes import preview_encryption
 from fairlead_controller.api.dependencies import ApiDependencies
 from fairlead_controller.model.addons import get_enabled_addons, has_always_pull_images
 from fairlead_controller.model.cluster_spec import ClusterSpec

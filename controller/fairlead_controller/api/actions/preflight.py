@@ -22,7 +22,7 @@ from fairlead_controller.model.addons import (
 from fairlead_controller.model.cluster_spec import Network
 from fairlead_controller.model.cluster_state import Cluster
 from fairlead_controller.model.node import Fleet, Node, NodeRole
-from fairlead_controller.model.pools.membership import find_pool_name
+from fairlead_controller.model.pools import find_pool_name
 from fairlead_controller.model.preflight import Finding, InspectionResult
 from fairlead_controller.offload import run_planner, run_sized
 from fairlead_controller.plan.addresses import get_load_balancer_ranges

@@ -16,7 +16,7 @@ from fairlead_controller.api.resource_names import (
     format_resource_name,
     parse_resource_name,
 )
-from fairlead_controller.model.agents.upgrade import AgentBuild, AgentUpgrade, NodeState, UpgradeState
+from fairlead_controller.model.agent_upgrade import AgentBuild, AgentUpgrade, NodeState, UpgradeState
 from fairlead_controller.model.node import Node
 from fairlead_controller.plan.operations.conflicts import Request, check_conflicts
 from fairlead_controller.plan.rollout import agent_waves

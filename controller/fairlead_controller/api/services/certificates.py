@@ -2,14 +2,16 @@
 
 from __future__ import annotations
 
+from functools import partial
 from typing import Any
 
 from fairlead.api.v1 import certificates_pb2 as pb
 from fairlead.api.v1 import certificates_pb2_grpc
+from fairlead_controller.api.actions.cluster_lookup import read_cluster
 from fairlead_controller.api.actions.rotation.rotator import approve_rotation, find_current_dependents, rotate_keys
 from fairlead_controller.api.dependencies import ApiDependencies
 from fairlead_controller.api.pagination import paginate
-from fairlead_controller.api.resource_names import CLUSTERS, OPERATIONS, build_not_found_error, parse_resource_name
+from fairlead_controller.api.resource_names import CLUSTERS, OPERATIONS, parse_resource_name
 from fairlead_controller.api.services.operations import load_operation_message
 from fairlead_controller.api.views.certificates import build_certificate_message, build_key_messages
 from fairlead_controller.plan.status.keys.inventory import NodeCertificate, list_node_certificates
@@ -24,9 +26,7 @@ class CertificateService(certificates_pb2_grpc.CertificateServiceServicer):
     async def ListCertificates(self, request: pb.ListCertificatesRequest, context: Any) -> pb.ListCertificatesResponse:
         """Return a cluster's CAs and keys, and one page of its nodes' certificates."""
         name = parse_resource_name(CLUSTERS, request.cluster, "cluster")
-        cluster = await self._deps.store.read(lambda repositories: repositories.clusters.get(name))
-        if cluster is None:
-            raise build_not_found_error(CLUSTERS, name)
+        cluster = await self._deps.store.read(partial(read_cluster, name=name))
         state, now = await self._deps.reconciler.read_state(cluster), self._deps.clock.now()
         certificates = sorted(list_node_certificates(state), key=_get_sort_key)
         page, token = paginate(certificates, _get_sort_key, "certificates", request.page_size, request.page_token)

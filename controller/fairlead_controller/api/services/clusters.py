@@ -13,6 +13,7 @@ from fairlead_controller.api import mutations
 from fairlead_controller.api.access import get_caller
 from fairlead_controller.api.actions import preflight
 from fairlead_controller.api.actions.accept_changes import AcceptedChange, ChangeAcceptor, notify_accepted
+from fairlead_controller.api.actions.cluster_lookup import read_cluster
 from fairlead_controller.api.actions.kubeconfigs import issue_kubeconfig
 from fairlead_controller.api.actions.pausing import set_rollout_paused
 from fairlead_controller.api.actions.plan_impact import build_plan_impact_message, find_impacts
@@ -188,10 +189,7 @@ class ClusterService(clusters_pb2_grpc.ClusterServiceServicer):
 
     async def _require_cluster(self, name: str) -> Cluster:
         """Return the stored cluster with this name. Raises `Missing`."""
-        cluster = await self._deps.store.read(lambda repositories: repositories.clusters.get(name))
-        if cluster is None:
-            raise build_not_found_error(CLUSTERS, name)
-        return cluster
+        return await self._deps.store.read(partial(read_cluster, name=name))
 
     async def _build_cluster_message(self, cluster: Cluster) -> clusters_pb2.Cluster:
         view = await load_cluster_view(self._deps, cluster)

@@ -11,7 +11,7 @@ from fairlead.api.v1 import fleet_ca_pb2 as pb
 from fairlead.api.v1 import fleet_ca_pb2_grpc
 from fairlead_controller.api import mutations
 from fairlead_controller.api.access import get_caller
-from fairlead_controller.api.actions.security import fleet_ca as actions
+from fairlead_controller.api.actions import fleet_ca as actions
 from fairlead_controller.api.dependencies import ApiDependencies
 from fairlead_controller.api.resource_names import (
     NODES,

@@ -8,7 +8,7 @@ from fairlead.api.v1 import kubeconfigs_pb2 as pb
 from fairlead.api.v1 import kubeconfigs_pb2_grpc
 from fairlead_controller.api.access import current_call, get_caller
 from fairlead_controller.api.actions import kubeconfigs
-from fairlead_controller.api.actions.security.kubernetes_identity import KubernetesIdentity, choose_identity
+from fairlead_controller.api.actions.kubernetes_identity import KubernetesIdentity, choose_identity
 from fairlead_controller.api.authorization import AUDIT_TOPIC
 from fairlead_controller.api.dependencies import ApiDependencies
 from fairlead_controller.api.pagination import paginate

@@ -14,10 +14,10 @@ from fairlead_controller.api.access import get_caller
 from fairlead_controller.api.actions import remove_node, replace_node
 from fairlead_controller.api.actions.drain_node import NodeDrainer
 from fairlead_controller.api.actions.forget_node import NodeForgetter, describe_forget_effects
+from fairlead_controller.api.actions.label_node import NodeLabeler
 from fairlead_controller.api.actions.node_approval import JoinApprover
 from fairlead_controller.api.actions.node_checks import check_nodes
 from fairlead_controller.api.actions.node_impact import QUERY_TIMEOUT_SECONDS, build_impact_message, inspect_departure
-from fairlead_controller.api.actions.pools.label_node import NodeLabeler
 from fairlead_controller.api.actions.preflight import build_finding_message
 from fairlead_controller.api.actions.remove_node import NodeRemover
 from fairlead_controller.api.actions.replace_node import NodeReplacer
@@ -30,7 +30,7 @@ from fairlead_controller.api.views.cluster_status import compute_node_healths, r
 from fairlead_controller.api.views.messages import build_concern_message, build_node_message, to_timestamp
 from fairlead_controller.model.cluster_state import Cluster
 from fairlead_controller.model.node import Claim, Node, NodeRole
-from fairlead_controller.model.pools.membership import find_claimed_pool
+from fairlead_controller.model.pools import find_claimed_pool
 from fairlead_controller.plan.desired.eviction import (
     DEFAULT_THRESHOLDS,
     find_eviction_thresholds,

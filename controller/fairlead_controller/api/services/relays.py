@@ -4,12 +4,14 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import AsyncIterator
+from functools import partial
 from typing import Any
 
 from fairlead.api.v1 import relays_pb2, relays_pb2_grpc
 from fairlead_controller.api import mutations
+from fairlead_controller.api.actions.cluster_lookup import read_cluster
 from fairlead_controller.api.dependencies import ApiDependencies
-from fairlead_controller.api.resource_names import CLUSTERS, build_not_found_error, parse_resource_name
+from fairlead_controller.api.resource_names import CLUSTERS, parse_resource_name
 from fairlead_controller.api.views.cluster_status import list_cluster_nodes
 from fairlead_controller.model.node import Node, NodeRole
 from fairlead_controller.ports import RelayPipe
@@ -64,9 +66,7 @@ class RelayService(relays_pb2_grpc.RelayServiceServicer):
         )
 
     async def _list_connected_control_planes(self, cluster: str) -> list[Node]:
-        stored_cluster = await self._deps.store.read(lambda repositories: repositories.clusters.get(cluster))
-        if stored_cluster is None:
-            raise build_not_found_error(CLUSTERS, cluster)
+        stored_cluster = await self._deps.store.read(partial(read_cluster, name=cluster))
         state = await self._deps.reconciler.read_state(stored_cluster)
         reachable = self._deps.sessions.get_connected_ids()
         return [

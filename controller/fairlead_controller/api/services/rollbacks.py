@@ -13,9 +13,8 @@ from fairlead_controller.api.actions import preflight
 from fairlead_controller.api.actions.accept_changes import AcceptedChange, ChangeAcceptor, notify_accepted
 from fairlead_controller.api.actions.plan_impact import find_impacts
 from fairlead_controller.api.actions.planning import Plan, compute_plan
-from fairlead_controller.api.actions.rollback.builds import check_builds_exist
 from fairlead_controller.api.actions.rollback.preview import build_preview, compute_rollback_pin
-from fairlead_controller.api.actions.rollback.targets import read_target
+from fairlead_controller.api.actions.rollback.targets import check_builds_exist, read_target
 from fairlead_controller.api.actions.rotation.undo import undo_rotation
 from fairlead_controller.api.dependencies import ApiDependencies
 from fairlead_controller.api.resource_names import CLUSTERS, parse_resource_name

@@ -14,8 +14,8 @@ from fairlead.api.v1 import people_pb2 as pb
 from fairlead.api.v1 import people_pb2_grpc
 from fairlead_controller.api import mutations
 from fairlead_controller.api.access import get_caller
+from fairlead_controller.api.actions.join_tokens import revoke_join_tokens
 from fairlead_controller.api.actions.kubeconfigs import SHORT_TTL_SECONDS
-from fairlead_controller.api.actions.security.join_tokens import revoke_join_tokens
 from fairlead_controller.api.authorization import AUDIT_TOPIC
 from fairlead_controller.api.dependencies import ApiDependencies
 from fairlead_controller.api.pagination import paginate

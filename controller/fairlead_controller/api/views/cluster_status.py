@@ -3,15 +3,15 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass
 from typing import TypeAlias
 
 from fairlead.api.v1 import clusters_pb2, nodes_pb2, operations_pb2
+from fairlead.api.v1.cluster_security_pb2 import SecuritySummary
 from fairlead_controller.api.dependencies import ApiDependencies
-from fairlead_controller.api.resource_names import CLUSTERS, format_resource_name
+from fairlead_controller.api.resource_names import CLUSTERS, SNAPSHOTS, format_resource_name
 from fairlead_controller.api.views.assessment import ClusterAssessment, assess_cluster, find_phased_operation
-from fairlead_controller.api.views.backup_status import build_backup_summary
 from fairlead_controller.api.views.messages import (
     SHORT_HASH_LENGTH,
     build_concern_message,
@@ -19,16 +19,21 @@ from fairlead_controller.api.views.messages import (
     to_timestamp,
 )
 from fairlead_controller.api.views.phases import add_phases, add_rolling_phases
-from fairlead_controller.api.views.security_summary import build_security_summary
+from fairlead_controller.model.backups.snapshot import BackupStatus, CopyLocation
 from fairlead_controller.model.cluster_state import Cluster, ClusterPhase, ClusterState, NodeObservations
 from fairlead_controller.model.concern import Concern
 from fairlead_controller.model.node import Claim, Node, NodeRole
 from fairlead_controller.model.operation import Operation, OperationState
+from fairlead_controller.model.security.settings import resolve_security
 from fairlead_controller.plan.memo import ClusterMemo, with_pauses
 from fairlead_controller.plan.observations import NOT_OBSERVED, ObservedStatus, get_check_status, get_task_status
 from fairlead_controller.plan.status.addon_health import compute_addon_statuses
 from fairlead_controller.plan.status.api_endpoints import list_api_endpoints
-from fairlead_controller.plan.status.backup_concerns import list_backup_concerns
+from fairlead_controller.plan.status.backup_concerns import (
+    find_failed_verification,
+    find_newest_verified,
+    list_backup_concerns,
+)
 from fairlead_controller.store.port import Revision
 from fairlead_wire.display.component_counts import UNKNOWN
 from fairlead_wire.protocol.assignment import Assignment, Observation, Subject
@@ -225,3 +230,40 @@ def _compute_node_health(assignment: Assignment | None, observed: NodeObservatio
 
 
 _NODE_HEALTH = ClusterMemo(_compute_node_health)
+
+
+def build_backup_summary(cluster: str, status: BackupStatus, concerns: Iterable[Concern]) -> clusters_pb2.BackupSummary:
+    """Build the API message that summarizes a cluster's available snapshots, its schedule and its warnings."""
+    snapshots, verified = status.snapshots, find_newest_verified(status.snapshots)
+    locations = [{copy.location for copy in record.copies} for record in snapshots]
+    return clusters_pb2.BackupSummary(
+        interval_seconds=round(status.interval_seconds),
+        next_snapshot_time=to_timestamp(status.next_at),
+        snapshots=len(snapshots),
+        last_snapshot=format_resource_name(SNAPSHOTS, snapshots[0].name if snapshots else ""),
+        last_verified_snapshot_time=to_timestamp(verified.created_at if verified else 0),
+        verification_failed=find_failed_verification(snapshots) is not None,
+        copies={location.value: sum(location in stored for stored in locations) for location in CopyLocation},
+        failing_steps=[failure.step.value for failure in status.failures],
+        concerns=[build_concern_message(concern, cluster) for concern in concerns],
+    )
+
+
+def build_security_summary(cluster: Cluster) -> SecuritySummary:
+    """Build the summary of the security settings that apply to a cluster's revision."""
+    settings = resolve_security(cluster)
+    if not settings.has_defaults:
+        return SecuritySummary()
+    levels = settings.pod_security
+    return SecuritySummary(
+        profile="cis" if settings.is_cis else "default",
+        secrets_encryption=settings.encrypts_secrets,
+        audit_log=settings.audit is not None,
+        anonymous_restricted=settings.restricts_anonymous,
+        max_token_hours=settings.max_token_hours,
+        modern_ciphers=settings.has_modern_ciphers,
+        non_root_etcd=settings.runs_etcd_as_non_root,
+        pod_security_enforce=levels.enforce if levels else "",
+        pod_security_warn=levels.warn if levels else "",
+        oidc_issuer_url=settings.oidc.issuer_url if settings.oidc else "",
+    )

@@ -1,4 +1,4 @@
-"""Builds the Prometheus metrics of the leader, the standbys, the database and the event loop."""
+"""The metrics about the controllers and the fleet CA."""
 
 from __future__ import annotations
 
@@ -7,8 +7,12 @@ from collections.abc import Iterator
 from prometheus_client import Metric
 from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily
 
+from fairlead_controller.api.dependencies import ApiDependencies
+from fairlead_controller.api.views.fleet_ca import read_fleet_ca_summary
 from fairlead_controller.loop_lag import LoopLagMonitor
-from fairlead_controller.model.controllers.status import ControllerRole, HighAvailabilityStatus
+from fairlead_controller.model.controllers import ControllerRole, HighAvailabilityStatus
+from fairlead_wire.display.fleet_ca import format_phase, is_rotating
+from fairlead_wire.display.formatting import to_epoch_seconds
 
 
 def collect_availability_metrics(status: HighAvailabilityStatus) -> Iterator[Metric]:
@@ -52,5 +56,30 @@ def collect_loop_metrics(monitor: LoopLagMonitor) -> list[Metric]:
             "fairlead_controller_event_loop_stalls_total",
             "Number of times that heartbeats and API calls waited for more than a second.",
             monitor.stalls,
+        ),
+    ]
+
+
+async def collect_fleet_ca_metrics(deps: ApiDependencies) -> list[Metric]:
+    """Return the expiry of the fleet CA, the phase of its rotation, and the number of dependents."""
+    ca = await deps.store.read(lambda repositories: read_fleet_ca_summary(repositories, deps.clock.now()))
+    phase = GaugeMetricFamily(
+        "fairlead_fleet_ca_rotation_phase",
+        "1 for the current phase of an unfinished fleet CA rotation. Absent if there is none.",
+        labels=["phase", "state"],
+    )
+    if is_rotating(ca):
+        phase.add_metric([format_phase(ca.rotation), "paused" if ca.rotation.paused else "running"], 1)
+    return [
+        GaugeMetricFamily(
+            "fairlead_fleet_ca_expiry_timestamp_seconds",
+            "Unix time at which the fleet CA expires.",
+            to_epoch_seconds(ca.expire_time),
+        ),
+        phase,
+        GaugeMetricFamily(
+            "fairlead_fleet_ca_dependents",
+            "Number of nodes, users, join tokens and invitations that depend on the CA that the latest rotation drops.",
+            ca.rotation.dependent_count,
         ),
     ]

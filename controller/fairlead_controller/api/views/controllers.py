@@ -7,10 +7,13 @@ from collections.abc import Sequence
 from fairlead.api.v1 import controllers_pb2 as pb
 from fairlead_controller.api.dependencies import ApiDependencies
 from fairlead_controller.api.views.messages import build_concern_message, to_timestamp
-from fairlead_controller.model.backups.shared_storage import describe_unshared_storage
 from fairlead_controller.model.concern import Concern
-from fairlead_controller.model.controllers.status import ControllerRecord, ControllerRole
-from fairlead_controller.plan.status.controllers import SHARED_STORAGE, list_availability_concerns
+from fairlead_controller.model.controllers import ControllerRecord, ControllerRole
+from fairlead_controller.plan.status.controllers import (
+    SHARED_STORAGE,
+    describe_unshared_storage,
+    list_availability_concerns,
+)
 
 _ROLES = {
     ControllerRole.LEADER: pb.CONTROLLER_ROLE_LEADER,

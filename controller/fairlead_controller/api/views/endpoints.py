@@ -10,14 +10,14 @@ from urllib.parse import urlsplit
 
 from fairlead.api.v1 import endpoints_pb2 as pb
 from fairlead_controller.api.resource_names import NODES, format_resource_name
-from fairlead_controller.model.agents.endpoints import (
+from fairlead_controller.model.fleet import FleetRecord
+from fairlead_controller.model.node import Node
+from fairlead_controller.model.node_endpoints import (
     AgentEndpoints,
     NodeEndpointState,
     assess_connected_agent,
     assess_offline_agent,
 )
-from fairlead_controller.model.fleet import FleetRecord
-from fairlead_controller.model.node import Node
 from fairlead_controller.store.port import Repositories
 from fairlead_wire.protocol.endpoints import ENDPOINTS_METADATA, ENROLLMENT_METADATA, FORMER_METADATA
 from fairlead_wire.protocol.facts import Capability

@@ -20,7 +20,7 @@ from fairlead_controller.model.cluster_state import ClusterState
 from fairlead_controller.model.concern import Concern
 from fairlead_controller.model.node import Claim, Node
 from fairlead_controller.model.operation import Operation, OperationState
-from fairlead_controller.model.pools.membership import find_claimed_pool
+from fairlead_controller.model.pools import find_claimed_pool
 from fairlead_controller.offload import run_planner, run_sized
 from fairlead_controller.plan.desired.eviction import (
     DEFAULT_THRESHOLDS,

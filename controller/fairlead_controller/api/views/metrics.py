@@ -16,9 +16,12 @@ from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily
 from fairlead.api.v1 import clusters_pb2, concerns_pb2, nodes_pb2
 from fairlead_controller.api.access import get_caller
 from fairlead_controller.api.dependencies import ApiDependencies
-from fairlead_controller.api.views.controller_metrics import collect_availability_metrics, collect_loop_metrics
-from fairlead_controller.api.views.fleet_ca_metrics import collect_fleet_ca_metrics
-from fairlead_controller.model.agents.upgrade import AgentUpgrade, NodeState
+from fairlead_controller.api.views.controller_metrics import (
+    collect_availability_metrics,
+    collect_fleet_ca_metrics,
+    collect_loop_metrics,
+)
+from fairlead_controller.model.agent_upgrade import AgentUpgrade, NodeState
 from fairlead_controller.model.backups.snapshot import BackupStep, CopyLocation
 from fairlead_controller.model.disk_usage import ControllerBackupStatus, ControllerDisk
 from fairlead_controller.offload import run_sized

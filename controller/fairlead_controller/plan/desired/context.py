@@ -13,12 +13,10 @@ from fairlead_controller.model.cluster_spec import ClusterSpec, ComponentOptions
 from fairlead_controller.model.cluster_state import Cluster, ClusterPki
 from fairlead_controller.model.edition import Edition
 from fairlead_controller.model.node import NO_ETCD_MEMBER, Claim, EtcdBootstrap, Node, NodeRole
-from fairlead_controller.model.pools.membership import DEFAULT_POOL, find_pool_name, is_dedicated_pool
-from fairlead_controller.model.pools.node_metadata import find_zone
+from fairlead_controller.model.pools import DEFAULT_POOL, find_pool_name, find_zone, is_dedicated_pool
 from fairlead_controller.model.rolling_operation import RollingKind
 from fairlead_controller.plan import addresses, catalog
 from fairlead_controller.plan.desired.image_pins import resolve_addon_image, resolve_node_image
-from fairlead_controller.plan.desired.zone_sources import list_zone_only_paths
 from fairlead_controller.plan.rolling_tables import AWAIT_FINALIZE, find_open_upgrade, get_emulated_versions
 from fairlead_wire.kubernetes.manifest_paths import is_under
 from fairlead_wire.protocol.facts import Facts
@@ -221,3 +219,14 @@ def _list_manifest_only_paths(cluster: Cluster, other_sections: str) -> frozense
     entries = [entry.path for entry in cluster.spec.spec.manifest_entries]
     paths = (path for path in cluster.files if any(is_under(path, entry) for entry in entries))
     return frozenset(path for path in paths if to_canonical_json(path) not in other_sections)
+
+
+def list_zone_only_paths(cluster: Cluster) -> frozenset[str]:
+    """Return the paths of the spec's files that nothing but a DNS zone uses.
+
+    Only `zones.apply_zones` depends on their content. A zone file is never a manifest.
+    """
+    config = cluster.spec.spec
+    sections = (config.components, *(pool.components for pool in config.pools.values()))
+    others = {source for section in sections for options in section.values() for source in options.files.values()}
+    return frozenset(config.dns.zones.values()) - others

@@ -17,13 +17,14 @@ from typing import Any
 from fairlead_controller.model.addons import RUNTIME_CLASSES
 from fairlead_controller.model.cluster_spec import NAME_PATTERN
 from fairlead_controller.model.cluster_state import Cluster
+from fairlead_controller.model.edition import Edition
 from fairlead_controller.model.node import Node
-from fairlead_controller.model.pools.node_metadata import build_node_labels
+from fairlead_controller.model.pools import build_node_labels
 from fairlead_controller.plan import addresses
 from fairlead_controller.plan.desired import certificates
+from fairlead_controller.plan.desired.certificates import READERS
 from fairlead_controller.plan.desired.context import ClusterContext, NodeContext
 from fairlead_controller.plan.desired.pool_settings import build_pool_taints
-from fairlead_controller.plan.desired.read_only_access import build_reader_objects
 from fairlead_controller.plan.k8s_objects import (
     READ_VERBS,
     Document,
@@ -39,6 +40,21 @@ from fairlead_wire.kubernetes.managed_keys import MANAGED_KEYS, ManagedKeys
 from fairlead_wire.protocol import draining
 from fairlead_wire.protocol.assignment import Assignment, ObjectSpec, Removal, RemovalKind
 from fairlead_wire.protocol.task import to_canonical_json
+
+_CLUSTER_RESOURCES = {
+    "": "nodes persistentvolumes",
+    "apiextensions.k8s.io": "customresourcedefinitions",
+    "apiregistration.k8s.io": "apiservices",
+    "metrics.k8s.io": "nodes pods",
+    "networking.k8s.io": "ingressclasses",
+    "node.k8s.io": "runtimeclasses",
+    "scheduling.k8s.io": "priorityclasses",
+    "storage.k8s.io": "csidrivers csinodes storageclasses volumeattachments",
+}
+"""The resources that readers can read in addition to the `view` role, by API group.
+
+`nodes/proxy` must never be listed, because its `get` verb allows running commands in containers.
+"""
 
 CONTROL_PLANE_LABEL = "node-role.kubernetes.io/control-plane"
 PATCH_PREFIX = "patch/"
@@ -180,3 +196,12 @@ def _build_node_patch(node: NodeContext, runtimes: tuple[str, ...]) -> ObjectSpe
     return ObjectSpec.from_manifest(
         f"{PATCH_PREFIX}node/{node.name}", f"/api/v1/nodes/{node.name}", to_canonical_json(manifest)
     )
+
+
+def build_reader_objects(edition: Edition) -> tuple[Document, ...]:
+    """Build the role and bindings of the readers group. The built-in `view` role excludes Secrets."""
+    if edition < Edition.ACCESS_AND_ROTATION:
+        return ()
+    readers = build_subject(READERS, "Group")
+    rules = (build_rule(READ_VERBS, resources, group) for group, resources in _CLUSTER_RESOURCES.items())
+    return build_binding(f"{READERS}:view", "view", readers), *build_role_and_binding(READERS, readers, *rules)

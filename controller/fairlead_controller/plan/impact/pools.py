@@ -10,8 +10,15 @@ from fairlead_controller.model.cluster_spec import Taint
 from fairlead_controller.model.cluster_state import Cluster
 from fairlead_controller.model.impact import Impact, ImpactKind
 from fairlead_controller.model.node import Fleet, Node, NodeRole
-from fairlead_controller.model.pools.membership import DEFAULT_POOL, find_pool_name, list_matching_pools
-from fairlead_controller.model.pools.node_metadata import POOL_LABEL, build_node_labels, find_zone, get_pool_taints
+from fairlead_controller.model.pools import (
+    DEFAULT_POOL,
+    POOL_LABEL,
+    build_node_labels,
+    find_pool_name,
+    find_zone,
+    get_pool_taints,
+    list_matching_pools,
+)
 from fairlead_controller.plan.formatting import join_names
 from fairlead_controller.plan.placement.nodes import place_nodes
 

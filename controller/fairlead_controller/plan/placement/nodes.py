@@ -14,7 +14,7 @@ from fairlead_controller.model.addons import read_addon_switches
 from fairlead_controller.model.cluster_spec import ControlPlane
 from fairlead_controller.model.cluster_state import Cluster, ClusterPhase
 from fairlead_controller.model.node import NO_ETCD_MEMBER, Claim, EtcdBootstrap, Fleet, Node, NodeRecovery, NodeRole
-from fairlead_controller.model.pools.membership import find_pool_name
+from fairlead_controller.model.pools import find_pool_name
 from fairlead_controller.model.security.settings import resolve_security
 from fairlead_controller.plan import addresses, catalog
 from fairlead_controller.plan.formatting import join_names

@@ -7,7 +7,7 @@ from dataclasses import dataclass, replace
 
 from fairlead_controller.model.cluster_state import Cluster, ClusterPhase
 from fairlead_controller.model.node import Fleet, Node, NodeRole
-from fairlead_controller.model.pools.membership import find_pool_name
+from fairlead_controller.model.pools import find_pool_name
 from fairlead_controller.plan.placement.nodes import place_nodes, select_roles
 
 

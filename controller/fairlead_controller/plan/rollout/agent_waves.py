@@ -9,7 +9,7 @@ from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from math import ceil
 
-from fairlead_controller.model.agents.upgrade import AgentBuild, AgentUpgrade, NodeState, NodeUpgrade, UpgradeState
+from fairlead_controller.model.agent_upgrade import AgentBuild, AgentUpgrade, NodeState, NodeUpgrade, UpgradeState
 from fairlead_controller.model.cluster_state import Cluster
 from fairlead_controller.model.node import Claim, Node, NodeRole
 from fairlead_wire.protocol.facts import Capability

@@ -20,7 +20,7 @@ from math import ceil
 from fairlead_controller.model.cluster_state import ClusterState, NodeObservations
 from fairlead_controller.model.move import Move, MoveAction
 from fairlead_controller.model.node import Node, NodeRole
-from fairlead_controller.model.pools.membership import DEFAULT_POOL, find_pool_name, get_max_unavailable
+from fairlead_controller.model.pools import DEFAULT_POOL, find_pool_name, get_max_unavailable
 from fairlead_controller.plan import catalog
 from fairlead_controller.plan.memo import ClusterMemo
 from fairlead_controller.plan.observations import ObservedStatus, get_task_status

@@ -10,7 +10,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from fairlead_controller.model.cluster_state import ClusterState, NodeObservations
 from fairlead_controller.model.concern import Concern
 from fairlead_controller.model.node import NodeRole
-from fairlead_controller.model.pools.membership import find_pool_name, is_dedicated_pool
+from fairlead_controller.model.pools import find_pool_name, is_dedicated_pool
 from fairlead_controller.plan.catalog import APISERVER, KUBELET
 from fairlead_controller.plan.formatting import join_names
 from fairlead_controller.plan.memo import ClusterMemo

@@ -7,7 +7,7 @@ from collections.abc import Iterable
 from fairlead_controller.model.cluster_state import Cluster
 from fairlead_controller.model.explanation import Explanation, Fact
 from fairlead_controller.model.node import Node
-from fairlead_controller.model.pools.membership import find_pool_name
+from fairlead_controller.model.pools import find_pool_name
 from fairlead_controller.plan.placement.nodes import matches_labels
 from fairlead_controller.plan.status.concerns import UNREACHABLE_REMEDY
 

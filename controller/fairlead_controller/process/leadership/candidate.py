@@ -16,7 +16,7 @@ import structlog
 
 from fairlead_controller.background import BackgroundTasks
 from fairlead_controller.config import ServeConfig
-from fairlead_controller.model.controllers.status import ControllerRecord
+from fairlead_controller.model.controllers import ControllerRecord
 from fairlead_controller.model.event import Event
 from fairlead_controller.ports import Clock
 from fairlead_controller.process.leadership.directory import ControllerDirectory

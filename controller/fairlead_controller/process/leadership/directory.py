@@ -11,7 +11,7 @@ from typing import Protocol
 
 import structlog
 
-from fairlead_controller.model.controllers.status import (
+from fairlead_controller.model.controllers import (
     ControllerRecord,
     ControllerRole,
     ControllerSurvey,

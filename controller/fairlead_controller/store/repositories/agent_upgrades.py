@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from pydantic import TypeAdapter
 
-from fairlead_controller.model.agents.upgrade import AgentUpgrade
+from fairlead_controller.model.agent_upgrade import AgentUpgrade
 from fairlead_controller.store.repositories.base import Repository
 from fairlead_controller.store.tables import AgentUpgradeRow
 

@@ -14,7 +14,7 @@ from pathlib import Path
 from sqlalchemy import Connection, Engine, text
 from sqlalchemy.exc import SQLAlchemyError
 
-from fairlead_controller.model.controllers.status import ControllerRecord, ControllerRole, ControllerSurvey
+from fairlead_controller.model.controllers import ControllerRecord, ControllerRole, ControllerSurvey
 from fairlead_controller.store.repositories.lost_writes import CREATE_LOSS_TABLE, check_audit_position
 from fairlead_wire.errors import Unreachable
 

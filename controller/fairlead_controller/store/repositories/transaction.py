@@ -21,10 +21,10 @@ from fairlead_controller.store.repositories.nodes import SqlNodes
 from fairlead_controller.store.repositories.observations import SqlObservations
 from fairlead_controller.store.repositories.operations import SqlOperations
 from fairlead_controller.store.repositories.pending_nodes import SqlWaitingServers
-from fairlead_controller.store.repositories.settings.registries import SqlRegistries
-from fairlead_controller.store.repositories.settings.s3_settings import SqlS3Settings
-from fairlead_controller.store.repositories.settings.sso_settings import SqlSsoSettings
+from fairlead_controller.store.repositories.registries import SqlRegistries
+from fairlead_controller.store.repositories.s3_settings import SqlS3Settings
 from fairlead_controller.store.repositories.snapshots import SqlSnapshots
+from fairlead_controller.store.repositories.sso_settings import SqlSsoSettings
 from fairlead_controller.store.repositories.tokens import SqlTokens
 from fairlead_controller.store.repositories.users import SqlUsers, SqlWebSessions
 from fairlead_controller.store.table_cache import TableCache, TableCacheView

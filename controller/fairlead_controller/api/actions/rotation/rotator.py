@@ -8,8 +8,7 @@ from functools import partial
 from fairlead.api.v1 import certificates_pb2
 from fairlead_controller.api.actions.accept_changes import AcceptedChange, ChangeAcceptor
 from fairlead_controller.api.actions.cluster_lookup import require_active_cluster
-from fairlead_controller.api.actions.rotation.dependents import find_dependents
-from fairlead_controller.api.actions.rotation.preview import build_rotation_preview
+from fairlead_controller.api.actions.rotation.preview import build_rotation_preview, find_dependents
 from fairlead_controller.api.dependencies import ApiDependencies
 from fairlead_controller.api.resource_names import CLUSTERS, OPERATIONS, build_not_found_error, parse_resource_name
 from fairlead_controller.api.views.assessment import find_rolling_operation

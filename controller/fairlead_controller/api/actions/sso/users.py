@@ -7,7 +7,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, replace
 from typing import Any
 
-from fairlead_controller.api.actions.security.join_tokens import revoke_join_tokens
+from fairlead_controller.api.actions.join_tokens import revoke_join_tokens
 from fairlead_controller.model.security.sso import Grant, SsoSettings
 from fairlead_controller.model.user import User
 from fairlead_controller.pki.signing import MAX_NAME_LENGTH

@@ -1,12 +1,18 @@
-"""Derives a worker's node pool from its fleet labels. Control plane nodes are never in a pool."""
+"""Decides which pool a node belongs to, and which labels and taints its Node has."""
 
 from __future__ import annotations
 
 from collections.abc import Mapping
 
-from fairlead_controller.model.cluster_spec import DEFAULT_MAX_UNAVAILABLE, ClusterConfig
+from fairlead_controller.model.cluster_spec import DEFAULT_MAX_UNAVAILABLE, ClusterConfig, Taint
 from fairlead_controller.model.cluster_state import Cluster
+from fairlead_controller.model.edition import Edition
+from fairlead_controller.model.labels import is_valid_label
 from fairlead_controller.model.node import Claim, Node, NodeRole
+
+FLEET_ZONE_LABEL = "zone"
+ZONE_LABEL = "topology.kubernetes.io/zone"
+POOL_LABEL = "fairlead.dev/pool"
 
 DEFAULT_POOL = ""
 """The name of the pool that `spec.workers` selects."""
@@ -44,3 +50,20 @@ def get_max_unavailable(config: ClusterConfig, pool_name: str) -> str:
 def is_dedicated_pool(config: ClusterConfig, pool_name: str) -> bool:
     """Return whether a pool's taints keep pods without a toleration off its nodes."""
     return pool_name in config.pools and config.pools[pool_name].is_dedicated
+
+
+def find_zone(node: Node, edition: Edition) -> str:
+    """Return the value of `ZONE_LABEL` on a node's Kubernetes Node, or "" if Fairlead does not set the label."""
+    zone = node.get_label(FLEET_ZONE_LABEL) if edition >= Edition.NODE_POOLS else ""
+    return zone if zone and is_valid_label(ZONE_LABEL, zone) else ""
+
+
+def build_node_labels(config: ClusterConfig, pool_name: str, zone: str) -> dict[str, str]:
+    """Return the Kubernetes labels of a node in this pool and zone."""
+    labels = {**config.pools[pool_name].labels, POOL_LABEL: pool_name} if pool_name in config.pools else {}
+    return {**labels, ZONE_LABEL: zone} if zone else labels
+
+
+def get_pool_taints(config: ClusterConfig, pool_name: str) -> tuple[Taint, ...]:
+    """Return the taints of a pool's nodes. The default pool has none."""
+    return config.pools[pool_name].taints if pool_name in config.pools else ()

@@ -1,1 +1,0 @@
-"""The `fairlead agents` commands."""

@@ -1,1 +1,0 @@
-"""The commands that show and change the addresses of the controller."""

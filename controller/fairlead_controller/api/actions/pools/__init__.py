@@ -1,1 +1,0 @@
-"""Actions for node pools and the fleet labels that select their nodes."""

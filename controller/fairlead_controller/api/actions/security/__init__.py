@@ -1,1 +1,0 @@
-"""Actions on a cluster's security settings, certificates and keys."""

@@ -1,1 +1,0 @@
-"""Domain types of agent upgrades."""

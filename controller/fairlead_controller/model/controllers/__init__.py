@@ -1,1 +1,0 @@
-"""Domain types for the leader and the standby controllers."""

@@ -1,1 +1,0 @@
-"""Repositories of fleet-wide settings."""
