@@ -180,7 +180,11 @@ def _to_document(persistent: PersistentState) -> dict[str, Any]:
             if "capabilities" in task
         },
         "questions": assignment_json.pop("questions", []),
-        "actions": assignment_json.pop("actions", []),
+        # An older agent rejects even an empty unknown field.
+        "actions": [
+            {key: value for key, value in action.items() if value or key != "reconciliation"}
+            for action in assignment_json.pop("actions", [])
+        ],
         # `stopped` stays in the assignment. An older agent must refuse it, because it would start these components.
         "assignment": assignment_json,
         "fallbacks": {name: _fallback_to_document(item) for name, item in persistent.fallbacks.items()},

@@ -77,11 +77,13 @@ class ManifestApplier:
         desired, last = json.loads(spec.manifest), self._applied.get(spec.path)
         is_changed = last is None or last.manifest != spec.manifest
         needs_live = (
-            is_changed or desired["kind"] in ("PersistentVolume", "Job") or get_field(desired, "spec", "replicas")
+            is_changed
+            or desired["kind"] in ("PersistentVolume", "Job", "Pod")
+            or get_field(desired, "spec", "replicas")
         )
         live = await self._get_object(spec.path) if needs_live else None
         if live is not None:
-            desired = suspend_job(desired) if is_suspended_by_restore(live) else desired
+            desired = suspend_run(desired) if is_suspended_by_restore(live) else desired
             _check_reclaim_policy(live, desired)
             is_autoscaled = await self._is_autoscaled(live, desired)
             if is_autoscaled:
@@ -198,10 +200,15 @@ class ManifestApplier:
         return response
 
 
-def suspend_job(job: Object) -> dict[str, Any]:
-    """Return a Job's manifest or patch with the fields that suspend it after a restore."""
-    metadata = {**job.get("metadata", {}), "annotations": {**get_annotations(job), SUSPENDED_BY_RESTORE: "true"}}
-    return {**job, "metadata": metadata, "spec": {**job.get("spec", {}), "suspend": True}}
+def suspend_run(manifest: Object) -> dict[str, Any]:
+    """Return the manifest of a Job or a Pod, or the patch of a Job, with the fields that keep it from running."""
+    metadata = {
+        **manifest.get("metadata", {}),
+        "annotations": {**get_annotations(manifest), SUSPENDED_BY_RESTORE: "true"},
+    }
+    gates = [*get_list(manifest, "spec", "schedulingGates"), {"name": SUSPENDED_BY_RESTORE}]
+    fields: Object = {"schedulingGates": gates} if manifest.get("kind") == "Pod" else {"suspend": True}
+    return {**manifest, "metadata": metadata, "spec": {**manifest.get("spec", {}), **fields}}
 
 
 def _check_reclaim_policy(live: Object, desired: Object) -> None:

@@ -30,6 +30,7 @@ from fairlead_agent.machine.start_order import describe_start_blocker
 from fairlead_agent.machine.task_phase import TaskPhase, get_task_phase, is_job_finished
 from fairlead_agent.machine.view import PREVIOUS_SUFFIX, Moment, View, is_up
 from fairlead_agent.runtime.port import Container, ContainerStatus
+from fairlead_wire.protocol.actions import LOOPBACK_FLAG
 from fairlead_wire.protocol.facts import parse_version
 from fairlead_wire.protocol.task import OnChange, TaskKind, TaskSpec
 
@@ -101,6 +102,9 @@ def _handle_outdated(view: View, task: TaskSpec, now: Moment) -> Instruction | N
     if task.kind is TaskKind.JOB:
         return DiscardContainer(task.component, container.id, task.limits.stop_seconds) if view.online else None
     fallback = view.persistent.fallbacks.get(task.component)
+    if _must_not_return(container, fallback.task if fallback and fallback.hash == container.hash else None, task):
+        can_replace = task.image in view.images and not describe_missing_input(view, task)
+        return DiscardContainer(task.component, container.id, 0) if view.online and can_replace else None
     if fallback is not None and fallback.hash == container.hash and has_lost_registration(view, container):
         loaded_fingerprint = view.persistent.signalled.get(container.id, "")
         return RestartContainer(
@@ -152,6 +156,14 @@ def _handle_confirming(view: View, task: TaskSpec, now: Moment) -> Instruction |
             task.component, container.id, view.get_task_hash(task), _describe_abort_reason(view, task, container)
         )
     return _handle_up_to_date(view, task, now)
+
+
+def _must_not_return(old: Container, old_task: TaskSpec | None, task: TaskSpec) -> bool:
+    """Return whether an outdated API server would serve unreconciled data, skip webhooks, or read newer data."""
+    before, after = (parse_version(image.rpartition(":")[2])[:2] for image in (old.image, task.image))
+    is_too_old = len(before) == 2 and before < after and not any("--emulated-version=" in flag for flag in task.args)
+    is_private = LOOPBACK_FLAG in (*task.args, *(old_task.args if old_task else ()))
+    return task.component == "kube-apiserver" and (is_private or (is_too_old and not is_up(old)))
 
 
 def _may_have_migrated_data(previous: Container, task: TaskSpec) -> bool:

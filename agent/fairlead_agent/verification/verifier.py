@@ -172,7 +172,9 @@ class SnapshotVerifier:
             comparison = replace(comparison, service_cidr=await objects.read_service_cidr())
             return replace(comparison, effects=await objects.preview(request.settings))
         except (HostFailure, RuntimeFailure, SnapshotUnusable) as failure:
-            return replace(comparison, effects=(f"Could not preview the changes to the restored objects: {failure}.",))
+            return replace(
+                comparison, effects=(f"Could not check the Service CIDR and the restored objects: {failure}.",)
+            )
 
     async def _compare_with_live_member(self, data: EtcdReader, prefix: str) -> SnapshotComparison:
         snapshot_keys = data.list_keys(prefix, SKIPPED_DIRECTORIES)

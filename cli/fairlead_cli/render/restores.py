@@ -76,7 +76,7 @@ def _list_facts(preview: restores_pb2.RestorePreview, now: float) -> Iterator[tu
         yield "Verified:", f"{verified}, {preview.verified_objects:,} objects" if verified else "never"
     if preview.from_version != preview.to_version:
         yield "Kubernetes:", f"returns from {preview.from_version} to {preview.to_version}"
-        yield "Spec:", f"takes the version and the component options of revision {preview.spec_revision}"
+        yield "Spec:", f"stays, with the Kubernetes version of revision {preview.spec_revision}"
     yield "etcd members:", ", ".join(preview.members) or "none available yet"
     if preview.lost_nodes:
         yield "Lost nodes:", ", ".join(preview.lost_nodes)

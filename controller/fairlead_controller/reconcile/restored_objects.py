@@ -94,11 +94,13 @@ class RestoreInspector:
         if restore.reconciliation is not None:
             directories = await list_volume_directories(self._instructions, state)
             if phase == RECONCILE_OBJECTS.name:
+                if not restore.volumes_listed_at and len(directories) < len(
+                    state.fleet.list_claims(state.cluster.name)
+                ):
+                    directories |= await list_volume_directories(self._instructions, state)  # after a timeout
                 return add_directories(restore, chain(*directories.values()))
             volumes, jobs = await list_objects("persistentvolumes"), await list_objects("jobs")
-            restore = replace(
-                restore, findings=tuple(list_findings(get_storage_root(state.cluster), directories, volumes, jobs))
-            )
+            restore = replace(restore, findings=tuple(list_findings(state, directories, volumes, jobs)))
         pod_cidrs = {
             item["metadata"]["name"]: item.get("spec", {}).get("podCIDR", "") for item in await list_objects("nodes")
         }

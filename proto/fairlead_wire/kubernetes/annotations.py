@@ -11,7 +11,7 @@ from dataclasses import dataclass
 from functools import lru_cache
 from typing import Any
 
-from fairlead_wire.kubernetes.object_fields import get_annotations, get_field
+from fairlead_wire.kubernetes.object_fields import get_annotations, get_field, get_list
 from fairlead_wire.kubernetes.prune_rules import PRUNE as PRUNE
 from fairlead_wire.kubernetes.prune_rules import find_keep_reason
 from fairlead_wire.protocol.assignment import ObjectSpec
@@ -27,12 +27,13 @@ With the value `RUN_ONCE`, the Job is never recreated.
 FROM_DIRECTORY = "fairlead.dev/from-directory"
 """Marks a PersistentVolume that a restore has created for a directory, without knowing its original settings."""
 SUSPENDED_BY_RESTORE = "fairlead.dev/suspended-by-restore"
-"""Marks a Job that may have completed after the snapshot. Its manifest does not end the suspension."""
+"""Marks a Job or Pod that may have completed after the snapshot. Its manifest does not end the suspension."""
 
 
 def is_suspended_by_restore(live: Mapping[str, Any]) -> bool:
-    """Return whether a restore has suspended a Job, and no user has resumed it."""
-    return SUSPENDED_BY_RESTORE in get_annotations(live) and bool(get_field(live, "spec", "suspend"))
+    """Return whether a restore has suspended a Job or a Pod, and no user has resumed it."""
+    is_gated = {"name": SUSPENDED_BY_RESTORE} in get_list(live, "spec", "schedulingGates")
+    return is_gated or (SUSPENDED_BY_RESTORE in get_annotations(live) and bool(get_field(live, "spec", "suspend")))
 
 
 @dataclass(frozen=True)

@@ -8,6 +8,9 @@ from functools import cached_property
 
 from fairlead_wire.protocol.task import compute_digest, to_canonical_json, without_defaults
 
+LOOPBACK_FLAG = "--bind-address=127.0.0.1"
+"""Marks the API server through which `RECONCILE_OBJECTS` runs. It neither has a fallback nor serves as one."""
+
 
 class ActionKind(StrEnum):
     """The type of an action, in the order in which an agent performs the actions of one assignment."""

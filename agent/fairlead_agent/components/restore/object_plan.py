@@ -17,7 +17,7 @@ from urllib.parse import quote, unquote
 from fairlead_agent.components.api_resources import Resource
 from fairlead_agent.components.draining import CORDON_ANNOTATION
 from fairlead_agent.components.field_ownership import MANAGER
-from fairlead_agent.components.manifest_objects import suspend_job
+from fairlead_agent.components.manifest_objects import suspend_run
 from fairlead_agent.components.secret_rewrites.tokens import read_signing_key_id
 from fairlead_wire.kubernetes.annotations import (
     FROM_DIRECTORY,
@@ -48,6 +48,10 @@ class Effect(Enum):
         "`--prune`)"
     )
     SUSPEND = "These Jobs may have completed after the snapshot, so they are suspended and do not run again"
+    GATE = "These one-time Pods may have completed after the snapshot. They run once you remove their scheduling gate"
+    RERUN = "These one-time Pods may have completed after the snapshot, and run again because they name their node"
+    REBIND = "These bindings have another role in the snapshot, and are recreated"
+    IMMUTABLE = "These immutable Secrets have tokens of a dropped key, and must be recreated"
     RESERVE = "The volumes of these PersistentVolumeClaims are not in the snapshot, and stay reserved for them"
     RENEW = "These service account token Secrets get new tokens, and their users need new copies"
     UNCORDON = "These nodes were being drained, and are uncordoned"
@@ -110,6 +114,8 @@ class ObjectPlanner:
             yield from self._suspend_unfinished_jobs()
             yield from self._prune()
         yield from self._suspend_new_jobs()
+        yield from self._gate_pods()
+        yield from self._delete_changed_bindings()
         yield from self._renew_tokens()
         yield from self._uncordon()
 
@@ -194,7 +200,7 @@ class ObjectPlanner:
             if any(owner["kind"] == "CronJob" for owner in job.metadata.get("ownerReferences") or ()):
                 yield ObjectChange("DELETE", job.path)  # a suspended run can block the later ones
             else:
-                yield ObjectChange("PATCH", job.path, suspend_job({}), Effect.SUSPEND, job.name)
+                yield ObjectChange("PATCH", job.path, suspend_run({}), Effect.SUSPEND, job.name)
         # A CronJob would otherwise repeat its latest run as a missed one.
         status = {"lastScheduleTime": f"{datetime.fromtimestamp(self.now, UTC):%Y-%m-%dT%H:%M:%SZ}"}
         yield from (
@@ -206,31 +212,67 @@ class ObjectPlanner:
             manifest = json.loads(spec.manifest) if spec.name.startswith("job/") else {}
             if not (version := get_annotations(manifest).get(JOB_VERSION)):
                 continue
-            _, _, name, namespace = identity = _identify(spec.path)
-            if live := self._by_identity.get(identity):
+            if live := self._by_identity.get(_identify(spec.path)):
                 is_same = version in (RUN_ONCE, get_annotations(live.content).get(JOB_VERSION))
                 if is_same or not live.is_managed or find_keep_mark(live.content):
                     continue
                 yield ObjectChange("DELETE", live.path)
-            if ("", "namespaces", namespace) not in self._by_identity:
-                yield ObjectChange("POST", "/api/v1/namespaces", {"metadata": {"name": namespace}})
-            yield ObjectChange("APPLY", spec.path, suspend_job(manifest), Effect.SUSPEND, f"{namespace}/{name}")
+            yield from self._create_suspended(spec, Effect.SUSPEND)
+
+    def _gate_pods(self) -> Iterator[ObjectChange]:
+        for spec in self.desired:
+            pod = json.loads(spec.manifest) if spec.name.startswith("pod/") else {}
+            if (
+                get_field(pod, "spec", "restartPolicy") in ("Never", "OnFailure")
+                and _identify(spec.path) not in self._by_identity
+            ):
+                if pod["spec"].get("nodeName"):
+                    yield ObjectChange("", "", None, Effect.RERUN, spec.name.removeprefix("pod/"))
+                else:
+                    yield from self._create_suspended(spec, Effect.GATE)
+
+    def _create_suspended(self, spec: ObjectSpec, effect: Effect) -> Iterator[ObjectChange]:
+        *_, name, namespace = _identify(spec.path)
+        manifest = json.loads(spec.manifest)
+        if ("", "namespaces", namespace) not in self._by_identity:
+            yield ObjectChange("POST", "/api/v1/namespaces", {"metadata": {"name": namespace}})
+        if manifest["kind"] == "Pod":
+            account = {"metadata": {"name": manifest["spec"].get("serviceAccountName") or "default"}}
+            yield ObjectChange("POST", f"/api/v1/namespaces/{namespace}/serviceaccounts", account)
+        yield ObjectChange("APPLY", spec.path, suspend_run(manifest), effect, f"{namespace}/{name}")
+
+    def _delete_changed_bindings(self) -> Iterator[ObjectChange]:
+        """Delete the bindings whose role has changed, because an apply cannot change that field."""
+        for spec in self.desired:
+            live = self._by_identity.get(_identify(spec.path)) if "rolebinding/" in spec.name else None
+            if live and live.is_managed:
+                old, new = (get_map(item, "roleRef") for item in (live.content, json.loads(spec.manifest)))
+                if any(old.get(key) != new.get(key) for key in ("kind", "name")):
+                    yield ObjectChange("DELETE", live.path, None, Effect.REBIND, live.name)
 
     def _reserve_volumes(self) -> Iterator[ObjectChange]:
         for volume in map(json.loads, self.settings.volumes):
             claim, policy = volume["spec"]["claimRef"], "persistentVolumeReclaimPolicy"
             live = self._by_identity.get(("", "persistentvolumes", volume["metadata"]["name"]))
+            effect, subject = None if "uid" in claim else Effect.RESERVE, f"{claim['namespace']}/{claim['name']}"
             if live is None:
-                subject = f"{claim['namespace']}/{claim['name']}"
-                yield ObjectChange("POST", "/api/v1/persistentvolumes", volume, Effect.RESERVE, subject)
-            elif volume["spec"].get(policy) == "Retain" and FROM_DIRECTORY not in get_annotations(volume):
-                yield ObjectChange("PATCH", live.path, {"spec": {policy: "Retain"}})
+                yield ObjectChange("POST", "/api/v1/persistentvolumes", volume, effect, subject)
+            elif FROM_DIRECTORY not in get_annotations(volume):
+                if volume["spec"].get(policy) == "Retain" != get_field(live.content, "spec", policy):
+                    yield ObjectChange("PATCH", live.path, {"spec": {policy: "Retain"}})
+                if get_field(live.content, "status", "phase") != "Bound":
+                    patch = {"spec": {"claimRef": {"uid": None, **claim}}}
+                    yield ObjectChange("PATCH", live.path, patch, effect, subject)
 
     def _renew_tokens(self) -> Iterator[ObjectChange]:
         for secret in self._select("secrets"):
             is_token = secret.content.get("type") == "kubernetes.io/service-account-token"
             token = is_token and get_field(secret.content, "data", "token")
-            if token and read_signing_key_id(token) not in self.settings.token_key_ids:
+            if not token or read_signing_key_id(token) in self.settings.token_key_ids:
+                continue
+            if secret.content.get("immutable"):
+                yield ObjectChange("", "", None, Effect.IMMUTABLE, secret.name)
+            else:
                 yield ObjectChange("PATCH", secret.path, {"data": {"token": None}}, Effect.RENEW, secret.name)
 
     def _uncordon(self) -> Iterator[ObjectChange]:

@@ -107,7 +107,7 @@ class RestoredObjects:
         """Return as little of an object as the plan needs, because all objects are in memory at once."""
         item, annotations = RestoredObject(resource, {"metadata": metadata}), metadata.get("annotations") or {}
         is_marked = not annotations.keys().isdisjoint((CORDON_ANNOTATION, "kubernetes.io/service-account.name"))
-        if item.is_managed or is_marked or resource.name == "jobs.batch":
+        if item.is_managed or is_marked or resource.name in ("jobs.batch", "persistentvolumes"):
             return RestoredObject(resource, await self._get(item.path))
         return RestoredObject(
             resource, {"metadata": {key: metadata[key] for key in _NEEDED_METADATA if key in metadata}}
@@ -131,10 +131,11 @@ class RestoredObjects:
         return dict(json.loads(body))
 
     async def _send(self, change: ObjectChange) -> None:
-        # An invalid manifest is harmless here, because the regular apply cannot create the object either.
+        # An invalid manifest is harmless here, because the regular apply cannot create the object either. So is a
+        # terminating namespace.
         method, query, content_type, harmless = {
             "APPLY": ("PATCH", f"fieldManager={MANAGER}&force=true", APPLY_TYPE, (400, 403, 404, 422)),
-            "POST": ("POST", "", JSON_TYPE, (409,)),
+            "POST": ("POST", "", JSON_TYPE, (403, 409)),
             "PATCH": ("PATCH", "", MERGE_TYPE, (404,)),
             "DELETE": ("DELETE", "propagationPolicy=Background", JSON_TYPE, (404,)),
         }[change.method]

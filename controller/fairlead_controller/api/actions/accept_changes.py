@@ -68,9 +68,11 @@ class ChangeAcceptor:
             return previous_result
         _check_base_revision(repositories, plan)
         at, source, candidate = self.clock.now(), plan.source, plan.state.cluster
-        if newest := repositories.clusters.get(plan.cluster):
+        if plan.previous is not None:
             # An upgrade may have passed its point of no return since the plan was computed.
-            store_operations(repositories, lifecycle.revise(newest, plan.state, plan.is_undo, at))
+            store_operations(
+                repositories, lifecycle.revise(read_cluster(repositories, plan.cluster), plan.state, plan.is_undo, at)
+            )
         if plan.unchanged:
             apply_encryption_setting(repositories, plan.cluster, self.clock)
             return self._reapply_revision(repositories, plan)

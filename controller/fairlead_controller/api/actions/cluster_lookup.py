@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
+
 from fairlead_controller.api.resource_names import CLUSTERS, build_not_found_error
 from fairlead_controller.model.cluster_state import Cluster, ClusterPhase
 from fairlead_controller.model.node import Node
@@ -16,6 +18,16 @@ def read_cluster(repositories: Repositories, name: str) -> Cluster:
     cluster = repositories.clusters.get(name)
     if cluster is None:
         raise build_not_found_error(CLUSTERS, name)
+    rolling = cluster.upgrade
+    if (
+        rolling
+        and not rolling.upgrade.from_pins
+        and (previous := repositories.clusters.get(name, rolling.upgrade.previous_revision))
+    ):
+        # Version 0.2.0 did not store these pins with the upgrade.
+        return replace(
+            cluster, rolling=replace(rolling, upgrade=replace(rolling.upgrade, from_pins=previous.image_pins))
+        )
     return cluster
 
 

@@ -43,7 +43,9 @@ class RollbackService(rollbacks_pb2_grpc.RollbackServiceServicer):
         if undone := await undo_rotation(deps, name, request, acceptor):
             message = await load_operation_message(deps, undone.operation) if undone.operation else None
             return rollbacks_pb2.UndoRolloutResponse(preview=undone.preview, operation=message)
-        target = await deps.store.read(partial(read_target, name=name, number=request.revision))
+        target = await deps.store.read(
+            partial(read_target, name=name, number=request.revision, schemas=deps.get_option_schema)
+        )
         plan, number = await compute_plan(deps, target.source, undo_of=target.cluster), target.cluster.revision
         _check_pin(request.pin, plan)
         check_builds_exist(plan.state, deps.images, number)

@@ -25,6 +25,11 @@ from fairlead_wire.protocol.codec import to_message
 from fairlead_wire.protocol.facts import Capability
 from fairlead_wire.reasons import Reason
 
+_UNCHECKED = (
+    "Without a comparison, the snapshot's Service CIDR is not checked, and the pruned objects and suspended Jobs are "
+    "not listed.",
+)
+
 
 def is_from_this_cluster(repositories: Repositories, record: SnapshotRecord) -> bool:
     """Return whether a snapshot is neither imported nor from a deleted cluster, so that the spec describes it."""
@@ -79,7 +84,7 @@ async def compare_with_cluster(
     except FairleadError as error:
         if error.reason == Reason.SNAPSHOT_DAMAGED:
             raise
-        return restores_pb2.RestoreChanges(unavailable_reason=error.message), ()
+        return restores_pb2.RestoreChanges(unavailable_reason=error.message), _UNCHECKED
     if comparison.failure:
         raise _build_damaged_error(record, comparison.failure)
     if comparison.service_cidr not in ("", services := str(state.cluster.spec.spec.network.services)):

@@ -147,8 +147,9 @@ def _describe_reconciliation(restore: RestoreSettings) -> Iterator[str]:
     """Yield the limits of the reconciliation."""
     if restore.reconciliation is None:
         yield (
-            "The restored objects are not reconciled, because that was skipped or an agent is too old. Finished Jobs "
-            "can run again, removed manifests return, and newer apps start on empty volumes."
+            "The restored objects are not reconciled, because that was skipped, an agent is too old, or the last "
+            "update of an API server has failed. Finished Jobs can run again, "
+            "removed manifests return, and newer apps start on empty volumes."
         )
     elif not restore.volumes_listed_at:
         yield (

@@ -184,7 +184,9 @@ class Restorer:
         source = await self._deps.store.read(partial(read_source_revision, cluster=cluster, record=record))
         check_source(cluster, source, record.name)
         change = restore_versions.plan_version_change(cluster, source)
-        restored, spec_yaml = await self._deps.store.read(partial(build_revision, cluster=cluster, source=source))
+        restored, spec_yaml = await self._deps.store.read(
+            partial(build_revision, cluster=cluster, source=source, schemas=self._deps.get_option_schema)
+        )
         if restore_versions.is_newer_minor(restored.spec.spec.kubernetes, cluster.spec.spec.kubernetes):
             record = replace(record, verification=None)  # The cluster's older etcd may have failed to read it.
         phased = restore_requests.plan_restore(replace(state, cluster=restored), record, revision, operation_id, now)

@@ -15,9 +15,10 @@ from fairlead_controller.plan.catalog import get_minor_version
 from fairlead_controller.plan.operations.restore.restore_versions import find_upgrade, get_data_version, is_newer_minor
 from fairlead_controller.plan.rolling_tables import is_paused_by_user
 from fairlead_controller.plan.status.spec_changes import list_changed_paths
+from fairlead_controller.plan.validation.component_options import SchemaLookup
+from fairlead_controller.plan.validation.upgrade.options import return_to_version
 from fairlead_controller.store.port import Repositories
 from fairlead_wire.errors import Refused
-from fairlead_wire.protocol.task import to_canonical_json
 from fairlead_wire.reasons import Reason
 
 
@@ -35,33 +36,24 @@ def read_source_revision(repositories: Repositories, cluster: Cluster, record: S
     return repositories.clusters.get(cluster.name, data.revision) or cluster
 
 
-def build_revision(repositories: Repositories, cluster: Cluster, source: Cluster) -> tuple[Cluster, str]:
-    """Return the current revision with the version and the component options of `source`, and its YAML.
+def build_revision(
+    repositories: Repositories, cluster: Cluster, source: Cluster, schemas: SchemaLookup
+) -> tuple[Cluster, str]:
+    """Return the current revision with the version and the images of `source`, and its YAML.
 
-    Options can be specific to a version. Everything else stays, so that no removed node, manifest or user returns.
+    Everything else stays, so that no removed node, manifest or user returns.
     """
     newest, old = (repositories.clusters.get_revision(cluster.name, item.revision) for item in (cluster, source))
     assert newest is not None and old is not None  # noqa: PT018
     if source.revision == cluster.revision:
         return cluster, newest.spec_yaml
-    earlier = source.spec.spec
-    pools = {
-        name: pool.model_copy(update={"components": earlier.pools.get(name, pool).components})
-        for name, pool in cluster.spec.spec.pools.items()
-    }
-    parts = {"kubernetes": earlier.kubernetes, "components": earlier.components, "pools": pools}
-    spec = cluster.spec.model_copy(update={"spec": cluster.spec.spec.model_copy(update=parts)})
-    # A removed file of a manifest directory must not return with the files that the options need.
-    options = to_canonical_json(spec.model_dump(mode="json", exclude={"spec": {"manifests"}}))
-    files = {path: text for path, text in source.files.items() if to_canonical_json(path) in options} | {
-        **cluster.files
-    }
+    spec = return_to_version(cluster.spec, source.spec, schemas)
     pins = {**cluster.image_pins, **source.image_pins}
     images = catalog.get_release(spec.spec.kubernetes, cluster.edition).images.values()
     pins = {image: pins[image] for image in images if image in pins}
     document = spec.model_dump(mode="json", by_alias=True, exclude_defaults=True)
     spec_yaml = old.spec_yaml if spec == source.spec else yaml.safe_dump(document, sort_keys=False)
-    return replace(cluster, revision=cluster.revision + 1, spec=spec, files=files, image_pins=pins), spec_yaml
+    return replace(cluster, revision=cluster.revision + 1, spec=spec, image_pins=pins), spec_yaml
 
 
 def check_source(cluster: Cluster, source: Cluster, snapshot: str) -> None:

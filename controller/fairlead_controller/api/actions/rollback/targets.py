@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 from collections.abc import Iterable
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 from fairlead_controller.api.actions.cluster_lookup import require_active_cluster
+from fairlead_controller.api.actions.restore.versions import build_revision
 from fairlead_controller.model.backups.snapshot import SnapshotRecord
 from fairlead_controller.model.cluster_state import Cluster, ClusterState
 from fairlead_controller.plan.catalog import get_minor_version
@@ -14,6 +15,7 @@ from fairlead_controller.plan.operations.restore.restore_versions import find_up
 from fairlead_controller.plan.operations.upgrade import compare_minor_versions
 from fairlead_controller.plan.rollout.node_diff import compute_cluster_diff
 from fairlead_controller.plan.rollout.required_images import list_required_images
+from fairlead_controller.plan.validation.component_options import SchemaLookup
 from fairlead_controller.ports import FleetImages
 from fairlead_controller.spec.source import SpecSource
 from fairlead_controller.store.port import Repositories
@@ -30,7 +32,7 @@ class RollbackTarget:
     source: SpecSource
 
 
-def read_target(repositories: Repositories, name: str, number: int) -> RollbackTarget:
+def read_target(repositories: Repositories, name: str, number: int, schemas: SchemaLookup) -> RollbackTarget:
     """Return a cluster's revision by number, or the default target for 0. Raises `Missing` or `Refused`."""
     newest = require_active_cluster(repositories, name, Request.CONTROL)
     number = number or choose_default_revision(newest)
@@ -40,7 +42,16 @@ def read_target(repositories: Repositories, name: str, number: int) -> RollbackT
     if target is None or revision is None:
         raise _build_not_found_error(newest, number)
     check_minor_version(newest, target, repositories.snapshots.all(name))
-    return RollbackTarget(target, SpecSource(revision.spec_yaml, target.spec, target.files, f"revision {number}"))
+    spec_yaml, rolling = revision.spec_yaml, find_upgrade(newest)
+    if (
+        rolling
+        and rolling.upgrade.has_other_changes
+        and rolling.upgrade.previous_revision == number < newest.revision - 1
+    ):
+        # Changes that have passed the upgrade, such as the removal of a user, are not part of it.
+        merged, spec_yaml = build_revision(repositories, newest, target, schemas)
+        target = replace(merged, revision=number)
+    return RollbackTarget(target, SpecSource(spec_yaml, target.spec, target.files, f"revision {number}"))
 
 
 def choose_default_revision(cluster: Cluster) -> int:

@@ -29,15 +29,19 @@ from fairlead_controller.plan.operations.restore.restore_versions import find_up
 from fairlead_controller.plan.rollout.node_diff import NodeDiff
 from fairlead_controller.plan.rollout.schedule import assign_tasks
 from fairlead_wire.kubernetes import encryption
-from fairlead_wire.protocol.actions import Action, ActionKind, EtcdDataParameters
-from fairlead_wire.protocol.assignment import Assignment, FileSpec, ObservationReason
+from fairlead_wire.protocol.actions import LOOPBACK_FLAG, Action, ActionKind, EtcdDataParameters
+from fairlead_wire.protocol.assignment import Assignment, FileSpec
 from fairlead_wire.protocol.etcd_members import MEMBERS_OBJECT_NAME, NO_CHANGE, encode_change
 
 API_COMPONENTS = (APISERVER, CONTROLLER_MANAGER, SCHEDULER)
 """The components that would otherwise serve or act on cached data from before the restore."""
-_LOOPBACK_FLAG = "--bind-address=127.0.0.1"
-_PLUGINS_THAT_WAIT = ("MutatingAdmissionWebhook", "ValidatingAdmissionWebhook", "ResourceQuota")
-"""These admission plugins need pods or controllers, which may not run yet."""
+_BLOCKING_PLUGINS = (
+    "MutatingAdmissionWebhook",
+    "ValidatingAdmissionWebhook",
+    "ValidatingAdmissionPolicy",
+    "ResourceQuota",
+)
+"""These admission plugins need pods or controllers that may not run yet, or enforce outdated rules."""
 
 
 def keep_assignment(state: ClusterState, phased: PhasedOperation, node: NodeState) -> Assignment:
@@ -98,12 +102,13 @@ def reconcile_objects(state: ClusterState, phased: PhasedOperation, node: NodeSt
     if node.node.id != restore.member_ids[0] or apiserver is None or restore.reconciliation is None:
         return assignment
     enabled = " ".join(flag for flag in apiserver.args if flag.startswith("--enable-admission-plugins="))
-    disabled = ",".join(name for name in _PLUGINS_THAT_WAIT if name not in enabled)
-    private = replace(apiserver, args=(*apiserver.args, _LOOPBACK_FLAG, f"--disable-admission-plugins={disabled}"))
+    disabled = ",".join(name for name in _BLOCKING_PLUGINS if name not in enabled)
+    private = replace(apiserver, args=(*apiserver.args, LOOPBACK_FLAG, f"--disable-admission-plugins={disabled}"))
     assignment = replace(assignment, tasks=tuple(private if task is apiserver else task for task in assignment.tasks))
     status = get_task_status(state.get_observations(node.node.id), private)
-    is_serving = status.is_settled or status.reason is ObservationReason.ROLLED_BACK
+
     action = Action(ActionKind.RECONCILE_OBJECTS, phased.operation_id, reconciliation=restore.reconciliation)
+    is_serving = status.is_settled or action in node.current.actions
     return replace(
         _start(assignment, (APISERVER,)), actions=(action,) if is_serving and restore.has_directories else ()
     )
@@ -200,7 +205,7 @@ def _reconfigure(state: ClusterState, phased: PhasedOperation, node: NodeState) 
     objects = tuple(stamp_object(spec, phased.operation_id) for spec in assignment.objects)
     tasks = (
         replace(task, args=task.args[:-2])
-        if task.component == APISERVER and task.args[-2:-1] == (_LOOPBACK_FLAG,)
+        if task.component == APISERVER and task.args[-2:-1] == (LOOPBACK_FLAG,)
         else task
         for task in assignment.tasks
     )

@@ -121,7 +121,9 @@ def wait_for_reconciliation(state: ClusterState, phased: PhasedOperation) -> Ite
                 *_wait_for_health(state, node, APISERVER),
                 *_wait_for_action(state, node, ActionKind.RECONCILE_OBJECTS),
             ):
-                advice = f" (to start on the unchanged objects, run {command})" * (step.state == TaskState.FAILED.word)
+                advice = f" (to risk repeated Jobs and empty volumes, run {command})" * (
+                    step.state in (TaskState.FAILED.word, TaskState.UNHEALTHY.word)
+                )
                 yield replace(step, message=step.message + advice)
 
     return _wait_for_members(state, phased, wait_for_member)

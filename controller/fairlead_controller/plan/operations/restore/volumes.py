@@ -12,7 +12,7 @@ from dataclasses import dataclass, replace
 from typing import Any
 
 from fairlead_controller.model.cluster_spec import LocalStorage
-from fairlead_controller.model.cluster_state import Cluster
+from fairlead_controller.model.cluster_state import Cluster, ClusterState
 from fairlead_controller.model.phased_operation import RestoreSettings
 from fairlead_controller.plan.formatting import join_names
 from fairlead_wire.kubernetes.annotations import FROM_DIRECTORY, is_suspended_by_restore
@@ -43,12 +43,18 @@ def get_storage_root(cluster: Cluster) -> str:
 
 
 def copy_live_volumes(volumes: Iterable[Object]) -> Iterator[str]:
-    """Yield the manifest of each volume that a claim uses or may return to."""
+    """Yield the manifest of each volume that a claim uses or may return to, and of each retained one."""
     for volume in volumes:
         claim = get_map(volume, "spec", "claimRef")
-        if claim.get("namespace") and get_field(volume, "status", "phase") in ("Bound", "Available"):
+        is_released = get_field(volume, "status", "phase") in ("Released", "Failed")
+        if claim.get("namespace") and (
+            not is_released or volume["spec"].get("persistentVolumeReclaimPolicy") == "Retain"
+        ):
             metadata = {key: volume["metadata"].get(key) for key in ("name", "labels", "annotations")}
-            spec = {**volume["spec"], "claimRef": {"namespace": claim["namespace"], "name": claim.get("name")}}
+            spec = {
+                **volume["spec"],
+                "claimRef": {key: claim.get(key) for key in ("namespace", "name", *["uid"] * is_released)},
+            }
             yield to_canonical_json({"metadata": metadata, "spec": spec})
 
 
@@ -56,7 +62,7 @@ def add_directories(restore: RestoreSettings, directories: Iterable[VolumeDirect
     """Add a volume for the newest directory of each claim that the list of live volumes can have missed."""
     settings = restore.reconciliation
     assert settings is not None
-    volumes = list(map(json.loads, settings.volumes))
+    volumes = [item for item in map(json.loads, settings.volumes) if "uid" not in item["spec"]["claimRef"]]
     claims = {(item["spec"]["claimRef"]["namespace"], item["spec"]["claimRef"]["name"]) for item in volumes}
     newest = {
         tuple(item.parts[1:]): item
@@ -68,9 +74,13 @@ def add_directories(restore: RestoreSettings, directories: Iterable[VolumeDirect
 
 
 def list_findings(
-    root: str, directories: Mapping[str, Sequence[VolumeDirectory]], volumes: Sequence[Object], jobs: Iterable[Object]
+    state: ClusterState,
+    directories: Mapping[str, Sequence[VolumeDirectory]],
+    volumes: Sequence[Object],
+    jobs: Iterable[Object],
 ) -> Iterator[tuple[str, str]]:
     """Yield what a user must still decide, each with the next step. `directories` has the nodes that responded."""
+    root, claims = get_storage_root(state.cluster), state.fleet.list_claims(state.cluster.name)
     existing = {(item.node, item.path) for items in directories.values() for item in items}
     local = {(_get_node(volume), get_field(volume, "spec", "local", "path") or ""): volume for volume in volumes}
     missing = (
@@ -82,6 +92,11 @@ def list_findings(
         item for item in volumes if get_map(item, "spec", "claimRef") and not get_field(item, "spec", "claimRef", "uid")
     )
     findings = (
+        (
+            "The volume directories on these nodes could not be listed, so a newer app may have an empty volume",
+            [*{state.fleet.get_node(claim.node_id).name for claim in claims} - directories.keys()],
+            f"Compare {root} on each node with `kubectl get pv`.",
+        ),
         (
             "The volume directories of these PersistentVolumeClaims no longer exist, so their pods cannot start",
             [_format_name(get_map(volume, "spec", "claimRef")) for volume in missing],
