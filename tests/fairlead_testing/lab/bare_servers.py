@@ -20,6 +20,7 @@ from fairlead_cli.lab import bringup, down, install, network, product_cli, serve
 from fairlead_cli.lab.host import docker
 from fairlead_cli.lab.host.processes import CommandResult
 from fairlead_cli.lab.host.wait import wait_until
+from fairlead_cli.lab.images.image_source import ImageSource
 from fairlead_cli.lab.names import AddonSet, DockerVersion, Lab
 from fairlead_cli.lab.progress import create_display
 from fairlead_cli.lab.spec import prepare_spec
@@ -261,7 +262,7 @@ def build_node_pod(node: str) -> dict[str, object]:
 def _create_missing_servers(lab: Lab) -> None:
     """Create the lab's missing servers and controller, without agents or a cluster."""
     skipped: Sequence[str] = (*SKIPPED_STEPS, *(f"agent {node}" for node in lab.nodes))
-    steps = [step for step in bringup.build_steps(lab) if step.name not in skipped]
+    steps = [step for step in bringup.build_steps(lab, ImageSource(lab.kubernetes)) if step.name not in skipped]
     with create_display(Console(quiet=True), steps) as display:
         run_steps(steps, display)
 

@@ -79,7 +79,7 @@ class RotationLab(BareServers):
                     file.write(credentials["certificate"] + credentials["key"])
                     file.flush()
                     tls_context.load_cert_chain(file.name)
-                self.run(*arguments)
+                self.run("rollout", "confirm", self.name, "--yes")
             seconds = time.perf_counter() - start
         print(f"{seconds:.0f} s, API: {requests.api}, HTTP: {requests.pages}", flush=True)
         wait_until_ready(self)

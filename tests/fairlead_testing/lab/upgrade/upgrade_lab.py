@@ -8,7 +8,7 @@ from __future__ import annotations
 import json
 import os
 import ssl
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from contextlib import AbstractContextManager, contextmanager
 from pathlib import Path
 from typing import Any
@@ -67,6 +67,11 @@ class UpgradeLab(BareServers):
         size += ["--controllers", str(self.lab.controllers)]
         up = [program, "lab", "up", "--name", self.name, *size, "--kubernetes", OLD, "--addons", "none"]
         run_checked(up, timeout=UP_TIMEOUT_SECONDS, advice="See the output above")
+        self.push_new_images()
+
+    def push_new_images(self) -> None:
+        """Push the images that only the new version uses to the fleet's registry."""
+        program = str(product_cli.find_executable("fairlead"))
         for image in NEW_IMAGES:
             build = [program, "images", "build", image, "--engine", f"unix://{get_docker_socket()}"]
             run_checked(build, timeout=UP_TIMEOUT_SECONDS, advice="See the output above")
@@ -158,10 +163,10 @@ class UpgradeLab(BareServers):
         """Return the ID of each running component container, by node and component."""
         return {node: dict(map(str.split, self.shell(node, _LIST_CONTAINERS).splitlines())) for node in self.nodes}
 
-    def list_mismatches(self, version: str) -> list[str]:
+    def list_mismatches(self, version: str, nodes: Sequence[str] = ()) -> list[str]:
         """Return the running containers that have an image of another release, or that emulate a version."""
         release, mismatches = catalog.get_release(version), []
-        for node in self.nodes:
+        for node in nodes or self.nodes:
             for container in json.loads(self.shell(node, _INSPECT_CONTAINERS)):
                 image, component = container["Config"]["Image"], container["Config"]["Labels"]["fairlead.component"]
                 emulation = [argument for argument in container["Args"] if "emulated-version" in argument]
