@@ -102,9 +102,6 @@ def _handle_outdated(view: View, task: TaskSpec, now: Moment) -> Instruction | N
     if task.kind is TaskKind.JOB:
         return DiscardContainer(task.component, container.id, task.limits.stop_seconds) if view.online else None
     fallback = view.persistent.fallbacks.get(task.component)
-    if _must_not_return(container, fallback.task if fallback and fallback.hash == container.hash else None, task):
-        can_replace = task.image in view.images and not describe_missing_input(view, task)
-        return DiscardContainer(task.component, container.id, 0) if view.online and can_replace else None
     if fallback is not None and fallback.hash == container.hash and has_lost_registration(view, container):
         loaded_fingerprint = view.persistent.signalled.get(container.id, "")
         return RestartContainer(
@@ -150,7 +147,7 @@ def _handle_confirming(view: View, task: TaskSpec, now: Moment) -> Instruction |
     if is_healthy(view, task.probe, container, now):
         return DiscardContainer(task.component, previous.id, task.limits.stop_seconds)
     if is_overdue(view, task, container, now) or is_unable_to_start(view, container):
-        if _may_have_migrated_data(previous, task):
+        if _may_have_migrated_data(previous, task) or _must_not_return(view, previous, task):
             return DiscardContainer(task.component, previous.id, task.limits.stop_seconds)
         return AbortReplacement(
             task.component, container.id, view.get_task_hash(task), _describe_abort_reason(view, task, container)
@@ -158,12 +155,13 @@ def _handle_confirming(view: View, task: TaskSpec, now: Moment) -> Instruction |
     return _handle_up_to_date(view, task, now)
 
 
-def _must_not_return(old: Container, old_task: TaskSpec | None, task: TaskSpec) -> bool:
+def _must_not_return(view: View, old: Container, task: TaskSpec) -> bool:
     """Return whether an outdated API server would serve unreconciled data, skip webhooks, or read newer data."""
     before, after = (parse_version(image.rpartition(":")[2])[:2] for image in (old.image, task.image))
     is_too_old = len(before) == 2 and before < after and not any("--emulated-version=" in flag for flag in task.args)
-    is_private = LOOPBACK_FLAG in (*task.args, *(old_task.args if old_task else ()))
-    return task.component == "kube-apiserver" and (is_private or (is_too_old and not is_up(old)))
+    fallback = view.persistent.fallbacks.get(task.component)
+    is_private = LOOPBACK_FLAG in (*task.args, *(fallback.task.args if fallback and fallback.hash == old.hash else ()))
+    return task.component == "kube-apiserver" and (is_private or is_too_old)
 
 
 def _may_have_migrated_data(previous: Container, task: TaskSpec) -> bool:
@@ -232,7 +230,12 @@ def _restore_if_stopped(view: View, task: TaskSpec, container: Container, now: M
     """
     blocker = describe_missing_fallback_file(view, view.persistent.fallbacks.get(task.component))
     is_restored = is_up(container) and not view.is_halted(task.component)
-    if is_restored or blocker or not _has_start_backoff_expired(view, task, now):
+    if (
+        is_restored
+        or blocker
+        or _must_not_return(view, container, task)
+        or not _has_start_backoff_expired(view, task, now)
+    ):
         return None
     return RestoreContainer(task.component, container.id, container.name)
 

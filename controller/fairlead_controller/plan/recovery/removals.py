@@ -11,9 +11,11 @@ from dataclasses import replace
 from fairlead_controller.model.cluster_state import ClusterState
 from fairlead_controller.model.node import NodeRecovery, NodeRole
 from fairlead_controller.plan.desired import objects
+from fairlead_controller.plan.operations.restore.progress import is_running
 from fairlead_controller.plan.placement.nodes import place_nodes
 from fairlead_controller.plan.rollout.node_diff import NodeDiff, compute_cluster_diff
 from fairlead_wire.kubernetes.annotations import get_object_policy
+from fairlead_wire.protocol.actions import ActionKind
 
 
 def list_removals(state: ClusterState, reported: Set[str], witnesses: Set[str]) -> tuple[str, ...]:
@@ -27,6 +29,13 @@ def list_removals(state: ClusterState, reported: Set[str], witnesses: Set[str]) 
     for node_diff in compute_cluster_diff(adopted).staying:
         if node_diff.node.id in reported and not node_diff.is_new and not node_diff.has_new_role:
             lines += _list_component_removals(node_diff)
+        is_staging = any(action.kind is ActionKind.STAGE_ETCD_DATA for action in node_diff.current.actions)
+        if (
+            node_diff.node.id in witnesses
+            and (is_staging or node_diff.current.stopped)
+            and not is_running(state.cluster)
+        ):
+            lines.append("abandon an etcd restore in progress (a newer backup continues it)")
         if node_diff.node.id in witnesses and node_diff.desired.objects:
             lines += _list_object_losses(node_diff)
     return tuple(dict.fromkeys(lines))

@@ -75,7 +75,7 @@ async def compare_with_cluster(
     if not nodes:
         return restores_pb2.RestoreChanges(
             unavailable_reason="No reachable control plane node can read the cluster."
-        ), ()
+        ), _UNCHECKED
     node = min(nodes, key=lambda node: node.id not in healthy_ids)
     if restore.reconciliation is not None:
         restore = add_directories(restore, chain(*(await list_volume_directories(deps.instructions, state)).values()))
