@@ -10,6 +10,7 @@ from typing import Annotated, Literal
 
 from pydantic import BaseModel, BeforeValidator, ConfigDict, Discriminator, Field, Tag, model_validator
 from pydantic.alias_generators import to_camel
+from pydantic_core import PydanticKnownError
 
 NAME_PATTERN = r"^[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?$"
 DOMAIN_PATTERN = r"^[a-z0-9]([a-z0-9-]*[a-z0-9])?(\.[a-z0-9]([a-z0-9-]*[a-z0-9])?)*$"
@@ -20,14 +21,22 @@ def _coerce_to_int(value: object) -> object:
     return int(value) if isinstance(value, str) and value.isdecimal() else value
 
 
+def _reject_boolean(value: object) -> object:
+    """Reject YAML's `yes`, `on` and `true`, which pydantic reads as 1."""
+    if isinstance(value, bool):
+        raise PydanticKnownError("int_type")
+    return value
+
+
 def _coerce_to_str(value: object) -> object:
     """Convert an unquoted number to a string."""
     return str(value) if isinstance(value, int | float) and not isinstance(value, bool) else value
 
 
+_NOT_BOOLEAN = BeforeValidator(_reject_boolean)
 DirectoryPath = Annotated[str, Field(pattern=r"^(/[\w-][\w.-]*)+/?$")]
 Bytes = Annotated[str, Field(pattern=r"^(0|[0-9]{1,9}(\.[0-9]{1,3})?[MGT]i?)$"), BeforeValidator(_coerce_to_str)]
-Count = Annotated[int, Field(ge=0, le=1_000_000)]
+Count = Annotated[int, Field(ge=0, le=1_000_000), _NOT_BOOLEAN]
 Duration = Annotated[str, Field(pattern=r"^(0|[0-9]{1,5}[smh])$"), BeforeValidator(_coerce_to_str)]
 Name = Annotated[str, Field(pattern=NAME_PATTERN)]
 Url = Annotated[str, Field(pattern=r"^https?://[A-Za-z0-9.-]+(:[0-9]{1,5})?(/[A-Za-z0-9._~/?=&%+:,@-]*)?$")]
@@ -55,7 +64,7 @@ class ControlPlane(_Part):
     API server.
     """
 
-    count: Annotated[Literal[1, 3, 5] | None, BeforeValidator(_coerce_to_int)] = None
+    count: Annotated[Literal[1, 3, 5] | None, BeforeValidator(_coerce_to_int), _NOT_BOOLEAN] = None
     nodes: tuple[str, ...] = ()
     match: dict[str, str] = Field(default_factory=dict)
     spread: str = ""
@@ -82,7 +91,7 @@ class Network(_Part):
     """The spec section for the pod CIDR, service CIDR, cluster domain and network plugin."""
 
     pods: IPv4Network = IPv4Network("10.244.0.0/16")
-    node_prefix: Annotated[int, Field(ge=16, le=28)] = 24
+    node_prefix: Annotated[int, Field(ge=16, le=28), _NOT_BOOLEAN] = 24
     services: IPv4Network = IPv4Network("10.96.0.0/12")
     domain: Annotated[str, Field(pattern=DOMAIN_PATTERN)] = "cluster.local"
     plugin: Literal["flannel"] = "flannel"
@@ -225,7 +234,7 @@ class BackupSettings(Addon):
     """The spec section for scheduled etcd snapshots. Like an add-on, it accepts a plain `true` or `false`."""
 
     interval: Annotated[str, Field(pattern=r"^[0-9]{1,5}[smhd]$"), BeforeValidator(_coerce_to_str)] = "6h"
-    retention: Annotated[int, Field(ge=1, le=1000)] = 28
+    retention: Annotated[int, Field(ge=1, le=1000), _NOT_BOOLEAN] = 28
 
     @property
     def interval_seconds(self) -> int:
@@ -252,9 +261,9 @@ class AuditSettings(Addon):
     `max_age` is in days and `max_size` in MiB, as in the API server's flags.
     """
 
-    max_age: Annotated[int, Field(ge=1, le=3650)] = 30
-    max_backups: Annotated[int, Field(ge=1, le=1000)] = 10
-    max_size: Annotated[int, Field(ge=1, le=10_000)] = 100
+    max_age: Annotated[int, Field(ge=1, le=3650), _NOT_BOOLEAN] = 30
+    max_backups: Annotated[int, Field(ge=1, le=1000), _NOT_BOOLEAN] = 10
+    max_size: Annotated[int, Field(ge=1, le=10_000), _NOT_BOOLEAN] = 100
 
 
 PodSecurityLevel = Literal["privileged", "baseline", "restricted"]

@@ -68,6 +68,21 @@ def test_invalid_settings_are_rejected(backups: str, field: str) -> None:
     assert f"spec.backups.{field}" in problem.where
 
 
+@pytest.mark.parametrize("value", ["yes", "off"])
+@pytest.mark.parametrize(
+    "path",
+    [
+        *("backups.retention", "controlPlane.count", "network.nodePrefix", "workers.maxUnavailable"),
+        *("tenants.shop.pods", "tenants.shop.loadBalancers", "tenants.shop.cpu"),
+        *("security.audit.maxAge", "security.audit.maxBackups", "security.audit.maxSize"),
+    ],
+)
+def test_boolean_is_not_a_number(path: str, value: str) -> None:
+    with pytest.raises(Invalid) as caught:
+        parse_spec(f"{SPEC}  {path.replace('.', ': {')}: {value}{'}' * path.count('.')}\n", {}, "cluster.yaml")
+    assert any(path in problem.where for problem in caught.value.problems)
+
+
 def test_schedule_is_on_by_default_only_from_its_edition() -> None:
     old, new = build_cluster(edition=Edition.REAL_HOSTS), build_cluster()
     assert (get_schedule(old), get_schedule(build_cluster("false"))) == (None, None)
