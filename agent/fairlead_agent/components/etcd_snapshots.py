@@ -201,7 +201,8 @@ class EtcdSnapshots:
     def _delete_partial_files(self) -> None:
         """Delete the files of unfinished snapshots, including the temporary file of etcdctl."""
         for leftover in self._directory.glob(".*.partial*"):
-            leftover.unlink(missing_ok=True)
+            if parse_cluster_name(leftover.name.split(".")[1]):
+                leftover.unlink(missing_ok=True)
 
     def _prepare_directory(self) -> None:
         """Create the snapshot directory, and delete the leftovers of interrupted snapshots."""

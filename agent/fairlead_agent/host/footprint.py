@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable, Iterator
+from pathlib import Path
 
 from fairlead_agent.effects import HostFailure
 from fairlead_agent.host.commands import get_last_line, run_command
@@ -50,6 +51,8 @@ class FootprintCleaner:
         for label in footprint.container_labels:
             await runtime.remove_labelled(label)
         directories = footprint.directories + (footprint.data_directories if destroy_data else ())
+        link_notes = {path: self._explain_if_shared(path) for path in directories}
+        directories = tuple(path for path in directories if not link_notes[path])
         for path in directories:
             await self._mounts.unmount_below(self._paths.canonicalize(path))
         leftover_notes = await asyncio.to_thread(lambda: [self._remove_directory(path) for path in directories])
@@ -59,7 +62,7 @@ class FootprintCleaner:
         for path in footprint.files:
             await asyncio.to_thread(remove_file, self._paths.locate(path))
         data_notes = () if destroy_data else tuple(self._describe_retained_data(footprint))
-        return (*(message for message in leftover_notes if message), *data_notes)
+        return (*(message for message in (*link_notes.values(), *leftover_notes) if message), *data_notes)
 
     def _validate_footprint(self, footprint: Footprint) -> None:
         """Raise HostFailure if a component's cleanup list has a path, label or chain that must not be removed."""
@@ -83,6 +86,13 @@ class FootprintCleaner:
             for protected in PROTECTED_DIRECTORIES
         )
         return f"refusing to remove {path}: that would delete files in a Fairlead data directory" if overlaps else ""
+
+    def _explain_if_shared(self, path: str) -> str:
+        """Return why a symlink's target is kept, or "". /mnt/kubelet is the kubelet's, but /mnt may have other data."""
+        name, target = Path(path.removesuffix("/data")).name, self._paths.canonicalize(path)
+        if not self._paths.locate(path).is_symlink() or name in Path(target.removesuffix("/data")).name:
+            return ""
+        return f"{path} was not removed because it is a symbolic link to {target}, which may contain other data."
 
     def _remove_directory(self, path: str) -> str:
         """Remove a directory tree and return the reason why part of it remains, or "".

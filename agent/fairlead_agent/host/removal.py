@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 import os
+import sys
 from collections.abc import Sequence
 from pathlib import Path
 
 from fairlead_agent.effects import HostFailure
+from fairlead_agent.host.mounts import HostMounts
 from fairlead_agent.host.paths import is_within
 
 
@@ -40,6 +42,14 @@ def remove_tree(root: Path, mount_points: Sequence[str]) -> str:
     if str(root) not in mount_points:
         root.rmdir()
     return ""
+
+
+def remove_own_tree(root: Path) -> str:
+    """Remove a tree that the agent created, without entering a mount. Return the reason why part of it remains."""
+    mounts = HostMounts().list_agent_mounts() if root.exists() and sys.platform == "linux" else ()
+    if str(root) in (mount_points := [mount.path for mount in mounts]):
+        return f"{root} was not removed because it is a mount point."
+    return remove_tree(root, mount_points)
 
 
 def remove_file(path: Path) -> None:

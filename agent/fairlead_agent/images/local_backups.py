@@ -72,7 +72,7 @@ class ImageBackups:
         """Delete the archives of all images except `references`."""
         needed = {self._get_archive_path(reference) for reference in references}
         try:
-            for path in set(self._directory.glob("*.tar")) - needed:
+            for path in set(self._directory.glob("[0-9a-f]" * 32 + ".tar")) - needed:
                 await asyncio.to_thread(remove_file, path)
         except OSError as error:
             _log.warning("cannot delete old image backups: %s", error)

@@ -15,6 +15,7 @@ from typing import Any
 import pytest
 
 from fairlead_agent.components.etcd_snapshots import EtcdSnapshots
+from fairlead_agent.components.restore.directories import DataDirectories
 from fairlead_agent.components.restore.etcd_data import HostEtcdData
 from fairlead_agent.components.restore.etcdutl import build_create_body
 from fairlead_agent.effects import DiskFull, DownloadInterrupted, HostFailure, PermanentFailure, SnapshotDamaged
@@ -31,7 +32,7 @@ SHA256 = hashlib.sha256(CONTENT).hexdigest()
 LIVE = {"revision": 70, "objects": "live"}
 PARAMETERS = EtcdDataParameters("etcd:1", NAME, SHA256, "a=https://192.0.2.1:2380,b=https://192.0.2.2:2380", 1000)
 INSPECT, SAVE, STAGE, SWITCH, SET_ASIDE, DISCARD_STAGED, DISCARD = (
-    Action(kind, "op", PARAMETERS) for kind in ActionKind if kind.endswith("-etcd-data")
+    Action(kind, "0123456789ab", PARAMETERS) for kind in ActionKind if kind.endswith("-etcd-data")
 )
 
 
@@ -86,9 +87,13 @@ async def test_restore_keeps_the_previous_data_until_it_is_discarded(node: Node)
     assert node.read() == LIVE
     await node.perform(SWITCH, STAGE, SWITCH, DISCARD_STAGED)
     restored = node.read()
-    assert (restored["objects"], restored["revision"], node.read("data.before-op")) == ("restored", 1000, LIVE)
+    assert (restored["objects"], restored["revision"], node.read("data.before-0123456789ab")) == (
+        "restored",
+        1000,
+        LIVE,
+    )
     assert restored["flags"]["initial-advertise-peer-urls"] == "https://192.0.2.2:2380"
-    assert (restored["flags"]["name"], restored["flags"]["initial-cluster-token"]) == ("b", "restore-op")
+    assert (restored["flags"]["name"], restored["flags"]["initial-cluster-token"]) == ("b", "restore-0123456789ab")
     assert len(node.etcdutl.calls) == 2
     await node.perform(DISCARD)
     assert node.list_names() == ["data", "data.before-1798372700"], "the backup of a manual restore stays"
@@ -122,8 +127,8 @@ async def test_crash_at_any_rename_leaves_old_or_restored_data(
         assert node.read()["objects"] == ("live" if renames < 3 else "restored")
     else:
         await node.perform(STAGE, SWITCH)
-        assert node.list_names() == ["data", "data.before-op"]
-        assert (node.read()["objects"], node.read("data.before-op")) == ("restored", LIVE)
+        assert node.list_names() == ["data", "data.before-0123456789ab"]
+        assert (node.read()["objects"], node.read("data.before-0123456789ab")) == ("restored", LIVE)
 
 
 async def test_switch_without_staged_data_changes_nothing(node: Node) -> None:
@@ -161,7 +166,7 @@ async def test_inspection_separates_damaged_data_from_a_killed_tool(node: Node) 
 async def test_data_that_was_set_aside_is_never_deleted(node: Node) -> None:
     await node.perform(SET_ASIDE, SET_ASIDE, STAGE, DISCARD)
     await node.data.delete_copies()
-    assert (node.list_names(), node.read("data.lost-op")) == (["data.lost-op"], LIVE)
+    assert (node.list_names(), node.read("data.lost-0123456789ab")) == (["data.lost-0123456789ab"], LIVE)
 
 
 async def test_node_policy_protects_previous_data(node: Node) -> None:
@@ -169,7 +174,7 @@ async def test_node_policy_protects_previous_data(node: Node) -> None:
     await node.perform(STAGE, SWITCH, DISCARD_STAGED)
     with pytest.raises(PermanentFailure, match="forbidden"):
         await node.perform(DISCARD)
-    assert node.read("data.before-op") == LIVE
+    assert node.read("data.before-0123456789ab") == LIVE
 
 
 @pytest.mark.parametrize(
@@ -248,3 +253,11 @@ async def test_failed_download_leaves_no_file(
 
 def test_etcdutl_has_no_network() -> None:
     assert build_create_body("etcd:1", (), "/var/lib/etcd")["HostConfig"]["NetworkMode"] == "none"
+
+
+def test_copies_that_a_user_made_are_not_deleted(tmp_path: Path) -> None:
+    kept = {"data.before-upgrade", "data.before-202612281200", "data.before-0123456789ab.keep"}
+    for name in (*kept, "data.before-0123456789ab", "data.before-0123456789ab.1"):
+        (tmp_path / name).mkdir()
+    DataDirectories(tmp_path).delete("before")
+    assert {path.name for path in tmp_path.iterdir()} == kept

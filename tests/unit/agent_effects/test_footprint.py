@@ -42,6 +42,16 @@ async def test_mounts_are_unmounted_deepest_first_before_directories(
     assert (user_directory / "data").read_text() == "precious"
 
 
+@pytest.mark.parametrize(("target", "is_kept"), [("disk", True), ("disk/kubelet", False)])
+async def test_link_is_followed_only_to_a_dedicated_directory(
+    cleaner: FootprintCleaner, other_host: NamespaceHost, target: str, is_kept: bool
+) -> None:
+    other_host.at(f"{target}/content").mkdir(parents=True)
+    other_host.at("kubelet").symlink_to(target)
+    notes = await cleaner.clean(Footprint(directories=(f"{other_host.top}/kubelet",)), False, FakeRuntime())
+    assert other_host.at(f"{target}/content").exists() == bool(notes) == is_kept
+
+
 async def test_busy_mount_is_removed(cleaner: FootprintCleaner, other_host: NamespaceHost) -> None:
     kubelet = f"{other_host.top}/kubelet"
     other_host.run("mkdir", "-p", f"{kubelet}/pod")

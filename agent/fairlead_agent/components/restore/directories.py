@@ -18,14 +18,14 @@ from itertools import count
 from pathlib import Path
 
 from fairlead_agent.effects import HostFailure, PermanentFailure
-from fairlead_agent.host.removal import remove_tree
+from fairlead_agent.host.removal import remove_own_tree
 from fairlead_wire.util.atomic_files import read_or_empty, sync_directory, sync_file, write_private
 
 PARTIAL, STAGED, SWITCHING, BEFORE, LOST = "partial", "staged", "switching", "before", "lost"
 _MARKER = "member/fairlead-restore"
 """Names the operation and action that created a data directory. etcd warns about unknown files next to `member`."""
-_MANUAL_BACKUP = re.compile(r"data\.before-\d{10}")
-"""The previous data of a manual restore, named after a Unix time. The agent did not create it."""
+_MANUAL_BACKUP = re.compile(r"data\.before-(20\d{10}|(?![0-9a-f]{12}(\.\d+)?$).*)")
+"""A user's copy of the data, which is named after a time or anything else that is not an operation ID."""
 
 
 class DataDirectories:
@@ -115,5 +115,5 @@ def _read_marker(directory: Path) -> list[str]:
 
 def _remove_directory(path: Path) -> None:
     """Delete a directory tree if it exists. Raises `HostFailure` if a part of it remains."""
-    if problem := remove_tree(path, ()):
+    if problem := remove_own_tree(path):
         raise HostFailure(problem)
