@@ -378,6 +378,14 @@ def restore(
     passphrase_file: PassphraseFileOption = None,
     systemd_credential: CredentialOption = False,
     database_url_file: DatabaseUrlOption = None,
+    drill: Annotated[
+        bool,
+        typer.Option(
+            "--drill",
+            help="Test the backup while the original controller runs. Restores into an empty data directory, without "
+            "the S3 settings, at --address or localhost.",
+        ),
+    ] = False,
 ) -> None:
     """Restore the controller from a backup file or from S3.
 
@@ -395,7 +403,7 @@ def restore(
 
     key = setup.parse_key_options(key_file, passphrase_file, systemd_credential)
     s3_flags = restore_command.S3Flags(s3_endpoint, s3_credentials_file, s3_profile, s3_region, s3_ca_file)
-    request = restore_command.RestoreRequest(data, source, s3_flags, key, address, database_url_file)
+    request = restore_command.RestoreRequest(data, source, s3_flags, key, address, database_url_file, drill)
     asyncio.run(restore_command.run_restore(request, create_system_clock(), typer.echo))
 
 

@@ -40,6 +40,8 @@ class Reason(StrEnum):
     QUORUM_AVAILABLE = auto()
     AGENT_TOO_OLD = auto()
     STORAGE_FAILED = auto()
+    STORAGE_NOT_OWNED = auto()
+    BACKUP_AMBIGUOUS = auto()
     UPGRADE_BLOCKED = auto()
     UPGRADE_IRREVERSIBLE = auto()
     ROLLOUT_PAUSED = auto()

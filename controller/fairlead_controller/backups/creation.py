@@ -47,14 +47,15 @@ class SnapshotCreator:
 
         An unhealthy member may have outdated data, so only a user's request falls back to one.
         """
-        cluster = require_running_cluster(cluster_name, await self._records.read_state(cluster_name))
+        state = await self._records.read_state(cluster_name)
+        cluster = require_running_cluster(cluster_name, state)
         members = await list_connected_members(self._deps, cluster)
         members.sort(key=lambda member: (not member.is_healthy, not _can_delete(member.node)))
         is_automatic = kind in (SnapshotKind.SCHEDULED, SnapshotKind.PRE_UPGRADE)
         if is_automatic and not (members := [member for member in members if member.is_healthy]):
             raise await self._explain_no_healthy_member(cluster_name, kind)
         return await run_with_failover(
-            cluster_name, members, lambda node: self._create_on(node, cluster, kind, principal)
+            cluster_name, members, lambda node: self._create_on(node, cluster, kind, principal, state.lineage)
         )
 
     async def _explain_no_healthy_member(self, cluster: str, kind: SnapshotKind) -> Exception:
@@ -67,7 +68,9 @@ class SnapshotCreator:
             reason=Reason.NODE_AWAY,
         )
 
-    async def _create_on(self, node: Node, cluster: Cluster, kind: SnapshotKind, principal: str) -> SnapshotRecord:
+    async def _create_on(
+        self, node: Node, cluster: Cluster, kind: SnapshotKind, principal: str, lineage: str
+    ) -> SnapshotRecord:
         """Create a snapshot on one node. Each attempt has its own name, because a failed one may still complete."""
         keep = RETAINED_SNAPSHOTS if _can_delete(node) else await self._count_files_to_keep(node, cluster.name)
         name = await self._records.reserve_name(cluster.name)
@@ -81,7 +84,15 @@ class SnapshotCreator:
             revision, version = astuple(get_data_version(cluster))
             key_ids, copies = tuple(dict.fromkeys((*earlier_ids, *await read_key_ids()))), (build_node_copy(node),)
             record = SnapshotRecord(
-                snapshot, cluster.name, kind, node.name, revision, version, copies, secret_key_ids=key_ids
+                snapshot,
+                cluster.name,
+                kind,
+                node.name,
+                revision,
+                version,
+                copies,
+                secret_key_ids=key_ids,
+                lineage=lineage,
             )
             message = f"Created {kind} etcd snapshot {name} on {node.name} at etcd revision {snapshot.revision}."
             await self._records.add(

@@ -56,7 +56,11 @@ class NodeScanner:
         place = state.get_node_copy(node_id)
         listed = {
             snapshot.name: SnapshotRecord(
-                snapshot, cluster, self._interrupted.get(snapshot.name, SnapshotKind.MANUAL), place.node
+                snapshot,
+                cluster,
+                self._interrupted.get(snapshot.name, SnapshotKind.MANUAL),
+                place.node,
+                lineage=state.lineage if snapshot.name in self._interrupted else "",
             )
             for snapshot in decode_snapshots(result)
             if parse_cluster_name(snapshot.name) == cluster

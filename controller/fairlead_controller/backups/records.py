@@ -155,6 +155,7 @@ class SnapshotRecords:
                 locations,
                 in_use,
                 is_unconfirmed=fleet is not None and fleet.restored_at > 0,
+                lineage=fleet.lineage if fleet else "",
             )
 
         return read_state

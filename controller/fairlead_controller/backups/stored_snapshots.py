@@ -88,6 +88,12 @@ class StoredSnapshots:
             return None
 
 
+def is_snapshot_file(name: str) -> bool:
+    """Return whether a file has the name of a snapshot's content or record."""
+    snapshot, dot, suffix = name.partition(".")
+    return dot + suffix in (CONTENT_SUFFIX, RECORD_SUFFIX) and bool(parse_cluster_name(snapshot))
+
+
 def _build_object_name(snapshot: str, suffix: str) -> str:
     """Return the name of a snapshot's content or record. Raises `Invalid` for a name that could be a path."""
     if not parse_cluster_name(snapshot):

@@ -20,7 +20,7 @@ from pathlib import Path
 from typing import TypeVar
 
 from fairlead_controller.images.durable_files import create_directory_durably, translate_disk_errors
-from fairlead_controller.images.layout import ALGORITHM, DATA, StorageLayout, parse_digest_hex
+from fairlead_controller.images.layout import ALGORITHM, DATA, StorageLayout, is_digest, parse_digest_hex
 from fairlead_wire.errors import Invalid
 from fairlead_wire.util.atomic_files import sync_directory
 from fairlead_wire.util.cancellation import run_shielded
@@ -61,9 +61,11 @@ class BlobStore:
     def clear_incoming(self) -> None:
         """Delete the partial uploads of an earlier controller process. Raises `FairleadError`."""
         with translate_disk_errors(self._layout.root):
-            if self._layout.incoming_dir.exists():
+            for path in self._layout.incoming_dir.glob(f"tmp{'[a-z0-9_]' * 8}"):  # the names from `mkstemp`
                 self._check_lease()
-                shutil.rmtree(self._layout.incoming_dir)
+                if path.is_file():
+                    path.unlink()
+            _remove_dir_if_empty(self._layout.incoming_dir)
 
     async def run_in_thread(self, work: Callable[..., T], *arguments: object) -> T:
         """Run `work(*arguments)` in a worker thread and return its result. Disk errors become a `FairleadError`."""
@@ -177,7 +179,8 @@ class BlobStore:
 
     def _list_digests(self) -> Iterator[str]:
         for path in self._layout.blobs_dir.glob(f"*/*/{DATA}"):
-            yield f"{ALGORITHM}:{path.parent.name}"
+            if is_digest(digest := f"{ALGORITHM}:{path.parent.name}"):
+                yield digest
 
 
 class _IncomingBlob:

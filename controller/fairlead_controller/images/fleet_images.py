@@ -60,6 +60,7 @@ class StoredImages:
         layout = StorageLayout(directory)
         self._blobs = BlobStore(layout, now, reserve, check_lease)
         self._links = TagStore(layout, check_lease)
+        self.deleted_tags = self._links.deleted
         self._files = ImageFiles(self._blobs, self._links)
         self._registry = ""
         self._allows_anonymous_pulls = False
@@ -72,6 +73,7 @@ class StoredImages:
     async def open(self) -> None:
         """Delete partial uploads and load the stored images. Raises `FairleadError`."""
         await self._blobs.run_in_thread(self._blobs.clear_incoming)
+        await self._blobs.run_in_thread(self.deleted_tags.load)
         await self._set_tags(await self._blobs.run_in_thread(self._files.load_tags))
 
     async def change_links(self, change: Callable[[], None]) -> None:
@@ -179,6 +181,11 @@ class StoredImages:
         before = self._now() - BLOB_GRACE_SECONDS
 
         def delete_links_and_blobs() -> int:
+            if foreign := self._links.find_foreign_path():
+                _log.warning(
+                    "keeping unused image blobs, because another program uses the directory", path=str(foreign)
+                )
+                return 0
             self._links.remove_unused_links(self._tags)
             return self._blobs.collect_garbage(self._sizes.keys(), before, among)
 

@@ -58,6 +58,16 @@ class StorageLayout:
         return self.root / "incoming"
 
     @property
+    def deleted_tags_file(self) -> Path:
+        """The list of the tags that were deleted on purpose."""
+        return self.root / "deleted-tags"
+
+    @property
+    def sync_state_file(self) -> Path:
+        """The tags at the last upload to or download from S3."""
+        return self.root / "s3-sync.json"
+
+    @property
     def blobs_dir(self) -> Path:
         """The directory that contains all blobs."""
         return self._storage_dir / "blobs" / ALGORITHM

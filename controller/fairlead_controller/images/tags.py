@@ -7,13 +7,14 @@ unused links are harmless, and `remove_unused_links` deletes them.
 from __future__ import annotations
 
 import os
-import shutil
 from collections.abc import Callable, Iterator, Mapping, Set
+from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
 
+from fairlead_controller.images.deleted_tags import DeletedTags
 from fairlead_controller.images.durable_files import read_link, write_link
-from fairlead_controller.images.layout import ALGORITHM, LINK, MANIFESTS, StorageLayout, is_digest
+from fairlead_controller.images.layout import ALGORITHM, LAYERS, LINK, MANIFESTS, StorageLayout, is_digest
 from fairlead_controller.model.fleet_image import PlatformImages
 from fairlead_wire.errors import Invalid
 from fairlead_wire.images.names import ImageName, parse_image_name
@@ -48,9 +49,26 @@ class TagStore:
 
     def __init__(self, layout: StorageLayout, check_lease: Callable[[], None] = lambda: None) -> None:
         self._layout, self._check_lease = layout, check_lease
+        self.deleted = DeletedTags(layout)
+        self._digests: dict[ImageName, str] = {}
 
     def all(self) -> Iterator[tuple[ImageName, str, float]]:
         """Yield the name, manifest digest and Unix modification time of each tag."""
+        for name, digest, at in self._read_tags():
+            self._remember(name, digest)
+            yield name, digest, at
+
+    def find_foreign_path(self) -> Path | None:
+        """Return a repository of another registry, or a tag that another process has written since `all`."""
+        self._check_lease()
+        changed = (name for name, digest, _ in self._read_tags() if self._digests.get(name) != digest)
+        return find_foreign_repository(self._layout) or next(map(self._layout.get_tag_dir, changed), None)
+
+    def _remember(self, name: ImageName, digest: str) -> None:
+        self._digests[name] = digest
+        self.deleted.discard(self._layout.get_tag_dir(name))
+
+    def _read_tags(self) -> Iterator[tuple[ImageName, str, float]]:
         for repository in _find_repository_dirs(self._layout.repositories_dir):
             for link in sorted((repository / MANIFESTS / "tags").glob(f"*/current/{LINK}")):
                 name, digest = self._layout.parse_current_link(link), read_link(link)
@@ -71,6 +89,7 @@ class TagStore:
             os.utime(self._layout.get_index_link(name, image.digest), (image.put_at, image.put_at))
         self._check_lease()
         write_link(self._layout.get_current_link(name), tag.digest, tag.written_at)
+        self._remember(name, tag.digest)
 
     def ensure_links(self, name: ImageName, tag: StoredTag) -> None:
         """Create the missing blob and manifest links of a tag, without changing its current link."""
@@ -85,7 +104,9 @@ class TagStore:
         """Delete the tag's current link."""
         link = self._layout.get_current_link(name)
         self._check_lease()
+        self.deleted.add(self._layout.get_tag_dir(name))
         link.unlink(missing_ok=True)
+        self._digests.pop(name, None)
         sync_directory(link.parent)
 
     def remove_unused_links(self, tags: Mapping[str, StoredTag]) -> None:
@@ -116,21 +137,49 @@ class TagStore:
             self._remove_repository(layout.get_repository_dir(repository))
 
     def _delete_entries_except(self, directory: Path, names: Set[str]) -> None:
-        """Delete all files and subdirectories of `directory` whose name is not in `names`."""
+        """Delete the links in the subdirectories of `directory` whose name is not in `names`."""
         if directory.is_dir():
             for path in directory.iterdir():
                 if path.name not in names:
                     self._check_lease()
-                    shutil.rmtree(path) if path.is_dir() else path.unlink()
+                    _delete_links(path)
 
     def _remove_repository(self, directory: Path) -> None:
         """Delete a repository's own directories, and then its parent directories while they are empty."""
-        for subdirectory in directory.glob("_*"):
+        for subdirectory in (LAYERS, MANIFESTS):
             self._check_lease()
-            shutil.rmtree(subdirectory)
-        while directory != self._layout.repositories_dir and not any(directory.iterdir()):
-            directory.rmdir()
-            directory = directory.parent
+            _delete_links(directory / subdirectory)
+        with suppress(OSError):
+            while directory != self._layout.repositories_dir:
+                directory.rmdir()
+                directory = directory.parent
+
+
+def list_links(layout: StorageLayout) -> Iterator[Path]:
+    """Yield the link files of all repositories. Unlike `rglob`, this also enters linked directories."""
+    for repository in _find_repository_dirs(layout.repositories_dir):
+        for pattern in (f"{LAYERS}/*/*", f"{MANIFESTS}/*/*/*", f"{MANIFESTS}/tags/*/index/*/*"):
+            yield from repository.glob(f"{pattern}/{LINK}")
+
+
+def find_foreign_repository(layout: StorageLayout) -> Path | None:
+    """Return a repository that Fairlead did not write. A CNCF Distribution registry has the same layout."""
+    for directory in _find_repository_dirs(layout.repositories_dir):
+        name = ImageName(directory.relative_to(layout.repositories_dir).as_posix(), "latest")
+        if not _is_canonical_name(name) or (directory / "_uploads").exists():
+            return directory
+    return None
+
+
+def _delete_links(root: Path) -> None:
+    """Delete the link files under a directory, and then its empty directories. Symbolic links are not followed."""
+    if root.is_symlink():
+        return
+    for directory, _, files in os.walk(root, topdown=False):
+        if LINK in files:
+            Path(directory, LINK).unlink()
+        with suppress(OSError):
+            Path(directory).rmdir()
 
 
 def _find_repository_dirs(directory: Path) -> Iterator[Path]:

@@ -32,6 +32,7 @@ class ControllerBackupStatus:
 
     `latest` is None if there is no backup, or if the bucket could not be listed since the controller started. If the
     last attempt failed, `failure` and `next_step` describe the error, and `failing_since` is a Unix time.
+    `other_writer` is the URL of a recent backup that another copy of this controller wrote, or empty.
     """
 
     is_configured: bool = False
@@ -39,3 +40,4 @@ class ControllerBackupStatus:
     failure: str = ""
     next_step: str = ""
     failing_since: float = 0.0
+    other_writer: str = ""

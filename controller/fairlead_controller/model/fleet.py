@@ -39,6 +39,9 @@ class FleetRecord:
 
     `restored_at` is the Unix time of a restore that no admin has confirmed yet, or 0. No changes are applied anywhere
     until the restore is confirmed.
+
+    `lineage` is a random ID from the last restore, or empty. The original may still run, so a controller expires only
+    the backups and snapshots of its own lineage.
     """
 
     id: str
@@ -48,6 +51,12 @@ class FleetRecord:
     created_at: float
     restored_at: float = 0.0
     addresses: FleetAddresses = FleetAddresses()
+    lineage: str = ""
+
+    @property
+    def owner_id(self) -> str:
+        """Identifies the fleet and its lineage as the owner of a directory."""
+        return self.id + self.lineage
 
     @property
     def configured_endpoints(self) -> tuple[Endpoint, ...]:

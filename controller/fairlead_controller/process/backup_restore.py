@@ -11,6 +11,7 @@ nothing, so it needs no confirmation.
 from __future__ import annotations
 
 import asyncio
+import secrets
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass, replace
@@ -32,6 +33,7 @@ from fairlead_controller.process.setup import (
     make_local_audit_line,
     read_fleet_and_ca,
 )
+from fairlead_controller.process.shared_dir import transfer_shared_dir
 from fairlead_controller.reconcile.recovery import mark_nodes_unseen
 from fairlead_controller.store.key_sources import KeySource
 from fairlead_controller.store.opening import DatabaseLocation, connect_postgres, locate_database
@@ -40,7 +42,7 @@ from fairlead_controller.store.sqlite import backup as sqlite_backup
 from fairlead_controller.store.sqlite import restore as sqlite_restore
 from fairlead_controller.store.sqlite.process_lock import DataDirLock
 from fairlead_controller.store.sqlite_store import SqliteStore, require_database
-from fairlead_wire.errors import Exists, FairleadError, Missing, Refused
+from fairlead_wire.errors import Exists, FairleadError, Invalid, Missing, Refused
 from fairlead_wire.util.cancellation import run_shielded
 
 
@@ -76,6 +78,7 @@ class _Restore:
     clock: Clock
     address: str
     scratch_dir: Path
+    is_drill: bool
 
 
 @dataclass(frozen=True)
@@ -120,17 +123,24 @@ def _open_for_backup(location: DatabaseLocation) -> Iterator[sqlite_backup.CopyT
 
 
 async def restore_backup(
-    data_dir: Path, source: Path, key: KeySource | None, clock: Clock, address: str = "", url_file: Path | None = None
+    data_dir: Path,
+    source: Path,
+    key: KeySource | None,
+    clock: Clock,
+    address: str = "",
+    url_file: Path | None = None,
+    is_drill: bool = False,
 ) -> RestoreResult:
     """Replace the database with the backup at `source`, and keep the previous database in the data directory.
 
     `address` is the controller's new hostname or IP address, or empty to keep it. `url_file` selects PostgreSQL.
+    `is_drill` removes the S3 settings from the restored database.
 
     Raises `Refused` while a controller uses the data directory or the database, or if the backup belongs to another
     fleet. Also raises `Missing`, `Invalid` or `StorageFault`.
     """
     with lock_data_dir(data_dir):
-        return await restore_with_lock_held(data_dir, source, key, clock, address, url_file)
+        return await restore_with_lock_held(data_dir, source, key, clock, address, url_file, is_drill)
 
 
 @contextmanager
@@ -145,13 +155,19 @@ def lock_data_dir(data_dir: Path) -> Iterator[None]:
 
 
 async def restore_with_lock_held(
-    data_dir: Path, source: Path, key: KeySource | None, clock: Clock, address: str, url_file: Path | None = None
+    data_dir: Path,
+    source: Path,
+    key: KeySource | None,
+    clock: Clock,
+    address: str,
+    url_file: Path | None = None,
+    is_drill: bool = False,
 ) -> RestoreResult:
     """Prepare a database backup in a scratch directory, and then replace the controller's database with it."""
     location = locate_database(data_dir, url_file)
     with sqlite_restore.use_scratch_dir(data_dir) as scratch_dir:
         await asyncio.to_thread(sqlite_restore.copy_backup, source, scratch_dir)
-        restore = _Restore(location, source, key, clock, address, scratch_dir)
+        restore = _Restore(location, source, key, clock, address, scratch_dir, is_drill)
         if location.is_postgres:
             return await _restore_into_postgres(restore)
         result = await _prepare_backup(restore, [await _read_replaced_state(data_dir, restore)])
@@ -171,7 +187,11 @@ async def _restore_into_postgres(restore: _Restore) -> RestoreResult:
         else:
             directories = filter(None, (data_dir, previous_dir))
             result = await _prepare_backup(restore, [await _read_replaced_state(path, restore) for path in directories])
+        previous_id = previous_dir and result.fleet.id + sqlite_restore.read_lineage(previous_dir)
         imported = await target.replace_database(_format_timestamp(restore.clock.now()))
+        # The leader lock proves that the previous owner has stopped. A SQLite file could be a copy of a running one.
+        if previous_id:
+            await asyncio.to_thread(transfer_shared_dir, data_dir, previous_id, result.fleet.owner_id)
     return replace(
         result,
         replaced=imported.previous_sqlite,
@@ -202,12 +222,24 @@ async def _prepare_backup(restore: _Restore, replaced: Sequence[_ReplacedState])
         for state in replaced:
             _reapply_revocations(repositories, state.epochs or {}, now)
             keep_newer_fleet_ca(repositories, state.ca, now)
+        if restore.is_drill:
+            _detach_drill(repositories, stored, restore.address)
         clusters = repositories.clusters.all()
         restoring = tuple(cluster.name for cluster in clusters if cluster.phased and cluster.phased.is_running)
         has_revocations = any(state.epochs is not None for state in replaced)
         return RestoreResult(fleet, None, revoked, has_revocations, repositories.s3_settings.get(), restoring)
 
     return await _change_backup(restore, prepare)
+
+
+def _detach_drill(repositories: Repositories, original: FleetRecord, address: str) -> None:
+    """Remove a drill's access to the original's bucket. Raises `Invalid` if it would have the original's address."""
+    if any(endpoint.host.lower() == address.lower() for endpoint in original.known_endpoints):
+        raise Invalid(
+            f"A drill cannot use the address {address}, because the original controller uses it.",
+            "Choose another address with --address.",
+        )
+    repositories.s3_settings.remove()
 
 
 async def _prepare_migration(restore: _Restore) -> RestoreResult:
@@ -268,7 +300,9 @@ def mark_restored(
             f"The backup belongs to fleet {fleet.id}, but the data directory contains fleet {fleet_id}.",
             "Use an empty directory for --data, or restore a backup of the same fleet.",
         )
-    restored = replace(fleet, generation=max(fleet.generation, generation) + 1, restored_at=now)
+    restored = replace(
+        fleet, generation=max(fleet.generation, generation) + 1, restored_at=now, lineage=secrets.token_hex(4)
+    )
     repositories.fleets.put(restored)
     mark_nodes_unseen(repositories)
     revoked = _revoke_tokens(repositories, now)

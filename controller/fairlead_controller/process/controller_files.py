@@ -8,6 +8,7 @@ from contextlib import AsyncExitStack
 from dataclasses import dataclass
 from pathlib import Path
 
+from fairlead_controller.backups.objects.encrypted import Header
 from fairlead_controller.backups.storages import FleetSnapshotStorages
 from fairlead_controller.images.fleet_images import StoredImages
 from fairlead_controller.model.disk_usage import ControllerDisk
@@ -43,7 +44,10 @@ async def open_controller_files(
 
     `check_lease()` raises once another controller may be the leader. Raises `FairleadError`.
     """
-    await asyncio.to_thread(take_over_shared_dir, data_dir, shared.path, fleet_id, check_lease)
+    key = await store.read_backup_key()
+    fleet = await store.read(lambda repositories: repositories.fleets.get())
+    owner_id, header = fleet.owner_id if fleet else fleet_id, Header(key.id, key.salt).encode()
+    await asyncio.to_thread(take_over_shared_dir, data_dir, shared.path, owner_id, check_lease, header)
     images = StoredImages(
         shared.path / IMAGES_DIR,
         clock.now,
@@ -52,9 +56,9 @@ async def open_controller_files(
     )
     stack.push_async_callback(images.close)
     await images.open()
-    storages = FleetSnapshotStorages(store, shared.path, fleet_id, await store.read_backup_key(), check_lease)
+    storages = FleetSnapshotStorages(store, shared.path, fleet_id, key, check_lease)
     stack.callback(storages.close)
     await storages.open()
-    image_sync = ImageSync(images, check_lease) if shared.id else None
-    s3_backups = S3Backups(store, storages, images, data_dir, clock, shared.path, image_sync)
+    image_sync = ImageSync(images, check_lease, has_standbys=bool(shared.id))
+    s3_backups = S3Backups(store, storages, images, data_dir, clock, image_sync)
     return ControllerFiles(images, storages, s3_backups, DiskUsageMonitor(data_dir, shared.path).read)

@@ -6,7 +6,7 @@ is written after its blobs.
 
 from __future__ import annotations
 
-import asyncio
+import re
 import time
 from collections.abc import AsyncIterator, Awaitable, Callable, Collection
 from contextlib import aclosing, closing
@@ -18,16 +18,17 @@ import structlog
 from pydantic import TypeAdapter
 
 from fairlead_controller.backups.controller_backup_names import (
-    IMAGE_BLOBS_DIR,
     IMAGE_INDEXES_DIR,
     INDEX_SUFFIX,
     BackupName,
     parse_backup_names,
+    select_lineage,
 )
 from fairlead_controller.backups.objects.store import ObjectStore, read_bytes, read_file, verify_chunks, write_bytes
 from fairlead_controller.images.blob_store import BlobStore
 from fairlead_controller.images.durable_files import read_link, translate_disk_errors, write_link
-from fairlead_controller.images.layout import LINK, StorageLayout, is_digest, parse_digest_hex
+from fairlead_controller.images.layout import StorageLayout, is_digest, parse_digest_hex
+from fairlead_controller.images.tags import list_links
 from fairlead_wire.errors import Invalid, Missing
 
 _log = structlog.get_logger(__name__)
@@ -60,6 +61,7 @@ class RestoredImages:
     unreadable_blobs: int
 
 
+_BLOB_FILE = re.compile(r"[0-9a-f]{64}\.enc")
 _INDEX = TypeAdapter(ImageIndex)
 
 
@@ -68,34 +70,35 @@ async def list_image_indexes(objects: ObjectStore) -> list[BackupName]:
     return parse_backup_names(await objects.list_names(IMAGE_INDEXES_DIR), INDEX_SUFFIX)
 
 
-async def upload_images(objects: ObjectStore, shared_dir: Path, backup: BackupName) -> ImageIndex:
-    """Upload the blobs that the store does not have yet and then the backup's index, and return the index."""
-    layout = StorageLayout(shared_dir / IMAGES_DIR)
-    stored = {f"{IMAGE_BLOBS_DIR}/{file}" for file in await objects.list_names(IMAGE_BLOBS_DIR)}
+async def upload_images(objects: ObjectStore, images_dir: Path, backup: BackupName, index: ImageIndex) -> None:
+    """Upload the blobs that the store does not have yet and then the index, from which unreadable blobs are removed."""
+    layout = StorageLayout(images_dir)
+    stored = {f"{backup.blobs_dir}/{file}" for file in await objects.list_names(backup.blobs_dir)}
     with translate_disk_errors(layout.root):
-        index = await asyncio.to_thread(scan_registry, layout)
         for digest, size in list(index.blobs.items()):
-            if _build_blob_name(digest) not in stored and not await _upload_blob(objects, layout, digest, size):
+            if _build_blob_name(backup, digest) not in stored and not await _upload_blob(
+                objects, backup, layout, digest, size
+            ):
                 del index.blobs[digest]
     await write_bytes(objects, backup.index_object, _INDEX.dump_json(index))
-    return index
 
 
 async def delete_expired_images(objects: ObjectStore, retained: Collection[BackupName]) -> None:
-    """Delete the indexes of all other backups, and the blobs that no remaining index lists."""
-    indexes = await list_image_indexes(objects)
+    """Delete the other indexes of the retained backups' lineage, and the blobs that no remaining index lists."""
+    backup = max(retained)
+    indexes = select_lineage(await list_image_indexes(objects), backup.lineage)
     if not (expired := [name for name in indexes if name not in retained]):
         return
     needed: set[str] = set()
     for name in (name for name in indexes if name in retained):
         try:
-            needed.update(map(_build_blob_name, (await read_index(objects, name)).blobs))
+            needed.update(map(partial(_build_blob_name, name), (await read_index(objects, name)).blobs))
         except Invalid as error:
             _log.warning("keeping all image blobs until a damaged index expires", error=error.message)
             return
     # The indexes are deleted last, so that an interrupted cleanup is repeated.
-    for file in await objects.list_names(IMAGE_BLOBS_DIR):
-        if (blob := f"{IMAGE_BLOBS_DIR}/{file}") not in needed:
+    for file in await objects.list_names(backup.blobs_dir):
+        if _BLOB_FILE.fullmatch(file) and (blob := f"{backup.blobs_dir}/{file}") not in needed:
             await objects.delete(blob)
     for name in expired:
         await objects.delete(name.index_object)
@@ -114,7 +117,7 @@ async def restore_images(
         done_bytes, total_bytes, unreadable = 0, sum(index.blobs[digest] for digest in missing), 0
         for digest in missing:
             report_progress(done_bytes, total_bytes)
-            if not await download_blob(objects, digest, index.blobs[digest], blobs.add):
+            if not await download_blob(objects, backup, digest, index.blobs[digest], blobs.add):
                 unreadable += 1
             done_bytes += index.blobs[digest]
         await blobs.run_in_thread(_write_links, layout, index)
@@ -122,11 +125,15 @@ async def restore_images(
 
 
 async def download_blob(
-    objects: ObjectStore, digest: str, size: int, add_blob: Callable[[str, int, AsyncIterator[bytes]], Awaitable[None]]
+    objects: ObjectStore,
+    backup: BackupName,
+    digest: str,
+    size: int,
+    add_blob: Callable[[str, int, AsyncIterator[bytes]], Awaitable[None]],
 ) -> bool:
     """Pass a stored blob to `add_blob`, and return False if the blob is missing or damaged."""
     try:
-        async with aclosing(objects.read(_build_blob_name(digest))) as chunks:
+        async with aclosing(objects.read(_build_blob_name(backup, digest))) as chunks:
             await add_blob(digest, size, chunks)
     except (Missing, Invalid):
         return False
@@ -136,7 +143,7 @@ async def download_blob(
 def scan_registry(layout: StorageLayout) -> ImageIndex:
     """List the registry's links and their blobs. Files that are deleted during the scan are skipped."""
     links, blobs = [], {}
-    for path in sorted(layout.repositories_dir.rglob(LINK)):
+    for path in sorted(list_links(layout)):
         try:
             if path.is_file() and is_digest(digest := read_link(path)):
                 written_at = path.stat().st_mtime
@@ -147,7 +154,7 @@ def scan_registry(layout: StorageLayout) -> ImageIndex:
     return ImageIndex(tuple(links), blobs)
 
 
-async def _upload_blob(objects: ObjectStore, layout: StorageLayout, digest: str, size: int) -> bool:
+async def _upload_blob(objects: ObjectStore, backup: BackupName, layout: StorageLayout, digest: str, size: int) -> bool:
     """Upload a blob, and return False if it was just deleted or is corrupted."""
     path = layout.get_blob_path(digest)
     try:
@@ -157,7 +164,7 @@ async def _upload_blob(objects: ObjectStore, layout: StorageLayout, digest: str,
                 verify_chunks(chunks, size, parse_digest_hex(digest), partial(_build_corrupt_error, path))
             ) as data,
         ):
-            await objects.write(_build_blob_name(digest), data, size)
+            await objects.write(_build_blob_name(backup, digest), data, size)
     except FileNotFoundError:
         return False
     except Invalid as error:
@@ -178,8 +185,8 @@ async def read_index(objects: ObjectStore, backup: BackupName) -> ImageIndex:
     return _INDEX.validate_json(await read_bytes(objects, backup.index_object))
 
 
-def _build_blob_name(digest: str) -> str:
-    return f"{IMAGE_BLOBS_DIR}/{parse_digest_hex(digest)}.enc"
+def _build_blob_name(backup: BackupName, digest: str) -> str:
+    return f"{backup.blobs_dir}/{parse_digest_hex(digest)}.enc"
 
 
 def _build_corrupt_error(path: Path, cause: str) -> Invalid:

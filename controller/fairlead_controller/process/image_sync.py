@@ -1,9 +1,10 @@
-"""Gives a new leader the images that earlier leaders uploaded to S3, if the controllers share no directory."""
+"""Downloads the images in S3 that the registry has lost, or that earlier leaders with another directory uploaded."""
 
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable
+from collections.abc import Callable, Iterable, Iterator
+from contextlib import suppress
 from dataclasses import dataclass, field
 from functools import partial
 from pathlib import PurePosixPath
@@ -11,12 +12,14 @@ from pathlib import PurePosixPath
 import structlog
 from pydantic import TypeAdapter, ValidationError
 
-from fairlead_controller.backups.controller_backup_names import BackupName
+from fairlead_controller.backups.controller_backup_names import BackupName, select_lineage
 from fairlead_controller.backups.objects.store import ObjectStore
 from fairlead_controller.images.durable_files import translate_disk_errors, write_link
 from fairlead_controller.images.fleet_images import StoredImages
+from fairlead_controller.images.image_indexes import list_index_digests
 from fairlead_controller.images.layout import LINK, MANIFESTS, StorageLayout
-from fairlead_controller.images.tag_merge import TagVersion, merge_tags
+from fairlead_controller.images.manifests import parse_manifest
+from fairlead_controller.images.tag_merge import TagMerge, TagVersion, merge_tags
 from fairlead_controller.process import image_backups
 from fairlead_controller.process.image_backups import ImageIndex
 from fairlead_wire.errors import Invalid, Missing
@@ -24,7 +27,6 @@ from fairlead_wire.util.atomic_files import read_or_empty, remove_file, write_pr
 
 _log = structlog.get_logger(__name__)
 
-STATE_FILE = "s3-sync.json"  # in the registry's directory
 _CURRENT_SUFFIX = f"/current/{LINK}"
 
 
@@ -40,54 +42,79 @@ _STATE = TypeAdapter(_SyncState)
 
 
 class ImageSync:
-    """Updates the registry from S3 once after a takeover, before this leader uploads its own images.
+    """Updates the registry from S3 before each upload, so that only a deliberate deletion reaches the backup.
 
-    In a shared directory, the state file already names the newest backup, so nothing is downloaded.
+    With standbys, the first update also applies the changes of earlier leaders. In a shared directory, the state file
+    already names the newest backup, so there are none.
     """
 
-    def __init__(self, images: StoredImages, check_lease: Callable[[], None]) -> None:
-        self._images, self._check_lease = images, check_lease
+    def __init__(
+        self, images: StoredImages, check_lease: Callable[[], None] = lambda: None, has_standbys: bool = False
+    ) -> None:
+        self._images, self._check_lease, self._is_takeover = images, check_lease, has_standbys
         self._layout = StorageLayout(images.directory)
-        self._is_current = False
 
-    def skip_download(self) -> None:
+    def skip_takeover(self) -> None:
         """Treat the local images as current, because the previous leader uploaded none."""
-        self._is_current = True
+        self._is_takeover = False
 
-    async def download_changes(self, objects: ObjectStore, indexes: list[BackupName]) -> None:
-        """Apply the changes in the newest readable index of `indexes`. Raises `FairleadError`, and can be repeated."""
-        if self._is_current:
-            return
-        state = await asyncio.to_thread(self._read_state)
-        for backup in reversed(indexes):
-            if str(backup) == state.backup:
-                break
+    async def download_changes(self, objects: ObjectStore, indexes: list[BackupName], lineage: str) -> ImageIndex:
+        """Apply the newest readable index, and return the registry's content. Raises `FairleadError`."""
+        state, local = await asyncio.to_thread(self._read_state), await self._scan()
+        for backup in reversed(select_lineage(indexes, lineage) or indexes):
+            self._is_takeover &= str(backup) != state.backup and backup.lineage == lineage
             try:
                 index = await image_backups.read_index(objects, backup)
             except (Missing, Invalid) as error:
                 _log.warning("skipping an unreadable image index", error=error.message)
                 continue
-            _log.info("downloading the previous leader's images", url=objects.locate(backup.index_object))
-            await self._download_blobs(objects, index)
-            await self._images.change_links(partial(self._merge_links, state, index))
-            await self.record(backup, index)
-            _log.info("downloaded the previous leader's images")
+            merge, ours = self._plan_merge(state, local, index), _list_tags(local)
+            manifests = {tag.digest for name, tag in _list_tags(index).items() if name in merge.copied}
+            manifests |= {tag.digest for tag in ours.values()}
+            if merge.copied or merge.deleted or await self._list_blobs(manifests, index) - local.blobs.keys():
+                _log.info("downloading missing images", url=objects.locate(backup.index_object))
+                await self._download_blobs(objects, backup, index, manifests)
+                await self._images.change_links(partial(self._merge_links, state, index))
+                local = await self._scan()
+            if self._is_takeover:
+                await self.record(backup, index)
             break
-        self._is_current = True
+        self._is_takeover = False
+        return local
 
     async def record(self, backup: BackupName, index: ImageIndex) -> None:
         """Remember the index that the registry was uploaded as or updated from. Raises `FairleadError`."""
         state = _SyncState(str(backup), {name: tag.digest for name, tag in _list_tags(index).items()})
         self._check_lease()
         with translate_disk_errors(self._layout.root):
-            await asyncio.to_thread(write_private, self._layout.root / STATE_FILE, _STATE.dump_json(state))
+            await asyncio.to_thread(write_private, self._layout.sync_state_file, _STATE.dump_json(state))
 
-    async def _download_blobs(self, objects: ObjectStore, index: ImageIndex) -> None:
+    async def _scan(self) -> ImageIndex:
+        with translate_disk_errors(self._layout.root):
+            return await asyncio.to_thread(image_backups.scan_registry, self._layout)
+
+    async def _list_blobs(self, manifests: Iterable[str], index: ImageIndex) -> set[str]:
+        """Return the blobs of `index` that these manifests need, as far as the manifests on the disk show."""
+
+        def walk(digests: Iterable[str]) -> Iterator[str]:
+            for digest in digests:
+                yield digest
+                with suppress(OSError, Invalid):
+                    content = self._layout.get_blob_path(digest).read_bytes()
+                    members = list_index_digests(content)
+                    yield from walk(members) if members else (blob.digest for blob in parse_manifest(content).blobs)
+
+        return await asyncio.to_thread(lambda: index.blobs.keys() & walk(manifests))
+
+    async def _download_blobs(
+        self, objects: ObjectStore, backup: BackupName, index: ImageIndex, manifests: set[str]
+    ) -> None:
         """Download the missing blobs. The garbage collection may delete the first ones during a long download."""
         unreadable: set[str] = set()
-        while missing := await asyncio.to_thread(self._images.find_missing_blobs, index.blobs.keys() - unreadable):
+        find_missing, add_blob = self._images.find_missing_blobs, self._images.add_blob
+        while missing := await asyncio.to_thread(find_missing, await self._list_blobs(manifests, index) - unreadable):
             for digest in missing:
-                if not await image_backups.download_blob(objects, digest, index.blobs[digest], self._images.add_blob):
+                if not await image_backups.download_blob(objects, backup, digest, index.blobs[digest], add_blob):
                     unreadable.add(digest)
         if unreadable:
             _log.error(
@@ -96,10 +123,16 @@ class ImageSync:
                 next_step="Run `fairlead bundle import` with the bundles that `fairlead status` names.",
             )
 
+    def _plan_merge(self, state: _SyncState, local: ImageIndex, remote: ImageIndex) -> TagMerge:
+        ours, theirs, root = _list_tags(local), _list_tags(remote), self._layout.repositories_dir
+        merge = merge_tags(state.tags, ours, theirs) if self._is_takeover else TagMerge((), ())
+        lost = (name for name in theirs if name not in ours and root / name not in self._images.deleted_tags)
+        return TagMerge((*merge.copied, *lost), merge.deleted)
+
     def _merge_links(self, state: _SyncState, index: ImageIndex) -> None:
         """Write and delete tags. Loading the images then creates the other links that the tags need. Blocks."""
         root = self._layout.repositories_dir
-        merge = merge_tags(state.tags, _list_tags(image_backups.scan_registry(self._layout)), _list_tags(index))
+        merge = self._plan_merge(state, image_backups.scan_registry(self._layout), index)
         copied = set(merge.copied)
         for link in sorted(index.links, key=lambda link: link.path.endswith(_CURRENT_SUFFIX)):
             if any(str(parent) in copied for parent in PurePosixPath(link.path).parents):
@@ -113,7 +146,7 @@ class ImageSync:
         """Return the stored state. Without one, no local tag is deleted."""
         try:
             with translate_disk_errors(self._layout.root):
-                return _STATE.validate_json(read_or_empty(self._layout.root / STATE_FILE))
+                return _STATE.validate_json(read_or_empty(self._layout.sync_state_file))
         except ValidationError:
             return _SyncState()
 

@@ -10,11 +10,12 @@ from pathlib import Path
 from fairlead_controller.backups.s3_options import S3Options, format_s3_url, is_s3_url, parse_s3_options
 from fairlead_controller.model.backups.s3_settings import S3Settings
 from fairlead_controller.ports import Clock
+from fairlead_controller.process import drill
 from fairlead_controller.process.address import check_host, describe_new_address
 from fairlead_controller.process.backup_restore import RestoreResult, restore_backup
 from fairlead_controller.process.image_backups import IMAGES_DIR, RestoredImages
 from fairlead_controller.process.s3_restore import restore_from_s3
-from fairlead_controller.process.shared_dir import find_shared_dir
+from fairlead_controller.process.shared_dir import find_own_dir, find_shared_dir, format_release_command
 from fairlead_controller.store.key_sources import KeySource
 from fairlead_controller.store.location import locate_database
 from fairlead_wire.errors import Invalid
@@ -47,16 +48,22 @@ class RestoreRequest:
     key: KeySource | None
     address: str
     url_file: Path | None = None
+    is_drill: bool = False
 
 
 async def run_restore(request: RestoreRequest, clock: Clock, report: Callable[[str], None]) -> None:
     """Restore the controller, and pass each line of output to `report`. Raises `FairleadError`."""
     data_dir, key, address = request.data_dir, request.key, request.address
+    if request.is_drill:
+        drill.require_separate_storage(data_dir, request.url_file)
+        address = address or drill.DEFAULT_ADDRESS
     if address:
         check_host(address)
     if is_s3_url(request.source):
         settings = _read_s3_settings(request.source, request.s3)
-        restored = await restore_from_s3(data_dir, settings, key, address, clock, report, request.url_file)
+        restored = await restore_from_s3(
+            data_dir, settings, key, address, clock, report, request.url_file, request.is_drill
+        )
         created = f"{datetime.fromtimestamp(restored.created_at, UTC):%Y-%m-%d %H:%M:%S} UTC"
         result, origin, images = restored.database, f"the backup of {created}", restored.images
         storage_notes = list(_describe_other_storage(result.s3_settings, settings))
@@ -65,7 +72,9 @@ async def run_restore(request: RestoreRequest, clock: Clock, report: Callable[[s
     else:
         if locate_database(data_dir, request.url_file).is_postgres:
             report(f"Copying {request.source} into PostgreSQL")
-        result = await restore_backup(data_dir, Path(request.source), key, clock, address, request.url_file)
+        result = await restore_backup(
+            data_dir, Path(request.source), key, clock, address, request.url_file, request.is_drill
+        )
         origin, images, storage_notes = request.source, None, []
     for line in (
         *_describe_database(result, origin),
@@ -150,7 +159,17 @@ def _describe_other_storage(stored: S3Settings | None, used: S3Settings) -> Iter
 
 
 def _describe_next_steps(result: RestoreResult, request: RestoreRequest) -> Iterator[str]:
-    if request.address:
+    if (shared_dir := find_shared_dir(request.data_dir)) != find_own_dir(request.data_dir, result.fleet.owner_id):
+        yield (
+            f"The restored controller does not own the shared directory {shared_dir} yet. If the previous controllers "
+            f"are permanently stopped, run `{format_release_command(shared_dir)}`."
+        )
+    if request.is_drill:
+        yield (
+            f"This drill has no S3 storage, and its address is {result.fleet.fleet_endpoint}. Create its context with "
+            "`fairlead-controller admin-cert`. Do not point existing agents or contexts to it."
+        )
+    elif request.address:
         yield describe_new_address(result.fleet)
     elif result.replaced is None and result.replaced_postgres is None:
         yield (

@@ -17,15 +17,19 @@ from fairlead_controller.backups.controller_backup_names import (
     BackupName,
     is_backup_due,
     list_expired_backups,
+    list_overlapping,
     parse_backup_names,
+    select_lineage,
 )
 from fairlead_controller.backups.objects.store import read_file
 from fairlead_controller.backups.storage_check import check_bucket
 from fairlead_controller.backups.storages import FleetBucket, FleetSnapshotStorages
+from fairlead_controller.images.fleet_images import StoredImages
 from fairlead_controller.model.backups.s3_settings import S3Settings
 from fairlead_controller.model.disk_usage import ControllerBackup, ControllerBackupStatus
 from fairlead_controller.model.event import Event
-from fairlead_controller.ports import Clock, FleetImages
+from fairlead_controller.plan.status.fleet_concerns import MAX_BACKUP_AGE_SECONDS
+from fairlead_controller.ports import Clock
 from fairlead_controller.process import change_backups, image_backups
 from fairlead_controller.process.image_sync import ImageSync
 from fairlead_controller.store.port import Repositories
@@ -40,29 +44,27 @@ _log = structlog.get_logger(__name__)
 CHECK_INTERVAL_SECONDS = 15.0
 RETRY_SECONDS = 60.0
 MAX_PAUSE_SECONDS = 600.0
-UPLOAD_FILE = "upload.db"  # in the directory of the local backups
+UPLOAD_FILE = ".fairlead-upload.db"  # in the directory of the local backups
 
 
 class S3Backups:
     """Keeps a current backup of the controller in the fleet's S3 storage. Implements `ports.ControllerBackups`.
 
     The bucket's content is the only stored state, so a restart neither misses a change nor repeats an upload.
-    `shared_dir` contains the images, and defaults to `data_dir`. `image_sync` is set if other controllers can lead.
     """
 
     def __init__(
         self,
         store: sqlite_backup.CopyableStore,
         storages: FleetSnapshotStorages,
-        images: FleetImages,
+        images: StoredImages,
         data_dir: Path,
         clock: Clock,
-        shared_dir: Path | None = None,
         image_sync: ImageSync | None = None,
     ) -> None:
         self._store, self._storages, self._images = store, storages, images
         self._data_dir, self._clock = data_dir, clock
-        self._shared_dir, self._image_sync = shared_dir or data_dir, image_sync
+        self._image_sync = image_sync or ImageSync(images)
         self._bucket: FleetBucket | None = None
         self._status = ControllerBackupStatus()
         self._completed: BackupName | None = None
@@ -123,8 +125,8 @@ class S3Backups:
         bucket = await self._storages.get_bucket()
         if bucket is not self._bucket:
             self._bucket, self._completed, self._status = bucket, None, ControllerBackupStatus(bucket is not None)
-        if self._image_sync and not (bucket and bucket.settings.include_images):
-            self._image_sync.skip_download()
+        if not (bucket and bucket.settings.include_images):
+            self._image_sync.skip_takeover()
         return bucket
 
     async def _back_up(self, force: bool) -> ControllerBackup | None:
@@ -145,29 +147,31 @@ class S3Backups:
     async def _synchronize(self, bucket: FleetBucket, fingerprint: str, force: bool) -> ControllerBackup | None:
         """Upload the database and images that the bucket is missing, and then delete the expired backups."""
         objects, now = bucket.objects, self._clock.now()
-        names = parse_backup_names(await objects.list_names(DATABASES_DIR), DATABASE_SUFFIX)
-        indexes = await image_backups.list_image_indexes(objects)
-        if names:
-            self._publish(bucket, names[-1], names[-1] in indexes)
+        fleet = await self._store.read(lambda repositories: repositories.fleets.get())
+        lineage = fleet.lineage if fleet else ""
+        listed = parse_backup_names(await objects.list_names(DATABASES_DIR), DATABASE_SUFFIX)
+        names, indexes = select_lineage(listed, lineage), await image_backups.list_image_indexes(objects)
+        if newest := max(names or listed, default=None):
+            self._publish(bucket, newest, newest in indexes)
         if not fingerprint:
             self._clear_failure(bucket, BackupName(0, int(now), ""))
             return None
         if force or self._has_new_settings or is_backup_due(names[-1] if names else None, fingerprint, now):
-            names.append(BackupName(names[-1].number + 1 if names else 1, int(now), fingerprint))
+            names.append(BackupName(listed[-1].number + 1 if listed else 1, int(now), fingerprint, lineage))
             await self._upload_database(bucket, names[-1])
             if bucket is self._bucket:
                 self._has_new_settings = False
             _log.info("backed up the database to S3", url=self._publish(bucket, names[-1], False).url)
-        if self._image_sync:
-            await self._image_sync.download_changes(objects, indexes)
-        if bucket.settings.include_images and names[-1] not in indexes:
-            index = await image_backups.upload_images(objects, self._shared_dir, names[-1])
-            indexes.append(names[-1])
-            if self._image_sync:
+        if bucket.settings.include_images:
+            index = await self._image_sync.download_changes(objects, indexes, lineage)
+            if names[-1] not in indexes:
+                await image_backups.upload_images(objects, self._images.directory, names[-1], index)
+                indexes.append(names[-1])
                 await self._image_sync.record(names[-1], index)
         backup = self._publish(bucket, names[-1], names[-1] in indexes)
         await _delete_expired(bucket, names, now)
-        self._clear_failure(bucket, names[-1])
+        others = [name for name in list_overlapping(listed, lineage) if now - name.created_at < MAX_BACKUP_AGE_SECONDS]
+        self._clear_failure(bucket, names[-1], objects.locate(others[-1].database_object) if others else "")
         return backup
 
     async def _read_fingerprint(self, settings: S3Settings) -> str:
@@ -206,10 +210,11 @@ class S3Backups:
             self._status = replace(self._status, latest=backup)
         return backup
 
-    def _clear_failure(self, bucket: FleetBucket, completed: BackupName) -> None:
+    def _clear_failure(self, bucket: FleetBucket, completed: BackupName, other_writer: str = "") -> None:
         """Record a successful attempt. S3 is not contacted again until a backup after `completed` is due."""
         if bucket is self._bucket:
-            self._completed, self._status = completed, ControllerBackupStatus(True, self._status.latest)
+            self._completed = completed
+            self._status = ControllerBackupStatus(True, self._status.latest, other_writer=other_writer)
 
     async def _report_failure(self, bucket: FleetBucket | None, error: FairleadError) -> None:
         """Show a failure in the status. The first of a series is also logged and recorded as an event."""
@@ -237,7 +242,7 @@ def _describe_state(repositories: Repositories) -> str:
 
 
 async def _delete_expired(bucket: FleetBucket, names: list[BackupName], now: float) -> None:
-    """Delete the backups that have expired, their images, and the parts of interrupted uploads."""
+    """Delete one lineage's expired backups, their images, and the parts of interrupted uploads."""
     expired = list_expired_backups(names)
     for name in expired:
         await bucket.objects.delete(name.database_object)

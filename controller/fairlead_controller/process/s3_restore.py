@@ -14,16 +14,19 @@ from fairlead_controller.backups.controller_backup_names import (
     DATABASES_DIR,
     BackupName,
     choose_image_index,
+    list_other_lineages,
+    list_overlapping,
     parse_backup_names,
+    select_lineage,
 )
 from fairlead_controller.backups.objects.encrypted import EncryptedStore, read_header
 from fairlead_controller.backups.objects.s3 import S3Store
 from fairlead_controller.backups.s3_options import format_s3_url
 from fairlead_controller.model.backups.s3_settings import S3Settings
 from fairlead_controller.ports import Clock
-from fairlead_controller.process import backup_restore, image_backups
+from fairlead_controller.process import backup_restore, drill, image_backups
 from fairlead_controller.process.setup import get_default_key_source
-from fairlead_controller.process.shared_dir import find_shared_dir
+from fairlead_controller.process.shared_dir import find_own_dir
 from fairlead_controller.store.encryption import BackupKey, derive_backup_key
 from fairlead_controller.store.key_sources import SALT_BYTES, KeySource, load_key
 from fairlead_controller.store.sqlite import restore as sqlite_restore
@@ -62,6 +65,7 @@ async def restore_from_s3(
     clock: Clock,
     report: Callable[[str], None],
     url_file: Path | None = None,
+    is_drill: bool = False,
 ) -> S3RestoreResult:
     """Restore the newest backup that the key decrypts, and its images. `report` receives progress messages.
 
@@ -74,20 +78,44 @@ async def restore_from_s3(
         with closing(S3Store(fleet.settings)) as s3:
             objects, name = EncryptedStore(s3, backup_key), fleet.names[-1]
             url = objects.locate(name.database_object)
+            _require_one_writer(objects, fleet.names)
+            for other in list_other_lineages(fleet.names, name.lineage):
+                report(f"The last backup before an earlier restore is {objects.locate(other.database_object)}")
             report(f"Downloading {url}")
             with sqlite_restore.use_scratch_dir(data_dir, "downloading") as download_dir:
                 path = await _download_database(objects, fleet.names, download_dir)
-                database = await backup_restore.restore_with_lock_held(data_dir, path, key, clock, address, url_file)
-            images = await _restore_images(objects, find_shared_dir(data_dir), name, report)
+                database = await backup_restore.restore_with_lock_held(
+                    data_dir, path, key, clock, address, url_file, is_drill
+                )
+            images = await _restore_images(objects, find_own_dir(data_dir, database.fleet.owner_id), name, report)
+            if is_drill:
+                await drill.download_snapshots(objects, data_dir, backup_key, report)
     return S3RestoreResult(database, url, name.created_at, images)
 
 
+def _require_one_writer(objects: EncryptedStore, names: list[BackupName]) -> None:
+    """Raise `Refused` if the newest backup may be from a copy that ran at the same time as the real controller."""
+    if others := list_overlapping(names, names[-1].lineage):
+        urls = (
+            f"{objects.locate(name.database_object)} ({'restored' if name.lineage else 'never restored'})"
+            for name in (*others, names[-1])
+        )
+        raise Refused(
+            "Several copies of this controller wrote backups during the same period.",
+            f"Pass the backup of the controller that the nodes used to --from: {', '.join(urls)}.",
+            reason=Reason.BACKUP_AMBIGUOUS,
+        )
+
+
 async def _find_fleets(settings: S3Settings) -> list[_FleetBackups]:
-    """Return the fleets that have backups at a URL. For the URL of one backup, later backups are omitted."""
+    """Return the fleets that have backups at a URL. For the URL of one backup, return its history only."""
     if match := _BACKUP_URL_PATH.fullmatch(settings.prefix):
         fleet = await _list_backups(replace(settings, prefix=match["fleet"]))
         selected = [name for name in parse_backup_names([match["file"]], DATABASE_SUFFIX) if name in fleet.names]
-        return [replace(fleet, names=[name for name in fleet.names if name <= last]) for last in selected]
+        return [
+            replace(fleet, names=[name for name in select_lineage(fleet.names, last.lineage) if name <= last])
+            for last in selected
+        ]
     with closing(S3Store(settings)) as s3:
         fleet_ids = filter(_FLEET_ID.fullmatch, await s3.list_directories(""))
     prefixes = [settings.prefix, *(f"{settings.prefix}/{fleet_id}".lstrip("/") for fleet_id in fleet_ids)]

@@ -5,29 +5,28 @@ from __future__ import annotations
 import errno
 import os
 import secrets
-import shutil
+import shlex
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 from pathlib import Path
 
-import structlog
-
-from fairlead_controller.backups.stored_snapshots import SNAPSHOTS_DIR
+from fairlead_controller.backups.objects.encrypted import MAGIC
+from fairlead_controller.backups.stored_snapshots import SNAPSHOTS_DIR, is_snapshot_file
 from fairlead_controller.images.durable_files import create_directory_durably
+from fairlead_controller.process.file_move import is_same_directory, move_own_files
 from fairlead_controller.process.image_backups import IMAGES_DIR
+from fairlead_controller.process.setup import FLEET_ID_BYTES
 from fairlead_wire.errors import Invalid, Refused
 from fairlead_wire.reasons import Reason
-from fairlead_wire.util.atomic_files import read_or_empty, sync_directory, sync_file, write_private
-
-_log = structlog.get_logger(__name__)
+from fairlead_wire.util.atomic_files import read_or_empty, sync_directory, write_private
 
 PATH_FILE = "shared-dir.path"
 """In the data directory. It keeps a controller that is started without --shared-dir from losing its images."""
 ID_FILE = "shared-dir.id"
 """In the shared directory. Controllers that read the same ID see the same directory."""
 FLEET_FILE = "fleet.id"
-"""In the shared directory. The garbage collection of another fleet would delete this fleet's images."""
+"""In the shared directory. It contains a `FleetRecord.owner_id`. If it is empty, the next leader is the owner."""
 _ID_BYTES = 8
 _MOVED_DIRS = (IMAGES_DIR, SNAPSHOTS_DIR)
 
@@ -57,61 +56,116 @@ def open_shared_dir(data_dir: Path, option: Path | None, has_standbys: bool) -> 
     """
     previous = find_shared_dir(data_dir)
     path = option.absolute() if option else previous
-    if any(path.resolve().is_relative_to(data_dir.resolve() / name) for name in _MOVED_DIRS):
-        raise Invalid(
-            f"The shared directory {path} is inside a directory whose files the controller moves into it.",
-            "Choose another directory with --shared-dir.",
-        )
     with _translate_errors(path):
-        directory_id = secrets.token_hex(_ID_BYTES) if has_standbys else ""
+        directory_id = secrets.token_hex(_ID_BYTES)
+        if is_separate := path != data_dir.absolute():
+            _require_no_nesting(data_dir, path)
+            _require_marker(data_dir, path)
+            _require_no_foreign_files(data_dir, path)
         # A data directory gets no marker, because a copy of it on a standby would look like the same directory.
-        if option or path != data_dir.absolute():
+        if is_separate or (option and has_standbys):
             create_directory_durably(path)
-            directory_id = directory_id and _read_or_create_marker(path / ID_FILE, directory_id)
+            directory_id = _read_or_create_marker(path / ID_FILE, directory_id)
         if path != previous:
             stored = b"" if path == data_dir.absolute() else os.fsencode(path) + b"\n"
             write_private(data_dir / PATH_FILE, stored)
-    return SharedDir(path, directory_id)
+    return SharedDir(path, directory_id if has_standbys else "")
 
 
-def take_over_shared_dir(data_dir: Path, shared_dir: Path, fleet_id: str, check_lease: Callable[[], None]) -> None:
-    """Check that the shared directory is this fleet's, and move the data directory's images and snapshots into it.
+def take_over_shared_dir(
+    data_dir: Path, shared_dir: Path, owner_id: str, check_lease: Callable[[], None], header: bytes = MAGIC
+) -> None:
+    """Check that the shared directory is this owner's, and move the data directory's images and snapshots into it.
 
-    Only the leader may call this, before it loads the images. Blocks, and raises `Refused`.
+    `header` is the start of the fleet's encrypted files. Only the leader may call this, before it loads the images.
+    Blocks, and raises `Refused`.
     """
-    if shared_dir != data_dir.absolute():
-        _claim_for_fleet(shared_dir, fleet_id)
-        _move_files(data_dir, shared_dir, check_lease)
-
-
-def _claim_for_fleet(shared_dir: Path, fleet_id: str) -> None:
-    """Reserve a shared directory for one fleet. Raises `Refused` if another fleet uses the directory."""
     with _translate_errors(shared_dir):
-        owner = _read_or_create_marker(shared_dir / FLEET_FILE, fleet_id)
-    if owner != fleet_id:
+        for path in (root / name for root in (data_dir, shared_dir) for name in _MOVED_DIRS):
+            if path.is_symlink():
+                _require_owner(Path(os.path.realpath(path)).parent, owner_id)
+        if shared_dir == data_dir.absolute():
+            return
+        _require_marker(data_dir, shared_dir)  # a standby opened the directory long ago
+        _require_no_foreign_files(data_dir, shared_dir)
+        _read_or_create_marker(shared_dir / FLEET_FILE, owner_id)
+        _require_owner(shared_dir, owner_id)
+        move_own_files(data_dir, shared_dir, header, check_lease)
+
+
+def find_own_dir(data_dir: Path, owner_id: str) -> Path:
+    """Return the remembered shared directory if it is this owner's, or else the data directory. Raises `Refused`."""
+    shared_dir = find_shared_dir(data_dir)
+    with _translate_errors(shared_dir):
+        return shared_dir if _read_marker(shared_dir / FLEET_FILE) == owner_id else data_dir.absolute()
+
+
+def transfer_shared_dir(data_dir: Path, previous_id: str, owner_id: str) -> None:
+    """Pass the shared directory of a replaced database to its replacement. The next start reports a failure."""
+    with suppress(OSError, Refused):
+        if _read_marker(marker := find_shared_dir(data_dir) / FLEET_FILE) == previous_id:
+            write_private(marker, f"{owner_id}\n".encode())
+
+
+def format_release_command(shared_dir: Path) -> str:
+    """Return the shell command with which an admin lets the next leader own a directory."""
+    return f"truncate -s 0 {shlex.quote(str(shared_dir / FLEET_FILE))}"
+
+
+def _require_no_nesting(data_dir: Path, shared_dir: Path) -> None:
+    for inner, outer in ((shared_dir, data_dir), (data_dir, shared_dir)):
+        for name in _MOVED_DIRS:
+            if Path(os.path.realpath(inner)).is_relative_to(os.path.realpath(outer / name)):
+                raise Invalid(
+                    f"Cannot use the shared directory, because {inner} is inside {outer / name}.",
+                    "Choose another directory with --shared-dir.",
+                )
+
+
+def _require_marker(data_dir: Path, shared_dir: Path) -> None:
+    is_remembered = shared_dir == find_shared_dir(data_dir)
+    if is_remembered and not any((shared_dir / name).exists() for name in (FLEET_FILE, ID_FILE)):
         raise Refused(
-            f"The shared directory {shared_dir} belongs to fleet {owner}, but this controller runs fleet {fleet_id}.",
-            f"Choose another directory with --shared-dir. If fleet {owner} no longer exists, delete "
-            f"{shared_dir / FLEET_FILE}.",
+            f"The shared directory {shared_dir} has lost its file {FLEET_FILE}, so it is probably not mounted.",
+            f"Mount the directory. If its content is permanently lost, run `{format_release_command(shared_dir)}`.",
+            reason=Reason.STORAGE_FAILED,
         )
 
 
-def _move_files(data_dir: Path, shared_dir: Path, check_lease: Callable[[], None]) -> None:
-    """Move the images and snapshot copies in the data directory to the shared directory.
+def _require_no_foreign_files(data_dir: Path, shared_dir: Path) -> None:
+    """Raise `Refused` if a directory without an owner has files that the controller would later delete."""
+    if (shared_dir / FLEET_FILE).exists():
+        return
+    for name, is_affected in ((IMAGES_DIR, lambda file: file != "lost+found"), (SNAPSHOTS_DIR, is_snapshot_file)):
+        directory = shared_dir / name
+        has_files = any(is_affected(path.name) for path in directory.glob("*"))
+        if has_files and not is_same_directory(data_dir / name, directory):
+            raise Refused(
+                f"{directory} already has files, and no {FLEET_FILE} shows that this fleet wrote them.",
+                "Choose an empty directory with --shared-dir. If only this fleet uses the files, run "
+                f"`{format_release_command(shared_dir)}`.",
+                reason=Reason.STORAGE_NOT_OWNED,
+            )
 
-    Files that the shared directory already has are kept. An interrupted move continues with the next call.
-    """
-    with _translate_errors(shared_dir):
-        for name in _MOVED_DIRS:
-            source, target = data_dir / name, shared_dir / name
-            if not source.is_dir() or (target.exists() and source.samefile(target)) or not any(source.iterdir()):
-                continue
-            _log.info("moving files to the shared directory", source=str(source), target=str(target))
-            for path in sorted(source.rglob("*")):
-                if path.is_file():
-                    check_lease()
-                    _add_file(path, target / path.relative_to(source))
-            _delete_tree(source)
+
+def _require_owner(shared_dir: Path, owner_id: str) -> None:
+    if (owner := _read_marker(shared_dir / FLEET_FILE)) not in ("", owner_id):
+        fleet_id = owner[: 2 * FLEET_ID_BYTES]
+        user = (
+            "this fleet before a restore, or to a restored copy"
+            if owner_id.startswith(fleet_id)
+            else f"fleet {fleet_id}"
+        )
+        raise Refused(
+            f"The shared directory {shared_dir} belongs to {user}.",
+            "Choose another directory with --shared-dir. If the controllers that used the directory are permanently "
+            f"stopped, run `{format_release_command(shared_dir)}`.",
+            reason=Reason.STORAGE_NOT_OWNED,
+        )
+
+
+def _read_marker(marker: Path) -> str:
+    return "".join(filter(str.isalnum, read_or_empty(marker).decode(errors="replace")))[: 4 * _ID_BYTES]
 
 
 def _read_or_create_marker(marker: Path, new_id: str) -> str:
@@ -126,33 +180,9 @@ def _read_or_create_marker(marker: Path, new_id: str) -> str:
             draft.rename(marker)
         draft.unlink(missing_ok=True)
         sync_directory(marker.parent)
-    return "".join(filter(str.isalnum, marker.read_text(errors="replace")))[: 2 * _ID_BYTES] or new_id
-
-
-def _add_file(source: Path, target: Path) -> None:
-    """Create `target` atomically with the content and modification time of `source`, unless it exists."""
-    if target.exists():
-        return
-    create_directory_durably(target.parent)
-    try:
-        target.hardlink_to(source)
-    except OSError:  # another file system
-        partial_path = target.with_name(f".{target.name}.part")
-        try:
-            shutil.copy2(source, partial_path)
-            sync_file(partial_path)
-            partial_path.rename(target)
-        finally:
-            partial_path.unlink(missing_ok=True)
-    sync_directory(target.parent)
-
-
-def _delete_tree(directory: Path) -> None:
-    """Delete a directory with its content. A mount point or a symbolic link is left empty."""
-    for path in directory.iterdir():
-        shutil.rmtree(path) if path.is_dir() and not path.is_symlink() else path.unlink()
-    with suppress(OSError):
-        directory.rmdir()
+    elif not _read_marker(marker):
+        write_private(marker, f"{new_id}\n".encode())
+    return _read_marker(marker)
 
 
 @contextmanager

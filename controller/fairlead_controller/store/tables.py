@@ -53,6 +53,7 @@ class FleetRow(Row, table=True):
     created_at: float
     restored_at: float
     addresses_json: str = ""
+    lineage: str = ""
 
 
 class NodeEndpointsRow(Row, table=True):

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import AsyncIterator
 from contextlib import AsyncExitStack, asynccontextmanager
 from dataclasses import dataclass, replace
+from pathlib import Path
 
 import grpc
 import pytest
@@ -19,6 +20,7 @@ from fairlead_controller.model.backups.snapshot import (
 )
 from fairlead_controller.model.operation import OperationKind
 from fairlead_controller.model.phased_operation import AWAITING_CONFIRMATION, PhasedOperation, RestoreSettings
+from fairlead_controller.process.backup_restore import mark_restored
 from fairlead_testing.controller.api_server import open_user_channel, run_api_server, run_responsive_agent
 from fairlead_testing.controller.cluster_client import SPEC, AdminClient
 from fairlead_testing.controller.fleet_server import FleetServer, open_test_channel
@@ -116,6 +118,14 @@ async def test_retention_deletes_only_old_scheduled_snapshots(lab: Lab) -> None:
     assert (len(names), names[-1], first in names) == (3, manual.name, False)
     assert set(names) == set(lab.agent.names) == set(lab.storages.s3.contents) == set(lab.storages.controller.contents)
     assert lab.server.store.now(lambda tables: tables.snapshots.list_deleted()) == ()
+
+
+async def test_restored_controller_expires_only_its_own_snapshots(lab: Lab) -> None:
+    inherited = list_names(await lab.advance(2))
+    fleet, _ = lab.server.store.now(lambda tables: mark_restored(tables, Path("backup.db"), None, 1.0))
+    lab.server.store.now(lambda tables: tables.fleets.put(replace(fleet, restored_at=0.0)))
+    names = list_names(await lab.advance(3))
+    assert (names[2:], set(lab.storages.s3.contents)) == (inherited, set(names))
 
 
 async def test_nodes_keep_only_the_newest_copied_snapshots() -> None:

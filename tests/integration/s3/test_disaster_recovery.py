@@ -105,3 +105,44 @@ def test_fleet_is_restored_from_only_the_bucket_and_the_key(
     assert read_json(fairlead, "backup", "create")["url"] > backup["url"]
     assert read_json(fairlead, "backup", "unset-s3") == {"deleted": True}
     assert controller.stop() == 0
+
+
+def test_confirmed_drill_leaves_the_bucket_unchanged(
+    s3: S3Server,
+    prefix: str,
+    controller: ControllerProcess,
+    fairlead: Run,
+    tmp_path: Path,
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    asyncio.run(add_image(controller.data))
+    controller.start()
+    controller.wait_for_log("serving")
+    enroll_server(fairlead, "old-1", "192.0.2.11")
+    url, credentials = s3.build_url(prefix), str(s3.credentials_file)
+    read_json(
+        fairlead,
+        "backup",
+        "set-s3",
+        url,
+        "--endpoint",
+        s3.endpoint,
+        "--credentials-file",
+        credentials,
+        "--include-images",
+    )
+    read_json(fairlead, "backup", "create")
+    assert controller.stop() == 0  # the drill needs the same ports
+    keys, key = s3.list_keys(prefix), controller.data.rename(tmp_path / "original") / "seal.key"
+
+    source = ["--from", url, "--s3-endpoint", s3.endpoint, "--s3-credentials-file", credentials]
+    assert controller_main(["restore", "--drill", *source, "--data", str(controller.data), "--key-file", str(key)]) == 0
+    assert controller_main(["admin-cert", "--data", str(controller.data), "--name", "drill"]) == 0
+    monkeypatch.setenv("FAIRLEAD_CONTEXT", "drill")
+    controller.start()
+    controller.wait_for_log("serving")
+    assert fairlead("node", "ls", "-o", "name").out.split() == ["old-1"]
+    assert IMAGE.removeprefix("docker.io/") in fairlead("images", "ls").out
+    assert fairlead("fleet", "confirm", "--yes").code == 0
+    assert fairlead("backup", "create").code != 0
+    assert s3.list_keys(prefix) == keys

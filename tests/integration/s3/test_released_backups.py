@@ -11,15 +11,13 @@ from pathlib import Path
 import pytest
 
 from fairlead_controller.app import main
-from fairlead_controller.backups.objects.directory import DirectoryStore
 from fairlead_controller.backups.storages import FleetSnapshotStorages
 from fairlead_controller.images.fleet_images import StoredImages
-from fairlead_controller.model.backups.s3_settings import S3Settings
 from fairlead_controller.model.backups.snapshot import CopyLocation
 from fairlead_controller.process import s3_restore
 from fairlead_controller.process.image_backups import IMAGES_DIR
 from fairlead_controller.store.sqlite_store import SqliteStore
-from fairlead_testing.controller.stored_backups import join_chunks
+from fairlead_testing.controller.stored_backups import DirectoryBucket, join_chunks
 from fairlead_testing.images.fleet_images import build_small_image
 from fairlead_testing.released import Release, each_release_with, read_records
 from fairlead_testing.s3_server import S3Server
@@ -31,19 +29,6 @@ pytestmark = each_release_with("s3")
 def bucket(release: Release, tmp_path: Path) -> Path:
     """A directory with the release's objects."""
     return release.copy_files("s3", tmp_path / "bucket")
-
-
-class DirectoryBucket(DirectoryStore):
-    """Replaces `S3Store` with a directory."""
-
-    def __init__(self, bucket: Path, settings: S3Settings) -> None:
-        super().__init__(bucket / settings.prefix)
-
-    async def list_directories(self, directory: str) -> tuple[str, ...]:
-        return tuple(path.name for path in (self._root / directory).iterdir() if path.is_dir())
-
-    def close(self) -> None:
-        pass
 
 
 def assert_restores(release: Release, directory: Path, url: str, endpoint: str, credentials: Path) -> None:

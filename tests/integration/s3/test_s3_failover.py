@@ -98,6 +98,17 @@ async def test_shared_directory_keeps_changes_that_were_not_uploaded(root: Path,
         assert list_digests(second) == {UNSENT: [image.digest]}
 
 
+async def test_restore_into_the_same_database_keeps_the_shared_directory(
+    s3: S3Server, prefix: str, root: Path, url_file: Path
+) -> None:
+    async with lead(root / "a", url_file, root / "shared") as first:
+        await upload_image(first.images, UNSENT, build_small_image(b"layer"))
+    for _ in range(2):
+        await restore_from_s3(root / "a", s3.build_settings(prefix), None, "", CLOCK, print)
+        async with lead(root / "b", url_file, root / "shared") as restored:
+            assert UNSENT in restored.images.all()
+
+
 async def test_backup_in_s3_restores_into_another_postgres_database(
     s3: S3Server, prefix: str, root: Path, url_file: Path, postgres_server: PostgresServer
 ) -> None:

@@ -90,18 +90,15 @@ def test_leader_moves_its_files_and_keeps_existing_ones(
     if is_other_disk:
         monkeypatch.setattr(Path, "hardlink_to", fail_to_link)
     data, shared = tmp_path / "data", tmp_path / "shared"
-    for path in (
-        data / "registry/a/link",
-        data / "registry/b/link",
-        data / "snapshots/one",
-        shared / "registry/b/link",
-    ):
-        write_private(path, str(path).encode())
+    take_over_shared_dir(data, shared, FLEET_ID, keep_lease)
+    first, second = (f"registry/docker/registry/v2/repositories/a.io/b/_manifests/tags/{n}/current/link" for n in "12")
+    for path in (data / first, data / second, data / "snapshots/lab-20260101-120000.db.enc", shared / second):
+        write_private(path, f"FAIRLEAD {path}".encode())
     expected = {**read_files(data), **read_files(shared)}
     with pytest.raises(Unreachable):
         take_over_shared_dir(data, shared, FLEET_ID, lose_lease)
     take_over_shared_dir(data, shared, FLEET_ID, keep_lease)
-    assert {name: file for name, file in read_files(shared).items() if "/" in name} == expected
+    assert read_files(shared) == expected
     assert list(data.iterdir()) == []
 
 

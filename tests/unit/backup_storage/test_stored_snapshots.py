@@ -154,7 +154,7 @@ async def test_unusable_directory_is_a_storage_failure(tmp_path: Path) -> None:
 
 async def test_partial_files_of_a_crash_are_deleted(storage: StoredSnapshots, tmp_path: Path) -> None:
     before = read_files(tmp_path)
-    (tmp_path / SNAPSHOTS_DIR / ".lab.db.enc.1234.part").touch()
+    (tmp_path / SNAPSHOTS_DIR / ".lab.db.enc.1234abcd.part").touch()
     await DirectoryStore(tmp_path).delete_partial_files(SNAPSHOTS_DIR)
     assert read_files(tmp_path) == before
 

@@ -110,7 +110,7 @@ async def test_interrupted_upload_leaves_no_files_and_can_be_retried(bench: Stor
 async def test_partial_uploads_are_deleted_at_start(bench: StoreHarness) -> None:
     await upload_image(bench.images, SHOP, build_small_image(b"one"))
     complete_files = bench.list_files()
-    (bench.directory / "incoming" / "tmpx").write_bytes(b"half")
+    (bench.directory / "incoming" / "tmpab_12345").write_bytes(b"half")
     await bench.reopen()
     assert bench.list_files() == complete_files
 
@@ -154,7 +154,7 @@ async def test_deleting_last_name_removes_only_unshared_blobs(bench: StoreHarnes
     assert set(bench.images.find_missing_blobs([*first.blobs, *second.blobs])) == set(unshared)
     bench.now += BLOB_GRACE_SECONDS + 1
     assert (await bench.images.delete(ImageDeletion(SHOP))).freed_bytes > 0
-    assert bench.list_files() == []
+    assert bench.list_files() == ["deleted-tags"]
     assert list(StorageLayout(bench.directory).repositories_dir.iterdir()) == []
 
 
@@ -284,7 +284,7 @@ async def test_concurrent_uploads_and_deletions_do_not_conflict(bench: StoreHarn
     }
     bench.now += BLOB_GRACE_SECONDS + 1
     await asyncio.gather(*(bench.images.delete(ImageDeletion(name)) for name in images), bench.images.collect_garbage())
-    assert bench.list_files() == []
+    assert bench.list_files() == ["deleted-tags"]
 
 
 async def test_only_one_of_two_concurrent_deletions_succeeds(bench: StoreHarness) -> None:

@@ -156,7 +156,7 @@ def test_invalid_backup_changes_nothing(
     assert "Traceback" not in stderr
     assert (read_fleet(data)).generation == 1
     assert list(data.glob("*replaced*")) == []
-    assert not (data / "restoring").exists()
+    assert not (data / ".fairlead-restoring").exists()
 
 
 def test_the_backup_of_another_fleet_is_refused(data: Path, tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:

@@ -87,7 +87,7 @@ class DirectoryStore:
         """Delete the unfinished writes of an earlier process from a directory. Call before the first write."""
 
         def remove() -> None:
-            for path in (self._root / directory).glob(f".*{_PARTIAL_SUFFIX}"):
+            for path in (self._root / directory).glob(f".*.enc.{'[0-9a-f]' * 8}{_PARTIAL_SUFFIX}"):
                 path.unlink(missing_ok=True)
 
         await self._run(remove)

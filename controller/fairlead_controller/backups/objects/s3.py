@@ -95,7 +95,7 @@ class S3Store:
         def abort_uploads(client: S3Client) -> None:
             for upload in client.list_multipart_uploads(Bucket=self._bucket, Prefix=self._prefix).get("Uploads", ()):
                 key, started = upload["Key"], upload.get("Initiated")
-                if key.startswith(self._prefix) and started and started.timestamp() < before:
+                if key.startswith(self._prefix) and key.endswith(".enc") and started and started.timestamp() < before:
                     client.abort_multipart_upload(Bucket=self._bucket, Key=key, UploadId=upload["UploadId"])
 
         await self._call("abort unfinished uploads in", "", abort_uploads)

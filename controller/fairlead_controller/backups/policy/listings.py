@@ -50,6 +50,7 @@ def _fill_in_details(record: SnapshotRecord, stored: SnapshotRecord) -> Snapshot
             record,
             kind=stored.kind,
             node=stored.node,
+            lineage=stored.lineage,
             spec_revision=stored.spec_revision,
             kubernetes_version=stored.kubernetes_version,
         )

@@ -19,7 +19,7 @@ MANUAL_RETENTION = 100
 
 
 def list_expired(state: BackupState) -> list[SnapshotRecord]:
-    """Return the snapshots that enough newer snapshots of the same kind have replaced."""
+    """Return this lineage's snapshots that enough newer snapshots of the same kind have replaced."""
     if state.cluster is None or state.is_suspended:
         return []
     limits = {
@@ -29,10 +29,11 @@ def list_expired(state: BackupState) -> list[SnapshotRecord]:
     }
     if schedule := state.schedule:
         limits[SnapshotKind.SCHEDULED] = schedule.retention
+    own = [record for record in state.records if record.lineage == state.lineage]
     return [
         record
         for kind, limit in limits.items()
-        for record in _list_replaced(state.period.select(state.records, kind), limit)
+        for record in _list_replaced(state.period.select(own, kind), limit)
         if record.name not in state.protected_names
     ]
 

@@ -24,6 +24,7 @@ class BackupState:
     - `locations`: the configured storages off the nodes.
     - `in_use`: the snapshots that a node is verifying, comparing or using for a rehearsal.
     - `is_unconfirmed`: whether the controller's database was restored, so that the records may be outdated.
+    - `lineage`: the `FleetRecord.lineage` of this controller.
     """
 
     cluster: Cluster | None
@@ -36,6 +37,7 @@ class BackupState:
     locations: frozenset[CopyLocation] = frozenset()
     in_use: frozenset[str] = frozenset()
     is_unconfirmed: bool = False
+    lineage: str = ""
 
     @property
     def schedule(self) -> BackupSettings | None:

@@ -51,7 +51,8 @@ class SnapshotRecord:
     `node` created the snapshot. `spec_revision` is 0 and `kubernetes_version` is empty if they are unknown. `key_ids`
     identifies the keys that are needed to read the encrypted copies. The record of a deleted snapshot has `is_deleted`
     set, and exists until its remaining `copies` are deleted too. `secret_key_ids` identifies the keys that the Secrets
-    inside the snapshot can be stored with, and is None if they are unknown.
+    inside the snapshot can be stored with, and is None if they are unknown. `lineage` is the `FleetRecord.lineage` of
+    the controller that created the snapshot.
     """
 
     snapshot: Snapshot
@@ -65,6 +66,7 @@ class SnapshotRecord:
     verification: Verification | None = None
     is_deleted: bool = False
     secret_key_ids: tuple[str, ...] | None = None
+    lineage: str = ""
 
     @property
     def name(self) -> str:

@@ -48,7 +48,16 @@ def list_controller_concerns(fleet: FleetRecord, disk_usage: ControllerDisk, now
 
 
 def list_s3_backup_concerns(status: ControllerBackupStatus) -> Iterator[Concern]:
-    """Yield a warning if the last attempt to back up the controller to S3 failed."""
+    """Yield a warning if the last attempt to back up the controller to S3 failed, or if a copy also writes there."""
+    if status.other_writer:
+        yield Concern(
+            (),
+            BACKUP,
+            "Another copy of this controller writes backups to the same S3 storage.",
+            cause=f"The other controller wrote {status.other_writer}.",
+            cure="Stop the controller that the nodes do not use, or run `fairlead backup unset-s3` on it.",
+            warning=True,
+        )
     if status.failure:
         yield Concern(
             (),

@@ -32,6 +32,7 @@ class SqlFleets(Repository):
             row.created_at,
             row.restored_at,
             _parse_addresses(row.addresses_json),
+            row.lineage,
         )
 
     def put(self, fleet: FleetRecord) -> None:
@@ -44,6 +45,7 @@ class SqlFleets(Repository):
                 fleet_endpoint=fleet.fleet_endpoint,
                 created_at=fleet.created_at,
                 restored_at=fleet.restored_at,
+                lineage=fleet.lineage,
                 addresses_json=_ADDRESSES.dump_json(fleet.addresses, exclude_defaults=True).decode(),
             )
         )

@@ -27,8 +27,9 @@ from fairlead_wire.util.atomic_files import sync_directory, sync_file
 BACKUP_DIR = "backups"
 MAX_DAILY_BACKUPS = 7
 MAX_CHANGE_BACKUPS = 10
-_DAILY_GLOB = "fairlead-[0-9]*.db"
-_CHANGE_BACKUP_PATTERN = re.compile(r"change-(\d+)-\w+-(\w+)\.db")
+_DAILY_GLOB = f"fairlead-{'[0-9]' * 8}.db"
+_PARTIAL_SUFFIX = ".fairlead-part"
+_CHANGE_BACKUP_PATTERN = re.compile(r"change-(\d+)-\d{8}T\d{6}Z-(\w+)\.db")
 CopyToFile = Callable[[Path], None]
 """Copies a database into an empty SQLite file. Where it is optional, the default is the data directory's database."""
 
@@ -83,7 +84,7 @@ def backup_if_changed(data_dir: Path, fingerprint: str, now: float, copy: CopyTo
         target = (
             backup_dir / f"change-{number + 1:06}-{datetime.fromtimestamp(now, UTC):%Y%m%dT%H%M%SZ}-{fingerprint}.db"
         )
-        for interrupted in backup_dir.glob("change-*.part"):
+        for interrupted in backup_dir.glob(f"change-*{_PARTIAL_SUFFIX}"):
             interrupted.unlink(missing_ok=True)
         write_backup(data_dir, target, copy)
         for _, _, name in existing[: 1 - MAX_CHANGE_BACKUPS]:
@@ -98,7 +99,7 @@ def backup_if_changed(data_dir: Path, fingerprint: str, now: float, copy: CopyTo
 
 def write_backup(data_dir: Path, target: Path, copy: CopyToFile | None = None) -> None:
     """Write a consistent, compact and verified copy of the live database to `target`, with mode 0600."""
-    partial_path = target.with_suffix(".part")
+    partial_path = target.with_suffix(_PARTIAL_SUFFIX)
     try:
         target.parent.mkdir(mode=0o700, exist_ok=True)
         partial_path.unlink(missing_ok=True)

@@ -36,6 +36,15 @@ def read_fleet_identity(data_dir: Path) -> tuple[str, int] | None:
     return (str(row[0]), int(row[1])) if row else None
 
 
+def read_lineage(data_dir: Path) -> str:
+    """Return the fleet's lineage in an existing database, or "" if its schema has none."""
+    try:
+        with closing(sqlite3.connect(data_dir / DATABASE_FILE, timeout=BUSY_TIMEOUT_SECONDS)) as connection:
+            return "".join(connection.execute("SELECT lineage FROM fleet").fetchone() or ())
+    except sqlite3.Error:
+        return ""
+
+
 def read_revocation_epochs(data_dir: Path) -> dict[str, int] | None:
     """Return the epoch of each user who was ever revoked in the current database, or None if it is unreadable."""
     database = data_dir / DATABASE_FILE
@@ -54,7 +63,7 @@ def use_scratch_dir(data_dir: Path, name: str = SCRATCH_DIR) -> Iterator[Path]:
 
     Leftovers of an interrupted restore are deleted first.
     """
-    scratch_dir = data_dir / name
+    scratch_dir = data_dir / f".fairlead-{name}"
     shutil.rmtree(scratch_dir, ignore_errors=True)
     try:
         scratch_dir.mkdir(mode=0o700)
