@@ -16,7 +16,7 @@ from fairlead_controller.backups.controller_backup_names import BackupName, sele
 from fairlead_controller.backups.objects.store import ObjectStore
 from fairlead_controller.images.durable_files import translate_disk_errors, write_link
 from fairlead_controller.images.fleet_images import StoredImages
-from fairlead_controller.images.image_indexes import list_index_digests
+from fairlead_controller.images.image_files import list_index_digests
 from fairlead_controller.images.layout import LINK, MANIFESTS, StorageLayout
 from fairlead_controller.images.manifests import parse_manifest
 from fairlead_controller.images.tag_merge import TagMerge, TagVersion, merge_tags

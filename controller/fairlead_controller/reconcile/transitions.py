@@ -45,8 +45,8 @@ def write_transition(
         mark_node_lost(repositories, state, node_id, cause_id, at)
     for claim in transition.claims:
         repositories.claims.add(claim)
-    if transition.snapshot is not None:
-        repositories.snapshots.put(transition.snapshot)
+    if transition.snapshot is not None and (fleet := repositories.fleets.get()):
+        repositories.snapshots.put(replace(transition.snapshot, lineage=fleet.lineage))
     store_operations(repositories, lifecycle.advance_restore(state.cluster, transition.phased))
     if phased.phase == ROLLING_BACK:
         _revert_revision(repositories, state.cluster, phased, cause_id, at)

@@ -15,6 +15,7 @@ from fairlead_controller.model.operation import Operation
 from fairlead_controller.plan.placement import quorum
 from fairlead_controller.plan.placement.etcd_bootstrap import format_peer_url
 from fairlead_controller.plan.placement.etcd_members import is_member_needed, plan_membership
+from fairlead_controller.plan.rolling_tables import get_phase
 
 GRACE_SECONDS = 60.0
 """How long a node has to be unreachable to count as failed. Agents reconnect within this time after a restart."""
@@ -67,11 +68,13 @@ def find_outages(state: ClusterState, operations: Sequence[Operation]) -> tuple[
 def find_nodes_to_forget(state: ClusterState, expired: Iterable[Outage]) -> Iterator[Node]:
     """Yield the failed nodes that are being removed and whose etcd data the cluster no longer needs."""
     is_deleting = state.cluster.phase is ClusterPhase.DELETING
+    # These phases hold back the removal of the member, and would in turn wait for its node.
+    holds_members = state.cluster.rolling is not None and not get_phase(state.cluster.rolling).configures
     for outage in expired:
         is_member = outage.claim.has_etcd_member and not is_deleting and is_member_needed(state, outage.node)
         # After a restore, `leaves` may come from a removal that was canceled after the backup.
         is_leaving = outage.node.leaves and outage.node.recovery is NodeRecovery.NONE
-        if is_leaving and outage.has_quorum and not is_member:
+        if is_leaving and outage.has_quorum and (holds_members or not is_member):
             yield outage.node
 
 
