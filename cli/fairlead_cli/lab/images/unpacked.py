@@ -20,9 +20,10 @@ from tempfile import TemporaryDirectory
 
 from fairlead_cli.builder.builder import BuiltImage, ImageBuilder
 from fairlead_cli.builder.cache import KEY_PATTERN, compute_key
+from fairlead_cli.images.process import run_tool
 from fairlead_cli.lab import servers
 from fairlead_cli.lab.host import docker, machine
-from fairlead_cli.lab.host.processes import run_checked, try_command
+from fairlead_cli.lab.host.processes import try_command
 from fairlead_cli.lab.host.wait import STALL_TIMEOUT_SECONDS
 from fairlead_cli.lab.images import image_source
 from fairlead_cli.lab.names import VOLUMES, Lab
@@ -199,4 +200,5 @@ def try_hard_link(source: Path, target: Path) -> bool:
 
 def copy_directory(source: Path, target: Path) -> None:
     """Copy a directory into another one, preserving the owners, devices and extended attributes that layers need."""
-    run_checked(["cp", "--archive", "--reflink=auto", source, target], timeout=STALL_TIMEOUT_SECONDS, advice=ADVICE)
+    command = ["cp", "--archive", "--reflink=auto", "--verbose", str(source), str(target)]  # output counts as progress
+    run_tool(command, timeout=STALL_TIMEOUT_SECONDS, advice=ADVICE)
