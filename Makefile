@@ -1,4 +1,4 @@
-# Each target sets up what it needs on Debian 12 or 13. Targets that use Docker must run as root.
+# Requires Linux on amd64, Git and Python 3.11 to 3.14. Run Docker targets as root.
 SHELL := /bin/bash
 .SHELLFLAGS := -eu -o pipefail -c
 MAKEFLAGS += --no-print-directory
@@ -35,7 +35,7 @@ images: lab-engine        ## Install the test packages and build the images into
 	deploy/test-packages.sh
 	fairlead images build
 
-test: $(VENV)/ready       ## Run the static checks and the fast tests (4 minutes, no root, no Docker)
+test: $(VENV)/ready       ## Run the static checks and the fast tests (3 minutes, no root, no Docker)
 	@$(MAKE) -j 2 --keep-going check fast-tests
 
 fast-tests: $(VENV)/ready
