@@ -52,6 +52,9 @@ class FootprintCleaner:
             await runtime.remove_labelled(label)
         directories = footprint.directories + (footprint.data_directories if destroy_data else ())
         link_notes = {path: self._explain_if_shared(path) for path in directories}
+        for path in filter(link_notes.get, directories):  # a user who deletes the leftover must not erase volumes
+            for name in ("pods", "plugins"):
+                await self._mounts.unmount_below(f"{self._paths.canonicalize(path)}/{name}")
         directories = tuple(path for path in directories if not link_notes[path])
         for path in directories:
             await self._mounts.unmount_below(self._paths.canonicalize(path))

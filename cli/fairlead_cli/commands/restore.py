@@ -72,7 +72,7 @@ def restore(
     ] = "",
     prune: Annotated[
         bool,
-        typer.Option("--prune", help="Delete managed objects that the spec lacks, also from an imported snapshot."),
+        typer.Option("--prune", help="Delete managed objects that are not in the spec, also for an imported snapshot."),
     ] = False,
     skip_reconciliation: Annotated[
         bool, typer.Option("--skip-reconciliation", help="Use the snapshot's objects as they are. Jobs can run again.")

@@ -76,7 +76,8 @@ class SnapshotImporter:
         name = await self._records.reserve_name(upload.cluster)
         try:
             snapshot = Snapshot(name, upload.sha256, 0, 0, 0, upload.size_bytes, int(self._deps.clock.now() * 1000))
-            record = SnapshotRecord(snapshot, upload.cluster, SnapshotKind.IMPORTED)
+            lineage = (await self._records.read_state(upload.cluster)).lineage
+            record = SnapshotRecord(snapshot, upload.cluster, SnapshotKind.IMPORTED, lineage=lineage)
             scanner = KeyIdScanner()
             key_id = await self._copies.write(record, _CONTROLLER_COPY, _scan(chunks, scanner))
             record = add_copy(replace(record, secret_key_ids=scanner.key_ids), _CONTROLLER_COPY, key_id)

@@ -111,6 +111,13 @@ class SnapshotRecords:
                 raise build_not_found_error(name)
             state = read_state(repositories)
             _require_unused(state, record)
+            is_shared = record.lineage != state.lineage and CopyLocation.S3 in record.off_node_locations
+            if is_shared and not state.reachable_ids:
+                raise Refused(
+                    f"Snapshot {name} may belong to another copy of this controller, because no node is connected.",
+                    "Delete the snapshot on the controller that the nodes use.",
+                    reason=Reason.STORAGE_NOT_OWNED,
+                )
             previous.append(record)
             event = Event("snapshot-deleted", f"Deleted etcd snapshot {name}.", record.cluster, principal=principal)
             return [RecordChange(retention.mark_deleted(state, record), event)]

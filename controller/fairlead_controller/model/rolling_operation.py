@@ -84,7 +84,7 @@ class RebootSettings:
 class RotationSettings:
     """The CAs and keys to rotate. Without any, only the nodes' certificates are reissued.
 
-    - `pauses`: whether the rotation waits for `rollout resume` before it drops the old versions.
+    - `pauses`: whether the rotation waits for approval before it drops the old versions.
     - `is_undo`: whether the rotation is returning to the old versions.
     - `min_not_before`: the Unix time that the `notBefore` field of each reissued certificate has at least.
     """

@@ -16,7 +16,7 @@ from fairlead_controller.ports import Clock
 from fairlead_controller.process.image_backups import IMAGES_DIR
 from fairlead_controller.process.image_sync import ImageSync
 from fairlead_controller.process.s3_backups import S3Backups
-from fairlead_controller.process.shared_dir import SharedDir, take_over_shared_dir
+from fairlead_controller.process.shared_dir import SharedDir, lock_images, take_over_shared_dir
 from fairlead_controller.reconcile.pinned_images import list_pinned_images
 from fairlead_controller.store.sqlite.backup import CopyableStore, DiskUsageMonitor
 
@@ -48,6 +48,7 @@ async def open_controller_files(
     fleet = await store.read(lambda repositories: repositories.fleets.get())
     owner_id, header = fleet.owner_id if fleet else fleet_id, Header(key.id, key.salt).encode()
     await asyncio.to_thread(take_over_shared_dir, data_dir, shared.path, owner_id, check_lease, header)
+    stack.enter_context(lock_images(shared))
     images = StoredImages(
         shared.path / IMAGES_DIR,
         clock.now,

@@ -62,7 +62,9 @@ class ImageSync:
         """Apply the newest readable index, and return the registry's content. Raises `FairleadError`."""
         state, local = await asyncio.to_thread(self._read_state), await self._scan()
         for backup in reversed(select_lineage(indexes, lineage) or indexes):
-            self._is_takeover &= str(backup) != state.backup and backup.lineage == lineage
+            self._is_takeover &= str(backup) != state.backup
+            if backup.lineage != lineage:
+                state = _SyncState()  # The later write of each tag wins, and no tag is deleted.
             try:
                 index = await image_backups.read_index(objects, backup)
             except (Missing, Invalid) as error:

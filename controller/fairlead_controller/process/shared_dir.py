@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 import errno
+import fcntl
 import os
 import secrets
 import shlex
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager, suppress
+from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -85,12 +86,37 @@ def take_over_shared_dir(
             if path.is_symlink():
                 _require_owner(Path(os.path.realpath(path)).parent, owner_id)
         if shared_dir == data_dir.absolute():
+            if (shared_dir / ID_FILE).exists():  # standbys mount this data directory
+                _read_or_create_marker(shared_dir / FLEET_FILE, owner_id)
             return
         _require_marker(data_dir, shared_dir)  # a standby opened the directory long ago
         _require_no_foreign_files(data_dir, shared_dir)
         _read_or_create_marker(shared_dir / FLEET_FILE, owner_id)
         _require_owner(shared_dir, owner_id)
         move_own_files(data_dir, shared_dir, header, check_lease)
+
+
+@contextmanager
+def lock_images(shared: SharedDir) -> Iterator[None]:
+    """Keep a copy of this controller from using the same images through a link or a second mount. Raises `Refused`.
+
+    With standbys, the lock is shared, because a frozen leader must not block a failover.
+    """
+    directory = shared.path / IMAGES_DIR
+    with ExitStack() as stack:
+        with suppress(OSError):  # Some network file systems cannot lock a directory.
+            create_directory_durably(directory)
+            descriptor = os.open(directory, os.O_RDONLY)
+            stack.callback(os.close, descriptor)
+            try:
+                fcntl.flock(descriptor, (fcntl.LOCK_SH if shared.id else fcntl.LOCK_EX) | fcntl.LOCK_NB)
+            except BlockingIOError:
+                raise Refused(
+                    f"Another controller is using {directory}.",
+                    "Stop that controller, or give this one its own directory.",
+                    reason=Reason.STORAGE_NOT_OWNED,
+                ) from None
+        yield
 
 
 def find_own_dir(data_dir: Path, owner_id: str) -> Path:

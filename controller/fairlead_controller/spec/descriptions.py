@@ -132,7 +132,7 @@ DESCRIPTIONS: Mapping[str, Mapping[str, str]] = {
         "drainTimeout": "Time limit for draining one worker, such as `10m`. The upgrade stops if pods remain.",
         "pauseBeforeFinalize": (
             "Whether the upgrade pauses before its point of no return, so that you can test the new control plane. "
-            "Continue with `fairlead rollout resume`, or roll back with `fairlead rollout undo`."
+            "Continue with `fairlead rollout confirm`, or roll back with `fairlead rollout undo`."
         ),
     },
     "BackupSettings": {

@@ -62,7 +62,8 @@ def _plan_schedule(state: BackupState) -> Iterator[Job]:
 
 def _plan_copies(state: BackupState) -> Iterator[Job]:
     for record in state.records:
-        if not record.is_damaged:
+        # A restored copy without nodes would upload again what the original has deleted.
+        if not record.is_damaged and (record.lineage == state.lineage or state.reachable_ids):
             for location in sorted(state.locations - record.off_node_locations):
                 yield Job(JobKind.COPY, record.name, SnapshotCopy(location))
 
