@@ -119,6 +119,7 @@ def resume(
     """
     _check_target(name, agents, fleet_ca, "To upgrade the remaining agents, run `fairlead agents upgrade`.")
     if fleet_ca:
+        _check_fleet_ca_options(wait)
         rotate_ca(context, resume=True, no_drop=True, output=output)
         return
     run, approve = OperationRun(context, wait, output), None
@@ -146,6 +147,7 @@ def confirm(
     """
     _check_target(name, agents, fleet_ca, "It needs no approval. Run `fairlead rollout status --agents`.")
     if fleet_ca:
+        _check_fleet_ca_options(wait)
         rotate_ca(context, resume=True, yes=yes, output=output)
         return
     run = OperationRun(context, wait, output)
@@ -260,7 +262,8 @@ def undo(
             "--to applies only to a cluster's revisions.", "Remove --to, or the option that selects an operation."
         )
     if fleet_ca:
-        rotate_ca(context, undo=True, dry_run=dry_run, yes=yes, output=output)
+        _check_fleet_ca_options(wait, dry_run)
+        rotate_ca(context, undo=True, yes=yes, output=output)
         return
     if restore:
         restore_commands.undo(context, name, name if yes else "", dry_run, wait, output)
@@ -292,6 +295,14 @@ def _check_target(name: str, agents: bool, fleet_ca: bool, instead_for_agents: s
         raise typer.BadParameter("Specify one of CLUSTER, --agents and --fleet-ca.")
     if agents and instead_for_agents:
         raise Refused("This command does not apply to an agent upgrade.", instead_for_agents)
+
+
+def _check_fleet_ca_options(wait: bool, dry_run: bool = False) -> None:
+    if dry_run or not wait:
+        raise Invalid(
+            f"{'--dry-run' if dry_run else '--no-wait'} does not apply to a fleet CA rotation. Nothing was changed.",
+            "Remove the option. To review the rotation first, run `fairlead rollout status --fleet-ca`.",
+        )
 
 
 def _fetch_operation(run: OperationRun, name: str, latest: bool = False) -> Operation:

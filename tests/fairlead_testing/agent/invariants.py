@@ -30,6 +30,7 @@ from fairlead_agent.machine.instructions import (
 )
 from fairlead_agent.machine.view import PREVIOUS_SUFFIX, View
 from fairlead_agent.runtime.port import Container, ContainerStatus
+from fairlead_wire.protocol.actions import LOOPBACK_FLAG
 from fairlead_wire.protocol.assignment import FileSpec
 from fairlead_wire.protocol.task import ProbeKind, TaskKind
 
@@ -144,12 +145,23 @@ def _check_discard(view: View, item: DiscardContainer) -> str:
     if discarded == previous:
         if current is not None and "etcd:3.6." in previous.image and "etcd:3.7." in current.image:
             return ""  # the old version must not start on data that the new one may have migrated
+        if item.component == "kube-apiserver" and current is not None and _is_unsafe_apiserver(view, previous):
+            return ""
         return "" if current is not None and _was_healthy(view, current) else "its successor was not seen to be well"
     task = view.assignment.find_task(item.component)
     if discarded.status is ContainerStatus.EXITED and view.count_failures(item.lane) > 1:
         return "" if task is not None and task.image in view.images else "the image to recreate it is missing"
     replaceable = discarded.status is ContainerStatus.DEAD or (task is not None and task.kind is TaskKind.JOB)
     return "" if previous is not None or replaceable else "nothing would be left of it"
+
+
+def _is_unsafe_apiserver(view: View, old: Container) -> bool:
+    """Return whether a replacement involves the private API server of a restore, or data of a newer version."""
+    task, fallback = view.assignment.find_task(old.component), view.persistent.fallbacks.get(old.component)
+    if task is None:
+        return False
+    is_newer = ":v1.36." in old.image and ":v1.37." in task.image and "--emulated-version=1.36" not in task.args
+    return is_newer or LOOPBACK_FLAG in (*task.args, *(fallback.task.args if fallback else ()))
 
 
 def _was_healthy(view: View, container: Container) -> bool:

@@ -18,7 +18,7 @@ from fairlead_controller.model.backups.snapshot import (
 )
 from fairlead_testing.controller.api_server import add_ready_node, open_user_channel, wait_on_feed
 from fairlead_testing.controller.cluster_client import SPEC, AdminClient
-from fairlead_testing.controller.fake_agent import FakeAgent, report_all_healthy
+from fairlead_testing.controller.fake_agent import FakeAgent, report_failed_checks
 from fairlead_testing.controller.fleet_server import FleetServer
 from fairlead_wire.protocol.actions import ActionKind
 from fairlead_wire.protocol.assignment import Assignment, Observation, Subject
@@ -38,6 +38,7 @@ class RestoreAgent(FakeAgent):
     action_states: dict[ActionKind, TaskState] = field(default_factory=dict)
     comparison: SnapshotComparison = field(default_factory=lambda: SnapshotComparison(is_complete=True))
     comparison_count: int = 0
+    failed_checks: tuple[str, ...] = ()
     has_data: bool = True
     has_quorum: bool = True
     """If false, etcd is unhealthy until its data has been switched."""
@@ -45,7 +46,7 @@ class RestoreAgent(FakeAgent):
     def report(self, assignment: Assignment) -> Iterator[Observation]:
         """Yield the observations for an assignment."""
         self.has_quorum |= any(action.kind is ActionKind.SWITCH_ETCD_DATA for action in assignment.actions)
-        for observation in report_all_healthy(assignment):
+        for observation in report_failed_checks(*self.failed_checks)(assignment):
             if observation.subject is Subject.TASK and observation.name in assignment.stopped:
                 yield replace(observation, state=TaskState.STOPPED)
             elif observation.identity == (Subject.TASK, "etcd") and not self.has_quorum:
@@ -133,7 +134,9 @@ def build_spec(size: int) -> str:
 
 
 @asynccontextmanager
-async def run_restorable_cluster(server: FleetServer, size: int = 1) -> AsyncIterator[RestorableCluster]:
+async def run_restorable_cluster(
+    server: FleetServer, size: int = 1, spec: str = ""
+) -> AsyncIterator[RestorableCluster]:
     """Create the cluster with `size` control plane nodes and a verified snapshot, and run its agents."""
     cluster = RestorableCluster(server)
     async with AsyncExitStack() as stack:
@@ -141,6 +144,6 @@ async def run_restorable_cluster(server: FleetServer, size: int = 1) -> AsyncIte
         for number in range(1, size + 1):
             await cluster.connect(f"lab-{number}")
         async with open_user_channel(server) as channel:
-            await AdminClient(channel).apply_and_wait(build_spec(size))
+            await AdminClient(channel).apply_and_wait(spec or build_spec(size))
         cluster.store_snapshot(Verification(time.time() - 3600, objects=5000))
         yield cluster

@@ -168,3 +168,17 @@ def test_invalid_requests_start_nothing(fairlead: Run, beside: ThreadedServer) -
     fairlead("agents", "upgrade", "--cluster", "typo", "--yes").expect_error("typo")
     fairlead("agents", "cancel").expect_error("No agent upgrade")
     assert json.loads(fairlead("agents", "status", "-o", "json").out) is None
+
+
+def test_rollout_commands_control_the_upgrade_or_name_the_alternative(fairlead: Run, beside: ThreadedServer) -> None:
+    canary, _ = add_agent(beside, "a"), add_agent(beside, "b")
+    canary.gate.clear()
+    assert fairlead("agents", "upgrade", "--yes", "--no-wait").code == 0
+    advice = {"pause": "cancel --agents", "resume": "agents upgrade", "confirm": "status --agents", "undo": "--image"}
+    for verb, alternative in advice.items():
+        fairlead("rollout", verb, "--agents").expect_error(alternative)
+    assert json.loads(fairlead("rollout", "status", "--agents", "-o", "json").out)["state"] == "running"
+    assert fairlead("rollout", "cancel", "--agents").code == 0
+    beside.do(call(canary.gate.set))
+    result = fairlead("rollout", "status", "--agents", "--wait", "-o", "json")
+    assert (result.code, json.loads(result.out)["state"]) == (1, "canceled")

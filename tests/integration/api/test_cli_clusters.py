@@ -78,7 +78,7 @@ def test_apply_with_no_wait_returns_and_can_be_followed_later(
     beside.agent("lab-1")
     applied = fairlead("apply", "-f", "cluster.yaml", "--no-wait")
     assert applied.code == 0
-    assert "`fairlead apply -f cluster.yaml`" in applied.out
+    assert "`fairlead rollout status lab --wait`" in applied.out
     assert fairlead("apply", "-f", "cluster.yaml").code == 0
 
 

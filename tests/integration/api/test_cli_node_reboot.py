@@ -156,7 +156,7 @@ def test_if_required_reboots_only_the_nodes_that_need_it(fairlead: Run, fleet: F
 def test_failed_reboot_stops_until_it_is_resumed(fairlead: Run, fleet: Fleet) -> None:
     fleet.errors["web-1"] = "`systemctl reboot` failed: Access denied"
     fairlead(*REBOOT, "web-1", "web-2", "--yes").expect_error(
-        "web-1", "Access denied", "rollout resume lab", "--cancel"
+        "web-1", "Access denied", "rollout resume lab", "rollout cancel lab"
     )
     assert (fleet.rebooted, fleet.list_drains()) == ([], ["drain/node/web-1"])
     fairlead(*REBOOT, "web-2", "--yes").expect_error("not finished", "rollout resume lab")
@@ -167,10 +167,11 @@ def test_failed_reboot_stops_until_it_is_resumed(fairlead: Run, fleet: Fleet) ->
 
 
 @pytest.mark.slow
-def test_cancel_uncordons_and_reboots_nothing_else(fairlead: Run, fleet: Fleet) -> None:
+@pytest.mark.parametrize("cancel", [(*REBOOT, "--cluster", "lab", "--cancel"), ("rollout", "cancel", "lab")])
+def test_cancel_uncordons_and_reboots_nothing_else(fairlead: Run, fleet: Fleet, cancel: tuple[str, ...]) -> None:
     fleet.errors["web-1"] = "`systemctl reboot` failed: Access denied"
     assert fairlead(*REBOOT, "web-1", "web-2", "--yes").code == 1
-    result = fairlead(*REBOOT, "--cluster", "lab", "--cancel")
+    result = fairlead(*cancel)
     assert (result.code, fleet.rebooted, fleet.list_drains()) == (0, [], []), result
     assert fairlead(*REBOOT, "web-2", "--yes").code == 0
 

@@ -85,7 +85,7 @@ def test_ctrl_c_stops_following_but_not_the_operation(beside: ThreadedServer, sp
         assert "revision 1" in read_matching_line(child, lambda text: "accepted" in text)
         assert "lab-1" in read_matching_line(child, lambda text: "waiting" in text)
         stderr = interrupt(child)
-    assert re.search(rf"\n.*continues.*`fairlead apply -f {re.escape(spec)}`.*\n$", stderr)
+    assert re.search(rf"\n.*continues.*`fairlead apply -f {re.escape(spec)} --skip-check reachable`.*\n$", stderr)
 
     with start_cli("apply", "-f", spec) as again:
         read_matching_line(again, lambda text: "accepted" in text)

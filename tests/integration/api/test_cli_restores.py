@@ -66,7 +66,7 @@ def test_an_interrupted_restore_can_be_followed_and_aborted(
         patch.setattr(flow, "follow_operation", interrupt)
         result = fairlead(*RESTORE, "--yes", "lab")
     assert result.code == 130
-    assert all(f"`fairlead snapshot {command}`" in result.err for command in (f"restore {SNAPSHOT}", "undo lab"))
+    assert all(f"`fairlead {command}`" in result.err for command in ("rollout status lab --wait", "snapshot undo lab"))
     assert fairlead(*RESTORE, "--no-wait").code == 0
     assert list_operation_kinds(beside) == ["restore", "apply"]
     result = fairlead("snapshot", "undo", "lab", "--yes", "lab")
@@ -107,3 +107,8 @@ def test_recover_names_the_lost_nodes(fairlead: Run, beside: ThreadedServer) -> 
     result = fairlead("cluster", "recover", "lab", "--yes", "lab")
     terms = ("Recovered cluster lab", "lab-2, lab-3", "fairlead node forget", "fairlead snapshot confirm lab")
     assert (result.code, [term for term in terms if term not in result.out]) == (0, [])
+
+
+@pytest.mark.usefixtures("lab")
+def test_restore_accepts_the_name_from_json_output(fairlead: Run) -> None:
+    assert fairlead("snapshot", "restore", f"snapshots/{SNAPSHOT}", "--dry-run").code == 0

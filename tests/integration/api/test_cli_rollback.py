@@ -32,7 +32,7 @@ def test_undo_restores_the_files_after_a_prompt_that_names_the_deleted_data(
     assert (document["preview"]["target_revision"], document["operation"]) == (1, None)
     monkeypatch.setattr("sys.stdin", io.StringIO("n\n"))
     declined = fairlead(*UNDO)
-    declined.expect_error("rollout undo lab --to 1 --yes")
+    declined.expect_error("--to 1 --yes")
     assert "persistentvolumeclaim/shop/data" in declined.err.partition("can delete or strand data")[2]
 
     monkeypatch.setattr("sys.stdin", io.StringIO("y\n"))

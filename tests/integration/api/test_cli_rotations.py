@@ -182,7 +182,7 @@ def test_rotation_continues_after_ctrl_c(fairlead: Run, fleet: RotatingFleet, mo
         patch.setattr(flow_module, "follow_operation", interrupt)
         patch.setattr("sys.stdin", StringIO("y\n"))
         result = fairlead(*ROTATE_ETCD)
-    assert (result.code, "`fairlead certs rotate lab --ca etcd`" in result.err) == (130, True)
+    assert (result.code, "`fairlead rollout status lab --wait`" in result.err) == (130, True)
     document = read_json(fairlead, *ROTATE_ETCD, *YES)
     assert (document["preview"], document["operation"]["state"]) == (None, "succeeded")
 

@@ -5,18 +5,17 @@ from __future__ import annotations
 from collections.abc import AsyncIterator, Iterator
 from contextlib import AsyncExitStack
 from dataclasses import replace
-from math import inf
 
 import grpc
 import pytest
 
-from fairlead.api.v1 import fleet_pb2
-from fairlead_controller.api.access import CallContext
-from fairlead_controller.api.actions.accept_changes import ChangeAcceptor
-from fairlead_controller.model.event import Event
+from fairlead.api.v1 import certificates_pb2, fleet_pb2, rollbacks_pb2
+from fairlead.api.v1.certificates_pb2_grpc import CertificateServiceStub
+from fairlead.api.v1.rollbacks_pb2_grpc import RollbackServiceStub
 from fairlead_controller.model.security.keys import KeyName
 from fairlead_controller.process.change_backups import read_fingerprint
-from fairlead_controller.store.port import Repositories
+from fairlead_testing.controller.api_server import open_user_channel
+from fairlead_testing.controller.cluster_client import AdminClient
 from fairlead_testing.controller.fake_agent import report_all_healthy
 from fairlead_testing.controller.fleet_server import FleetServer
 from fairlead_testing.controller.memory_store import MemoryStore
@@ -24,11 +23,9 @@ from fairlead_testing.controller.restorable_fleet import RestorableFleet
 from fairlead_wire.protocol.assignment import Assignment, Observation, Subject
 from fairlead_wire.protocol.facts import Capability
 from fairlead_wire.protocol.task import TaskState
-from fairlead_wire.security.identity import Principal, Role
 
 pytestmark = pytest.mark.slow
 NODES = ("lab-1", "lab-2")
-CALL = CallContext(Principal("anna", Role.ADMIN), "RotateKeys", "", "", inf)
 
 
 class RotatingFleet(RestorableFleet):
@@ -49,31 +46,17 @@ class RotatingFleet(RestorableFleet):
             yield Observation(Subject.ACTION, action.kind.value, action.digest, TaskState.COMPLETED)
 
     @property
-    def _acceptor(self) -> ChangeAcceptor:
-        return ChangeAcceptor(self.server.clock, call=CALL)
-
-    @property
     def phase(self) -> str:
         cluster = self.server.store.now(lambda repositories: repositories.clusters.get("lab"))
         return cluster.rolling.phase if cluster and cluster.rolling else ""
 
     async def rotate(self, key: KeyName, pauses: bool = False) -> None:
-        def start(repositories: Repositories) -> None:
-            cluster, event = repositories.clusters.get("lab"), Event("rotation-started", "", "lab")
-            assert cluster is not None
-            self._acceptor.start_rotation(repositories, cluster, (key,), pauses, event)
-
-        self.server.store.now(start)
+        request = certificates_pb2.RotateKeysRequest(cluster="clusters/lab", keys=[key], pause_before_drop=pauses)
+        await CertificateServiceStub(self._channel).RotateKeys(request)
         await self.run_until("await-drop" if pauses else "")
 
     async def undo(self) -> None:
-        def start(repositories: Repositories) -> None:
-            cluster, event = repositories.clusters.get("lab"), Event("rotation-undone", "", "lab")
-            assert cluster is not None
-            assert cluster.rolling is not None
-            self._acceptor.undo_rotation(repositories, cluster, cluster.rolling, event)
-
-        self.server.store.now(start)
+        await RollbackServiceStub(self._channel).UndoRollout(rollbacks_pb2.UndoRolloutRequest(cluster="clusters/lab"))
         await self.run_until("")
 
     async def run_until(self, phase: str) -> None:
@@ -165,3 +148,12 @@ async def test_each_change_of_the_keys_needs_a_new_backup(fleet: RotatingFleet) 
     await fleet.rotate(KeyName.ETCD)
     stores = (before, fleet.backups["trust"], fleet.backups["drop"], fleet.server.store)
     assert len({store.now(read_fingerprint) for store in stores}) == len(stores)
+
+
+async def test_skipped_cluster_suggests_a_newer_backup_instead_of_another_confirmation(fleet: RotatingFleet) -> None:
+    backup = fleet.server.store.clone()
+    await fleet.rotate(KeyName.ENCRYPTION)
+    await fleet.expect_blocked(backup)
+    async with open_user_channel(fleet.server) as channel:
+        advice = " ".join(concern.cure for concern in (await AdminClient(channel).get()).concerns)
+    assert ("newer backup" in advice, "fleet confirm" in advice) == (True, False), advice

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import AsyncIterator
+from dataclasses import replace
 from typing import Any
 
 import grpc
@@ -12,6 +13,7 @@ import pytest
 from fairlead.api.v1 import clusters_pb2, nodes_pb2, operations_pb2, restores_pb2
 from fairlead.api.v1.restores_pb2_grpc import RestoreServiceStub
 from fairlead_controller.model.backups.snapshot import Verification
+from fairlead_controller.reconcile import transitions
 from fairlead_testing.controller.cluster_client import RUNNING, SUCCEEDED, SUPERSEDED, AdminClient
 from fairlead_testing.controller.fleet_server import FleetServer
 from fairlead_testing.controller.restore_agent import SNAPSHOT, RestorableCluster, build_spec, run_restorable_cluster
@@ -228,3 +230,26 @@ async def test_losing_the_last_control_plane_node_names_the_restore(
     assert preview.changes.unavailable_reason
     assert (await anna.finish(anna.restore(preview_token=preview.token))).state == SUCCEEDED
     assert await anna.get_reason(anna.undo()) == "NO_RESTORE"
+
+
+async def test_snapshot_with_another_service_cidr_is_refused(lab: RestorableCluster, anna: RestoreClient) -> None:
+    lab.agents["lab-1"].comparison = SnapshotComparison(service_cidr="10.43.0.0/16")
+    for validate_only in (True, False):
+        error = await anna.expect_error(anna.restore(validate_only=validate_only))
+        assert (error.reason, "10.43.0.0/16" in error.next_step) == ("SNAPSHOT_INCOMPATIBLE", True)
+    services = lab.server.store.now(lambda repositories: repositories.clusters.get("lab")).spec.spec.network.services
+    lab.agents["lab-1"].comparison = SnapshotComparison(service_cidr=str(services))
+    assert (await anna.finish(anna.restore())).state == SUCCEEDED
+
+
+async def test_restore_fails_if_pods_cannot_resolve_names(
+    lab: RestorableCluster, anna: RestoreClient, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(transitions, "VERIFY_SECONDS", 0)
+    agent = lab.agents["lab-1"]
+    await lab.disconnect("lab-1")
+    agent.facts, agent.failed_checks = replace(agent.facts, asks_questions=True), ("dns",)
+    await lab.connect("lab-1")
+    operation = await anna.finish(anna.restore())
+    assert (operation.state, "DNS" in operation.error) == (FAILED, True), operation.error
+    assert (await anna.undo(validate_only=True)).HasField("preview")

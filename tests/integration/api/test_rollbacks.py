@@ -50,8 +50,9 @@ def anna(admin: grpc.aio.Channel) -> RollbackClient:
 
 
 @pytest.fixture
-async def lab(server: FleetServer) -> AsyncIterator[RestorableCluster]:
-    async with run_restorable_cluster(server) as cluster:
+async def lab(server: FleetServer, request: pytest.FixtureRequest) -> AsyncIterator[RestorableCluster]:
+    spec = build_spec(1).replace(NEW, getattr(request, "param", NEW))
+    async with run_restorable_cluster(server, spec=spec) as cluster:
         yield cluster
 
 
@@ -109,6 +110,7 @@ async def test_undo_keeps_the_edition_of_its_target(lab: RestorableCluster, anna
 
 
 @pytest.mark.slow
+@pytest.mark.parametrize("lab", [OLD], indirect=True)
 async def test_undo_cancels_an_upgrade_before_its_point_of_no_return(
     lab: RestorableCluster, anna: RollbackClient
 ) -> None:
@@ -165,3 +167,17 @@ async def test_failed_restore_stages_with_the_old_etcd_and_returns_to_the_upgrad
         get_release(OLD).get_image("etcd"),
         get_release(NEW).get_image("etcd"),
     )
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("lab", [OLD], indirect=True)
+async def test_undo_of_an_upgrade_keeps_the_changes_that_passed_it(
+    lab: RestorableCluster, anna: RollbackClient
+) -> None:
+    store_upgrade(lab, "await-finalize")
+    await anna.apply(f"{build_verbose_spec(3)}  upgrades: {{pauseBeforeFinalize: true}}\n")
+    changed = read_cluster(lab)
+    assert changed.rolling.phase == "await-finalize"
+    assert (await anna.wait_for_operation((await anna.undo()).operation)).state == SUCCEEDED
+    assert read_cluster(lab).spec.spec == changed.spec.spec.model_copy(update={"kubernetes": OLD})
+    assert world.build_spec((await anna.get()).spec_yaml) == read_cluster(lab).spec

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import re
 from dataclasses import replace
 
 import pytest
@@ -174,10 +175,11 @@ def test_minor_downgrade_is_refused(beside, cluster):
 
 
 def test_paused_and_stopped_upgrade_is_shown_everywhere(lab, beside, fairlead):
-    def check_views(state, severity):
+    def check_views(state, severity, wording, verb):
         for command in ("status", "cluster show lab", "why"):
             out = fairlead(*command.split()).out
-            assert all(term in out for term in (f"{state} in phase 6 of 11", "rollout resume lab", "rollout undo lab"))
+            assert re.search(f"({wording}) in phase 6 of 11", out), out
+            assert all(f"rollout {each} lab" in out for each in (verb, "undo")), out
         concerns = json.loads(fairlead("status", "-o", "json").out)["concerns"]
         assert [item["severity"] for item in concerns if item["subject"] in ("upgrade", "change")] == [severity]
         metrics = fairlead("metrics", "show").out
@@ -188,7 +190,7 @@ def test_paused_and_stopped_upgrade_is_shown_everywhere(lab, beside, fairlead):
 
     start_in_phase(beside, fairlead, "apiservers")
     result = fairlead(*APPLY)
-    assert (result.code, "rollout resume lab" in result.out, "rollout undo lab" in result.out) == (0, True, True)
-    check_views("paused", "warning")
+    assert (result.code, "rollout confirm lab" in result.out, "rollout undo lab" in result.out) == (0, True, True)
+    check_views("paused", "warning", "paused|awaits approval", "confirm")
     change_upgrade(beside, error="kube-scheduler on lab-1 failed")
-    check_views("stopped", "error")
+    check_views("stopped", "error", "stopped", "resume")

@@ -422,3 +422,25 @@ async def test_registry_and_dockers_certificates_follow_the_rotation(tmp_path: P
         await _rotate(fleet, "--resume")
         new = await wait_for_docker()
         assert not await asyncio.to_thread(can_list, replace(old, authority=new.authority))
+
+
+@pytest.mark.parametrize("last_verb", ["confirm", "undo"])
+async def test_rollout_commands_control_the_rotation(
+    fleet: RestartableController, monkeypatch: pytest.MonkeyPatch, last_verb: str
+) -> None:
+    async def run(verb: str, *options: str, code: int = 0) -> tuple[bool, int]:
+        result = await fleet.cli("rollout", verb, "--fleet-ca", *options)
+        assert result.code == code, result
+        rotation = (await _get_ca(fleet)).rotation
+        return rotation.paused, rotation.phase
+
+    monkeypatch.setattr("sys.stdin", io.StringIO())
+    old, _ = _read_cas(_get_credentials(fleet.load_context()))
+    await _rotate(fleet, "--no-drop")
+    paused, waiting = ((is_paused, pb.FLEET_CA_PHASE_AWAIT_DROP) for is_paused in (True, False))
+    assert await run("pause") == await run("status", "--wait") == await run("cancel", code=1) == paused
+    assert await run("undo", "--dry-run", code=1) == await run(last_verb, "--no-wait", code=1) == paused
+    assert await run("resume", "--yes") == await run("confirm", code=2) == waiting
+    await run(last_verb, "--yes")
+    issuer, trusted = _read_cas(_get_credentials(fleet.load_context()))
+    assert (issuer == old, trusted) == (last_verb == "undo", (issuer,))

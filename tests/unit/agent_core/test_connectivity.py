@@ -239,3 +239,21 @@ def test_checks_add_no_loop_iterations_to_idle_agent() -> None:
             assert agent.turns - iterations_before <= 10 * 2 + len(("listing", "inspection")) * 4
 
     run_virtual(main())
+
+
+def test_outage_during_a_restore_is_not_reported_as_a_failed_check() -> None:
+    async def main() -> None:
+        async with run_agent("kube-proxy:1", "kube-apiserver:1", "kube-controller-manager:1") as agent:
+            stopped = ("kube-apiserver", "kube-controller-manager")
+            assignment = build_assignment(PROXY, SERVICE_CHECK, *map(build_service, stopped))
+            await agent.assign(assignment)
+            await wait_for_state(agent, TaskState.HEALTHY)
+            await agent.assign(replace(assignment, revision=2, stopped=stopped))
+            agent.asker.silent[SERVICE_CHECK.name] = NO_RESPONSE
+            await agent.advance_time(5 * CHECK_INTERVAL_SECONDS)
+            assert get_check_observation(agent).state is TaskState.STARTING
+            agent.asker.silent.clear()
+            await agent.assign(replace(assignment, revision=3))
+            await wait_for_state(agent, TaskState.HEALTHY)
+
+    run_virtual(main())

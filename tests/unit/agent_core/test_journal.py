@@ -13,7 +13,7 @@ import pytest
 from google.protobuf import json_format
 
 from fairlead.agent.v1 import session_pb2, task_pb2
-from fairlead_agent.journal import FILE_NAME, KEY_FILE_NAME, Journal, encode_journal
+from fairlead_agent.journal import FILE_NAME, KEY_FILE_NAME, Journal, decode_journal, encode_journal
 from fairlead_agent.machine.view import FailedReplacement, Fallback, PersistentState
 from fairlead_testing.agent.tasks import (
     build_assignment,
@@ -25,7 +25,7 @@ from fairlead_testing.agent.tasks import (
 from fairlead_testing.released import Release, each_release
 from fairlead_wire.errors import Refused
 from fairlead_wire.kubernetes.annotations import MANIFESTS, OWNER
-from fairlead_wire.protocol.actions import Action, ActionKind, EtcdDataParameters
+from fairlead_wire.protocol.actions import Action, ActionKind, EtcdDataParameters, Reconciliation
 from fairlead_wire.protocol.assignment import (
     CertificateSpec,
     FileSpec,
@@ -208,3 +208,10 @@ def test_kill_during_save_leaves_old_or_new_journal(tmp_path: Path, monkeypatch:
     loaded = Journal(tmp_path).load()
     assert loaded in (old, FULL_STATE)
     assert loaded == FULL_STATE or not finished
+
+
+@pytest.mark.parametrize("prunes", [False, True])
+def test_empty_reconciliation_is_omitted_for_older_agents(prunes: bool) -> None:
+    actions = (Action(ActionKind.REBOOT, "op-1", reconciliation=Reconciliation(prunes)),)
+    content = encode_journal(PersistentState(assignment=replace(build_assignment(), actions=actions)))
+    assert (b"reconciliation" in content, decode_journal(content).assignment.actions) == (prunes, actions)

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
+
 import pytest
 
 from fairlead_agent.runtime.port import ContainerStatus, RestartPolicy
@@ -9,6 +11,7 @@ from fairlead_testing.agent.fake_runtime import Program
 from fairlead_testing.agent.harness import AgentHarness, run_agent
 from fairlead_testing.agent.tasks import build_assignment, build_service, with_file_input
 from fairlead_testing.virtual_time import run_virtual
+from fairlead_wire.protocol.actions import LOOPBACK_FLAG
 from fairlead_wire.protocol.assignment import FileSpec
 from fairlead_wire.protocol.task import OnChange, TaskSpec, TaskState
 
@@ -314,5 +317,35 @@ def test_replacement_completes_after_agent_is_killed_at_any_point(moment: float,
             await agent.until(lambda: container.status is ContainerStatus.RUNNING)
             assert container.policy is RestartPolicy.ALWAYS
             assert container.spec == (NEW if healthy else OLD)
+
+    run_virtual(main())
+
+
+@pytest.mark.parametrize(
+    ("old_args", "version", "new_args", "is_rolled_back"),
+    [
+        ((), "v1.36.9", (), True),
+        ((), "v1.37.2", ("--emulated-version=1.36",), True),
+        ((), "v1.37.2", (), False),
+        ((), "v1.36.8", (LOOPBACK_FLAG,), False),
+        ((LOOPBACK_FLAG,), "v1.36.8", (), False),
+    ],
+)
+def test_apiserver_is_not_rolled_back_across_a_restore_or_a_minor_version(
+    old_args, version, new_args, is_rolled_back
+) -> None:
+    old = replace(build_service("kube-apiserver", "kube-apiserver:v1.36.8", port=6443), args=old_args)
+    new = replace(build_service("kube-apiserver", f"kube-apiserver:{version}", port=6444), args=new_args)
+
+    async def main() -> None:
+        async with run_agent(old.image, new.image) as agent:
+            await agent.assign(build_assignment(old))
+            await agent.until_healthy("kube-apiserver")
+            old_id = agent.runtime.get_container("fairlead-kube-apiserver").id
+            agent.prober.unhealthy[6444] = "connection refused"
+            await agent.assign(build_assignment(new, revision=2))
+            await agent.advance_time(40)
+            assert _list_container_names(agent) == {"fairlead-kube-apiserver"}
+            assert (agent.runtime.get_container("fairlead-kube-apiserver").id == old_id) is is_rolled_back
 
     run_virtual(main())

@@ -5,8 +5,9 @@ import json
 import pytest
 
 from fairlead_agent.components.field_ownership import get_owned_fields, rewrite_owners
+from fairlead_agent.components.manifest_objects import suspend_run
 from fairlead_agent.components.objects import KubernetesApplier
-from fairlead_wire.kubernetes.annotations import JOB_VERSION, OWNER
+from fairlead_wire.kubernetes.annotations import JOB_VERSION, OWNER, is_suspended_by_restore
 from fairlead_wire.kubernetes.prune_rules import PRUNE
 from fairlead_wire.protocol.assignment import ObjectSpec
 
@@ -218,3 +219,13 @@ async def test_replicas_that_a_user_added_do_not_lose_their_claims(objects, call
     calls.live[PATH] = build_object("StatefulSet", spec=spec | {"replicas": 5})
     desired = build_object("StatefulSet", annotations=with_owner(annotations), spec=spec | {"replicas": 3})
     assert ((await objects.apply(to_spec(desired))).applied, bool(calls.writes)) == (is_applied, is_applied)
+
+
+@pytest.mark.parametrize("kind", ["Job", "Pod"])
+async def test_only_a_user_ends_the_suspension_by_a_restore(objects, calls, kind):
+    manifest = build_object(kind, spec={"suspend": False} if kind == "Job" else {})
+    suspended = suspend_run(manifest)
+    for live in (suspended, suspended, {**suspended, "spec": {}}):
+        calls.live[PATH] = live
+        assert (await objects.apply(to_spec(manifest))).applied
+        assert is_suspended_by_restore(calls.writes.pop()[1]) is (live is suspended)

@@ -6,9 +6,11 @@ import json
 from base64 import b64decode, b64encode, urlsafe_b64encode
 from dataclasses import dataclass, field
 from typing import Any
+from unittest.mock import AsyncMock
 
 import pytest
 
+from fairlead_agent.components.secret_rewrites.calls import RetryingCalls
 from fairlead_agent.components.secret_rewrites.encryption import PAGE_SIZE
 from fairlead_agent.components.secret_rewrites.rewriter import ClusterSecretRewriter
 from fairlead_agent.components.secret_rewrites.tokens import read_signing_key_id
@@ -149,3 +151,11 @@ async def test_only_tokens_of_other_keys_are_renewed() -> None:
 async def test_renewal_fails_without_a_token_of_the_new_key(new_token: str) -> None:
     with pytest.raises(HostFailure, match="default/a"):
         await FakeCluster(tokens={"a": build_token("old")}, new_token=new_token).perform(ActionKind.RENEW_TOKEN_SECRETS)
+
+
+async def test_failing_webhook_is_named_without_advice_to_delete_the_secret():
+    client = AsyncMock()
+    client.request.return_value = 500, json.dumps({"message": 'failed calling webhook "policy.example.com": hunter2'})
+    with pytest.raises(HostFailure) as failure:
+        await RetryingCalls(client, client, AsyncMock(), lambda: True).patch_secret("shop", "db", {})
+    assert [term in str(failure.value) for term in ("policy.example.com", "delete", "hunter2")] == [True, False, False]

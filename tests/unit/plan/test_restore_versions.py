@@ -19,9 +19,10 @@ from fairlead_controller.model.cluster_state import Cluster
 from fairlead_controller.model.operation import OperationKind
 from fairlead_controller.model.phased_operation import DataVersion, PhasedOperation, VersionChange
 from fairlead_controller.model.rolling_operation import RollingKind, RollingOperation, UpgradeSettings
+from fairlead_controller.plan.operations import lifecycle
 from fairlead_controller.plan.operations.restore import restore_versions as versions
 from fairlead_controller.reconcile.pinned_images import list_kept_revisions
-from fairlead_testing.planner.world import build_cluster, build_fleet
+from fairlead_testing.planner.world import build_cluster
 from fairlead_wire.errors import Refused
 from fairlead_wire.protocol.snapshots import Snapshot
 from fairlead_wire.reasons import Reason
@@ -40,6 +41,12 @@ def build_record(name: str, version: str, created_ms: int, revision: int = 1) ->
     return SnapshotRecord(snapshot, "lab", SnapshotKind.MANUAL, "", revision, version, copies)
 
 
+def start_restore(cluster: Cluster) -> Cluster:
+    change = versions.plan_version_change(cluster, cluster)
+    phased = PhasedOperation("op-1", OperationKind.RESTORE, "stage", 0, 0, version_change=change)
+    return replace(lifecycle.start_restore(cluster, phased), phased=None)
+
+
 def test_data_has_the_old_version_until_the_point_of_no_return() -> None:
     assert versions.get_data_version(build_rolling_cluster("final-snapshot")) == DataVersion(2, OLD)
     assert versions.get_data_version(build_rolling_cluster("finalize-apiservers")) == DataVersion(9, NEW)
@@ -48,16 +55,16 @@ def test_data_has_the_old_version_until_the_point_of_no_return() -> None:
 def test_snapshot_of_the_new_version_is_restored_only_after_the_point_of_no_return() -> None:
     early, late = build_rolling_cluster("apiservers"), build_rolling_cluster("etcd")
     with pytest.raises(Refused) as refusal:
-        check_source(early, early, build_fleet(()), "new")
+        check_source(early, early, "new")
     assert refusal.value.reason == Reason.OPERATION_IN_PROGRESS
-    check_source(late, late, build_fleet(()), "new")
-    assert versions.build_restored_cluster(late, late, versions.plan_version_change(late, late)) == AFTER
+    check_source(late, late, "new")
+    assert start_restore(late) == AFTER
 
 
 def test_restore_cancels_a_reboot_and_keeps_the_pause() -> None:
     cluster = build_rolling_cluster("reboot", RollingKind.REBOOT)
     assert versions.plan_version_change(cluster, cluster) is None
-    assert versions.build_restored_cluster(cluster, cluster, None) == replace(AFTER, paused=True)
+    assert start_restore(cluster) == replace(AFTER, paused=True)
 
 
 def test_superseding_restore_rolls_back_to_the_original_state_unless_the_data_was_switched() -> None:

@@ -202,3 +202,12 @@ def test_each_pool_has_its_own_max_unavailable():
     world.submit(NEW_VERSION)
     waves = [[node.node.name for node in wave.nodes] for wave in list_remaining_waves(world.snapshot())]
     assert waves[3:] == [["lab-4"], ["lab-5"], ["lab-6", "lab-7", "lab-8"]]
+
+
+def test_upgrade_that_waits_for_a_lost_worker_suggests_node_forget():
+    world = start_upgrade(tables.NODES.name, workers=1)
+    world.away.add("lab-4")
+    world.run_until()
+    with pytest.raises(Refused) as refusal:
+        world.submit(NEW_VERSION)
+    assert "`fairlead node forget lab-4`" in refusal.value.next_step

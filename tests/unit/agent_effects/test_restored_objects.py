@@ -1,0 +1,157 @@
+"""The changes to restored Kubernetes objects before the cluster starts."""
+
+import json
+from base64 import b64encode
+
+import pytest
+
+from fairlead_agent.components.api_resources import Resource
+from fairlead_agent.components.draining import CORDON_ANNOTATION
+from fairlead_agent.components.restore.object_plan import Effect, ObjectPlanner, RestoredObject, describe_changes
+from fairlead_wire.kubernetes.annotations import (
+    FROM_DIRECTORY,
+    JOB_VERSION,
+    MANIFESTS,
+    OWNER,
+    PRUNE,
+    RUN_ONCE,
+    is_suspended_by_restore,
+)
+from fairlead_wire.protocol.actions import Reconciliation
+from fairlead_wire.protocol.assignment import ObjectSpec
+from fairlead_wire.protocol.draining import build_drain_name
+
+RBAC = "rbac.authorization.k8s.io"
+GROUPS = {"Deployment": "apps", "ReplicaSet": "apps", "Job": "batch", "CronJob": "batch", "RoleBinding": RBAC}
+COMPLETE = {"conditions": [{"type": "Complete", "status": "True"}]}
+CLAIM, POLICY = {"namespace": "shop", "name": "data"}, "persistentVolumeReclaimPolicy"
+
+
+def build(kind, annotations=(), parent="", is_managed=True, **content):
+    """Build an object whose UID is its kind. An object with a parent is a copy that has the parent's annotations."""
+    metadata = {
+        "name": "a",
+        "uid": kind,
+        "annotations": {OWNER: MANIFESTS, **dict(annotations)},
+        "managedFields": [{"manager": "fairlead" if is_managed and not parent else "other"}],
+        "ownerReferences": [{"kind": parent, "uid": parent}] if parent else [],
+        **({} if kind in ("Node", "Namespace", "PersistentVolume") else {"namespace": "shop"}),
+    }
+    resource = Resource(GROUPS.get(kind, ""), "v1", f"{kind.lower()}s")
+    version = f"{resource.group}/v1".lstrip("/")
+    return RestoredObject(resource, {"apiVersion": version, "kind": kind, "metadata": metadata, **content})
+
+
+def to_spec(item):
+    return ObjectSpec.from_manifest(f"{item.content['kind'].lower()}/{item.name}", item.path, json.dumps(item.content))
+
+
+def plan(objects, desired=(), prunes=True, **settings):
+    return [*ObjectPlanner(objects, [*map(to_spec, desired)], Reconciliation(prunes, **settings), 0).plan()]
+
+
+def summarize(changes):
+    return [(change.method, change.effect) for change in changes]
+
+
+def test_removed_workload_is_deleted_after_its_pods_and_copies_alone_are_not():
+    objects = [build("Pod", parent="ReplicaSet"), build("ReplicaSet", parent="Deployment"), build("Deployment")]
+    changes = plan(objects)
+    assert [(change.method, change.path) for change in changes] == [("DELETE", item.path) for item in objects]
+    assert [*describe_changes(changes)] == [f"{Effect.PRUNE.value}: deployments/shop/a."]
+    assert plan(objects, objects[2:]) == []
+    assert summarize(plan(objects, prunes=False)) == [("PATCH", Effect.RELEASE)]
+
+
+@pytest.mark.parametrize(
+    "objects",
+    [
+        [build("Namespace")],
+        [build("PersistentVolume")],
+        [build("PersistentVolumeClaim", {PRUNE: "true"})],
+        [build("ConfigMap", {PRUNE: "false"})],
+        [build("ConfigMap", {"helm.sh/resource-policy": "keep"})],
+        [build("Database"), build("Pod", parent="Database"), build("PersistentVolumeClaim", parent="Pod")],
+    ],
+)
+def test_data_and_protected_objects_stay(objects):
+    assert summarize(plan(objects)) == [("", Effect.KEEP)]
+
+
+def test_removed_access_does_not_return():
+    assert summarize(plan([build("RoleBinding", {OWNER: "tenant", PRUNE: "false"})])) == [("DELETE", Effect.PRUNE)]
+    admin, view = (build("RoleBinding", roleRef={"kind": "Role", "name": name}) for name in ("admin", "view"))
+    assert (summarize(plan([admin], [view])), plan([view], [view])) == ([("DELETE", Effect.REBIND)], [])
+    desired = [*map(to_spec, (view, build("Job"), build("ConfigMap")))]
+    assert [*ObjectPlanner([admin, build("Job")], desired, Reconciliation(), 0).list_updates()] == desired[:1]
+
+
+def test_unfinished_job_is_suspended_without_its_pods():
+    changes = plan([build("Job", is_managed=False), build("Pod", parent="Job")])
+    assert summarize(changes) == [("DELETE", None), ("PATCH", Effect.SUSPEND)]
+    assert is_suspended_by_restore(changes[1].body)
+    assert plan([build("Job", is_managed=False, spec={"suspend": True})]) == []
+
+
+def test_cronjob_neither_continues_nor_repeats_its_latest_run():
+    changes = plan([build("CronJob", is_managed=False), build("Job", parent="CronJob")])
+    assert summarize(changes) == [("DELETE", None), ("PATCH", None)]
+    assert changes[1].body == {"status": {"lastScheduleTime": "1970-01-01T00:00:00Z"}}
+
+
+@pytest.mark.parametrize(("version", "methods"), [("1", []), (RUN_ONCE, []), ("2", ["DELETE", "POST", "APPLY"])])
+def test_completed_job_is_replaced_only_by_a_newer_version(version, methods):
+    changes = plan([build("Job", {JOB_VERSION: "1"}, status=COMPLETE)], [build("Job", {JOB_VERSION: version})])
+    assert [change.method for change in changes] == methods
+
+
+@pytest.mark.parametrize("is_recovery", [False, True])
+@pytest.mark.parametrize(
+    ("item", "effects"),
+    [
+        (build("Job", {JOB_VERSION: RUN_ONCE}), {Effect.SUSPEND: True}),
+        (build("Pod", spec={"restartPolicy": "Never"}), {Effect.GATE: True}),
+        (build("Pod", spec={"restartPolicy": "Never", "nodeName": "web-1"}), {Effect.RERUN: False}),
+        (build("Pod", spec={}), {}),
+    ],
+)
+def test_newer_one_time_object_is_created_suspended(item, effects, is_recovery):
+    changes = plan([], [item], is_recovery=is_recovery)
+    assert {each.effect: is_suspended_by_restore(each.body or {}) for each in changes if each.effect} == effects
+
+
+def test_recovery_prunes_nothing_and_lets_jobs_continue():
+    assert plan([build("Deployment"), build("CronJob"), build("Job")], is_recovery=True) == []
+
+
+def test_live_volume_stays_reserved_and_retained():
+    def reserve(restored, annotations=()):
+        live = build("PersistentVolume", annotations, spec={"claimRef": CLAIM, POLICY: "Retain"})
+        return [(change.effect, change.body["spec"]) for change in plan(restored, volumes=(json.dumps(live.content),))]
+
+    def restore(phase, policy):
+        return [build("PersistentVolume", is_managed=False, spec={POLICY: policy}, status={"phase": phase})]
+
+    assert reserve([]) == [(Effect.RESERVE, {"claimRef": CLAIM, POLICY: "Retain"})]
+    assert reserve(restore("Available", "Retain")) == [(Effect.RESERVE, {"claimRef": {"uid": None, **CLAIM}})]
+    assert reserve(restore("Bound", "Delete")) == [(None, {POLICY: "Retain"})]
+    assert reserve(restore("Released", "Delete"), {FROM_DIRECTORY: "true"}) == []
+
+
+@pytest.mark.parametrize(
+    ("key_id", "immutable", "expected"),
+    [("new", False, []), ("old", False, [("PATCH", Effect.RENEW)]), ("old", True, [("", Effect.IMMUTABLE)])],
+)
+def test_token_of_a_dropped_key_is_renewed(key_id, immutable, expected):
+    data = {"token": b64encode(b64encode(json.dumps({"kid": key_id}).encode()) + b".claims.signature").decode()}
+    secret = build("Secret", type="kubernetes.io/service-account-token", data=data, immutable=immutable)
+    assert summarize(plan([secret], [secret], token_key_ids=("new",))) == expected
+    assert plan([build("Secret", type="Opaque", data=data)], [secret]) == []
+
+
+def test_only_the_cordon_of_a_finished_drain_is_removed():
+    drained = build("Node", {CORDON_ANNOTATION: "true"}, is_managed=False, spec={"unschedulable": True})
+    assert summarize(plan([drained])) == [("PATCH", Effect.UNCORDON)]
+    assert plan([build("Node", is_managed=False, spec={"unschedulable": True})]) == []
+    drain = ObjectSpec.from_manifest(build_drain_name("a"), drained.path, "{}")
+    assert [*ObjectPlanner([drained], [drain], Reconciliation(), 0).plan()] == []
