@@ -31,6 +31,8 @@ WHERE at > now() - make_interval(days => :days) GROUP BY since ORDER BY since"""
 
 def check_audit_position(connection: Connection, data_dir: Path) -> tuple[tuple[str, str], ...]:
     """Record a loss if the remembered audit entry is missing, and return the recent losses of all controllers."""
+    if not connection.scalar(text("SELECT to_regclass('audit')")):
+        return ()
     path, remembered = data_dir / POSITION_FILE, {}
     with suppress(OSError, ValueError):
         remembered = json.loads(path.read_bytes())
