@@ -22,6 +22,7 @@ from fairlead_cli.lab.names import AddonSet, Lab
 from fairlead_cli.lab.progress import StepLineDisplay
 from fairlead_cli.lab.steps import run_steps
 from fairlead_testing.images.upstream_release import copy_checkout
+from fairlead_testing.lab.control_plane_machine import RELAXED_LEADER_ELECTION
 from fairlead_testing.lab.data_disks import ensure_image_disk
 from fairlead_testing.lab.debian_disk import CLOUD_INIT, write_file_system
 from fairlead_testing.lab.dns_server import start_dns_server
@@ -71,6 +72,9 @@ def write_installation(root):
         directory.mkdir(parents=True, exist_ok=True)
         unpacked.copy_directory(path, directory)
     copy_checkout(root / "checkout")
+    spec, options = root / "checkout/deploy/lab/cluster.yaml", json.dumps({"args": RELAXED_LEADER_ELECTION})
+    relaxed = f"  components:\n    kube-controller-manager: {options}\n    kube-scheduler: {options}\n"
+    spec.write_text(spec.read_text().replace("  components:\n", relaxed))
     [controller] = source.load(["controller"], print)
     options = ("--rm", "--network=none", f"--volume={root}:/mnt", "--entrypoint=sh")
     docker.run("run", *options, controller.images[0], "-ec", INSTALL_SCRIPT)
@@ -89,7 +93,9 @@ def laptop(tmp_path):
         start_dns_server(LAB, address.ip + 1, {NAME: ADDRESS})
         boot = prepare_server_boot(CLOUD_INIT, ensure_image_disk(HOST_IMAGES), disk)
         # This system has Python. Its cloud-init has no user data.
-        with run_virtual_machine(tmp_path, LAB.bridge, replace(boot, kernel="cloud-init=disabled")) as machine:
+        with run_virtual_machine(
+            tmp_path, LAB.bridge, replace(boot, kernel="cloud-init=disabled", memory="8G")
+        ) as machine:
             machine.wait_for_boot()
             machine.shell(
                 SETUP_SCRIPT.format(address=address, gateway=gateway, dns=address.ip + 1), STEP_TIMEOUT_SECONDS

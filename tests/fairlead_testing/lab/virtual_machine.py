@@ -24,7 +24,6 @@ from fairlead_cli.lab.host.wait import wait_until
 from fairlead_cli.lab.names import Lab
 from fairlead_testing.lab.debian_disk import CLOUD_INIT, IGNITION, DiskImage, GuestSystem, ensure_debian_disk
 
-MEMORY = "3072"
 BOOT_TIMEOUT_SECONDS = 900.0  # about 20 seconds with KVM
 GUEST_AGENT_TIMEOUT_SECONDS = 10.0
 TAP_INTERFACE = "virtual-card"
@@ -141,6 +140,7 @@ class BootConfig:
     qemu_args: tuple[str, ...]
     kernel: str = ""
     cpus: int = 2
+    memory: str = "3G"
 
 
 def prepare_cloud_init_boot(directory: Path, seed: Mapping[str, str]) -> BootConfig:
@@ -205,7 +205,16 @@ def _build_qemu_command(directory: Path, disk: DiskImage, boot_config: BootConfi
     """Build the QEMU command line. Disk writes survive reboots but not the QEMU process."""
     return [
         *("qemu-system-x86_64", "-nodefaults", "-display", "none", *_select_accelerator()),
-        *("-m", MEMORY, "-smp", str(boot_config.cpus), "-kernel", str(disk.kernel), "-initrd", str(disk.initrd)),
+        *(
+            "-m",
+            boot_config.memory,
+            "-smp",
+            str(boot_config.cpus),
+            "-kernel",
+            str(disk.kernel),
+            "-initrd",
+            str(disk.initrd),
+        ),
         *("-append", f"root=/dev/vda rw console=ttyS0 net.ifnames=0 {FAST_KERNEL_OPTIONS} {boot_config.kernel}"),
         *("-serial", f"file:{directory / 'console.log'}"),
         *("-drive", _format_drive(disk.root)),
