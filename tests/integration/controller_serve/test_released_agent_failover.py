@@ -25,7 +25,7 @@ pytestmark = pytest.mark.slow
 RELEASE = "19ac166"
 PROGRAM = """
 import asyncio, pathlib, sys
-from fairlead_testing.controller.api_server import connected
+from fairlead_testing.connected_agent import connected
 
 async def main():
     async with connected(sys.argv[1], pathlib.Path(sys.argv[2])):
