@@ -17,7 +17,7 @@ from fairlead_testing.simulation.restore.node import EtcdNode
 from fairlead_testing.simulation.restore.scenario import run_scenario
 from fairlead_testing.simulation.schedule import Fault, Schedule
 from fairlead_testing.simulation.upgrade.fleet import UpgradeFleet
-from fairlead_testing.simulation.upgrade.scenario import NEW, OLD, WITH_APPROVAL, UpgradeScenario
+from fairlead_testing.simulation.upgrade.scenario import NEW, OLD, WITH_APPROVAL, UpgradeScenario, change_spec
 from fairlead_testing.simulation.user import CLUSTER, Intent
 
 pytestmark = pytest.mark.slow
@@ -64,11 +64,11 @@ class DowngradeScenario(UpgradeScenario):
         assert not self.fleet.objects.cordoned
 
     async def start_upgrade(self, phase: str) -> tuple[str, Intent]:
-        """Upgrade until a phase, or to the end for "", and return a snapshot and the spec from before the upgrade."""
-        snapshot, original = await self.create_snapshot(), self.intent
+        """Upgrade until a phase, or to the end for "", and return an earlier snapshot and the spec that it leads to."""
+        snapshot = await self.create_snapshot()
         await self.upgrade(upgrades=WITH_APPROVAL if phase == "await-finalize" else {})
         await self.wait_for_phase(phase)
-        return snapshot, original
+        return snapshot, change_spec(self.intent, kubernetes=OLD)
 
 
 def run_test(test: Callable[[DowngradeScenario], Awaitable[None]], directory: Path) -> None:

@@ -17,6 +17,7 @@ from fairlead_agent.host.packet_filter import Firewall
 from fairlead_agent.host.paths import HostPaths, is_within
 from fairlead_agent.host.removal import remove_file, remove_tree
 from fairlead_agent.runtime.port import Runtime
+from fairlead_wire.protocol.inspection import KUBELET_DIRECTORY
 from fairlead_wire.protocol.task import Footprint
 
 PROTECTED_DIRECTORIES = ("/var/lib/fairlead", "/var/lib/fairlead-controller")
@@ -52,7 +53,7 @@ class FootprintCleaner:
             await runtime.remove_labelled(label)
         directories = footprint.directories + (footprint.data_directories if destroy_data else ())
         link_notes = {path: self._explain_if_shared(path) for path in directories}
-        for path in filter(link_notes.get, directories):  # a user who deletes the leftover must not erase volumes
+        for path in filter(link_notes.get, [KUBELET_DIRECTORY]):  # deleting the leftover must not erase volumes
             for name in ("pods", "plugins"):
                 await self._mounts.unmount_below(f"{self._paths.canonicalize(path)}/{name}")
         directories = tuple(path for path in directories if not link_notes[path])

@@ -128,6 +128,8 @@ def _handle_retired(view: View, task: TaskSpec, now: Moment) -> Instruction | No
             else None
         )
     if view.get_failed_replacement(task) is not None:
+        if _must_not_return(view, previous, task):
+            return DiscardContainer(task.component, previous.id, task.limits.stop_seconds)
         blocker = describe_missing_fallback_file(view, fallback)
         return RestoreContainer(task.component, previous.id, task.container_name) if not blocker else None
     if view.count_failures(f"image/{task.image}") >= _MAX_PULL_ATTEMPTS:

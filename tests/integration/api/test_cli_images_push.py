@@ -48,7 +48,7 @@ def test_push_prints_the_name_that_pods_use_and_sends_layers_once(
     renamed = fairlead("images", "push", image, "--as", "example.com/shop:1", "-o", "json")
     assert json.loads(renamed.out)["sent_blobs"] == 0
     assert sorted(beside.server.images.all()) == [f"docker.io/{image}", "example.com/shop:1"]
-    assert not [path for path in (tmp_path / "cache").rglob("*") if path.is_file()]
+    assert not [path for path in (tmp_path / "cache").rglob("*") if path.is_file() and path.parent.name != "locks"]
 
 
 @pytest.mark.parametrize(

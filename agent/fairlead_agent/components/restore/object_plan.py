@@ -237,6 +237,12 @@ class ObjectPlanner:
         if ("", "namespaces", namespace) not in self._by_identity:
             yield ObjectChange("POST", "/api/v1/namespaces", {"metadata": {"name": namespace}})
         if manifest["kind"] == "Pod":
+            classes = {f"{kind}class/{manifest['spec'].get(f'{kind}ClassName')}" for kind in ("priority", "runtime")}
+            yield from (
+                ObjectChange("APPLY", item.path, json.loads(item.manifest))
+                for item in self.desired
+                if item.name in classes
+            )
             account = {"metadata": {"name": manifest["spec"].get("serviceAccountName") or "default"}}
             yield ObjectChange("POST", f"/api/v1/namespaces/{namespace}/serviceaccounts", account)
         yield ObjectChange("APPLY", spec.path, suspend_run(manifest), effect, f"{namespace}/{name}")

@@ -66,7 +66,7 @@ def find_outages(state: ClusterState, operations: Sequence[Operation]) -> tuple[
 
 
 def find_nodes_to_forget(state: ClusterState, expired: Iterable[Outage]) -> Iterator[Node]:
-    """Yield the failed nodes that are being removed and whose etcd data the cluster no longer needs."""
+    """Yield the failed nodes that are being removed and that the cluster can continue without."""
     is_deleting = state.cluster.phase is ClusterPhase.DELETING
     # These phases hold back the removal of the member, and would in turn wait for its node.
     holds_members = state.cluster.rolling is not None and not get_phase(state.cluster.rolling).configures

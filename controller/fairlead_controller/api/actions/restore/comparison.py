@@ -13,6 +13,7 @@ from fairlead_controller.api.actions.restore.preview import PlannedRestore
 from fairlead_controller.api.dependencies import ApiDependencies
 from fairlead_controller.model.backups.snapshot import SnapshotKind, SnapshotRecord
 from fairlead_controller.model.security.keys import KeyName
+from fairlead_controller.plan import catalog
 from fairlead_controller.plan.operations.restore.restore_members import can_reconcile, list_survivors
 from fairlead_controller.plan.operations.restore.restore_versions import get_data_version, is_newer_minor
 from fairlead_controller.plan.operations.restore.volumes import add_directories, copy_live_volumes
@@ -21,6 +22,7 @@ from fairlead_controller.reconcile.restored_objects import list_volume_directori
 from fairlead_controller.store.port import Repositories
 from fairlead_wire.errors import FairleadError, Refused
 from fairlead_wire.protocol.actions import Reconciliation
+from fairlead_wire.protocol.assignment import ObservationReason, Subject
 from fairlead_wire.protocol.codec import to_message
 from fairlead_wire.protocol.facts import Capability
 from fairlead_wire.reasons import Reason
@@ -43,6 +45,12 @@ async def add_reconciliation(deps: ApiDependencies, planned: PlannedRestore, pru
     state, previous = planned.state, planned.state.cluster.phased
     if not can_reconcile(state, planned.member_ids):
         return planned
+    try:
+        planned = _choose_first_member(planned)
+    except Refused:
+        if planned.record is None:  # Without quorum, no spec can be corrected, and the objects are nearly current.
+            return planned
+        raise
     volumes, listed_at = tuple[str, ...](), 0.0
     if previous and previous.is_running and previous.restore.reconciliation:
         volumes = previous.restore.reconciliation.volumes
@@ -58,6 +66,25 @@ async def add_reconciliation(deps: ApiDependencies, planned: PlannedRestore, pru
     return replace(planned, phased=phased, restored=replace(planned.restored, phased=phased))
 
 
+def _choose_first_member(planned: PlannedRestore) -> PlannedRestore:
+    """Put a member first whose API server can be recreated for the reconciliation. Raises `Refused` if none can."""
+
+    def is_rolled_back(node_id: str) -> bool:
+        report = planned.state.find_observation(node_id, Subject.TASK, catalog.APISERVER)
+        return report is not None and report.reason is ObservationReason.ROLLED_BACK
+
+    phased = planned.phased
+    member_ids = tuple(sorted(phased.restore.member_ids, key=is_rolled_back))
+    if member_ids and is_rolled_back(member_ids[0]) and phased.version_change is None:
+        raise Refused(
+            "The restored objects cannot be reconciled, because the API server's latest update has failed.",
+            "Apply a corrected spec first. To risk repeated Jobs and empty volumes instead, run `fairlead snapshot "
+            "restore NAME --skip-reconciliation`.",
+            reason=Reason.CHANGES_PENDING,
+        )
+    return replace(planned, phased=replace(phased, restore=replace(phased.restore, member_ids=member_ids)))
+
+
 async def compare_with_cluster(
     deps: ApiDependencies, planned: PlannedRestore, record: SnapshotRecord
 ) -> tuple[restores_pb2.RestoreChanges, Sequence[str]]:
@@ -69,7 +96,7 @@ async def compare_with_cluster(
     running = get_data_version(state.cluster).kubernetes
     if record.kubernetes_version and is_newer_minor(record.kubernetes_version, running):
         reason = f"The etcd of Kubernetes {running} cannot read a snapshot of {record.kubernetes_version}."
-        return restores_pb2.RestoreChanges(unavailable_reason=reason), ()
+        return restores_pb2.RestoreChanges(unavailable_reason=reason), _UNCHECKED
     healthy_ids = get_healthy_member_ids(state)
     nodes = [node for node in list_survivors(state) if Capability.SNAPSHOT_VERIFICATION in node.facts.capabilities]
     if not nodes:

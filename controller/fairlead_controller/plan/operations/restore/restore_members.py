@@ -11,7 +11,7 @@ from fairlead_controller.model.phased_operation import PhasedOperation
 from fairlead_controller.plan import addresses, catalog
 from fairlead_controller.plan.placement.etcd_bootstrap import build_bootstrap, format_peer_url
 from fairlead_controller.plan.placement.nodes import list_control_plane_candidates, place_nodes
-from fairlead_wire.protocol.assignment import Assignment, ObservationReason, Subject
+from fairlead_wire.protocol.assignment import Assignment
 from fairlead_wire.protocol.facts import Capability, parse_version
 
 
@@ -21,16 +21,8 @@ def supports_restore(node: Node) -> bool:
 
 
 def can_reconcile(state: ClusterState, member_ids: Iterable[str]) -> bool:
-    """Return whether all members can adjust restored objects, and keep suspended Jobs suspended.
-
-    The API server's container is recreated for that, which fails if only its previous version works.
-    """
-    reports = {id: state.find_observation(id, Subject.TASK, catalog.APISERVER) for id in member_ids}
-    return all(
-        Capability.RECONCILIATION in state.fleet.get_node(id).facts.capabilities
-        and not (report and report.reason is ObservationReason.ROLLED_BACK)
-        for id, report in reports.items()
-    )
+    """Return whether all members can adjust restored objects, and keep suspended Jobs suspended."""
+    return all(Capability.RECONCILIATION in state.fleet.get_node(id).facts.capabilities for id in member_ids)
 
 
 def list_control_plane_nodes(state: ClusterState) -> tuple[Node, ...]:
