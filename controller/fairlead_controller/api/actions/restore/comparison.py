@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import replace
+from functools import partial
 from itertools import chain
 
 from fairlead.api.v1 import restores_pb2
@@ -13,8 +14,11 @@ from fairlead_controller.api.actions.restore.preview import PlannedRestore
 from fairlead_controller.api.dependencies import ApiDependencies
 from fairlead_controller.model.backups.snapshot import SnapshotKind, SnapshotRecord
 from fairlead_controller.model.security.keys import KeyName
-from fairlead_controller.plan import catalog
-from fairlead_controller.plan.operations.restore.restore_members import can_reconcile, list_survivors
+from fairlead_controller.plan.operations.restore.restore_members import (
+    can_reconcile,
+    has_rolled_back_apiserver,
+    list_survivors,
+)
 from fairlead_controller.plan.operations.restore.restore_versions import get_data_version, is_newer_minor
 from fairlead_controller.plan.operations.restore.volumes import add_directories, copy_live_volumes
 from fairlead_controller.plan.placement.quorum import get_healthy_member_ids
@@ -22,7 +26,6 @@ from fairlead_controller.reconcile.restored_objects import list_volume_directori
 from fairlead_controller.store.port import Repositories
 from fairlead_wire.errors import FairleadError, Refused
 from fairlead_wire.protocol.actions import Reconciliation
-from fairlead_wire.protocol.assignment import ObservationReason, Subject
 from fairlead_wire.protocol.codec import to_message
 from fairlead_wire.protocol.facts import Capability
 from fairlead_wire.reasons import Reason
@@ -69,17 +72,13 @@ async def add_reconciliation(deps: ApiDependencies, planned: PlannedRestore, pru
 def _choose_first_member(planned: PlannedRestore) -> PlannedRestore:
     """Put a member first whose API server can be recreated for the reconciliation. Raises `Refused` if none can."""
 
-    def is_rolled_back(node_id: str) -> bool:
-        report = planned.state.find_observation(node_id, Subject.TASK, catalog.APISERVER)
-        return report is not None and report.reason is ObservationReason.ROLLED_BACK
-
-    phased = planned.phased
+    phased, is_rolled_back = planned.phased, partial(has_rolled_back_apiserver, planned.state)
     member_ids = tuple(sorted(phased.restore.member_ids, key=is_rolled_back))
     if member_ids and is_rolled_back(member_ids[0]) and phased.version_change is None:
         raise Refused(
             "The restored objects cannot be reconciled, because the API server's latest update has failed.",
-            "Apply a corrected spec first. To risk repeated Jobs and empty volumes instead, run `fairlead snapshot "
-            "restore NAME --skip-reconciliation`.",
+            "If etcd has quorum, apply a corrected spec first. To risk repeated Jobs and empty volumes instead, run "
+            f"`fairlead snapshot restore {phased.restore.snapshot} --skip-reconciliation`.",
             reason=Reason.CHANGES_PENDING,
         )
     return replace(planned, phased=replace(phased, restore=replace(phased.restore, member_ids=member_ids)))

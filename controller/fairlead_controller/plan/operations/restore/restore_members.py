@@ -11,7 +11,7 @@ from fairlead_controller.model.phased_operation import PhasedOperation
 from fairlead_controller.plan import addresses, catalog
 from fairlead_controller.plan.placement.etcd_bootstrap import build_bootstrap, format_peer_url
 from fairlead_controller.plan.placement.nodes import list_control_plane_candidates, place_nodes
-from fairlead_wire.protocol.assignment import Assignment
+from fairlead_wire.protocol.assignment import Assignment, ObservationReason, Subject
 from fairlead_wire.protocol.facts import Capability, parse_version
 
 
@@ -23,6 +23,12 @@ def supports_restore(node: Node) -> bool:
 def can_reconcile(state: ClusterState, member_ids: Iterable[str]) -> bool:
     """Return whether all members can adjust restored objects, and keep suspended Jobs suspended."""
     return all(Capability.RECONCILIATION in state.fleet.get_node(id).facts.capabilities for id in member_ids)
+
+
+def has_rolled_back_apiserver(state: ClusterState, node_id: str) -> bool:
+    """Return whether a node runs its previous API server, because the assigned one failed to start."""
+    report = state.find_observation(node_id, Subject.TASK, catalog.APISERVER)
+    return report is not None and report.reason is ObservationReason.ROLLED_BACK
 
 
 def list_control_plane_nodes(state: ClusterState) -> tuple[Node, ...]:

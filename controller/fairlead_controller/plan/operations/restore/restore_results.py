@@ -29,8 +29,15 @@ def claim_members(end: PhaseEnd) -> Transition:
         member_ids=tuple(node.id for node in survivors) or tuple(claim.node_id for claim in claims),
         lost_ids=restore_members.list_lost_ids(end.state),
     )
-    if not restore_members.can_reconcile(end.state, restore.member_ids):
-        restore = replace(restore, reconciliation=None)
+    if restore.reconciliation is not None and (
+        not restore_members.can_reconcile(end.state, restore.member_ids)
+        or any(restore_members.has_rolled_back_apiserver(end.state, node.id) for node in survivors[:1])
+    ):
+        error = (
+            "the available server cannot reconcile the restored objects, because its agent is too old or its API "
+            "server was rolled back. Run the restore again and review the new preview"
+        )
+        return Transition(end.phased, error=error)
     return Transition(
         replace(end.phased, restore=restore, irreversible=end.phased.irreversible or not survivors), claims
     )
