@@ -111,19 +111,22 @@ def resume(
     yes: YesFlag = False,
     wait: WaitFlag = True,
     output: OutputOption = OutputFormat.TABLE,
+    no_approve: Annotated[bool, typer.Option("--no-approve", help="Never approve an irreversible step.")] = False,
 ) -> None:
     """Resume a paused or failed operation.
 
-    If a cluster's operation only awaits approval, the command acts like `fairlead rollout confirm`, but prompts only on
-    a terminal. Ctrl-C stops watching the progress but does not cancel the operation.
+    In a script or with --yes, the command also approves a cluster's operation that awaits approval. On a terminal, it
+    only ends a pause or retries a failure. If there is neither, it prompts like `fairlead rollout confirm`.
+
+    Ctrl-C stops watching the progress but does not cancel the operation.
     """
     _check_target(name, agents, fleet_ca, "To upgrade the remaining agents, run `fairlead agents upgrade`.")
     if fleet_ca:
         _check_fleet_ca_options(wait)
         rotate_ca(context, resume=True, no_drop=True, output=output)
         return
-    run, approve = OperationRun(context, wait, output), None
-    if is_interactive() and not yes:
+    run, approve = OperationRun(context, wait, output), False if no_approve else None
+    if is_interactive() and not (yes or no_approve):
         operation = _fetch_operation(run, name)
         if approve := is_awaiting_approval(operation) and not operation.rolling.on_hold:
             _confirm_approval(run, operation)

@@ -63,7 +63,7 @@ class Cluster:
     """A cluster at its latest accepted revision.
 
     `files` maps the paths in the spec (zone files, manifests) to their content. `paused` is set for a pause or a
-    pending approval, which `plan.rolling_tables` tells apart.
+    pending approval, which `plan.rolling_tables` distinguishes.
     `born_with_addons` is set if the default add-ons apply to the cluster. `image_pins` has the builds
     that the fleet had when the revision was accepted. `phased` is the multi-phase operation that is running or awaits
     confirmation. `rolling` is the unfinished minor upgrade, reboot or rotation. `born_secure` is set if the secure

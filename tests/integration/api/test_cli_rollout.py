@@ -112,7 +112,8 @@ def test_only_an_approval_drops_the_ca(rotation: RotatingFleet, fairlead: Run, t
     restarts = rotation.count_replacements("lab-1").get("kube-scheduler", 0)
     spec.write_text(SPEC + VERBOSE)
     assert (fairlead(*APPLY).code, rotation.count_replacements("lab-1").get("kube-scheduler")) == (0, restarts + 1)
-    assert [fairlead("rollout", verb, "lab").code for verb in ("pause", "pause", "resume", "pause")] == [0] * 4
+    verbs = ("pause", "pause", "resume --no-approve", "pause")
+    assert [fairlead("rollout", *verb.split(), "lab").code for verb in verbs] == [0] * 4
     assert terminal("", "rollout", "resume", "lab").code == 0
     assert "rollout confirm lab" in fairlead("rollout", "status", "lab", "--wait").out
     fairlead("rollout", "cancel", "lab").expect_error("rollout undo lab")
@@ -129,7 +130,7 @@ def test_apply_that_a_pause_holds_back_does_not_end_at_the_approval(
     spec.write_text(SPEC + VERBOSE)
     assert (fairlead("rollout", "pause", "lab").code, fairlead(*APPLY, "--no-wait").code) == (0, 0)
     assert read_status(fairlead)["rolling"]["has_pending_changes"]
-    assert (fairlead("rollout", "resume", "lab").code, has_old_ca(rotation)) == (0, True)
+    assert (fairlead("rollout", "resume", "lab", "--no-approve").code, has_old_ca(rotation)) == (0, True)
     assert "--v=4" in rotation.agents["lab-1"].assigned.find_task("kube-scheduler").args
 
 

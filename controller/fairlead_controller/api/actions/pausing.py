@@ -24,7 +24,7 @@ async def set_rollout_paused(
 ) -> tuple[bool, Operation | None]:
     """Pause or resume a rollout. Return whether anything changed, and the cluster's rolling operation.
 
-    By default, resuming approves an operation only if nothing else holds it back.
+    Resuming also approves a waiting operation unless `approves` is False, because released clients rely on that.
     """
     acceptor = ChangeAcceptor(deps.clock)
 
@@ -37,7 +37,7 @@ async def set_rollout_paused(
             rolling.error != "" or operation is None or operation.state is not OperationState.RUNNING
         )
         is_held = is_paused_by_user(cluster) or (is_stopped and not paused)
-        if not paused and awaits_approval(cluster) and (not is_held if approves is None else approves):
+        if not paused and awaits_approval(cluster) and approves is not False:
             if cluster.rotation:
                 authorize_method(APPROVE_ROTATION, acceptor.call.principal)
             changed = lifecycle.approve(cluster, now)

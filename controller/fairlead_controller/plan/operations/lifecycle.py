@@ -120,7 +120,7 @@ def revise(newest: Cluster, planned: ClusterState, is_undo: bool, now: float) ->
 
 
 def adopts_running_version(newest: Cluster, planned: ClusterState) -> bool:
-    """Return whether a revision only tells a restored database which minor version the nodes already run."""
+    """Return whether a revision updates a restored database to the minor version that the nodes already run."""
     running = upgrade.find_unexpected_minor(replace(planned, cluster=newest))
     return (
         get_minor_number(planned.cluster.spec.spec.kubernetes)

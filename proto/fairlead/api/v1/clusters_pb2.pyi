@@ -1328,9 +1328,7 @@ class ResumeRolloutRequest(_message.Message):
     name: _builtins.str
     """The resource name of the cluster, in the format `clusters/NAME`."""
     approve: _builtins.bool
-    """Whether to approve the irreversible step of an operation that awaits approval. By default, the call approves the
-    step only if there is no pause or failure to resume from.
-    """
+    """Whether to approve the irreversible step of an operation that awaits approval. Default: true."""
     def __init__(
         self,
         *,
