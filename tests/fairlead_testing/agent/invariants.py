@@ -145,7 +145,7 @@ def _check_discard(view: View, item: DiscardContainer) -> str:
     if discarded == previous:
         if current is not None and "etcd:3.6." in previous.image and "etcd:3.7." in current.image:
             return ""  # the old version must not start on data that the new one may have migrated
-        if item.component == "kube-apiserver" and current is not None and _is_unsafe_apiserver(view, previous):
+        if is_unsafe_apiserver(view, previous):
             return ""
         return "" if current is not None and _was_healthy(view, current) else "its successor was not seen to be well"
     task = view.assignment.find_task(item.component)
@@ -155,10 +155,10 @@ def _check_discard(view: View, item: DiscardContainer) -> str:
     return "" if previous is not None or replaceable else "nothing would be left of it"
 
 
-def _is_unsafe_apiserver(view: View, old: Container) -> bool:
+def is_unsafe_apiserver(view: View, old: Container) -> bool:
     """Return whether a replacement involves the private API server of a restore, or data of a newer version."""
     task, fallback = view.assignment.find_task(old.component), view.persistent.fallbacks.get(old.component)
-    if task is None:
+    if task is None or old.component != "kube-apiserver":
         return False
     is_newer = ":v1.36." in old.image and ":v1.37." in task.image and "--emulated-version=1.36" not in task.args
     return is_newer or LOOPBACK_FLAG in (*task.args, *(fallback.task.args if fallback else ()))

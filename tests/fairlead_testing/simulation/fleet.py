@@ -19,6 +19,7 @@ from fairlead_controller.store.port import Repositories
 from fairlead_testing.agent.fake_host import FakeObjects
 from fairlead_testing.agent.fake_runtime import FakeContainer
 from fairlead_testing.agent.harness import EPOCH
+from fairlead_testing.agent.invariants import is_unsafe_apiserver
 from fairlead_testing.certificates import FleetCa
 from fairlead_testing.controller.memory_store import create_deterministic_random
 from fairlead_testing.planner.fake_etcd import FakeEtcd
@@ -277,6 +278,9 @@ class SimulatedFleet:
         if any(item.component == container.component and item.id != container.id for item in server.engine.all()):
             return ""
         if container.component in _list_removed_components(server.loop.view.assignment):
+            return ""
+        previous = server.loop.view.get_previous_container(container.component)
+        if previous is not None and previous.id == container.id and is_unsafe_apiserver(server.loop.view, previous):
             return ""
         requested_at = self._removal_times.get(server.name, {}).get(container.component, -1.0)
         return "" if requested_at >= server.engine.created_at[container.id] else "and nothing said that it should go"
