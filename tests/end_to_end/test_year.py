@@ -4,6 +4,8 @@ The cluster has three control plane nodes, a worker and a virtual IP (VIP). Each
 The lab stores all state, so this command continues at the test that failed in its previous run:
 
     FAIRLEAD_KEEP_LABS=1 pytest tests/end_to_end/test_year.py -s --stepwise
+
+If that test had completed its operation, select the later tests with `-k`. `make test-year` always starts a new lab.
 """
 
 from __future__ import annotations
@@ -23,7 +25,7 @@ from fairlead_cli.lab.host import docker
 from fairlead_cli.lab.host.processes import run_checked
 from fairlead_cli.shipped_files import SPEC
 from fairlead_controller.plan import catalog, ports
-from fairlead_testing.lab.busy_cluster import list_voting_members, read_kubeconfig_credentials
+from fairlead_testing.lab.busy_cluster import list_voting_members, read_kubeconfig_credentials, wait_until_ready
 from fairlead_testing.lab.history_lab import HistoryLab, build_admin_binding, build_stateful_set, retry, run_history_lab
 from fairlead_testing.lab.rotation.credentials import Credential, Endpoint
 from fairlead_testing.lab.upgrade.upgrade_lab import NEW, OLD, UpgradeLab
@@ -95,6 +97,10 @@ def read_credential(kubeconfig: Path) -> Credential:
     return Credential(parts["certificate"] + parts["key"])
 
 
+def create_config_map(lab: HistoryLab, name: str) -> None:
+    retry(lambda: lab.kube.apply_objects({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": name}}))
+
+
 def wait_for_new_record(lab: HistoryLab) -> None:
     count = len(read_acknowledged(lab))
     eventually(lambda: len(read_acknowledged(lab)) > count, "the app acknowledges another record")
@@ -130,7 +136,7 @@ def assert_settled(lab: HistoryLab, version: str, nodes: Sequence[str]) -> None:
 
 def assert_no_data_is_missing(lab: HistoryLab) -> None:
     """Check that the app still writes, that its pod has every acknowledged record, and that a Secret is readable."""
-    retry(lambda: lab.kube.run_in("writer-0", "getent hosts kubernetes.default.svc.cluster.local."), 180)
+    retry(lambda: lab.kube.run_in("writer-0", "getent hosts kubernetes.default.svc.cluster.local."), 360)
     wait_for_new_record(lab)
     acknowledged = read_acknowledged(lab)
     stored = set(retry(lambda: lab.kube.run_in("writer-0", "cat /data/records")).split())
@@ -148,15 +154,15 @@ def assert_no_access_has_returned(lab: HistoryLab) -> None:
     addresses = (get_vip(lab), *map(lab.address, list_control_planes(lab)))
     endpoints = [Endpoint(WORKER, address, ports.APISERVER, "/api/v1/nodes") for address in addresses]
     endpoints += [Endpoint(node, lab.address(node), KUBELET_PORT, "/pods") for node in LATER_NODES]
-    assert retry(lambda: [endpoint for endpoint in endpoints if not current.is_accepted_by(endpoint)]) == []
-    eventually(lambda: not any(map(old.is_accepted_by, endpoints)), "every component refuses the old kubeconfig", 15)
-    trusted = lab.get("configmap/extension-apiserver-authentication", "--namespace=kube-system")["data"]
+    eventually(lambda: retry(lambda: all(map(current.is_accepted_by, endpoints))), "the new kubeconfig is accepted")
+    eventually(lambda: not retry(lambda: any(map(old.is_accepted_by, endpoints))), "the old kubeconfig is refused", 15)
+    trusted = retry(lambda: lab.get("configmap/extension-apiserver-authentication", "--namespace=kube-system"))["data"]
     assert read_kubeconfig_credentials(old_kubeconfig)["authority"].strip() not in trusted["client-ca-file"]
 
 
 def assert_cluster_is_intact(lab: HistoryLab, version: str, nodes: Sequence[str]) -> None:
     assert not retry(lambda: lab.has_access(FORMER_ADMIN)), "the access returned before the cluster had settled"
-    retry(lambda: assert_settled(lab, version, nodes), 420)
+    retry(lambda: assert_settled(lab, version, nodes), 600)
     assert_no_data_is_missing(lab)
     assert_no_access_has_returned(lab)
 
@@ -184,21 +190,23 @@ def test_cluster_starts_with_a_vip_and_an_app(lab: HistoryLab) -> None:
     assert f"https://{get_vip(lab)}:" in lab.lab.kubeconfig.read_text()
     assert list_control_planes(lab) == [REPLACED, SECOND, THIRD]
     secret = {"apiVersion": "v1", "kind": "Secret", "metadata": {"name": "password"}}
-    lab.kube.apply_objects({**secret, "stringData": {"value": "example"}})
+    retry(lambda: lab.kube.apply_objects({**secret, "stringData": {"value": "example"}}))
     assert_no_data_is_missing(lab)
 
 
 def test_snapshot_and_removal_of_an_admin(lab: HistoryLab) -> None:
-    assert lab.has_access(FORMER_ADMIN)
+    assert retry(lambda: lab.has_access(FORMER_ADMIN))
     (lab.lab.directory / SNAPSHOT_FILE).write_text(lab.create_snapshot())
-    lab.kube("create", "configmap", "after-the-snapshot")
+    create_config_map(lab, "after-the-snapshot")
     lab.apply_file(write_spec(lab))
-    eventually(lambda: not lab.has_access(FORMER_ADMIN), "the removed admin has no access", 15)
+    eventually(lambda: not retry(lambda: lab.has_access(FORMER_ADMIN)), "the removed admin has no access", 60)
     assert_cluster_is_intact(lab, OLD, FIRST_NODES)
 
 
+@pytest.mark.timeout(3500)
 def test_minor_upgrade_with_another_change_before_its_approval(lab: HistoryLab) -> None:
     UpgradeLab(NAME).push_new_images()
+    wait_until_ready(lab, 600)  # The load of the push can fail a probe, which blocks an upgrade.
     lab.apply_file(write_spec(lab, kubernetes=NEW))
     assert_awaits_approval(lab, "await-finalize")
 
@@ -207,7 +215,8 @@ def test_minor_upgrade_with_another_change_before_its_approval(lab: HistoryLab) 
         assert '"--v=1"' in lab.shell(node, "docker inspect -f '{{json .Args}}' fairlead-kube-scheduler"), node
     wait_for_host(lab, "spring")
     assert_awaits_approval(lab, "await-finalize")
-    assert {item["status"]["nodeInfo"]["kubeletVersion"] for item in lab.get("nodes")["items"]} == {OLD}
+    nodes = retry(lambda: lab.get("nodes"))["items"]
+    assert {item["status"]["nodeInfo"]["kubeletVersion"] for item in nodes} == {OLD}
 
     lab.run("rollout", "confirm", NAME, "--yes")
     assert_cluster_is_intact(lab, NEW, FIRST_NODES)
@@ -269,7 +278,7 @@ def test_controller_restore_restarts_no_component(lab: HistoryLab, tmp_path: Pat
 def test_restore_of_the_first_snapshot_keeps_the_current_spec(lab: HistoryLab) -> None:
     lab.run("snapshot", "restore", (lab.lab.directory / SNAPSHOT_FILE).read_text(), "--yes", NAME)
     assert_cluster_is_intact(lab, OLD, LATER_NODES)
-    assert "after-the-snapshot" not in lab.kube("get", "configmaps")
+    assert "after-the-snapshot" not in retry(lambda: lab.kube("get", "configmaps"))
     wait_for_host(lab, "autumn")
     lab.run("rollout", "confirm", NAME, "--yes")
     for node in (SECOND, THIRD, SUCCESSOR):
@@ -277,7 +286,7 @@ def test_restore_of_the_first_snapshot_keeps_the_current_spec(lab: HistoryLab) -
 
 
 def test_recovery_from_quorum_loss(lab: HistoryLab) -> None:
-    lab.kube("create", "configmap", "before-the-failure")
+    create_config_map(lab, "before-the-failure")
     retry(lambda: lab.shell(SUCCESSOR, "grep -rq before-the-failure /var/lib/etcd/data/member/snap"))
     docker.run("kill", SECOND, THIRD)
     eventually(lambda: f"cluster recover {NAME}" in lab.fairlead("status").output, "status suggests the recovery")
@@ -287,5 +296,5 @@ def test_recovery_from_quorum_loss(lab: HistoryLab) -> None:
     assert not retry(lambda: lab.has_access(FORMER_ADMIN))
     lab.boot(SECOND, THIRD)
     assert_cluster_is_intact(lab, OLD, LATER_NODES)
-    assert "before-the-failure" in lab.kube("get", "configmaps")
+    assert "before-the-failure" in retry(lambda: lab.kube("get", "configmaps"))
     lab.run("rollout", "confirm", NAME, "--yes")

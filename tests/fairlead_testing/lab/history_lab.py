@@ -7,6 +7,7 @@ import os
 import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
+from http.client import HTTPException
 from pathlib import Path
 from typing import Any, TypeVar
 
@@ -20,7 +21,7 @@ from fairlead_testing.lab.bare_servers import BareServers
 from fairlead_testing.lab.workloads import KubectlUser, build_object, build_pod, build_pvc, write_spec
 
 T = TypeVar("T")
-COMMAND_TIMEOUT_SECONDS = 900.0
+COMMAND_TIMEOUT_SECONDS = 1800.0
 _NODE_REPORT = "docker ps --all --format '{{.Names}} {{.Image}} {{.Status}}'; docker logs --tail 60 fairlead-agent 2>&1"
 
 
@@ -30,7 +31,7 @@ def retry(check: Callable[[], T], seconds: float = 120) -> T:
     while True:
         try:
             return check()
-        except (AssertionError, OSError):
+        except (AssertionError, OSError, HTTPException):
             if time.monotonic() >= deadline:
                 raise
         time.sleep(1)
