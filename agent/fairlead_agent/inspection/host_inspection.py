@@ -302,7 +302,10 @@ class HostInspection:
 
 
 def find_missing_programs(paths: HostPaths, mounts: Iterable[MountPoint]) -> tuple[str, ...]:
-    """Return the mount programs that the kubelet needs and that are not installed on the host."""
+    """Return the mount programs that the kubelet needs and that are not installed on the host.
+
+    The kubelet works in the host's mount namespace, so it runs the host's programs.
+    """
     filesystems = {mount.filesystem for mount in mounts if is_within(mount.path, KUBELET_DIRECTORY)}
     needed = dict.fromkeys(
         (*REQUIRED_PROGRAMS, *(MOUNT_HELPERS[filesystem] for filesystem in sorted(filesystems & set(MOUNT_HELPERS))))

@@ -103,7 +103,7 @@ def _bind_port(
 
 
 class _PoolWithMethods:
-    """Wraps the default descriptor pool so that a lookup by symbol also finds methods."""
+    """Wraps the default descriptor pool to also find methods, as `grpcurl describe SERVICE.METHOD` requires."""
 
     def __init__(self) -> None:
         self._pool: Any = descriptor_pool.Default()

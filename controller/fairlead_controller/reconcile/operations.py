@@ -110,7 +110,10 @@ class StepTimers:
 
 
 class WakeScheduler:
-    """Wakes each cluster at its earliest scheduled time."""
+    """Wakes each cluster at its earliest scheduled time.
+
+    A timeout produces no agent update, so nothing else would start a round.
+    """
 
     def __init__(self, now: Callable[[], float], wake: Callable[[str], None], background: BackgroundTasks) -> None:
         self._now, self._wake, self._background = now, wake, background

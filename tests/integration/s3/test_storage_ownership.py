@@ -12,14 +12,16 @@ from contextlib import AsyncExitStack, asynccontextmanager
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
+from unittest.mock import AsyncMock, Mock
 
 import pytest
 
 from fairlead_controller.app import main
 from fairlead_controller.backups import controller_backup_names, storages
+from fairlead_controller.backups.records import SnapshotRecords
 from fairlead_controller.images.fleet_images import StoredImages
 from fairlead_controller.model.backups.s3_settings import S3Settings
-from fairlead_controller.model.backups.snapshot import CopyLocation
+from fairlead_controller.model.backups.snapshot import CopyLocation, SnapshotCopy
 from fairlead_controller.model.fleet_image import ImageDeletion
 from fairlead_controller.plan.status.fleet_concerns import list_s3_backup_concerns
 from fairlead_controller.ports import Clock
@@ -287,3 +289,33 @@ async def test_cleanups_keep_other_files_in_the_data_directory(root: Path) -> No
         await files.images.delete(ImageDeletion(APP))
         await files.s3_backups.create()
     assert foreign - read_files(data) == set()
+
+
+async def test_copy_cannot_start_with_a_link_to_the_images_of_a_running_controller(root: Path) -> None:
+    copy = await restore(root, "copy")
+    shutil.rmtree(copy / "registry")
+    (copy / "registry").symlink_to(root / "data" / "registry")
+    async with lead(root / "data"):
+        with pytest.raises(Refused) as caught:
+            await list_images(copy)
+    assert (caught.value.reason, await list_images(root / "data")) == (Reason.STORAGE_NOT_OWNED, [APP])
+
+
+@pytest.mark.parametrize(("is_own", "node_ids"), [(False, ()), (False, ("id-1",)), (True, ())])
+async def test_copy_without_nodes_deletes_only_its_own_snapshots(root: Path, is_own, node_ids) -> None:
+    async with AsyncExitStack() as stack:
+        store = SqliteStore.open_exclusive(await restore(root, "copy"))
+        stack.push_async_callback(store.close)
+        fleet = await store.read(lambda repositories: repositories.fleets.get())
+        record = replace(SNAPSHOT, copies=(SnapshotCopy(CopyLocation.S3),), lineage=fleet.lineage if is_own else "")
+        await store.write(lambda repositories: repositories.snapshots.put(record))
+        deps = Mock(store=store, clock=CLOCK, get_storages=AsyncMock(return_value={}))
+        deps.sessions.get_reachable_ids.return_value = frozenset(node_ids)
+        records = SnapshotRecords(deps)
+        if is_own or node_ids:
+            await records.delete(record.name, "admin")
+            assert await records.get(record.name) is None
+        else:
+            with pytest.raises(Refused) as caught:
+                await records.delete(record.name, "admin")
+            assert (caught.value.reason, await records.get(record.name)) == (Reason.STORAGE_NOT_OWNED, record)

@@ -349,3 +349,28 @@ def test_apiserver_is_not_rolled_back_across_a_restore_or_a_minor_version(
             assert (agent.runtime.get_container("fairlead-kube-apiserver").id == old_id) is is_rolled_back
 
     run_virtual(main())
+
+
+@pytest.mark.parametrize(("version", "is_rolled_back"), [("v1.36.9", True), ("v1.37.2", False)])
+def test_retired_apiserver_of_an_older_minor_version_stays_down_after_failed_pulls(version, is_rolled_back) -> None:
+    old = build_service("kube-apiserver", "kube-apiserver:v1.36.8", port=6443)
+    new = build_service("kube-apiserver", f"kube-apiserver:{version}", port=6444)
+
+    async def main() -> None:
+        async with run_agent(old.image, new.image) as agent:
+            await agent.assign(build_assignment(old))
+            await agent.until_healthy("kube-apiserver")
+            agent.prober.unhealthy[6444] = "not yet"
+            await agent.assign(build_assignment(new, revision=2))
+            await agent.until(lambda: len(_list_container_names(agent)) == 2)
+            agent.runtime.images.discard(new.image)
+            await agent.runtime.remove(agent.runtime.get_container(new.container_name).id)
+            await agent.advance_time(60)
+            assert _list_container_names(agent) == ({old.container_name} if is_rolled_back else set())
+
+            agent.runtime.registry.add(new.image)
+            agent.prober.unhealthy.clear()
+            await agent.advance_time(120)
+            assert agent.runtime.get_container(new.container_name).spec == (old if is_rolled_back else new)
+
+    run_virtual(main())

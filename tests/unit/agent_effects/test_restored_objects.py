@@ -8,6 +8,7 @@ import pytest
 from fairlead_agent.components.api_resources import Resource
 from fairlead_agent.components.draining import CORDON_ANNOTATION
 from fairlead_agent.components.restore.object_plan import Effect, ObjectPlanner, RestoredObject, describe_changes
+from fairlead_controller.plan.k8s_objects import to_object_spec
 from fairlead_wire.kubernetes.annotations import (
     FROM_DIRECTORY,
     JOB_VERSION,
@@ -155,3 +156,12 @@ def test_only_the_cordon_of_a_finished_drain_is_removed():
     assert plan([build("Node", is_managed=False, spec={"unschedulable": True})]) == []
     drain = ObjectSpec.from_manifest(build_drain_name("a"), drained.path, "{}")
     assert [*ObjectPlanner([drained], [drain], Reconciliation(), 0).plan()] == []
+
+
+@pytest.mark.parametrize(("kind", "group"), [("priority", "scheduling"), ("runtime", "node")])
+def test_class_of_a_gated_pod_is_applied_first(kind, group):
+    header = {"apiVersion": f"{group}.k8s.io/v1", "kind": f"{kind.title()}Class"}
+    used, unused = (to_object_spec({**header, "metadata": {"name": name}}) for name in ("used", "unused"))
+    pod = to_spec(build("Pod", spec={"restartPolicy": "Never", f"{kind}ClassName": "used"}))
+    changes = ObjectPlanner([], [pod, unused, used], Reconciliation(), 0).plan()
+    assert [change.path for change in changes if change.method == "APPLY"] == [used.path, pod.path]

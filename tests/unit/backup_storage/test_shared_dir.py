@@ -15,7 +15,13 @@ from fairlead_controller.images.fleet_images import BLOB_GRACE_SECONDS, StoredIm
 from fairlead_controller.images.tag_merge import TagMerge, TagVersion, merge_tags
 from fairlead_controller.model.backups.s3_settings import S3Settings
 from fairlead_controller.plan.status.controllers import describe_unshared_storage
-from fairlead_controller.process.shared_dir import find_shared_dir, open_shared_dir, take_over_shared_dir
+from fairlead_controller.process.shared_dir import (
+    SharedDir,
+    find_shared_dir,
+    lock_images,
+    open_shared_dir,
+    take_over_shared_dir,
+)
 from fairlead_testing.images.fleet_images import build_small_image, iter_chunks, upload_image
 from fairlead_wire.errors import Invalid, Refused, Unreachable
 from fairlead_wire.reasons import Reason
@@ -171,3 +177,11 @@ def test_tag_merge(
     ours, theirs = ({"tag": TagVersion(*tag)} if tag else {} for tag in (local, remote))
     merge = merge_tags({"tag": base} if base else {}, ours, theirs)
     assert merge == TagMerge(("tag",) * (expected == "copy"), ("tag",) * (expected == "delete"))
+
+
+def test_image_lock_of_a_frozen_leader_blocks_a_copy_but_no_standby(tmp_path: Path) -> None:
+    member, copy = SharedDir(tmp_path, "id"), SharedDir(tmp_path, "")
+    with lock_images(member), lock_images(member), pytest.raises(Refused), lock_images(copy):
+        pass
+    with lock_images(copy):
+        pass
