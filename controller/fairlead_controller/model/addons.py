@@ -28,6 +28,12 @@ def has_always_pull_images(spec: ClusterConfig) -> bool:
     return apiserver is not None and "AlwaysPullImages" in apiserver.args.get("enable-admission-plugins", "")
 
 
+def has_ingress_host_ports(spec: ClusterConfig) -> bool:
+    """Return whether the ingress add-on is enabled and uses the HTTP and HTTPS ports of the nodes."""
+    ingress = spec.addons.ingress
+    return ingress is not None and ingress.enabled and ingress.host_ports
+
+
 def read_addon_switches(spec: ClusterConfig) -> dict[str, bool]:
     """Return the add-ons that the spec enables or disables, by name.
 

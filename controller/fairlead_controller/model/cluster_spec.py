@@ -70,6 +70,7 @@ class ControlPlane(_Part):
     spread: str = ""
     schedulable: Literal["auto"] | bool = "auto"
     address: IPv4Address | None = None
+    extra_sans: tuple[str, ...] = Field(default=(), alias="extraSANs", exclude_if=lambda value: not value)
 
 
 DEFAULT_MAX_UNAVAILABLE = "10%"
@@ -208,6 +209,7 @@ class Ingress(Addon):
     """
 
     address: IPv4Address | None = None
+    host_ports: bool = Field(default=False, exclude_if=lambda value: not value)
     timeouts: IngressTimeouts = Field(default_factory=IngressTimeouts)
     allow_lists: dict[Name, Annotated[tuple[IPv4Network, ...], Field(min_length=1)]] = Field(default_factory=dict)
     forward_auth: dict[Name, Url] = Field(default_factory=dict)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 
@@ -112,7 +113,12 @@ RELEASES: Mapping[str, Release] = {
         _build_release("v1.37.3", etcd="3.7.3-0", coredns="v1.14.7", pause="3.10.2"),
     )
 }
-"""The supported releases by version, oldest first. To add one, see deploy/images/README.md."""
+"""The tested releases by version, oldest first. To add one, see deploy/images/README.md.
+
+All other patches of their minor versions are supported too.
+"""
+VERSIONED_COMPONENTS = (APISERVER, CONTROLLER_MANAGER, SCHEDULER, KUBELET, KUBE_PROXY)
+"""The components whose image tag is the Kubernetes version. All patches of a minor version share the other images."""
 DEFAULT_VERSION = "v1.37.2"
 """The version of the default images and of the examples."""
 
@@ -124,13 +130,23 @@ _IMAGES_BEFORE_EDITION: Mapping[Edition, Mapping[str, str]] = {
 """The images that an edition replaced. Older revisions keep them, so that a controller upgrade changes no image."""
 
 
+def is_supported(version: str) -> bool:
+    """Return whether a version is a patch of a supported minor version."""
+    minor, _, patch = version.rpartition(".")
+    return bool(re.fullmatch("0|[1-9][0-9]{0,2}", patch) and list_minor_releases(minor))
+
+
 def get_release(version: str, edition: Edition = LATEST_EDITION) -> Release:
     """Return a Kubernetes version with the images of an edition. Raise `UnknownRelease` if it is not supported."""
-    if version not in RELEASES:
+    if not is_supported(version):
+        minors = " or ".join(dict.fromkeys(map(get_minor_version, RELEASES)))
         raise UnknownRelease(
-            f"Kubernetes version {version} is not supported (supported versions: {', '.join(RELEASES)})"
+            f"Kubernetes version {version} is not supported. Use any patch of {minors}, such as {', '.join(RELEASES)}."
         )
-    images = dict(RELEASES[version].images)
+    # The oldest release is the template, so that a newly tested patch changes no image of a running cluster.
+    template = RELEASES.get(version) or RELEASES[list_minor_releases(get_minor_version(version))[0]]
+    images = dict(template.images)
+    images |= {name: images[name].removesuffix(template.version) + version for name in VERSIONED_COMPONENTS}
     for replaced_in in sorted(_IMAGES_BEFORE_EDITION, reverse=True):
         if edition < replaced_in:
             images |= _IMAGES_BEFORE_EDITION[replaced_in]
@@ -158,12 +174,12 @@ def get_next_minor_version(version: str) -> str:
 
 
 def list_minor_releases(minor_version: str) -> tuple[str, ...]:
-    """Return the supported versions of a minor version such as "v1.37", oldest first."""
+    """Return the tested versions of a minor version such as "v1.37", oldest first."""
     return tuple(version for version in RELEASES if get_minor_version(version) == minor_version)
 
 
 def list_patch_versions(version: str) -> tuple[str, ...]:
-    """Return this version, followed by the other supported patch versions of the same minor version.
+    """Return this version, followed by the other tested patch versions of the same minor version.
 
     They differ only in bug fixes. A cluster can move between them in both directions, and their components accept the
     same flags and settings.

@@ -165,10 +165,11 @@ def _check_addon_dependencies(spec: ClusterConfig) -> Iterator[Problem]:
     AlwaysPullImages.
     """
     is_on = addons.read_addon_switches(spec).get
-    if is_on(addons.INGRESS) and not is_on(addons.LOAD_BALANCER):
+    if is_on(addons.INGRESS) and not is_on(addons.LOAD_BALANCER) and not addons.has_ingress_host_ports(spec):
         yield Problem(
             "spec.addons.ingress",
-            f"requires the loadBalancer add-on. Set spec.addons.loadBalancer.addresses to {_ADDRESS_ADVICE}",
+            "requires hostPorts or the loadBalancer add-on. Set `ingress: {hostPorts: true}` to use ports 80 and 443 "
+            f"of the nodes, or set spec.addons.loadBalancer.addresses to {_ADDRESS_ADVICE}",
         )
     if is_on(addons.INGRESS) and addons.has_always_pull_images(spec):
         yield Problem(

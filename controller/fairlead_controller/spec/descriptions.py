@@ -105,6 +105,10 @@ DESCRIPTIONS: Mapping[str, Mapping[str, str]] = {
             "another node on failure. The control plane nodes must share a layer 2 network and allow VRRP (IP "
             "protocol 112). On cloud networks without layer 2 or VRRP support, use a load balancer and `endpoint`."
         ),
+        "extraSANs": (
+            "Additional DNS names and IP addresses for the API server's certificate (subject alternative names), such "
+            "as a public IP address behind NAT. A change reissues the certificates without a restart."
+        ),
     },
     "Workers": {
         "match": (
@@ -305,7 +309,7 @@ DESCRIPTIONS: Mapping[str, Mapping[str, str]] = {
         ),
         "ingress": (
             "Installs the Traefik ingress controller for Ingresses and Gateway API routes, on ports 80 and 443. "
-            "Requires `loadBalancer`. Disabled by default."
+            "Requires `hostPorts: true` or `loadBalancer`. Disabled by default."
         ),
         "runtimeClasses": (
             "Creates a RuntimeClass for each additional Docker runtime on the nodes, such as `runsc` (gVisor). Enabled "
@@ -333,6 +337,10 @@ DESCRIPTIONS: Mapping[str, Mapping[str, str]] = {
         ),
     },
     "Ingress": {
+        "hostPorts": (
+            "Whether Traefik runs as a DaemonSet on ports 80 and 443 of every node. This needs no load balancer and no "
+            "additional IP address."
+        ),
         "address": (
             "Static IP address of the ingress controller, from `loadBalancer.addresses`. If omitted, any free address "
             "is assigned."

@@ -142,6 +142,7 @@ _ADVICE_BY_PATH: Mapping[str, str] = {
     "spec.addons.*.addresses*": "Use a list of IP addresses, ranges or CIDRs, such as [192.0.2.100-192.0.2.120].",
     "spec.addons.localStorage.defaultClass": "Use local-path, local-path-retain or none.",
     "spec.addons.ingress.address": "Use one IPv4 address from loadBalancer.addresses.",
+    "spec.addons.ingress.hostPorts": "Use true or false.",
     "spec.addons.ingress.timeouts.*": "Use a duration such as 90s, 30m or 2h, or 0 for no limit.",
     "spec.addons.ingress.timeouts": "Use a map of timeouts, such as {read: 1h}.",
     "spec.addons.ingress.allowLists*": "Use a name with at least one CIDR, such as `office: [198.51.100.0/24]`.",

@@ -18,12 +18,13 @@ from fairlead_controller.plan.validation.resolvers import Resolver, parse_resolv
 from fairlead_controller.spec import addon_rules, pool_rules, security_rules
 from fairlead_wire.errors import Problem
 from fairlead_wire.images.proxy import ProxySettings, list_proxy_problems
-from fairlead_wire.util.hosts import is_host
+from fairlead_wire.util.hosts import is_host, is_host_name
 
 MIN_BACKUP_INTERVAL_SECONDS, MAX_BACKUP_INTERVAL_SECONDS = 60, 30 * 86400
 MIN_SERVICE_PREFIX, MAX_SERVICE_PREFIX = 12, 28
 """kube-apiserver accepts at most 20 host bits, and kube-dns needs the tenth address."""
 MAX_RANGE_BITS = 16
+MAX_EXTRA_SANS = 100
 VALID_MEMBER_COUNTS = (1, 3, 5)
 ZERO_NETWORK = IPv4Network("0.0.0.0/8")
 """A small number without dots is parsed as an address in this network."""
@@ -181,6 +182,22 @@ def _check_endpoint(spec: ClusterSpec, files: Mapping[str, str]) -> Iterator[Pro
         )
 
 
+def _check_extra_sans(spec: ClusterSpec, files: Mapping[str, str]) -> Iterator[Problem]:
+    """Yield a problem for each extra SAN that a certificate cannot contain."""
+    sans, field_path = spec.spec.control_plane.extra_sans, "spec.controlPlane.extraSANs"
+    if len(sans) > MAX_EXTRA_SANS:
+        yield Problem(field_path, f"has more than {MAX_EXTRA_SANS} entries. Use a wildcard, such as *.example.com.")
+        return
+    for index, san in enumerate(sans):
+        # A certificate cannot store the zone of an IPv6 address, so the agent would request it again forever.
+        if "%" in san or not (is_host(san) or is_host_name(san.removeprefix("*."))):
+            yield Problem(
+                f"{field_path}.{index}",
+                f"{san!r} is not a DNS name or an IP address. Use a value without a scheme or port, such as "
+                "api.example.com or 203.0.113.10.",
+            )
+
+
 def _check_virtual_ip(spec: ClusterSpec, files: Mapping[str, str]) -> Iterator[Problem]:
     """Yield a problem if the control plane's virtual IP is not an address that a server could have."""
     address, network = spec.spec.control_plane.address, spec.spec.network
@@ -242,7 +259,7 @@ def _check_components(spec: ClusterSpec, files: Mapping[str, str]) -> Iterator[P
         yield from (
             Problem(f"{field_path}.{section}", message) for section, message in COMPONENTS[name].validate(options)
         )
-        if spec.spec.kubernetes in catalog.RELEASES:
+        if catalog.is_supported(spec.spec.kubernetes):
             errors = COMPONENTS[name].validate_for_version(options, spec.spec.kubernetes)
             yield from (Problem(f"{field_path}.{section}", message) for section, message in errors)
 
@@ -312,6 +329,7 @@ _RULES: tuple[Callable[[ClusterSpec, Mapping[str, str]], Iterator[Problem]], ...
     _check_proxy,
     _check_backups,
     _check_endpoint,
+    _check_extra_sans,
     _check_virtual_ip,
     _check_dns_zones,
     _check_dns_forwarders,

@@ -7,16 +7,25 @@ import pytest
 
 from fairlead_controller.model.edition import LATEST_EDITION, Edition
 from fairlead_controller.plan.desired.addons.ingress_annotations import find_unenforced_annotations
+from fairlead_controller.plan.impact import addons as impacts
+from fairlead_controller.plan.validation.preflight.network import check_ports
 from fairlead_controller.spec.parse import parse_spec
 from fairlead_testing.controller.cluster_client import SPEC
-from fairlead_testing.planner.world import World, build_cluster, build_node
+from fairlead_testing.planner.preflight import build_case
+from fairlead_testing.planner.world import World, build_cluster, build_converged_world, build_node
 from fairlead_wire.errors import Invalid
+from fairlead_wire.protocol.inspection import Listener
 
 POOL = {"loadBalancer": {"addresses": ["172.30.0.200/30"]}}
+HOST_PORTS, BALANCED = {"ingress": {"hostPorts": True}}, {**POOL, "ingress": True}
 
 
 def build_objects(ingress, edition=LATEST_EDITION):
     world = World((build_node(1),), replace(build_cluster(addons={**POOL, "ingress": ingress}), edition=edition))
+    return converge_objects(world)
+
+
+def converge_objects(world):
     world.run()
     return {spec.name: json.loads(spec.manifest) for spec in world.assignments["id-lab-1"].objects}
 
@@ -95,3 +104,64 @@ def test_invalid_settings_are_refused(ingress, path):
 def test_access_control_annotations_are_recognized(annotation, is_access_control):
     ingress = {"metadata": {"annotations": {annotation: "x"}}, "spec": {"ingressClassName": "traefik"}}
     assert bool(find_unenforced_annotations(ingress)) == is_access_control
+
+
+@pytest.mark.parametrize(("pool", "service_type"), [({}, "ClusterIP"), (POOL, "LoadBalancer")])
+def test_host_ports_can_be_enabled_and_disabled(pool, service_type):
+    parse_spec(f"{SPEC}  addons: {json.dumps(pool | HOST_PORTS)}\n", {}, "cluster.yaml")
+    world = build_converged_world(addons=BALANCED)
+    before = converge_objects(world)
+    world.apply(addons=pool | HOST_PORTS)
+    assert "- remove deployment/fairlead-ingress/traefik" in world.plan()[0].details
+    objects = converge_objects(world)
+    daemon_set = objects["daemonset/fairlead-ingress/traefik"]["spec"]
+    [container] = daemon_set["template"]["spec"]["containers"]
+    assert [port["hostPort"] for port in container["ports"]] == [80, 443]
+    assert "maxSurge" not in daemon_set["updateStrategy"]["rollingUpdate"]
+    assert "hostNetwork" not in daemon_set["template"]["spec"]
+    flags = " ".join(container["command"])
+    assert ("publishedservice" in flags, "reportnodeinternalips" in flags) == (bool(pool), not pool)
+    assert objects["service/fairlead-ingress/traefik"]["spec"]["type"] == service_type
+    assert "privileged" in objects["namespace/fairlead-ingress"]["metadata"]["labels"].values()
+    world.apply(addons=BALANCED)
+    assert "- remove daemonset/fairlead-ingress/traefik" in world.plan()[0].details
+    assert converge_objects(world) == before
+
+
+@pytest.mark.parametrize(
+    ("listener", "is_conflict"),
+    [
+        (Listener("tcp", "127.0.0.1", 80, "nginx"), True),
+        (Listener("tcp", "::", 443, "dashboard", ours=True), True),
+        (Listener("tcp", "2001:db8::1", 443, "nginx"), False),
+        (Listener("udp", "0.0.0.0", 443, "openvpn"), False),
+        (Listener("tcp", "127.0.0.1", 7443, "haproxy", ours=True), False),
+    ],
+)
+def test_preflight_reports_listeners_that_host_ports_would_hide(listener, is_conflict):
+    context = build_case(claimed=True, listeners=(listener,))
+    assert not any(check_ports(context))
+    assert any(check_ports(replace(context, ingress_host_ports=True))) == is_conflict
+
+
+def test_plan_names_other_pods_with_the_same_host_ports():
+    pods = [
+        {"metadata": {"namespace": namespace, "name": "web"}, "spec": {"containers": [{"ports": [{key: 80}]}]}}
+        for namespace, key in (("nginx", "hostPort"), ("shop", "containerPort"), ("fairlead-ingress", "hostPort"))
+    ]
+    [check] = impacts.plan_checks(build_cluster(addons=BALANCED), build_cluster(addons=HOST_PORTS))
+    assert [impact.subject for impact in check.find({"pods": pods})] == ["pod/nginx/web"]
+
+
+@pytest.mark.parametrize(
+    ("old", "new", "kinds"),
+    [
+        ({}, HOST_PORTS, []),
+        (HOST_PORTS, POOL | HOST_PORTS, []),
+        (HOST_PORTS, BALANCED, ["address-lost"]),
+        (BALANCED, POOL | HOST_PORTS, ["pods-evicted"]),
+    ],
+)
+def test_switching_host_ports_reports_outages(old, new, kinds):
+    outages = impacts.list_host_port_outages(build_cluster(addons=old), build_cluster(addons=new))
+    assert [impact.kind for impact in outages] == kinds

@@ -17,7 +17,7 @@ from fairlead_controller.plan.desired.components.registry import COMPONENTS
 from fairlead_controller.plan.validation.preflight import checks, network
 from fairlead_controller.plan.validation.preflight.checks import CHECK_NAMES, CHECKS, list_blocking_errors, run_checks
 from fairlead_controller.plan.validation.preflight.firewall import list_required_packets
-from fairlead_controller.plan.validation.preflight.images import IMAGE_CHECKS
+from fairlead_controller.plan.validation.preflight.images import BUNDLE, IMAGE_CHECKS
 from fairlead_controller.plan.validation.preflight.indexes import ClusterPeer, PeerIndex
 from fairlead_testing.planner.preflight import DISKS, GIB, build_case, build_other_node
 from fairlead_testing.planner.terms import assert_mentions
@@ -339,7 +339,7 @@ def test_docker_timeout_causes_no_further_findings() -> None:
 
 def test_every_check_has_a_fault_case() -> None:
     assert {fault[0] for fault in FAULTS} == set(CHECKS)
-    assert (checks.REACHABLE, *CHECKS, *IMAGE_CHECKS) == CHECK_NAMES
+    assert (checks.REACHABLE, *CHECKS, *IMAGE_CHECKS, BUNDLE) == CHECK_NAMES
 
 
 PRIVATE_NETWORK = {"address": "10.0.0.11", "routes": (Route("10.0.0.0/24", "eth0"), Route("10.0.0.0/16", "wg0"))}

@@ -161,8 +161,8 @@ def test_empty_zone_file_is_rejected() -> None:
 
 
 def test_an_unknown_release_lists_the_known_ones() -> None:
-    (problem,) = list_problems(SPEC_HEADER.replace("v1.37.2", "v1.36.0"))
-    assert_mentions(problem, "cluster.yaml:5 spec.kubernetes: ... v1.36.0 ... v1.37.2, v1.37.3")
+    (problem,) = list_problems(SPEC_HEADER.replace("v1.37.2", "v1.35.0"))
+    assert_mentions(problem, "cluster.yaml:5 spec.kubernetes: ... v1.35.0 ... v1.37.2, v1.37.3")
 
 
 @pytest.mark.parametrize("value", ["2024-13-40", "9" * 5000])

@@ -9,6 +9,8 @@
 
 from __future__ import annotations
 
+from ipaddress import ip_address
+
 from fairlead_controller.plan import addresses, catalog, paths, ports
 from fairlead_controller.plan.desired.context import NodeContext
 from fairlead_wire.protocol.assignment import CertificateSpec
@@ -109,6 +111,11 @@ def _list_apiserver_sans(node: NodeContext) -> tuple[tuple[str, ...], tuple[str,
         (ips if host.replace(".", "").isdigit() else names).append(host)
     if spec.control_plane.address:
         ips.append(str(spec.control_plane.address))
+    for san in spec.control_plane.extra_sans:
+        try:
+            ips.append(str(ip_address(san)))
+        except ValueError:
+            names.append(san.lower())
     return tuple(dict.fromkeys(names)), tuple(dict.fromkeys(ips))
 
 

@@ -5,10 +5,11 @@ from __future__ import annotations
 import json
 from collections.abc import Iterable, Iterator
 
-from fairlead_controller.model.addons import INGRESS, get_enabled_addons
+from fairlead_controller.model.addons import INGRESS, LOAD_BALANCER, get_enabled_addons, has_ingress_host_ports
 from fairlead_controller.model.cluster_state import Cluster
 from fairlead_controller.model.edition import Edition
 from fairlead_controller.model.impact import Impact, ImpactKind
+from fairlead_controller.plan.desired.addons.ingress import NAMESPACE, PORTS, TRAEFIK
 from fairlead_controller.plan.desired.addons.ingress_annotations import find_unenforced_annotations
 from fairlead_controller.plan.desired.addons.storage import DEFAULT_CLASS_ANNOTATION
 from fairlead_controller.plan.impact.check import ImpactCheck, Objects, format_name
@@ -16,13 +17,33 @@ from fairlead_wire.protocol.assignment import ObjectSpec
 
 
 def plan_checks(old: Cluster, new: Cluster) -> Iterator[ImpactCheck]:
-    """Yield an impact check of existing Ingresses if the revision adds the ingress admission policy.
+    """Yield the impact checks for a revision that adds the ingress admission policy or host ports.
 
     An admission policy applies only to later writes.
     """
     has_policy = INGRESS in get_enabled_addons(old) and old.edition >= Edition.STRICTER_ADDONS
     if INGRESS in get_enabled_addons(new) and not has_policy:
         yield ImpactCheck("the annotations of existing Ingresses", ("ingresses",), _find_unprotected_ingresses)
+    if has_ingress_host_ports(new.spec.spec) and not has_ingress_host_ports(old.spec.spec):
+        yield ImpactCheck("which pods use host ports 80 and 443", ("pods",), _find_host_port_conflicts)
+
+
+def list_host_port_outages(old: Cluster | None, new: Cluster) -> Iterator[Impact]:
+    """Yield the outages of a revision that enables or disables the host ports of the ingress add-on."""
+    if old is None or has_ingress_host_ports(old.spec.spec) == has_ingress_host_ports(new.spec.spec):
+        return
+    if has_ingress_host_ports(old.spec.spec):
+        message = (
+            "Ingresses and Gateway API routes stop responding on ports 80 and 443 of the nodes. Update the DNS records "
+            "that point to the nodes."
+        )
+        yield Impact(ImpactKind.ADDRESS_LOST, f"daemonset/{NAMESPACE}/{TRAEFIK}", message, outage=True)
+    if {INGRESS, LOAD_BALANCER} <= get_enabled_addons(old) & get_enabled_addons(new):
+        message = (
+            "All Traefik pods are replaced at once, because hostPorts changes. The ingress controller's load balancer "
+            "address does not respond until a new pod is ready."
+        )
+        yield Impact(ImpactKind.PODS_EVICTED, f"service/{NAMESPACE}/{TRAEFIK}", message, outage=True)
 
 
 def find_default_class_conflict(desired: Iterable[ObjectSpec]) -> Iterator[Impact]:
@@ -52,3 +73,17 @@ def _find_unprotected_ingresses(objects: Objects) -> Iterator[Impact]:
                 "allowLists or forwardAuth in spec.addons.ingress instead."
             )
             yield Impact(ImpactKind.INGRESS_UNPROTECTED, f"ingress/{name}", message)
+
+
+def _find_host_port_conflicts(objects: Objects) -> Iterator[Impact]:
+    """Yield an impact for each other pod with one of Traefik's host ports. Preflight checks find only sockets."""
+    for pod in objects["pods"]:
+        if pod["metadata"]["namespace"] == NAMESPACE or pod.get("status", {}).get("phase") in ("Succeeded", "Failed"):
+            continue
+        ports = (port for container in pod["spec"]["containers"] for port in container.get("ports") or ())
+        if any(port.get("hostPort") in PORTS.values() and port.get("protocol", "TCP") == "TCP" for port in ports):
+            message = (
+                f"Pod {format_name(pod)} uses host port 80 or 443. Traefik preempts that pod, or cannot start on its "
+                "node. Remove the pod's hostPort first."
+            )
+            yield Impact(ImpactKind.ADDRESS_IN_USE, f"pod/{format_name(pod)}", message, outage=True)

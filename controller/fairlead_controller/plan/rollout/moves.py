@@ -11,6 +11,7 @@ from collections.abc import Iterator
 from fairlead_controller.model.cluster_state import ClusterState
 from fairlead_controller.model.move import Move, MoveAction
 from fairlead_controller.plan import catalog
+from fairlead_controller.plan.desired.certificates import APISERVER_SERVING
 from fairlead_controller.plan.memo import with_pauses
 from fairlead_controller.plan.placement import quorum
 from fairlead_controller.plan.rollout.node_diff import (
@@ -20,7 +21,7 @@ from fairlead_controller.plan.rollout.node_diff import (
     compute_cluster_diff,
     get_component_rank,
 )
-from fairlead_wire.protocol.assignment import Removal, RemovalKind
+from fairlead_wire.protocol.assignment import Assignment, Removal, RemovalKind
 
 HOST_COMPONENT = "host"
 """The pseudo-component of the move that undoes the agent's changes to its host."""
@@ -75,7 +76,7 @@ def _build_configure_moves(node_diff: NodeDiff) -> Iterator[Move]:
             MoveAction.CONFIGURE,
             node_diff.node.id,
             node_diff.node.name,
-            details=tuple(_describe_hidden_changes(node_diff)),
+            details=(*_describe_hidden_changes(node_diff), *_describe_san_changes(node_diff)),
         )
 
 
@@ -86,6 +87,20 @@ def _describe_hidden_changes(node_diff: NodeDiff) -> Iterator[str]:
     digests = {(spec.name, spec.manifest): spec.digest for spec in node_diff.current.objects}
     if any(digests.get((spec.name, spec.manifest), spec.digest) != spec.digest for spec in node_diff.desired.objects):
         yield "all Kubernetes objects are reapplied, because the set of control plane nodes changes"
+
+
+def _describe_san_changes(node_diff: NodeDiff) -> Iterator[str]:
+    """Yield a plan line for each SAN that an existing API server certificate loses or gains."""
+    before, after = _list_apiserver_sans(node_diff.current), _list_apiserver_sans(node_diff.desired)
+    if before and after:
+        yield from (f"- API server SAN {san}" for san in before if san not in after)
+        yield from (f"+ API server SAN {san}" for san in after if san not in before)
+
+
+def _list_apiserver_sans(assignment: Assignment) -> list[str]:
+    """Return the SANs of a node's API server certificate. A worker has none."""
+    serving = (spec for spec in assignment.certificates if spec.path == APISERVER_SERVING)
+    return [san for spec in serving for san in (*spec.dns_names, *spec.ip_addresses)]
 
 
 def _build_replace_moves(node_diff: NodeDiff, control_planes: int) -> Iterator[Move]:

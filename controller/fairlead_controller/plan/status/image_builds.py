@@ -30,7 +30,7 @@ ImageUse = tuple[str, str]
 def list_image_warnings(state: ClusterState, lookup: ImageLookup) -> Iterator[Concern]:
     """Yield a warning about builds that the next apply would roll out, and one about builds that the fleet has lost."""
     cluster = state.cluster
-    if cluster.phase is ClusterPhase.DELETING or cluster.spec.spec.kubernetes not in catalog.RELEASES:
+    if cluster.phase is ClusterPhase.DELETING or not catalog.is_supported(cluster.spec.spec.kubernetes):
         return
     release, pins = catalog.get_release(cluster.spec.spec.kubernetes, cluster.edition), cluster.image_pins
     next_pins = choose_pins(release, cluster, lookup)

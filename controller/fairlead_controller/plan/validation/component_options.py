@@ -82,11 +82,10 @@ def describe_unchecked_options(spec: ClusterSpec, schemas: OptionSchemas) -> Ite
 def _find_matching_schema(spec: ClusterSpec, component: str, schemas: OptionSchemas) -> OptionSchema | None:
     """Return a component's schema if it was generated from the image that will run, or from another patch of it."""
     version, schema = spec.spec.kubernetes, schemas.get(component)
-    release = catalog.RELEASES.get(version)
-    if release is None or schema is None:
+    if schema is None or not catalog.is_supported(version):
         return None
     matching_images = {schema.image.replace(patch, version) for patch in catalog.list_patch_versions(version)}
-    return schema if release.images.get(component) in matching_images else None
+    return schema if catalog.get_release(version).images.get(component) in matching_images else None
 
 
 def _build_problems(path: str, errors: Iterator[tuple[str, str]]) -> Iterator[Problem]:

@@ -1,11 +1,12 @@
-"""The ingress add-on: Traefik behind a LoadBalancer Service, for Ingresses and Gateway API routes."""
+"""The ingress add-on: Traefik on host ports or behind a LoadBalancer Service, for Ingresses and Gateway API routes."""
 
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
 
-from fairlead_controller.model.cluster_spec import Ingress
+from fairlead_controller.model.addons import LOAD_BALANCER
+from fairlead_controller.model.cluster_spec import Ingress, Workers
 from fairlead_controller.model.edition import Edition
 from fairlead_controller.plan.desired.addons import admission, ingress_annotations
 from fairlead_controller.plan.desired.addons.workload import (
@@ -41,13 +42,17 @@ _CONTAINER: Document = {
         "--ping",
         "--global.checknewversion=false",
         "--global.sendanonymoususage=false",
-        f"--providers.kubernetesingress.ingressendpoint.publishedservice={NAMESPACE}/{TRAEFIK}",
-        f"--providers.kubernetesgateway.statusaddress.service.namespace={NAMESPACE}",
-        f"--providers.kubernetesgateway.statusaddress.service.name={TRAEFIK}",
     ],
     "resources": {"requests": {"cpu": "100m", "memory": "64Mi"}},
     **build_http_probes(_PING_PORT, "/ping", "/ping"),
 }
+_SERVICE_STATUS_FLAGS = (
+    f"--providers.kubernetesingress.ingressendpoint.publishedservice={NAMESPACE}/{TRAEFIK}",
+    f"--providers.kubernetesgateway.statusaddress.service.namespace={NAMESPACE}",
+    f"--providers.kubernetesgateway.statusaddress.service.name={TRAEFIK}",
+)
+_NODE_STATUS_FLAGS = ("--providers.kubernetesingress.reportnodeinternalips", "--providers.kubernetesgateway")
+"""Traefik lists all nodes in the status of an Ingress. It has no such option for a Gateway."""
 _POD = {
     "terminationGracePeriodSeconds": 15,
     "securityContext": {"sysctls": [{"name": "net.ipv4.ip_unprivileged_port_start", "value": "0"}]},
@@ -79,7 +84,9 @@ def build(cluster: ClusterContext, nodes: Sequence[NodeContext]) -> Iterator[Doc
     """Yield the Kubernetes objects of the ingress add-on."""
     settings = cluster.spec.spec.addons.ingress or Ingress()
     traefik = Workload(NAMESPACE, TRAEFIK, cluster.get_addon_image(TRAEFIK), _CONTAINER, _POD)
-    yield build_namespace(NAMESPACE)
+    has_load_balancer = LOAD_BALANCER in cluster.addons
+    traefik = _add_flags(traefik, *(_SERVICE_STATUS_FLAGS if has_load_balancer else _NODE_STATUS_FLAGS))
+    yield build_namespace(NAMESPACE, "privileged" if settings.host_ports else "baseline")  # baseline forbids hostPort
     if cluster.cluster.edition >= Edition.STRICTER_ADDONS:
         yield from ingress_annotations.build_policies()
         traefik = _add_flags(traefik, *_build_flags(settings))
@@ -100,10 +107,13 @@ def build(cluster: ClusterContext, nodes: Sequence[NodeContext]) -> Iterator[Doc
             *(_TRAEFIK_3_8_RULES if cluster.cluster.edition >= Edition.REAL_HOSTS else ()),
         )
     )
-    yield traefik.build_deployment(replicas=min(2, len(nodes)))
+    if settings.host_ports:
+        yield _build_daemon_set(traefik, cluster.spec.spec.workers or Workers())
+    else:
+        yield traefik.build_deployment(replicas=min(2, len(nodes)))
     service = {
-        "type": "LoadBalancer",
-        "externalTrafficPolicy": "Local",  # preserves client IP addresses
+        # The Local policy preserves client IP addresses.
+        **({"type": "LoadBalancer", "externalTrafficPolicy": "Local"} if has_load_balancer else {"type": "ClusterIP"}),
         "selector": traefik.labels,
         "ports": [{"name": name, "port": port} for name, port in PORTS.items()],
     }
@@ -114,6 +124,16 @@ def build(cluster: ClusterContext, nodes: Sequence[NodeContext]) -> Iterator[Doc
     )
     yield add_annotations(ingress_class, {"ingressclass.kubernetes.io/is-default-class": "true"})
     yield from _build_gateway_objects(cluster)
+
+
+def _build_daemon_set(traefik: Workload, workers: Workers) -> Document:
+    """Build the DaemonSet that serves the HTTP and HTTPS ports of every node.
+
+    An update must not surge, because a new pod cannot be scheduled while the old one has the ports. The pods do not use
+    the host's network, so that the NetworkPolicies of tenants can select them by namespace.
+    """
+    ports = [{"name": name, "containerPort": port, "hostPort": port} for name, port in PORTS.items()]
+    return replace(traefik, container={**traefik.container, "ports": ports}).build_daemon_set(workers.max_unavailable)
 
 
 def _build_flags(settings: Ingress) -> Iterator[str]:

@@ -23,7 +23,7 @@ from fairlead_controller.plan.validation.preflight.context import (
     PreflightIssue,
     build_warning,
 )
-from fairlead_controller.plan.validation.preflight.images import IMAGE_CHECKS
+from fairlead_controller.plan.validation.preflight.images import BUNDLE, IMAGE_CHECKS
 
 REACHABLE = "reachable"
 """The check that the agent responds. The caller that requests the inspection performs it."""
@@ -81,11 +81,13 @@ CHECKS: Mapping[str, PreflightCheck] = {
     "firewall": firewall.check_firewall,
     INSPECTION: check_inspection,
 }
-CHECK_NAMES = (REACHABLE, *CHECKS, *IMAGE_CHECKS)
+CHECK_NAMES = (REACHABLE, *CHECKS, *IMAGE_CHECKS, BUNDLE)
 NEW_KUBELET_CHECKS = (REACHABLE, "mount", "kubelet-folders")
 """The checks for an existing node whose kubelet switches from its image's file system to the server's."""
 NEW_ADDON_CHECKS = ("network-policies", "ports", "balancer-addresses", "firewall")
 """The checks for an existing node whose cluster gets an add-on with server requirements."""
+NEW_HOST_PORT_CHECKS = ("ports",)
+"""The checks for an existing node whose HTTP and HTTPS ports the ingress add-on starts to use."""
 NEW_ADDRESS_CHECKS = ("shared-address", "balancer-addresses", "taken-addresses", "firewall")
 """The checks for an existing control plane node whose cluster will announce a new address."""
 

@@ -36,6 +36,7 @@ class PreflightContext:
     - `balancer`: the addresses for LoadBalancer Services.
     - `proxy`: the fleet's HTTP proxy, as nodes receive it.
     - `eviction`: the free disk space below which the node's kubelet evicts pods.
+    - `ingress_host_ports`: the ingress add-on uses the node's HTTP and HTTPS ports.
     """
 
     node: Node
@@ -54,6 +55,7 @@ class PreflightContext:
     balancer: tuple[AddressRange, ...] = ()
     proxy: ProxySettings | None = None
     eviction: EvictionThresholds = DEFAULT_THRESHOLDS
+    ingress_host_ports: bool = False
 
     @property
     def inspection(self) -> Inspection:

@@ -5,9 +5,10 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 
+from fairlead_controller.model.cluster_state import Cluster
 from fairlead_controller.model.fleet_image import ImageInventory, PlatformImages
 from fairlead_controller.model.node import Node, NodeRole
-from fairlead_controller.model.preflight import Finding
+from fairlead_controller.model.preflight import Finding, Severity
 from fairlead_controller.plan import catalog
 from fairlead_controller.plan.formatting import join_names
 from fairlead_controller.plan.validation.preflight.context import PreflightIssue, build_error
@@ -15,7 +16,10 @@ from fairlead_wire.images.build_tags import strip_build_tag
 from fairlead_wire.images.labels import NEEDS_GLIBC_LABEL
 from fairlead_wire.images.platforms import SUPPORTED_PLATFORMS
 from fairlead_wire.images.references import to_familiar_name
-from fairlead_wire.protocol.facts import MUSL, NO_LIBC
+from fairlead_wire.protocol.facts import MUSL, NO_LIBC, parse_version
+
+BUNDLE = "bundle"
+"""The check that the fleet has the images of a Kubernetes version. It runs once for a plan, not for each node."""
 
 
 @dataclass(frozen=True)
@@ -85,20 +89,41 @@ def run_image_checks(
     )
 
 
+def check_bundle(previous: Cluster | None, candidate: Cluster) -> Iterator[Finding]:
+    """Yield an error if a cluster moves to an untested patch whose images the fleet does not have.
+
+    Only its bundle shows that such a version exists. The revision's pins count instead of the assignments, because a
+    minor upgrade assigns the new images in later phases.
+    """
+    version = candidate.spec.spec.kubernetes
+    if version in catalog.RELEASES or (previous is not None and previous.spec.spec.kubernetes == version):
+        return
+    references = map(catalog.get_release(version).get_image, catalog.VERSIONED_COMPONENTS)
+    if missing := [reference for reference in references if reference not in candidate.image_pins]:
+        yield Finding(
+            BUNDLE,
+            Severity.ERROR,
+            "",
+            f"The fleet's registry is missing images of Kubernetes {version}: {_format_images(missing)}.",
+            f"Run `fairlead bundle create --kubernetes {version} -o bundle.tar`, then `fairlead bundle import "
+            "bundle.tar`.",
+        )
+
+
 def choose_default_version(inventory: ImageInventory) -> str:
-    """Return the newest Kubernetes version whose kubelet the fleet has, or else the newest supported version."""
+    """Return the newest Kubernetes version whose kubelet the fleet has, or else the newest tested version."""
     imported = [
         version
-        for version, release in catalog.RELEASES.items()
-        if inventory.get_platform_images(release.get_image(catalog.KUBELET))
+        for version in filter(catalog.is_supported, {reference.rpartition(":")[2] for reference in inventory.tags})
+        if inventory.get_platform_images(catalog.get_release(version).get_image(catalog.KUBELET))
     ]
-    return (imported or list(catalog.RELEASES))[-1]
+    return max(imported or list(catalog.RELEASES), key=parse_version)
 
 
 def list_role_images(role: NodeRole, version: str) -> tuple[str, ...]:
     """Return the images that every node of a role needs, or nothing for an unsupported Kubernetes version."""
     control_plane = catalog.CONTROL_PLANE if role is NodeRole.CONTROL_PLANE else ()
-    release = catalog.RELEASES.get(version)
+    release = catalog.get_release(version) if catalog.is_supported(version) else None
     return tuple(map(release.get_image, (*catalog.NODE_COMPONENTS, catalog.PAUSE, *control_plane))) if release else ()
 
 

@@ -8,6 +8,7 @@ from ipaddress import IPv4Network, ip_address
 
 from fairlead_controller.model.addons import LOAD_BALANCER, NETWORK_POLICIES
 from fairlead_controller.plan import catalog, ports
+from fairlead_controller.plan.desired.addons import ingress
 from fairlead_controller.plan.formatting import join_names
 from fairlead_controller.plan.validation.preflight.context import (
     PreflightContext,
@@ -85,6 +86,21 @@ def check_ports(context: PreflightContext) -> Iterator[PreflightIssue]:
         if listener is not None and (required.protocol, required.port) not in reported:
             reported.add((required.protocol, required.port))
             yield _build_port_in_use_error(required, listener)
+    for port in ingress.PORTS.values() if context.ingress_host_ports else ():
+        if listener := next((candidate for candidate in listeners if _is_hidden_by_host_port(port, candidate)), None):
+            yield _build_port_in_use_error(RequiredPort(port, "spec.addons.ingress.hostPorts"), listener)
+
+
+def _is_hidden_by_host_port(port: int, listener: Listener) -> bool:
+    """Return whether a pod's hostPort would take over the connections of a listening socket.
+
+    A hostPort is a DNAT rule for all local IPv4 addresses. It has no socket, so a listener is never the pod itself,
+    and Fairlead's own listeners, such as the dashboard, count too.
+    """
+    if (listener.protocol, listener.port) != ("tcp", port):
+        return False
+    address = ip_address(listener.address)
+    return address.version == 4 or address.is_unspecified
 
 
 def _build_port_in_use_error(required: RequiredPort, listener: Listener) -> PreflightIssue:
