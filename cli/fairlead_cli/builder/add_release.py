@@ -9,20 +9,19 @@ Existing files are kept, so you can run the command again after an interruption.
 from __future__ import annotations
 
 import argparse
-import json
 import re
 import shutil
 import sys
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 from pathlib import Path
 
 from fairlead_cli.builder import option_schemas
 from fairlead_cli.builder.builder import ImageBuilder
 from fairlead_cli.builder.go import build, release_pins
-from fairlead_cli.builder.go.pins import read_requirements
+from fairlead_cli.builder.go.release_pins import RunGo
 from fairlead_cli.builder.go.toolchain import build_go_environment
 from fairlead_cli.builder.recipe import RecipeCatalog, load_recipes
-from fairlead_cli.builder.releases import ETCD, KUBERNETES, get_minor_version
+from fairlead_cli.builder.releases import ETCD, KUBERNETES, find_template_release, get_minor_version
 from fairlead_cli.images.process import run_tool
 from fairlead_cli.shipped_files import ROOT
 from fairlead_wire.errors import FairleadError, Invalid
@@ -35,9 +34,6 @@ ADVICE = (
 )
 INTERRUPTED_EXIT_CODE = 130
 
-RunGo = Callable[[Path, Sequence[str]], str]
-"""Runs `go` in a directory and returns its output. Raises ImageError."""
-
 
 def add_pins(recipes: RecipeCatalog, release: str, etcd: str, run_go: RunGo) -> None:
     """Write the missing .mod and .sum files of a release. `etcd` is empty for the default etcd.
@@ -48,23 +44,15 @@ def add_pins(recipes: RecipeCatalog, release: str, etcd: str, run_go: RunGo) -> 
     if release in recipes.releases:
         return
     minor = get_minor_version(release)
-    template_release = ([other for other in recipes.releases if get_minor_version(other) == minor] or recipes.releases)[
-        -1
-    ]
+    template_release = find_template_release(release, recipes.releases) or recipes.releases[-1]
     module = recipes.modules[recipes.resolve_for_release(KUBERNETES, template_release)]
     directory = recipes.get_module_dir(KUBERNETES)
-    template = directory / module.pins
-    listing = run_go(directory, ("list", "-m", "-json", f"k8s.io/kubernetes@{release}"))
-    upstream = Path(json.loads(listing[listing.index("{") :])["GoMod"]).read_text(encoding="utf-8")
-    drafts = {
-        directory / f"{release}.mod": release_pins.render_kubernetes_pins(
-            release, upstream, *_read_template(template), module.binaries.values()
-        )
-    }
+    draft = release_pins.draft_kubernetes_pins(release, directory / module.pins, module.binaries.values(), run_go)
+    drafts = {directory / f"{release}.mod": draft}
     if etcd:
         template = recipes.get_module_dir(ETCD) / build.DEFAULT_PINS
         drafts[template.with_name(f"{minor}.mod")] = release_pins.render_etcd_pins(
-            etcd, *_read_template(template), recipes.modules[ETCD].binaries.values()
+            etcd, template.read_text(encoding="utf-8"), recipes.modules[ETCD].binaries.values()
         )
     _write_tidy_pins(drafts, run_go)
 
@@ -89,11 +77,6 @@ def _validate_versions(recipes: RecipeCatalog, release: str, etcd: str) -> None:
         [image, *_] = recipes.recipes[recipes.resolve_for_release(ETCD, release)].images
         if release not in recipes.releases or not image.endswith(f":{etcd.removeprefix('v')}-0"):
             raise Invalid(f"All patch versions of Kubernetes {minor} use {image}.", "Remove --etcd.")
-
-
-def _read_template(path: Path) -> tuple[str, dict[str, str]]:
-    """Return the text and the requirements of a .mod file."""
-    return path.read_text(encoding="utf-8"), read_requirements(path.parent, path.name)
 
 
 def _write_tidy_pins(drafts: dict[Path, str], run_go: RunGo) -> None:

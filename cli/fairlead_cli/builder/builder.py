@@ -78,7 +78,8 @@ class ImageBuilder:
 
     All images of one builder have the same source. "upstream" pulls upstream's images and downloads its binaries, and
     "source" never contacts upstream's registries. "auto" is decided by `choose_source`. `platform` defaults to this
-    machine's. `refresh` discards cached images that may have received updates under the same name.
+    machine's. `refresh` discards cached images that may have received updates under the same name. `kubernetes`
+    adds the recipes of a patch that Fairlead does not pin.
     """
 
     def __init__(
@@ -90,6 +91,7 @@ class ImageBuilder:
         report: ProgressCallback = ignore_progress,
         source: BuildSource = "auto",
         platform: str = "",
+        kubernetes: str = "",
         refresh: bool = False,
         prefer_cached: bool = True,
         clock: Callable[[], float] = time.monotonic,
@@ -97,7 +99,7 @@ class ImageBuilder:
         self.root = root
         self.cache = cache or BuildCache(get_default_cache_root(os.environ, Path.home()))
         self.engine = engine or EngineImages()
-        self.recipes = load_recipes(root)
+        self.recipes = load_recipes(root, kubernetes)
         self.architecture = parse_architecture(platform)
         self._report = report
         self._source = source

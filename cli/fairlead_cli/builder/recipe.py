@@ -171,6 +171,7 @@ class GoModule(RecipeModel):
     - `libraries`: the pkg-config names of the required C libraries
     - `flags`: additional arguments for `go build`
     - `pins`: the file with the dependency versions, whose checksums are in the .sum file of the same name
+    - `unpinned_release`: the Kubernetes patch to build, if `pins` belongs to another patch and is only a template
     - `newer`: the dependencies that may be newer than Kubernetes' version
     - `trimmed`: the trimmed dependencies, by the name of the directory with their replacement files
     """
@@ -178,6 +179,7 @@ class GoModule(RecipeModel):
     cgo: bool
     go: str = GO_VERSION
     pins: str = "go.mod"
+    unpinned_release: str = ""
     libraries: tuple[str, ...] = ()
     flags: tuple[str, ...] = ()
     ldflags: tuple[str, ...] = ()
@@ -263,8 +265,11 @@ class RecipeCatalog:
         raise Invalid(f"No Go module under {self.directory} builds `{binary}`.", "Add it to a module.toml.")
 
 
-def load_recipes(root: Path) -> RecipeCatalog:
-    """Load all recipes that ship with Fairlead. Raises Invalid with every problem in every file."""
+def load_recipes(root: Path, kubernetes: str = "") -> RecipeCatalog:
+    """Load all recipes that ship with Fairlead. Raises Invalid with every problem in every file.
+
+    If `kubernetes` is another patch of a supported minor version, the catalog also has the recipes of that patch.
+    """
     directory = root / RECIPES
     problems: list[Problem] = []
     recipes = dict(_parse_toml_files(sorted(directory.glob("*/recipe.toml")), Recipe, problems))
@@ -280,7 +285,22 @@ def load_recipes(root: Path) -> RecipeCatalog:
     problems += list(_find_dangling_references(catalog))
     if problems:
         raise Invalid("The image recipes are invalid.", "Fix these errors and try again.", problems)
-    return catalog
+    return _add_unpinned_release(catalog, kubernetes) if kubernetes else catalog
+
+
+def _add_unpinned_release(catalog: RecipeCatalog, release: str) -> RecipeCatalog:
+    """Return the catalog with recipes and a Go module for a supported patch that has no .mod file."""
+    template = releases.find_template_release(release, catalog.releases)
+    if not template or release in catalog.releases:
+        return catalog
+    pins = catalog.modules[catalog.resolve_for_release(releases.KUBERNETES, template)].pins
+    module = releases.derive_module(catalog.modules[releases.KUBERNETES], catalog.release, release)
+    module = module.model_copy(update={"pins": pins, "unpinned_release": release})
+    return replace(
+        catalog,
+        recipes={**catalog.recipes, **releases.derive_recipes(catalog.recipes, catalog.release, release)},
+        modules={**catalog.modules, releases.add_release_suffix(releases.KUBERNETES, release): module},
+    )
 
 
 def _add_release_variants(catalog: RecipeCatalog) -> RecipeCatalog:

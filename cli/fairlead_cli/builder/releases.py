@@ -3,6 +3,8 @@
 `go/kubernetes/go.mod` pins the default release. Each `vX.Y.Z.mod` next to it pins another one, whose recipes are named
 like `kubelet@vX.Y.Z`. A minor version that needs another etcd pins it in `go/etcd/vX.Y.mod`, which adds the recipe
 `etcd@vX.Y`. All other images are shared by all releases.
+
+A patch without a .mod file gets its recipes on request, and its pins when it is compiled.
 """
 
 from __future__ import annotations
@@ -33,6 +35,13 @@ def strip_release_suffix(name: str) -> str:
 def get_minor_version(release: str) -> str:
     """Return a release without its patch number, such as "v1.37" for "v1.37.2"."""
     return release.rpartition(".")[0]
+
+
+def find_template_release(release: str, pinned: Iterable[str]) -> str:
+    """Return the newest pinned release of a release's minor version, or "" if the release is not supported."""
+    minor, _, patch = release.rpartition(".")
+    siblings = sort_releases(other for other in pinned if get_minor_version(other) == minor)
+    return siblings[-1] if siblings and re.fullmatch("0|[1-9][0-9]{0,2}", patch) else ""
 
 
 def parse_etcd_tag(pins: str) -> str:

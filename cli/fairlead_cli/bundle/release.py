@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from fairlead_cli.builder.recipe import RecipeCatalog
+from fairlead_cli.builder.releases import KUBERNETES, get_minor_version
 from fairlead_wire.errors import Invalid
 
 COMPONENTS = (
@@ -39,18 +40,34 @@ LAB_PROGRAMS = ("kubectl",)
 
 
 def list_release_recipes(version: str, recipes: RecipeCatalog, *, for_lab: bool = False) -> list[str]:
-    """Return the sorted recipe names for a release's bundle. Raises Invalid if the release is not supported."""
+    """Return the sorted recipe names for a release's bundle. Raises Invalid if the release is not supported.
+
+    `recipes` must have been loaded for this version.
+    """
     if version not in recipes.releases:
         advice = f"Use --kubernetes {recipes.release}, or a version of Fairlead that supports {version}."
+        minors = " and ".join(dict.fromkeys(map(get_minor_version, recipes.releases)))
         raise Invalid(
-            f"Kubernetes {version} is not supported. This version of Fairlead supports "
-            f"{format_release_list(recipes.releases)}.",
+            f"Kubernetes {version} is not supported. This version of Fairlead supports any patch of {minors}, "
+            f"such as {format_release_list(recipes.releases)}.",
             advice,
         )
     return [
         recipes.resolve_for_release(name, version)
         for name in sorted([*STANDARD_IMAGES, *(LAB_IMAGES if for_lab else ())])
     ]
+
+
+def describe_verification(version: str, recipes: RecipeCatalog, source: str) -> str:
+    """Return how a patch that Fairlead does not pin is verified, or "" for a pinned release."""
+    if not recipes.modules[recipes.resolve_for_release(KUBERNETES, version)].unpinned_release:
+        return ""
+    method = (
+        "Its images are pulled by tag, and its programs are verified only against checksums from the same download site"
+        if source == "upstream"
+        else "Its source code is verified against Go's checksum database"
+    )
+    return f"This version of Fairlead was not tested with Kubernetes {version} and has no checksums for it. {method}."
 
 
 def format_release_list(releases: list[str]) -> str:

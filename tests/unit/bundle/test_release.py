@@ -19,9 +19,10 @@ def test_every_supported_release_can_be_bundled() -> None:
     assert load_recipes(ROOT).releases == list(catalog.RELEASES)
 
 
-@pytest.mark.parametrize("version", catalog.RELEASES)
+@pytest.mark.parametrize("version", [*catalog.RELEASES, "v1.36.80", "v1.37.21"])
 def test_every_catalog_image_is_in_bundle(version: str) -> None:
-    recipes = load_recipes(ROOT)
+    recipes = load_recipes(ROOT, version)
+    assert bool(release.describe_verification(version, recipes, "upstream")) == (version not in catalog.RELEASES)
     names = release.list_release_recipes(version, recipes)
     tags = {image for name in names for image in recipes.recipes[name].images}
     assert set(catalog.get_release(version).images.values()) <= tags
@@ -43,7 +44,7 @@ def test_lab_bundle_has_all_lab_images() -> None:
 
 def test_unsupported_release_is_rejected_with_alternatives() -> None:
     with pytest.raises(Invalid, match=r"v1\.30\.0") as caught:
-        release.list_release_recipes("v1.30.0", load_recipes(ROOT))
+        release.list_release_recipes("v1.30.0", load_recipes(ROOT, "v1.30.0"))
     assert all(version in caught.value.message for version in catalog.RELEASES)
     assert "--kubernetes v1.37.2" in caught.value.next_step
 

@@ -8,13 +8,18 @@ import shutil
 from collections.abc import Sequence
 from dataclasses import dataclass
 from pathlib import Path
+from typing import Any
 
 import pytest
 
 from fairlead_cli.builder import add_release
+from fairlead_cli.builder.cache import BuildCache
+from fairlead_cli.builder.go import build
 from fairlead_cli.builder.go.pins import read_requirements
+from fairlead_cli.builder.go.toolchain import GoToolchain
 from fairlead_cli.builder.recipe import RecipeCatalog, load_recipes
 from fairlead_cli.images.errors import ImageError
+from fairlead_cli.images.progress import StepReporter, ignore_progress
 from fairlead_cli.shipped_files import RECIPES, ROOT
 from fairlead_controller.plan import catalog
 from fairlead_wire.errors import Invalid
@@ -106,3 +111,21 @@ def test_reference_page_lists_the_versions_of_the_catalog() -> None:
 def test_minor_versions_are_compared_as_numbers() -> None:
     assert (catalog.get_minor_number("v1.100.2"), catalog.get_next_minor_version("v1.99.12")) == (100, "v1.100")
     assert catalog.list_minor_releases(catalog.get_next_minor_version("v1.36.8"))[0] == "v1.37.2"
+
+
+def test_unpinned_patch_is_pinned_in_the_cache_with_the_checksum_database(
+    checkout: Checkout, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def run_tool(command: Sequence[str], cwd: Path, env: dict[str, str], **_: Any) -> str:
+        assert (cwd.parent, env["GOSUMDB"]) == (cache.root, "sum.golang.org")
+        return json.dumps({"GoMod": str(checkout.root / "upstream.mod")})
+
+    monkeypatch.setenv("GOSUMDB", "off")
+    monkeypatch.setattr(build, "run_tool", run_tool)
+    recipes, cache = load_recipes(checkout.root, "v1.36.99"), BuildCache(checkout.root / "cache")
+    module, before = recipes.modules["kubernetes@v1.36.99"], checkout.read_pins()
+    go, step = GoToolchain("go", module.go, "amd64"), StepReporter("go", ignore_progress, float)
+    with build.prepare_sources(module, recipes.get_module_dir("kubernetes"), go, cache, step) as directory:
+        assert read_requirements(directory, module.pins)["k8s.io/kubernetes"] == "v1.36.99"
+    assert "-X k8s.io/component-base/version.gitVersion=v1.36.99" in module.ldflags
+    assert checkout.read_pins() == before

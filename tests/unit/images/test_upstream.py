@@ -174,3 +174,16 @@ def test_pinned_image_is_not_replaced_by_its_tag_or_by_a_source_build(upstream, 
     assert "--from source" in caught.value.next_step
     assert f"/v2/registry.k8s.io/etcd/manifests/{make_builder().recipes.digests[ETCD]}" in upstream.requests
     assert make_builder().find(["etcd"]) == {}
+
+
+def test_unpinned_patch_is_downloaded_without_go(upstream, make_builder):
+    upstream.publish_file(KUBECTL.replace("v1.37.2", "v1.37.9"), b"patched kubectl")
+    assert make_builder(kubernetes="v1.37.9").build_binary("kubectl", "v1.37.9").read_bytes() == b"patched kubectl"
+
+
+@pytest.mark.parametrize("source", ["upstream", "source"])
+@pytest.mark.parametrize("name", ["kubelet", "kube-proxy"])
+def test_each_patch_has_its_own_cache_keys(make_builder, source, name):
+    builders = {patch: make_builder(source=source, kubernetes=patch) for patch in ("v1.37.3", "v1.37.8", "v1.37.9")}
+    assert len({builder.get_cache_key(f"{name}@{patch}") for patch, builder in builders.items()}) == 3
+    assert len({builder.get_cache_key(name) for builder in builders.values()}) == 1

@@ -5,14 +5,14 @@ from __future__ import annotations
 import os
 import re
 import shutil
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from functools import partial
 from pathlib import Path
 
 from fairlead_cli.builder import host_tools
 from fairlead_cli.builder.cache import BuildCache, compute_key, compute_tree_digest
-from fairlead_cli.builder.go import overrides
+from fairlead_cli.builder.go import overrides, release_pins
 from fairlead_cli.builder.go.toolchain import GoToolchain, build_go_environment
 from fairlead_cli.builder.locks import lock_entry
 from fairlead_cli.builder.recipe import GoModule, ModuleFiles
@@ -23,6 +23,7 @@ from fairlead_cli.images.progress import StepReporter
 LIST_TIMEOUT_SECONDS = 900.0  # downloads the modules too
 BUILD_TIMEOUT_SECONDS = 1800.0  # for one package, or for linking
 ADVICE = "If this is a network error, check that the Go module proxy is reachable and try again."
+CHECKSUM_DATABASE = "sum.golang.org"
 DEFAULT_PINS = "go.mod"  # the file that Go reads without -modfile
 LOCAL_SOURCES_GLOB = "*.go"  # for a module that has its own main package
 PACKAGE_LINE = re.compile(r"[\w.-]+(/[\w.~!-]+)*")
@@ -45,7 +46,8 @@ def compute_module_key(module: GoModule, module_dir: Path, architecture: str) ->
     paths = [pins, pins.with_suffix(".sum"), module_dir / "module.toml", *sorted(module_dir.glob(LOCAL_SOURCES_GLOB))]
     files = [path.read_bytes() for path in paths]
     replacements = [compute_tree_digest(module_dir / overrides.REPLACEMENTS_DIRECTORY)] if module.trimmed else []
-    return compute_key(*files, *replacements, *SHARED_FLAGS, module.go, architecture)
+    release = [module.unpinned_release] if module.unpinned_release else []
+    return compute_key(*files, *replacements, *release, *SHARED_FLAGS, module.go, architecture)
 
 
 def build_binaries(
@@ -82,7 +84,12 @@ def build_binaries(
 def prepare_sources(
     module: GoModule, module_dir: Path, toolchain: GoToolchain, cache: BuildCache, step: StepReporter
 ) -> Iterator[Path]:
-    """Yield the directory to run `go` in: the module's own, or a temporary copy if it has trimmed dependencies."""
+    """Yield the directory to run `go` in: the module's own, or a temporary copy with other pins or dependencies."""
+    if module.unpinned_release:
+        with cache.create_scratch_dir() as scratch:
+            _pin_release(module, module_dir, toolchain, scratch, step)
+            yield scratch
+        return
     if not module.trimmed:
         yield module_dir
         return
@@ -94,6 +101,40 @@ def prepare_sources(
             scratch / module_dir.name,
         )
         yield scratch / module_dir.name
+
+
+def _pin_release(module: GoModule, module_dir: Path, toolchain: GoToolchain, out: Path, step: StepReporter) -> None:
+    """Write the Go module of an unpinned Kubernetes patch to `out`, because `module_dir` may be read-only.
+
+    Fairlead has no checksums for the patch, so Go's checksum database is used even if the user has disabled it.
+    """
+    release, template = module.unpinned_release, module_dir / module.pins
+    configured = os.environ.get("GOSUMDB", "")
+    database = CHECKSUM_DATABASE if configured in ("", "off") else configured
+    advice = (
+        f"Check that Kubernetes {release} exists, and that the Go module proxy and {database} are reachable. If "
+        f"{release} requires a newer Go than {toolchain.version}, use `--from upstream`."
+    )
+
+    def run_go(directory: Path, arguments: Sequence[str]) -> str:
+        return run_tool(
+            [toolchain.program, *arguments],
+            timeout=LIST_TIMEOUT_SECONDS,
+            advice=advice,
+            cwd=directory,
+            # An empty GONOSUMDB would default to GOPRIVATE.
+            env=build_go_environment() | {"GOSUMDB": database, "GONOSUMDB": "none"},
+            on_line=lambda _: step.tick(),
+            on_tick=step.tick,
+        )
+
+    step.update(f"verifying the modules of Kubernetes {release}")
+    for name in {DEFAULT_PINS, module.pins}:  # Go needs a go.mod even with -modfile
+        shutil.copyfile(template, out / name)
+        shutil.copyfile(template.with_suffix(".sum"), (out / name).with_suffix(".sum"))
+    draft = release_pins.draft_kubernetes_pins(release, out / module.pins, module.binaries.values(), run_go)
+    (out / module.pins).write_text(draft, encoding="utf-8")
+    run_go(out, ("mod", "tidy", f"-modfile={module.pins}"))
 
 
 def build_environment(module: GoModule) -> dict[str, str]:

@@ -11,7 +11,6 @@ that another dependency requires is excluded.
 from __future__ import annotations
 
 import os
-import re
 import sys
 import time
 from collections.abc import Callable, Mapping
@@ -19,7 +18,7 @@ from functools import partial
 from pathlib import Path
 
 from fairlead_cli.builder.cache import BuildCache, get_default_cache_root
-from fairlead_cli.builder.go import build
+from fairlead_cli.builder.go import build, release_pins
 from fairlead_cli.builder.go import toolchain as go_toolchain
 from fairlead_cli.builder.recipe import RecipeCatalog, load_recipes
 from fairlead_cli.builder.releases import KUBERNETES
@@ -28,8 +27,6 @@ from fairlead_cli.images.process import run_tool
 from fairlead_cli.images.progress import StepReporter, ignore_progress
 from fairlead_cli.shipped_files import ROOT
 
-REQUIRE = re.compile(r"^require (?:\((.*?)^\)|([^\n]*))", re.MULTILINE | re.DOTALL)
-PIN = re.compile(r"^\s*(\S+) (v\S+)", re.MULTILINE)
 STAGING_VERSION = "v0.0.0"  # the placeholder that Kubernetes requires for its staging modules
 MAX_ROUNDS = 10
 INDEPENDENT_MODULES = frozenset({"cri-dockerd", "etcd", "registry"})  # these keep their own library versions
@@ -37,8 +34,7 @@ INDEPENDENT_MODULES = frozenset({"cri-dockerd", "etcd", "registry"})  # these ke
 
 def read_requirements(module_dir: Path, file: str = "go.mod") -> dict[str, str]:
     """Return the required version of each module in a directory's go.mod, by module path."""
-    text = (module_dir / file).read_text(encoding="utf-8")
-    return {path: version for block, line in REQUIRE.findall(text) for path, version in PIN.findall(block or line)}
+    return release_pins.parse_requirements((module_dir / file).read_text(encoding="utf-8"))
 
 
 def get_shared_versions(recipes: RecipeCatalog, name: str) -> dict[str, str]:

@@ -2,25 +2,39 @@
 
 from __future__ import annotations
 
+import json
 import re
-from collections.abc import Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from pathlib import Path
 
 from fairlead_cli.builder.releases import get_minor_version
 
+REQUIRE = re.compile(r"^require (?:\((.*?)^\)|([^\n]*))", re.MULTILINE | re.DOTALL)
+PIN = re.compile(r"^\s*(\S+) (v\S+)", re.MULTILINE)
 STAGING_MODULE = re.compile(r"^\s*(k8s\.io/\S+) => \./staging/", re.MULTILINE)
 RAISED_LIBRARIES = ("golang.org/x/", "google.golang.org/")
 """The libraries that are newer than upstream pins them, for security fixes."""
 ETCD_LIBRARIES = "go.etcd.io/etcd/"
 
+RunGo = Callable[[Path, Sequence[str]], str]
+"""Runs `go` in a directory and returns its output. Raises ImageError."""
 
-def render_kubernetes_pins(
-    release: str, upstream: str, template: str, template_versions: Mapping[str, str], packages: Iterable[str]
-) -> str:
-    """Return the draft for a Kubernetes release whose own go.mod is `upstream`.
 
-    `template` is the .mod file of an existing release, and `template_versions` has its requirements. The etcd client
-    is kept only within a minor version, because its API differs between minor versions of etcd.
+def parse_requirements(text: str) -> dict[str, str]:
+    """Return the required version of each module in a .mod file, by module path."""
+    return {path: version for block, line in REQUIRE.findall(text) for path, version in PIN.findall(block or line)}
+
+
+def draft_kubernetes_pins(release: str, template_path: Path, packages: Iterable[str], run_go: RunGo) -> str:
+    """Download the go.mod of a Kubernetes release, and return the draft for that release.
+
+    `template_path` is the .mod file of an existing release. The etcd client is kept only within a minor version,
+    because its API differs between minor versions of etcd.
     """
+    template = template_path.read_text(encoding="utf-8")
+    template_versions = parse_requirements(template)
+    listing = run_go(template_path.parent, ("list", "-m", "-json", f"k8s.io/kubernetes@{release}"))
+    upstream = Path(json.loads(listing[listing.index("{") :])["GoMod"]).read_text(encoding="utf-8")
     is_patch = get_minor_version(template_versions["k8s.io/kubernetes"]) == get_minor_version(release)
     shared_libraries = (*RAISED_LIBRARIES, ETCD_LIBRARIES) if is_patch else RAISED_LIBRARIES
     versions = {"k8s.io/kubernetes": release} | _filter_versions(template_versions, shared_libraries)
@@ -29,9 +43,9 @@ def render_kubernetes_pins(
     return _render_pins(template, versions, replacements, packages)
 
 
-def render_etcd_pins(version: str, template: str, template_versions: Mapping[str, str], packages: Iterable[str]) -> str:
+def render_etcd_pins(version: str, template: str, packages: Iterable[str]) -> str:
     """Return the draft for an etcd version such as "v3.6.18". Each of etcd's programs is a module."""
-    modules = dict.fromkeys(packages, version)
+    modules, template_versions = dict.fromkeys(packages, version), parse_requirements(template)
     return _render_pins(template, modules | _filter_versions(template_versions, RAISED_LIBRARIES), [], modules)
 
 
