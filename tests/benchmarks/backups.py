@@ -8,8 +8,8 @@ from concurrent.futures import ThreadPoolExecutor
 from uuid import uuid4
 
 from benchmarks.support.measurement import Measurement, compare_timings
+from fairlead_cli.bringup.wait import wait_until
 from fairlead_cli.lab.host import docker
-from fairlead_cli.lab.host.wait import wait_until
 from fairlead_testing.lab import recovery_guide
 from fairlead_testing.lab.backed_up_cluster import BackedUpCluster, run_backed_up_cluster
 

@@ -11,9 +11,9 @@ from collections.abc import Mapping
 from pathlib import Path
 
 from benchmarks.support.measurement import Measurement
+from fairlead_cli.bringup.wait import wait_until
 from fairlead_cli.lab import down
 from fairlead_cli.lab.caches import remove_docker_images
-from fairlead_cli.lab.host.wait import wait_until
 from fairlead_cli.lab.names import Lab
 from fairlead_testing.images.upstream_release import copy_checkout, publish_release
 from fairlead_testing.images.upstream_server import run_upstream_server

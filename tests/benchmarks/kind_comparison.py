@@ -11,8 +11,8 @@ from dataclasses import dataclass, field
 from pathlib import Path
 
 from benchmarks.support.measurement import Measurement, compare_timings, format_value
+from fairlead_cli.bringup.processes import StepError, run_checked, try_command
 from fairlead_cli.lab import down, product_cli
-from fairlead_cli.lab.host.processes import LabError, run_checked, try_command
 from fairlead_cli.lab.names import Lab
 
 PAIRS, BUDGET, DEADLINE_SECONDS = 5, 0.5, 600.0
@@ -56,7 +56,7 @@ class ComparisonTimings:
 def measure(pairs: int = PAIRS) -> list[Measurement]:
     """Time both tools alternately. The first pair of runs only warms the image caches."""
     if shutil.which("kind") is None:
-        raise LabError("`kind` was not found in PATH", "Install it from https://kind.sigs.k8s.io")
+        raise StepError("`kind` was not found in PATH", "Install it from https://kind.sigs.k8s.io")
     time_both(ComparisonTimings())
     seconds = ComparisonTimings()
     for number in range(pairs):
@@ -97,7 +97,7 @@ def time_kind_create() -> float:
         finally:
             delete_kind_cluster(kind_args)
     if not result.ok or KIND_READY_TEXT not in result.errors:
-        raise LabError(
+        raise StepError(
             f"kind did not create a Ready cluster: {result.last_message}",
             f"Check that {IMAGE_VARIABLE} names a kind node image",
         )
@@ -137,7 +137,7 @@ def time_lab_up() -> tuple[float, float]:
     finally:
         down.remove_lab(LAB)
     if not result.ok or not ready_times:
-        raise LabError(
+        raise StepError(
             f"the lab did not become ready: {result.last_message}",
             f"Run `{LAB.format_command('up')}` to see the full output",
         )

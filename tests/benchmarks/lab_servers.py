@@ -6,11 +6,11 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
+from fairlead_cli.bringup.steps import SetupStep, StepOutcome, run_steps
 from fairlead_cli.lab import bringup, down, settings
 from fairlead_cli.lab.host import docker
 from fairlead_cli.lab.lock import lock_lab
 from fairlead_cli.lab.names import Lab
-from fairlead_cli.lab.steps import LabStep, StepOutcome, run_steps
 
 NAME, SERVERS = "bench", 3
 SKIPPED_STEPS = ("cluster", "components", "pod", "registry")
@@ -20,16 +20,16 @@ SCRIPT_TIMEOUT_SECONDS = 180.0
 class StepPrinter:
     """Prints a line when a lab step starts or fails."""
 
-    def on_start(self, step: LabStep) -> None:
+    def on_start(self, step: SetupStep) -> None:
         print(f"   {step.title} …", flush=True)
 
-    def on_status(self, step: LabStep, text: str) -> None:
+    def on_status(self, step: SetupStep, text: str) -> None:
         """Ignore a step's progress text."""
 
     def on_success(self, outcome: StepOutcome) -> None:
         """Ignore the end of a step."""
 
-    def on_failure(self, step: LabStep) -> None:
+    def on_failure(self, step: SetupStep) -> None:
         print(f"   {step.title} failed", flush=True)
 
 

@@ -10,9 +10,9 @@ from typing import Any
 
 import pytest
 
+from fairlead_cli.bringup.processes import CommandResult, run_checked
 from fairlead_cli.lab import product_cli
 from fairlead_cli.lab.host import docker
-from fairlead_cli.lab.host.processes import CommandResult, run_checked
 from fairlead_cli.lab.names import Lab
 from fairlead_cli.lab.walkthrough import Kubectl
 from fairlead_testing.images.engine_image import get_docker_socket

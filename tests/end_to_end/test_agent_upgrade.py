@@ -9,8 +9,8 @@ from typing import Any
 
 import pytest
 
-from fairlead_cli.lab.host.processes import CommandResult
-from fairlead_cli.lab.host.wait import wait_until
+from fairlead_cli.bringup.processes import CommandResult
+from fairlead_cli.bringup.wait import wait_until
 from fairlead_testing.doc_pages import ROOT, list_code_lines
 from fairlead_testing.lab.agent_images import RUN_AGENT, push_agent_variant
 from fairlead_testing.lab.bare_servers import BareServers, run_bare_servers

@@ -7,8 +7,8 @@ import uuid
 from pathlib import Path
 
 from fairlead_cli import contexts
+from fairlead_cli.bringup.processes import CommandResult, try_command
 from fairlead_cli.lab import kubectl, product_cli
-from fairlead_cli.lab.host.processes import CommandResult, try_command
 
 from .conftest import RunningLab
 

@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from fairlead_cli.lab.host.wait import wait_until
+from fairlead_cli.bringup.wait import wait_until
 from fairlead_cli.lab.spec import prepare_spec
 from fairlead_cli.shipped_files import SPEC
 from fairlead_testing.lab.leftovers import find_leftovers

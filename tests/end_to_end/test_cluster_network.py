@@ -10,9 +10,9 @@ from pathlib import Path
 
 import pytest
 
+from fairlead_cli.bringup.processes import try_command
 from fairlead_cli.lab import network
 from fairlead_cli.lab.host import docker
-from fairlead_cli.lab.host.processes import try_command
 
 from .conftest import RunningLab
 

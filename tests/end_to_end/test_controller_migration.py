@@ -8,9 +8,9 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
+from fairlead_cli.bringup.processes import run_checked, start_detached
 from fairlead_cli.lab import network, product_cli
 from fairlead_cli.lab.controller import group, postgres, process
-from fairlead_cli.lab.host.processes import run_checked, start_detached
 from fairlead_cli.lab.images.image_source import SERVER_IMAGES, ImageSource
 from fairlead_testing.lab.released_lab import MixedLab, install_release, run_released_fleet
 from fairlead_testing.lab.workloads import KubectlUser, build_pod

@@ -10,8 +10,8 @@ from pathlib import Path
 
 import pytest
 
+from fairlead_cli.bringup.processes import CommandResult
 from fairlead_cli.lab import product_cli
-from fairlead_cli.lab.host.processes import CommandResult
 from fairlead_testing.docker_cli.terminal import run_in_terminal
 
 from .conftest import RunningLab

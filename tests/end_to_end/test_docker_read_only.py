@@ -10,8 +10,8 @@ from collections.abc import Iterator
 
 import pytest
 
+from fairlead_cli.bringup.processes import CommandResult
 from fairlead_cli.lab import product_cli
-from fairlead_cli.lab.host.processes import CommandResult
 
 from .conftest import RunningLab
 

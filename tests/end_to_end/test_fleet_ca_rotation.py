@@ -6,9 +6,9 @@ from collections.abc import Iterator
 
 import pytest
 
+from fairlead_cli.bringup.wait import wait_until
 from fairlead_cli.lab import network
 from fairlead_cli.lab.host import docker
-from fairlead_cli.lab.host.wait import wait_until
 from fairlead_testing.lab.bare_servers import BareServers, run_bare_servers
 
 from .conftest import RunningLab, push_images

@@ -7,9 +7,9 @@ from collections.abc import Iterator
 
 import pytest
 
+from fairlead_cli.bringup.wait import wait_until
 from fairlead_cli.lab import network
 from fairlead_cli.lab.host import docker
-from fairlead_cli.lab.host.wait import wait_until
 from fairlead_cli.lab.names import Lab
 from fairlead_cli.lab.spec import prepare_spec
 from fairlead_wire.images.build_tags import strip_build_tag

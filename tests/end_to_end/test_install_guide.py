@@ -16,14 +16,14 @@ from typing import Any
 import pytest
 from rich.console import Console
 
+from fairlead_cli.bringup.progress import create_display
+from fairlead_cli.bringup.steps import run_steps
+from fairlead_cli.bringup.wait import wait_until
 from fairlead_cli.builder.builder import ImageBuilder
 from fairlead_cli.lab import bringup, down, network, product_cli
 from fairlead_cli.lab.host import docker
-from fairlead_cli.lab.host.wait import wait_until
 from fairlead_cli.lab.names import Lab
-from fairlead_cli.lab.progress import create_display
 from fairlead_cli.lab.spec import prepare_spec
-from fairlead_cli.lab.steps import run_steps
 from fairlead_controller.api.dependencies import get_agent_image
 from fairlead_controller.web.pages import PATHS
 from fairlead_testing.controller.browser import open_dashboard, run_web_command, wait_until_live

@@ -12,6 +12,8 @@ from dataclasses import replace
 import pytest
 from rich.console import Console
 
+from fairlead_cli.bringup.progress import StepLineDisplay
+from fairlead_cli.bringup.steps import run_steps
 from fairlead_cli.builder.builder import ImageBuilder
 from fairlead_cli.lab import bringup, down, network
 from fairlead_cli.lab.host import docker
@@ -19,8 +21,6 @@ from fairlead_cli.lab.images import mirror, unpacked
 from fairlead_cli.lab.images.image_source import AGENT_IMAGES, HOST_IMAGES, NGINX, ImageSource
 from fairlead_cli.lab.images.selection import select_images
 from fairlead_cli.lab.names import AddonSet, Lab
-from fairlead_cli.lab.progress import StepLineDisplay
-from fairlead_cli.lab.steps import run_steps
 from fairlead_testing.images.upstream_release import copy_checkout
 from fairlead_testing.lab.control_plane_machine import RELAXED_LEADER_ELECTION
 from fairlead_testing.lab.data_disks import ensure_image_disk

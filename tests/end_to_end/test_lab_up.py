@@ -10,11 +10,12 @@ from pathlib import Path
 
 import pytest
 
+from fairlead_cli.bringup.wait import wait_until
 from fairlead_cli.lab import network
 from fairlead_cli.lab.controller import process as controller_process
-from fairlead_cli.lab.host import docker, machine
-from fairlead_cli.lab.host.wait import wait_until
+from fairlead_cli.lab.host import docker
 from fairlead_cli.lab.names import Lab
+from fairlead_wire.util.config_paths import get_state_home
 
 from .conftest import CONTROL_PLANE_COMPONENTS, NODE_COMPONENTS, RunningLab, lab_command
 
@@ -105,7 +106,7 @@ def list_host_resources() -> dict[str, set[str]]:
         "chains": {line.split()[0] for line in rules.splitlines() if line.startswith(":")},
         "control groups": {str(path) for path in Path("/sys/fs/cgroup").glob("*/docker/*") if path.is_dir()},
         "processes": {path.parent.name for path in Path("/proc").glob("[0-9]*/cmdline") if is_controller_process(path)},
-        "state": {str(path) for path in (machine.get_state_home() / "labs").glob("[a-z]*")},
+        "state": {str(path) for path in (get_state_home() / "labs").glob("[a-z]*")},
         "contexts": {str(path) for path in Lab("spare").context.parent.glob("*")},
     }
 

@@ -12,7 +12,7 @@ from typing import Any
 
 import pytest
 
-from fairlead_cli.lab.host.wait import wait_until
+from fairlead_cli.bringup.wait import wait_until
 from fairlead_cli.lab.spec import prepare_spec
 from fairlead_cli.shipped_files import SPEC
 from fairlead_testing.doc_pages import ROOT, parse_tokens

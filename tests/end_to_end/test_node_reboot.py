@@ -8,8 +8,8 @@ from functools import partial
 
 import pytest
 
+from fairlead_cli.bringup.wait import wait_until
 from fairlead_cli.lab.host import docker
-from fairlead_cli.lab.host.wait import wait_until
 from fairlead_cli.lab.product_cli import try_fairlead
 from fairlead_testing.doc_pages import ROOT, list_code_lines
 from fairlead_testing.lab.bare_servers import BareServers, run_bare_servers

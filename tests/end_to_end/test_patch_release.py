@@ -13,11 +13,11 @@ from pathlib import Path
 
 import pytest
 
+from fairlead_cli.bringup.processes import CommandResult
+from fairlead_cli.bringup.wait import wait_until
 from fairlead_cli.builder.builder import ImageBuilder
 from fairlead_cli.builder.option_schemas import generate_release_schemas
 from fairlead_cli.lab.host import docker
-from fairlead_cli.lab.host.processes import CommandResult
-from fairlead_cli.lab.host.wait import wait_until
 from fairlead_cli.lab.names import Lab
 from fairlead_cli.lab.spec import prepare_spec
 from fairlead_controller.plan import catalog

@@ -9,7 +9,7 @@ from typing import Any
 
 import pytest
 
-from fairlead_cli.lab.host.wait import wait_until
+from fairlead_cli.bringup.wait import wait_until
 from fairlead_cli.lab.spec import prepare_spec
 
 from .conftest import RunningLab

@@ -15,9 +15,9 @@ from typing import Any
 
 import pytest
 
+from fairlead_cli.bringup.processes import CommandResult
 from fairlead_cli.lab import product_cli
 from fairlead_cli.lab.host import docker
-from fairlead_cli.lab.host.processes import CommandResult
 from fairlead_cli.lab.names import Lab
 from fairlead_controller.model.edition import Edition
 from fairlead_testing.lab.fault_lab import WAIT_TIMEOUT_SECONDS, FaultLab, run_lab_command

@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from fairlead_cli.lab.host.wait import T, wait_until
+from fairlead_cli.bringup.wait import T, wait_until
 from fairlead_cli.lab.names import Lab
 from fairlead_testing.lab.workloads import extend_spec
 

@@ -7,8 +7,8 @@ from typing import Any
 
 import pytest
 
+from fairlead_cli.bringup.wait import wait_until
 from fairlead_cli.lab import install
-from fairlead_cli.lab.host.wait import wait_until
 from fairlead_testing.lab.bare_servers import BareServers, run_bare_servers
 
 JOIN_TIMEOUT_SECONDS = 60.0

@@ -11,8 +11,8 @@ from functools import partial
 
 import pytest
 
+from fairlead_cli.bringup.wait import wait_until
 from fairlead_cli.commands.node.remove import AGENT_UNINSTALL_COMMAND
-from fairlead_cli.lab.host.wait import wait_until
 from fairlead_controller.api.dependencies import get_agent_image
 from fairlead_testing.lab.bare_servers import BareServers, run_bare_servers
 from fairlead_testing.lab.leftovers import find_leftovers

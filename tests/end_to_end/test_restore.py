@@ -9,10 +9,10 @@ from typing import Any
 
 import pytest
 
+from fairlead_cli.bringup.processes import StepError, run_checked
+from fairlead_cli.bringup.wait import wait_until
 from fairlead_cli.lab import network, product_cli
 from fairlead_cli.lab.controller import process
-from fairlead_cli.lab.host.processes import LabError, run_checked
-from fairlead_cli.lab.host.wait import wait_until
 from fairlead_cli.lab.spec import prepare_spec
 from fairlead_testing.lab.workloads import extend_spec
 
@@ -113,7 +113,7 @@ def test_a_restored_controller_observes_then_takes_over_and_nothing_is_restarted
 
 def test_restore_refuses_while_the_controller_runs(lab: RunningLab, tmp_path: Path) -> None:
     run_controller_command(lab, "backup", "--out", str(tmp_path / "backup.db"))
-    with pytest.raises(LabError, match="Another controller"):
+    with pytest.raises(StepError, match="Another controller"):
         run_controller_command(lab, "restore", "--from", str(tmp_path / "backup.db"))
     assert get_fleet(lab)["restore_time"] is None
 

@@ -7,10 +7,10 @@ from pathlib import Path
 
 import pytest
 
+from fairlead_cli.bringup.processes import run_checked
+from fairlead_cli.bringup.wait import wait_until
 from fairlead_cli.lab import network, product_cli
 from fairlead_cli.lab.controller import process
-from fairlead_cli.lab.host.processes import run_checked
-from fairlead_cli.lab.host.wait import wait_until
 from fairlead_testing.lab.bare_servers import APPLY_TIMEOUT_SECONDS, BareServers, run_bare_servers
 from fairlead_testing.lab.busy_cluster import apply_control_plane, list_voting_members, wait_until_ready
 

@@ -8,8 +8,8 @@ from typing import Any
 
 import pytest
 
+from fairlead_cli.bringup.wait import wait_until
 from fairlead_cli.lab import network
-from fairlead_cli.lab.host.wait import wait_until
 from fairlead_cli.lab.names import Lab
 from fairlead_cli.lab.spec import prepare_spec
 

@@ -10,11 +10,11 @@ import shutil
 
 import pytest
 
+from fairlead_cli.bringup.processes import run_checked
+from fairlead_cli.bringup.wait import wait_until
 from fairlead_cli.lab import network, product_cli
 from fairlead_cli.lab.controller import process
 from fairlead_cli.lab.host import docker
-from fairlead_cli.lab.host.processes import run_checked
-from fairlead_cli.lab.host.wait import wait_until
 from fairlead_testing.lab.backed_up_cluster import NAMESPACE, run_backed_up_cluster
 from fairlead_testing.lab.busy_cluster import apply_control_plane
 from fairlead_testing.s3_server import run_s3_server

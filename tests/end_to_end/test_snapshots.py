@@ -10,8 +10,8 @@ from typing import Any
 
 import pytest
 
+from fairlead_cli.bringup.wait import wait_until
 from fairlead_cli.lab import product_cli
-from fairlead_cli.lab.host.wait import wait_until
 from fairlead_testing.lab import recovery_guide
 
 from .conftest import RunningLab

@@ -13,7 +13,7 @@ from typing import Any
 
 import pytest
 
-from fairlead_cli.lab.host.wait import wait_until
+from fairlead_cli.bringup.wait import wait_until
 from fairlead_testing.lab.bare_servers import run_bare_servers
 from fairlead_testing.lab.control_plane_machine import (
     PRIVATE_ADDRESS,

@@ -14,9 +14,9 @@ from typing import Any
 
 import pytest
 
+from fairlead_cli.bringup.wait import wait_until
 from fairlead_cli.builder.builder import ImageBuilder
 from fairlead_cli.lab import network, servers
-from fairlead_cli.lab.host.wait import wait_until
 from fairlead_cli.lab.images import image_source
 from fairlead_cli.render.provisioning import JOIN_SCRIPT_PATH, JOIN_UNIT
 from fairlead_testing.lab.agent_images import push_agent_variant

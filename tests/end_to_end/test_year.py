@@ -18,11 +18,11 @@ from typing import Any
 
 import pytest
 
+from fairlead_cli.bringup.processes import run_checked
 from fairlead_cli.lab import network, product_cli
 from fairlead_cli.lab.cluster import parse_ready_nodes
 from fairlead_cli.lab.controller import process
 from fairlead_cli.lab.host import docker
-from fairlead_cli.lab.host.processes import run_checked
 from fairlead_cli.shipped_files import SPEC
 from fairlead_controller.plan import catalog, ports
 from fairlead_testing.lab.busy_cluster import list_voting_members, read_kubeconfig_credentials, wait_until_ready

@@ -11,6 +11,9 @@ from typing import TYPE_CHECKING, Annotated
 import typer
 
 from fairlead_cli import shipped_files
+from fairlead_cli.bringup.processes import StepError
+from fairlead_cli.bringup.progress import build_summary_table, run_with_display
+from fairlead_cli.bringup.steps import SetupStep, StepOutcome
 from fairlead_cli.builder.recipe import load_recipes
 from fairlead_cli.bundle.release import ADDONS
 from fairlead_cli.commands.images import cache
@@ -23,15 +26,12 @@ from fairlead_cli.lab import status as lab_status
 from fairlead_cli.lab.controller import postgres
 from fairlead_cli.lab.controller.failover import Failover, Fault
 from fairlead_cli.lab.host import engine, machine
-from fairlead_cli.lab.host.processes import LabError
 from fairlead_cli.lab.images import cached_bundle
 from fairlead_cli.lab.images.image_source import ImageSource
 from fairlead_cli.lab.images.preparation import choose_quick_addons, prepare_images
 from fairlead_cli.lab.lock import lock_lab
 from fairlead_cli.lab.names import AddonSet, DockerVersion, ImageOrigin, Lab, SecurityProfile
 from fairlead_cli.lab.preflight.checks import HostCheck
-from fairlead_cli.lab.progress import build_summary_table, create_display
-from fairlead_cli.lab.steps import LabStep, StepOutcome, run_steps
 from fairlead_cli.render.console import colorize, print_out
 from fairlead_cli.render.rich_console import EscapingConsole
 from fairlead_wire.errors import Invalid
@@ -39,7 +39,6 @@ from fairlead_wire.errors import Invalid
 if TYPE_CHECKING:  # the bundle modules are slow to import, and few labs use a bundle
     from fairlead_cli.lab.images.from_bundle import BundleImageSource
 
-INTERRUPTED = 130  # 128 + SIGINT, as in shells
 
 app = create_group_app("lab", "Run a local test cluster in Docker containers.")
 
@@ -248,7 +247,7 @@ def walk(name: NameOption = "lab") -> None:
     """
     machine.require_linux()
     lab = Lab(name)
-    steps = [LabStep("walk", "Test pod", lambda: None, lambda report: walkthrough.run_walkthrough(lab, report))]
+    steps = [SetupStep("walk", "Test pod", lambda: None, lambda report: walkthrough.run_walkthrough(lab, report))]
     with lock_lab(lab):
         run_with_progress(EscapingConsole(), lab, steps, "walk")
 
@@ -287,7 +286,7 @@ def down(name: NameOption = "lab") -> None:
     machine.require_linux()
     lab = Lab(name)
     if engine.get_version() is None:
-        raise LabError("cannot remove the lab's containers: Docker is not responding", "Start Docker and try again")
+        raise StepError("cannot remove the lab's containers: Docker is not responding", "Start Docker and try again")
     with lock_lab(lab):
         removed = teardown.remove_lab(lab)
     typer.echo(f"Removed: {', '.join(removed)}." if removed else f"Lab `{name}` does not exist. Nothing to remove.")
@@ -301,7 +300,7 @@ def status(name: NameOption = "lab", output: OutputOption = OutputFormat.TABLE) 
     """
     machine.require_linux()
     if engine.get_version() is None:
-        raise LabError(
+        raise StepError(
             "Docker is not responding", f"Run `{Lab(name).format_command('up')}` to start Docker and the lab"
         )
     lines = lab_status.collect_status(name)
@@ -324,20 +323,10 @@ def print_lines(console: EscapingConsole, lines: Sequence[str]) -> None:
 
 
 def run_with_progress(
-    console: EscapingConsole, lab: Lab, steps: Sequence[LabStep], verb: str = "up"
+    console: EscapingConsole, lab: Lab, steps: Sequence[SetupStep], verb: str = "up"
 ) -> tuple[list[StepOutcome], float]:
-    """Run steps with a progress display. The caller holds the lab's lock.
-
-    Returns their outcomes and the total seconds. On Ctrl-C, it prints how to continue and exits with code 130.
-    """
-    start_time = time.monotonic()
-    try:
-        with create_display(console, steps) as display:
-            return run_steps(steps, display), time.monotonic() - start_time
-    except KeyboardInterrupt:
-        retry_command = product_cli.format_command_line(lab.format_command(verb))
-        console.print(f"Interrupted. Run `{retry_command}` to resume.", markup=False, soft_wrap=True)
-        raise typer.Exit(INTERRUPTED) from None
+    """Run a lab's steps with a progress display. The caller holds the lab's lock."""
+    return run_with_display(console, steps, product_cli.format_command_line(lab.format_command(verb)))
 
 
 def resolve_release(kubernetes: str, bundle: BundleImageSource | None) -> str:

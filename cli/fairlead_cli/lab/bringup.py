@@ -9,6 +9,8 @@ from collections.abc import Callable, Collection, Sequence
 from functools import partial
 from pathlib import Path
 
+from fairlead_cli.bringup.kubectl import find_kubectl
+from fairlead_cli.bringup.steps import ReportStatus, SetupStep, StepAction, StepCheck
 from fairlead_cli.builder.estimate import BuildCost
 from fairlead_cli.lab import cluster, first_pod, install, kubectl, network, product_cli, servers
 from fairlead_cli.lab.controller import group, postgres, process, registry_binary
@@ -21,7 +23,6 @@ from fairlead_cli.lab.names import Lab
 from fairlead_cli.lab.preflight.checks import HostCheck
 from fairlead_cli.lab.preflight.inspection import require_suitable_host
 from fairlead_cli.lab.spec import prepare_spec
-from fairlead_cli.lab.steps import LabStep, ReportStatus, StepAction, StepCheck
 
 NOT_SHARED = "each server loads its own copy, because sharing requires root and a local Docker Engine"
 
@@ -33,7 +34,7 @@ def build_steps(
     on_usable: Callable[[], None] = lambda: None,
     cost: BuildCost | None = None,
     skipped_checks: Collection[HostCheck] = (),
-) -> list[LabStep]:
+) -> list[SetupStep]:
     """Build the steps of `lab up` with their dependencies.
 
     `image_source` provides the images in `selection`, by default all of them. If images are deferred, `on_usable` is
@@ -49,13 +50,13 @@ def build_steps(
     ]
 
 
-def build_preflight_steps(lab: Lab, cost: BuildCost, skipped: Collection[HostCheck]) -> list[LabStep]:
+def build_preflight_steps(lab: Lab, cost: BuildCost, skipped: Collection[HostCheck]) -> list[SetupStep]:
     """Build the quick steps that precede every build, so that an unsuitable machine is reported at once."""
     return [
-        LabStep("engine", "Docker Engine", check_engine, lambda report: str(engine.ensure_engine())),
-        LabStep("network", "Network", partial(check_network, lab), lambda report: create_network(lab), ("engine",)),
+        SetupStep("engine", "Docker Engine", check_engine, lambda report: str(engine.ensure_engine())),
+        SetupStep("network", "Network", partial(check_network, lab), lambda report: create_network(lab), ("engine",)),
         # The checks change nothing, so they are the step's `check`, and the step is never reported as a change.
-        LabStep(
+        SetupStep(
             "preflight",
             "Preflight checks",
             partial(require_suitable_host, lab, cost, skipped),
@@ -65,26 +66,26 @@ def build_preflight_steps(lab: Lab, cost: BuildCost, skipped: Collection[HostChe
     ]
 
 
-def build_host_steps(lab: Lab, source: ImageSource, images: Sequence[str]) -> list[LabStep]:
+def build_host_steps(lab: Lab, source: ImageSource, images: Sequence[str]) -> list[SetupStep]:
     """Build the steps that prepare this machine. The three image builds start together, to use all CPUs."""
     return [
-        LabStep("images", "Component images", *create_image_build_callbacks(source, *images), ("preflight",)),
-        LabStep(
+        SetupStep("images", "Component images", *create_image_build_callbacks(source, *images), ("preflight",)),
+        SetupStep(
             "lab images",
             "Lab images",
             partial(check_lab_images, lab, source),
             create_lab_images_action(lab, source),
             ("preflight",),
         ),
-        LabStep("agent image", "Agent image", *create_image_build_callbacks(source, *AGENT_IMAGES), ("preflight",)),
-        LabStep(
+        SetupStep("agent image", "Agent image", *create_image_build_callbacks(source, *AGENT_IMAGES), ("preflight",)),
+        SetupStep(
             "registry program",
             "Fleet registry",
             *create_registry_binary_callbacks(lab, source),
             ("lab images", "network"),
         ),
         *build_controller_steps(lab, source),
-        LabStep(
+        SetupStep(
             "unpacked",
             "Unpacked images",
             partial(check_unpacked_images, lab, source, images),
@@ -92,20 +93,20 @@ def build_host_steps(lab: Lab, source: ImageSource, images: Sequence[str]) -> li
             ("images", "lab images", "agent image", "network"),
         ),
         # kubectl shares most Go packages with the components, so a parallel build would compile them twice.
-        LabStep(
+        SetupStep(
             "kubectl", "kubectl", check_kubectl, partial(kubectl.ensure_kubectl, lab, source.get_program), ("images",)
         ),
     ]
 
 
-def build_controller_steps(lab: Lab, source: ImageSource) -> list[LabStep]:
+def build_controller_steps(lab: Lab, source: ImageSource) -> list[SetupStep]:
     """Build the steps that start the controller, or PostgreSQL and several controllers."""
     if lab.controllers == 1:
         callbacks = partial(check_controller, lab), partial(start_controller, lab)
-        return [LabStep("controller", "Controller", *callbacks, ("registry program",))]
+        return [SetupStep("controller", "Controller", *callbacks, ("registry program",))]
     return [
-        LabStep("postgres", "PostgreSQL", partial(check_postgres, lab), partial(start_postgres, lab), ("preflight",)),
-        LabStep(
+        SetupStep("postgres", "PostgreSQL", partial(check_postgres, lab), partial(start_postgres, lab), ("preflight",)),
+        SetupStep(
             "controller",
             "Controllers",
             lambda: group.check_controllers(lab, network.require_addresses(lab)),
@@ -115,35 +116,35 @@ def build_controller_steps(lab: Lab, source: ImageSource) -> list[LabStep]:
     ]
 
 
-def build_server_steps(lab: Lab, node: str, source: ImageSource, images: Sequence[str]) -> list[LabStep]:
+def build_server_steps(lab: Lab, node: str, source: ImageSource, images: Sequence[str]) -> list[SetupStep]:
     """Build the steps that create one server, load its images and install its agent."""
     server, load, agent_image, agent = (f"{kind} {node}" for kind in ("server", "images", "agent image", "agent"))
     start = partial(start_server, lab, node, source, images)
     agent_callbacks = partial(check_agent, lab, node, source), partial(install_agent, lab, node, source)
     return [
-        LabStep(server, f"Server {node}", partial(check_server, node), start, ("unpacked",)),
-        LabStep(agent_image, f"Agent image on {node}", *create_agent_image_callbacks(node, source), (server,)),
-        LabStep(agent, f"Agent on {node}", *agent_callbacks, (agent_image, "controller")),
-        LabStep(load, f"Images on {node}", *create_image_load_callbacks(node, source, images), (server,)),
+        SetupStep(server, f"Server {node}", partial(check_server, node), start, ("unpacked",)),
+        SetupStep(agent_image, f"Agent image on {node}", *create_agent_image_callbacks(node, source), (server,)),
+        SetupStep(agent, f"Agent on {node}", *agent_callbacks, (agent_image, "controller")),
+        SetupStep(load, f"Images on {node}", *create_image_load_callbacks(node, source, images), (server,)),
     ]
 
 
-def build_cluster_steps(lab: Lab, source: ImageSource) -> list[LabStep]:
+def build_cluster_steps(lab: Lab, source: ImageSource) -> list[SetupStep]:
     """Build the steps that create the cluster and run its first pod, which does not need the Docker Hub mirror."""
     prepared = tuple(f"{kind} {node}" for node in lab.nodes for kind in ("agent", "images"))
     return [
-        LabStep(
+        SetupStep(
             "cluster", "Cluster", partial(check_cluster, lab), partial(create_cluster, lab), (*prepared, "kubectl")
         ),
-        LabStep("pod", "Test pod", partial(check_first_pod, lab), partial(run_first_pod, lab, source), ("cluster",)),
-        LabStep(
+        SetupStep("pod", "Test pod", partial(check_first_pod, lab), partial(run_first_pod, lab, source), ("cluster",)),
+        SetupStep(
             "components",
             "Cluster components",
             partial(check_cluster_settled, lab),
             partial(cluster.wait_until_settled, lab),
             ("cluster",),
         ),
-        LabStep(
+        SetupStep(
             "registry",
             "Docker Hub mirror",
             partial(check_mirror, lab, source),
@@ -157,7 +158,7 @@ def build_cluster_steps(lab: Lab, source: ImageSource) -> list[LabStep]:
 
 def build_addon_steps(
     lab: Lab, source: ImageSource, images: Sequence[str], on_usable: Callable[[], None]
-) -> list[LabStep]:
+) -> list[SetupStep]:
     """Build the steps that add the deferred images and their add-ons to a cluster that already runs pods."""
     check, build = create_image_build_callbacks(source, *images)
 
@@ -166,7 +167,7 @@ def build_addon_steps(
         return build(report)
 
     loads = [
-        LabStep(
+        SetupStep(
             f"add-on images {node}",
             f"Add-on images on {node}",
             *create_image_load_callbacks(node, source, images),
@@ -176,9 +177,9 @@ def build_addon_steps(
     ]
     enable = partial(cluster.enable_addons, lab)
     return [
-        LabStep("add-on images", "Add-on images", check, announce_and_build, ("pod", "components", "registry")),
+        SetupStep("add-on images", "Add-on images", check, announce_and_build, ("pod", "components", "registry")),
         *loads,
-        LabStep("add-ons", "Add-ons", lambda: None, enable, tuple(step.name for step in loads)),
+        SetupStep("add-ons", "Add-ons", lambda: None, enable, tuple(step.name for step in loads)),
     ]
 
 
@@ -360,7 +361,7 @@ def install_agent(lab: Lab, node: str, image_source: ImageSource, report: Report
 
 def check_kubectl() -> str | None:
     """Return the path of a usable kubectl, or None if there is none."""
-    path = kubectl.find_kubectl()
+    path = find_kubectl()
     return product_cli.shorten_path(path) if path else None
 
 

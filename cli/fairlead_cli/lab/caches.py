@@ -14,16 +14,17 @@ from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import dataclass
 from pathlib import Path
 
+from fairlead_cli.bringup.processes import StepError
 from fairlead_cli.builder.assembly import BUILD_BASE_REPOSITORY
 from fairlead_cli.builder.cache import KEY_PATTERN, BuildCache
 from fairlead_cli.builder.go.toolchain import CACHE_DIRECTORIES
 from fairlead_cli.builder.locks import WHOLE_CACHE, lock_entry
 from fairlead_cli.builder.recipe import load_recipes
-from fairlead_cli.lab.host import docker, machine
-from fairlead_cli.lab.host.processes import LabError
+from fairlead_cli.lab.host import docker
 from fairlead_cli.lab.lock import lock_lab
 from fairlead_cli.lab.names import Lab
 from fairlead_cli.shipped_files import ROOT
+from fairlead_wire.util.config_paths import get_state_home
 
 SCRATCH_NAME = re.compile(r"\.new-\w{8}")
 DOCKER_REPOSITORIES = (BUILD_BASE_REPOSITORY, "fairlead/lab-node*")
@@ -86,7 +87,9 @@ def delete_entries(cache: BuildCache, entries: Iterable[Path]) -> None:
                 path.rename(trash / path.name)
                 shutil.rmtree(trash)
         except OSError as error:
-            raise LabError(f"cannot delete {path}: {error.strerror}", "Run the command as the cache's owner") from error
+            raise StepError(
+                f"cannot delete {path}: {error.strerror}", "Run the command as the cache's owner"
+            ) from error
 
 
 def remove_docker_images() -> list[str]:
@@ -98,13 +101,13 @@ def remove_docker_images() -> list[str]:
 
 @contextmanager
 def lock_cache(cache: BuildCache) -> Iterator[None]:
-    """Hold the locks of the cache and of all labs. Raises LabError if a lab command or an image build is running."""
+    """Hold the locks of the cache and of all labs. Raises StepError if a lab command or an image build is running."""
 
     def refuse() -> None:
-        raise LabError("an image build is using the cache", "Wait for the build to finish, then try again")
+        raise StepError("an image build is using the cache", "Wait for the build to finish, then try again")
 
     with ExitStack() as locks:
-        for path in (machine.get_state_home() / "labs").glob(".*.lock"):
+        for path in (get_state_home() / "labs").glob(".*.lock"):
             locks.enter_context(lock_lab(Lab(path.stem.removeprefix("."))))
         locks.enter_context(lock_entry(cache, WHOLE_CACHE, refuse))
         yield

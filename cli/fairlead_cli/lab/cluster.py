@@ -5,12 +5,12 @@ from __future__ import annotations
 import json
 from typing import TYPE_CHECKING
 
+from fairlead_cli.bringup.processes import try_command
+from fairlead_cli.bringup.steps import ReportStatus
+from fairlead_cli.bringup.wait import STALL_TIMEOUT_SECONDS, wait_until
 from fairlead_cli.lab import kubectl, product_cli, settings
-from fairlead_cli.lab.host.processes import try_command
-from fairlead_cli.lab.host.wait import STALL_TIMEOUT_SECONDS, wait_until
 from fairlead_cli.lab.names import Lab
 from fairlead_cli.lab.spec import prepare_spec
-from fairlead_cli.lab.steps import ReportStatus
 
 if TYPE_CHECKING:
     from fairlead.api.v1.operations_pb2 import Operation
@@ -98,18 +98,21 @@ def enable_addons(lab: Lab, report: ReportStatus) -> str:
 
 def is_settled(lab: Lab) -> bool:
     """Return whether the cluster's latest operation is neither running nor failed."""
+    from fairlead_cli.bringup import fleet
     from fairlead_cli.lab.controller import api
 
-    return api.find_unfinished_operation(lab) is None
+    return fleet.find_unfinished_operation(api.build_target(lab)) is None
 
 
 def wait_until_settled(lab: Lab, report: ReportStatus) -> str:
     """Wait for the cluster's operation to finish. If `lab up` started the operation, resume it after a failure."""
+    from fairlead_cli.bringup import fleet
     from fairlead_cli.lab.controller import api
 
-    if operation := api.find_unfinished_operation(lab):
+    target = api.build_target(lab)
+    if operation := fleet.find_unfinished_operation(target):
         spec = prepare_spec(lab) if api.is_own_operation(lab, operation) else None
         if spec is None and operation.error:
             return f"the latest change failed, see `fairlead --context {lab.name} why`"
-        api.finish_operation(lab, operation, spec, report)
+        fleet.finish_operation(target, operation, spec, report)
     return "healthy"

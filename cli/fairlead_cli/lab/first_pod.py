@@ -2,17 +2,17 @@
 
 from __future__ import annotations
 
-from fairlead_cli.lab.host.processes import CommandResult, LabError
-from fairlead_cli.lab.host.wait import STALL_TIMEOUT_SECONDS, wait_until
+from fairlead_cli.bringup.processes import CommandResult, StepError
+from fairlead_cli.bringup.steps import ReportStatus
+from fairlead_cli.bringup.wait import STALL_TIMEOUT_SECONDS, wait_until
 from fairlead_cli.lab.names import Lab
-from fairlead_cli.lab.steps import ReportStatus
 from fairlead_cli.lab.walkthrough import Kubectl
 
 POD = "fairlead-first-pod"
 
 
 def run_pod(lab: Lab, image: str, report: ReportStatus) -> str:
-    """Run a pod from an image that the servers have, and delete it. Raises LabError if it does not become Ready."""
+    """Run a pod from an image that the servers have, and delete it. Raises StepError if it does not become Ready."""
     kubectl = Kubectl(lab)
     report("waiting for the test pod to become Ready")
     wait_until(
@@ -31,7 +31,7 @@ def run_pod(lab: Lab, image: str, report: ReportStatus) -> str:
     )
     if not ready.ok:
         advice = f"Run `kubectl describe pod {POD}` for details"
-        raise LabError(f"the test pod did not become Ready: {ready.last_message}", advice)
+        raise StepError(f"the test pod did not become Ready: {ready.last_message}", advice)
     kubectl("delete", "pod", POD, "--now", "--wait=false")
     return "ran successfully"
 

@@ -7,9 +7,9 @@ import time
 from collections.abc import Set
 from threading import Lock
 
+from fairlead_cli.bringup.processes import StepError
+from fairlead_cli.bringup.wait import STALL_TIMEOUT_SECONDS, wait_until
 from fairlead_cli.lab.host import docker
-from fairlead_cli.lab.host.processes import LabError
-from fairlead_cli.lab.host.wait import STALL_TIMEOUT_SECONDS, wait_until
 from fairlead_cli.lab.names import Lab
 
 AGENT_CONTAINER = "fairlead-agent"
@@ -116,7 +116,7 @@ def run_script(node: str, script: str) -> None:
     """Run a shell script on a server through standard input, which keeps a token out of the process's arguments."""
     result = docker.try_run("exec", "-i", node, "sh", "-e", timeout=STALL_TIMEOUT_SECONDS, stdin=script)
     if not result.ok:
-        raise LabError(
+        raise StepError(
             f"failed to start the agent on {node}: {result.last_message}", f"Run `docker logs {node}` for details"
         )
 

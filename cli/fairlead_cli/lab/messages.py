@@ -5,6 +5,7 @@ from __future__ import annotations
 import shutil
 
 from fairlead_cli import contexts, shipped_files
+from fairlead_cli.bringup.kubectl import LOCAL_KUBECTL
 from fairlead_cli.images.render import format_estimate
 from fairlead_cli.lab import kubectl, product_cli, settings
 from fairlead_cli.lab.host import machine
@@ -93,6 +94,6 @@ def format_next_commands(lab: Lab) -> list[str]:
 def _format_kubectl(lab: Lab) -> str:
     """Return what a user must type to run kubectl against the lab's cluster."""
     program = kubectl.require_kubectl(lab)
-    is_on_path = program != kubectl.LOCAL_KUBECTL and shutil.which("kubectl") == str(program)
+    is_on_path = program != LOCAL_KUBECTL and shutil.which("kubectl") == str(program)
     command = program.name if is_on_path else product_cli.shorten_path(program)
     return f"KUBECONFIG={product_cli.shorten_path(lab.kubeconfig)} {command}"

@@ -7,9 +7,9 @@ from dataclasses import dataclass
 from enum import StrEnum
 from pathlib import Path
 
+from fairlead_cli.bringup.processes import StepError
 from fairlead_cli.contexts import context_path
-from fairlead_cli.lab.host import machine
-from fairlead_cli.lab.host.processes import LabError
+from fairlead_wire.util.config_paths import get_state_home
 
 LABEL = "fairlead.lab"
 # the bridge is `fl-` plus the name, and interface names have at most 15 characters
@@ -85,26 +85,28 @@ class Lab:
 
     def __post_init__(self) -> None:
         if not NAME_PATTERN.fullmatch(self.name):
-            raise LabError(
+            raise StepError(
                 f"invalid lab name `{self.name}`",
                 "Use at most 12 lowercase letters, digits and hyphens, starting with a letter",
             )
         if not 1 <= self.servers <= MAX_SERVERS:
-            raise LabError(
+            raise StepError(
                 f"invalid number of servers: {self.servers}", f"Set --servers to a number from 1 to {MAX_SERVERS}"
             )
         if self.control_planes not in CONTROL_PLANE_COUNTS or self.control_planes > self.servers:
-            raise LabError(
+            raise StepError(
                 f"invalid number of control plane nodes: {self.control_planes} (with --servers {self.servers})",
                 "Set --control-planes to 1, 3 or 5, and --servers to at least that number",
             )
         if not 1 <= self.controllers <= MAX_CONTROLLERS:
-            raise LabError(
+            raise StepError(
                 f"invalid number of controllers: {self.controllers}",
                 f"Set --controllers to a number from 1 to {MAX_CONTROLLERS}",
             )
         if not 0 <= self.zones <= MAX_SERVERS:
-            raise LabError(f"invalid number of zones: {self.zones}", f"Set --zones to a number from 1 to {MAX_SERVERS}")
+            raise StepError(
+                f"invalid number of zones: {self.zones}", f"Set --zones to a number from 1 to {MAX_SERVERS}"
+            )
 
     def format_command(self, verb: str) -> str:
         """Return the `fairlead lab` command that a user types for this lab."""
@@ -147,7 +149,7 @@ class Lab:
     @property
     def directory(self) -> Path:
         """The directory on the host that stores this lab's state."""
-        return machine.get_state_home() / "labs" / self.name
+        return get_state_home() / "labs" / self.name
 
     @property
     def controller_data(self) -> Path:

@@ -7,8 +7,8 @@ from dataclasses import dataclass
 from ipaddress import IPv4Address, IPv4Network
 from pathlib import Path
 
+from fairlead_cli.bringup.processes import StepError
 from fairlead_cli.lab.host import docker
-from fairlead_cli.lab.host.processes import LabError
 from fairlead_cli.lab.names import Lab
 
 CANDIDATE_SUBNETS = [IPv4Network(f"172.30.{third}.0/24") for third in range(256)]
@@ -66,12 +66,12 @@ def parse_routes(table: str) -> list[IPv4Network]:
 
 
 def find_free_subnet(in_use: Iterable[IPv4Network]) -> IPv4Network:
-    """Return the first candidate subnet that overlaps no subnet in use. Raises LabError if there is none."""
+    """Return the first candidate subnet that overlaps no subnet in use. Raises StepError if there is none."""
     used = list(in_use)
     for candidate in CANDIDATE_SUBNETS:
         if not any(candidate.overlaps(other) for other in used):
             return candidate
-    raise LabError(
+    raise StepError(
         "no free subnet in 172.30.0.0/16 for the lab's network",
         "Remove a Docker network or a route that overlaps 172.30.0.0/16",
     )
@@ -102,10 +102,10 @@ def inspect_addresses(network: str) -> LabAddresses | None:
 
 
 def require_addresses(lab: Lab) -> LabAddresses:
-    """Return the addresses of the lab's network. Raises LabError if it does not exist."""
+    """Return the addresses of the lab's network. Raises StepError if it does not exist."""
     lab_addresses = find_addresses(lab)
     if lab_addresses is None:
-        raise LabError(f"Docker network {lab.network} not found", f"Run `{lab.format_command('up')}` to create it")
+        raise StepError(f"Docker network {lab.network} not found", f"Run `{lab.format_command('up')}` to create it")
     return lab_addresses
 
 
@@ -127,7 +127,7 @@ def create_network(lab: Lab, name: str, *options: str) -> LabAddresses:
         arguments = ["--subnet", str(candidate.subnet), "--gateway", str(candidate.host), "--label", lab.label]
         try:
             docker.run("network", "create", *arguments, *options, name)
-        except LabError as error:
+        except StepError as error:
             if "overlap" not in str(error):
                 raise
             in_use.append(candidate.subnet)

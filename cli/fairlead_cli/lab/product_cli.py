@@ -8,9 +8,9 @@ import sys
 from pathlib import Path
 from typing import Any
 
-from fairlead_cli.lab.host.processes import CommandResult, LabError, try_command
+from fairlead_cli.bringup.processes import CommandResult, StepError, try_command
+from fairlead_cli.bringup.steps import ReportStatus
 from fairlead_cli.lab.names import Lab
-from fairlead_cli.lab.steps import ReportStatus
 
 CALL_TIMEOUT_SECONDS = 60.0
 
@@ -18,14 +18,14 @@ CALL_TIMEOUT_SECONDS = 60.0
 def find_executable(name: str) -> Path:
     """Return the path of a Fairlead command, from the Python interpreter's directory or else from PATH.
 
-    Raises LabError if the command is not installed.
+    Raises StepError if the command is not installed.
     """
     local_path = Path(sys.executable).parent / name
     if local_path.exists():
         return local_path
     on_path = shutil.which(name)
     if on_path is None:
-        raise LabError(f"command `{name}` not found", "Reinstall Fairlead, which includes this command")
+        raise StepError(f"command `{name}` not found", "Reinstall Fairlead, which includes this command")
     return Path(on_path)
 
 
@@ -62,12 +62,12 @@ def run_fairlead(
 ) -> str:
     """Run a `fairlead` command against the lab's controller and return its output.
 
-    Raises LabError with the command's own error text, which already includes the next step.
+    Raises StepError with the command's own error text, which already includes the next step.
     """
     result = try_fairlead(lab, *arguments, timeout=timeout, on_line=on_line)
     if not result.ok:
         message = (result.errors.strip() or result.output.strip() or f"exit code {result.code}").rstrip(".")
-        raise LabError(
+        raise StepError(
             f"`fairlead {' '.join(arguments[:2])}` failed: {message}",
             f"See the controller's log in {lab.directory}/controller{'-*' if lab.controllers > 1 else ''}.log",
         )

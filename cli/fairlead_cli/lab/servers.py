@@ -12,10 +12,10 @@ from pathlib import Path
 from typing import Any
 
 from fairlead_cli import shipped_files
+from fairlead_cli.bringup.processes import StepError
+from fairlead_cli.bringup.wait import STALL_TIMEOUT_SECONDS, wait_until
 from fairlead_cli.lab import network
 from fairlead_cli.lab.host import docker, machine
-from fairlead_cli.lab.host.processes import LabError
-from fairlead_cli.lab.host.wait import STALL_TIMEOUT_SECONDS, wait_until
 from fairlead_cli.lab.names import Lab
 from fairlead_cli.lab.network import LabAddresses
 
@@ -140,13 +140,13 @@ def start_server(node: str) -> str:
 def poll_engine_version(node: str) -> str | None:
     """Return the version of a server's Docker Engine, or None while it is starting.
 
-    Raises LabError if the server has exited, because waiting longer is pointless.
+    Raises StepError if the server has exited, because waiting longer is pointless.
     """
     result = docker.run_on_node(node, f"{AWAIT_SOCKET_COMMAND}; {VERSION_COMMAND}")
     if result.ok:
         return result.output.strip()
     if not docker.is_running(node):
-        raise LabError(
+        raise StepError(
             f"server {node} exited during startup", f"Last lines of the server's log:\n{docker.read_logs(node)}"
         )
     return None

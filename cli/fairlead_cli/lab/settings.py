@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from fairlead_cli.lab.host.processes import LabError
+from fairlead_cli.bringup.processes import StepError
 from fairlead_cli.lab.names import DEFAULT_SERVERS, AddonSet, DockerVersion, ImageOrigin, Lab, SecurityProfile
 
 
@@ -19,12 +19,12 @@ def resolve_lab(
 ) -> Lab:
     """Return the lab that `up` creates, using the saved value for each setting that is not given.
 
-    Raises LabError for invalid settings, and for fewer servers or controllers than the lab already has.
+    Raises StepError for invalid settings, and for fewer servers or controllers than the lab already has.
     """
     saved_count = load_server_count(name)
     count = servers if servers is not None else saved_count or DEFAULT_SERVERS
     if saved_count is not None and 0 < count < saved_count and has_started(Lab(name)):
-        raise LabError(
+        raise StepError(
             f"lab `{name}` already has {saved_count} servers, and `fairlead lab up` cannot remove servers",
             f"Set --servers to {saved_count} or more, or remove the lab first with "
             f"`{Lab(name).format_command('down')}`",
@@ -38,17 +38,17 @@ def resolve_lab(
 
 
 def _check_controller_count(lab: Lab) -> None:
-    """Raise LabError if the lab already has a fleet that cannot change to this number of controllers."""
+    """Raise StepError if the lab already has a fleet that cannot change to this number of controllers."""
     saved_count, down = load_controller_count(lab.name), lab.format_command("down")
     if not has_fleet(lab):
         return
     if saved_count == 1 and lab.controllers > 1:
-        raise LabError(
+        raise StepError(
             f"lab `{lab.name}` has one controller with SQLite, and several controllers require PostgreSQL",
             f"Create another lab with --name, or remove this lab first with `{down}`",
         )
     if lab.controllers < saved_count:
-        raise LabError(
+        raise StepError(
             f"lab `{lab.name}` already has {saved_count} controllers, and `fairlead lab up` cannot remove controllers",
             f"Omit --controllers, or remove the lab first with `{down}`",
         )

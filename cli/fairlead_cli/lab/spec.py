@@ -44,10 +44,3 @@ def _format_addons(lab: Lab) -> str:
         addresses = network.require_addresses(lab).load_balancer_range
         return f"  addons:\n    loadBalancer: {{addresses: [{addresses}]}}\n    ingress: true\n"
     return _REDUCED_ADDONS.get(addon_set, "")
-
-
-def parse_kubernetes_minor(text: str) -> int:
-    """Return the Kubernetes minor version of a spec, such as 37 for "kubernetes: v1.37.2"."""
-    match = re.search(r"^\s*kubernetes:\s*v?1\.(\d+)", text, re.MULTILINE)
-    assert match is not None, f"{SPEC} does not specify a Kubernetes version"
-    return int(match[1])

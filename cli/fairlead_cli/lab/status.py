@@ -4,7 +4,8 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
-from fairlead_cli.lab import cluster, install, kubectl, network, servers, settings
+from fairlead_cli.bringup.kubectl import find_kubectl
+from fairlead_cli.lab import cluster, install, network, servers, settings
 from fairlead_cli.lab.controller import group, postgres, process
 from fairlead_cli.lab.controller.member import MemberState
 from fairlead_cli.lab.host import docker
@@ -42,7 +43,7 @@ def collect_status(name: str) -> list[StatusLine]:
         is_serving = group.find_leader(group.list_members(lab, addresses)) is not None and lab.context.exists()
         controller_lines = [get_postgres_status(lab), *list_controller_statuses(lab, addresses)]
     connected = install.list_connected_nodes(lab) if is_serving else set()
-    ready = cluster.list_ready_nodes(lab) if kubectl.find_kubectl() and lab.kubeconfig.exists() else set()
+    ready = cluster.list_ready_nodes(lab) if find_kubectl() and lab.kubeconfig.exists() else set()
     lines = [StatusLine("network", True, f"{lab.network}, {addresses.subnet}"), get_mirror_status(lab, addresses)]
     lines += controller_lines
     for position, node in enumerate(lab.nodes):

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
+from fairlead_cli.bringup.processes import CommandResult, StepError, try_command
+from fairlead_cli.bringup.steps import ReportStatus
+from fairlead_cli.bringup.wait import wait_until
 from fairlead_cli.lab import kubectl
-from fairlead_cli.lab.host.processes import CommandResult, LabError, try_command
-from fairlead_cli.lab.host.wait import wait_until
 from fairlead_cli.lab.names import Lab
-from fairlead_cli.lab.steps import ReportStatus
 from fairlead_cli.shipped_files import POD as POD_FILE
 
 POD = "nginx-test"
@@ -46,10 +46,10 @@ class Kubectl:
         return try_command(command, timeout=timeout, stdin=stdin, env={"KUBECONFIG": str(self.lab.kubeconfig)})
 
     def __call__(self, *arguments: str, timeout: float = CALL_TIMEOUT_SECONDS, stdin: str | None = None) -> str:
-        """Run kubectl and return its output. Raises LabError if it fails."""
+        """Run kubectl and return its output. Raises StepError if it fails."""
         result = self.try_run(*arguments, timeout=timeout, stdin=stdin)
         if not result.ok:
-            raise LabError(
+            raise StepError(
                 f"`kubectl {' '.join(arguments[:3])}` failed: {result.last_message}",
                 f"Run `kubectl describe pod {POD}` for details, or `{self.lab.format_command('walk')}` to retry",
             )
@@ -59,7 +59,7 @@ class Kubectl:
 def run_walkthrough(lab: Lab, report: ReportStatus) -> str:
     """Create an nginx pod, wait for it, change its configuration from inside, verify the change, and delete the pod.
 
-    Raises LabError at the first step that does not behave as a user would expect.
+    Raises StepError at the first step that does not behave as a user would expect.
     """
     client = Kubectl(lab)
     client("delete", "pod", POD, "--ignore-not-found", "--timeout=60s", timeout=70)
@@ -86,27 +86,27 @@ def wait_for_service_account(client: Kubectl) -> None:
 
 
 def wait_until_running(client: Kubectl) -> None:
-    """Wait until the pod is Ready and Running. Raises LabError with its last event if it does not become Ready."""
+    """Wait until the pod is Ready and Running. Raises StepError with its last event if it does not become Ready."""
     arguments = ("wait", "--for=condition=Ready", f"pod/{POD}", f"--timeout={RUNNING_TIMEOUT_SECONDS}s")
     if not client.try_run(*arguments, timeout=RUNNING_TIMEOUT_SECONDS + 5).ok:
         field = f"involvedObject.name={POD}"
         events = client.try_run("get", "events", f"--field-selector={field}", "--sort-by=.lastTimestamp")
-        raise LabError(
+        raise StepError(
             f"pod {POD} did not become Ready: {events.last_message}", f"Run `kubectl describe pod {POD}` for details"
         )
     columns = client("get", "pods", POD, "--no-headers").split()
     if columns[1:3] != ["1/1", "Running"]:
-        raise LabError(
+        raise StepError(
             f"pod {POD} is {' '.join(columns[1:3])}, expected 1/1 Running",
             f"Run `kubectl describe pod {POD}` for details",
         )
 
 
 def check_responses(lab: Lab, output: str) -> None:
-    """Raise LabError unless the output has both nginx's welcome page and the edited response."""
+    """Raise StepError unless the output has both nginx's welcome page and the edited response."""
     for expected in (WELCOME_TEXT, EDITED_TEXT):
         if expected not in output:
-            raise LabError(
+            raise StepError(
                 f"the response from nginx in the test pod does not contain {expected!r}",
                 f"Run `{lab.format_command('walk')}` to retry",
             )

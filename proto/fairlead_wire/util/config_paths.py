@@ -25,3 +25,8 @@ def find_config_file(relative_path: str, directories: Sequence[Path]) -> Path:
     """Return the file in the first directory that has it, or else the path at which to create it."""
     candidates = [directory / relative_path for directory in directories]
     return next(filter(os.path.exists, candidates), candidates[0])
+
+
+def get_state_home() -> Path:
+    """Return Fairlead's state directory according to the XDG Base Directory Specification."""
+    return Path(os.environ.get("XDG_STATE_HOME") or Path.home() / ".local" / "state") / "fairlead"

@@ -10,9 +10,9 @@ from functools import partial
 
 import pytest
 
+from fairlead_cli.bringup.wait import wait_until
 from fairlead_cli.lab import install
 from fairlead_cli.lab.host import docker
-from fairlead_cli.lab.host.wait import wait_until
 from fairlead_cli.lab.walkthrough import wait_for_service_account
 from fairlead_testing.lab.bare_servers import BareServers
 

@@ -7,7 +7,7 @@ from functools import partial
 
 import pytest
 
-from fairlead_cli.lab.host.wait import wait_until
+from fairlead_cli.bringup.wait import wait_until
 from fairlead_cli.lab.names import DockerVersion
 from fairlead_testing.lab.bare_servers import BOOT_TIMEOUT_SECONDS, BareServers, HostCondition, run_bare_servers
 

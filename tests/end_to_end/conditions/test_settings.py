@@ -13,8 +13,8 @@ from http.client import HTTPSConnection
 
 import yaml
 
+from fairlead_cli.bringup.wait import wait_until
 from fairlead_cli.lab import network
-from fairlead_cli.lab.host.wait import wait_until
 from fairlead_cli.lab.walkthrough import wait_for_service_account
 from fairlead_testing.lab.bare_servers import HTTP_GET_SCRIPT, NGINX_GREETING, BareServers
 

@@ -12,8 +12,8 @@ from dataclasses import dataclass
 
 import pytest
 
+from fairlead_cli.bringup.wait import wait_until
 from fairlead_cli.lab import network
-from fairlead_cli.lab.host.wait import wait_until
 from fairlead_controller.plan import paths, ports
 from fairlead_testing.lab.bare_servers import BareServers, run_bare_servers
 from fairlead_testing.lab.busy_client import TIMEOUT_SECONDS

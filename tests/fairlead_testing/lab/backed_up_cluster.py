@@ -8,7 +8,7 @@ from contextlib import contextmanager
 from dataclasses import dataclass
 from typing import Any
 
-from fairlead_cli.lab.host.wait import wait_until
+from fairlead_cli.bringup.wait import wait_until
 from fairlead_testing.lab.bare_servers import APPLY_TIMEOUT_SECONDS, BareServers, run_bare_servers
 from fairlead_testing.lab.busy_cluster import apply_control_plane, list_voting_members, wait_until_ready
 

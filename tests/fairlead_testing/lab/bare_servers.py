@@ -16,15 +16,15 @@ from typing import Any
 
 from rich.console import Console
 
+from fairlead_cli.bringup.processes import CommandResult
+from fairlead_cli.bringup.progress import create_display
+from fairlead_cli.bringup.steps import run_steps
+from fairlead_cli.bringup.wait import wait_until
 from fairlead_cli.lab import bringup, down, install, network, product_cli, servers, settings
 from fairlead_cli.lab.host import docker
-from fairlead_cli.lab.host.processes import CommandResult
-from fairlead_cli.lab.host.wait import wait_until
 from fairlead_cli.lab.images.image_source import ImageSource
 from fairlead_cli.lab.names import AddonSet, DockerVersion, Lab
-from fairlead_cli.lab.progress import create_display
 from fairlead_cli.lab.spec import prepare_spec
-from fairlead_cli.lab.steps import run_steps
 from fairlead_cli.lab.walkthrough import Kubectl, wait_for_service_account
 from fairlead_testing.lab.workloads import extend_spec
 

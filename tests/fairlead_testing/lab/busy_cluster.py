@@ -12,8 +12,8 @@ from typing import Any, Self
 
 import yaml
 
-from fairlead_cli.lab.host.processes import CommandResult
-from fairlead_cli.lab.host.wait import wait_until
+from fairlead_cli.bringup.processes import CommandResult
+from fairlead_cli.bringup.wait import wait_until
 from fairlead_cli.lab.spec import prepare_spec
 from fairlead_testing.lab import busy_client
 from fairlead_testing.lab.bare_servers import APPLY_TIMEOUT_SECONDS, BareServers

@@ -13,9 +13,9 @@ from functools import partial
 from pathlib import Path
 from typing import Any
 
+from fairlead_cli.bringup.wait import wait_until
 from fairlead_cli.builder.builder import ImageBuilder
 from fairlead_cli.lab import network
-from fairlead_cli.lab.host.wait import wait_until
 from fairlead_testing.lab.bare_servers import BareServers
 from fairlead_testing.lab.data_disks import ensure_docker29_disk, ensure_image_disk
 from fairlead_testing.lab.debian_disk import DEBIAN_SERVERS

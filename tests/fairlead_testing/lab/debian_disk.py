@@ -7,11 +7,11 @@ import shutil
 from dataclasses import dataclass
 from pathlib import Path
 
+from fairlead_cli.bringup.processes import run_checked
 from fairlead_cli.builder import debian_base
 from fairlead_cli.builder.builder import ImageBuilder
 from fairlead_cli.builder.cache import compute_key
 from fairlead_cli.lab.host import engine
-from fairlead_cli.lab.host.processes import run_checked
 
 SIZE = "12G"  # the file is sparse
 BUILD_TIMEOUT_SECONDS = 1200.0

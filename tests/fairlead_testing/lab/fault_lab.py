@@ -10,11 +10,11 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from typing import Any
 
+from fairlead_cli.bringup.processes import CommandResult
+from fairlead_cli.bringup.wait import T, wait_until
 from fairlead_cli.lab import network, product_cli
 from fairlead_cli.lab.controller import process as controller_process
 from fairlead_cli.lab.host import docker
-from fairlead_cli.lab.host.processes import CommandResult
-from fairlead_cli.lab.host.wait import T, wait_until
 from fairlead_cli.lab.names import Lab
 from fairlead_cli.lab.walkthrough import Kubectl
 from fairlead_testing.lab.workloads import extend_spec

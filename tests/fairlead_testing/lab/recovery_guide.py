@@ -9,8 +9,8 @@ from collections.abc import Sequence
 from concurrent.futures import ThreadPoolExecutor
 from textwrap import dedent
 
+from fairlead_cli.bringup.processes import CommandResult
 from fairlead_cli.lab.host import docker
-from fairlead_cli.lab.host.processes import CommandResult
 from fairlead_testing.doc_pages import ROOT
 
 RESTORE, LOST_QUORUM = "Restore etcd from a snapshot", "Recover from quorum loss"

@@ -9,10 +9,10 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
+from fairlead_cli.bringup.processes import start_detached
 from fairlead_cli.lab import install, network, product_cli, settings
 from fairlead_cli.lab.controller import process
 from fairlead_cli.lab.host import docker
-from fairlead_cli.lab.host.processes import start_detached
 from fairlead_cli.lab.images.image_source import ImageSource
 from fairlead_cli.lab.names import AddonSet, Lab
 from fairlead_cli.lab.spec import prepare_spec

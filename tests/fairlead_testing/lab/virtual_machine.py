@@ -18,9 +18,9 @@ from ipaddress import IPv4Interface
 from pathlib import Path
 from typing import Any
 
+from fairlead_cli.bringup.processes import StepError, read_log_tail, run_checked
+from fairlead_cli.bringup.wait import wait_until
 from fairlead_cli.lab import network
-from fairlead_cli.lab.host.processes import LabError, read_log_tail, run_checked
-from fairlead_cli.lab.host.wait import wait_until
 from fairlead_cli.lab.names import Lab
 from fairlead_testing.lab.debian_disk import CLOUD_INIT, IGNITION, DiskImage, GuestSystem, ensure_debian_disk
 
@@ -73,7 +73,7 @@ class VirtualMachine:
     def reboot(self) -> None:
         """Reboot the machine and wait until it is up."""
         before = self.shell("cat /proc/sys/kernel/random/boot_id").strip()
-        with suppress(OSError, ValueError, LabError):  # it can go down before it responds
+        with suppress(OSError, ValueError, StepError):  # it can go down before it responds
             self.attempt("systemctl reboot")
         self.wait_for_boot(after=before)
 
@@ -82,7 +82,7 @@ class VirtualMachine:
 
         def is_responding() -> bool:
             assert "Kernel panic" not in self.console, self.console
-            with suppress(OSError, ValueError, LabError):
+            with suppress(OSError, ValueError, StepError):
                 return self.attempt("true")[0] == 0
             return False
 
@@ -99,7 +99,7 @@ class VirtualMachine:
 
         def get_new_boot_id() -> str | None:
             assert "Kernel panic" not in self.console, self.console
-            with suppress(OSError, ValueError, LabError):
+            with suppress(OSError, ValueError, StepError):
                 code, state, _ = self.attempt(
                     "systemctl is-system-running --wait || true; cat /proc/sys/kernel/random/boot_id"
                 )
@@ -128,7 +128,7 @@ class VirtualMachine:
                     pass
                 response = json.loads(responses.readline())
         if "error" in response:
-            raise LabError(f"the guest agent rejected {command}: {response['error']['desc']}", "")
+            raise StepError(f"the guest agent rejected {command}: {response['error']['desc']}", "")
         return response["return"]
 
 

@@ -10,8 +10,8 @@ from pathlib import Path
 
 import yaml
 
+from fairlead_cli.bringup.wait import wait_until
 from fairlead_cli.lab import product_cli
-from fairlead_cli.lab.host.wait import wait_until
 from fairlead_cli.lab.names import Lab
 from fairlead_cli.lab.spec import prepare_spec
 from fairlead_cli.lab.walkthrough import Kubectl

@@ -11,12 +11,12 @@ from typing import IO
 import pytest
 
 from fairlead_cli import main
+from fairlead_cli.bringup.wait import wait_until
 from fairlead_cli.bundle import docker_archive, load
 from fairlead_cli.bundle.reader import open_bundle, select_images
 from fairlead_cli.images import archive
 from fairlead_cli.images.engine import EngineImages
 from fairlead_cli.images.errors import ImageError
-from fairlead_cli.lab.host.wait import wait_until
 from fairlead_testing.images import small_bundle
 from fairlead_wire.errors import Missing
 from fairlead_wire.images.build_tags import add_build_tag

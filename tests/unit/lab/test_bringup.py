@@ -8,18 +8,18 @@ from pathlib import Path
 import pytest
 from rich.console import Console
 
+from fairlead_cli.bringup.progress import StepLineDisplay, StepTableDisplay, build_summary_table, create_display
+from fairlead_cli.bringup.steps import SetupStep, StepOutcome
+from fairlead_cli.bringup.wait import wait_until
 from fairlead_cli.images.progress import BuildProgress
 from fairlead_cli.lab import bringup, cluster
 from fairlead_cli.lab.bringup import build_steps
-from fairlead_cli.lab.host.wait import wait_until
 from fairlead_cli.lab.images.image_source import format_build_progress
 from fairlead_cli.lab.names import Lab
-from fairlead_cli.lab.progress import StepLineDisplay, StepTableDisplay, build_summary_table, create_display
-from fairlead_cli.lab.steps import LabStep, StepOutcome
 
 
-def make_step(title: str = "Server lab-1") -> LabStep:
-    return LabStep(title, title, lambda: None, lambda say: "")
+def make_step(title: str = "Server lab-1") -> SetupStep:
+    return SetupStep(title, title, lambda: None, lambda say: "")
 
 
 def make_console(terminal: bool = False) -> tuple[Console, StringIO]:

@@ -11,12 +11,12 @@ import yaml
 
 from fairlead.api.v1.operations_pb2 import Operation, Step
 from fairlead_cli import shipped_files
+from fairlead_cli.bringup.kubectl import parse_kubernetes_minor, parse_minor_version
+from fairlead_cli.bringup.processes import StepError
 from fairlead_cli.lab import cluster, walkthrough
 from fairlead_cli.lab.cluster import parse_ready_nodes
-from fairlead_cli.lab.host.processes import LabError
-from fairlead_cli.lab.kubectl import parse_minor_version
 from fairlead_cli.lab.names import Lab
-from fairlead_cli.lab.spec import parse_kubernetes_minor, prepare_spec
+from fairlead_cli.lab.spec import prepare_spec
 
 UPSTREAM_NGINX_CONFIG = """\
 server {
@@ -115,7 +115,7 @@ def test_walkthrough_edits_shipped_and_upstream_nginx_config(tmp_path: Path, our
 
 def test_walkthrough_fails_when_edit_is_not_served() -> None:
     walkthrough.check_responses(Lab(), "<h1>Welcome to nginx!</h1>\nedited by hand\n")
-    with pytest.raises(LabError, match="edited by hand"):
+    with pytest.raises(StepError, match="edited by hand"):
         walkthrough.check_responses(Lab(), "<h1>Welcome to nginx!</h1>")
 
 

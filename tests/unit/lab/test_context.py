@@ -6,9 +6,9 @@ from pathlib import Path
 
 import pytest
 
+from fairlead_cli.bringup.processes import StepError
 from fairlead_cli.lab.controller.process import claim_context
 from fairlead_cli.lab.down import remove_context
-from fairlead_cli.lab.host.processes import LabError
 from fairlead_cli.lab.names import Lab
 
 LAB = Lab("prod")
@@ -23,7 +23,7 @@ def _alone(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
 
 def test_the_context_of_another_fleet_is_neither_overwritten_nor_removed() -> None:
     LAB.context.write_text("the admin's key")
-    with pytest.raises(LabError, match="`prod` already exists") as caught:
+    with pytest.raises(StepError, match="`prod` already exists") as caught:
         claim_context(LAB)
     assert "--name" in caught.value.next_step
     assert not remove_context(LAB)

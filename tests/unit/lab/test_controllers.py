@@ -11,13 +11,13 @@ from pathlib import Path
 
 import pytest
 
+from fairlead_cli.bringup.processes import StepError
+from fairlead_cli.bringup.wait import wait_until
 from fairlead_cli.lab import bringup, network, product_cli, settings, status
 from fairlead_cli.lab.controller import group, postgres
 from fairlead_cli.lab.controller.failover import Failover, Fault
 from fairlead_cli.lab.controller.member import Member
 from fairlead_cli.lab.host import process_table
-from fairlead_cli.lab.host.processes import LabError
-from fairlead_cli.lab.host.wait import wait_until
 from fairlead_cli.lab.names import Lab
 from fairlead_cli.lab.network import LabAddresses
 
@@ -73,7 +73,7 @@ def test_only_a_lab_with_several_controllers_starts_postgres() -> None:
 
 @pytest.mark.parametrize("count", [0, 4])
 def test_invalid_number_of_controllers_is_rejected(count: int) -> None:
-    with pytest.raises(LabError, match="--controllers"):
+    with pytest.raises(StepError, match="--controllers"):
         settings.resolve_lab("lab", controllers=count)
 
 
@@ -87,7 +87,7 @@ def test_number_of_controllers_is_remembered_and_can_grow() -> None:
 @pytest.mark.parametrize(("before", "after"), [(1, 2), (2, 1), (3, 2)])
 def test_existing_fleet_keeps_its_database_and_controllers(before: int, after: int) -> None:
     create_fleet(before)
-    with pytest.raises(LabError, match="fairlead lab down --name spare"):
+    with pytest.raises(StepError, match="fairlead lab down --name spare"):
         settings.resolve_lab(LAB.name, controllers=after)
 
 
@@ -104,14 +104,14 @@ def test_missing_prerequisites_have_a_next_step(tmp_path: Path, monkeypatch: pyt
     monkeypatch.setattr(importlib.util, "find_spec", lambda name: None)
     for programs, expected in ((None, "initdb"), (tmp_path, "pip install")):
         monkeypatch.setattr(postgres, "find_programs", lambda programs=programs: programs)
-        with pytest.raises(LabError) as caught:
+        with pytest.raises(StepError) as caught:
             postgres.require_programs()
         assert expected in caught.value.next_step
 
 
 @pytest.mark.parametrize(("lab", "expected"), [(Lab("spare"), "--controllers 2"), (LAB, "lab up --name spare")])
 def test_failover_requires_a_leader_and_a_standby(lab: Lab, expected: str) -> None:
-    with pytest.raises(LabError) as caught:
+    with pytest.raises(StepError) as caught:
         Failover(lab, Fault.KILL)
     assert expected in caught.value.next_step
 

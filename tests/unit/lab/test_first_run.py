@@ -10,12 +10,13 @@ from typing import Any
 import pytest
 import yaml
 
+from fairlead_cli.bringup.processes import StepError
+from fairlead_cli.bringup.steps import SetupStep, list_startable_steps
 from fairlead_cli.builder.builder import ImageBuilder
 from fairlead_cli.builder.estimate import BuildCost
 from fairlead_cli.images.progress import BuildProgress
 from fairlead_cli.lab import bringup, cluster, messages, network, settings
 from fairlead_cli.lab.controller import api
-from fairlead_cli.lab.host.processes import LabError
 from fairlead_cli.lab.images.image_source import COMPONENTS, OPTIONAL_IMAGES, ImageSource, format_build_progress
 from fairlead_cli.lab.images.preparation import BuildEstimate, choose_quick_addons, prepare_images
 from fairlead_cli.lab.images.selection import ADDON_SET_IMAGES, ImageSelection, select_images
@@ -23,7 +24,6 @@ from fairlead_cli.lab.lock import lock_lab
 from fairlead_cli.lab.names import AddonSet, ImageOrigin, Lab
 from fairlead_cli.lab.network import LabAddresses
 from fairlead_cli.lab.spec import prepare_spec
-from fairlead_cli.lab.steps import LabStep, list_startable_steps
 from fairlead_cli.main import main
 from fairlead_controller.model.addons import DEFAULT_ADDONS
 from fairlead_controller.plan.desired.addons.registry import ADDONS
@@ -38,7 +38,7 @@ def _empty_machine(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(network, "require_addresses", lambda lab: LabAddresses(IPv4Network("172.30.0.0/24")))
 
 
-def list_startable_without(steps: Sequence[LabStep], *unfinished: str) -> set[str]:
+def list_startable_without(steps: Sequence[SetupStep], *unfinished: str) -> set[str]:
     """Return the names of all steps that start while the given steps never finish."""
     started: set[str] = set()
     while startable := list_startable_steps(steps, started, started - set(unfinished)):
@@ -114,17 +114,17 @@ def test_interrupted_first_run_resumes_and_never_disables_addons(monkeypatch: py
 
     def apply_and_interrupt(lab: Lab, spec: Path, *_: Any) -> None:
         applied.append(list_enabled_addons(spec))
-        raise LabError("interrupted", "")
+        raise StepError("interrupted", "")
 
     monkeypatch.setattr(cluster, "is_ready", lambda lab: True)
     monkeypatch.setattr(api, "apply_spec", apply_and_interrupt)
     settings.save_addons(LAB, AddonSet.ALL)
     settings.save_addons_deferred(LAB, True)
     LAB.controller_data.mkdir()
-    with pytest.raises(LabError):
+    with pytest.raises(StepError):
         bringup.create_cluster(LAB, print)
     assert settings.can_defer_addons(LAB)
-    with pytest.raises(LabError):
+    with pytest.raises(StepError):
         cluster.enable_addons(LAB, print)
     assert not settings.can_defer_addons(LAB)
     assert bringup.check_cluster(LAB) is None

@@ -8,12 +8,12 @@ from ipaddress import IPv4Address
 
 import pytest
 
+from fairlead_cli.bringup.processes import StepError
 from fairlead_cli.builder.estimate import BuildCost
 from fairlead_cli.images.engine import DEFAULT_HOST, EngineImages
 from fairlead_cli.lab import servers, settings
 from fairlead_cli.lab.controller import process
 from fairlead_cli.lab.host import engine, machine
-from fairlead_cli.lab.host.processes import LabError
 from fairlead_cli.lab.names import Lab
 from fairlead_cli.lab.preflight import inspection
 from fairlead_cli.lab.preflight.checks import GB, DiskDemand, HostCheck, HostFacts, list_problems
@@ -115,7 +115,7 @@ def test_modules_can_be_compressed_or_built_in(tmp_path):
 def test_unsuitable_engine_is_named(monkeypatch, info, cause):
     monkeypatch.setattr(engine, "get_version", lambda: "28.0.0")
     monkeypatch.setattr(engine, "read_info", lambda: info)
-    with pytest.raises(LabError, match=cause):
+    with pytest.raises(StepError, match=cause):
         engine.find_engine()
 
 

@@ -7,8 +7,8 @@ from pathlib import Path
 
 import pytest
 
+from fairlead_cli.bringup.processes import CommandResult
 from fairlead_cli.builder.builder import BuiltImage
-from fairlead_cli.lab.host.processes import CommandResult
 from fairlead_cli.lab.images.image_source import filter_missing
 
 CONFIG_DIGEST, MANIFEST_DIGEST = "sha256:c", "sha256:m"

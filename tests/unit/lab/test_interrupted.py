@@ -13,11 +13,11 @@ from pathlib import Path
 import pytest
 
 from fairlead_cli import contexts
+from fairlead_cli.bringup.processes import StepError
 from fairlead_cli.builder.builder import BuiltImage, ImageBuilder
 from fairlead_cli.images import archive
-from fairlead_cli.lab import bringup, first_pod, kubectl, network, product_cli, walkthrough
+from fairlead_cli.lab import bringup, first_pod, network, product_cli, walkthrough
 from fairlead_cli.lab.controller import process
-from fairlead_cli.lab.host.processes import LabError
 from fairlead_cli.lab.images import image_source
 from fairlead_cli.lab.names import Lab
 from fairlead_cli.lab.network import LabAddresses
@@ -127,7 +127,7 @@ def broken(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("PATH", str(tmp_path / "bin"))
     monkeypatch.setattr("fairlead_cli.lab.host.machine.find_program", shutil.which)
     monkeypatch.setattr(product_cli, "find_executable", lambda name: tmp_path / "bin" / name)
-    monkeypatch.setattr(kubectl, "LOCAL_KUBECTL", tmp_path / "bin" / "kubectl")
+    monkeypatch.setattr("fairlead_cli.bringup.kubectl.LOCAL_KUBECTL", tmp_path / "bin" / "kubectl")
 
 
 def assert_safe_advice(error: FairleadError) -> None:
@@ -157,7 +157,7 @@ def test_every_step_failure_names_this_lab(tmp_path: Path, monkeypatch: pytest.M
 
 @pytest.mark.usefixtures("broken")
 def test_failed_init_reports_cause_and_next_step() -> None:
-    with pytest.raises(LabError, match="failed: Error: it is broken") as caught:
+    with pytest.raises(StepError, match="failed: Error: it is broken") as caught:
         process.initialize_fleet(LAB, ADDRESSES)
     assert "`fairlead lab up --name spare`" in caught.value.next_step
 
@@ -165,7 +165,7 @@ def test_failed_init_reports_cause_and_next_step() -> None:
 @pytest.mark.usefixtures("broken")
 def test_walkthrough_errors_name_this_lab() -> None:
     for failing in (lambda: walkthrough.check_responses(LAB, ""), lambda: walkthrough.Kubectl(LAB)("get", "pods")):
-        with pytest.raises(LabError) as caught:
+        with pytest.raises(StepError) as caught:
             failing()
         assert_safe_advice(caught.value)
         assert "fairlead lab walk --name spare" in caught.value.next_step

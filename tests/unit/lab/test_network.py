@@ -8,7 +8,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from fairlead_cli.lab.host.processes import LabError
+from fairlead_cli.bringup.processes import StepError
 from fairlead_cli.lab.network import LabAddresses, find_free_subnet, parse_routes
 
 ROUTE_TABLE = """\
@@ -36,7 +36,7 @@ def test_chosen_subnet_overlaps_no_existing_one(taken: list[IPv4Network]) -> Non
 
 
 def test_no_free_subnet_error_includes_remedy() -> None:
-    with pytest.raises(LabError, match="Remove a Docker network"):
+    with pytest.raises(StepError, match="Remove a Docker network"):
         find_free_subnet([IPv4Network("172.16.0.0/12")])
 
 

@@ -7,9 +7,9 @@ from pathlib import Path
 
 import pytest
 
+from fairlead_cli.bringup.processes import StepError, read_log_tail, run_checked, try_command
+from fairlead_cli.bringup.wait import wait_until
 from fairlead_cli.lab.host.machine import CAP_SYS_RESOURCE, has_capability
-from fairlead_cli.lab.host.processes import LabError, read_log_tail, run_checked, try_command
-from fairlead_cli.lab.host.wait import wait_until
 
 
 def test_stdin_text_is_passed_to_program() -> None:
@@ -38,7 +38,7 @@ def test_program_is_killed_at_timeout() -> None:
 
 
 def test_failure_reports_last_error_line_and_advice() -> None:
-    with pytest.raises(LabError) as caught:
+    with pytest.raises(StepError) as caught:
         run_checked(["sh", "-c", "echo first >&2; echo the disk is full >&2; exit 3"], timeout=10, advice="Add space")
     assert str(caught.value).endswith("failed: the disk is full. Add space.")
 
@@ -53,7 +53,7 @@ def test_wait_returns_once_condition_holds() -> None:
 
 def test_wait_timeout_names_condition_and_advice() -> None:
     times = iter(range(100))
-    with pytest.raises(LabError, match=r"5 s .*etcd is up\. Check the log\."):
+    with pytest.raises(StepError, match=r"5 s .*etcd is up\. Check the log\."):
         wait_until(
             lambda: None,
             description="etcd is up",

@@ -6,7 +6,7 @@ from ipaddress import IPv4Address
 
 import pytest
 
-from fairlead_cli.lab.host.processes import LabError
+from fairlead_cli.bringup.processes import StepError
 from fairlead_cli.lab.names import Lab
 from fairlead_cli.lab.servers import build_create_arguments, build_daemon_config, parse_nameservers
 
@@ -43,11 +43,11 @@ def test_server_has_lab_label_and_own_volumes() -> None:
 
 @pytest.mark.parametrize("name", ["", "Lab", "-lab", "a-name-too-long-for-it", "lab_1", "../lab"])
 def test_invalid_lab_name_is_rejected(name: str) -> None:
-    with pytest.raises(LabError, match="lab name"):
+    with pytest.raises(StepError, match="lab name"):
         Lab(name)
 
 
 @pytest.mark.parametrize("servers", [0, -1, 21])
 def test_invalid_server_count_is_rejected(servers: int) -> None:
-    with pytest.raises(LabError, match="--servers"):
+    with pytest.raises(StepError, match="--servers"):
         Lab("lab", servers)

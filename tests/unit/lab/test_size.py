@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from fairlead_cli.lab.host.processes import LabError
+from fairlead_cli.bringup.processes import StepError
 from fairlead_cli.lab.names import DockerVersion, Lab
 from fairlead_cli.lab.settings import load_server_count, resolve_lab, save_settings
 from fairlead_cli.lab.spec import prepare_spec
@@ -33,20 +33,20 @@ def test_lab_size_is_remembered_and_can_grow() -> None:
 def test_lab_cannot_shrink() -> None:
     save_settings(Lab("lab", 3))
     Lab().controller_data.mkdir()
-    with pytest.raises(LabError, match="has 3 servers"):
+    with pytest.raises(StepError, match="has 3 servers"):
         resolve_lab("lab", 2, 1)
 
 
 @pytest.mark.parametrize(("servers", "control_planes"), [(3, 0), (3, 2), (3, 5)])
 def test_invalid_control_plane_count_is_rejected(servers: int, control_planes: int) -> None:
-    with pytest.raises(LabError, match="--control-planes"):
+    with pytest.raises(StepError, match="--control-planes"):
         resolve_lab("lab", servers, control_planes)
 
 
 def test_shrinking_below_control_plane_count_reports_existing_size() -> None:
     save_settings(resolve_lab("lab", 3, 3))
     Lab().controller_data.mkdir()
-    with pytest.raises(LabError, match="has 3 servers"):
+    with pytest.raises(StepError, match="has 3 servers"):
         resolve_lab("lab", 2)
 
 
@@ -78,7 +78,7 @@ def test_each_server_has_a_zone_of_its_own() -> None:
 def test_servers_are_assigned_to_zones_round_robin() -> None:
     lab = Lab("lab", 5, zones=2)
     assert [lab.get_node_labels(node)["zone"] for node in lab.nodes] == ["a", "b", "a", "b", "a"]
-    with pytest.raises(LabError, match=r"zones: 21.*1 to 20"):
+    with pytest.raises(StepError, match=r"zones: 21.*1 to 20"):
         Lab("lab", 5, zones=21)
 
 

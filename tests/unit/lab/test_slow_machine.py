@@ -8,8 +8,8 @@ import pytest
 
 from fairlead.api.v1 import operations_pb2
 from fairlead.api.v1.operations_pb2 import Operation, Step
+from fairlead_cli.bringup import fleet
 from fairlead_cli.lab import cluster
-from fairlead_cli.lab.controller import api
 from fairlead_cli.lab.names import Lab
 from fairlead_wire.errors import FairleadError
 
@@ -26,7 +26,7 @@ def build_failed(healthy):
     ("recorded", "later", "unused"),
     [
         ("own", [*map(build_failed, (2, 3, 3, 3, 4, 5)), SUCCEEDED], []),
-        ("own", [*[build_failed(2)] * api.MAX_RETRIES, SUCCEEDED], [SUCCEEDED]),
+        ("own", [*[build_failed(2)] * fleet.MAX_RETRIES, SUCCEEDED], [SUCCEEDED]),
         ("earlier", [SUCCEEDED], [SUCCEEDED]),
     ],
     ids=["progress", "no progress", "a user's apply"],
@@ -36,9 +36,9 @@ def test_spec_is_applied_again_only_after_progress(tmp_path, monkeypatch, record
     lab, results = Lab(), iter(later)
     lab.directory.mkdir(parents=True)
     lab.operation_file.write_text(recorded)
-    monkeypatch.setattr(api, "find_unfinished_operation", lambda lab: build_failed(2))
-    monkeypatch.setattr(api, "watch_operation", lambda lab, operation, *_: operation)
-    monkeypatch.setattr(api, "submit_spec", lambda lab, spec: next(results))
+    monkeypatch.setattr(fleet, "find_unfinished_operation", lambda lab: build_failed(2))
+    monkeypatch.setattr(fleet, "watch_operation", lambda lab, operation, *_: operation)
+    monkeypatch.setattr(fleet, "submit_spec", lambda lab, spec: next(results))
     with pytest.raises(FairleadError) if unused and recorded == "own" else nullcontext():
         assert (cluster.wait_until_settled(lab, print) == "healthy") is (recorded == "own")
     assert list(results) == unused

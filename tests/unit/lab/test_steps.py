@@ -8,9 +8,9 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from fairlead_cli.lab.host.processes import LabError
-from fairlead_cli.lab.host.wait import wait_until
-from fairlead_cli.lab.steps import LabStep, ReportStatus, StepOutcome, run_steps
+from fairlead_cli.bringup.processes import StepError
+from fairlead_cli.bringup.steps import ReportStatus, SetupStep, StepOutcome, run_steps
+from fairlead_cli.bringup.wait import wait_until
 
 
 class RecordingDisplay:
@@ -19,28 +19,28 @@ class RecordingDisplay:
     def __init__(self) -> None:
         self.events: list[str] = []
 
-    def on_start(self, step: LabStep) -> None:
+    def on_start(self, step: SetupStep) -> None:
         self.events.append(f"{step.name} started")
 
-    def on_status(self, step: LabStep, text: str) -> None:
+    def on_status(self, step: SetupStep, text: str) -> None:
         self.events.append(f"{step.name} reported {text}")
 
     def on_success(self, outcome: StepOutcome) -> None:
         self.events.append(f"{outcome.step.name} ended")
 
-    def on_failure(self, step: LabStep) -> None:
+    def on_failure(self, step: SetupStep) -> None:
         self.events.append(f"{step.name} failed")
 
 
-def make_step(name: str, *after: str, done: str | None = None) -> LabStep:
-    return LabStep(name, name.title(), lambda: done, lambda say: f"{name} made", after)
+def make_step(name: str, *after: str, done: str | None = None) -> SetupStep:
+    return SetupStep(name, name.title(), lambda: done, lambda say: f"{name} made", after)
 
 
 def test_a_step_that_is_done_already_does_nothing() -> None:
     def act(say: ReportStatus) -> str:
         raise AssertionError("it was done")
 
-    [outcome] = run_steps([LabStep("network", "Network", lambda: "172.30.0.0/24", act)], RecordingDisplay())
+    [outcome] = run_steps([SetupStep("network", "Network", lambda: "172.30.0.0/24", act)], RecordingDisplay())
     assert (outcome.result, outcome.skipped) == ("172.30.0.0/24", True)
 
 
@@ -50,7 +50,7 @@ def test_step_reports_progress() -> None:
         return "all"
 
     display = RecordingDisplay()
-    run_steps([LabStep("images", "Images", lambda: None, act)], display)
+    run_steps([SetupStep("images", "Images", lambda: None, act)], display)
     assert display.events == ["images started", "images reported half-way", "images ended"]
 
 
@@ -73,7 +73,7 @@ def test_independent_steps_run_concurrently() -> None:
         return "met"
 
     outcomes = run_steps(
-        [LabStep(name, name, lambda: None, act) for name in ("server", "registry")], RecordingDisplay()
+        [SetupStep(name, name, lambda: None, act) for name in ("server", "registry")], RecordingDisplay()
     )
     assert [outcome.result for outcome in outcomes] == ["met", "met"]
 
@@ -83,7 +83,7 @@ def test_failure_starts_no_new_steps_and_lets_running_ones_finish() -> None:
 
     def fail(say: ReportStatus) -> str:
         failed.set()
-        raise LabError("the network is taken", "Remove it")
+        raise StepError("the network is taken", "Remove it")
 
     def slow(say: ReportStatus) -> str:
         assert failed.wait(10)
@@ -91,11 +91,11 @@ def test_failure_starts_no_new_steps_and_lets_running_ones_finish() -> None:
 
     display = RecordingDisplay()
     steps = [
-        LabStep("network", "Network", lambda: None, fail),
-        LabStep("images", "Images", lambda: None, slow),
+        SetupStep("network", "Network", lambda: None, fail),
+        SetupStep("images", "Images", lambda: None, slow),
         make_step("server", "network", "images"),
     ]
-    with pytest.raises(LabError, match=r"The network is taken\. Remove it\."):
+    with pytest.raises(StepError, match=r"The network is taken\. Remove it\."):
         run_steps(steps, display)
     assert "images ended" in display.events
     assert "server started" not in display.events
@@ -103,12 +103,12 @@ def test_failure_starts_no_new_steps_and_lets_running_ones_finish() -> None:
 
 def test_failure_stops_a_running_build():
     def fail(report):
-        raise LabError("the network is taken", "Remove it")
+        raise StepError("the network is taken", "Remove it")
 
     def build(report):
         wait_until(lambda: report("compiling"), description="never", timeout=30, advice=str, period=0.01)
 
     display = RecordingDisplay()
-    with pytest.raises(LabError, match="network is taken"):
-        run_steps([LabStep("images", "", lambda: None, build), LabStep("network", "", lambda: None, fail)], display)
+    with pytest.raises(StepError, match="network is taken"):
+        run_steps([SetupStep("images", "", lambda: None, build), SetupStep("network", "", lambda: None, fail)], display)
     assert [event for event in display.events if event.endswith("failed")] == ["network failed"]

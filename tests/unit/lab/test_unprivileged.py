@@ -10,9 +10,9 @@ from pathlib import Path
 
 import pytest
 
+from fairlead_cli.bringup.processes import StepError
 from fairlead_cli.lab import bringup, kubectl, messages, servers
 from fairlead_cli.lab.host import engine, machine
-from fairlead_cli.lab.host.processes import LabError
 from fairlead_cli.lab.images.image_source import ImageSource
 from fairlead_cli.lab.names import Lab
 from fairlead_cli.main import main
@@ -34,7 +34,7 @@ def test_user_outside_the_docker_group_is_advised_to_join_it(tmp_path: Path, mon
     monkeypatch.setattr(engine, "get_version", lambda: None)
     monkeypatch.setattr(engine, "SOCKET_PATH", tmp_path)
     monkeypatch.setattr(os, "access", lambda path, mode: False)
-    with pytest.raises(LabError, match="usermod -aG docker"):
+    with pytest.raises(StepError, match="usermod -aG docker"):
         engine.ensure_engine()
 
 
@@ -46,7 +46,7 @@ def test_kubectl_is_installed_for_the_user_if_the_installation_is_read_only(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setenv("PATH", str(tmp_path / "empty"))
-    monkeypatch.setattr(kubectl, "LOCAL_KUBECTL", tmp_path / "not-writable" / "kubectl")
+    monkeypatch.setattr("fairlead_cli.bringup.kubectl.LOCAL_KUBECTL", tmp_path / "not-writable" / "kubectl")
     (tmp_path / "built").write_text("kubectl")
     kubectl.ensure_kubectl(Lab(), lambda name, report: tmp_path / "built", print)
     assert kubectl.require_kubectl(Lab()).is_relative_to(tmp_path / "state")

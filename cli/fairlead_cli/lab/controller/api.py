@@ -1,75 +1,33 @@
-"""Calls the API of the lab's controller, using the same code as the corresponding `fairlead` commands.
-
-The calls run in this process, because starting a process for each would take CPU time from the starting cluster.
-"""
+"""Calls the API of the lab's controller."""
 
 from __future__ import annotations
 
-import asyncio
-import time
-from collections.abc import Callable, Coroutine, Mapping
-from concurrent.futures import Future
-from functools import cache
+from collections.abc import Callable, Mapping
+from functools import partial
 from pathlib import Path
-from threading import Thread
-from typing import Any, TypeVar
+from typing import Any
 
-from fairlead.api.v1 import clusters_pb2, nodes_pb2, operations_pb2
-from fairlead.client.source import read_source
-from fairlead_cli import contexts, request_id
-from fairlead_cli.client import PLAN_TIMEOUT_SECONDS, Client, connect
-from fairlead_cli.framework.operation import check_succeeded, follow_operation
+from fairlead.api.v1 import operations_pb2
+from fairlead_cli import contexts
+from fairlead_cli.bringup.fleet import ClusterTarget, create_join_token, finish_operation, run_with_client, submit_spec
+from fairlead_cli.bringup.processes import StepError
+from fairlead_cli.bringup.steps import ReportStatus
 from fairlead_cli.kubeconfig_issuing import issue_kubeconfig, write_kubeconfig
-from fairlead_cli.lab.host.processes import CHILDREN, LabError, raise_if_interrupted
-from fairlead_cli.lab.host.wait import STALL_TIMEOUT_SECONDS
 from fairlead_cli.lab.names import Lab
-from fairlead_cli.lab.steps import ReportStatus
 from fairlead_cli.lookup import list_nodes
 from fairlead_cli.render.plain_values import to_plain
-from fairlead_cli.render.progress import OperationLineDisplay
-from fairlead_wire.errors import FairleadError, Refused
-from fairlead_wire.reasons import Reason
+from fairlead_wire.errors import FairleadError
 
-INTERRUPT_POLL_SECONDS = 0.2  # how often a call checks for Ctrl-C
-OPERATION_STALL_SECONDS = 2 * STALL_TIMEOUT_SECONDS  # longer than a component's start timeout, whose error is clearer
 SKIPPED_CHECKS = ("etcd-disk",)  # a disk that is busy with a build must not stop a test cluster
-MAX_RETRIES = 4
-PREFLIGHT_ATTEMPTS = 3  # on a busy machine, an agent can miss the deadline of its inspection
-
-T = TypeVar("T")
 Operation = operations_pb2.Operation
 
 
-@cache
-def get_event_loop() -> asyncio.AbstractEventLoop:
-    """Return the background event loop that all steps share, because gRPC does not work well with several loops."""
-    loop = asyncio.new_event_loop()
-    Thread(target=loop.run_forever, daemon=True, name="lab-calls").start()
-    return loop
-
-
-def run_with_client(lab: Lab, work: Callable[[Client], Coroutine[Any, Any, T]]) -> T:
-    """Run `work` with a client of the lab's controller and return its result.
-
-    Raises LabError on Ctrl-C or a timeout.
-    """
-
-    async def connect_and_run() -> T:
-        async with connect(contexts.find(lab.name)) as client:
-            return await work(client)
-
-    future: Future[T] = asyncio.run_coroutine_threadsafe(connect_and_run(), get_event_loop())
-    while True:
-        try:
-            return future.result(INTERRUPT_POLL_SECONDS)
-        except TimeoutError:
-            if future.done():  # the call itself timed out
-                raise LabError(
-                    "timed out waiting for the lab's controller", f"Run `{lab.format_command('up')}` to retry"
-                ) from None
-            if CHILDREN.stopping.is_set():
-                future.cancel()
-                raise_if_interrupted()
+def build_target(lab: Lab) -> ClusterTarget:
+    """Return the lab's cluster as the target of API calls."""
+    load_context = partial(contexts.find, lab.name)
+    return ClusterTarget(
+        load_context, lab.name, lab.format_command("up"), SKIPPED_CHECKS, lab.operation_file.write_text
+    )
 
 
 def fetch_nodes(lab: Lab) -> list[dict[str, Any]]:
@@ -77,20 +35,16 @@ def fetch_nodes(lab: Lab) -> list[dict[str, Any]]:
     respond.
     """
     try:
-        return [to_plain(node) for node in run_with_client(lab, list_nodes)]
-    except LabError:
+        return [to_plain(node) for node in run_with_client(build_target(lab), list_nodes)]
+    except StepError:
         raise
     except FairleadError:
         return []
 
 
 def create_join_command(lab: Lab, labels: Mapping[str, str]) -> str:
-    """Create a join token and return the join command that `fairlead token create` would print."""
-    request = nodes_pb2.CreateTokenRequest(labels=labels, cluster=lab.name)
-    response: nodes_pb2.CreateTokenResponse = run_with_client(
-        lab, lambda client: client.call(client.tokens.CreateToken, request)
-    )
-    return response.command
+    """Create a join token and return the join command that `fairlead token create --long` would print."""
+    return create_join_token(build_target(lab), labels).command
 
 
 def apply_spec(
@@ -100,101 +54,11 @@ def apply_spec(
 
     Raises FairleadError if the operation fails.
     """
-    finish_operation(lab, submit_spec(lab, spec), spec, report, can_stop)
-    write_kubeconfig(lab.kubeconfig, run_with_client(lab, lambda client: issue_kubeconfig(client, lab.name))[0])
-
-
-def submit_spec(lab: Lab, spec: Path, attempts: int = PREFLIGHT_ATTEMPTS) -> Operation:
-    """Apply a spec without waiting, and record that the operation belongs to `lab up`."""
-    request = clusters_pb2.ApplyClusterRequest(
-        source=read_source(str(spec)), request_id=request_id.allocate_for_mutation(), skip_checks=SKIPPED_CHECKS
-    )
-    try:
-        response: clusters_pb2.ApplyClusterResponse = run_with_client(
-            lab, lambda client: client.call_again(client.clusters.ApplyCluster, request, PLAN_TIMEOUT_SECONDS)
-        )
-    except Refused as error:
-        if error.reason != Reason.CHECKS_FAILED:
-            raise
-        if attempts > 1:
-            return submit_spec(lab, spec, attempts - 1)
-        next_step = f"Fix the listed problems on this machine, then run `{lab.format_command('up')}`."
-        raise Refused(error.message, next_step, error.problems, error.reason) from None
-    lab.operation_file.write_text(response.operation.name, encoding="utf-8")
-    return response.operation
+    target = build_target(lab)
+    finish_operation(target, submit_spec(target, spec), spec, report, can_stop)
+    write_kubeconfig(lab.kubeconfig, run_with_client(target, lambda client: issue_kubeconfig(client, lab.name))[0])
 
 
 def is_own_operation(lab: Lab, operation: Operation) -> bool:
     """Return whether `lab up` started an operation."""
     return lab.operation_file.exists() and lab.operation_file.read_text(encoding="utf-8") == operation.name
-
-
-def find_unfinished_operation(lab: Lab) -> Operation | None:
-    """Return the cluster's latest operation if it is running or has failed."""
-    request = operations_pb2.ListOperationsRequest(cluster=f"clusters/{lab.name}", page_size=1)
-    response: operations_pb2.ListOperationsResponse = run_with_client(
-        lab, lambda client: client.call(client.operations.ListOperations, request)
-    )
-    unfinished = (operations_pb2.OPERATION_STATE_RUNNING, operations_pb2.OPERATION_STATE_FAILED)
-    if not response.operations or response.operations[0].state not in unfinished:
-        return None
-    get_request = operations_pb2.GetOperationRequest(name=response.operations[0].name)  # a list has no steps or phases
-    details: operations_pb2.GetOperationResponse = run_with_client(
-        lab, lambda client: client.call(client.operations.GetOperation, get_request)
-    )
-    return details.operation
-
-
-def finish_operation(
-    lab: Lab,
-    operation: Operation,
-    spec: Path | None,
-    report: ReportStatus,
-    can_stop: Callable[[Operation], bool] = lambda _: False,
-) -> None:
-    """Follow an operation until it ends or `can_stop` returns true. Raises FairleadError if it fails.
-
-    On a slow machine, a component can miss its start timeout. `spec` is therefore applied again after a failure.
-    The retries end after several attempts or minutes in which no further component became healthy.
-    """
-    most_healthy, retries, deadline = -1, 0, 0.0
-    while True:
-        operation = watch_operation(lab, operation, report, can_stop)
-        healthy = sum(step.state == "healthy" for step in operation.steps)
-        if healthy > most_healthy:
-            most_healthy, retries, deadline = healthy, 0, time.monotonic() + STALL_TIMEOUT_SECONDS
-        is_stalled = retries >= MAX_RETRIES or time.monotonic() > deadline
-        has_failed = operation.state == operations_pb2.OPERATION_STATE_FAILED
-        # A stopped upgrade requires a user's decision.
-        if not has_failed or spec is None or is_stalled or operation.HasField("rolling"):
-            check_succeeded(operation, lab.format_command("up"))
-            return
-        report(f"retrying: {operation.error}")
-        retries, operation = retries + 1, submit_spec(lab, spec)
-
-
-def watch_operation(
-    lab: Lab, operation: Operation, report: ReportStatus, can_stop: Callable[[Operation], bool]
-) -> Operation:
-    """Return an operation once it ends or `can_stop` returns true. Raises LabError if it stops making progress."""
-    reached: set[tuple[str, ...]] = set()
-
-    async def work(client: Client) -> Operation:
-        def observe(update: Operation) -> bool:
-            states: set[tuple[str, ...]] = {(step.node, step.component, step.state) for step in update.steps}
-            states |= {(phase.name, phase.state) for phase in update.phases}
-            if not states <= reached:  # a component that keeps restarting makes no progress
-                reached.update(states)
-                deadline.reschedule(asyncio.get_running_loop().time() + OPERATION_STALL_SECONDS)
-            return can_stop(update)
-
-        try:
-            async with asyncio.timeout(OPERATION_STALL_SECONDS) as deadline:
-                return await follow_operation(client, operation, OperationLineDisplay(time.time, report), observe)
-        except TimeoutError:
-            raise LabError(
-                f"the cluster made no progress for {OPERATION_STALL_SECONDS:.0f} s",
-                f"Run `fairlead --context {lab.name} why` to see the cause, then `{lab.format_command('up')}`",
-            ) from None
-
-    return run_with_client(lab, work)

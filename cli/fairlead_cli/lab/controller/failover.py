@@ -5,13 +5,13 @@ from __future__ import annotations
 import signal
 from enum import StrEnum
 
+from fairlead_cli.bringup.processes import StepError
+from fairlead_cli.bringup.steps import ReportStatus, SetupStep
+from fairlead_cli.bringup.wait import wait_until
 from fairlead_cli.lab import install, network
 from fairlead_cli.lab.controller import group
 from fairlead_cli.lab.controller.member import Member, MemberState
-from fairlead_cli.lab.host.processes import LabError
-from fairlead_cli.lab.host.wait import wait_until
 from fairlead_cli.lab.names import Lab
-from fairlead_cli.lab.steps import LabStep, ReportStatus
 
 RECOVERY_TIMEOUT_SECONDS = 120.0
 
@@ -27,10 +27,10 @@ class Failover:
     """One failover of a lab's controllers, from `former_leader` to `leader`."""
 
     def __init__(self, lab: Lab, fault: Fault) -> None:
-        """Find the leader. Raises LabError unless the lab has a leader and a standby."""
+        """Find the leader. Raises StepError unless the lab has a leader and a standby."""
         addresses = network.require_addresses(lab)
         if lab.controllers == 1:
-            raise LabError(
+            raise StepError(
                 f"lab `{lab.name}` has one controller, so there is no standby to fail over to",
                 "Create another lab with `fairlead lab up --name NAME --controllers 2`",
             )
@@ -38,7 +38,7 @@ class Failover:
         leader = group.find_leader(members)
         self._standbys = [member for member in members if member.fetch_state() is MemberState.STANDBY]
         if leader is None or not self._standbys:
-            raise LabError(
+            raise StepError(
                 f"lab `{lab.name}` has no {'leader' if leader is None else 'running standby'}",
                 f"Run `{lab.format_command('up')}` to start all controllers",
             )
@@ -47,12 +47,12 @@ class Failover:
         self.former_leader: Member = leader
         self.leader: Member = leader
 
-    def build_steps(self) -> list[LabStep]:
+    def build_steps(self) -> list[SetupStep]:
         """Build the steps, which run one after another."""
         return [
-            LabStep("takeover", "Takeover", lambda: None, self._replace_leader),
-            LabStep("agents", "Agents", lambda: None, self._wait_for_agents, ("takeover",)),
-            LabStep("standby", "Former leader", lambda: None, self._restart_former_leader, ("agents",)),
+            SetupStep("takeover", "Takeover", lambda: None, self._replace_leader),
+            SetupStep("agents", "Agents", lambda: None, self._wait_for_agents, ("takeover",)),
+            SetupStep("standby", "Former leader", lambda: None, self._restart_former_leader, ("agents",)),
         ]
 
     def resume_former_leader(self) -> None:

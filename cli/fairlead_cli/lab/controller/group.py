@@ -5,15 +5,15 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from fairlead_cli import contexts
+from fairlead_cli.bringup.processes import CommandResult, StepError, try_command
+from fairlead_cli.bringup.steps import ReportStatus
+from fairlead_cli.bringup.wait import STALL_TIMEOUT_SECONDS, wait_until
 from fairlead_cli.lab import install, product_cli
 from fairlead_cli.lab.controller import postgres, process
 from fairlead_cli.lab.controller.member import Member, MemberState, stop_member
 from fairlead_cli.lab.host import docker
-from fairlead_cli.lab.host.processes import CommandResult, LabError, try_command
-from fairlead_cli.lab.host.wait import STALL_TIMEOUT_SECONDS, wait_until
 from fairlead_cli.lab.names import MAX_CONTROLLERS, Lab
 from fairlead_cli.lab.network import LabAddresses
-from fairlead_cli.lab.steps import ReportStatus
 
 ELECTION_TIMEOUT_SECONDS = 120.0
 
@@ -115,7 +115,7 @@ def _initialize_fleet(first: Member) -> None:
     ports = ["--enrol-port", str(process.ENROLL_PORT), "--fleet-port", str(process.FLEET_PORT)]
     result = _run_controller_command(first, "init", "--address", str(first.address), *ports)
     if not result.ok:
-        raise LabError(
+        raise StepError(
             f"`fairlead-controller init` failed: {result.last_message.rstrip('.')}",
             f"Run `{lab.format_command('up')}` to retry",
         )

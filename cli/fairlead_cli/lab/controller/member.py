@@ -11,11 +11,11 @@ from enum import StrEnum
 from ipaddress import IPv4Address
 from pathlib import Path
 
+from fairlead_cli.bringup.processes import StepError, read_log_tail, start_detached
+from fairlead_cli.bringup.wait import STALL_TIMEOUT_SECONDS, wait_until
 from fairlead_cli.lab import product_cli
 from fairlead_cli.lab.controller import process, registry_binary
 from fairlead_cli.lab.host import process_table
-from fairlead_cli.lab.host.processes import LabError, read_log_tail, start_detached
-from fairlead_cli.lab.host.wait import STALL_TIMEOUT_SECONDS, wait_until
 from fairlead_cli.lab.names import Lab
 from fairlead_cli.lab.network import LabAddresses
 
@@ -125,7 +125,7 @@ class Member:
 
         def is_ready() -> bool:
             if process_table.read_status(pid) is None:
-                raise LabError(f"{self.name} exited during startup", self.format_log_tail())
+                raise StepError(f"{self.name} exited during startup", self.format_log_tail())
             return self.is_up()
 
         wait_until(

@@ -16,9 +16,9 @@ from contextlib import suppress
 from ipaddress import IPv4Address
 from pathlib import Path
 
+from fairlead_cli.bringup.processes import StepError, read_log_tail, start_detached, try_command
+from fairlead_cli.bringup.wait import wait_until
 from fairlead_cli.lab.host import machine, process_table
-from fairlead_cli.lab.host.processes import LabError, read_log_tail, start_detached, try_command
-from fairlead_cli.lab.host.wait import wait_until
 from fairlead_cli.lab.names import MAX_CONTROLLERS, Lab
 from fairlead_cli.lab.network import LabAddresses
 from fairlead_wire.util.atomic_files import write_private
@@ -45,16 +45,16 @@ def find_programs(root: Path = Path("/")) -> Path | None:
 
 
 def require_programs() -> Path:
-    """Return the directory with PostgreSQL's programs. Raises LabError if they or the Python driver are missing."""
+    """Return the directory with PostgreSQL's programs. Raises StepError if they or the Python driver are missing."""
     programs = find_programs()
     if programs is None:
         install = "Run `apt-get install postgresql`" if machine.has_apt() else "Install the PostgreSQL server"
-        raise LabError(
+        raise StepError(
             "a lab with several controllers requires PostgreSQL, and its `initdb` program was not found",
             f"{install}, or add the directory of `initdb` to PATH",
         )
     if importlib.util.find_spec("psycopg") is None:
-        raise LabError(
+        raise StepError(
             "a lab with several controllers requires the Python package psycopg, which is not installed",
             "Install Fairlead with its `postgres` extra, as in `pip install '.[postgres]'`",
         )
@@ -117,7 +117,7 @@ def ensure_server(lab: Lab, addresses: LabAddresses) -> None:
 
     def is_ready() -> bool:
         if process_table.read_status(pid) is None:
-            raise LabError("PostgreSQL exited during startup", format_advice())
+            raise StepError("PostgreSQL exited during startup", format_advice())
         return is_up(lab)
 
     wait_until(
@@ -175,7 +175,7 @@ def _run_program(lab: Lab, command: list[str | Path], *input_lines: str) -> None
     stdin = "".join(f"{line}\n" for line in input_lines)
     result = try_command(_drop_privileges(command), timeout=START_TIMEOUT_SECONDS, stdin=stdin)
     if not result.ok:
-        raise LabError(
+        raise StepError(
             f"cannot create the lab's PostgreSQL database: {result.last_message.rstrip('.')}",
             f"Check that {command[0]} works, then run `{lab.format_command('up')}` to retry",
         )

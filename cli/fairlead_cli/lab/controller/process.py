@@ -9,10 +9,10 @@ from collections.abc import Sequence
 from ipaddress import IPv4Address
 from pathlib import Path
 
+from fairlead_cli.bringup.processes import CommandResult, StepError, read_log_tail, start_detached, try_command
+from fairlead_cli.bringup.wait import STALL_TIMEOUT_SECONDS, wait_until
 from fairlead_cli.lab import product_cli
 from fairlead_cli.lab.controller import registry_binary
-from fairlead_cli.lab.host.processes import CommandResult, LabError, read_log_tail, start_detached, try_command
-from fairlead_cli.lab.host.wait import STALL_TIMEOUT_SECONDS, wait_until
 from fairlead_cli.lab.names import Lab
 from fairlead_cli.lab.network import LabAddresses
 
@@ -102,23 +102,23 @@ def initialize_fleet(lab: Lab, addresses: LabAddresses) -> None:
     ports = ["--enrol-port", str(ENROLL_PORT), "--fleet-port", str(FLEET_PORT)]
     result = run_controller_command(lab, "init", "--address", str(addresses.host), *ports)
     if not result.ok:
-        raise LabError(
+        raise StepError(
             f"`fairlead-controller init` failed: {result.last_message.rstrip('.')}",
             f"Run `{lab.format_command('up')}` to retry",
         )
 
 
 def require_context_name(lab: Lab) -> None:
-    """Raise LabError if the CLI context with the lab's name, and its key, belong to another fleet."""
+    """Raise StepError if the CLI context with the lab's name, and its key, belong to another fleet."""
     if not lab.context_marker.exists() and lab.context.exists():
-        raise LabError(
+        raise StepError(
             f"context `{lab.name}` already exists and does not belong to this lab. It was not changed",
             f"Choose another lab name with --name. If you no longer need the existing context, delete {lab.context}",
         )
 
 
 def claim_context(lab: Lab) -> None:
-    """Record that the CLI context with the lab's name belongs to this lab. Raises LabError if the name is taken."""
+    """Record that the CLI context with the lab's name belongs to this lab. Raises StepError if the name is taken."""
     require_context_name(lab)
     lab.directory.mkdir(parents=True, exist_ok=True)
     lab.context_marker.write_text("\n", encoding="ascii")
@@ -157,9 +157,9 @@ def start_controller(lab: Lab, addresses: LabAddresses) -> None:
 
 
 def require_running(lab: Lab) -> bool:
-    """Return True if the controller is running. Otherwise raise LabError, because waiting longer is pointless."""
+    """Return True if the controller is running. Otherwise raise StepError, because waiting longer is pointless."""
     if find_pid(lab) is None:
-        raise LabError(
+        raise StepError(
             "the controller exited during startup",
             f"Last lines of {get_log_path(lab)}:\n{read_log_tail(get_log_path(lab))}",
         )
@@ -167,14 +167,14 @@ def require_running(lab: Lab) -> bool:
 
 
 def check_ports_free(address: IPv4Address, ports: Sequence[int] = (ENROLL_PORT, FLEET_PORT)) -> None:
-    """Raise LabError if another program is listening on one of the controller's ports.
+    """Raise StepError if another program is listening on one of the controller's ports.
 
     The registry's port is not checked. The registry waits for it, and the controller works without the registry until
     then.
     """
     for port in ports:
         if is_listening(address, port):
-            raise LabError(
+            raise StepError(
                 f"cannot start the controller: port {port} is already in use",
                 f"Run `ss -ltnp sport = :{port}` to find the process that uses it, then stop that process",
             )
@@ -204,6 +204,6 @@ def stop_controller(lab: Lab) -> bool:
             timeout=STOP_TIMEOUT_SECONDS,
             advice=lambda: "",
         )
-    except LabError:
+    except StepError:
         os.kill(pid, signal.SIGKILL)
     return True

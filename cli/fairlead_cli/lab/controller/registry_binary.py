@@ -5,10 +5,10 @@ from __future__ import annotations
 import shutil
 from pathlib import Path
 
+from fairlead_cli.bringup.processes import StepError
 from fairlead_cli.builder.builder import BuiltImage, ImageBuilder
 from fairlead_cli.builder.cache import compute_key
 from fairlead_cli.lab.host import docker
-from fairlead_cli.lab.host.processes import LabError
 from fairlead_cli.lab.names import Lab
 
 PATH_IN_IMAGE = "/bin/registry"  # in both Fairlead's and the upstream image
@@ -30,7 +30,7 @@ def install_binary(lab: Lab, image: BuiltImage) -> str:
         try:
             with cache.write_atomically(cached) as temporary:
                 extract_binary(lab, image.images[0], temporary)
-        except LabError as error:
+        except StepError as error:
             return error.message
     with cache.write_atomically(lab.registry_program) as temporary:
         shutil.copy(cached, temporary)

@@ -6,15 +6,15 @@ import json
 from pathlib import Path
 from typing import Any
 
-from fairlead_cli.lab.host.processes import CommandResult, LabError, run_checked, try_command
-from fairlead_cli.lab.host.wait import STALL_TIMEOUT_SECONDS
+from fairlead_cli.bringup.processes import CommandResult, StepError, run_checked, try_command
+from fairlead_cli.bringup.wait import STALL_TIMEOUT_SECONDS
 
 CALL_TIMEOUT_SECONDS = 60.0
 ADVICE = "Run `docker info` to check that Docker is running, then run the command again"
 
 
 def run(*arguments: str, timeout: float = STALL_TIMEOUT_SECONDS, advice: str = ADVICE, stdin: str | None = None) -> str:
-    """Run a `docker` command and return its output. Raises LabError if it fails."""
+    """Run a `docker` command and return its output. Raises StepError if it fails."""
     return run_checked(["docker", *arguments], timeout=timeout, advice=advice, stdin=stdin)
 
 
@@ -26,7 +26,7 @@ def try_run(*arguments: str, timeout: float = CALL_TIMEOUT_SECONDS, stdin: str |
 def inspect(kind: str, name: str) -> dict[str, Any] | None:
     """Return the `docker inspect` data of a container, image, network or volume, or None if it does not exist.
 
-    Raises LabError if Docker does not respond.
+    Raises StepError if Docker does not respond.
     """
     result = try_run(kind, "inspect", name)
     if result.ok:
@@ -34,7 +34,7 @@ def inspect(kind: str, name: str) -> dict[str, Any] | None:
         return details[0]
     if "no such" in result.errors.lower() or "not found" in result.errors.lower():
         return None
-    raise LabError(f"cannot inspect Docker {kind} {name}: {result.last_message}", ADVICE)
+    raise StepError(f"cannot inspect Docker {kind} {name}: {result.last_message}", ADVICE)
 
 
 def is_running(container: str) -> bool:

@@ -14,11 +14,12 @@ from pathlib import Path
 from typing import Any
 
 from fairlead_cli import shipped_files
+from fairlead_cli.bringup.processes import StepError, read_log_tail, run_checked, start_detached, try_command
+from fairlead_cli.bringup.wait import STALL_TIMEOUT_SECONDS, wait_until
 from fairlead_cli.builder.host_tools import APT_INSTALL
 from fairlead_cli.images.engine import find_context_host
 from fairlead_cli.lab.host import docker, machine
-from fairlead_cli.lab.host.processes import LabError, read_log_tail, run_checked, start_detached, try_command
-from fairlead_cli.lab.host.wait import STALL_TIMEOUT_SECONDS, wait_until
+from fairlead_wire.util.config_paths import get_state_home
 
 SOCKET_PATH = Path("/var/run/docker.sock")
 SOCKET = f"unix://{SOCKET_PATH}"
@@ -49,7 +50,7 @@ class HostEngine:
 
 def get_state_directory() -> Path:
     """Return the directory for the log and the runtime of a dockerd that runs without systemd."""
-    return machine.get_state_home() / "engine"
+    return get_state_home() / "engine"
 
 
 def get_version() -> str | None:
@@ -59,7 +60,7 @@ def get_version() -> str | None:
 
 
 def find_engine() -> HostEngine | None:
-    """Return the host's Docker Engine, or None if none responds. Raises LabError if it cannot run a lab server."""
+    """Return the host's Docker Engine, or None if none responds. Raises StepError if it cannot run a lab server."""
     version = get_version()
     if version is None:
         return None
@@ -70,27 +71,29 @@ def find_engine() -> HostEngine | None:
 def ensure_engine() -> HostEngine:
     """Return the host's Docker Engine, installing and starting it if none responds.
 
-    Raises LabError if that needs root or a package manager that is not available.
+    Raises StepError if that needs root or a package manager that is not available.
     """
     if running := find_engine():
         return running
     host = os.environ.get("DOCKER_HOST")
     if host:
-        raise LabError(
+        raise StepError(
             f"cannot connect to Docker Engine at DOCKER_HOST={host}", "Start Docker on that host, or unset DOCKER_HOST"
         )
     if (context_host := find_context_host()) not in ("", SOCKET):
-        raise LabError(
+        raise StepError(
             f"cannot connect to Docker Engine at {context_host}, which the current Docker context selects",
             "Run `docker context use default`",
         )
     if SOCKET_PATH.exists() and not os.access(SOCKET_PATH, os.W_OK):
-        raise LabError(
+        raise StepError(
             f"cannot connect to Docker Engine at {SOCKET}: permission denied",
             "Run `sudo usermod -aG docker $USER` and log in again, or run the command as root",
         )
     if not machine.is_root():
-        raise LabError(f"cannot connect to Docker Engine at {SOCKET}", "Start Docker, or run the command again as root")
+        raise StepError(
+            f"cannot connect to Docker Engine at {SOCKET}", "Start Docker, or run the command again as root"
+        )
     installed = install_docker()
     version = start_dockerd()
     check_suitable(read_info())
@@ -104,7 +107,7 @@ def read_info() -> dict[str, Any]:
 
 
 def check_suitable(info: Mapping[str, Any]) -> None:
-    """Raise LabError if the Engine with this `docker info` cannot run a lab. Later errors would be obscure."""
+    """Raise StepError if the Engine with this `docker info` cannot run a lab. Later errors would be obscure."""
     security = info.get("SecurityOptions") or ()
     unsuitable = {
         "Podman": "buildahVersion" in info.get("host", ()) or "BuildahVersion" in info,
@@ -118,15 +121,15 @@ def check_suitable(info: Mapping[str, Any]) -> None:
     }
     for description, applies in unsuitable.items():
         if applies:
-            raise LabError(f"the lab cannot use {description}", USE_STANDARD_ENGINE)
+            raise StepError(f"the lab cannot use {description}", USE_STANDARD_ENGINE)
     if "name=userns" in security:
-        raise LabError(
+        raise StepError(
             "Docker remaps user IDs (userns-remap), but the lab's servers require root privileges",
             'Run the lab in a Linux virtual machine, or remove "userns-remap" from /etc/docker/daemon.json and restart '
             "Docker. That change hides your existing images and containers",
         )
     if info.get("DefaultRuntime") == "runc" and machine.needs_runtime_wrapper():
-        raise LabError(
+        raise StepError(
             "Docker Engine cannot run privileged containers with runc because this machine does not have "
             "CAP_SYS_RESOURCE",
             f"Stop Docker and run the command again as root. Fairlead then starts Docker with {shipped_files.RUNTIME} "
@@ -139,7 +142,7 @@ def install_docker() -> bool:
     if machine.find_program("dockerd") and machine.find_program("docker"):
         return False
     if not machine.has_apt():
-        raise LabError("Docker Engine is not installed", "Install and start Docker, then run the command again")
+        raise StepError("Docker Engine is not installed", "Install and start Docker, then run the command again")
     # The update fails if any unrelated repository is broken. If Docker's is broken, the installation reports it.
     try_command(["apt-get", "update", "-q"], timeout=INSTALL_TIMEOUT_SECONDS, env=APT_ENVIRONMENT)
     for package in list_missing_packages():
@@ -220,7 +223,7 @@ def main(arguments: list[str]) -> int:
         return 1
     try:
         print(ensure_engine() if arguments == ["up"] else HostEngine(get_version() or "is not responding"))
-    except LabError as error:
+    except StepError as error:
         print(error, file=sys.stderr)
         return 1
     return 0

@@ -8,7 +8,7 @@ import shutil
 from contextlib import suppress
 from pathlib import Path
 
-from fairlead_cli.lab.host.processes import LabError
+from fairlead_cli.bringup.processes import StepError
 
 CAP_SYS_RESOURCE = 24  # the bit's number, from linux/capability.h
 INOTIFY_LIMIT_FILE = Path("/proc/sys/fs/inotify/max_user_instances")
@@ -17,10 +17,10 @@ INOTIFY_INSTANCES_PER_SERVER = 24  # twice what a server without user pods needs
 
 
 def require_linux() -> None:
-    """Raise LabError on any other operating system, before a step fails for a reason that is harder to understand."""
+    """Raise StepError on any other operating system, before a step fails for a reason that is harder to understand."""
     if platform.system() != "Linux":
         system = {"Darwin": "macOS"}.get(platform.system(), platform.system())
-        raise LabError(
+        raise StepError(
             f"the lab requires Linux, and this machine runs {system}", "Run the lab in a Linux virtual machine"
         )
 
@@ -96,8 +96,3 @@ def has_enough_inotify_instances(servers: int) -> bool:
         return int(INOTIFY_LIMIT_FILE.read_text(encoding="ascii")) >= servers * INOTIFY_INSTANCES_PER_SERVER
     except (OSError, ValueError):
         return True
-
-
-def get_state_home() -> Path:
-    """Return Fairlead's state directory according to the XDG Base Directory Specification."""
-    return Path(os.environ.get("XDG_STATE_HOME") or Path.home() / ".local" / "state") / "fairlead"

@@ -9,8 +9,8 @@ from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
 
-from fairlead_cli.lab.host.processes import LabError
-from fairlead_cli.lab.host.wait import wait_until
+from fairlead_cli.bringup.processes import StepError
+from fairlead_cli.bringup.wait import wait_until
 
 STOP_TIMEOUT_SECONDS = 15.0
 POLL_INTERVAL_SECONDS = 0.05
@@ -56,7 +56,7 @@ def send_signal(pid: int, number: signal.Signals) -> None:
 
 
 def stop_process(pid: int, signals: Sequence[signal.Signals] = ()) -> None:
-    """Send each signal in turn until the process exits, even if it is frozen. Raises LabError if it keeps running.
+    """Send each signal in turn until the process exits, even if it is frozen. Raises StepError if it keeps running.
 
     The default is SIGTERM and then SIGKILL, which Windows does not have when it imports this module.
     """
@@ -72,7 +72,7 @@ def stop_process(pid: int, signals: Sequence[signal.Signals] = ()) -> None:
                 advice=lambda: f"Run `ps -l {pid}` to check the process, then try again",
                 period=POLL_INTERVAL_SECONDS,
             )
-        except LabError:
+        except StepError:
             if number is signals[-1]:
                 raise
         else:

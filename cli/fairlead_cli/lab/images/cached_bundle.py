@@ -14,12 +14,12 @@ from pathlib import Path
 from threading import Lock
 from typing import TYPE_CHECKING
 
+from fairlead_cli.bringup.steps import ReportStatus
 from fairlead_cli.builder.builder import BuiltImage, ImageBuilder
 from fairlead_cli.builder.cache import get_default_cache_root
 from fairlead_cli.builder.estimate import IMAGE_MEGABYTES, BuildCost
 from fairlead_cli.builder.releases import strip_release_suffix
 from fairlead_cli.lab.images import image_source
-from fairlead_cli.lab.steps import ReportStatus
 
 if TYPE_CHECKING:  # most labs use no bundle and start faster without this import
     from fairlead_cli.lab.images.from_bundle import BundleImageSource

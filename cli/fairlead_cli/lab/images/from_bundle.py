@@ -12,6 +12,7 @@ import time
 from collections.abc import Sequence
 from pathlib import Path
 
+from fairlead_cli.bringup.steps import ReportStatus
 from fairlead_cli.builder.builder import BuiltImage
 from fairlead_cli.builder.cache import BuildCache, compute_key, get_default_cache_root
 from fairlead_cli.builder.estimate import BuildCost
@@ -25,7 +26,6 @@ from fairlead_cli.images import archive
 from fairlead_cli.images.engine import EngineImages
 from fairlead_cli.images.progress import StepReporter
 from fairlead_cli.lab.images import image_source
-from fairlead_cli.lab.steps import ReportStatus
 from fairlead_wire.errors import Invalid
 from fairlead_wire.images.references import normalize_reference
 

@@ -7,6 +7,8 @@ from collections.abc import Iterable, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
+from fairlead_cli.bringup.processes import CommandResult, StepError
+from fairlead_cli.bringup.steps import ReportStatus
 from fairlead_cli.builder.builder import BuiltImage, ImageBuilder
 from fairlead_cli.builder.estimate import BuildCost
 from fairlead_cli.builder.releases import strip_release_suffix
@@ -15,9 +17,7 @@ from fairlead_cli.images import archive
 from fairlead_cli.images.progress import BuildProgress
 from fairlead_cli.images.render import format_estimate
 from fairlead_cli.lab.host import docker
-from fairlead_cli.lab.host.processes import CommandResult, LabError
 from fairlead_cli.lab.names import DockerVersion, ImageOrigin, Lab
-from fairlead_cli.lab.steps import ReportStatus
 from fairlead_cli.render.missing_images import format_image_count
 
 REGISTRY, NGINX, AGENT, AGENT_BASE, PAUSE = "registry", "nginx", "agent", "python-base", "pause"
@@ -195,6 +195,6 @@ def load_upper_layers(node: str, image: BuiltImage, base: BuiltImage) -> int:
         )
         try:
             docker.load_archive(node, path, LOAD_TIMEOUT_SECONDS)
-        except LabError:
+        except StepError:
             return 0
         return 0 if list_missing_on_node(node, [image]) else path.stat().st_size

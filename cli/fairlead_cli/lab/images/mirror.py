@@ -8,10 +8,10 @@ from __future__ import annotations
 
 from pathlib import Path
 
+from fairlead_cli.bringup.wait import STALL_TIMEOUT_SECONDS, wait_until
 from fairlead_cli.builder.builder import BuiltImage, ImageBuilder
 from fairlead_cli.builder.cache import compute_key
 from fairlead_cli.lab.host import docker
-from fairlead_cli.lab.host.wait import STALL_TIMEOUT_SECONDS, wait_until
 from fairlead_cli.lab.images import unpacked
 from fairlead_cli.lab.names import Lab
 from fairlead_cli.lab.network import LabAddresses

@@ -18,17 +18,17 @@ from dataclasses import dataclass
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
+from fairlead_cli.bringup.processes import try_command
+from fairlead_cli.bringup.steps import ReportStatus
+from fairlead_cli.bringup.wait import STALL_TIMEOUT_SECONDS
 from fairlead_cli.builder.builder import BuiltImage, ImageBuilder
 from fairlead_cli.builder.cache import KEY_PATTERN, compute_key
 from fairlead_cli.images.process import run_tool
 from fairlead_cli.lab import servers
 from fairlead_cli.lab.host import docker, machine
-from fairlead_cli.lab.host.processes import try_command
-from fairlead_cli.lab.host.wait import STALL_TIMEOUT_SECONDS
 from fairlead_cli.lab.images import image_source
 from fairlead_cli.lab.names import VOLUMES, Lab
 from fairlead_cli.lab.network import LabAddresses
-from fairlead_cli.lab.steps import ReportStatus
 
 MAX_CACHED_VERSIONS = 4  # versions share the files of their common layers
 LINK_SCRIPT = 'mount --bind / "$1" && cp --archive --link "$1$2" "$1$3"'

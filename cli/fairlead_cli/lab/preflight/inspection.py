@@ -12,13 +12,13 @@ from collections.abc import Collection
 from ipaddress import IPv4Address
 from pathlib import Path
 
+from fairlead_cli.bringup.processes import StepError, try_command
 from fairlead_cli.builder import host_tools
 from fairlead_cli.builder.cache import get_default_cache_root
 from fairlead_cli.builder.estimate import BuildCost
 from fairlead_cli.lab import network
 from fairlead_cli.lab.controller import member, postgres, process
 from fairlead_cli.lab.host import docker, engine, machine
-from fairlead_cli.lab.host.processes import LabError, try_command
 from fairlead_cli.lab.names import DockerVersion, Lab
 from fairlead_cli.lab.preflight.checks import DiskDemand, HostCheck, HostFacts, list_problems
 from fairlead_wire.errors import Refused
@@ -47,10 +47,10 @@ def require_suitable_host(lab: Lab, build: BuildCost, skipped: Collection[HostCh
 
 
 def inspect_host(lab: Lab, build: BuildCost) -> HostFacts:
-    """Collect the facts for the checks. The lab's network must exist. Raises LabError if Docker runs elsewhere."""
+    """Collect the facts for the checks. The lab's network must exist. Raises StepError if Docker runs elsewhere."""
     address, info = network.require_addresses(lab).host, engine.read_info()
     if try_bind(address, 0) == errno.EADDRNOTAVAIL:
-        raise LabError(
+        raise StepError(
             f"Docker Engine runs on another machine or outside this container, so the controller cannot use {address}",
             "Run the lab on Docker's host, or unset DOCKER_HOST and run `docker context use default`",
         )

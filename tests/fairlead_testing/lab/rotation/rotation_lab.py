@@ -9,8 +9,8 @@ from contextlib import contextmanager
 from dataclasses import dataclass
 from tempfile import NamedTemporaryFile
 
+from fairlead_cli.bringup.processes import run_checked
 from fairlead_cli.lab import down, product_cli
-from fairlead_cli.lab.host.processes import run_checked
 from fairlead_cli.lab.names import Lab
 from fairlead_testing.lab.bare_servers import BareServers
 from fairlead_testing.lab.busy_client import build_tls_context

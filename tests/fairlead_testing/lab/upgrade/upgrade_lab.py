@@ -13,9 +13,9 @@ from contextlib import AbstractContextManager, contextmanager
 from pathlib import Path
 from typing import Any
 
+from fairlead_cli.bringup.processes import CommandResult, run_checked
+from fairlead_cli.bringup.wait import wait_until
 from fairlead_cli.lab import down, product_cli
-from fairlead_cli.lab.host.processes import CommandResult, run_checked
-from fairlead_cli.lab.host.wait import wait_until
 from fairlead_cli.lab.names import Lab
 from fairlead_controller.plan import catalog, ports
 from fairlead_testing.images.engine_image import get_docker_socket

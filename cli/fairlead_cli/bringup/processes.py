@@ -1,20 +1,24 @@
-"""Runs the lab's child processes with a timeout, and turns their failures into short errors with advice."""
+"""Runs child processes with a timeout, and turns their failures into short errors with advice."""
 
 from __future__ import annotations
 
+import os
 import subprocess
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from contextlib import ExitStack, contextmanager
+from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import dataclass
 from pathlib import Path
 from threading import Event, Lock, Thread
+from typing import IO
 
 from fairlead_cli.child_process import read_output_lines, start_process
 from fairlead_wire.errors import FairleadError
 
+InputWriter = Callable[[IO[bytes]], object]
 
-class LabError(FairleadError):
-    """A lab command failed. The error has a short description of the problem and advice on what to do next."""
+
+class StepError(FairleadError):
+    """A step failed. The error has a short description of the problem and advice on what to do next."""
 
     def __init__(self, problem: str, advice: str) -> None:
         super().__init__(f"{problem[:1].upper()}{problem[1:]}.", f"{advice.rstrip('.')}." if advice else "")
@@ -68,7 +72,8 @@ class ChildRegistry:
         self.stopping.set()
         with self._lock:
             for process in self._running:
-                process.terminate()
+                with suppress(PermissionError):  # sudo
+                    process.terminate()
 
 
 CHILDREN = ChildRegistry()
@@ -82,15 +87,18 @@ def try_command(
     stdin_file: Path | None = None,
     env: Mapping[str, str] | None = None,
     on_line: Callable[[str], None] | None = None,
+    write_input: InputWriter | None = None,
 ) -> CommandResult:
     """Run a command and return its result, even if it fails. A missing program gives exit code 127, and a timeout 124.
 
-    Standard input is the text `stdin`, the file `stdin_file`, or empty. `on_line` receives each line of output as it
-    arrives. Raises LabError if Ctrl-C was pressed.
+    Standard input is the text `stdin`, the file `stdin_file`, the output of `write_input`, or empty. `on_line` receives
+    each line of output as it arrives. Raises StepError if Ctrl-C was pressed.
     """
     raise_if_interrupted()
     with ExitStack() as stack:
-        source = stack.enter_context(stdin_file.open("rb")) if stdin_file else subprocess.DEVNULL
+        source: int | IO[bytes] = stack.enter_context(stdin_file.open("rb")) if stdin_file else subprocess.DEVNULL
+        if write_input:
+            source = stack.enter_context(open_pipe(write_input))
         try:
             process = start_process(command, env=env, stdin=source if stdin is None else subprocess.PIPE)
         except FileNotFoundError:
@@ -103,6 +111,29 @@ def try_command(
             )
     raise_if_interrupted()
     return result
+
+
+@contextmanager
+def open_pipe(write_input: InputWriter) -> Iterator[IO[bytes]]:
+    """Yield a pipe that `write_input` fills in another thread. Its error is raised after the block."""
+    reading_end, writing_end = os.pipe()
+    errors: list[Exception] = []
+
+    def fill() -> None:
+        with suppress(BrokenPipeError), os.fdopen(writing_end, "wb") as stream:
+            try:
+                write_input(stream)
+            except BrokenPipeError:  # the process exited early, and its output has the reason
+                pass
+            except Exception as error:
+                errors.append(error)
+
+    # Not joined, because a shared SSH connection can keep the pipe open after the process has exited.
+    Thread(target=fill, daemon=True, name="input").start()
+    with os.fdopen(reading_end, "rb") as source:
+        yield source
+    if errors:
+        raise errors[0]
 
 
 def wait_for_result(process: subprocess.Popen[str], stdin: str | None, timeout: float) -> CommandResult:
@@ -139,9 +170,9 @@ def build_timeout_result(process: subprocess.Popen[str], timeout: float) -> Comm
 
 
 def raise_if_interrupted() -> None:
-    """Raise LabError if Ctrl-C was pressed, so that no new work starts."""
+    """Raise StepError if Ctrl-C was pressed, so that no new work starts."""
     if CHILDREN.stopping.is_set():
-        raise LabError("interrupted", "Run the command again to resume")
+        raise StepError("interrupted", "Run the command again to resume")
 
 
 def run_checked(
@@ -155,12 +186,12 @@ def run_checked(
 ) -> str:
     """Run a command and return its output without trailing newlines.
 
-    If it fails, raises LabError with the command's last message and `advice`.
+    If it fails, raises StepError with the command's last message and `advice`.
     """
     result = try_command(command, timeout=timeout, stdin=stdin, stdin_file=stdin_file, env=env)
     if not result.ok:
         name = " ".join([Path(command[0]).name, *(str(argument) for argument in command[1:3])])
-        raise LabError(f"`{name} …` failed: {result.last_message.rstrip('.')}", advice)
+        raise StepError(f"`{name} …` failed: {result.last_message.rstrip('.')}", advice)
     return result.output.rstrip("\n")
 
 

@@ -1,4 +1,4 @@
-"""Runs the steps of a lab command concurrently, in the order of their dependencies."""
+"""Runs the steps of a command concurrently, in the order of their dependencies."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from threading import Event
 from typing import Protocol
 
-from fairlead_cli.lab.host.processes import CHILDREN
+from fairlead_cli.bringup.processes import CHILDREN
 
 ReportStatus = Callable[[str], None]
 StepAction = Callable[[ReportStatus], str]
@@ -20,8 +20,8 @@ MAX_PARALLEL_STEPS = 8  # most steps wait for Docker, and CPU-heavy steps limit 
 
 
 @dataclass(frozen=True)
-class LabStep:
-    """One idempotent step of a lab command, which starts after the steps named in `after`.
+class SetupStep:
+    """One idempotent step of a command, which starts after the steps named in `after`.
 
     `check` returns within a second, with a status if the step is already done and None otherwise. `action` does the
     work, reports its progress, and returns the result. A step also waits for the steps in `yields_to` if they are part
@@ -40,7 +40,7 @@ class LabStep:
 class StepOutcome:
     """The result and duration of a finished step. `skipped` is true if the step was already done."""
 
-    step: LabStep
+    step: SetupStep
     result: str
     seconds: float
     skipped: bool
@@ -53,20 +53,20 @@ class StepCanceled(Exception):
 class StepDisplay(Protocol):
     """Receives the progress of steps in order to show it."""
 
-    def on_start(self, step: LabStep) -> None:
+    def on_start(self, step: SetupStep) -> None:
         """Show that a step has started."""
 
-    def on_status(self, step: LabStep, text: str) -> None:
+    def on_status(self, step: SetupStep, text: str) -> None:
         """Show the current activity of a step."""
 
     def on_success(self, outcome: StepOutcome) -> None:
         """Show that a step has succeeded."""
 
-    def on_failure(self, step: LabStep) -> None:
+    def on_failure(self, step: SetupStep) -> None:
         """Show that a step has failed. The caller reports the error itself."""
 
 
-def list_startable_steps(steps: Sequence[LabStep], started: set[str], finished: set[str]) -> list[LabStep]:
+def list_startable_steps(steps: Sequence[SetupStep], started: set[str], finished: set[str]) -> list[SetupStep]:
     """Return the steps that have not started and whose dependencies have finished, in their original order."""
     unfinished = {step.name for step in steps} - finished
     return [
@@ -76,7 +76,7 @@ def list_startable_steps(steps: Sequence[LabStep], started: set[str], finished: 
     ]
 
 
-def run_step(step: LabStep, display: StepDisplay, clock: Callable[[], float], canceled: Event) -> StepOutcome:
+def run_step(step: SetupStep, display: StepDisplay, clock: Callable[[], float], canceled: Event) -> StepOutcome:
     """Run a step's action, unless its check finds that it is already done."""
 
     def report(text: str) -> None:
@@ -113,7 +113,7 @@ def cancel_on_exit() -> Iterator[Event]:
 
 
 def run_steps(
-    steps: Sequence[LabStep], display: StepDisplay, clock: Callable[[], float] = time.monotonic
+    steps: Sequence[SetupStep], display: StepDisplay, clock: Callable[[], float] = time.monotonic
 ) -> list[StepOutcome]:
     """Run each step as soon as its dependencies have finished, and return the outcomes in the order of completion.
 
@@ -125,7 +125,7 @@ def run_steps(
     outcomes: list[StepOutcome] = []
     started: set[str] = set()
     running: set[Future[StepOutcome]] = set()
-    with ThreadPoolExecutor(MAX_PARALLEL_STEPS, thread_name_prefix="lab-step") as pool, cancel_on_exit() as canceled:
+    with ThreadPoolExecutor(MAX_PARALLEL_STEPS, thread_name_prefix="step") as pool, cancel_on_exit() as canceled:
         while len(outcomes) < len(steps):
             for step in list_startable_steps(steps, started, {outcome.step.name for outcome in outcomes}):
                 started.add(step.name)

@@ -6,13 +6,13 @@ import time
 from collections.abc import Callable
 from typing import TypeVar
 
-from fairlead_cli.lab.host.processes import LabError, raise_if_interrupted
+from fairlead_cli.bringup.processes import StepError, raise_if_interrupted
 
 T = TypeVar("T")
 
 POLL_INTERVAL_SECONDS = 0.2  # short compared with the second or two that a daemon takes to start
 STALL_TIMEOUT_SECONDS = 300.0
-"""How long a step of the lab may make no progress. It is sized for a busy machine: an idle one needs seconds."""
+"""How long a step may make no progress. It is sized for a busy machine: an idle one needs seconds."""
 
 
 def wait_until(
@@ -27,8 +27,8 @@ def wait_until(
 ) -> T:
     """Call `check` repeatedly until it returns a true value, and return that value.
 
-    After `timeout` seconds, raises LabError with `description` and the advice. `advice` is called only then, so that it
-    can include the last lines of a log.
+    After `timeout` seconds, raises StepError with `description` and the advice. `advice` is called only then, so that
+    it can include the last lines of a log.
     """
     deadline = clock() + timeout
     while True:
@@ -37,5 +37,5 @@ def wait_until(
         if value:
             return value
         if clock() >= deadline:
-            raise LabError(f"timed out after {timeout:g} s waiting until {description}", advice())
+            raise StepError(f"timed out after {timeout:g} s waiting until {description}", advice())
         sleep(period)

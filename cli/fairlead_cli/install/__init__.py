@@ -1,0 +1,1 @@
+"""Installs, upgrades and removes Fairlead on servers, through the user's own `ssh`."""
