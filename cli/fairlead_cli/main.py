@@ -140,7 +140,7 @@ def _print_version(requested: bool) -> None:
     invoke_without_command=True,
     epilog=format_examples(
         "fairlead lab up                      # create a cluster on this machine",
-        "fairlead token create                # print the command that joins a server",
+        "fairlead token create --cluster lab  # print the command that joins a server",
         "fairlead plan -f cluster.yaml        # preview the changes",
         "fairlead apply -f cluster.yaml       # create or update the cluster",
         "fairlead kubeconfig lab --merge      # connect kubectl to the cluster",

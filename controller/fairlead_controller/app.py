@@ -57,6 +57,7 @@ class LogFormatChoice(StrEnum):
 
 
 DataOption = Annotated[Path, typer.Option("--data", metavar="DIR", help="Data directory, which contains the database.")]
+ReleasedPortOption = Annotated[int | None, typer.Option("--enrol-port", hidden=True)]
 KeyFileOption = Annotated[
     Path | None,
     typer.Option(
@@ -100,7 +101,8 @@ def init(
         str, typer.Option(metavar="HOST", help="Hostname or IP address at which nodes and users reach this controller.")
     ],
     data: DataOption = DEFAULT_DATA_DIR,
-    enrol_port: Annotated[int, typer.Option(help="Port on which new nodes and users enroll.")] = ENROLL_PORT,
+    enroll_port: Annotated[int, typer.Option(help="Port on which new nodes and users enroll.")] = ENROLL_PORT,
+    released_port: ReleasedPortOption = None,
     fleet_port: Annotated[int, typer.Option(help="Port that agents and the CLI connect to.")] = FLEET_PORT,
     context_file: Annotated[
         Path | None,
@@ -125,7 +127,8 @@ def init(
     """
     from fairlead_controller.process import setup
 
-    endpoints = setup.FleetEndpoints(address, enrol_port, fleet_port)
+    enroll_port = enroll_port if released_port is None else released_port
+    endpoints = setup.FleetEndpoints(address, enroll_port, fleet_port)
     key = setup.parse_key_options(key_file, passphrase_file, systemd_credential) or setup.get_default_key_source(data)
     context_path = context_file or get_default_context_path(context_name or address)
     admin = setup.ContextRequest(setup.make_user_principal(name, UserRole.ADMIN), context_path, context_name)
@@ -154,7 +157,8 @@ def admin_cert(
     context_name: Annotated[
         str, typer.Option(metavar="NAME", help="Name of the CLI context. Default: the name of the context file.")
     ] = "",
-    days: Annotated[int, typer.Option(min=1, max=3650, help="Certificate lifetime in days.")] = 365,
+    ttl: Annotated[str, typer.Option(metavar="TIME", help="Certificate lifetime in days, such as 90d.")] = "365d",
+    days: Annotated[int | None, typer.Option(min=1, max=3650, hidden=True)] = None,
     database_url_file: DatabaseUrlOption = None,
     key_file: KeyFileOption = None,
     passphrase_file: PassphraseFileOption = None,
@@ -166,6 +170,9 @@ def admin_cert(
     """
     from fairlead_controller.process import setup
 
+    if not (ttl.endswith("d") and ttl[:-1].isdecimal() and 1 <= int(ttl[:-1]) <= 3650):
+        raise typer.BadParameter("--ttl must be a number of days, from 1d to 3650d.")
+    days = days or int(ttl[:-1])
     context_path = context_file or get_default_context_path(context_name or name)
     request = setup.ContextRequest(setup.make_user_principal(name, role), context_path, context_name, days)
     key = setup.parse_key_options(key_file, passphrase_file, systemd_credential)
@@ -182,7 +189,8 @@ def admin_cert(
 def serve(
     data: DataOption = DEFAULT_DATA_DIR,
     listen: Annotated[str, typer.Option(metavar="ADDRESS", help="IP address to listen on.")] = "0.0.0.0",  # noqa: S104
-    enrol_port: Annotated[int, typer.Option(help="Enrollment port. 0 uses the port set by `init`.")] = 0,
+    enroll_port: Annotated[int, typer.Option(help="Enrollment port. 0 uses the port set by `init`.")] = 0,
+    released_port: ReleasedPortOption = None,
     fleet_port: Annotated[int, typer.Option(help="Port for agents and the CLI. 0 uses the port set by `init`.")] = 0,
     registry: Annotated[
         str,
@@ -269,6 +277,7 @@ def serve(
     the leader, and the others wait as standbys. A leader that loses its database connection exits with status 75.
     Restart it, and it becomes a standby.
     """
+    enroll_port = enroll_port if released_port is None else released_port
     # gRPC logs every failed handshake of every port scanner. The controller logs the relevant failures itself.
     os.environ.setdefault("GRPC_VERBOSITY", "NONE")
     os.umask(0o077)
@@ -283,7 +292,7 @@ def serve(
     config = ServeConfig(
         data,
         listen,
-        enrol_port,
+        enroll_port,
         fleet_port,
         program,
         registry_port,
@@ -295,7 +304,7 @@ def serve(
         health_port,
     )
     if init_address and not setup.has_database(data, database_url_file):
-        endpoints = setup.FleetEndpoints(init_address, enrol_port or ENROLL_PORT, fleet_port or FLEET_PORT)
+        endpoints = setup.FleetEndpoints(init_address, enroll_port or ENROLL_PORT, fleet_port or FLEET_PORT)
         context_path = init_context_file or get_default_context_path(init_address)
         admin = setup.ContextRequest(setup.make_user_principal("admin", UserRole.ADMIN), context_path)
         new_key = key or setup.get_default_key_source(data)

@@ -34,7 +34,9 @@ def collect_inventory() -> Inventory:
 
     named = {"fairlead": cli, "fairlead-controller": controller, "fairlead-agent": agent}
     return {
-        words: call for name, app in named.items() for words, call in _walk_commands(name, typer.main.get_command(app))
+        words: _read_syntax(command)
+        for name, app in named.items()
+        for words, command in iter_commands(name, typer.main.get_command(app))
     }
 
 
@@ -58,7 +60,16 @@ def parse_inventory(text: str) -> Inventory:
     return {words: CommandSyntax(frozenset(call["needs"]), frozenset(call["takes"])) for words, call in plain.items()}
 
 
-def _walk_commands(words: str, command: Any) -> Iterator[tuple[str, CommandSyntax]]:
+def iter_commands(words: str, command: Any) -> Iterator[tuple[str, Any]]:
+    """Yield the full name and the Click command of `command` and all its subcommands, including hidden ones."""
+    yield words, command
+    if hasattr(command, "list_commands"):
+        context = command.make_context(words, ["--"], resilient_parsing=True)
+        for name in command.list_commands(context):
+            yield from iter_commands(f"{words} {name}", command.resolve_command(context, [name])[1])
+
+
+def _read_syntax(command: Any) -> CommandSyntax:
     needs, takes = set[str](), set[str]()
     arguments = 0
     for parameter in command.params:
@@ -72,11 +83,7 @@ def _walk_commands(words: str, command: Any) -> Iterator[tuple[str, CommandSynta
             takes |= set(parameter.secondary_opts)
         takes |= {f"${parameter.envvar}"} if parameter.envvar else set()
         needs |= {name} if parameter.required else set()
-    yield words, CommandSyntax(frozenset(needs), frozenset(takes))
-    if hasattr(command, "list_commands"):
-        context = command.make_context(words, ["--"], resilient_parsing=True)
-        for name in command.list_commands(context):
-            yield from _walk_commands(f"{words} {name}", command.resolve_command(context, [name])[1])
+    return CommandSyntax(frozenset(needs), frozenset(takes))
 
 
 def _list_values(option: Any) -> list[str]:

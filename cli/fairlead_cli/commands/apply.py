@@ -12,28 +12,33 @@ import typer
 from fairlead.api.v1 import clusters_pb2, operations_pb2
 from fairlead.client.source import read_source
 from fairlead_cli.client import PLAN_TIMEOUT_SECONDS, Client
+from fairlead_cli.commands.plan import print_plan
+from fairlead_cli.framework.free_nodes import report_free_nodes
 from fairlead_cli.framework.operation import (
     OperationRun,
     format_command,
     handle_interrupt,
 )
 from fairlead_cli.framework.options import (
+    DryRunFlag,
     SpecFileOption,
     YesFlag,
     create_command_app,
     format_examples,
     run_with_client,
 )
+from fairlead_cli.framework.output import OutputFormat, OutputOption, print_document
 from fairlead_cli.framework.prompts import is_interactive, require_consent
 from fairlead_cli.lookup import get_cluster
 from fairlead_cli.render.concerns import add_concerns_heading, format_concerns
-from fairlead_cli.render.console import colorize, print_err, print_out
-from fairlead_cli.render.findings import format_findings
+from fairlead_cli.render.console import colorize, print_err
+from fairlead_cli.render.findings import format_findings, has_errors
 from fairlead_cli.render.impacts import format_impacts
+from fairlead_cli.render.plain_values import to_plain
 from fairlead_cli.render.plans import format_data_deletions, format_upgrade
 from fairlead_cli.render.rollouts.revisions import list_data_losses
 from fairlead_wire.display.formatting import format_duration, get_short_name, to_epoch_seconds
-from fairlead_wire.errors import Unreachable
+from fairlead_wire.errors import Refused, Unreachable
 
 EXAMPLES = format_examples(
     "fairlead apply -f cluster.yaml",
@@ -70,6 +75,8 @@ def apply(
     ] = None,
     wait: Annotated[bool, typer.Option("--wait/--no-wait", help="Wait for the change to complete.")] = True,
     yes: YesFlag = False,
+    dry_run: DryRunFlag = False,
+    output: OutputOption = OutputFormat.TABLE,
 ) -> None:
     """Create or update a cluster from a spec.
 
@@ -83,12 +90,21 @@ def apply(
 
     Ctrl-C stops watching the progress but does not cancel the change. Run the same command to resume watching.
     """
-    run = OperationRun(context, wait)
+    if dry_run:
+        plan = print_plan(context, file, skip_checks, output)
+        if pin not in ("", plan.pin):
+            raise Refused(f"The current plan does not match --pin {pin}.", f"Review it, then use `--pin {plan.pin}`.")
+        raise typer.Exit(int(has_errors([item for item in plan.findings if item.check not in (skip_checks or ())])))
+    run = OperationRun(context, wait, output)
     request = clusters_pb2.ApplyClusterRequest(source=read_source(file), pin=pin, skip_checks=skip_checks)
     if is_interactive() and not (yes or pin):
         request.pin = _confirm_plan(run, request)
     with handle_interrupt(format_command(context)):
-        _report_and_follow(run, run.call(lambda client: client.clusters.ApplyCluster, request, PLAN_TIMEOUT_SECONDS))
+        response = run.call(lambda client: client.clusters.ApplyCluster, request, PLAN_TIMEOUT_SECONDS)
+        _report_and_follow(run, response)
+    print_document(output, to_plain(response))
+    joining = {step.node for step in response.operation.steps}
+    report_free_nodes(context, get_short_name(response.operation.cluster), request.source.spec_yaml, joining)
 
 
 def _confirm_plan(run: OperationRun, request: clusters_pb2.ApplyClusterRequest) -> str:
@@ -106,7 +122,7 @@ def _confirm_plan(run: OperationRun, request: clusters_pb2.ApplyClusterRequest) 
 
 
 def _report_and_follow(run: OperationRun, response: Response) -> None:
-    """Print the warnings of an accepted spec and follow its operation."""
+    """Print the warnings of an accepted spec, follow its operation, and update the operation in `response`."""
     name, program = get_short_name(response.operation.cluster), run.program
     describe_concerns = partial(run_with_client, run.context, partial(_describe_concerns, name=name))
     for line in format_data_deletions(response.data_deletions):
@@ -117,16 +133,17 @@ def _report_and_follow(run: OperationRun, response: Response) -> None:
         print_err(remark)
     if not response.changed and response.operation.state != operations_pb2.OPERATION_STATE_RUNNING:
         summary = f"No changes: cluster {name} already matches the spec (revision {response.revision})."
-        print_out("\n\n".join(filter(None, (summary, describe_concerns()))))
+        run.write("\n\n".join(filter(None, (summary, describe_concerns()))))
         return
-    print_out(f"Cluster {colorize(name, 'bold')}: revision {response.revision} accepted.")
+    run.write(f"Cluster {colorize(name, 'bold')}: revision {response.revision} accepted.")
     if response.HasField("upgrade"):
-        print_out("\n".join(("", *format_upgrade(response.upgrade), "")))
+        run.write("\n".join(("", *format_upgrade(response.upgrade), "")))
     operation = run.follow(response.operation)
+    response.operation.CopyFrom(operation)
     if operation.state == operations_pb2.OPERATION_STATE_RUNNING:
-        print_out(run.describe(operation, ""))
+        run.write(run.describe(operation, ""))
         return
-    print_out(_format_completion(program, name, operation, describe_concerns()))
+    run.write(_format_completion(program, name, operation, describe_concerns()))
 
 
 async def _describe_concerns(client: Client, name: str) -> str:

@@ -21,7 +21,7 @@ from fairlead_cli.bundle.document import ImageEntry
 from fairlead_cli.bundle.open_verified import open_verified_bundle
 from fairlead_cli.bundle.reader import Bundle, open_bundle
 from fairlead_cli.framework.options import create_group_app, format_examples, run_with_client
-from fairlead_cli.framework.output import OutputFormat, OutputOption, format_document, print_result
+from fairlead_cli.framework.output import OutputFormat, OutputOption, format_document, print_document, print_result
 from fairlead_cli.images.engine import EngineImages
 from fairlead_cli.images.progress import ProgressCallback, StepReporter
 from fairlead_cli.images.render import show_progress
@@ -58,25 +58,29 @@ PlatformFilter = Annotated[
 
 @app.command(
     epilog=format_examples(
-        "fairlead bundle create --kubernetes v1.37.2 -o fairlead-v1.37.2.tar",
-        "fairlead bundle create --kubernetes v1.37.2 --platform amd64,arm64 -o mixed.tar",
-        "fairlead bundle create --kubernetes v1.37.2 --refresh -o patched.tar  # with current security updates",
-        "fairlead bundle create --kubernetes v1.37.2 --for-lab -o lab.tar  # for `fairlead lab up --bundle`",
+        "fairlead bundle create --kubernetes v1.37.2 --out fairlead-v1.37.2.tar",
+        "fairlead bundle create --platform amd64,arm64 --out mixed.tar",
+        "fairlead bundle create --refresh --out patched.tar  # with current security updates",
+        "fairlead bundle create --kubernetes v1.37.2 --for-lab --out lab.tar  # for `fairlead lab up --bundle`",
     )
 )
 def create(
     kubernetes: Annotated[
-        str, typer.Option("--kubernetes", metavar="VERSION", help="Kubernetes version, such as v1.37.2.")
-    ],
+        str | None,
+        typer.Option(
+            "--kubernetes",
+            metavar="VERSION",
+            help="Kubernetes version, such as v1.37.2. Default: the newest supported version.",
+        ),
+    ] = None,
     out: Annotated[
-        Path,
+        Path | None,
         typer.Option(
             "--out",
-            "-o",
             metavar="FILE",
-            help="Path to write the bundle to. An existing file is overwritten only after the bundle is complete.",
+            help="Required. Path of the bundle. An existing file is overwritten only after the bundle is complete.",
         ),
-    ],
+    ] = None,
     source: Annotated[
         Literal["auto", "upstream", "source"],
         typer.Option(
@@ -110,7 +114,10 @@ def create(
             help="Also include the images that `fairlead lab` needs: the lab server image, nginx and kubectl.",
         ),
     ] = False,
-    output: Annotated[OutputFormat, typer.Option("--output", help="Output format.")] = OutputFormat.TABLE,
+    output: Annotated[
+        OutputFormat, typer.Option("--output", help="Output format. Short form: -o.")
+    ] = OutputFormat.TABLE,
+    short_values: Annotated[list[str] | None, typer.Option("-o", hidden=True)] = None,
 ) -> None:
     """Create a bundle with all images for a Kubernetes version.
 
@@ -120,22 +127,35 @@ def create(
     Bundles are reproducible: the same images produce an identical file on any machine. The command prints the bundle's
     digest. Publish it with the file so that users can verify their copy.
     """
-    start_time = time.monotonic()
+    for value in short_values or ():  # -o was released as the short form of --out
+        if out is not None and value in list(OutputFormat):
+            output = OutputFormat(value)
+        else:
+            out = Path(value)
+    if out is None:
+        raise Invalid("The path of the bundle is missing.", "Add `--out FILE`.")
+    start_time, catalog = time.monotonic(), load_recipes(ROOT, kubernetes or "")
+    kubernetes = catalog.releases[-1] if kubernetes is None else kubernetes
     targets = selection.parse_platforms(platforms or [selection.get_local_platform()])
     # A foreign platform comes first, so that missing emulation is reported before a long build.
     targets.sort(key=lambda platform: platform == selection.get_local_platform())
-    recipes = release.list_release_recipes(kubernetes, load_recipes(ROOT), for_lab=for_lab)
+    recipes = release.list_release_recipes(kubernetes, catalog, for_lab=for_lab)
     atomic_output.check_destination(out)
     # One decision for all platforms, so that they cannot get their images from different sources.
-    probe = ImageBuilder(source=source, platform=targets[0], refresh=refresh, prefer_cached=False)
+    probe = ImageBuilder(
+        source=source, platform=targets[0], kubernetes=kubernetes, refresh=refresh, prefer_cached=False
+    )
     chosen = probe.choose_source(recipes)
     print_err(render.format_source_choice(source, chosen))
+    if caveat := release.describe_verification(kubernetes, catalog, chosen):
+        print_err(caveat)
     with show_progress_on_stderr() as report:
         builders = {
             platform: ImageBuilder(
                 report=_prefix_steps(report, platform) if targets[1:] else report,
                 source=chosen,
                 platform=platform,
+                kubernetes=kubernetes,
                 refresh=refresh,
             )
             for platform in targets
@@ -155,14 +175,15 @@ def create(
 @app.command(
     "verify", epilog=format_examples("fairlead bundle verify b.tar", "fairlead bundle verify b.tar --digest sha256:…")
 )
-def check(file: BundleFile, digest: DigestOption = "") -> None:
+def check(file: BundleFile, digest: DigestOption = "", output: OutputOption = OutputFormat.TABLE) -> None:
     """Verify the integrity of a bundle.
 
     Checks every digest (checksum) and reference in the bundle. Reports all problems, and exits with code 1 if there are
     any.
     """
     bundle = verify_with_progress(file, digest)
-    print_out(f"{file} is valid: {bundle.digest}, {render.format_summary(bundle.document)}")
+    data = render.bundle_to_plain(bundle.digest, bundle.document, bundle.document.images)
+    print_result(output, data, lambda: f"{file} is valid: {bundle.digest}, {render.format_summary(bundle.document)}")
 
 
 @app.command(
@@ -269,6 +290,7 @@ def load(
         ),
     ] = "",
     digest: DigestOption = "",
+    output: OutputOption = OutputFormat.TABLE,
 ) -> None:
     """Load images from a bundle into a Docker Engine.
 
@@ -280,6 +302,8 @@ def load(
             f"`{to}` is not a valid destination for --to.",
             f"Use a Docker Engine address such as unix:///var/run/docker.sock, or {bundle_load.ARCHIVE_PREFIX}FILE.",
         )
+    if to == f"{bundle_load.ARCHIVE_PREFIX}-" and output is not OutputFormat.TABLE:
+        raise Invalid("Cannot write both the archive and the result to stdout.", "Remove --output.")
     requested = selection.parse_platforms([platform] if platform else [])
     engine = None if to.startswith(bundle_load.ARCHIVE_PREFIX) else EngineImages(to or None)
     bundle = verify_with_progress(file, digest)
@@ -291,10 +315,13 @@ def load(
         if engine is None:
             bundle_load.export_archive(bundle, entries, to.removeprefix(bundle_load.ARCHIVE_PREFIX), step)
             step.finish("written")
-            return
-        loaded = bundle_load.load_into_engine(bundle, entries, engine, step)
-        step.finish("loaded")
-    print_err(f"Images: {len(loaded)} loaded, {len(entries) - len(loaded)} already present ({chosen}).")
+            loaded = len(entries)
+        else:
+            loaded = len(bundle_load.load_into_engine(bundle, entries, engine, step))
+            step.finish("loaded")
+    if engine is not None:
+        print_err(f"Images: {loaded} loaded, {len(entries) - loaded} already present ({chosen}).")
+    print_document(output, {"platform": chosen, "loaded": loaded, "already_present": len(entries) - loaded})
 
 
 @app.command(

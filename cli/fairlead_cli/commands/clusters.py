@@ -9,21 +9,35 @@ import typer
 
 from fairlead.api.v1 import clusters_pb2
 from fairlead.client.source import read_source
-from fairlead_cli import contexts, request_id
-from fairlead_cli.client import Client, NoController
+from fairlead_cli import contexts
+from fairlead_cli.client import NoController
 from fairlead_cli.commands import apply, plan
 from fairlead_cli.commands.restore import RECOVER_EXAMPLES, recover
 from fairlead_cli.framework import output as printing
-from fairlead_cli.framework.operation import check_succeeded, follow_operation, format_command, handle_interrupt
+from fairlead_cli.framework.operation import (
+    Operation,
+    OperationRun,
+    format_command,
+    handle_interrupt,
+)
 from fairlead_cli.framework.options import (
     ClusterName,
+    DryRunFlag,
     SpecFileOption,
+    YesOption,
     create_group_app,
     format_examples,
     get_global_options,
     run_with_client,
 )
-from fairlead_cli.framework.output import ListFormat, ListOutputOption, OutputFormat, OutputOption, print_list
+from fairlead_cli.framework.output import (
+    ListFormat,
+    ListOutputOption,
+    OutputFormat,
+    OutputOption,
+    exit_with_preview,
+    print_list,
+)
 from fairlead_cli.framework.prompts import confirm_by_name
 from fairlead_cli.lookup import get_cluster, list_clusters, list_nodes
 from fairlead_cli.render.clusters import format_cluster, format_clusters_table
@@ -140,14 +154,13 @@ def show(
 def delete(
     context: typer.Context,
     name: ClusterName,
-    yes: Annotated[
-        str,
-        typer.Option("--yes", metavar="NAME", help="Skip the confirmation prompt. The value must be the cluster name."),
-    ] = "",
+    yes: YesOption = "",
     destroy_data: Annotated[
         bool, typer.Option("--destroy-data", help="Also delete the etcd data and audit logs.")
     ] = False,
     wait: Annotated[bool, typer.Option("--wait/--no-wait", help="Wait for the deletion to complete.")] = True,
+    dry_run: DryRunFlag = False,
+    output: OutputOption = OutputFormat.TABLE,
 ) -> None:
     """Delete a cluster and uninstall it from its nodes.
 
@@ -157,45 +170,43 @@ def delete(
     """
 
     cluster = run_with_client(context, lambda client: get_cluster(client, name))
-    # Prompt outside the event loop, where Ctrl-C can interrupt it.
-    if not yes:
-        scope = (
-            "The etcd data and the audit logs will also be deleted" if destroy_data else "The etcd data will be kept"
-        )
-        print_err(f"This will delete cluster {name} from all of its nodes. {scope}.")
-        print_err(
-            f"Its etcd snapshots contain Secrets and will be kept. Run `fairlead snapshot ls {name}` to list them."
-        )
-    confirm_by_name("cluster", name, yes, "deleted")
-    retry_command = format_command(context)
-    with handle_interrupt(retry_command):
-        run_with_client(context, lambda client: _delete_cluster(client, cluster, destroy_data, wait, retry_command))
-
-
-async def _delete_cluster(
-    client: Client, cluster: clusters_pb2.Cluster, destroy_data: bool, wait: bool, retry_command: str
-) -> None:
-    """Request the deletion of a cluster and, with `wait`, follow it and report the data that remains."""
-    request = clusters_pb2.DeleteClusterRequest(
-        name=cluster.name, destroy_data=destroy_data, request_id=request_id.allocate_for_mutation()
+    scope = "The etcd data and the audit logs will also be deleted" if destroy_data else "The etcd data will be kept"
+    summary = (
+        f"This will delete cluster {name} from all of its nodes. {scope}.\n"
+        f"Its etcd snapshots contain Secrets and will be kept. Run `fairlead snapshot ls {name}` to list them."
     )
-    response = await client.call_again(client.clusters.DeleteCluster, request)
-    if not wait:
-        print_out(f"The deletion is in progress. To watch it, run `{retry_command}`.")
-        return
-    operation = await follow_operation(client, response.operation)
-    check_succeeded(operation, retry_command)
+    result = {"cluster": cluster.name, "nodes": list(cluster.nodes), "destroy_data": destroy_data, "operation": None}
+    if dry_run:
+        exit_with_preview(output, result, summary, f"Nodes: {', '.join(cluster.nodes) or 'none'}")
+    if not yes:
+        print_err(summary)
+    confirm_by_name("cluster", name, yes, "deleted")
+    run, retry_command = OperationRun(context, wait, output), format_command(context)
+    request = clusters_pb2.DeleteClusterRequest(name=cluster.name, destroy_data=destroy_data)
+    with handle_interrupt(retry_command):
+        operation = run.follow(run.call(lambda client: client.clusters.DeleteCluster, request).operation)
+    if wait:
+        _report_deletion(run, cluster, operation, destroy_data)
+    else:
+        run.write(f"The deletion is in progress. To watch it, run `{retry_command}`.")
+    printing.print_document(output, {**result, "operation": to_plain(operation)})
+
+
+def _report_deletion(
+    run: OperationRun, cluster: clusters_pb2.Cluster, operation: Operation, destroy_data: bool
+) -> None:
+    """Print the duration of a completed deletion, and the data that remains."""
     elapsed = format_duration(to_epoch_seconds(operation.end_time) - to_epoch_seconds(operation.create_time))
-    print_out(colorize(f"==> Deleted cluster {cluster.name.rpartition('/')[2]} in {elapsed}.", "green"))
-    enrolled = {node.name.rpartition("/")[2] for node in await list_nodes(client)}
+    run.write(colorize(f"==> Deleted cluster {cluster.name.rpartition('/')[2]} in {elapsed}.", "green"))
+    enrolled = {node.name.rpartition("/")[2] for node in run_with_client(run.context, list_nodes)}
     if forgotten := [node for node in cluster.nodes if node not in enrolled]:
-        print_out(
+        run.write(
             "These nodes were forgotten (force-removed) during the deletion, so their servers were not cleaned up: "
             f"{', '.join(forgotten)}."
         )
     etcd_nodes = [item.node for item in cluster.components if item.component == "etcd"]
     if etcd_nodes and not destroy_data:
-        print_out(
+        run.write(
             f"The etcd data remains in {ETCD_DATA} on {', '.join(etcd_nodes)}. Delete it manually when you no "
             "longer need it."
         )

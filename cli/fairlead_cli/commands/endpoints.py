@@ -38,7 +38,7 @@ SET_EXAMPLES = (
     "fairlead fleet set-endpoints fleet.example.com --dry-run",
     "fairlead fleet set-endpoints fleet.example.com",
     "fairlead fleet set-endpoints 192.0.2.10 192.0.2.11",
-    "fairlead fleet set-endpoints lb.example.com:8071 --enrol-port 8070",
+    "fairlead fleet set-endpoints lb.example.com:8071 --enroll-port 8070",
 )
 
 
@@ -65,6 +65,7 @@ def set_endpoints(
     enroll_port: Annotated[
         int | None,
         typer.Option(
+            "--enroll-port",
             "--enrol-port",
             metavar="PORT",
             min=1,

@@ -8,7 +8,7 @@ import typer
 
 from fairlead.api.v1 import events_pb2
 from fairlead_cli.client import Client
-from fairlead_cli.framework.options import create_command_app, format_examples, run_with_client
+from fairlead_cli.framework.options import ClusterFilter, create_command_app, format_examples, run_with_client
 from fairlead_cli.framework.output import OutputFormat, OutputOption, format_document, format_stream_item
 from fairlead_cli.render.console import colorize, print_out
 from fairlead_cli.render.plain_values import to_plain
@@ -29,9 +29,7 @@ def events(
     follow: Annotated[
         bool, typer.Option("--follow", "-f", "-F", help="Stream new events until you press Ctrl-C.")
     ] = False,
-    cluster: Annotated[
-        str, typer.Option("--cluster", metavar="CLUSTER", help="Show only events for this cluster.")
-    ] = "",
+    cluster: ClusterFilter = "",
     node: Annotated[str, typer.Option("--node", metavar="NODE", help="Show only events for this node.")] = "",
     kind: Annotated[
         list[str] | None, typer.Option("--kind", metavar="KIND", help="Show only events of this kind. Can be repeated.")

@@ -8,7 +8,7 @@ import typer
 
 from fairlead_cli import shipped_files
 from fairlead_cli.framework.options import create_command_app, format_examples
-from fairlead_cli.render.console import print_out
+from fairlead_cli.framework.output import OutputFormat, OutputOption, print_result
 from fairlead_cli.render.tables import format_table
 from fairlead_wire.errors import Missing
 
@@ -37,6 +37,7 @@ FILES = {
 )
 def files(
     name: Annotated[str, typer.Argument(metavar="[NAME]", help="File to print. Default: list all files.")] = "",
+    output: OutputOption = OutputFormat.TABLE,
 ) -> None:
     """List or print the files that ship with Fairlead.
 
@@ -44,14 +45,12 @@ def files(
     pod.
     """
     if not name:
-        print_out(
-            format_table(
-                ("NAME", "DESCRIPTION", "PATH"),
-                [(file_name, description, str(path)) for file_name, (path, description) in FILES.items()],
-            )
-        )
+        rows = [(file_name, description, str(path)) for file_name, (path, description) in FILES.items()]
+        data = [dict(zip(("name", "description", "path"), row, strict=True)) for row in rows]
+        print_result(output, data, lambda: format_table(("NAME", "DESCRIPTION", "PATH"), rows))
     elif name in FILES:
-        typer.echo(FILES[name][0].read_text(encoding="utf-8"), nl=False)
+        content = FILES[name][0].read_text(encoding="utf-8")
+        print_result(output, {"name": name, "content": content}, lambda: content.removesuffix("\n"))
     else:
         raise Missing(
             f"Fairlead does not include a file named {name}.", "Run `fairlead files` to list the included files."

@@ -12,10 +12,10 @@ from fairlead_cli.client import Client
 from fairlead_cli.commands import endpoints
 from fairlead_cli.commands.fleet_ca import rejoin, rotate
 from fairlead_cli.framework import output as printing
-from fairlead_cli.framework.options import create_group_app, format_examples, run_with_client
-from fairlead_cli.framework.output import OutputFormat, OutputOption
+from fairlead_cli.framework.options import DryRunFlag, YesFlag, create_group_app, format_examples, run_with_client
+from fairlead_cli.framework.output import OutputFormat, OutputOption, exit_with_preview
 from fairlead_cli.framework.prompts import ask
-from fairlead_cli.render.console import colorize, print_out
+from fairlead_cli.render.console import colorize
 from fairlead_cli.render.fleet import format_fleet, format_recovery, needs_confirmation
 from fairlead_cli.render.plain_values import to_plain
 from fairlead_wire.display.formatting import get_short_name
@@ -39,7 +39,7 @@ def show(context: typer.Context, output: OutputOption = OutputFormat.TABLE) -> N
 @app.command(epilog=format_examples("fairlead fleet confirm", "fairlead fleet confirm --yes"))
 def confirm(
     context: typer.Context,
-    yes: Annotated[bool, typer.Option("--yes", help="Skip the confirmation prompt.")] = False,
+    yes: YesFlag = False,
     allow_removals: Annotated[
         bool,
         typer.Option(
@@ -49,6 +49,8 @@ def confirm(
             "data.",
         ),
     ] = False,
+    dry_run: DryRunFlag = False,
+    output: OutputOption = OutputFormat.TABLE,
 ) -> None:
     """Confirm a restore and resume applying changes.
 
@@ -56,10 +58,15 @@ def confirm(
     each node is running now, so it replaces or removes only what `fairlead plan` shows.
     """
     fleet = run_with_client(context, get_fleet)
+    write, unchanged = printing.choose_writer(output), to_plain(fleet_pb2.ConfirmFleetResponse(fleet=fleet))
     if not needs_confirmation(fleet):
-        print_out("Nothing to confirm: the controller is already applying changes.")
+        write("Nothing to confirm: the controller is already applying changes.")
+        printing.print_document(output, unchanged)
         return
-    print_out(format_fleet(fleet))
+    if dry_run:
+        removals = ["With --allow-removals, the skipped clusters are confirmed too."] * allow_removals
+        exit_with_preview(output, unchanged, format_fleet(fleet), *removals)
+    write(format_fleet(fleet))
     # Prompt outside the event loop, where Ctrl-C can interrupt it.
     if not yes and not _prompt_for_confirmation():
         raise Invalid(
@@ -69,7 +76,7 @@ def confirm(
     response = run_with_client(context, partial(_confirm_fleet, allow_removals=allow_removals))
     adopted = ", ".join(get_short_name(name) for name in response.adopted_nodes)
     if response.fleet.blocked_clusters:
-        print_out(
+        write(
             colorize(
                 "==> Restore confirmed, except for the skipped clusters below. The controller applies no changes to "
                 "those clusters.",
@@ -77,16 +84,17 @@ def confirm(
             )
         )
     else:
-        print_out(colorize("==> Restore confirmed. The controller has resumed applying changes.", "green"))
+        write(colorize("==> Restore confirmed. The controller has resumed applying changes.", "green"))
     if adopted:
-        print_out(f"The controller's database now records the components that are running on these nodes: {adopted}.")
+        write(f"The controller's database now records the components that are running on these nodes: {adopted}.")
     for node in (ahead_node for ahead_node in response.fleet.ahead_nodes if not ahead_node.told):
-        print_out(
+        write(
             f"Node {get_short_name(node.node)} has not reported its state, so the controller applies no changes to "
             "it. Run `fairlead fleet confirm` again after the node's agent connects and reports."
         )
     if lines := format_recovery(response.fleet):
-        print_out("\n".join(lines))
+        write("\n".join(lines))
+    printing.print_document(output, to_plain(response))
 
 
 app.command("endpoints", epilog=format_examples(*endpoints.SHOW_EXAMPLES))(endpoints.show_endpoints)

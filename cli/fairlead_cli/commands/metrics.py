@@ -8,9 +8,11 @@ import typer
 
 from fairlead.api.v1 import fleet_pb2, web_pb2
 from fairlead_cli.client import Client
-from fairlead_cli.commands.web import require_dashboard_url
+from fairlead_cli.commands.web import MAX_DAYS, parse_days, require_dashboard_url
 from fairlead_cli.framework.options import create_group_app, format_examples, run_with_client
-from fairlead_cli.render.console import print_err, print_out, write_out
+from fairlead_cli.framework.output import OutputFormat, OutputOption, print_result
+from fairlead_cli.render.console import print_err, write_out
+from fairlead_cli.render.plain_values import to_plain
 from fairlead_wire.display.formatting import format_local_time, get_short_name
 
 app = create_group_app("metrics", "Access Prometheus metrics.")
@@ -31,12 +33,16 @@ def show(context: typer.Context) -> None:
 
 @app.command(epilog=format_examples("(umask 077; fairlead metrics token > fairlead.token)"))
 def token(
-    context: typer.Context, days: Annotated[int, typer.Option(min=1, max=365, help="Token lifetime in days.")] = 365
+    context: typer.Context,
+    ttl: Annotated[str, typer.Option(metavar="TIME", help="Token lifetime in whole days, such as 90d.")] = "365d",
+    days: Annotated[int | None, typer.Option(min=1, max=MAX_DAYS, hidden=True)] = None,
+    output: OutputOption = OutputFormat.TABLE,
 ) -> None:
     """Create a bearer token for Prometheus to scrape metrics.
 
     The token belongs to your user and can only read the /metrics endpoint.
     """
+    days = days or parse_days(ttl)
 
     async def work(client: Client) -> None:
         url = require_dashboard_url(await client.call(client.web.GetWeb, web_pb2.GetWebRequest()))
@@ -44,6 +50,6 @@ def token(
         response = await client.call(client.web.CreateWebSession, request)
         until, name = format_local_time(response.session.expire_time), get_short_name(response.session.name)
         print_err(f"This token can read {url}/metrics until {until}. To revoke it, run `fairlead web revoke {name}`.")
-        print_out(response.secret)
+        print_result(output, to_plain(response), lambda: response.secret)
 
     run_with_client(context, work)

@@ -10,6 +10,7 @@ import typer
 from fairlead.api.v1 import clusters_pb2
 from fairlead.client.source import read_source
 from fairlead_cli.client import PLAN_TIMEOUT_SECONDS, Client
+from fairlead_cli.framework.free_nodes import report_free_nodes
 from fairlead_cli.framework.missing_images import MissingImagesResult, find_missing_images
 from fairlead_cli.framework.options import (
     SpecFileOption,
@@ -22,6 +23,7 @@ from fairlead_cli.framework.output import OutputFormat, OutputOption, print_resu
 from fairlead_cli.render.missing_images import format_missing_images
 from fairlead_cli.render.plain_values import to_plain
 from fairlead_cli.render.plans import format_plan, has_changes
+from fairlead_wire.display.formatting import get_short_name
 
 EXIT_HAS_CHANGES = 2
 EXAMPLES = format_examples(
@@ -62,6 +64,14 @@ def plan(
 
     Exit codes: 0 if there are no changes, 2 if there are changes, 1 on error.
     """
+    if has_changes(print_plan(context, file, skip_checks, output)):
+        raise typer.Exit(EXIT_HAS_CHANGES)
+
+
+def print_plan(
+    context: typer.Context, file: str, skip_checks: list[str] | None, output: OutputFormat
+) -> clusters_pb2.PlanClusterResponse:
+    """Request, print and return the plan for a spec file."""
     source = read_source(file)
 
     async def fetch_plan(client: Client) -> tuple[clusters_pb2.PlanClusterResponse, MissingImagesResult]:
@@ -77,5 +87,7 @@ def plan(
     fields = to_plain(response)
     data = {"data_deletions": fields["data_deletions"], **fields, "missing_images": missing.document}
     print_result(output, data, lambda: format_plan(response, file, program, images, skip_checks or ()))
-    if has_changes(response):
-        raise typer.Exit(EXIT_HAS_CHANGES)
+    report_free_nodes(
+        context, get_short_name(response.cluster), source.spec_yaml, {move.node for move in response.moves}
+    )
+    return response

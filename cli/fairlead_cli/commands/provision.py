@@ -34,7 +34,7 @@ app = create_command_app()
         "fairlead provision cloud-init --cluster prod --count 12 --out prod.yaml",
         "openstack server create --user-data prod.yaml --max 12 …",
         "fairlead provision ignition --cluster prod --label zone=a --out flatcar.json",
-        "fairlead provision script | ssh root@SERVER sh",
+        "fairlead provision script --cluster prod | ssh root@SERVER sh",
     )
 )
 def provision(

@@ -11,17 +11,17 @@ import typer
 
 from fairlead.api.v1 import registries_pb2
 from fairlead_cli.client import Client
-from fairlead_cli.framework.options import YesFlag, create_group_app, format_examples, run_with_client
+from fairlead_cli.framework.options import DryRunFlag, YesFlag, create_group_app, format_examples, run_with_client
 from fairlead_cli.framework.output import (
     ListFormat,
     ListOutputOption,
     OutputFormat,
     OutputOption,
+    exit_with_preview,
     print_list,
     print_result,
 )
 from fairlead_cli.framework.prompts import confirm_on_terminal
-from fairlead_cli.render.console import print_out
 from fairlead_cli.render.plain_values import to_plain
 from fairlead_cli.render.tables import format_table
 from fairlead_wire.display.formatting import format_time_ago, get_short_name
@@ -130,12 +130,25 @@ def set_registry(
 
 
 @app.command("rm", epilog=format_examples("fairlead registry rm registry.example.com"))
-def rm(context: typer.Context, host: Host, yes: YesFlag = False) -> None:
+def rm(
+    context: typer.Context,
+    host: Host,
+    yes: YesFlag = False,
+    dry_run: DryRunFlag = False,
+    output: OutputOption = OutputFormat.TABLE,
+) -> None:
     """Delete the mirrors, credentials and CA for a registry."""
+    if dry_run:
+        matches = [item for item in run_with_client(context, _list_registries) if item.name == f"registries/{host}"]
+        if not matches:
+            raise Missing(f"Registry {host} not found.", "Run `fairlead registry ls` to list registries.")
+        exit_with_preview(
+            output, to_plain(matches[0]), "This will delete these settings:", format_registries_table(matches)
+        )
     confirm_on_terminal(f"Delete the mirrors, credentials and CA for {host}?", yes)
     request = registries_pb2.DeleteRegistryRequest(name=f"registries/{host}")
     run_with_client(context, lambda client: client.call(client.registries.DeleteRegistry, request))
-    print_out(f"Deleted the settings for {host}.")
+    print_result(output, {"name": request.name}, lambda: f"Deleted the settings for {host}.")
 
 
 def read_ca_file(file: str) -> bytes:

@@ -9,17 +9,21 @@ from typing import Annotated, Any
 import typer
 
 from fairlead.api.v1 import operations_pb2, restores_pb2
+from fairlead_cli.client import Client
 from fairlead_cli.commands.snapshot_upload import upload_snapshot
 from fairlead_cli.framework.operation import OperationRun, handle_interrupt
 from fairlead_cli.framework.options import (
     ClusterName,
+    DryRunFlag,
     WaitFlag,
     YesFlag,
+    YesOption,
     format_examples,
     run_with_client,
 )
-from fairlead_cli.framework.output import OutputFormat, OutputOption, print_result
+from fairlead_cli.framework.output import OutputFormat, OutputOption, exit_with_preview, print_result
 from fairlead_cli.framework.prompts import confirm_by_name, confirm_on_terminal
+from fairlead_cli.lookup import get_cluster
 from fairlead_cli.render.console import print_err
 from fairlead_cli.render.plain_values import to_plain
 from fairlead_cli.render.restores import format_completion, format_preview
@@ -30,15 +34,9 @@ from fairlead_wire.reasons import Reason
 # A preview may download a snapshot of 8 GiB and start etcd on it.
 CALL_TIMEOUT_SECONDS = 1800.0
 RECONNECT_TIMEOUT_SECONDS, RETRY_INTERVAL_SECONDS = 90.0, 1.0
+_RESTORE_KINDS = (operations_pb2.OPERATION_KIND_RESTORE, operations_pb2.OPERATION_KIND_RECOVER)
 
 Request = restores_pb2.RestoreSnapshotRequest | restores_pb2.RecoverClusterRequest | restores_pb2.UndoRestoreRequest
-
-YesOption = Annotated[
-    str,
-    typer.Option("--yes", metavar="CLUSTER", help="Skip the confirmation prompt. The value must be the cluster name."),
-]
-DryRunOption = Annotated[bool, typer.Option("--dry-run", help="Show the effects without changing the cluster.")]
-
 
 RESTORE_EXAMPLES = format_examples(
     "fairlead snapshot restore lab-20260724-101500 --dry-run  # show what would be lost",
@@ -64,7 +62,9 @@ def restore(
     file: Annotated[
         Path | None,
         typer.Option(
-            "--from-file", metavar="FILE", help="Import this snapshot file and restore it. Requires --cluster."
+            "--from-file",
+            metavar="FILE",
+            help="Import this snapshot file, even with --dry-run, and restore it. Requires --cluster.",
         ),
     ] = None,
     cluster: Annotated[
@@ -78,7 +78,7 @@ def restore(
         bool, typer.Option("--skip-reconciliation", help="Use the snapshot's objects as they are. Jobs can run again.")
     ] = False,
     yes: YesOption = "",
-    dry_run: DryRunOption = False,
+    dry_run: DryRunFlag = False,
     wait: WaitFlag = True,
     output: OutputOption = OutputFormat.TABLE,
 ) -> None:
@@ -121,13 +121,25 @@ def _import_file(context: typer.Context, file: Path, cluster: str) -> str:
 
 
 def confirm(
-    context: typer.Context, name: ClusterName, yes: YesFlag = False, output: OutputOption = OutputFormat.TABLE
+    context: typer.Context,
+    name: ClusterName,
+    yes: YesFlag = False,
+    output: OutputOption = OutputFormat.TABLE,
+    dry_run: DryRunFlag = False,
 ) -> None:
     """Confirm a restore and delete the previous etcd data.
 
     Also confirms a recovery by `fairlead cluster recover`. The previous etcd data directories are deleted from the
     control plane nodes, and `fairlead snapshot undo` is no longer available. The previous state's snapshot is kept.
     """
+    if dry_run:
+        pending = find_unconfirmed_restore(OperationRun(context), name)
+        if pending is None:
+            raise Refused(
+                f"No restore of cluster {name} awaits confirmation.", f"Run `fairlead rollout status {name}`."
+            )
+        summary = f"This will keep the restored data of cluster {name}, and delete its previous etcd data."
+        exit_with_preview(output, {"operation": to_plain(pending)}, summary, *pending.restore.findings)
     confirm_on_terminal(f"Keep the restored data of cluster {name}, and delete its previous etcd data?", yes)
     request = restores_pb2.ConfirmRestoreRequest(cluster=f"clusters/{name}")
     operation = run_with_client(context, lambda client: client.call(client.restores.ConfirmRestore, request)).operation
@@ -137,11 +149,28 @@ def confirm(
     print_result(output, {"operation": to_plain(operation)}, lambda: message)
 
 
+def find_unconfirmed_restore(run: OperationRun, name: str) -> operations_pb2.Operation | None:
+    """Return the restore or recovery of a cluster that awaits confirmation, if any."""
+
+    async def find_restore(client: Client) -> operations_pb2.Operation:
+        operation = (await get_cluster(client, name)).phased_operation
+        if operation.HasField("rolling"):  # an unfinished upgrade or rotation hides the restore
+            listing = operations_pb2.ListOperationsRequest(cluster=f"clusters/{name}")
+            for listed in await client.pages(client.operations.ListOperations, listing, "operations"):
+                if listed.kind in _RESTORE_KINDS and not operation.HasField("restore"):
+                    request = operations_pb2.GetOperationRequest(name=listed.name)
+                    operation = (await client.call(client.operations.GetOperation, request)).operation
+        return operation
+
+    candidate = run_with_client(run.context, find_restore)
+    return candidate if candidate.restore.awaits_confirmation else None
+
+
 def undo(
     context: typer.Context,
     name: ClusterName,
     yes: YesOption = "",
-    dry_run: DryRunOption = False,
+    dry_run: DryRunFlag = False,
     wait: WaitFlag = True,
     output: OutputOption = OutputFormat.TABLE,
 ) -> None:
@@ -159,7 +188,7 @@ def recover(
     context: typer.Context,
     name: ClusterName,
     yes: YesOption = "",
-    dry_run: DryRunOption = False,
+    dry_run: DryRunFlag = False,
     wait: WaitFlag = True,
     output: OutputOption = OutputFormat.TABLE,
 ) -> None:

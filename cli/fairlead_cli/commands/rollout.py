@@ -13,23 +13,25 @@ from fairlead_cli.commands.agents import cancel_upgrade, show_status
 from fairlead_cli.commands.fleet_ca.rotate import rotate_ca, show_rotation
 from fairlead_cli.commands.node.reboot import cancel_reboot
 from fairlead_cli.commands.rollout_undo import undo_rollout
+from fairlead_cli.framework.cluster_argument import find_only_cluster
 from fairlead_cli.framework.operation import (
     OperationRun,
     handle_interrupt,
 )
 from fairlead_cli.framework.options import (
+    DryRunFlag,
     WaitFlag,
     YesFlag,
     create_group_app,
     format_examples,
     run_with_client,
 )
-from fairlead_cli.framework.output import OutputFormat, OutputOption, print_result
+from fairlead_cli.framework.output import OutputFormat, OutputOption, exit_with_preview, print_result
 from fairlead_cli.framework.prompts import is_interactive, require_consent
 from fairlead_cli.lookup import get_cluster
-from fairlead_cli.render.console import colorize, print_err, print_out
+from fairlead_cli.render.console import colorize, print_err
 from fairlead_cli.render.keys.rotations import format_dependents
-from fairlead_cli.render.phases import format_rolling_summary
+from fairlead_cli.render.phases import format_phase_state, format_rolling_summary
 from fairlead_cli.render.plain_values import to_plain
 from fairlead_cli.render.rollouts.revisions import format_history, format_revision
 from fairlead_wire.display.fleet_summary import describe_change
@@ -52,7 +54,7 @@ UNDO_EXAMPLES = format_examples(
 Operation = operations_pb2.Operation
 
 app = create_group_app("rollout", "Watch, pause, approve and undo operations.")
-Target = Annotated[str, typer.Argument(metavar="[CLUSTER]", help="Cluster name.", show_default=False)]
+Target = Annotated[str, typer.Argument(metavar="CLUSTER", help="Cluster name.", show_default=False)]
 Agents = Annotated[bool, typer.Option("--agents", help="Select the agent upgrade instead of a cluster.")]
 FleetCa = Annotated[bool, typer.Option("--fleet-ca", help="Select the fleet CA rotation instead of a cluster.")]
 Restore = Annotated[bool, typer.Option("--restore", help="Select the cluster's restore or recovery.")]
@@ -71,7 +73,10 @@ def status(
     """Show the current or latest operation.
 
     With --wait, the command exits with code 1 if the operation fails. It never starts, resumes or approves anything.
+    The default target is the only cluster.
     """
+    if not (name or agents or fleet_ca):
+        name = find_only_cluster(context)
     _check_target(name, agents, fleet_ca)
     if agents:
         show_status(context, wait, output)
@@ -80,14 +85,32 @@ def status(
     else:
         run = OperationRun(context, wait, output)
         operation = _fetch_operation(run, name, latest=True)
+        restore = restore_commands.find_unconfirmed_restore(run, name)
+        if restore and operation.rolling.error:  # the controller suggests an undo, which the restore blocks
+            operation.rolling.next_step = (
+                f"First confirm the restore with `{run.program} rollout confirm {name} --restore`. Then run "
+                f"`{run.program} rollout status {name}` for the next step."
+            )
+            if wait:
+                raise Refused(format_rolling_summary(operation), operation.rolling.next_step)
         if wait:
             with handle_interrupt(run.format_watch_command(name)):
                 operation = run.follow(operation)
-        run.print_result(_format_status(run, operation), operation=operation)
+        text = _format_status(run, operation)
+        if restore and restore.name != operation.name:
+            summary = f"{describe_change(restore)} is complete and awaits confirmation."
+            text = "\n".join((summary, *restore.restore.findings, f"  → {_advise_on_restore(run, name)}", "", text))
+        run.print_result(text, operation=operation, unconfirmed_restore=restore)
 
 
 @app.command(epilog=format_examples("fairlead rollout pause lab", "fairlead rollout pause --fleet-ca"))
-def pause(context: typer.Context, name: Target = "", agents: Agents = False, fleet_ca: FleetCa = False) -> None:
+def pause(
+    context: typer.Context,
+    name: Target = "",
+    agents: Agents = False,
+    fleet_ca: FleetCa = False,
+    output: OutputOption = OutputFormat.TABLE,
+) -> None:
     """Pause an operation and all rolling updates.
 
     Components that are already being updated finish their update. No other component containers are replaced until you
@@ -95,11 +118,13 @@ def pause(context: typer.Context, name: Target = "", agents: Agents = False, fle
     """
     _check_target(name, agents, fleet_ca, "To stop it after its current wave, run `fairlead rollout cancel --agents`.")
     if fleet_ca:
-        rotate_ca(context, pause=True)
+        rotate_ca(context, pause=True, output=output)
         return
     run, request = OperationRun(context), clusters_pb2.PauseRolloutRequest(name=f"clusters/{name}")
-    state = "paused" if run.call(lambda client: client.clusters.PauseRollout, request).changed else "already paused"
-    print_out(f"The rollout of cluster {name} is {state}. To resume it, run `{run.program} rollout resume {name}`.")
+    response = run.call(lambda client: client.clusters.PauseRollout, request)
+    state = "paused" if response.changed else "already paused"
+    text = f"The rollout of cluster {name} is {state}. To resume it, run `{run.program} rollout resume {name}`."
+    print_result(output, to_plain(response), lambda: text)
 
 
 @app.command(epilog=format_examples("fairlead rollout resume lab", "fairlead rollout resume lab --no-wait"))
@@ -112,6 +137,7 @@ def resume(
     wait: WaitFlag = True,
     output: OutputOption = OutputFormat.TABLE,
     no_approve: Annotated[bool, typer.Option("--no-approve", help="Never approve an irreversible step.")] = False,
+    dry_run: DryRunFlag = False,
 ) -> None:
     """Resume a paused or failed operation.
 
@@ -123,13 +149,15 @@ def resume(
     _check_target(name, agents, fleet_ca, "To upgrade the remaining agents, run `fairlead agents upgrade`.")
     if fleet_ca:
         _check_fleet_ca_options(wait)
-        rotate_ca(context, resume=True, no_drop=True, output=output)
+        rotate_ca(context, resume=True, no_drop=True, dry_run=dry_run, output=output)
         return
     run, approve = OperationRun(context, wait, output), False if no_approve else None
     if is_interactive() and not (yes or no_approve):
         operation = _fetch_operation(run, name)
         if approve := is_awaiting_approval(operation) and not operation.rolling.on_hold:
-            _confirm_approval(run, operation)
+            _confirm_approval(run, operation, dry_run)
+    if dry_run:
+        _preview_resume(run, name, approve)
     _resume_cluster(run, name, approve)
 
 
@@ -143,6 +171,7 @@ def confirm(
     yes: YesFlag = False,
     wait: WaitFlag = True,
     output: OutputOption = OutputFormat.TABLE,
+    dry_run: DryRunFlag = False,
 ) -> None:
     """Approve the irreversible step of an operation.
 
@@ -151,18 +180,18 @@ def confirm(
     _check_target(name, agents, fleet_ca, "It needs no approval. Run `fairlead rollout status --agents`.")
     if fleet_ca:
         _check_fleet_ca_options(wait)
-        rotate_ca(context, resume=True, yes=yes, output=output)
+        rotate_ca(context, resume=True, yes=yes, dry_run=dry_run, output=output)
         return
     run = OperationRun(context, wait, output)
     operation = _fetch_operation(run, name)
     if restore or operation.HasField("restore"):
-        restore_commands.confirm(context, name, yes, output)
+        restore_commands.confirm(context, name, yes, output, dry_run)
         return
     if not is_awaiting_approval(operation):
         advice = operation.rolling.next_step or f"Run `{run.program} rollout status {name}`."
         raise Refused(f"No operation in cluster {name} awaits approval.", advice)
-    if not yes:
-        _confirm_approval(run, operation)
+    if dry_run or not yes:
+        _confirm_approval(run, operation, dry_run)
     _resume_cluster(run, name, approve=True)
 
 
@@ -265,8 +294,8 @@ def undo(
             "--to applies only to a cluster's revisions.", "Remove --to, or the option that selects an operation."
         )
     if fleet_ca:
-        _check_fleet_ca_options(wait, dry_run)
-        rotate_ca(context, undo=True, yes=yes, output=output)
+        _check_fleet_ca_options(wait)
+        rotate_ca(context, undo=True, yes=yes, dry_run=dry_run, output=output)
         return
     if restore:
         restore_commands.undo(context, name, name if yes else "", dry_run, wait, output)
@@ -300,10 +329,10 @@ def _check_target(name: str, agents: bool, fleet_ca: bool, instead_for_agents: s
         raise Refused("This command does not apply to an agent upgrade.", instead_for_agents)
 
 
-def _check_fleet_ca_options(wait: bool, dry_run: bool = False) -> None:
-    if dry_run or not wait:
+def _check_fleet_ca_options(wait: bool) -> None:
+    if not wait:
         raise Invalid(
-            f"{'--dry-run' if dry_run else '--no-wait'} does not apply to a fleet CA rotation. Nothing was changed.",
+            "--no-wait does not apply to a fleet CA rotation. Nothing was changed.",
             "Remove the option. To review the rotation first, run `fairlead rollout status --fleet-ca`.",
         )
 
@@ -324,15 +353,33 @@ def _fetch_newest(run: OperationRun, name: str) -> Operation:
     return Operation()
 
 
-def _confirm_approval(run: OperationRun, operation: Operation) -> None:
-    """Show what an approval makes permanent, and prompt. Raises `Invalid`."""
+def _confirm_approval(run: OperationRun, operation: Operation, dry_run: bool) -> None:
+    """Show what an approval makes permanent, and prompt. A dry run exits instead. Raises `Invalid`."""
     name, rolling = get_short_name(operation.cluster), operation.rolling
-    if not rolling.keys:
-        require_consent(f"Finalize {rolling.to_version} in cluster {name}? Only a restore can then undo the upgrade.")
-        return
-    request = certificates_pb2.FindKeyDependentsRequest(cluster=operation.cluster)
-    print_err(format_dependents(run.call(lambda client: client.certificates.FindKeyDependents, request).dependents))
-    require_consent(f"Drop the old {describe_keys(rolling.keys)} of cluster {name} permanently?")
+    data, details = {"operation": to_plain(operation), "approves": True}, list[str]()
+    action, warning = f"Finalize {rolling.to_version} in cluster {name}", " Only a restore can then undo the upgrade."
+    if rolling.keys:
+        request = certificates_pb2.FindKeyDependentsRequest(cluster=operation.cluster)
+        dependents = run.call(lambda client: client.certificates.FindKeyDependents, request).dependents
+        data["dependents"], details = to_plain(dependents), [format_dependents(dependents)]
+        action, warning = f"Drop the old {describe_keys(rolling.keys)} of cluster {name} permanently", ""
+    if dry_run:
+        exit_with_preview(run.output, data, *details, f"Step to approve: {action}.{warning}")
+    for text in details:
+        print_err(text)
+    require_consent(f"{action}?{warning}")
+
+
+def _preview_resume(run: OperationRun, name: str, approve: bool | None) -> None:
+    """Print what `_resume_cluster` would continue or approve, and exit."""
+    cluster = run_with_client(run.context, lambda client: get_cluster(client, name))
+    operation = cluster.phased_operation
+    if approve is not False and is_awaiting_approval(operation):
+        _confirm_approval(run, operation, dry_run=True)
+    data = {"operation": to_plain(operation) if operation.name else None, "approves": False}
+    state = f"The rollout of cluster {name} is {'paused' if cluster.paused else 'not paused'}."
+    effect = "This will end a pause or retry a failure, and approve nothing."
+    exit_with_preview(run.output, data, format_rolling_summary(operation) or state, effect)
 
 
 def _resume_cluster(run: OperationRun, name: str, approve: bool | None) -> None:
@@ -354,9 +401,16 @@ def _format_status(run: OperationRun, operation: Operation) -> str:
     name, next_step = get_short_name(operation.cluster), operation.rolling.next_step
     state = operations_pb2.OperationState.Name(operation.state).removeprefix("OPERATION_STATE_").lower()
     if operation.restore.awaits_confirmation:
-        next_step = f"Run `{run.program} rollout confirm {name}`, or `{run.program} rollout undo {name} --restore`."
-    phases = [f"  {item.state:8} {item.title}{item.message and f': {item.message}'}" for item in operation.phases]
+        next_step = _advise_on_restore(run, name)
+    phases = [
+        f"  {format_phase_state(operation, item):8} {item.title}{item.message and f': {item.message}'}"
+        for item in operation.phases
+    ]
     waiting = (item for item in operation.steps if state == "running" and item.message)
     steps = phases or [f"  {item.node} {item.component}: {item.message}" for item in islice(waiting, 10)]
     summary = format_rolling_summary(operation) or f"{describe_change(operation)}: {state}. {operation.error}".strip()
     return "\n".join(filter(None, (summary, *steps, *operation.restore.findings, next_step and f"  → {next_step}")))
+
+
+def _advise_on_restore(run: OperationRun, name: str) -> str:
+    return f"Run `{run.program} rollout confirm {name} --restore`, or `{run.program} rollout undo {name} --restore`."

@@ -20,6 +20,8 @@ from fairlead_cli.commands.restore import add_snapshot_commands
 from fairlead_cli.commands.snapshot_upload import upload_snapshot
 from fairlead_cli.framework.options import (
     ClusterName,
+    DryRunFlag,
+    YesOption,
     create_group_app,
     format_examples,
     get_global_options,
@@ -30,6 +32,8 @@ from fairlead_cli.framework.output import (
     ListOutputOption,
     OutputFormat,
     OutputOption,
+    choose_writer,
+    exit_with_preview,
     format_document,
     print_list,
     print_result,
@@ -39,8 +43,9 @@ from fairlead_cli.render.console import is_terminal, print_err, print_out
 from fairlead_cli.render.plain_values import to_plain
 from fairlead_cli.render.snapshots import format_places, format_snapshots_table
 from fairlead_wire.display.formatting import format_size, get_short_name
-from fairlead_wire.errors import Exists, FairleadError, Invalid, Refused, Unreachable
+from fairlead_wire.errors import Exists, FairleadError, Invalid, Missing, Refused, Unreachable
 from fairlead_wire.kubernetes.encryption import IDENTITY_KEY_ID
+from fairlead_wire.protocol.snapshots import parse_cluster_name
 from fairlead_wire.reasons import Reason
 
 # An etcd database is at most 8 GiB, which a slow disk writes in minutes.
@@ -134,6 +139,7 @@ def export(
         Path | None,
         typer.Option("--keys-out", metavar="FILE", help="Also write the keys that decrypt its Secrets (mode 0600)."),
     ] = None,
+    output: OutputOption = OutputFormat.TABLE,
 ) -> None:
     """Download an etcd snapshot and verify its checksum.
 
@@ -149,9 +155,10 @@ def export(
         context,
         lambda client: _download_snapshot(client, f"snapshots/{name.removeprefix('snapshots/')}", out, keys_out),
     )
-    print_out(f"Wrote {out} ({format_size(snapshot.size_bytes)}, SHA-256 {snapshot.sha256}).")
+    text = f"Wrote {out} ({format_size(snapshot.size_bytes)}, SHA-256 {snapshot.sha256})."
+    print_result(output, to_plain(snapshot), lambda: text)
     if keys_out is not None and keys_out.exists():
-        print_out(f"Wrote {keys_out}. Anyone who has both files can read the snapshot's Secrets.")
+        choose_writer(output)(f"Wrote {keys_out}. Anyone who has both files can read the snapshot's Secrets.")
     elif keys_out is not None:
         print_err(f"Did not write {keys_out}, because the controller has no keys for the snapshot's Secrets.")
     elif set(snapshot.secret_key_ids) - {IDENTITY_KEY_ID}:
@@ -233,21 +240,25 @@ def verify(context: typer.Context, name: SnapshotName, output: OutputOption = Ou
 def remove(
     context: typer.Context,
     name: SnapshotName,
-    yes: Annotated[
-        str, typer.Option("--yes", metavar="NAME", help="Confirm with the snapshot name, without a prompt.")
-    ] = "",
+    yes: YesOption = "",
+    dry_run: DryRunFlag = False,
+    output: OutputOption = OutputFormat.TABLE,
 ) -> None:
     """Delete an etcd snapshot and all of its copies.
 
     A copy on an unreachable node or storage is deleted when that location becomes reachable. A snapshot cannot be
     deleted while a running or unconfirmed restore needs it.
     """
-    if not yes:
-        print_err(f"This permanently deletes snapshot {name} from the nodes, the controller and S3.")
-    confirm_by_name("snapshot", name, yes, "deleted")
     request = snapshots_pb2.DeleteSnapshotRequest(name=f"snapshots/{name.removeprefix('snapshots/')}")
+    summary = f"This permanently deletes snapshot {name} from the nodes, the controller and S3."
+    if dry_run:
+        snapshot = run_with_client(context, lambda client: _find_snapshot(client, request.name))
+        exit_with_preview(output, to_plain(snapshot), summary, format_snapshots_table([snapshot], time.time(), False))
+    if not yes:
+        print_err(summary)
+    confirm_by_name("snapshot", name, yes, "deleted")
     response = run_with_client(context, lambda client: client.call(client.snapshots.DeleteSnapshot, request, 60.0))
-    print_out(f"Deleted snapshot {name}.")
+    print_result(output, {"name": request.name, **to_plain(response)}, lambda: f"Deleted snapshot {name}.")
     if places := format_places(response.remaining_copies):
         print_err(
             f"Warning: The snapshot is still stored {places}. The controller deletes each remaining copy when its "
@@ -256,6 +267,17 @@ def remove(
 
 
 add_snapshot_commands(app)
+
+
+async def _find_snapshot(client: Client, name: str) -> snapshots_pb2.Snapshot:
+    """Return the snapshot with a resource name. Raises `Missing`."""
+    if cluster := parse_cluster_name(get_short_name(name)):
+        request = snapshots_pb2.ListSnapshotsRequest(cluster=f"clusters/{cluster}")
+        listing: snapshots_pb2.ListSnapshotsResponse = await client.call(client.snapshots.ListSnapshots, request, 30.0)
+        for snapshot in listing.snapshots:
+            if snapshot.name == name:
+                return snapshot
+    raise Missing(f"Snapshot {get_short_name(name)} not found.", "Run `fairlead snapshot ls` to list snapshots.")
 
 
 def _print_warnings(warnings: Iterable[str]) -> None:

@@ -13,9 +13,9 @@ import typer
 
 from fairlead.api.v1 import clusters_pb2, concerns_pb2, events_pb2, nodes_pb2
 from fairlead_cli.client import Client
-from fairlead_cli.framework.options import create_command_app, format_examples, run_with_client
+from fairlead_cli.framework.options import ClusterFilter, create_command_app, format_examples, run_with_client
 from fairlead_cli.framework.output import OutputFormat, OutputOption, format_stream_item, print_result
-from fairlead_cli.lookup import list_clusters, list_concerns, list_nodes
+from fairlead_cli.lookup import get_cluster, list_clusters, list_concerns, list_nodes
 from fairlead_cli.render.cluster_backups import format_backups_table, format_restore_summary
 from fairlead_cli.render.clusters import format_addons_table, format_clusters_table
 from fairlead_cli.render.concerns import add_concerns_heading, format_concerns, format_unsettled_components
@@ -72,6 +72,7 @@ app = create_command_app()
 @app.command(epilog=format_examples("fairlead status", "fairlead status --watch", "fairlead status -o json"))
 def status(
     context: typer.Context,
+    cluster: ClusterFilter = "",
     watch: Annotated[
         bool,
         typer.Option(
@@ -90,16 +91,19 @@ def status(
 
     async def work(client: Client) -> None:
         if watch:
-            await _watch_status(client, _create_status_printer(output))
+            await _watch_status(client, cluster, _create_status_printer(output))
         else:
-            report = await fetch_status(client)
+            report = await fetch_status(client, cluster)
             print_result(output, report.as_json(), report.as_text)
 
     run_with_client(context, work)
 
 
-async def fetch_status(client: Client) -> StatusReport:
-    """Fetch the clusters, nodes and concerns from the controller."""
+async def fetch_status(client: Client, name: str) -> StatusReport:
+    """Fetch the clusters, nodes and concerns of the fleet, or only those of the named cluster."""
+    if name:
+        cluster = await get_cluster(client, name)
+        return StatusReport([cluster], await list_nodes(client, name), list(cluster.concerns))
     clusters, nodes = await asyncio.gather(list_clusters(client), list_nodes(client))
     return StatusReport(clusters, nodes, await list_concerns(client, clusters))
 
@@ -119,7 +123,7 @@ def _create_status_printer(output: OutputFormat) -> Callable[[StatusReport], Non
     return print_report
 
 
-async def _watch_status(client: Client, show: Callable[[StatusReport], None]) -> None:
+async def _watch_status(client: Client, cluster: str, show: Callable[[StatusReport], None]) -> None:
     """Show the status after each event and at least every `REFRESH_INTERVAL_SECONDS`."""
     changed = asyncio.Event()
     listener = asyncio.create_task(_signal_on_events(client, changed))
@@ -128,7 +132,7 @@ async def _watch_status(client: Client, show: Callable[[StatusReport], None]) ->
         while not listener.done():
             changed.clear()
             try:
-                show(await fetch_status(client))
+                show(await fetch_status(client, cluster))
             except Unreachable as error:
                 print_err(f"{error.message} Retrying.")
             with suppress(TimeoutError):

@@ -12,7 +12,8 @@ import typer
 
 from fairlead_cli.client import Client
 from fairlead_cli.framework.options import create_command_app, format_examples, run_with_client
-from fairlead_cli.render.console import print_err, print_out
+from fairlead_cli.framework.output import OutputFormat, OutputOption, choose_writer, print_document
+from fairlead_cli.render.console import print_err
 from fairlead_cli.support.archive import CAUTION, build_archive
 from fairlead_cli.support.controller_diagnostics import collect_from_controller, prioritize_nodes, validate_node_names
 from fairlead_cli.support.diagnostics import Diagnostics
@@ -58,6 +59,7 @@ def support(
             "--lines", min=0, max=10_000, help="Number of recent lines to collect from each log. Use 0 to skip logs."
         ),
     ] = 200,
+    output: OutputOption = OutputFormat.TABLE,
 ) -> None:
     """Collect diagnostics into a support bundle.
 
@@ -79,15 +81,17 @@ def support(
     print_err("Redacting secrets")
     content = build_archive(collected, time.time())
     replace_file(path, content, 0o600)
-    print_out(f"Wrote {path} ({format_size(len(content))}).")
+    print_document(output, {"file": str(path), "size_bytes": len(content), "not_collected": list(collected.gaps)})
+    write = choose_writer(output)
+    write(f"Wrote {path} ({format_size(len(content))}).")
     if gaps := collected.gaps:
         more = (
             [f"and {len(gaps) - _MAX_LISTED_GAPS} more (see README.txt in the archive)."]
             if gaps[_MAX_LISTED_GAPS:]
             else []
         )
-        print_out("\n  ".join(["\nNot collected:", *gaps[:_MAX_LISTED_GAPS], *more]))
-    print_out(f"\n{CAUTION}\nReview the archive before you share it: tar -xzOf {shlex.quote(str(path))} | less")
+        write("\n  ".join(["\nNot collected:", *gaps[:_MAX_LISTED_GAPS], *more]))
+    write(f"\n{CAUTION}\nReview the archive before you share it: tar -xzOf {shlex.quote(str(path))} | less")
 
 
 def _resolve_output_path(out: Path) -> Path:

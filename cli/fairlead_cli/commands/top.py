@@ -16,7 +16,7 @@ from fairlead_wire.errors import Missing, Refused
 app = create_command_app()
 
 
-@app.command(epilog=format_examples("fairlead top", "fairlead top --find 'zone=b worker'", "fairlead top --ill"))
+@app.command(epilog=format_examples("fairlead top", "fairlead top --find 'zone=b worker'", "fairlead top --unhealthy"))
 def top(
     context: typer.Context,
     find: Annotated[
@@ -26,7 +26,9 @@ def top(
             help="Show only nodes that match this search: part of a name, a state or a label (KEY=VALUE).",
         ),
     ] = "",
-    ill: Annotated[bool, typer.Option("--ill", help="Show only nodes that have a problem (concern).")] = False,
+    unhealthy: Annotated[
+        bool, typer.Option("--unhealthy", "--ill", help="Show only nodes that have a problem (concern).")
+    ] = False,
 ) -> None:
     """Monitor the fleet in a live terminal UI.
 
@@ -44,7 +46,7 @@ def top(
     from fairlead_cli.top.fleet import TopApp
 
     async def work(client: Client) -> None:
-        screen = TopApp(client, find, ill)
+        screen = TopApp(client, find, unhealthy)
         if failure := await screen.run_async():
             raise failure
         if screen.return_code:

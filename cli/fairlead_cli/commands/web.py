@@ -12,17 +12,27 @@ import typer
 from fairlead.api.v1 import web_pb2 as pb
 from fairlead_cli.browser import has_display, is_trusted, open_secret_link
 from fairlead_cli.client import Client
+from fairlead_cli.commands.access.tokens import parse_duration
 from fairlead_cli.commands.access.users import UserRole
 from fairlead_cli.framework.options import create_group_app, format_examples, run_with_client
-from fairlead_cli.framework.output import ListFormat, ListOutputOption, print_list
+from fairlead_cli.framework.output import (
+    ListFormat,
+    ListOutputOption,
+    OutputFormat,
+    OutputOption,
+    print_list,
+    print_result,
+)
 from fairlead_cli.port_forward import ForwardingRpc, listen_locally
 from fairlead_cli.render.console import print_err, print_out, write_out
 from fairlead_cli.render.plain_values import format_enum_field, to_plain
 from fairlead_cli.render.tables import format_table
 from fairlead_wire.display.formatting import format_time_ago, format_time_until, get_short_name
-from fairlead_wire.errors import FairleadError, Refused, Unreachable
+from fairlead_wire.errors import FairleadError, Invalid, Refused, Unreachable
 
 BROWSER_START_SECONDS = 10.0
+MAX_DAYS = 365
+CA_EXAMPLES = format_examples("fairlead web ca > fairlead-web.crt")
 
 app = create_group_app("web", "Open the web dashboard and manage its sessions.")
 app.info.no_args_is_help = False
@@ -33,7 +43,7 @@ app.info.no_args_is_help = False
     epilog=format_examples(
         "fairlead web",
         "fairlead web --local --port 8074               # on a server, with ssh -L 8074:127.0.0.1:8074",
-        "fairlead web --remote --role viewer --days 90  # for a wall display",
+        "fairlead web --remote --role viewer --ttl 90d  # for a wall display",
     ),
 )
 def web(
@@ -53,21 +63,23 @@ def web(
     role: Annotated[
         UserRole | None, typer.Option(help="Sign in with a less privileged role. Default: your own role.")
     ] = None,
-    days: Annotated[
-        int,
+    ttl: Annotated[
+        str,
         typer.Option(
-            min=0,
-            max=365,
-            help="Session lifetime in days, for the viewer role only. 0 selects the standard lifetime of 12 hours.",
+            metavar="TIME",
+            help="Session lifetime in whole days, such as 90d, for the viewer role only. Default: 12 hours.",
         ),
-    ] = 0,
+    ] = "",
+    days: Annotated[int, typer.Option(min=0, max=MAX_DAYS, hidden=True)] = 0,
     browser: Annotated[
         bool, typer.Option(help="Open the sign-in link in a browser in addition to printing it.")
     ] = True,
 ) -> None:
     if context.invoked_subcommand is not None:
         return
-    request = pb.CreateWebSessionRequest(kind=pb.WEB_SESSION_KIND_LOCAL, role=role or "", days=days)
+    request = pb.CreateWebSessionRequest(
+        kind=pb.WEB_SESSION_KIND_LOCAL, role=role or "", days=parse_days(ttl) if ttl else days
+    )
 
     async def work(client: Client) -> None:
         web_info = await client.call(client.web.GetWeb, pb.GetWebRequest())
@@ -115,6 +127,7 @@ def ls(context: typer.Context, output: ListOutputOption = ListFormat.TABLE) -> N
 def revoke(
     context: typer.Context,
     name: Annotated[str, typer.Argument(metavar="ID", help="Session ID, from `fairlead web ls`.")],
+    output: OutputOption = OutputFormat.TABLE,
 ) -> None:
     """Revoke a dashboard session or metrics token.
 
@@ -122,11 +135,12 @@ def revoke(
     """
     request = pb.RevokeWebSessionRequest(name=f"sessions/{name}")
     run_with_client(context, lambda client: client.call(client.web.RevokeWebSession, request))
-    print_out(f"Revoked session {name}.")
+    print_result(output, {"name": request.name}, lambda: f"Revoked session {name}.")
 
 
-@app.command(epilog=format_examples("fairlead web authority > fairlead-web.crt"))
-def authority(context: typer.Context) -> None:
+@app.command("authority", epilog=CA_EXAMPLES, hidden=True)
+@app.command("ca", epilog=CA_EXAMPLES)
+def print_ca(context: typer.Context) -> None:
     """Print the dashboard's CA certificate.
 
     Import this certificate authority (CA) into a browser to trust the dashboard's TLS certificate. The CA can sign
@@ -140,6 +154,14 @@ def authority(context: typer.Context) -> None:
             "Trust the CA that signed the custom certificate.",
         )
     write_out(web_info.authority)
+
+
+def parse_days(ttl: str) -> int:
+    """Convert the lifetime of a session to whole days, which the API requires. Raises `Invalid`."""
+    days, remainder = divmod(parse_duration(ttl), 86_400)
+    if remainder or days > MAX_DAYS:
+        raise Invalid(f"--ttl must be a whole number of days, from 1d to {MAX_DAYS}d.", "Use a value such as 90d.")
+    return days
 
 
 def require_dashboard_url(web_info: pb.GetWebResponse) -> str:

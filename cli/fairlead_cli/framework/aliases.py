@@ -27,10 +27,15 @@ _NOUN_ALIASES = {
     "certificate": "certs",
     "certificates": "certs",
 }
+RENAMED_OPTIONS = frozenset(("--deadline", "--enrol-port", "--ill", "--no-drop"))
+"""Released spellings. An option lists them after its current name, and the help omits them."""
 _VERBLESS_COMMANDS = {"event": "events", "events": "events", "kubeconfig": "kubeconfig", "kubeconfigs": "kubeconfigs"}
 _COMMAND_ALIASES = {"diff": ["plan"], "validate": ["cluster", "validate"]} | {
     word: ["status"] for word in ("cluster-info", "info", "list", "ls")
 }
+_COMMAND_ALIASES |= {noun: [f"{noun}s"] for noun in ("agent", "event", "file", "image", "metric", "secret")}
+_COMMAND_ALIASES |= {f"{noun}s": [noun] for noun in ("backup", "bundle", "fleet", "lab", "rollout")}
+_COMMAND_ALIASES |= {"proxies": ["proxy"]}
 _VERBS = {"export", *(word for row in _VERB_SYNONYMS for word in row)}
 
 _KUBECTL_HINT = "Use kubectl for this. Run `fairlead kubeconfig CLUSTER --merge` to add the cluster to your kubeconfig."

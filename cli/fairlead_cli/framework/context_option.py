@@ -2,12 +2,11 @@
 
 from __future__ import annotations
 
-from functools import cache
 from typing import Annotated, Any
 
 import typer
 
-from fairlead_cli.framework.options import GlobalOptions
+from fairlead_cli.framework.options import GlobalOptions, build_option
 
 CONTEXT_HELP = "Name of the context (controller and credentials) to use. Default: the current context."
 
@@ -16,7 +15,7 @@ def add_context_option(command: Any) -> None:
     """Add --context to a Click command and its subcommands."""
     for subcommand in getattr(command, "commands", {}).values():
         add_context_option(subcommand)
-    command.params.append(_build_option())
+    command.params.append(build_option(_declare_option))
 
 
 def _select_context(context: typer.Context, name: str) -> None:
@@ -39,11 +38,4 @@ def _declare_option(
         ),
     ] = "",
 ) -> None:
-    """Declare the option, because typer builds options only from function signatures."""
-
-
-@cache
-def _build_option() -> Any:
-    app = typer.Typer(add_completion=False)
-    app.command()(_declare_option)
-    return typer.main.get_command(app).params[0]
+    """Declare --context for `build_option`."""

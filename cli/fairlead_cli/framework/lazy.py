@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 from collections.abc import Mapping
+from copy import copy
 from dataclasses import dataclass
 from functools import cache
 from importlib import import_module
@@ -12,8 +13,11 @@ from typing import Any
 import typer
 from typer.core import TyperCommand, TyperGroup
 
+from fairlead_cli.framework.aliases import RENAMED_OPTIONS
+from fairlead_cli.framework.cluster_argument import add_cluster_option
 from fairlead_cli.framework.command_group import SummaryGroup
 from fairlead_cli.framework.context_option import add_context_option
+from fairlead_cli.framework.yes_option import accept_yes_spellings
 
 COMPLETION_ENV = "_FAIRLEAD_COMPLETE"
 """The environment variable in which the script from `fairlead completion` passes the shell's request."""
@@ -36,12 +40,26 @@ def load_command(name: str, lazy: LazyCommand) -> Any:
     command = typer.main.get_command(app)
     command.name = name
     add_context_option(command)
+    _apply_conventions(command, name)
     _attach_context_to_errors(command)
     if COMPLETION_ENV in os.environ:
         from fairlead_cli.shell_completion import install_name_completers
 
         install_name_completers(command)
     return command
+
+
+def _apply_conventions(command: Any, path: str) -> None:
+    """Add the spellings that all commands share to a command and its subcommands."""
+    for name, subcommand in getattr(command, "commands", {}).items():
+        _apply_conventions(subcommand, f"{path} {name}")
+    add_cluster_option(command, path)
+    accept_yes_spellings(command)
+    for option in list(command.params):
+        if option.opts[1:] and option.opts[-1] in RENAMED_OPTIONS:
+            alias = copy(option)  # with the same `name`, so the parser stores both spellings in one value
+            alias.opts, alias.hidden, alias.expose_value = [option.opts.pop()], True, False
+            command.params.append(alias)
 
 
 def _attach_context_to_errors(command: Any) -> None:

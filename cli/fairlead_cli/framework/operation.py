@@ -15,9 +15,9 @@ from google.protobuf.message import Message
 from fairlead.api.v1 import operations_pb2
 from fairlead_cli import request_id
 from fairlead_cli.client import Client
-from fairlead_cli.framework.options import add_global_options, get_global_options, run_with_client
-from fairlead_cli.framework.output import OutputFormat, print_result
-from fairlead_cli.render.console import print_err, print_out
+from fairlead_cli.framework.options import BARE_YES, add_global_options, get_global_options, run_with_client
+from fairlead_cli.framework.output import OutputFormat, choose_writer, print_result
+from fairlead_cli.render.console import print_err
 from fairlead_cli.render.phases import PhaseLineDisplay, create_phase_display, format_pause
 from fairlead_cli.render.plain_values import to_plain
 from fairlead_cli.render.progress import OperationDisplay, OperationLineDisplay, create_display
@@ -49,7 +49,7 @@ class OperationRun:
     @property
     def write(self) -> Callable[[str], None]:
         """Prints a line of progress, and keeps JSON or YAML on stdout valid."""
-        return print_out if self.output is OutputFormat.TABLE else print_err
+        return choose_writer(self.output)
 
     def format_watch_command(self, cluster: str) -> str:
         """Return the command that follows a cluster's operation, and never starts another one."""
@@ -125,7 +125,10 @@ def format_command(context: typer.Context) -> str:
         words, level = [level.info_name or "", *words], cast(typer.Context, level.parent)
     for parameter in context.command.params:
         value = context.params.get(parameter.name or "")
-        if parameter.name in _NOT_REPEATED or value in (None, "", parameter.default):
+        if parameter.name in _NOT_REPEATED or not parameter.expose_value or value in (None, "", parameter.default):
+            continue
+        if value == BARE_YES:
+            words.append("-y")
             continue
         spellings = parameter.secondary_opts if value is False else parameter.opts
         option = ["-f" if "-f" in spellings else spellings[0]] if parameter.param_type_name == "option" else []

@@ -7,6 +7,7 @@ from collections.abc import Callable, Coroutine, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass
 from enum import StrEnum
+from functools import cache
 from typing import TYPE_CHECKING, Annotated, Any, TypeVar
 
 import typer
@@ -33,8 +34,22 @@ SpecFileOption = Annotated[
     str, typer.Option("--file", "-f", metavar="FILE", help="Path to the cluster spec, or - for stdin.")
 ]
 YesFlag = Annotated[bool, typer.Option("--yes", "-y", help="Skip the confirmation prompt.")]
+YesOption = Annotated[
+    str,
+    typer.Option(
+        "--yes", "-y", metavar="[NAME]", help="Skip the confirmation prompts. With NAME, fail unless the name matches."
+    ),
+]
+"""For commands that prompt for a name. The value is that name, `BARE_YES`, or empty to prompt."""
+BARE_YES = "\0"
+"""The value of a `YesOption` without a name. No command line can contain it."""
+DryRunFlag = Annotated[bool, typer.Option("--dry-run", help="Show the effects without changing anything.")]
 WaitFlag = Annotated[bool, typer.Option("--wait/--no-wait", help="Wait for the operation to complete.")]
 ClusterName = Annotated[str, typer.Argument(metavar="CLUSTER", help="Name of the cluster.")]
+ClusterFilter = Annotated[
+    str,
+    typer.Argument(metavar="CLUSTER", help="Show only this cluster. Default: the whole fleet.", show_default=False),
+]
 
 
 @dataclass(frozen=True)
@@ -88,3 +103,11 @@ def create_group_app(name: str, help_text: str) -> typer.Typer:
 def create_command_app() -> typer.Typer:
     """Create the Typer app for a single command."""
     return typer.Typer(rich_markup_mode=None, add_completion=False)
+
+
+@cache
+def build_option(declare: Callable[..., None]) -> Any:
+    """Return the Click option for a function's only parameter. Typer builds options only from signatures."""
+    app = create_command_app()
+    app.command()(declare)
+    return typer.main.get_command(app).params[0]

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable
 from enum import StrEnum
-from typing import Annotated, Any
+from typing import Annotated, Any, NoReturn
 
 import typer
 
-from fairlead_cli.render.console import print_out
+from fairlead_cli.render.console import print_err, print_out
 from fairlead_cli.render.plain_values import format_json, format_json_line, format_yaml
 
 
@@ -37,6 +37,23 @@ ListOutputOption = Annotated[ListFormat, typer.Option("--output", "-o", help="Ou
 def print_result(output: OutputFormat, data: Any, text: Callable[[], str]) -> None:
     """Print `data` as JSON or YAML, or the result of `text` for the table format."""
     print_out(text() if output is OutputFormat.TABLE else format_document(output, data))
+
+
+def exit_with_preview(output: OutputFormat, data: Any, *lines: str) -> NoReturn:
+    """Print the result of --dry-run and exit, so that the change cannot follow."""
+    print_result(output, data, lambda: "\n".join((*lines, "", "This was a dry run. Nothing was changed.")))
+    raise typer.Exit
+
+
+def choose_writer(output: OutputFormat) -> Callable[[str], None]:
+    """Return the function that prints text for users. It keeps JSON or YAML on stdout valid."""
+    return print_out if output is OutputFormat.TABLE else print_err
+
+
+def print_document(output: OutputFormat, data: Any) -> None:
+    """Print `data` if the format is JSON or YAML, for commands that print their text while they work."""
+    if output is not OutputFormat.TABLE:
+        print_out(format_document(output, data))
 
 
 def print_list(output: ListFormat, data: Any, names: Iterable[str], table: Callable[[bool], str]) -> None:

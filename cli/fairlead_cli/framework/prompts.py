@@ -8,6 +8,7 @@ from typing import TypeVar
 
 import typer
 
+from fairlead_cli.framework.options import BARE_YES
 from fairlead_wire.errors import Invalid
 
 T = TypeVar("T")
@@ -33,6 +34,8 @@ def confirm_by_name(kind: str, name: str, yes: str, action: str, purpose: str = 
     Raises `Invalid` if the name is missing or wrong. `kind` is the resource type, such as "cluster". `action` is a past
     participle, such as "deleted". `purpose` is the end of the prompt.
     """
+    if yes == BARE_YES:
+        return
     question = f"Type the {kind} name {purpose}"
     entered = yes or run_prompt(lambda: str(typer.prompt(question, err=True, default="", show_default=False)), None)
     if entered is None:

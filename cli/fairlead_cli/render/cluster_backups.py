@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from fairlead.api.v1 import clusters_pb2
+from fairlead_cli.render.phases import format_phase_state
 from fairlead_cli.render.tables import format_table
 from fairlead_wire.display.backups import (
     describe_copies,
@@ -63,7 +64,10 @@ def format_restore_summary(cluster: clusters_pb2.Cluster) -> str:
 
 def format_phases_table(cluster: clusters_pb2.Cluster) -> str:
     """Format a table of the phases of a cluster's running restore, upgrade or reboot, or return "" if it has none."""
-    rows = [(phase.title, phase.state, " ".join(phase.message.split())) for phase in cluster.phased_operation.phases]
+    operation = cluster.phased_operation
+    rows = [
+        (item.title, format_phase_state(operation, item), " ".join(item.message.split())) for item in operation.phases
+    ]
     return (
         format_table(("PHASE", "STATE", "MESSAGE"), rows)
         if rows and (is_restoring(cluster) or is_rolling(cluster))

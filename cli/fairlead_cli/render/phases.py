@@ -34,6 +34,11 @@ def format_rolling_summary(operation: operations_pb2.Operation) -> str:
     return f"{describe_change(operation)} is {state} in {describe_current_phase(operation, with_message=False)}."
 
 
+def format_phase_state(operation: operations_pb2.Operation, phase: operations_pb2.OperationPhase) -> str:
+    """Return the state of a phase. The API reports the current phase as running even if it is paused or stopped."""
+    return get_rolling_state(operation) if phase.state == "running" else phase.state
+
+
 def format_pause(operation: operations_pb2.Operation) -> str:
     """Format the phase in which a rolling operation is paused, and the commands that end the pause."""
     lines = [format_rolling_summary(operation), operation.rolling.next_step]

@@ -44,5 +44,6 @@ def test_fleet_confirm_does_nothing_without_a_yes(
 
 @pytest.mark.usefixtures("restored")
 def test_fleet_confirm_with_yes_is_idempotent(fairlead: Run) -> None:
+    assert fairlead("fleet", "confirm", "-y", "--dry-run").code == 0
     assert "Restore confirmed" in fairlead("fleet", "confirm", "--yes").out
     assert "Nothing to confirm" in fairlead("fleet", "confirm", "--yes").out

@@ -134,6 +134,7 @@ def test_images_ls_lists_and_rm_removes_an_image(fairlead: Run, beside: Threaded
     assert all(term in listed.err for term in ("1 image", "11 KiB", REGISTRY_ENDPOINT))
     listing = json.loads(fairlead("images", "ls", "-o", "json").out)
     assert [image["reference"] for image in listing["images"]] == ["docker.io/library/shop:1"]
+    assert "shop:1" in fairlead("images", "rm", "shop:1", "--dry-run").out
     removed = fairlead("images", "rm", "shop:1")
     assert (removed.code, "docker.io/library/shop:1" in removed.out, "no space freed" in removed.out) == (0, True, True)
     fairlead("images", "rm", "shop:1", "-o", "json").expect_error("docker.io/library/shop:1 not found")

@@ -80,7 +80,7 @@ def test_rejected_server_stays_rejected_and_frees_its_token_slot(
     assert isinstance(stranger.try_enroll(), Refused)
     assert "`fairlead node accept web-2`" in str(others[1].try_enroll())
     assert list_names(fairlead, "waiting") == ["web-1", "web-2"]
-    fairlead("node", "accept", "odd").expect_error("'odd'", "`fairlead node waiting`")
+    fairlead("node", "approve", "odd").expect_error("'odd'", "`fairlead node pending`")
 
 
 def test_servers_with_the_same_name_are_selected_by_key(beside: ThreadedServer, fairlead: Run, token: str) -> None:

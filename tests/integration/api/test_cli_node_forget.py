@@ -40,6 +40,7 @@ def test_forget_lists_consequences_and_prompts_for_the_name(fairlead: Run, monke
 
 @pytest.mark.usefixtures("away")
 def test_forget_with_yes_lists_consequences_afterward(fairlead: Run) -> None:
+    assert fairlead("node", "forget", "web-3", "--yes", "--dry-run").code == 0
     result = fairlead("node", "forget", "web-3", "--yes", "web-3")
     assert (result.code, result.err) == (0, "")
     assert re.match(r"==> .*web-3.*\n  - .*not clean up web-3", result.out)

@@ -145,6 +145,8 @@ def test_snapshots_on_a_control_plane_node_are_named(
         return message
 
     monkeypatch.setattr(control_plane, "_build_result", add_snapshot)
+    preview = fairlead("node", "replace", "lab-1", "--with", "web-1", "-y", "--dry-run", "-o", "json")
+    assert not json.loads(preview.out)["operation"]["name"]
     result = fairlead("node", "replace", "lab-1", "--with", "web-1", "--yes", "lab-1", "--no-wait", "-o", "json")
     assert json.loads(result.out)["impact"]["snapshots"] == [SNAPSHOT]
     assert SNAPSHOT in result.err

@@ -108,6 +108,20 @@ def test_resume_prompts_on_a_terminal_before_it_drops_a_ca(rotation: RotatingFle
     assert (terminal("y\n", "rollout", "resume", "lab").code, has_old_ca(rotation)) == (0, False)
 
 
+def test_dry_run_reports_an_approval_and_keeps_the_ca(rotation: RotatingFleet, fairlead: Run) -> None:
+    for verb, approves in (("confirm", True), ("resume", True), ("resume --no-approve", False)):
+        result = fairlead("rollout", *verb.split(), "lab", "--yes", "--dry-run", "-o", "json")
+        assert json.loads(result.out)["approves"] == approves
+    assert (read_status(fairlead)["rolling"]["awaits_approval"], has_old_ca(rotation)) == (True, True)
+    assert json.loads(fairlead("cluster", "delete", "lab", "-y", "-o", "json").out)["operation"]["state"] == "succeeded"
+
+
+@pytest.mark.usefixtures("lab")
+def test_dry_run_keeps_a_snapshot(fairlead: Run) -> None:
+    assert fairlead("snapshot", "rm", SNAPSHOT, "--yes", "--dry-run").code == 0
+    assert SNAPSHOT in fairlead("snapshot", "ls").out
+
+
 def test_only_an_approval_drops_the_ca(rotation: RotatingFleet, fairlead: Run, terminal: Run, spec: Path) -> None:
     restarts = rotation.count_replacements("lab-1").get("kube-scheduler", 0)
     spec.write_text(SPEC + VERBOSE)
@@ -169,13 +183,25 @@ def test_restore_during_a_rotation_is_confirmed_without_approving_the_rotation(
     fairlead: Run, beside: ThreadedServer
 ) -> None:
     assert (fairlead(*ROTATE).code, fairlead(*RESTORE).code) == (0, 0)
+    assert fairlead("rollout", "confirm", "lab", "--restore", "--dry-run").code == 0
+    status = fairlead("rollout", "status").out
+    states = re.findall(r"^  (\w+) ", status, re.MULTILINE)
+    assert ("stopped" in states, "running" in states) == (True, False), status
+    assert set(re.findall("`fairlead rollout (.+?)`", status)) == {
+        "confirm lab --restore",
+        "undo lab --restore",
+        "status lab",
+    }
+    fairlead("rollout", "status", "--wait").expect_error("rollout confirm lab --restore")
     assert fairlead("rollout", "confirm", "lab", "--restore").code == 0
+    assert "`fairlead rollout undo lab`" in fairlead("rollout", "status").out
+    assert fairlead("rollout", "undo", "lab", "--dry-run").code == 0
     assert (fairlead("rollout", "resume", "lab").code, has_old_ca(RotatingFleet(beside))) == (0, True)
 
 
 @pytest.mark.parametrize("verb", ["status", "pause", "resume", "confirm", "cancel", "undo"])
 def test_each_command_requires_one_existing_target(fairlead: Run, verb: str) -> None:
-    for targets in ((), ("lab", "--agents"), ("--agents", "--fleet-ca")):
+    for targets in (*[()] * (verb != "status"), ("lab", "--agents"), ("--agents", "--fleet-ca")):
         result = fairlead("rollout", verb, *targets)
         assert (result.code != 0, "--fleet-ca" in result.err) == (True, True), result
     fairlead("rollout", verb, "typo").expect_error("typo")

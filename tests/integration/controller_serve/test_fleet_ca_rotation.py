@@ -439,7 +439,9 @@ async def test_rollout_commands_control_the_rotation(
     await _rotate(fleet, "--no-drop")
     paused, waiting = ((is_paused, pb.FLEET_CA_PHASE_AWAIT_DROP) for is_paused in (True, False))
     assert await run("pause") == await run("status", "--wait") == await run("cancel", code=1) == paused
-    assert await run("undo", "--dry-run", code=1) == await run(last_verb, "--no-wait", code=1) == paused
+    for verb in ("undo", "resume", "confirm"):
+        assert await run(verb, "--dry-run", "--yes") == paused
+    assert await run(last_verb, "--no-wait", code=1) == paused
     assert await run("resume", "--yes") == await run("confirm", code=2) == waiting
     await run(last_verb, "--yes")
     issuer, trusted = _read_cas(_get_credentials(fleet.load_context()))

@@ -5,12 +5,15 @@ from __future__ import annotations
 import hashlib
 import json
 from pathlib import Path
+from unittest.mock import Mock
 
 import pytest
 
 from fairlead_cli import main
+from fairlead_cli.builder.recipe import load_recipes
 from fairlead_cli.bundle.reader import open_bundle
 from fairlead_cli.images import archive
+from fairlead_cli.shipped_files import ROOT
 from fairlead_testing.images import small_bundle
 from fairlead_wire.images.build_tags import add_build_tag
 
@@ -79,6 +82,17 @@ def test_create_rejects_unsupported_release(tmp_path: Path, capsys: pytest.Captu
     stderr = capsys.readouterr().err
     assert all(version in stderr for version in ("v1.2.3", "v1.37.2", "v1.37.3"))
     assert list(tmp_path.iterdir()) == []
+
+
+@pytest.mark.parametrize("options", ["-o b.tar", "--out b.tar -o json"])
+def test_create_defaults_to_the_newest_release(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, options: str) -> None:
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setattr(
+        "fairlead_cli.commands.bundle.ImageBuilder", Mock(return_value=Mock(choose_source=lambda _: "source"))
+    )
+    monkeypatch.setattr("fairlead_cli.bundle.create.create_bundle", create := Mock(side_effect=KeyboardInterrupt))
+    main.main(["bundle", "create", *options.split()])
+    assert create.call_args.args[1:3] == (load_recipes(ROOT).releases[-1], Path("b.tar"))
 
 
 def test_each_command_has_help_with_examples(capsys: pytest.CaptureFixture[str]) -> None:

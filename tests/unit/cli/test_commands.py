@@ -32,10 +32,11 @@ HEAVY_MODULES = ("grpc", "google.protobuf", "cryptography", "yaml", "rich", "pyd
 
 
 def list_commands() -> Iterator[tuple[str, ...]]:
-    """Yield every command and every command group."""
+    """Yield every visible command and every command group."""
     for name, lazy in COMMANDS.items():
         yield (name,)
-        yield from ((name, subcommand) for subcommand in getattr(_load_command(name, lazy), "commands", {}))
+        subcommands = getattr(_load_command(name, lazy), "commands", {})
+        yield from ((name, verb) for verb, command in subcommands.items() if not command.hidden)
 
 
 def _load_command(name: str, lazy: LazyCommand) -> object:

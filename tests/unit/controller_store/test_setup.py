@@ -113,7 +113,7 @@ def test_unwritable_context_file_suggests_admin_cert(tmp_path: Path, capsys: pyt
 @pytest.mark.parametrize("role", ["admin", "operator", "viewer"])
 def test_another_certificate_is_issued_beside_a_running_controller(fleet: Path, tmp_path: Path, role: str) -> None:
     running = SqliteStore.open_exclusive(fleet)
-    arguments = ["admin-cert", "--data", str(fleet), "--name", "alice", "--role", role, "--days", "3"]
+    arguments = ["admin-cert", "--data", str(fleet), "--name", "alice", "--role", role, "--ttl", "3d"]
     assert main([*arguments, "--context-file", str(tmp_path / "alice.json"), "--context-name", "work"]) == 0
     issued = read_certificate(tmp_path / "alice.json")
     assert parse_principal(issued) == Principal("alice", Role(role))

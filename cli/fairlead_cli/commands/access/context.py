@@ -11,20 +11,22 @@ import typer
 from fairlead.client.endpoints import list_candidates
 from fairlead_cli import contexts
 from fairlead_cli.contexts import Context
-from fairlead_cli.framework.options import YesFlag, create_group_app, format_examples, get_global_options
+from fairlead_cli.framework.options import DryRunFlag, YesFlag, create_group_app, format_examples, get_global_options
 from fairlead_cli.framework.output import (
     ListFormat,
     ListOutputOption,
     OutputFormat,
     OutputOption,
+    exit_with_preview,
     format_document,
     print_list,
+    print_result,
 )
 from fairlead_cli.framework.prompts import confirm_on_terminal
 from fairlead_cli.render.console import print_out
 from fairlead_cli.render.tables import format_fields, format_table
 from fairlead_wire.display.formatting import format_duration
-from fairlead_wire.errors import Invalid
+from fairlead_wire.errors import Invalid, Missing
 
 app = create_group_app("context", "Manage contexts (saved controller connections).")
 
@@ -63,24 +65,31 @@ def show(
 @app.command(epilog=format_examples("fairlead context use lab"))
 def use(
     name: Annotated[str, typer.Argument(metavar="CONTEXT", help="Context name, from `fairlead context ls`.")],
+    output: OutputOption = OutputFormat.TABLE,
 ) -> None:
     """Switch to another context."""
     contexts.use(name)
-    print_out(f"Switched to context {name}.")
+    print_result(output, {"name": name}, lambda: f"Switched to context {name}.")
 
 
 @app.command(epilog=format_examples("fairlead context rm spare"))
 def rm(
     name: Annotated[str, typer.Argument(metavar="CONTEXT", help="Context name, from `fairlead context ls`.")],
     yes: YesFlag = False,
+    dry_run: DryRunFlag = False,
+    output: OutputOption = OutputFormat.TABLE,
 ) -> None:
     """Delete a context from this machine.
 
     Also deletes the context's private key. Nothing changes on the controller, and the certificate is not revoked.
     """
+    if dry_run:
+        if not (path := contexts.context_path(name)).exists():
+            raise Missing(f"Context {name!r} not found.", "Run `fairlead context ls` to list contexts.")
+        exit_with_preview(output, {"name": name}, f"This will delete context {name} and its private key: {path}")
     confirm_on_terminal(f"Delete context {name} and its private key?", yes)
     contexts.remove(name)
-    print_out(f"Deleted context {name} from this machine.")
+    print_result(output, {"name": name}, lambda: f"Deleted context {name} from this machine.")
 
 
 def _format_contexts_table(summaries: Sequence[dict[str, Any]]) -> str:

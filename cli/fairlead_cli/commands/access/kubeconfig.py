@@ -12,6 +12,7 @@ from fairlead_cli.commands.access.credential import GroupOption, ReadOnlyOption,
 from fairlead_cli.commands.access.tokens import parse_duration
 from fairlead_cli.credential_plugin import create_exec_kubeconfig
 from fairlead_cli.framework.options import ClusterName, create_command_app, format_examples, run_with_client
+from fairlead_cli.framework.output import OutputFormat, OutputOption, print_document, print_result
 from fairlead_cli.kubeconfig_file import (
     Kubeconfig,
     dump_kubeconfig,
@@ -21,7 +22,7 @@ from fairlead_cli.kubeconfig_file import (
 )
 from fairlead_cli.kubeconfig_issuing import issue_static_kubeconfig, write_kubeconfig
 from fairlead_cli.kubernetes_access import AccessRequest
-from fairlead_cli.render.console import print_err, print_out
+from fairlead_cli.render.console import print_err
 from fairlead_wire.display.formatting import format_local_time
 from fairlead_wire.errors import FairleadError, Invalid
 from fairlead_wire.reasons import Reason
@@ -73,6 +74,7 @@ def kubeconfig(
             "--read-only or --group.",
         ),
     ] = "",
+    output: OutputOption = OutputFormat.TABLE,
 ) -> None:
     """Get a kubeconfig to access a cluster with kubectl.
 
@@ -117,12 +119,16 @@ def kubeconfig(
         write_kubeconfig(path, merge_kubeconfigs(read_kubeconfig(path), config))
         print_err(f"Merged context {config['current-context']} ({description}) into {path} and switched to it.")
     elif out == "-":
-        print_out(dump_kubeconfig(config).rstrip())
+        print_result(output, config, lambda: dump_kubeconfig(config).rstrip())
     else:
         write_kubeconfig(Path(out), config)
         resource = "pods" if tenant else "nodes"
         check = "auth can-i --list" if group else f"get {resource}"
         print_err(f"Wrote {out} ({description}). Try: KUBECONFIG={out} kubectl {check}")
+    if merge or out != "-":
+        print_document(
+            output, {"file": str(get_default_path()) if merge else out, "context": config["current-context"]}
+        )
     if len(config["contexts"]) > 1:
         print_err(describe_failover(name, config))
 

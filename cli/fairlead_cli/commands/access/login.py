@@ -21,8 +21,8 @@ from fairlead_cli.commands.access.context import summarize_context
 from fairlead_cli.commands.access.sso_login import LoginOptions, log_in_again, log_in_at_address
 from fairlead_cli.commands.access.users import UserRole
 from fairlead_cli.framework.options import create_command_app, format_examples, get_global_options
+from fairlead_cli.framework.output import OutputFormat, OutputOption, print_result
 from fairlead_cli.framework.prompts import run_prompt
-from fairlead_cli.render.console import print_out
 from fairlead_wire.errors import Exists, Invalid, Missing, Refused
 from fairlead_wire.protocol.grpc_status import from_rpc_error
 from fairlead_wire.security.channels import Credentials, open_channel
@@ -78,6 +78,7 @@ def login(
     role: Annotated[
         UserRole | None, typer.Option(help="Role of the single sign-on session. Default: your highest role.")
     ] = None,
+    output: OutputOption = OutputFormat.TABLE,
 ) -> None:
     """Log in with an invitation or single sign-on (OIDC).
 
@@ -111,10 +112,8 @@ def login(
     contexts.use(new_context.name)
     summary = summarize_context(new_context, new_context.name)
     expiry = _describe_expiry(new_context) if new_context.sso_endpoint else ""
-    print_out(
-        f"Logged in as {summary['principal']} (role {summary['role']}, context {new_context.name}).{expiry} Next, run "
-        "`fairlead status` or `fairlead web`."
-    )
+    text = f"Logged in as {summary['principal']} (role {summary['role']}, context {new_context.name}).{expiry}"
+    print_result(output, summary, lambda: f"{text} Next, run `fairlead status` or `fairlead web`.")
 
 
 def _describe_expiry(context: contexts.Context) -> str:

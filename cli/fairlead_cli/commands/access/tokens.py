@@ -20,7 +20,7 @@ from fairlead_cli.framework.output import (
     print_list,
     print_result,
 )
-from fairlead_cli.render.console import colorize, print_out
+from fairlead_cli.render.console import colorize
 from fairlead_cli.render.nodes import format_tokens_table
 from fairlead_cli.render.plain_values import to_plain
 from fairlead_wire.display.formatting import (
@@ -59,7 +59,7 @@ CountOption = Annotated[
     ),
 ]
 ApproveOption = Annotated[
-    bool, typer.Option("--approve", help="Require approval with `fairlead node accept` before a server joins.")
+    bool, typer.Option("--approve", help="Require approval with `fairlead node approve` before a server joins.")
 ]
 
 _UNIT_SECONDS = {"s": 1, "m": 60, "min": 60, "h": 3600, "d": 86_400}
@@ -74,12 +74,12 @@ app = create_group_app("token", "Manage join tokens.")
 
 @app.command(
     epilog=format_examples(
-        "fairlead token create",
+        "fairlead token create --cluster lab",
         "fairlead token create --cluster lab --label disk=ssd --label zone=a",
-        "fairlead token create --cluster lab --count 12       # one join command for 12 servers",
-        "fairlead token create --count 40 --label 'rack=1 if name=r1-*' --label 'size=big if memory>=64GiB'",
-        "fairlead token create --count 40 --ttl 7d --approve  # each server requires approval",
-        "fairlead token create --ttl 10m -o json | jq -r .command",
+        "fairlead token create --cluster lab --count 12  # one join command for 12 servers",
+        "fairlead token create --cluster lab --count 40 --label 'rack=1 if name=r1-*' --label 'size=big if cpus>=16'",
+        "fairlead token create --cluster lab --count 40 --ttl 7d --approve  # each server requires approval",
+        "fairlead token create --cluster lab --ttl 10m -o json | jq -r .command",
     )
 )
 def create(
@@ -95,7 +95,7 @@ def create(
 
     Run the join command on a server to add the server to the fleet as a node. The token expires after --ttl. It admits
     one server unless you set --count. Anyone who has the token can add a node, so treat it like a password. With
-    --approve, each server must also be approved with `fairlead node accept`.
+    --approve, each server must also be approved with `fairlead node approve`.
 
     A label can have a condition: 'size=big if cpus>=16 and memory>=64GiB'. Conditions can test name (a pattern such as
     name=rack1-*), architecture, cpus and memory. If several labels have the same key, the first matching condition
@@ -129,6 +129,7 @@ def ls(context: typer.Context, output: ListOutputOption = ListFormat.TABLE) -> N
 def revoke(
     context: typer.Context,
     identifier: Annotated[str, typer.Argument(metavar="ID", help="Token ID, from `fairlead token ls`.")],
+    output: OutputOption = OutputFormat.TABLE,
 ) -> None:
     """Revoke a join token.
 
@@ -136,7 +137,7 @@ def revoke(
     """
     request = nodes_pb2.RevokeTokenRequest(name=f"tokens/{identifier}")
     run_with_client(context, lambda client: client.call(client.tokens.RevokeToken, request))
-    print_out(f"Revoked token {identifier}.")
+    print_result(output, {"name": request.name}, lambda: f"Revoked token {identifier}.")
 
 
 def request_join_token(
@@ -180,7 +181,7 @@ def format_join_instructions(response: nodes_pb2.CreateTokenResponse, now: float
     count = response.token.count
     usage = f"can be used by {count} servers, once each" if count > 1 else "can be used once"
     remaining = format_duration(to_epoch_seconds(response.token.expire_time) - now)
-    image_advice, subcommand = get_image_advice(response), "waiting" if response.token.approve else "ls"
+    image_advice, subcommand = get_image_advice(response), "pending" if response.token.approve else "ls"
     return "\n".join(
         [
             *(colorize(f"# {line}", "dim") for line in wrap(image_advice, 100, break_on_hyphens=False)),

@@ -13,6 +13,7 @@ from fairlead.api.v1 import people_pb2 as pb
 from fairlead_cli.commands.access.kubeconfig_table import format_remaining_kubeconfigs
 from fairlead_cli.commands.access.tokens import parse_duration
 from fairlead_cli.framework.options import (
+    DryRunFlag,
     YesFlag,
     create_group_app,
     format_examples,
@@ -24,6 +25,7 @@ from fairlead_cli.framework.output import (
     ListOutputOption,
     OutputFormat,
     OutputOption,
+    exit_with_preview,
     print_list,
     print_result,
 )
@@ -32,6 +34,7 @@ from fairlead_cli.render.console import print_err
 from fairlead_cli.render.plain_values import to_plain
 from fairlead_cli.render.tables import format_table
 from fairlead_wire.display.formatting import format_local_time, format_time_ago, format_time_until, get_short_name
+from fairlead_wire.errors import Missing
 
 
 class UserRole(StrEnum):
@@ -97,9 +100,7 @@ def invite(
 @app.command("ls", epilog=format_examples("fairlead user ls", "fairlead user ls -o json"))
 def ls(context: typer.Context, output: ListOutputOption = ListFormat.TABLE) -> None:
     """List users, including invited and revoked users."""
-    users = run_with_client(
-        context, lambda client: client.pages(client.people.ListPeople, pb.ListPeopleRequest(), "people")
-    )
+    users = _list_users(context)
     names = (get_short_name(user.name) for user in users)
     print_list(output, [to_plain(user) for user in users], names, lambda _: _format_users_table(users, time.time()))
 
@@ -118,6 +119,7 @@ def revoke(
     ] = False,
     output: OutputOption = OutputFormat.TABLE,
     yes: YesFlag = False,
+    dry_run: DryRunFlag = False,
 ) -> None:
     """Revoke a user's access immediately.
 
@@ -125,6 +127,12 @@ def revoke(
     calls. Access through the kubectl exec plugin ends within 10 minutes. The command lists the user's static
     kubeconfigs, which remain valid.
     """
+    if dry_run:
+        users = [user for user in _list_users(context) if user.name == f"people/{name}"]
+        if not (users or unseen):
+            raise Missing(f"User {name} not found.", "Run `fairlead user ls` to list users.")
+        data, table = {"person": to_plain(users[0]) if users else None}, _format_users_table(users, time.time())
+        exit_with_preview(output, data, f"This will revoke all credentials and join tokens of user {name}.", table)
     confirm_on_terminal(f"Revoke all credentials of user {name}?", yes)
     request = pb.RevokePersonRequest(name=f"people/{name}", unseen=unseen)
     response = run_with_client(context, lambda client: client.call(client.people.RevokePerson, request))
@@ -132,6 +140,12 @@ def revoke(
     print_result(output, to_plain(response), lambda: f"Revoked user {name}.{canceled_note}")
     for remark in _list_revocation_notes(response, name, get_global_options(context).program):
         print_err(remark)
+
+
+def _list_users(context: typer.Context) -> list[pb.Person]:
+    return run_with_client(
+        context, lambda client: client.pages(client.people.ListPeople, pb.ListPeopleRequest(), "people")
+    )
 
 
 def _list_revocation_notes(response: pb.RevokePersonResponse, name: str, program: str) -> Iterator[str]:

@@ -14,12 +14,12 @@ from fairlead_cli.client import Client
 from fairlead_cli.commands.fleet_ca.report import format_plan, format_progress_line, format_status
 from fairlead_cli.framework.operation import handle_interrupt
 from fairlead_cli.framework.options import get_global_options, run_with_client
-from fairlead_cli.framework.output import OutputFormat, OutputOption, print_result
+from fairlead_cli.framework.output import OutputFormat, OutputOption, exit_with_preview, print_result
 from fairlead_cli.framework.prompts import ask, require_consent
 from fairlead_cli.render.console import print_err, print_out
 from fairlead_cli.render.plain_values import to_plain
 from fairlead_wire.display.fleet_ca import get_dropped_noun, is_dropped, is_rotating
-from fairlead_wire.errors import Invalid
+from fairlead_wire.errors import Invalid, Refused
 
 POLL_SECONDS = 0.5
 UNFINISHED = 2
@@ -42,7 +42,9 @@ def rotate_ca(
     pause: Annotated[bool, typer.Option("--pause", help="Pause the rotation. Both CAs stay trusted.")] = False,
     resume: Annotated[bool, typer.Option("--resume", help="Continue a paused or waiting rotation.")] = False,
     undo: Annotated[bool, typer.Option("--undo", help="Return to the old CA, then drop the new CA.")] = False,
-    no_drop: Annotated[bool, typer.Option("--no-drop", help="Stop before the drop, with both CAs trusted.")] = False,
+    no_drop: Annotated[
+        bool, typer.Option("--pause-before-drop", "--no-drop", help="Stop before the drop, with both CAs trusted.")
+    ] = False,
     force: Annotated[
         bool, typer.Option("--force", help="Drop the CA although it has dependents. They lose access.")
     ] = False,
@@ -58,10 +60,14 @@ def rotate_ca(
     Offline nodes, old agents, contexts that were not used since the start, and unused join tokens and invitations block
     the drop. The command then lists them and exits with code 2. Continue later with --resume.
     """
-    _check_options({"--dry-run": dry_run, "--status": status, "--pause": pause, "--resume": resume, "--undo": undo})
-    _check_options({"--dry-run": dry_run, "--status": status, "--pause": pause, "--no-drop": no_drop, "--force": force})
+    is_continued = resume or undo
+    modes = {"--dry-run": dry_run and not is_continued, "--status": status, "--pause": pause}
+    _check_options({**modes, "--resume": resume, "--undo": undo})
+    _check_options({**modes, "--pause-before-drop": no_drop, "--force": force})
     run = _RotationRun(context, output, yes, force, no_drop)
-    if dry_run:
+    if dry_run and is_continued:
+        run.preview_continuation(undo)
+    elif dry_run:
         plan = run.send("RotateFleetCa", pb.RotateFleetCaRequest(validate_only=True))
         print_result(output, to_plain(plan), lambda: format_plan(plan))
     elif status:
@@ -123,9 +129,21 @@ class _RotationRun:
             require_consent("Start the rotation?")
         return self.send("RotateFleetCa", pb.RotateFleetCaRequest(request_id=str(uuid.uuid4())))
 
+    def preview_continuation(self, undo: bool) -> None:
+        """Print the state of the rotation and the effect of --resume or --undo, and exit. Raises `Refused`."""
+        ca = self.fetch()
+        if not is_rotating(ca) or (undo and is_dropped(ca.rotation)):
+            verb = "undone" if undo else "resumed"
+            raise Refused(f"No fleet CA rotation can be {verb}.", f"Run `{self.command} --status`.")
+        step = "return to the old CA" if undo else "continue the rotation"
+        noun = "new CA" if undo else get_dropped_noun(ca.rotation)
+        drop = f"drop the {noun} permanently, {'even if' if self.force else 'unless'} it has dependents"
+        effect = f"This will {step} and {'keep both CAs trusted' if self.no_drop else drop}."
+        exit_with_preview(self.output, to_plain(ca), format_status(ca), "", effect)
+
     def finish(self, ca: pb.FleetCa) -> None:
         """Follow the rotation, drop the CA if that is allowed, print the result, and exit with its code."""
-        with handle_interrupt(f"{self.command} --resume" + " --no-drop" * self.no_drop):
+        with handle_interrupt(f"{self.command} --resume" + " --pause-before-drop" * self.no_drop):
             ca = self.follow(ca)
             if self._should_drop(ca):
                 request = pb.DropFleetCaRequest(ca_id=ca.rotation.dropped_ca_id, force=self.force)

@@ -14,12 +14,13 @@ from fairlead.api.v1 import images_pb2
 from fairlead_cli.builder.cache import BuildCache, get_default_cache_root
 from fairlead_cli.builder.locks import use_cache
 from fairlead_cli.client import Client
-from fairlead_cli.framework.options import YesFlag, run_with_client
+from fairlead_cli.framework.options import DryRunFlag, YesFlag, run_with_client
 from fairlead_cli.framework.output import (
     ListFormat,
     ListOutputOption,
     OutputFormat,
     OutputOption,
+    exit_with_preview,
     format_document,
     print_list,
 )
@@ -133,6 +134,7 @@ def rm(
     ] = False,
     output: OutputOption = OutputFormat.TABLE,
     yes: YesFlag = False,
+    dry_run: DryRunFlag = False,
 ) -> None:
     """Delete images from the fleet's registry.
 
@@ -141,12 +143,15 @@ def rm(
     """
     references, platform = [str(parse_image_name(name)) for name in names], normalize_platform(platform)
     results: list[dict[str, object]] = []
-
+    if dry_run:
+        listing = run_with_client(context, lambda client: _find_images(client, references, platform))
+        summary = f"This will delete these images, {'including' if force else 'except for'} builds that clusters need:"
+        exit_with_preview(output, [*map(to_plain, listing.images)], summary, format_images_table(listing, time.time()))
     confirm_on_terminal(f"Delete {', '.join(references)} from the fleet's registry?", yes)
 
     async def delete_images(client: Client) -> None:
-        if platform:
-            await _require_platform(client, references, platform)
+        if platform:  # an older controller would ignore the platform
+            await _find_images(client, references, platform)
         for reference in references:
             request = images_pb2.DeleteFleetImageRequest(reference=reference, platform=platform, force=force)
             response = await client.call(client.images.DeleteFleetImage, request, DELETE_TIMEOUT_SECONDS)
@@ -235,17 +240,21 @@ def _export_image(docker: EngineImages, name: str, scratch: Path) -> archive.Ima
     return image
 
 
-async def _require_platform(client: Client, references: Sequence[str], platform: str) -> None:
-    """Raise `Missing` unless each image exists for the platform. An older controller would ignore the platform."""
-    listing = await list_fleet_images(client, show_builds=True)
-    stored = {image.reference for image in listing.images if image.platform == platform}
+async def _find_images(client: Client, references: Sequence[str], platform: str) -> images_pb2.ListFleetImagesResponse:
+    """Return the named images and their builds, for one platform or for all. Raises `Missing`."""
+    images = [
+        image
+        for image in (await list_fleet_images(client, show_builds=True)).images
+        if platform in ("", image.platform) and {image.reference, strip_build_tag(image.reference)} & {*references}
+    ]
     for reference in references:
-        if reference not in stored:
+        if all(image.reference != reference for image in images):
             raise Missing(
-                f"Image {reference} for {platform} not found in the fleet's registry.",
+                f"Image {reference}{platform and f' for {platform}'} not found in the fleet's registry.",
                 "Run `fairlead images ls --all` to list images and their platforms.",
                 reason=Reason.IMAGE_NOT_FOUND,
             )
+    return images_pb2.ListFleetImagesResponse(images=images)
 
 
 def _format_deletion(reference: str, platform: str, response: images_pb2.DeleteFleetImageResponse) -> str:

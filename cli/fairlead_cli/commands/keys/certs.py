@@ -11,9 +11,9 @@ import typer
 
 from fairlead.api.v1 import certificates_pb2
 from fairlead_cli.client import Client
-from fairlead_cli.commands.keys.rotation import DryRunOption, PauseOption, Rotation, WaitOption, YesOption
+from fairlead_cli.commands.keys.rotation import DryRunOption, PauseOption, Rotation, WaitOption
 from fairlead_cli.framework.operation import REQUEST_TIMEOUT_SECONDS, OperationRun
-from fairlead_cli.framework.options import ClusterName, create_group_app, format_examples, run_with_client
+from fairlead_cli.framework.options import ClusterName, YesOption, create_group_app, format_examples, run_with_client
 from fairlead_cli.framework.output import OutputFormat, OutputOption, print_result
 from fairlead_cli.render.keys.certificates import format_certificates
 from fairlead_cli.render.keys.rotations import format_dependents

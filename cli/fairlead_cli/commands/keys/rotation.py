@@ -19,9 +19,6 @@ from fairlead_wire.display.rolling import AWAIT_DROP, describe_keys, get_rolling
 from fairlead_wire.errors import Invalid, Refused
 from fairlead_wire.reasons import Reason
 
-YesOption = Annotated[
-    str, typer.Option("--yes", metavar="CLUSTER", help="Skip all prompts, by repeating the cluster name.")
-]
 DryRunOption = Annotated[
     bool, typer.Option("--dry-run", help="Show the phases, restarts and dependents without rotating.")
 ]
@@ -33,7 +30,7 @@ WaitOption = Annotated[bool, typer.Option("--wait/--no-wait", help="Wait until t
 
 @dataclass
 class Rotation:
-    """One run of a rotation command. `yes` is the cluster name from --yes, or empty to prompt."""
+    """One run of a rotation command. `yes` is the value of a `YesOption`."""
 
     flow: OperationRun
     cluster: str

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import typer
 
-from fairlead_cli.commands.keys.rotation import DryRunOption, PauseOption, Rotation, WaitOption, YesOption
+from fairlead_cli.commands.keys.rotation import DryRunOption, PauseOption, Rotation, WaitOption
 from fairlead_cli.framework.operation import OperationRun
-from fairlead_cli.framework.options import ClusterName, create_group_app, format_examples
+from fairlead_cli.framework.options import ClusterName, YesOption, create_group_app, format_examples
 from fairlead_cli.framework.output import OutputFormat, OutputOption
 
 EXAMPLES = format_examples(

@@ -10,7 +10,7 @@ import typer
 from fairlead.api.v1 import nodes_pb2
 from fairlead_cli.commands.node import approval, check, drain, forget, label, reboot, remove, replace
 from fairlead_cli.framework import output as printing
-from fairlead_cli.framework.options import create_group_app, format_examples, run_with_client
+from fairlead_cli.framework.options import ClusterFilter, create_group_app, format_examples, run_with_client
 from fairlead_cli.framework.output import ListFormat, ListOutputOption, OutputFormat, OutputOption, print_list
 from fairlead_cli.lookup import list_nodes
 from fairlead_cli.render.nodes import format_node, format_nodes_table
@@ -27,17 +27,18 @@ app.command("reboot", epilog=reboot.EXAMPLES)(reboot.reboot)
 app.command("remove", epilog=remove.EXAMPLES)(remove.remove)
 app.command("replace", epilog=replace.EXAMPLES)(replace.replace)
 app.command("forget", epilog=forget.EXAMPLES)(forget.forget)
-app.command("waiting", epilog=approval.WAITING_EXAMPLES)(approval.waiting)
-app.command("accept", epilog=approval.ACCEPT_EXAMPLES)(approval.accept)
-app.command("refuse", epilog=approval.REFUSE_EXAMPLES)(approval.refuse)
+app.command("pending", epilog=approval.PENDING_EXAMPLES)(approval.pending)
+app.command("approve", epilog=approval.APPROVE_EXAMPLES)(approval.approve)
+app.command("reject", epilog=approval.REJECT_EXAMPLES)(approval.reject)
+app.command("waiting", epilog=approval.PENDING_EXAMPLES, hidden=True)(approval.pending)
+app.command("accept", epilog=approval.APPROVE_EXAMPLES, hidden=True)(approval.approve)
+app.command("refuse", epilog=approval.REJECT_EXAMPLES, hidden=True)(approval.reject)
 
 
 @app.command("ls", epilog=format_examples("fairlead node ls", "fairlead node ls --cluster lab -o wide"))
 def ls(
     context: typer.Context,
-    cluster: Annotated[
-        str, typer.Option("--cluster", metavar="CLUSTER", help="List only the nodes of this cluster.")
-    ] = "",
+    cluster: ClusterFilter = "",
     output: ListOutputOption = ListFormat.TABLE,
 ) -> None:
     """List nodes."""

@@ -1,4 +1,4 @@
-"""`fairlead node waiting|accept|refuse`: lists, approves and rejects servers that request to join."""
+"""`fairlead node pending|approve|reject`: lists, approves and rejects servers that request to join."""
 
 from __future__ import annotations
 
@@ -25,23 +25,23 @@ from fairlead_cli.render.plain_values import to_plain
 from fairlead_wire.display.formatting import get_short_name
 from fairlead_wire.errors import Missing, Refused
 
-WAITING_EXAMPLES = format_examples(
-    "fairlead node waiting", "fairlead node waiting -o wide  # also show hardware and labels"
+PENDING_EXAMPLES = format_examples(
+    "fairlead node pending", "fairlead node pending -o wide  # also show hardware and labels"
 )
-ACCEPT_EXAMPLES = format_examples(
-    "fairlead node accept web-1 web-2",
-    "fairlead node accept 5f0c9a7d21e4  # select by a prefix of the key fingerprint",
+APPROVE_EXAMPLES = format_examples(
+    "fairlead node approve web-1 web-2",
+    "fairlead node approve 5f0c9a7d21e4  # select by a prefix of the key fingerprint",
 )
-REFUSE_EXAMPLES = format_examples("fairlead node refuse web-9")
+REJECT_EXAMPLES = format_examples("fairlead node reject web-9")
 MIN_FINGERPRINT_LENGTH = 8
 
 Names = Annotated[
     list[str],
-    typer.Argument(metavar="WAITING...", help="Hostnames or key fingerprint prefixes, from `fairlead node waiting`."),
+    typer.Argument(metavar="WAITING...", help="Hostnames or key fingerprint prefixes, from `fairlead node pending`."),
 ]
 
 
-def waiting(context: typer.Context, output: ListOutputOption = ListFormat.TABLE) -> None:
+def pending(context: typer.Context, output: ListOutputOption = ListFormat.TABLE) -> None:
     """List servers that are waiting for approval to join.
 
     Shows pending join requests, oldest first. These servers used a token from `fairlead token create --approve`. Until
@@ -59,7 +59,7 @@ def waiting(context: typer.Context, output: ListOutputOption = ListFormat.TABLE)
     )
 
 
-def accept(context: typer.Context, names: Names, output: OutputOption = OutputFormat.TABLE) -> None:
+def approve(context: typer.Context, names: Names, output: OutputOption = OutputFormat.TABLE) -> None:
     """Approve servers that are waiting to join.
 
     Each approved server joins as a node within 30 seconds.
@@ -73,7 +73,7 @@ def accept(context: typer.Context, names: Names, output: OutputOption = OutputFo
     _print_decision(output, run_with_client(context, work), "is approved and will join within 30 seconds.")
 
 
-def refuse(context: typer.Context, names: Names, output: OutputOption = OutputFormat.TABLE) -> None:
+def reject(context: typer.Context, names: Names, output: OutputOption = OutputFormat.TABLE) -> None:
     """Reject servers that are waiting to join.
 
     A rejected server can request to join again with a different token.
@@ -105,7 +105,7 @@ def _find_waiting_server(servers: Sequence[nodes_pb2.WaitingServer], name: str) 
     if not matches:
         raise Missing(
             f"No server matching {name!r} is waiting for approval.",
-            "Run `fairlead node waiting` to list pending join requests.",
+            "Run `fairlead node pending` to list pending join requests.",
         )
     if len(matches) > 1:
         keys = " and ".join(get_short_name(server.name)[:16] for server in matches)

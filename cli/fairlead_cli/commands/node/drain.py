@@ -14,8 +14,8 @@ from fairlead_cli.commands.access.tokens import parse_duration
 from fairlead_cli.commands.node.impact import print_impact_warnings
 from fairlead_cli.framework.operation import EXIT_INTERRUPTED
 from fairlead_cli.framework.options import format_examples, get_global_options, run_with_client
-from fairlead_cli.framework.output import OutputFormat, OutputOption, print_result
-from fairlead_cli.render.console import colorize, print_err, print_out
+from fairlead_cli.framework.output import OutputFormat, OutputOption, choose_writer, print_document, print_result
+from fairlead_cli.render.console import colorize, print_err
 from fairlead_cli.render.plain_values import to_plain
 from fairlead_wire.display.formatting import format_duration
 
@@ -24,20 +24,23 @@ CORDON_TIMEOUT_SECONDS = 130.0
 UNMOVABLE_REASONS = ("LOCAL_VOLUME", "PINNED", "NO_OTHER_NODE")
 
 NodesArgument = Annotated[list[str], typer.Argument(metavar="NODE...", help="Node names.")]
-DeadlineOption = Annotated[
-    str, typer.Option("--deadline", metavar="TIME", help="Timeout for draining each node, such as 90s, 5m or 1h.")
+DrainTimeoutOption = Annotated[
+    str,
+    typer.Option(
+        "--drain-timeout", "--deadline", metavar="TIME", help="Timeout for draining each node, such as 90s, 5m or 1h."
+    ),
 ]
 
 CORDON_EXAMPLES = format_examples("fairlead node cordon web-2", "fairlead node cordon web-2 web-3")
 UNCORDON_EXAMPLES = format_examples("fairlead node uncordon web-2")
 DRAIN_EXAMPLES = format_examples(
     "fairlead node drain web-2     # before maintenance",
-    "fairlead node drain web-2 web-3 --deadline 30m",
+    "fairlead node drain web-2 web-3 --drain-timeout 30m",
     "fairlead node uncordon web-2  # after maintenance",
 )
 
 
-def cordon(context: typer.Context, names: NodesArgument) -> None:
+def cordon(context: typer.Context, names: NodesArgument, output: OutputOption = OutputFormat.TABLE) -> None:
     """Mark nodes as unschedulable.
 
     Running pods are not affected. To undo this, run `fairlead node uncordon` or `kubectl uncordon`.
@@ -46,32 +49,36 @@ def cordon(context: typer.Context, names: NodesArgument) -> None:
     async def work(client: Client) -> None:
         for name in names:
             await _cordon_node(client, name)
-            print_out(f"Cordoned node {name}. No new pods will be scheduled on it.")
+            choose_writer(output)(f"Cordoned node {name}. No new pods will be scheduled on it.")
 
     run_with_client(context, work)
+    print_document(output, [{"node": f"nodes/{name}", "cordoned": True} for name in names])
 
 
-def uncordon(context: typer.Context, names: NodesArgument) -> None:
+def uncordon(context: typer.Context, names: NodesArgument, output: OutputOption = OutputFormat.TABLE) -> None:
     """Mark nodes as schedulable.
 
     Also cancels a `fairlead node remove` that is still draining the node.
     """
+    results: list[dict[str, object]] = []
 
     async def work(client: Client) -> None:
         for name in names:
             request = nodes_pb2.UncordonNodeRequest(name=f"nodes/{name}")
             response = await client.call(client.nodes.UncordonNode, request, CORDON_TIMEOUT_SECONDS)
-            print_out(
+            results.append({"node": request.name, "cordoned": False, "removal_canceled": response.stays})
+            choose_writer(output)(
                 f"Uncordoned node {name} and canceled its removal." if response.stays else f"Uncordoned node {name}."
             )
 
     run_with_client(context, work)
+    print_document(output, results)
 
 
 def drain(
     context: typer.Context,
     names: NodesArgument,
-    deadline: DeadlineOption = "5m",
+    deadline: DrainTimeoutOption = "5m",
     output: OutputOption = OutputFormat.TABLE,
 ) -> None:
     """Cordon nodes and evict their pods for maintenance.
@@ -85,7 +92,7 @@ def drain(
 
     Ctrl-C stops the drain. The nodes stay cordoned.
     """
-    seconds, write = parse_duration(deadline), print_out if output is OutputFormat.TABLE else print_err
+    seconds, write = parse_duration(deadline), choose_writer(output)
     drained: list[dict[str, object]] = []
 
     async def work(client: Client) -> None:

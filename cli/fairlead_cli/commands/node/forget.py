@@ -15,8 +15,8 @@ from fairlead_cli.commands.node.impact import (
     describe_leftovers,
     list_consequences,
 )
-from fairlead_cli.framework.options import format_examples, run_with_client
-from fairlead_cli.framework.output import OutputFormat, OutputOption, print_result
+from fairlead_cli.framework.options import DryRunFlag, YesOption, format_examples, run_with_client
+from fairlead_cli.framework.output import OutputFormat, OutputOption, exit_with_preview, print_result
 from fairlead_cli.render.console import colorize
 from fairlead_cli.render.plain_values import to_plain
 from fairlead_wire.display.formatting import format_time_ago
@@ -31,11 +31,9 @@ EXAMPLES = format_examples(
 def forget(
     context: typer.Context,
     name: Annotated[str, typer.Argument(metavar="NODE", help="Node name.")],
-    yes: Annotated[
-        str,
-        typer.Option("--yes", metavar="NAME", help="Skip the confirmation prompt. The value must be the node name."),
-    ] = "",
+    yes: YesOption = "",
     output: OutputOption = OutputFormat.TABLE,
+    dry_run: DryRunFlag = False,
 ) -> None:
     """Force-remove a failed node from the fleet.
 
@@ -50,8 +48,11 @@ def forget(
         context,
         lambda client: _forget_node(client, nodes_pb2.ForgetNodeRequest(name=f"nodes/{name}", validate_only=True)),
     )
+    summary = _describe_preview(name, preview)
+    if dry_run:
+        exit_with_preview(output, to_plain(preview), *summary, *preview.impact.warnings)
     # Prompt outside the event loop, where Ctrl-C can interrupt it.
-    confirm_node_removal(name, yes, "forgotten", _describe_preview(name, preview), preview.impact)
+    confirm_node_removal(name, yes, "forgotten", summary, preview.impact)
     request = nodes_pb2.ForgetNodeRequest(name=preview.node.name, id=preview.node.id)
     forgotten = run_with_client(context, lambda client: _forget_node(client, request))
     print_result(output, to_plain(forgotten), lambda: _format_result(name, forgotten, bool(yes)))

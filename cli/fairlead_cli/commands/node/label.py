@@ -17,7 +17,7 @@ from fairlead_cli.commands.node.impact import (
     describe_leftovers,
 )
 from fairlead_cli.framework.operation import follow_operation, handle_interrupt
-from fairlead_cli.framework.options import format_examples, get_global_options, run_with_client
+from fairlead_cli.framework.options import YesOption, format_examples, get_global_options, run_with_client
 from fairlead_cli.framework.output import OutputFormat, OutputOption, print_result
 from fairlead_cli.render.console import print_err
 from fairlead_cli.render.findings import format_findings
@@ -40,10 +40,7 @@ def label(
     labels: Annotated[
         list[str], typer.Argument(metavar="LABEL", help="KEY=VALUE sets a label, and KEY- removes a label.")
     ],
-    yes: Annotated[
-        str,
-        typer.Option("--yes", metavar="NAME", help="Skip the confirmation prompt. The value must be the node name."),
-    ] = "",
+    yes: YesOption = "",
     dry_run: Annotated[bool, typer.Option("--dry-run", help="Show the consequences and change nothing.")] = False,
     skip_checks: Annotated[
         list[str] | None,

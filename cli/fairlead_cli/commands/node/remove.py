@@ -12,7 +12,7 @@ import typer
 from fairlead.api.v1 import events_pb2, nodes_pb2, operations_pb2
 from fairlead_cli.client import Client
 from fairlead_cli.commands.access.tokens import parse_duration
-from fairlead_cli.commands.node.drain import DeadlineOption
+from fairlead_cli.commands.node.drain import DrainTimeoutOption
 from fairlead_cli.commands.node.impact import (
     CALL_TIMEOUT_SECONDS,
     NODE_FORGOTTEN_EVENT,
@@ -23,8 +23,8 @@ from fairlead_cli.commands.node.impact import (
     list_consequences,
 )
 from fairlead_cli.framework.operation import follow_operation, format_command, handle_interrupt
-from fairlead_cli.framework.options import format_examples, get_global_options, run_with_client
-from fairlead_cli.framework.output import OutputFormat, OutputOption, print_result
+from fairlead_cli.framework.options import DryRunFlag, YesOption, format_examples, get_global_options, run_with_client
+from fairlead_cli.framework.output import OutputFormat, OutputOption, exit_with_preview, print_result
 from fairlead_cli.lookup import list_nodes
 from fairlead_cli.render.console import colorize
 from fairlead_cli.render.plain_values import to_plain
@@ -33,10 +33,10 @@ from fairlead_wire.display.formatting import format_duration
 from fairlead_wire.errors import FairleadError, Refused
 
 EXAMPLES = format_examples(
-    "fairlead node remove web-3                 # show the impact and prompt for confirmation",
-    "fairlead node remove web-3 --yes web-3     # skip the confirmation prompt",
-    "fairlead node remove web-3 --deadline 30m  # allow 30 minutes for the drain",
-    "fairlead node remove web-3 --no-drain      # stop its pods, ignoring PodDisruptionBudgets",
+    "fairlead node remove web-3                      # show the impact and prompt for confirmation",
+    "fairlead node remove web-3 --yes web-3          # skip the confirmation prompt",
+    "fairlead node remove web-3 --drain-timeout 30m  # allow 30 minutes for the drain",
+    "fairlead node remove web-3 --no-drain           # stop its pods, ignoring PodDisruptionBudgets",
 )
 AGENT_UNINSTALL_COMMAND = "docker rm -f fairlead-agent && rm -r /var/lib/fairlead"
 
@@ -44,14 +44,12 @@ AGENT_UNINSTALL_COMMAND = "docker rm -f fairlead-agent && rm -r /var/lib/fairlea
 def remove(
     context: typer.Context,
     name: Annotated[str, typer.Argument(metavar="NODE", help="Node name.")],
-    yes: Annotated[
-        str,
-        typer.Option("--yes", metavar="NAME", help="Skip the confirmation prompt. The value must be the node name."),
-    ] = "",
-    deadline: DeadlineOption = "5m",
+    yes: YesOption = "",
+    deadline: DrainTimeoutOption = "5m",
     no_drain: Annotated[bool, typer.Option("--no-drain", help="Do not drain the node first.")] = False,
     wait: Annotated[bool, typer.Option("--wait/--no-wait", help="Wait for the removal to complete.")] = True,
     output: OutputOption = OutputFormat.TABLE,
+    dry_run: DryRunFlag = False,
 ) -> None:
     """Drain a node and remove it from its cluster and the fleet.
 
@@ -61,7 +59,7 @@ def remove(
     Before you confirm, the command lists the volumes and etcd snapshots that will stay on the server. It also lists the
     pods that cannot be rescheduled.
 
-    If the drain has not finished by --deadline, the command reports what blocks it. The removal resumes once you fix
+    If the drain exceeds --drain-timeout, the command reports what blocks it. The removal resumes once you fix
     the cause. To cancel the removal during the drain, run `fairlead node uncordon`. Ctrl-C stops watching the progress
     but does not cancel the removal.
 
@@ -74,8 +72,10 @@ def remove(
     preview = run_with_client(
         context, lambda client: client.call(client.nodes.RemoveNode, request, CALL_TIMEOUT_SECONDS)
     )
-    # Prompt outside the event loop, where Ctrl-C can interrupt it.
     summary = [f"This will remove node {name}:", *list_consequences(preview.consequences, preview.impact)]
+    if dry_run:
+        exit_with_preview(output, to_plain(preview), *summary, *preview.impact.warnings)
+    # Prompt outside the event loop, where Ctrl-C can interrupt it.
     confirm_node_removal(name, yes, "removed", summary, preview.impact)
     request.id, request.validate_only, request.allow_unreachable = preview.node.id, False, True
     program = get_global_options(context).program

@@ -18,8 +18,8 @@ from fairlead_cli.commands.node.impact import (
     list_consequences,
 )
 from fairlead_cli.framework.operation import follow_operation, format_command, handle_interrupt
-from fairlead_cli.framework.options import format_examples, get_global_options, run_with_client
-from fairlead_cli.framework.output import OutputFormat, OutputOption, print_result
+from fairlead_cli.framework.options import DryRunFlag, YesOption, format_examples, get_global_options, run_with_client
+from fairlead_cli.framework.output import OutputFormat, OutputOption, exit_with_preview, print_result
 from fairlead_cli.render.console import colorize
 from fairlead_cli.render.plain_values import to_plain
 from fairlead_wire.display.formatting import get_short_name, to_epoch_seconds
@@ -44,16 +44,10 @@ def replace(
             "a worker to replace a control plane node.",
         ),
     ] = "",
-    yes: Annotated[
-        str,
-        typer.Option(
-            "--yes",
-            metavar="NAME",
-            help="Skip the confirmation prompt. The value must be the name of the node to replace.",
-        ),
-    ] = "",
+    yes: YesOption = "",
     wait: Annotated[bool, typer.Option("--wait/--no-wait", help="Wait for the replacement to complete.")] = True,
     output: OutputOption = OutputFormat.TABLE,
+    dry_run: DryRunFlag = False,
 ) -> None:
     """Replace a node in its cluster with another node.
 
@@ -70,8 +64,10 @@ def replace(
     preview = run_with_client(
         context, lambda client: client.call(client.nodes.ReplaceNode, request, CALL_TIMEOUT_SECONDS)
     )
-    # Prompt outside the event loop, where Ctrl-C can interrupt it.
     summary = [f"This will replace node {name}:", *list_consequences(preview.consequences, preview.impact)]
+    if dry_run:
+        exit_with_preview(output, to_plain(preview), *summary, *preview.impact.warnings)
+    # Prompt outside the event loop, where Ctrl-C can interrupt it.
     confirm_node_removal(name, yes, "replaced", summary, preview.impact)
     request.id, request.successor, request.validate_only = preview.node.id, preview.successor, False
     program, retry_command = get_global_options(context).program, format_command(context)

@@ -1,0 +1,55 @@
+"""Points out the free nodes that the author of a spec probably meant to include, for `plan` and `apply`."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Mapping
+from typing import Any
+
+import typer
+import yaml
+
+from fairlead.api.v1 import nodes_pb2
+from fairlead_cli.framework.options import get_global_options, run_with_client
+from fairlead_cli.lookup import list_nodes
+from fairlead_cli.render.console import print_err
+from fairlead_wire.display.formatting import get_short_name
+from fairlead_wire.errors import FairleadError
+
+_MAX_NAMES = 5
+
+
+def report_free_nodes(context: typer.Context, cluster: str, spec_yaml: str, joining: Collection[str]) -> None:
+    """Print the free nodes that a valid spec does not select, with the fix. `joining` has the selected nodes."""
+    try:
+        nodes = run_with_client(context, list_nodes)
+        spec = yaml.safe_load(spec_yaml)["spec"]
+    except (FairleadError, yaml.YAMLError):  # a hint must not fail a command that has succeeded
+        return
+    groups: dict[str, list[str]] = {}
+    for node in nodes:
+        name = get_short_name(node.name)
+        is_free = not (node.cluster or node.leaving or node.lost or name in joining)
+        if is_free and (advice := _advise(node, cluster, spec, get_global_options(context).program)):
+            groups.setdefault(advice, []).append(name)
+    for advice, names in groups.items():
+        more = f" and {len(names) - _MAX_NAMES} more" if names[_MAX_NAMES:] else ""
+        print_err(f"\nFree nodes that cluster {cluster} does not use: {', '.join(names[:_MAX_NAMES])}{more}. {advice}")
+
+
+def _advise(node: nodes_pb2.Node, cluster: str, spec: Mapping[str, Any], program: str) -> str:
+    """Return why a spec omits a free node and how to add it, or "" if the omission looks deliberate."""
+    workers = spec.get("workers")
+    match = (workers or {}).get("match") or {}
+    if node.wanted_cluster == cluster:
+        if workers is None:
+            return "The spec has no workers.\n  → Add `workers: {}` to the spec and apply it."
+        labels = " ".join(f"{key}={value}" for key, value in match.items() if node.labels.get(key) != value)
+        return labels and f"Their labels do not match `workers.match`.\n  → Run `{program} node label NODE {labels}`."
+    if node.wanted_cluster or match or spec.get("pools"):
+        return ""
+    # A pool only adds nodes. A new `workers.match` would remove the current workers that do not have the label.
+    return (
+        f"Their join token was created without `--cluster {cluster}`.\n"
+        f"  → Run `{program} node label NODE cluster={cluster}` for each node. Then add "
+        f"`pools: {{extra: {{match: {{cluster: {cluster}}}}}}}` to the spec and apply it."
+    )
