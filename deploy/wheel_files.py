@@ -11,7 +11,10 @@ from typing import Any
 from hatchling.builders.hooks.plugin.interface import BuildHookInterface
 
 SHIPPED = (
+    "deploy/environment.sh",
+    "deploy/wheel_files.py",
     "deploy/images",
+    "deploy/install",
     "deploy/lab",
     "deploy/monitoring",
     "deploy/systemd",
@@ -19,6 +22,7 @@ SHIPPED = (
     "pyproject.toml",
     "constraints.txt",
     "LICENSE",
+    "README.md",
 )
 
 

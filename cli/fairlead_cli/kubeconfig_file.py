@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import base64
 import os
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 from pathlib import Path
 from types import MappingProxyType
 from typing import Any
@@ -82,6 +82,27 @@ def merge_kubeconfigs(base: Kubeconfig, added: Kubeconfig) -> Kubeconfig:
         result[section] = [*retained, *added[section]]
     result["current-context"] = added["current-context"]
     return result
+
+
+def remove_plugin_entries(config: Kubeconfig, fairlead_contexts: Collection[str]) -> Kubeconfig:
+    """Return a kubeconfig without the clusters whose credentials come from one of these Fairlead contexts."""
+    options = {f"--context={name}" for name in fairlead_contexts}
+    users = {
+        entry["name"]
+        for entry in config.get("users") or []
+        if str(entry.get("name")).startswith("fairlead-")
+        and options.intersection(((entry.get("user") or {}).get("exec") or {}).get("args") or ())
+    }
+
+    def is_removed(name: object) -> bool:
+        return str(name) in users or str(name).rpartition("@")[0] in users
+
+    sections = {
+        key: [entry for entry in config[key] if not is_removed(entry.get("name"))]
+        for key in SECTIONS
+        if config.get(key)
+    }
+    return config | sections | ({"current-context": ""} if is_removed(config.get("current-context")) else {})
 
 
 def read_kubeconfig(path: Path) -> Kubeconfig:

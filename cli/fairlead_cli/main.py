@@ -27,6 +27,9 @@ from fairlead_wire.errors import FairleadError, Refused
 SECTIONS = {
     "Getting started": {
         "lab": LazyCommand("fairlead_cli.commands.lab:app", "Run a local test cluster in Docker containers."),
+        "install": LazyCommand(
+            "fairlead_cli.commands.install:install_app", "Install Fairlead and Kubernetes on servers over SSH."
+        ),
         "status": LazyCommand("fairlead_cli.commands.status:app", "Show the health of clusters and nodes."),
         "kubeconfig": LazyCommand(
             "fairlead_cli.commands.access.kubeconfig:app", "Get a kubeconfig to access a cluster with kubectl."
@@ -90,6 +93,12 @@ SECTIONS = {
     "Other": {
         "fleet": LazyCommand("fairlead_cli.commands.fleet:app", "Show fleet status, confirm a restore, rotate the CA."),
         "backup": LazyCommand("fairlead_cli.commands.backups:app", "Manage S3 storage and back up the controller."),
+        "controller": LazyCommand(
+            "fairlead_cli.commands.install:controller_app", "Back up, restore or administer the controller over SSH."
+        ),
+        "uninstall": LazyCommand(
+            "fairlead_cli.commands.install:uninstall_app", "Remove Fairlead and its clusters from servers."
+        ),
         "files": LazyCommand("fairlead_cli.commands.files:app", "List or print the files that ship with Fairlead."),
         "version": LazyCommand("fairlead_cli.commands.version:app", "Show the client and controller versions."),
         "completion": LazyCommand("fairlead_cli.commands.completion:app", "Generate a shell completion script."),
@@ -140,7 +149,7 @@ def _print_version(requested: bool) -> None:
     invoke_without_command=True,
     epilog=format_examples(
         "fairlead lab up                      # create a cluster on this machine",
-        "fairlead token create --cluster lab  # print the command that joins a server",
+        "fairlead install web-1 web-2 web-3   # create a cluster on your servers",
         "fairlead plan -f cluster.yaml        # preview the changes",
         "fairlead apply -f cluster.yaml       # create or update the cluster",
         "fairlead kubeconfig lab --merge      # connect kubectl to the cluster",

@@ -17,6 +17,7 @@ RECIPES = Path("deploy/images")
 SPEC = ROOT / "deploy" / "lab" / "cluster.yaml"
 RUNTIME = ROOT / "deploy" / "lab" / "oci-runtime"
 MONITORING = ROOT / "deploy" / "monitoring"
+INSTALL = ROOT / "deploy" / "install"
 UNITS = ROOT / "deploy" / "systemd"
 JOIN = UNITS / "join.sh"
 FIRST_BOOT = UNITS / "first-boot.sh"

@@ -247,6 +247,10 @@ class FleetImages(Protocol):
         """Return the digests of the blobs that are not stored. Raises `Invalid` for a malformed digest."""
         ...
 
+    async def publish_blob(self, reference: str, content: bytes, until: float) -> str:
+        """Serve a small file from an image's repository at least until a Unix time, and return its digest."""
+        ...
+
     async def add_blob(self, digest: str, size: int, data: AsyncIterator[bytes]) -> None:
         """Store a blob durably on disk.
 

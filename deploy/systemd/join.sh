@@ -10,16 +10,7 @@ report_blocker() {
   return 1
 }
 
-# Install Docker from the distribution's packages. Some distributions ship the CLI as a separate package.
-# dpkg runs first, because a reboot may have interrupted an earlier installation.
-install_docker() {
-  command -v apt-get >/dev/null || report_blocker "Docker is not installed. Install Docker to continue" || return
-  export DEBIAN_FRONTEND=noninteractive
-  dpkg --configure -a && apt-get -q update || return
-  cli=$(apt-cache search --names-only '^docker-cli$' | cut -d ' ' -f 1)
-  # shellcheck disable=SC2086 # one package name, or empty
-  apt-get -qy -o DPkg::Lock::Timeout=600 install docker.io $cli
-}
+@PACKAGES@
 
 join() {
   # A node's name is permanent, and some servers receive their hostname from the network after boot.
@@ -27,7 +18,11 @@ join() {
     '' | '(none)' | localhost | localhost.*)
       report_blocker "no hostname is set. Run 'hostnamectl set-hostname NAME' to set one" || return ;;
   esac
-  command -v docker >/dev/null || install_docker || return
+  if ! command -v docker >/dev/null; then
+    { command -v apt-get || command -v dnf; } >/dev/null ||
+      report_blocker "Docker is not installed. Install Docker to continue" || return
+    install_docker || return 1
+  fi
   docker info >/dev/null 2>&1 || report_blocker "Docker is not responding" || return
   # Once the agent has started, Docker keeps it running, and the agent manages everything else.
   case $(docker inspect --type container --format '{{.State.Status}}' fairlead-agent 2>/dev/null) in

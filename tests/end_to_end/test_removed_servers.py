@@ -12,7 +12,6 @@ from functools import partial
 import pytest
 
 from fairlead_cli.bringup.wait import wait_until
-from fairlead_cli.commands.node.remove import AGENT_UNINSTALL_COMMAND
 from fairlead_controller.api.dependencies import get_agent_image
 from fairlead_testing.lab.bare_servers import BareServers, run_bare_servers
 from fairlead_testing.lab.leftovers import find_leftovers
@@ -110,8 +109,8 @@ def test_running_server_is_removed_cleanly_and_rejoins(servers: BareServers) -> 
         advice=lambda: "",
     )
 
-    assert AGENT_UNINSTALL_COMMAND in removed.output
-    servers.shell(worker, f"{AGENT_UNINSTALL_COMMAND}/*")  # In the lab, the directory itself is a volume.
+    assert "fairlead uninstall" in removed.output
+    servers.shell(worker, "docker rm -f fairlead-agent && rm -r /var/lib/fairlead/*")
     assert servers.shell(worker, "ls -A /var/lib/fairlead") == ""
     servers.join(worker)
     assert servers.apply().ok

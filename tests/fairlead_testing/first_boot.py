@@ -12,7 +12,7 @@ import subprocess
 from dataclasses import dataclass, field
 from pathlib import Path
 
-REAL_PROGRAMS = ("cat", "chmod", "cut", "env", "ln", "mkdir", "rm", "rmdir", "sh", "wc")
+REAL_PROGRAMS = ("cat", "chmod", "cut", "env", "head", "sed", "ln", "mkdir", "rm", "rmdir", "sh", "wc")
 MAX_SLEEPS = 20
 STUB_PROGRAMS = {
     "uname": '[ "$1" = -m ] && echo x86_64 || cat "$SERVER/name"',
@@ -31,7 +31,7 @@ case "$1 $2" in
   "run -d") [ ! -e "$SERVER/agent" ] && echo running >"$SERVER/agent" ;;
 esac""",
     "dpkg": "",
-    "apt-cache": "echo docker-cli - the command",
+    "apt-cache": '[ "$1" = policy ] && echo "  Candidate: 26.1.5" || echo docker-cli - the command',
     "apt-get": """
 [ -e "$SERVER/network" ] || exit 100
 case "$*" in *install*docker.io*docker-cli) ln -s docker.deb "$SERVER/bin/docker"; : >"$SERVER/engine" ;; esac""",

@@ -172,3 +172,8 @@ def run_with_display(
     except KeyboardInterrupt:
         console.print(f"Interrupted. Run `{retry_command}` to resume.", markup=False, soft_wrap=True)
         raise typer.Exit(INTERRUPTED) from None
+
+
+def outcomes_to_plain(outcomes: Sequence[StepOutcome]) -> list[dict[str, object]]:
+    """Convert the outcomes of steps for JSON or YAML output."""
+    return [{"name": item.step.name, "result": item.result, "seconds": round(item.seconds, 1)} for item in outcomes]

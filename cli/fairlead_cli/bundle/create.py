@@ -61,7 +61,7 @@ def create_bundle(
         for platform, builder in builders.items():
             built = builder.build(release.list_release_recipes(kubernetes, builder.recipes, for_lab=for_lab))
             inputs += [_require_platform(image, platform) for image in read_input_images(built.values(), scratch)]
-            for name in release.LAB_PROGRAMS if for_lab else ():
+            for name in release.PROGRAMS:
                 path = builder.build_binary(name, kubernetes)
                 provenance = builder.get_program_provenance(name, kubernetes)
                 programs.append(InputProgram(name, platform, path, provenance.origin, _list_sources(provenance)))

@@ -18,6 +18,7 @@ from fairlead_cli.images import archive
 from fairlead_wire.errors import Invalid, Missing
 
 MAX_DOCUMENT_BYTES = 64 << 20  # many times the size of a real document, and safe to hold in memory
+MAX_PROGRAM_BYTES = 256 << 20
 READABLE_TYPES = (BUNDLE_TYPE_V1, BUNDLE_TYPE)
 
 
@@ -45,12 +46,12 @@ class Bundle:
         except tarball.MalformedTar as error:
             self.read_error = str(error)
 
-    def read_member(self, name: str) -> bytes:
+    def read_member(self, name: str, max_bytes: int = MAX_DOCUMENT_BYTES) -> bytes:
         """Return the content of a small member, verifying its digest if it is a blob. Raises UnreadableDocument."""
         if name not in self.members:
             raise UnreadableDocument(f"{name} is missing from the bundle.")
         member = self.members[name]
-        if member.size > MAX_DOCUMENT_BYTES:
+        if member.size > max_bytes:
             raise UnreadableDocument(f"{name} is too large for a metadata file ({member.size} bytes).")
         with self.path.open("rb") as stream:
             stream.seek(member.offset)
@@ -124,6 +125,14 @@ class Bundle:
         if member is None:
             raise UnreadableDocument(f"{layout.get_blob_path(digest)} is missing from the bundle.")
         return archive.Blob(digest.removeprefix("sha256:"), self.path, member.size, member.offset)
+
+    def read_program(self, name: str, platform: str) -> bytes:
+        """Return a program such as kubectl, or nothing if the bundle does not have it. Raises Invalid."""
+        entry = next((item for item in self.document.programs if (item.name, item.platform) == (name, platform)), None)
+        try:
+            return self.read_member(layout.get_blob_path(entry.digest), MAX_PROGRAM_BYTES) if entry else b""
+        except UnreadableDocument as error:
+            raise Invalid(f"{self.path} is not a valid bundle: {error}", tarball.ADVICE) from error
 
     def get_image(self, entry: ImageEntry) -> archive.Image:
         """Return an image whose blobs point into the bundle's file. Raises UnreadableDocument."""

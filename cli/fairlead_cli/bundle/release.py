@@ -36,7 +36,7 @@ REGISTRY = "registry"  # runs next to the controller, and as a pull-through cach
 STANDARD_IMAGES = (*COMPONENTS, *ADDONS, *FAIRLEAD_IMAGES, REGISTRY)
 LAB_IMAGES = ("python-base", "lab-node", "nginx")
 """The additional images for `fairlead lab up --bundle`: the agent's base, the server, and the walkthrough's pod."""
-LAB_PROGRAMS = ("kubectl",)
+PROGRAMS = ("kubectl",)
 
 
 def list_release_recipes(version: str, recipes: RecipeCatalog, *, for_lab: bool = False) -> list[str]:

@@ -111,7 +111,7 @@ def create(
         bool,
         typer.Option(
             "--for-lab",
-            help="Also include the images that `fairlead lab` needs: the lab server image, nginx and kubectl.",
+            help="Also include the images that `fairlead lab` needs: the lab server image and nginx.",
         ),
     ] = False,
     output: Annotated[

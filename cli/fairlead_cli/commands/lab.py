@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import shlex
 import time
 from collections.abc import Sequence
 from dataclasses import asdict
@@ -12,15 +13,15 @@ import typer
 
 from fairlead_cli import shipped_files
 from fairlead_cli.bringup.processes import StepError
-from fairlead_cli.bringup.progress import build_summary_table, run_with_display
+from fairlead_cli.bringup.progress import build_summary_table, outcomes_to_plain, run_with_display
 from fairlead_cli.bringup.steps import SetupStep, StepOutcome
 from fairlead_cli.builder.recipe import load_recipes
 from fairlead_cli.bundle.release import ADDONS
 from fairlead_cli.commands.images import cache
 from fairlead_cli.framework.options import create_group_app, format_examples
-from fairlead_cli.framework.output import OutputFormat, OutputOption, format_document
+from fairlead_cli.framework.output import OutputFormat, OutputOption, format_document, print_result
 from fairlead_cli.images.progress import StepReporter
-from fairlead_cli.lab import bringup, messages, product_cli, settings, walkthrough
+from fairlead_cli.lab import bringup, messages, product_cli, settings, ssh_servers, walkthrough
 from fairlead_cli.lab import down as teardown
 from fairlead_cli.lab import status as lab_status
 from fairlead_cli.lab.controller import postgres
@@ -190,6 +191,7 @@ def up(
     bundle: BundleOption = None,
     quick: QuickOption = False,
     skipped_checks: SkipCheckOption = None,
+    output: OutputOption = OutputFormat.TABLE,
 ) -> None:
     """Create or update a local lab cluster.
 
@@ -202,7 +204,7 @@ def up(
     machine.require_linux()
     if origin and bundle:
         raise Invalid("--from cannot be used with a bundle.", "Omit --from, or omit --bundle and FAIRLEAD_BUNDLE.")
-    console = EscapingConsole()
+    console = EscapingConsole(stderr=output is not OutputFormat.TABLE)
     with lock_lab(Lab(name)):
         bundle_source = open_bundle_source(bundle) if bundle else None
         release = resolve_release(kubernetes, bundle_source)
@@ -237,10 +239,37 @@ def up(
     console.print()
     console.print(build_summary_table(outcomes, seconds))
     print_lines(console, ["", *messages.format_notes(lab, selection), *messages.format_next_commands(lab)])
+    if output is not OutputFormat.TABLE:
+        result = {"context": lab.name, "kubeconfig": str(lab.kubeconfig), "steps": outcomes_to_plain(outcomes)}
+        print_out(format_document(output, result))
+
+
+@app.command("servers", epilog=format_examples("fairlead lab servers", "fairlead lab servers --servers 1 --name solo"))
+def create_servers(
+    name: NameOption = "bare", servers: ServersOption = None, output: OutputOption = OutputFormat.TABLE
+) -> None:
+    """Create bare servers with SSH, to try `fairlead install`.
+
+    Each server is a container with Docker, sshd and a user who may use sudo. `fairlead lab down` removes the servers.
+    """
+    machine.require_linux()
+    lab = Lab(name, servers if servers is not None else settings.load_server_count(name) or Lab.servers)
+    with lock_lab(lab):
+        if settings.has_fleet(lab):
+            raise Invalid(f"Lab {name} was created by `fairlead lab up`.", "Choose another name with --name.")
+        settings.save_settings(lab)
+        run_with_progress(EscapingConsole(stderr=True), lab, ssh_servers.build_steps(lab, ImageSource()), "servers")
+    config, release = str(ssh_servers.get_config_path(lab)), load_recipes(shipped_files.ROOT).release
+    install = shlex.join(("fairlead", "install", *lab.nodes, "--ssh-config", config, "--bundle", "fairlead.tar"))
+    commands = map(
+        product_cli.format_command_line,
+        (f"fairlead bundle create --kubernetes {release} --out fairlead.tar", install, lab.format_command("down")),
+    )
+    print_result(output, {"servers": lab.nodes, "ssh_config": config}, lambda: "\n  ".join(("Next:", *commands)))
 
 
 @app.command(epilog=format_examples("fairlead lab walk", "fairlead lab walk --name spare"))
-def walk(name: NameOption = "lab") -> None:
+def walk(name: NameOption = "lab", output: OutputOption = OutputFormat.TABLE) -> None:
     """Run a smoke test on the lab cluster.
 
     Creates an nginx pod with kubectl, edits the nginx configuration with `kubectl exec`, and deletes the pod.
@@ -249,7 +278,9 @@ def walk(name: NameOption = "lab") -> None:
     lab = Lab(name)
     steps = [SetupStep("walk", "Test pod", lambda: None, lambda report: walkthrough.run_walkthrough(lab, report))]
     with lock_lab(lab):
-        run_with_progress(EscapingConsole(), lab, steps, "walk")
+        outcomes, _ = run_with_progress(EscapingConsole(stderr=output is not OutputFormat.TABLE), lab, steps, "walk")
+    if output is not OutputFormat.TABLE:
+        print_out(format_document(output, {"steps": outcomes_to_plain(outcomes)}))
 
 
 @app.command(epilog=format_examples("fairlead lab failover", "fairlead lab failover --fault freeze -o json"))
@@ -278,7 +309,7 @@ def failover(
 
 
 @app.command(epilog=format_examples("fairlead lab down", "fairlead lab down --name spare"))
-def down(name: NameOption = "lab") -> None:
+def down(name: NameOption = "lab", output: OutputOption = OutputFormat.TABLE) -> None:
     """Delete the lab.
 
     Removes the lab's containers, network, volumes, controllers, database and saved state. Cached images are kept.
@@ -289,7 +320,8 @@ def down(name: NameOption = "lab") -> None:
         raise StepError("cannot remove the lab's containers: Docker is not responding", "Start Docker and try again")
     with lock_lab(lab):
         removed = teardown.remove_lab(lab)
-    typer.echo(f"Removed: {', '.join(removed)}." if removed else f"Lab `{name}` does not exist. Nothing to remove.")
+    text = f"Removed: {', '.join(removed)}." if removed else f"Lab `{name}` does not exist. Nothing to remove."
+    print_result(output, {"removed": removed}, lambda: text)
 
 
 @app.command(epilog=format_examples("fairlead lab status", "fairlead lab status --name spare -o json"))

@@ -31,8 +31,10 @@ class ProvisioningFormat(StrEnum):
 
 def render_first_boot_config(config_format: ProvisioningFormat, join: str, proxy: ProxySettings | None = None) -> str:
     """Render the first-boot configuration that runs `join`, the command that `fairlead token create` prints."""
+    packages = (shipped_files.INSTALL / "packages.sh").read_text("utf-8")
     script = fill_template(
-        shipped_files.JOIN.read_text("utf-8"), {"JOIN": f"{HAND_OVER_COMMAND} && {join}" if proxy else join}
+        shipped_files.JOIN.read_text("utf-8"),
+        {"PACKAGES": packages, "JOIN": f"{HAND_OVER_COMMAND} && {join}" if proxy else join},
     )
     script = add_proxy_setup(script, proxy) if proxy else script
     unit = (shipped_files.UNITS / JOIN_UNIT).read_text("utf-8")

@@ -111,7 +111,9 @@ class SnapshotRecords:
                 raise build_not_found_error(name)
             state = read_state(repositories)
             _require_unused(state, record)
-            is_shared = record.lineage != state.lineage and CopyLocation.S3 in record.off_node_locations
+            is_shared = (
+                record.lineage != state.lineage and CopyLocation.S3 in record.off_node_locations | state.locations
+            )
             if is_shared and not state.reachable_ids:
                 raise Refused(
                     f"Snapshot {name} may belong to another copy of this controller, because no node is connected.",

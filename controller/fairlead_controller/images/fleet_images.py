@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import hashlib
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Mapping, Set
 from dataclasses import replace
 from pathlib import Path
@@ -133,6 +134,13 @@ class StoredImages:
     def find_missing_blobs(self, digests: Iterable[str]) -> tuple[str, ...]:
         return self._blobs.find_missing(digests)
 
+    async def publish_blob(self, reference: str, content: bytes, until: float) -> str:
+        digest, repository = f"sha256:{hashlib.sha256(content).hexdigest()}", parse_image_name(reference).repository
+        async with self._lock:
+            await self._blobs.run_in_thread(self._blobs.write, content, digest)
+            await self._blobs.run_in_thread(self._links.link_until, repository, digest, until)
+        return digest
+
     async def add_blob(self, digest: str, size: int, data: AsyncIterator[bytes]) -> None:
         await self._blobs.add(digest, size, data)
 
@@ -186,8 +194,8 @@ class StoredImages:
                     "keeping unused image blobs, because another program uses the directory", path=str(foreign)
                 )
                 return 0
-            self._links.remove_unused_links(self._tags)
-            return self._blobs.collect_garbage(self._sizes.keys(), before, among)
+            published = self._links.remove_unused_links(self._tags, self._now())
+            return self._blobs.collect_garbage(self._sizes.keys() | published, before, among)
 
         async with self._lock:
             return await self._blobs.run_in_thread(delete_links_and_blobs)

@@ -100,6 +100,10 @@ class TagStore:
             _ensure_link(layout.get_revision_link(name.repository, digest), digest, at)
             _ensure_link(layout.get_index_link(name, digest), digest, at)
 
+    def link_until(self, repository: str, digest: str, until: float) -> None:
+        """Let a repository serve a blob that no tag needs. The link's modification time is its expiry."""
+        write_link(self._layout.get_layer_link(repository, digest), digest, until)
+
     def remove(self, name: ImageName) -> None:
         """Delete the tag's current link."""
         link = self._layout.get_current_link(name)
@@ -109,22 +113,30 @@ class TagStore:
         self._digests.pop(name, None)
         sync_directory(link.parent)
 
-    def remove_unused_links(self, tags: Mapping[str, StoredTag]) -> None:
-        """Delete the links that no tag needs. `tags` must contain all tags in the store, by reference."""
+    def remove_unused_links(self, tags: Mapping[str, StoredTag], now: float) -> set[str]:
+        """Delete the links that no tag needs, and return the digests of those that have not expired.
+
+        `tags` must contain all tags in the store, by reference.
+        """
+        published: set[str] = set()
         by_repository: dict[str, dict[ImageName, StoredTag]] = {}
         for reference, tag in tags.items():
             name = parse_image_name(reference)
             by_repository.setdefault(name.repository, {})[name] = tag
         for directory in list(_find_repository_dirs(self._layout.repositories_dir)):
             repository = directory.relative_to(self._layout.repositories_dir).as_posix()
-            self._prune_repository(repository, by_repository.get(repository, {}))
+            links = self._layout.get_layers_dir(repository).glob(f"*/{LINK}")
+            kept = {read_link(link) for link in links if link.stat().st_mtime > now}
+            self._prune_repository(repository, by_repository.get(repository, {}), kept)
+            published |= kept
+        return published
 
-    def _prune_repository(self, repository: str, tags: Mapping[ImageName, StoredTag]) -> None:
+    def _prune_repository(self, repository: str, tags: Mapping[ImageName, StoredTag], kept: Set[str]) -> None:
         """Delete an image repository's unused tag, manifest and layer link files, and the repository if it is empty."""
         layout = self._layout
         self._delete_entries_except(
             layout.get_layers_dir(repository),
-            {_strip_algorithm(digest) for tag in tags.values() for digest in tag.blob_digests},
+            {_strip_algorithm(digest) for tag in tags.values() for digest in (*tag.blob_digests, *kept)},
         )
         self._delete_entries_except(
             layout.get_revisions_dir(repository),

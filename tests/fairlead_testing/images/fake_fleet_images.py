@@ -44,6 +44,9 @@ class FakeFleetImages:
         stored = self._get_blob_sizes()
         return tuple(digest for digest in digests if digest not in stored)
 
+    async def publish_blob(self, reference: str, content: bytes, until: float) -> str:
+        return compute_blob_digest(content.decode())
+
     async def add_blob(self, digest: str, size: int, data: AsyncIterator[bytes]) -> None:
         raise NotImplementedError
 

@@ -271,3 +271,20 @@ async def test_check_nodes_rejects_unknown_node_or_role_and_allows_operators(
     assert isinstance(await anna.expect_error(anna.check(role="master")), Invalid)
     async with open_user_channel(server, Role.OPERATOR) as operator, run_idle_agent(server, "web-1"):
         assert len(await PreflightClient(operator).check("web-1")) == 1
+
+
+@pytest.mark.parametrize(
+    ("spec", "check"),
+    [(f"{SPEC}  addons: {{ingress: {{hostPorts: true}}}}\n", "ports"), (SPEC.replace("v1.37.2", "v1.37.9"), "bundle")],
+    ids=["host-ports", "patch"],
+)
+async def test_running_cluster_is_checked_for_host_ports_and_a_new_patch(
+    server: FleetServer, anna: PreflightClient, spec: str, check: str
+) -> None:
+    inspection = build_inspection(listeners=(Listener("tcp", "0.0.0.0", 80, "nginx (process 7)"),))
+    async with run_responsive_agent(server, "web-1", inspection=inspection):
+        await anna.apply()
+        await wait_on_feed(server.feed, "events", lambda: bool(server.events("operation-succeeded")))
+        [problem] = (await anna.expect_error(anna.apply(spec=spec))).problems
+        assert problem.what.startswith(f"[{check}] ")
+        assert (await anna.apply(check, spec=spec)).revision == 2

@@ -39,7 +39,7 @@ class FakeBuilders:
         automatic = "upstream" if self.is_reachable else "source"
         download = Source(f"https://user:secret@example.com/{options['platform']}/kubectl", DIGEST)
         return SimpleNamespace(
-            recipes=RECIPES,
+            recipes=load_recipes(ROOT, options["kubernetes"]),
             cache=BuildCache(self.directory),
             choose_source=lambda _: automatic if options["source"] == "auto" else options["source"],
             build=lambda names: self._build(names, options),
@@ -145,3 +145,9 @@ def test_platform_spellings(values: list[str]) -> None:
 def test_unsupported_platform_is_refused(value: str) -> None:
     with pytest.raises(Invalid):
         selection.parse_platforms([value])
+
+
+@pytest.mark.usefixtures("builders")
+def test_any_patch_can_be_bundled(tmp_path: Path) -> None:
+    assert run_create(tmp_path / "b.tar", "--kubernetes", "v1.37.9") == 0
+    assert open_bundle(tmp_path / "b.tar").document.release == "v1.37.9"

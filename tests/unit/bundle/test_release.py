@@ -51,4 +51,4 @@ def test_unsupported_release_is_rejected_with_alternatives() -> None:
 
 def test_every_image_and_program_has_licensed_project() -> None:
     names = release.list_release_recipes(VERSION, load_recipes(ROOT), for_lab=True)
-    assert {*names, *release.LAB_PROGRAMS} <= set(PROJECTS)
+    assert {*names, *release.PROGRAMS} <= set(PROJECTS)

@@ -69,7 +69,6 @@ def test_aliases_resolve_to_fairlead_commands(typed: str, meant: str) -> None:
         ("describe pod web", "kubectl"),
         ("load docker-image shop:1.0", "`fairlead images push`"),
         ("node taint web-1", "`spec.pools`"),
-        ("node add web-1", "`fairlead token create`"),
         ("node logs web-1", "`fairlead docker logs`"),
         ("cluster upgrade lab", "`fairlead plan -f cluster.yaml`"),
         ("edit cluster lab", "`fairlead plan -f cluster.yaml`"),

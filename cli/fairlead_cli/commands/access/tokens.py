@@ -89,6 +89,9 @@ def create(
     ttl: TtlOption = "1h",
     count: CountOption = 1,
     approve: ApproveOption = False,
+    long: Annotated[
+        bool, typer.Option("--long", help="Print the full join command, which needs no curl and accepts agent options.")
+    ] = False,
     output: OutputOption = OutputFormat.TABLE,
 ) -> None:
     """Create a join token and print the join command.
@@ -106,10 +109,11 @@ def create(
         "id": get_short_name(response.token.name),
         "token": response.secret,
         "command": response.command,
+        "short_command": response.short_command,
         "image": response.image,
         "expires": format_iso_time(response.token.expire_time),
     }
-    print_result(output, data, lambda: format_join_instructions(response, time.time()))
+    print_result(output, data, lambda: format_join_instructions(response, time.time(), long))
 
 
 @app.command("ls", epilog=format_examples("fairlead token ls", "fairlead token ls -o json"))
@@ -176,9 +180,9 @@ def request_join_token(
     return run_with_client(context, create_and_verify)
 
 
-def format_join_instructions(response: nodes_pb2.CreateTokenResponse, now: float) -> str:
+def format_join_instructions(response: nodes_pb2.CreateTokenResponse, now: float, long: bool = False) -> str:
     """Return the instructions for joining a server, starting with how to get the agent image if that is needed."""
-    count = response.token.count
+    count, short_command = response.token.count, "" if long else response.short_command
     usage = f"can be used by {count} servers, once each" if count > 1 else "can be used once"
     remaining = format_duration(to_epoch_seconds(response.token.expire_time) - now)
     image_advice, subcommand = get_image_advice(response), "pending" if response.token.approve else "ls"
@@ -187,8 +191,9 @@ def format_join_instructions(response: nodes_pb2.CreateTokenResponse, now: float
             *(colorize(f"# {line}", "dim") for line in wrap(image_advice, 100, break_on_hyphens=False)),
             *([""] if image_advice else []),
             colorize(f"# Run as root on {'each' if count > 1 else 'the'} server:", "dim"),
-            response.command,
+            short_command or response.command,
             "",
+            *([colorize("# For a server without curl, create a token with --long.", "dim")] if short_command else []),
             colorize(
                 f"# The token {usage}. It expires at {format_local_time(response.token.expire_time)} (in {remaining}).",
                 "dim",

@@ -8,6 +8,7 @@ from typing import Annotated
 import typer
 
 from fairlead.api.v1 import nodes_pb2
+from fairlead_cli.commands import install
 from fairlead_cli.commands.node import approval, check, drain, forget, label, reboot, remove, replace
 from fairlead_cli.framework import output as printing
 from fairlead_cli.framework.options import ClusterFilter, create_group_app, format_examples, run_with_client
@@ -18,6 +19,7 @@ from fairlead_cli.render.plain_values import to_plain
 from fairlead_wire.display.formatting import get_short_name
 
 app = create_group_app("node", "Manage nodes.")
+app.command("add", epilog=install.NODE_ADD_EXAMPLES)(install.add_nodes)
 app.command("check", epilog=check.EXAMPLES)(check.check)
 app.command("label", epilog=label.EXAMPLES)(label.label)
 app.command("cordon", epilog=drain.CORDON_EXAMPLES)(drain.cordon)

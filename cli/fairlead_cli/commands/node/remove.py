@@ -38,7 +38,6 @@ EXAMPLES = format_examples(
     "fairlead node remove web-3 --drain-timeout 30m  # allow 30 minutes for the drain",
     "fairlead node remove web-3 --no-drain           # stop its pods, ignoring PodDisruptionBudgets",
 )
-AGENT_UNINSTALL_COMMAND = "docker rm -f fairlead-agent && rm -r /var/lib/fairlead"
 
 
 def remove(
@@ -129,15 +128,8 @@ def _describe_server(departure: events_pb2.Event) -> Iterator[str]:
         yield departure.message
     if departure.kind == NODE_FORGOTTEN_EVENT:
         return
-    yield "The agent is still running. To uninstall it and delete its state, run this command on the server:"
-    yield f"  {AGENT_UNINSTALL_COMMAND}"
-    yield (
-        "Images remain on the server. To delete all unused images, including your own, run `docker image prune --all`."
-    )
-    yield (
-        "To remove the remaining files, and the `fairlead-seed` image cache if this server has one, see "
-        "docs/guides/uninstall.md."
-    )
+    yield "The agent is still running. To remove it, run `fairlead uninstall [USER@]HOST`."
+    yield "For a server without SSH, see docs/guides/uninstall.md."
 
 
 class SingleNodeDisplay:

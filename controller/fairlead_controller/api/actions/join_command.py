@@ -88,20 +88,22 @@ def explain_missing_agent_image(images: FleetImages, reference: str) -> str:
     )
 
 
-def build_join_command(token: str, endpoint: str, image: str, source: AgentImageSource | None = None) -> str:
+def build_join_command(token: str | None, endpoint: str, image: str, source: AgentImageSource | None = None) -> str:
     """Build the one-line shell command that starts the agent on a server and joins the fleet.
 
     `endpoint` is one or more enrollment listeners, separated by commas. The first becomes the last `--controller`
     option, which is the one that older agents use.
 
-    The token is written to a file that only root can read, never to arguments or the environment.
+    The token is written to a file that only root can read, never to arguments or the environment. If it
+    is None, the command uses the shell variable `token`.
 
     Docker never pulls the agent from a public registry, where anyone could own its name. Without a `source`, the image
     must already be on the server.
 
     The checks run before anything is changed. A subshell keeps a failure from closing the user's shell.
     """
-    save_token = f"(umask 077; mkdir -p /var/lib/fairlead && echo '{token}' > /var/lib/fairlead/join)"
+    token_word = '"$token"' if token is None else f"'{token}'"
+    save_token = f"(umask 077; mkdir -p /var/lib/fairlead && echo {token_word} > /var/lib/fairlead/join)"
     options = (
         "--name fairlead-agent --pull never --restart always --privileged --network host --pid host --uts host "
         "--label fairlead.agent=true -v /var/run/docker.sock:/var/run/docker.sock -v /:/host:rslave "
@@ -113,6 +115,24 @@ def build_join_command(token: str, endpoint: str, image: str, source: AgentImage
         (_build_image_selection(source), save_token, _build_pull_command(source, image)) if source else (save_token,)
     )
     return f"({_DEFINE_FAIL}; {_CHECK_SNAP}; {' && '.join(steps)}) && {run_agent}"
+
+
+def build_join_script(endpoint: str, image: str, source: AgentImageSource) -> bytes:
+    """Build the script that the short join command downloads. It has no secret, and reads the token from stdin."""
+    return f"read -r token && {build_join_command(None, endpoint, image, source)}".encode()
+
+
+def build_short_command(token: str, source: AgentImageSource, digest: str) -> str:
+    """Build a join command that downloads the script from the fleet's registry, and runs it if it has the digest.
+
+    The server does not have the fleet's CA yet, so the digest replaces the verification of the TLS certificate.
+    """
+    url = f"https://{source.repository.replace('/', '/v2/', 1)}/blobs/sha256:$d"
+    return (
+        f'(d={digest.removeprefix("sha256:")};s=$(curl -fsSkgm60 --noproxy \\* "{url}")&&'
+        f'[ "$(printf %s "$s"|sha256sum)" = "$d  -" ]||s="echo Bad download;exit 1";'
+        f'echo {token}|sh -c "$s")'
+    )
 
 
 def _build_image_selection(source: AgentImageSource) -> str:

@@ -18,6 +18,7 @@ from fairlead_controller.model.addons import (
     METRICS_SERVER,
     NETWORK_POLICIES,
     get_enabled_addons,
+    has_ingress_host_ports,
 )
 from fairlead_controller.model.cluster_spec import Network
 from fairlead_controller.model.cluster_state import Cluster
@@ -36,6 +37,7 @@ from fairlead_controller.plan.validation.preflight.checks import (
     CHECK_NAMES,
     NEW_ADDON_CHECKS,
     NEW_ADDRESS_CHECKS,
+    NEW_HOST_PORT_CHECKS,
     NEW_KUBELET_CHECKS,
     build_unreachable_finding,
     list_blocking_errors,
@@ -46,6 +48,7 @@ from fairlead_controller.plan.validation.preflight.checks import (
 )
 from fairlead_controller.plan.validation.preflight.context import PreflightContext
 from fairlead_controller.plan.validation.preflight.firewall import list_required_packets
+from fairlead_controller.plan.validation.preflight.images import check_bundle
 from fairlead_controller.plan.validation.preflight.indexes import FleetIndex, PeerIndex
 from fairlead_controller.plan.validation.upgrade.names import SKIPPABLE_CHECKS
 from fairlead_wire.errors import FairleadError, Invalid, Problem, Refused, Unreachable
@@ -126,7 +129,8 @@ async def run_plan_preflight(deps: ApiDependencies, plan: Plan) -> tuple[Finding
         finding for item in results for finding in select_findings(item.findings, _choose_checks(plan, item.target))
     ]
     image_findings = check_planned_images(plan.state, deps.images.inventory)
-    return await run_planner(plan.state, sort_errors_first, chain(image_findings, host_findings))
+    bundle_findings = () if plan.is_undo else check_bundle(plan.previous, plan.state.cluster)
+    return await run_planner(plan.state, sort_errors_first, chain(bundle_findings, image_findings, host_findings))
 
 
 def _list_targets(plan: Plan, connected: frozenset[str]) -> list[PreflightTarget]:
@@ -155,9 +159,11 @@ def _choose_checks(plan: Plan, target: PreflightTarget) -> tuple[str, ...]:
     """Return the names of the preflight checks that apply to a node in this plan."""
     if not target.claimed:
         return CHECK_NAMES
+    had_host_ports = plan.previous is not None and has_ingress_host_ports(plan.previous.spec.spec)
     return (
         *(NEW_KUBELET_CHECKS if target.kubelet_sees_image else ()),
         *(NEW_ADDON_CHECKS if plan.new_addons & {NETWORK_POLICIES, LOAD_BALANCER, METRICS_SERVER} else ()),
+        *(NEW_HOST_PORT_CHECKS if has_ingress_host_ports(plan.source.spec.spec) and not had_host_ports else ()),
         *(NEW_ADDRESS_CHECKS if plan.new_addresses and target.is_control_plane else ()),
     )
 
@@ -246,6 +252,7 @@ async def _check_target(
         shared_address=virtual_ip,
         addons=addons,
         proxy=proxy,
+        ingress_host_ports=target.cluster is not None and has_ingress_host_ports(target.cluster.spec.spec),
     )
     if (cluster := target.cluster) is not None:
         spec = cluster.spec.spec

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterable, Mapping
+from contextlib import suppress
 from typing import Any
 
 from cryptography import x509
@@ -13,6 +14,8 @@ from fairlead_controller.api import mutations
 from fairlead_controller.api.access import get_caller
 from fairlead_controller.api.actions.join_command import (
     build_join_command,
+    build_join_script,
+    build_short_command,
     explain_missing_agent_image,
     find_agent_image_source,
 )
@@ -32,7 +35,7 @@ from fairlead_controller.model.fleet import CaRecord, FleetRecord, TokenRecord
 from fairlead_controller.model.label_rule import parse_label_rule
 from fairlead_controller.model.labels import is_valid_label
 from fairlead_controller.store.port import Repositories
-from fairlead_wire.errors import Invalid, Problem, Refused
+from fairlead_wire.errors import FairleadError, Invalid, Problem, Refused
 from fairlead_wire.security.identity import hash_public_key
 from fairlead_wire.security.join_token import JoinToken, create_token, derive_token_id, hash_secret
 
@@ -100,11 +103,19 @@ class TokenService(nodes_pb2_grpc.TokenServiceServicer):
         image, endpoint, images = self._deps.agent_image, fleet.enrolment_endpoint, self._deps.images
         hosts = [item.host for item in fleet.known_endpoints] if fleet.has_endpoint_list else []
         source = find_agent_image_source(images, image, ca.certificate, hosts)
+        addresses, short_command = format_enrollment_addresses(fleet), ""
+        if source:
+            with suppress(FairleadError):  # the long command also works if the registry's disk is full
+                script = build_join_script(addresses, image, source)
+                # Tokens share the script, so it stays as long as any token can.
+                digest = await images.publish_blob(image, script, record.created_at + MAX_TTL_SECONDS)
+                short_command = build_short_command(str(token), source, digest)
         return nodes_pb2.CreateTokenResponse(
             token=build_token_message(record),
             secret=str(token),
             enrolment_endpoint=endpoint,
-            command=build_join_command(str(token), format_enrollment_addresses(fleet), image, source),
+            command=build_join_command(str(token), addresses, image, source),
+            short_command=short_command,
             image=image,
             image_source=source.pull_reference if source else "",
             image_advice="" if source else explain_missing_agent_image(images, image),

@@ -1702,6 +1702,7 @@ class CreateTokenResponse(_message.Message):
     IMAGE_FIELD_NUMBER: _builtins.int
     IMAGE_SOURCE_FIELD_NUMBER: _builtins.int
     IMAGE_ADVICE_FIELD_NUMBER: _builtins.int
+    SHORT_COMMAND_FIELD_NUMBER: _builtins.int
     secret: _builtins.str
     """The complete join token. It is returned only once."""
     enrolment_endpoint: _builtins.str
@@ -1719,6 +1720,10 @@ class CreateTokenResponse(_message.Message):
     """The reason that the fleet registry cannot serve the agent image, and the next step. Empty if it can serve the
     image.
     """
+    short_command: _builtins.str
+    """A short equivalent of `command`, which requires curl. It downloads a script from the fleet registry and verifies its
+    digest. Empty if the fleet registry cannot serve the script.
+    """
     @_builtins.property
     def token(self) -> Global___Token:
         """The metadata of the new token."""
@@ -1733,10 +1738,11 @@ class CreateTokenResponse(_message.Message):
         image: _builtins.str = ...,
         image_source: _builtins.str = ...,
         image_advice: _builtins.str = ...,
+        short_command: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["token", b"token"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["command", b"command", "enrolment_endpoint", b"enrolment_endpoint", "image", b"image", "image_advice", b"image_advice", "image_source", b"image_source", "secret", b"secret", "token", b"token"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["command", b"command", "enrolment_endpoint", b"enrolment_endpoint", "image", b"image", "image_advice", b"image_advice", "image_source", b"image_source", "secret", b"secret", "short_command", b"short_command", "token", b"token"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -51,7 +51,7 @@ class PlannedRestore:
 
     @property
     def token(self) -> str:
-        """The hash of the choices that a user confirms: the data, the members, the lost nodes and the revision."""
+        """The hash of the choices that a user confirms: the data, the nodes, the revision and the reconciliation."""
         settings, change = self.phased.restore, self.phased.version_change
         choices = [
             self.state.cluster.name,
@@ -61,6 +61,7 @@ class PlannedRestore:
             sorted(self.member_ids),
             sorted(settings.lost_ids),
             *((change.source_revision, change.previous_revision) if change else ()),
+            *(("reconcile",) if settings.reconciliation is not None else ()),
         ]
         return compute_digest(to_canonical_json(choices).encode())
 

@@ -22,7 +22,10 @@ REVISION_MARGIN = 1_000_000_000
 
 def claim_members(end: PhaseEnd) -> Transition:
     """Select the members once a server is available. Former members that have reconnected take precedence."""
-    survivors = restore_members.list_survivors(end.state)
+    survivors = sorted(
+        restore_members.list_survivors(end.state),
+        key=lambda node: restore_members.has_rolled_back_apiserver(end.state, node.id),
+    )
     claims = () if survivors else restore_members.claim_new_members(end.state)
     restore = replace(
         end.phased.restore,

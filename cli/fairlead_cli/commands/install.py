@@ -1,0 +1,326 @@
+"""`fairlead install`, `uninstall`, `controller` and `node add`: the commands that reach servers through SSH."""
+
+from __future__ import annotations
+
+import json
+from collections import Counter
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager, suppress
+from pathlib import Path
+from typing import TYPE_CHECKING, Annotated
+
+import typer
+
+from fairlead_cli import contexts
+from fairlead_cli.framework.operation import format_command
+from fairlead_cli.framework.options import YesFlag, create_command_app, format_examples, get_global_options
+from fairlead_cli.framework.output import OutputFormat, OutputOption, print_result
+from fairlead_cli.framework.prompts import require_consent
+from fairlead_cli.render.console import print_err
+from fairlead_wire.errors import Invalid
+from fairlead_wire.util.text_files import read_text
+
+if TYPE_CHECKING:  # `fairlead node ls` imports this module, and must stay fast
+    from fairlead_cli.install.facts import Server
+    from fairlead_cli.install.plans import Plan
+
+install_app, uninstall_app, controller_app = create_command_app(), create_command_app(), create_command_app()
+
+HostsArgument = Annotated[
+    list[str] | None,
+    typer.Argument(metavar="[[USER@]HOST]...", help="SSH destinations. Default: this server.", show_default=False),
+]
+SshConfigOption = Annotated[
+    Path | None,
+    typer.Option(
+        "--ssh-config",
+        metavar="FILE",
+        envvar="FAIRLEAD_SSH_CONFIG",
+        help="Configuration file for `ssh`. Default: ~/.ssh/config.",
+    ),
+]
+PasswordOption = Annotated[
+    Path | None,
+    typer.Option(
+        "--sudo-password-file", metavar="FILE", help="File with the sudo password. Default: prompt if necessary."
+    ),
+]
+BundleOption = Annotated[
+    Path | None,
+    typer.Option(
+        "--bundle",
+        metavar="FILE",
+        help="Image bundle on this machine. Default: the controller's server builds the images.",
+    ),
+]
+ReleaseOption = Annotated[
+    str,
+    typer.Option(
+        "--kubernetes",
+        metavar="VERSION",
+        help="Kubernetes version. Default: that of the spec or the bundle, or else the newest.",
+    ),
+]
+PolicyOption = Annotated[
+    Path | None,
+    typer.Option(
+        "--node-policy",
+        metavar="FILE",
+        help='Node policy for new nodes that have none, such as {"docker": "full"}. Default: the built-in policy.',
+    ),
+]
+SkipCheckOption = Annotated[
+    list[str] | None,
+    typer.Option("--skip-check", metavar="NAME", help="Ignore errors from this preflight check. Can be repeated."),
+]
+PreviewFlag = Annotated[bool, typer.Option("--dry-run", help="Check the servers and show the changes, but make none.")]
+
+NODE_ADD_EXAMPLES = format_examples(
+    "fairlead node add admin@web-4 admin@web-5", "fairlead node add gpu-1 --cluster prod --label gpu=a100"
+)
+
+
+@install_app.command(
+    epilog=format_examples(
+        "fairlead install admin@web-1 admin@web-2 admin@web-3",
+        "fairlead install                              # on this server",
+        "fairlead install web-1 --bundle fairlead.tar  # without a build on the server",
+        "fairlead install web-1 --upgrade              # upgrade the controller and all agents",
+    )
+)
+def install(
+    context: typer.Context,
+    hosts: HostsArgument = None,
+    *,
+    bundle: BundleOption = None,
+    kubernetes: ReleaseOption = "",
+    cluster: Annotated[
+        str, typer.Option("--cluster", metavar="NAME", help="Name of the cluster. Default: the spec's, or `main`.")
+    ] = "",
+    file: Annotated[
+        str,
+        typer.Option(
+            "--file",
+            "-f",
+            metavar="FILE",
+            help="Cluster spec. It is generated if it does not exist, and never overwritten.",
+        ),
+    ] = "cluster.yaml",
+    address: Annotated[
+        str,
+        typer.Option(
+            "--address",
+            metavar="HOST",
+            help="Address at which the servers reach the first server. Default: its IP address for SSH.",
+        ),
+    ] = "",
+    upgrade: Annotated[
+        bool,
+        typer.Option(
+            "--upgrade",
+            help="Upgrade the controller and the agents to this version. List the controller's server.",
+        ),
+    ] = False,
+    node_policy: PolicyOption = None,
+    skip_checks: SkipCheckOption = None,
+    ssh_config: SshConfigOption = None,
+    password_file: PasswordOption = None,
+    dry_run: PreviewFlag = False,
+    yes: YesFlag = False,
+    output: OutputOption = OutputFormat.TABLE,
+) -> None:
+    """Install Fairlead and Kubernetes on servers over SSH.
+
+    Checks the servers, shows the changes, and prompts once. Then installs Docker where it is missing, starts the
+    controller on the first server, creates a cluster, and sets up kubectl. With three or more servers, the first three
+    are control plane nodes.
+
+    After an error or Ctrl-C, run the same command to resume. With --upgrade, exits with code 2 if it skips nodes.
+    """
+    from fairlead_cli.install.access import FleetAccess
+    from fairlead_cli.install.images import choose_images
+    from fairlead_cli.install.installation import Installation, put_controller_first
+    from fairlead_cli.install.nodes import JoinOptions
+    from fairlead_cli.install.spec import read_name_and_release
+    from fairlead_cli.install.upgrade import plan_upgrade
+
+    if not (upgrade and (bundle or kubernetes)):
+        cluster, kubernetes = read_name_and_release(Path(file), cluster, kubernetes)
+    access, join = (
+        FleetAccess(format_command(context), skip_checks or (), cluster),
+        JoinOptions({}, _read_policy(node_policy)),
+    )
+    with _open_servers(hosts or (), ssh_config, password_file) as listed:
+        servers = put_controller_first(listed)
+        images = choose_images(servers[0], bundle, kubernetes)
+        plan = (
+            plan_upgrade(images, access)
+            if upgrade
+            else Installation(servers, images, access, Path(file), address, join).build_plan()
+        )
+        _run_plan(context, plan, dry_run, yes, output)
+
+
+def add_nodes(
+    context: typer.Context,
+    hosts: Annotated[list[str], typer.Argument(metavar="[USER@]HOST...", help="SSH destinations.")],
+    *,
+    cluster: Annotated[
+        str, typer.Option("--cluster", metavar="CLUSTER", help="Cluster to join. Default: the only cluster.")
+    ] = "",
+    labels: Annotated[
+        list[str] | None,
+        typer.Option("--label", metavar="KEY=VALUE", help="Fleet label of the new nodes. Can be repeated."),
+    ] = None,
+    node_policy: PolicyOption = None,
+    skip_checks: SkipCheckOption = None,
+    ssh_config: SshConfigOption = None,
+    password_file: PasswordOption = None,
+    dry_run: PreviewFlag = False,
+    yes: YesFlag = False,
+    output: OutputOption = OutputFormat.TABLE,
+) -> None:
+    """Add servers to a cluster over SSH.
+
+    Installs Docker where it is missing, starts the agents, and waits until the nodes are healthy. For servers without
+    SSH, use `fairlead token create`.
+    """
+    from fairlead_cli.install.access import FleetAccess
+    from fairlead_cli.install.nodes import JoinOptions, plan_node_add
+
+    if invalid := [label for label in labels or () if "=" not in label]:
+        raise Invalid(f"Invalid label {invalid[0]!r}.", "Use KEY=VALUE, such as disk=ssd.")
+    join = JoinOptions(dict(label.split("=", 1) for label in labels or ()), _read_policy(node_policy))
+    access = FleetAccess(
+        format_command(context), skip_checks or (), cluster, contexts.find(get_global_options(context).context)
+    )
+    with _open_servers(hosts, ssh_config, password_file) as servers:
+        _run_plan(context, plan_node_add(servers, access, join), dry_run, yes, output)
+
+
+@uninstall_app.command(
+    epilog=format_examples(
+        "fairlead uninstall web-1 web-2 web-3",
+        "fairlead uninstall web-1 web-2 web-3 --destroy-data",
+        "fairlead uninstall web-3  # after `fairlead node remove web-3`",
+    )
+)
+def uninstall(
+    context: typer.Context,
+    hosts: HostsArgument = None,
+    *,
+    destroy_data: Annotated[
+        bool,
+        typer.Option(
+            "--destroy-data", help="Also delete local volumes, etcd data, snapshots and the controller's data."
+        ),
+    ] = False,
+    ssh_config: SshConfigOption = None,
+    password_file: PasswordOption = None,
+    dry_run: PreviewFlag = False,
+    yes: YesFlag = False,
+    output: OutputOption = OutputFormat.TABLE,
+) -> None:
+    """Remove Fairlead and its clusters from servers.
+
+    If one of the servers runs the controller, the command deletes all clusters of that fleet, and you must list all of
+    its servers. Docker and your own containers keep running.
+    """
+    from fairlead_cli.install.access import FleetAccess
+    from fairlead_cli.install.installation import put_controller_first
+    from fairlead_cli.install.removal import plan_removal
+
+    with _open_servers(hosts or (), ssh_config, password_file) as servers:
+        plan = plan_removal(put_controller_first(servers), FleetAccess(format_command(context)), destroy_data)
+        _run_plan(context, plan, dry_run, yes, output)
+
+
+@controller_app.command(
+    context_settings={"ignore_unknown_options": True},
+    epilog=format_examples(
+        "fairlead controller --host web-1 backup --out fleet.db",
+        "fairlead controller --host web-1 restore --from fleet.db",
+        "fairlead controller --host new-1 restore --from fleet.db --key-file seal.key",
+        "fairlead controller --host web-1 admin-cert --name ci --context-file ci.json",
+    ),
+)
+def controller(
+    context: typer.Context,
+    words: Annotated[
+        list[str],
+        typer.Argument(metavar="COMMAND [OPTION]...", help="backup, restore, admin-cert, set-address or version."),
+    ],
+    *,
+    host: Annotated[
+        str,
+        typer.Option(
+            "--host", metavar="[USER@]HOST", help="SSH destination of the controller's server. Default: this server."
+        ),
+    ] = "",
+    bundle: BundleOption = None,
+    kubernetes: ReleaseOption = "",
+    skip_checks: SkipCheckOption = None,
+    ssh_config: SshConfigOption = None,
+    password_file: PasswordOption = None,
+    dry_run: PreviewFlag = False,
+    yes: YesFlag = False,
+    output: OutputOption = OutputFormat.TABLE,
+) -> None:
+    """Back up, restore or administer the controller over SSH.
+
+    Runs a `fairlead-controller` command with the installed controller's image and data. For a command's options, run
+    `fairlead-controller COMMAND --help`. Files are on this machine, unless they are in /var/lib/fairlead-controller.
+
+    `restore` and `set-address` stop and start the controller. On a new server, `restore` installs the controller.
+    """
+    from fairlead_cli.install.access import FleetAccess
+    from fairlead_cli.install.administration import parse_command, plan_command
+    from fairlead_cli.install.images import choose_images
+
+    command, access = parse_command(words), FleetAccess(format_command(context), skip_checks or ())
+    with _open_servers([host] if host else [], ssh_config, password_file) as [server]:
+        _run_plan(
+            context, plan_command(command, choose_images(server, bundle, kubernetes), access), dry_run, yes, output
+        )
+
+
+@contextmanager
+def _open_servers(targets: Sequence[str], config: Path | None, password_file: Path | None) -> Iterator[list[Server]]:
+    from fairlead_cli.install.facts import inspect_servers
+    from fairlead_cli.install.hosts import connect_hosts
+
+    if repeated := [target for target, count in Counter(targets).items() if count > 1]:
+        raise Invalid(f"{repeated[0]} is listed more than once.", "List each server once.")
+    print_err(f"Checking {', '.join(targets) or 'this server'}…")
+    with connect_hosts(targets, config, password_file) as hosts:
+        yield inspect_servers(hosts)
+
+
+def _read_policy(path: Path | None) -> str:
+    if path is None:
+        return ""
+    with suppress(ValueError, RecursionError):
+        if isinstance(policy := json.loads(read_text(path)), dict):
+            return json.dumps(policy, indent=2)
+    raise Invalid(f"{path} is not a JSON object.", "See docs/reference/node-policy.md.")
+
+
+def _run_plan(context: typer.Context, plan: Plan, dry_run: bool, yes: bool, output: OutputFormat) -> None:
+    """Show a plan's changes, prompt once, run its steps, and print the result."""
+    from fairlead_cli.bringup.progress import build_summary_table, outcomes_to_plain, run_with_display
+    from fairlead_cli.render.rich_console import EscapingConsole
+
+    if dry_run:
+        print_result(output, {"changes": plan.changes}, lambda: plan.format_changes() or "No changes.")
+        return
+    if plan.changes:
+        print_err(f"\n{plan.format_changes()}\n")
+        if not yes:
+            require_consent("Make these changes?")
+    console = EscapingConsole(stderr=True)
+    outcomes, seconds = run_with_display(console, plan.steps, format_command(context))
+    if console.is_terminal:
+        console.print(build_summary_table(outcomes, seconds))
+    document = {"changes": plan.changes, "steps": outcomes_to_plain(outcomes), **plan.result, "notes": plan.notes}
+    print_result(output, document, lambda: "\n".join(f"\n{note}" for note in plan.notes))
+    raise typer.Exit(plan.exit_code)

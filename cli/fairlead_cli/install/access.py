@@ -1,0 +1,167 @@
+"""Connects this workstation to a controller that is known only by its server.
+
+The workstation tries the fleet's address, then the address that `ssh` uses (NAT), and then an SSH tunnel (jump host).
+"""
+
+from __future__ import annotations
+
+import json
+import zlib
+from collections.abc import Callable, Collection, Coroutine, Sequence
+from contextlib import suppress
+from dataclasses import dataclass, replace
+from enum import StrEnum
+from itertools import chain, count
+from typing import Any, TypeVar
+
+from fairlead.api.v1 import fleet_pb2, people_pb2
+from fairlead.client.proxy import host_and_port
+from fairlead_cli import contexts
+from fairlead_cli.bringup.fleet import ClusterTarget, run_with_client
+from fairlead_cli.bringup.processes import StepError
+from fairlead_cli.bringup.wait import STALL_TIMEOUT_SECONDS, wait_until
+from fairlead_cli.client import Client
+from fairlead_cli.install.facts import Server
+from fairlead_cli.install.hosts import Host
+from fairlead_cli.render.fleet import needs_confirmation
+from fairlead_wire.errors import Denied, FairleadError, Invalid, Refused, Unidentified, Unreachable
+from fairlead_wire.util.hosts import join_address
+
+PROBE_SECONDS = 5.0
+API_SERVER_PORT = 6443
+TUNNEL_HOST = "127.0.0.1"
+T = TypeVar("T")
+
+
+class Route(StrEnum):
+    """How the workstation reaches the servers."""
+
+    DIRECT = "direct"
+    PUBLIC = "public"
+    TUNNEL = "tunnel"
+
+
+@dataclass
+class FleetAccess:
+    """The connection that the steps of one command share. `fleet_endpoint` is the address that the nodes use."""
+
+    retry_command: str
+    skipped_checks: Sequence[str] = ()
+    cluster: str = ""
+    context: contexts.Context | None = None
+    fleet_endpoint: str = ""
+
+    @property
+    def target(self) -> ClusterTarget:
+        """The cluster as the target of API calls."""
+        return ClusterTarget(self.get_context, self.cluster, self.retry_command, self.skipped_checks)
+
+    @property
+    def route(self) -> Route:
+        """How the context reaches the controller."""
+        endpoint = self.get_context().endpoint
+        if endpoint == self.fleet_endpoint:
+            return Route.DIRECT
+        return Route.TUNNEL if endpoint.startswith(f"{TUNNEL_HOST}:") else Route.PUBLIC
+
+    @property
+    def tunnel_ports(self) -> tuple[int, int]:
+        """The local ports for the controller and the API server. They are stable, and differ between fleets."""
+        first = 20000 + zlib.crc32(self.get_context().fleet_id.encode()) % 4000 * 2
+        return first, first + 1
+
+    def get_context(self) -> contexts.Context:
+        """Return the context, which an earlier step must have connected."""
+        assert self.context is not None
+        return self.context
+
+    def run(self, work: Callable[[Client], Coroutine[Any, Any, T]]) -> T:
+        """Run `work` with a client of the controller."""
+        return run_with_client(self.target, work)
+
+    def call(self, select_method: Callable[[Client], Any], request: Any) -> Any:
+        """Send one request and return its response."""
+        return self.run(lambda client: client.call(select_method(client), request, STALL_TIMEOUT_SECONDS))
+
+    def connect(self, server: Server, fleet: str) -> None:
+        """Use a saved context of an admin, or else issue one in memory. `fleet` is the fleet's ID and endpoint."""
+        fleet_id, self.fleet_endpoint = fleet.split()
+        host, port = server.host, host_and_port(self.fleet_endpoint)[1]
+        if port not in server.facts.ports:
+            wait_for_controller(host, port)
+        for saved in list_fleet_contexts(fleet_id):
+            self.context = saved
+            if self.route is Route.TUNNEL:
+                host.forward_port(self.tunnel_ports[0], port)  # fails if the user's own tunnel has the port
+            if self._is_admin():
+                return
+        content = json.loads(host.read("issue_context"))
+        credentials = (content[key] for key in ("authority", "certificate", "key"))
+        self.context = contexts.Context(_choose_name(server), "", fleet_id, *credentials)
+        tunnel = f"{TUNNEL_HOST}:{self.tunnel_ports[0]}"
+        remote = (join_address(host.find_public_name(), port), tunnel) if host.target else ()
+        for endpoint in dict.fromkeys((self.fleet_endpoint, *remote)):
+            if endpoint == tunnel:
+                host.forward_port(self.tunnel_ports[0], port)
+            self.context = replace(self.context, endpoint=endpoint)
+            if self._is_admin():
+                return
+        raise StepError(
+            f"cannot connect to the controller at {self.fleet_endpoint}, directly or through SSH",
+            f"Check that the clocks of this machine and {host.name} agree, and allow TCP port {port} or SSH forwarding",
+        )
+
+    def require_confirmed_fleet(self) -> None:
+        """Raise `Refused` after an unconfirmed restore, when the controller would store changes but not apply them."""
+        if needs_confirmation(self.call(lambda client: client.fleet.GetFleet, fleet_pb2.GetFleetRequest()).fleet):
+            raise Refused(
+                "The controller was restored, and the restore is not confirmed. Nothing was changed.",
+                f"Review `fairlead --context {self.save_context()} fleet show`, and run `fairlead fleet confirm`.",
+            )
+
+    def save_context(self) -> str:
+        """Save a context that exists only in memory, and return its name."""
+        if not self.get_context().file:
+            contexts.keep_current()
+            self.context = contexts.load(contexts.save(self.get_context()))
+        return self.get_context().name
+
+    def _is_admin(self) -> bool:
+        """Return whether the context reaches the controller, and may make a call that requires a fleet admin."""
+        try:
+            self.run(
+                lambda client: client.call(client.people.ListPeople, people_pb2.ListPeopleRequest(), PROBE_SECONDS)
+            )
+        except (Unreachable, Unidentified, Denied, Invalid):
+            return False
+        return True
+
+
+def wait_for_controller(host: Host, port: int) -> None:
+    """Wait until the controller listens. Raises StepError with its log."""
+    wait_until(
+        lambda: str(port) in host.read("list_listening_ports").split(),
+        description=f"the controller on {host.name} has started",
+        timeout=STALL_TIMEOUT_SECONDS,
+        advice=lambda: f"Last lines of the controller's log:\n{host.read('read_log', 'fairlead-controller')}",
+        period=0.5,
+    )
+
+
+def list_fleet_contexts(fleet_id: str) -> list[contexts.Context]:
+    """Return the readable contexts of a fleet, the current one first."""
+    saved = []
+    for name in dict.fromkeys(filter(None, (contexts.current_name(), *contexts.names()))):
+        with suppress(FairleadError):
+            saved.append(contexts.find(name))
+    return [context for context in saved if context.fleet_id == fleet_id]
+
+
+def choose_unused_name(name: str, used: Collection[str]) -> str:
+    """Return the name, with a number if it is in use."""
+    return next(item for item in chain([name], (f"{name}-{number}" for number in count(2))) if item not in used)
+
+
+def _choose_name(server: Server) -> str:
+    hostname = server.facts.hostname[:50]
+    return choose_unused_name(hostname if contexts.NAME.fullmatch(hostname) else "fleet", contexts.names())

@@ -1,0 +1,148 @@
+"""Runs a `fairlead-controller` command on the controller's server, with files from and to the workstation."""
+
+from __future__ import annotations
+
+import base64
+import tarfile
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
+from functools import partial
+from itertools import pairwise
+from pathlib import Path
+from typing import IO
+
+from fairlead.client.proxy import host_and_port
+from fairlead_cli.bringup.steps import ReportStatus
+from fairlead_cli.install import checks
+from fairlead_cli.install.access import FleetAccess, wait_for_controller
+from fairlead_cli.install.facts import inspect_servers
+from fairlead_cli.install.images import ImageSupply
+from fairlead_cli.install.nodes import add_docker_step
+from fairlead_cli.install.plans import Plan
+from fairlead_cli.lookup import list_clusters, list_nodes
+from fairlead_wire.errors import Exists, FairleadError, Invalid, Missing
+from fairlead_wire.images.platforms import normalize_platform
+from fairlead_wire.util.atomic_files import write_private
+
+COMMANDS = ("admin-cert", "backup", "restore", "set-address", "version")
+DATA_DIRECTORY = "/var/lib/fairlead-controller/"
+_INPUTS = {"--from": "backup", "--key-file": "seal.key", "--s3-credentials-file": "credentials", "--s3-ca-file": "ca"}
+_OUTPUTS = ("--out", "--context-file")
+
+
+@dataclass(frozen=True)
+class ControllerCommand:
+    """The arguments with the server's paths. `inputs` and `output` are the files on the workstation."""
+
+    arguments: Sequence[str]
+    inputs: Mapping[str, Path]
+    output: Path | None
+
+    @property
+    def stops_controller(self) -> bool:
+        """Whether the controller must not run during the command."""
+        return self.arguments[0] in ("restore", "set-address") and not {"-h", "--help"} & {*self.arguments}
+
+    def write_inputs(self, stream: IO[bytes]) -> None:
+        """Write the input files as a tar archive. Its last member shows that the archive is complete."""
+        with tarfile.open(fileobj=stream, mode="w|", dereference=True) as tar:
+            for name, path in self.inputs.items():
+                tar.add(path, name)
+            tar.addfile(tarfile.TarInfo("complete"))
+
+
+def parse_command(words: Sequence[str]) -> ControllerCommand:
+    """Replace the workstation's files in a command. A URL, or a path in the data directory, is left unchanged."""
+    if not words or words[0] not in COMMANDS:
+        raise Invalid("Specify a command of the controller.", f"Use one of: {', '.join(COMMANDS)}.")
+    arguments = [part for word in words for part in (word.split("=", 1) if word.startswith("--") else [word])]
+    if refused := {"--data", "--database-url-file", "--drill"} & {*arguments}:
+        raise Invalid(
+            f"{min(refused)} does not apply to the installed controller.", "Run `fairlead-controller` directly."
+        )
+    inputs, output = {}, None
+    for position, (option, value) in enumerate(pairwise(tuple(arguments)), 1):
+        if value.lower().startswith((DATA_DIRECTORY, "s3://")):
+            continue
+        if option in _OUTPUTS:
+            output, arguments[position] = Path(value), "/transfer/out"
+            if output.exists():
+                raise Exists(f"{output} already exists.", f"Choose another file with {option}.")
+        elif name := _INPUTS.get(option):
+            if not Path(value).is_file():
+                raise Missing(
+                    f"{value} is not a file on this machine.",
+                    f"For a file on the server, use a path in {DATA_DIRECTORY}.",
+                )
+            # The controller needs its key at every start, so the key moves to the data directory.
+            inputs[name], arguments[position] = (
+                Path(value),
+                (DATA_DIRECTORY if name == "seal.key" else "/transfer/") + name,
+            )
+    if arguments[0] == "admin-cert" and not {"--context-file", "-h", "--help"} & {*arguments}:
+        raise Invalid("`admin-cert` requires a file for the new context.", "Add --context-file FILE.")
+    return ControllerCommand(arguments, inputs, output)
+
+
+def plan_command(command: ControllerCommand, images: ImageSupply, access: FleetAccess) -> Plan:
+    """Plan a command. A restore on a new server also installs Docker, the controller and the images."""
+    server, plan = images.server, Plan()
+    host, is_new, verb = server.host, not server.facts.controller_state, command.arguments[0]
+    failures = [*checks.check_controller(server), *checks.check_system(server, images.platforms)]
+    if is_new and not (command.stops_controller and verb == "restore"):
+        failures.append(
+            checks.Failure(server, "controller", "The server has no controller. Select its server with --host.")
+        )
+    elif is_new and not images.bundle:
+        failures += checks.check_build(server)
+    checks.require_no_failures(failures, access.skipped_checks)
+
+    def import_images(report: ReportStatus) -> str:
+        access.connect(server, host.read("read_fleet", images.controller_image))
+        plan.notes.append(f"Use the restored fleet with `fairlead context use {access.save_context()}`.")
+        releases = {cluster.kubernetes_version for cluster in access.run(list_clusters)} - {images.release}
+        platforms = {normalize_platform(node.architecture) for node in access.run(list_nodes)} - {"", *images.platforms}
+        if missing := sorted(releases | platforms):
+            plan.notes.append(f"The fleet also needs images for {', '.join(missing)}. Run `fairlead bundle import`.")
+        return images.import_into_fleet(access, report)
+
+    if is_new:
+        images.verify()
+        plan.add(
+            "Images", images.provide_controller, add_docker_step(plan, server), on=host.name, change=images.describe()
+        )
+    effect = "replace its database with the backup" if verb == "restore" else "change its address"
+    change = f"stop the controller if it runs, {effect}, and start it" if command.stops_controller else ""
+    plan.add(
+        f"fairlead-controller {verb}",
+        partial(_run_command, plan, command, images),
+        *plan.titles,
+        on=host.name,
+        change=change,
+    )
+    if verb == "restore" and command.stops_controller and (is_new or images.bundle or server.facts.has_build):
+        plan.add("Fleet registry", import_images, *plan.titles, on=host.name, change="import the images")
+        if not images.bundle:
+            plan.add("Build cache", images.remove_build, *plan.titles)
+    return plan
+
+
+def _run_command(plan: Plan, command: ControllerCommand, images: ImageSupply, report: ReportStatus) -> str:
+    host, mode = images.server.host, "stop" if command.stops_controller else "keep"
+    call = ("administer_controller", mode, images.controller_image, *command.arguments)
+    code, log, content, *_ = (host.change(report, *call, write_input=command.write_inputs) + "\n\n").split("\n")
+    text = base64.b64decode(log).decode(errors="replace").strip()
+    for name, path in {**command.inputs, "out": command.output}.items():
+        text = text.replace(f"/transfer/{name}", str(path))
+    if code != "0":
+        message, _, next_step = text.rpartition("Error: ")[2].partition("\n→ ")
+        raise FairleadError(message, next_step)
+    if command.output and content:
+        write_private(command.output, base64.b64decode(content))
+    plan.result["output"] = text
+    plan.notes.append(text)
+    if command.stops_controller:
+        [restarted] = inspect_servers([host])
+        wait_for_controller(host, host_and_port(restarted.facts.controller_fleet)[1])
+        plan.notes.append("The controller is running again.")
+    return "done"

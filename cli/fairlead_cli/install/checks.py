@@ -1,0 +1,183 @@
+"""Finds unsuitable servers before anything changes. No I/O.
+
+The controller's preflight checks are more thorough, but need an agent. A check with the same purpose has the same name.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+from functools import partial
+from typing import NamedTuple
+
+from fairlead_cli.install.facts import Server
+from fairlead_wire.errors import Problem, Refused
+from fairlead_wire.images.platforms import SUPPORTED_PLATFORMS
+from fairlead_wire.protocol.facts import parse_version
+from fairlead_wire.reasons import Reason
+
+MIB, GIB = 1024, 1024 * 1024  # in KiB
+OLDEST_DOCKER = 23
+CONTROL_PLANE_MEMORY_KIB, CONTROL_PLANE_CPUS = 1700 * MIB, 2
+BUILD_MEMORY_KIB, BUILD_DISK_KIB = 3500 * MIB, 20 * GIB
+NODE_DISK_KIB = 4 * GIB
+CONTROLLER_PORTS, CONTROL_PLANE_PORTS, NODE_PORTS = {7070, 7071, 7072}, {2379, 2380, 6443}, {7443, 10250}
+SKIPPABLE = frozenset({"memory", "processors", "disk-space", "ports", "machine-id", "address", "etcd-data"})
+_HOSTNAME_PATTERN = re.compile(
+    r"(?=.{1,49}$)(?!localhost($|\.))[a-z0-9]([a-z0-9-]*[a-z0-9])?(\.[a-z0-9]([a-z0-9-]*[a-z0-9])?)*"
+)
+_RENAME = "Run `hostnamectl set-hostname NAME` on the server."
+
+
+class Failure(NamedTuple):
+    """A failed check of a server. The message includes the fix."""
+
+    server: Server
+    check: str
+    message: str
+
+
+def require_no_failures(failures: Iterable[Failure], skipped: Collection[str] = ()) -> None:
+    """Raise `Refused` with all failures that are not skipped."""
+    if failed := [item for item in failures if item.check not in SKIPPABLE.intersection(skipped)]:
+        options = " ".join(f"--skip-check {name}" for name in sorted(SKIPPABLE & {item.check for item in failed}))
+        raise Refused(
+            "The servers failed these checks. Nothing was changed.",
+            f"Fix the problems, and run the command again.{options and f' To accept a risk, add `{options}`.'}",
+            [Problem(f"{item.server.host.name} ({item.check})", item.message) for item in failed],
+            Reason.CHECKS_FAILED,
+        )
+
+
+def check_system(server: Server, platforms: Collection[str]) -> Iterator[Failure]:
+    """Check that a server can run containers from the images for `platforms`."""
+    facts, fail = server.facts, partial(Failure, server)
+    if facts.system != "Linux" or facts.platform not in SUPPORTED_PLATFORMS:
+        yield fail("platform", f"{facts.system} on {facts.machine} is not supported. Use Linux on amd64 or arm64.")
+        return
+    if facts.platform not in platforms:
+        yield fail("platform", f"No images for {facts.platform}. Include it in `fairlead bundle create --platform`.")
+    if "flock" not in facts.programs:
+        yield fail("programs", "`flock` is missing. Install util-linux.")
+    if facts.needs_docker:
+        if not facts.programs & {"apt-get", "dnf"}:
+            yield fail("docker", "Docker is missing, and the server has neither apt nor dnf. Install Docker Engine.")
+    elif not facts.docker_version:
+        yield from check_docker_responds(server)
+    elif facts.docker_root.startswith("/var/snap/"):
+        yield fail("docker", "The Docker snap is not supported. Run `snap remove docker`.")
+    elif parse_version(facts.docker_version) < (OLDEST_DOCKER,):
+        yield fail("docker", f"Docker {facts.docker_version} is too old. Upgrade it to {OLDEST_DOCKER} or newer.")
+
+
+def check_docker_responds(server: Server) -> Iterator[Failure]:
+    """Check that the server's containers are known. Starting Docker could start the user's containers."""
+    if not server.facts.needs_docker and not server.facts.docker_version:
+        yield Failure(server, "docker", "Docker Engine does not respond. Run `systemctl start docker`.")
+
+
+def check_controller(server: Server, image: str = "") -> Iterator[Failure]:
+    """Check that a server has a standard controller that is not newer than `image`, or can get one."""
+    facts, fail = server.facts, partial(Failure, server)
+    if facts.has_postgres or (facts.controller_state and not facts.has_standard_mount):
+        yield fail("controller", "The controller uses PostgreSQL or another data directory. Use the manual steps.")
+    elif not facts.controller_state and (used := facts.ports & CONTROLLER_PORTS):
+        yield fail("controller", f"Another program uses the controller's port {min(used)}. Stop that program.")
+    installed, new = (parse_version(name.rpartition(":")[2]) for name in (facts.controller_image, image))
+    if image and installed > new:
+        yield fail("version", f"{facts.controller_image} is newer than {image}. Use the newer CLI and its bundle.")
+
+
+def check_existing_controller(server: Server) -> Iterator[Failure]:
+    """Check that a controller, if there is one, runs with its fleet. A lost disk must never result in a new fleet."""
+    facts = server.facts
+    if failures := list(check_controller(server)):
+        yield from failures
+    elif facts.controller_state and not facts.fleet_id:
+        fix = "Mount its disk, or run `fairlead controller restore`."
+        yield Failure(server, "database", f"The controller's database is missing or unreadable. {fix}")
+    elif facts.controller_state not in ("", "running"):
+        fix = "Check `docker logs fairlead-controller`, and run `docker start fairlead-controller`."
+        yield Failure(server, "controller", f"The controller is not running ({facts.controller_state}). {fix}")
+
+
+def check_container(server: Server) -> Iterator[Failure]:
+    """Check that a controller's data has its container. Stopping the systemd unit removes the container."""
+    if server.facts.has_database and not server.facts.controller_state:
+        fix = "Start the controller, for example with `systemctl start fairlead-controller`."
+        yield Failure(server, "controller", f"The server has a fleet's data, but no controller container. {fix}")
+
+
+def check_build(server: Server) -> Iterator[Failure]:
+    """Check that a server can build the images."""
+    facts, fail, fix = server.facts, partial(Failure, server), "Create a bundle on another machine, and use --bundle."
+    if "apt-get" not in facts.programs:
+        yield fail("build", f"Building the images requires Debian or Ubuntu. {fix}")
+    if facts.memory_kib < BUILD_MEMORY_KIB:
+        yield fail("memory", f"Building the images requires {BUILD_MEMORY_KIB // MIB} MiB of memory. {fix}")
+    if facts.free_kib < BUILD_DISK_KIB and not facts.has_build:
+        yield fail("disk-space", f"Building the images requires {BUILD_DISK_KIB // GIB} GiB free in /var/lib. {fix}")
+
+
+def check_fleet(servers: Sequence[Server], fleet_id: str) -> Iterator[Failure]:
+    """Check that no server belongs to another fleet. `fleet_id` is empty for a new fleet."""
+    for server in servers:
+        if others := {server.facts.node_fleet, server.facts.fleet_id} - {"", fleet_id}:
+            fix = "Omit the server, or remove it from that fleet and run `fairlead uninstall` for it."
+            yield Failure(server, "fleet", f"The server belongs to another fleet ({min(others)}). {fix}")
+
+
+def check_names(servers: Sequence[Server], node_ids: Mapping[str, str]) -> Iterator[Failure]:
+    """Check the servers against the fleet's nodes, whose IDs are given by name."""
+    for server in servers:
+        facts = server.facts
+        if facts.node_id and facts.node_id not in node_ids.values():
+            fix = f"Run `fairlead uninstall {server.host.target}` first."
+            yield Failure(server, "fleet", f"The server has the identity of a node that is not in this fleet. {fix}")
+        elif not facts.node_id and not facts.agent_state and facts.hostname in node_ids:
+            yield Failure(server, "host-name", f"The fleet already has a node named {facts.hostname}. {_RENAME}")
+
+
+def check_nodes(servers: Sequence[Server], control_planes: int) -> Iterator[Failure]:
+    """Check that servers can become nodes. The first `control_planes` servers also run the control plane."""
+    owners: dict[tuple[str, str], Server] = {}
+    for position, server in enumerate(servers):
+        facts = server.facts
+        for check, noun, value, fix in (
+            ("host-name", "hostname", facts.hostname, _RENAME),
+            ("machine-id", "machine ID", facts.machine_id, "Delete /etc/machine-id, and reboot the server."),
+        ):
+            if value and (owner := owners.setdefault((check, value), server)) is not server:
+                yield Failure(server, check, f"{owner.host.name} has the same {noun}, {value}. {fix}")
+        if not facts.node_id:
+            yield from _check_new_node(server, position < control_planes)
+
+
+def _check_new_node(server: Server, is_control_plane: bool) -> Iterator[Failure]:
+    facts, fail = server.facts, partial(Failure, server)
+    if not _HOSTNAME_PATTERN.fullmatch(facts.hostname):
+        rule = "at most 49 lowercase letters, digits, hyphens and dots, and not localhost"
+        yield fail("host-name", f"The hostname {facts.hostname!r} is not a valid node name ({rule}). {_RENAME}")
+    if facts.docker_free_kib < NODE_DISK_KIB:
+        yield fail("disk-space", f"Docker's disk has less than {NODE_DISK_KIB // GIB} GiB free.")
+    if used := facts.ports & (NODE_PORTS | CONTROL_PLANE_PORTS if is_control_plane else NODE_PORTS):
+        yield fail("ports", f"Port {max(used)} is in use. Check whether the server runs another Kubernetes.")
+    if is_control_plane and facts.memory_kib < CONTROL_PLANE_MEMORY_KIB:
+        yield fail("memory", f"A control plane node requires {CONTROL_PLANE_MEMORY_KIB // MIB} MiB of memory.")
+    if is_control_plane and facts.cpus < CONTROL_PLANE_CPUS:
+        yield fail("processors", f"A control plane node requires {CONTROL_PLANE_CPUS} CPUs.")
+    if is_control_plane and facts.has_etcd_data:
+        yield fail("etcd-data", "/var/lib/etcd/data contains an earlier cluster's data. Move or delete the directory.")
+
+
+def check_address(servers: Sequence[Server], address: str) -> Iterator[Failure]:
+    """Check the address of a new controller on the first server. Docker sends no certificate to a loopback registry."""
+    fix = "Set --address to a hostname or IPv4 address at which all servers reach this server."
+    if (
+        not re.fullmatch(r"[A-Za-z0-9][A-Za-z0-9.-]*", address)
+        or address in ("localhost", "0.0.0.0")  # noqa: S104
+        or address.startswith("127.")
+    ):
+        yield Failure(servers[0], "controller", f"The controller cannot use the address {address!r}. {fix}")
+    elif any(server.address == address for server in servers[1:]):
+        yield Failure(servers[0], "address", f"Another server also has the address {address}. {fix}")

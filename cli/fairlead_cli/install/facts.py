@@ -1,0 +1,90 @@
+"""The observed state of a server, from which every step of an installation is decided."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Sequence
+from concurrent.futures import ThreadPoolExecutor
+from dataclasses import dataclass
+from typing import Annotated
+
+from pydantic import BaseModel, BeforeValidator
+
+from fairlead_cli.bringup.steps import MAX_PARALLEL_STEPS, cancel_on_exit
+from fairlead_cli.install.hosts import Host
+from fairlead_wire.images.platforms import normalize_platform
+
+
+class ServerFacts(BaseModel, frozen=True):
+    """The output of `deploy/install/facts.sh`. A state is a container's status, or empty if there is no container."""
+
+    hostname: str = ""
+    system: str = ""
+    machine: str = ""
+    machine_id: str = ""
+    cpus: int = 0
+    memory_kib: int = 0
+    free_kib: int = 0
+    address: str = ""
+    ports: Annotated[frozenset[int], BeforeValidator(lambda text: text.split())] = frozenset()
+    programs: Annotated[frozenset[str], BeforeValidator(lambda text: text.split())] = frozenset()
+    docker_root: str = ""
+    docker_free_kib: int = 0
+    docker_version: str = ""
+    is_docker_disabled: bool = False
+    is_docker_unfinished: bool = False
+    has_build: bool = False
+    has_components: bool = False
+    has_etcd_data: bool = False
+    node_id: str = ""
+    node_fleet: str = ""
+    agent_state: str = ""
+    has_controller_data: bool = False
+    has_database: bool = False
+    is_uninstalled: bool = False
+    has_postgres: bool = False
+    has_standard_mount: bool = False
+    controller_state: str = ""
+    controller_image: str = ""
+    controller_fleet: str = ""
+    """The fleet's ID and endpoint, separated by a space."""
+
+    @property
+    def platform(self) -> str:
+        """The platform of the server's images, such as linux/amd64."""
+        return normalize_platform(self.machine)
+
+    @property
+    def needs_docker(self) -> bool:
+        """Whether Docker must be installed."""
+        return "docker" not in self.programs or self.is_docker_unfinished
+
+    @property
+    def fleet_id(self) -> str:
+        """The ID of the fleet whose controller is on this server, or an empty string."""
+        return self.controller_fleet.partition(" ")[0]
+
+
+@dataclass(frozen=True)
+class Server:
+    """A connection to a server, and the server's state before the command changed it."""
+
+    host: Host
+    facts: ServerFacts
+
+    @property
+    def address(self) -> str:
+        """The server's IPv4 address on which SSH arrived, or else that of its default route."""
+        address = self.host.local_address
+        return address if address and ":" not in address and not address.startswith("127.") else self.facts.address
+
+
+def parse_facts(output: str) -> ServerFacts:
+    """Parse KEY=VALUE lines."""
+    return ServerFacts.model_validate(dict(re.findall(r"^(\w+)=(.+)$", output, re.MULTILINE)))
+
+
+def inspect_servers(hosts: Sequence[Host]) -> list[Server]:
+    """Read the facts of all servers in parallel."""
+    with ThreadPoolExecutor(MAX_PARALLEL_STEPS) as pool, cancel_on_exit():
+        return list(pool.map(lambda host: Server(host, parse_facts(host.read("print_facts"))), hosts))

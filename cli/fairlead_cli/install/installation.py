@@ -1,0 +1,246 @@
+"""Plans `fairlead install`. There is no state file: the servers and the fleet show which steps are still necessary."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass, field, replace
+from functools import partial
+from pathlib import Path
+
+from fairlead.api.v1 import operations_pb2
+from fairlead.client.source import read_source
+from fairlead_cli.bringup.fleet import find_unfinished_operation, finish_operation, submit_spec
+from fairlead_cli.bringup.kubectl import find_kubectl
+from fairlead_cli.bringup.steps import ReportStatus
+from fairlead_cli.images.upload import list_fleet_images
+from fairlead_cli.install import checks
+from fairlead_cli.install.access import FleetAccess, Route, choose_unused_name
+from fairlead_cli.install.facts import Server
+from fairlead_cli.install.images import ImageSupply
+from fairlead_cli.install.nodes import (
+    JoinOptions,
+    add_agent_step,
+    add_docker_step,
+    list_agent_platforms,
+    read_node_ids,
+    wait_for_node,
+)
+from fairlead_cli.install.plans import Plan
+from fairlead_cli.install.spec import can_serve_ingress, count_control_planes, render_spec
+from fairlead_cli.install.workstation import (
+    get_emergency_path,
+    is_used_by_other_fleet,
+    list_kubeconfig_clusters,
+    provide_kubectl,
+    save_encryption_key,
+    verify_access,
+    write_kubeconfigs,
+)
+from fairlead_cli.kubeconfig_file import get_default_path
+from fairlead_cli.lookup import get_cluster, list_clusters
+from fairlead_wire.display.formatting import get_short_name
+from fairlead_wire.errors import Invalid, Refused
+from fairlead_wire.images.platforms import SUPPORTED_PLATFORMS
+from fairlead_wire.images.references import normalize_reference
+from fairlead_wire.util.atomic_files import replace_file
+
+DEFAULT_CLUSTER = "main"
+WORKSTATION = "This machine"
+
+
+def put_controller_first(servers: Sequence[Server]) -> list[Server]:
+    """Return the servers, starting with the one that has a controller or its data."""
+    return sorted(servers, key=lambda server: (not server.facts.controller_state, not server.facts.has_database))
+
+
+@dataclass
+class Installation:
+    """The planner of one run. The first server gets the controller, which the others reach at `address`."""
+
+    servers: Sequence[Server]
+    images: ImageSupply
+    access: FleetAccess
+    spec_file: Path
+    address: str = ""
+    join: JoinOptions = field(default_factory=JoinOptions)
+    plan: Plan = field(default_factory=Plan)
+
+    @property
+    def first(self) -> Server:
+        """The controller's server."""
+        return self.servers[0]
+
+    def build_plan(self) -> Plan:
+        """Check all servers, and return the missing steps. Raises `Refused` if a server is unsuitable."""
+        plan, access, facts = self.plan, self.access, self.first.facts
+        failures = [*checks.check_existing_controller(self.first), *checks.check_fleet(self.servers, facts.fleet_id)]
+        if facts.controller_state:
+            checks.require_no_failures(failures)
+            access.connect(self.first, facts.controller_fleet)
+            access.require_confirmed_fleet()
+        elif any(server.facts.node_id for server in self.servers):
+            checks.require_no_failures(checks.check_container(self.first))
+        self.address = self.address or self.first.address
+        has_cluster = self._choose_cluster()
+        needs_images = not has_cluster and not self._has_images()
+        checks.require_no_failures([*failures, *self._check_servers(has_cluster, needs_images)], access.skipped_checks)
+        if is_used_by_other_fleet(access.cluster, facts.fleet_id):
+            raise Refused(
+                f"kubectl's context fairlead-{access.cluster} belongs to another fleet. Nothing was changed.",
+                "Choose a new spec with --file and another name with --cluster, or set KUBECONFIG to another file.",
+            )
+        if needs_images:
+            self.images.verify()
+        dockers = [add_docker_step(plan, server) for server in self.servers]
+        controller = self._add_controller_steps(needs_images, dockers[0])
+        for server, docker in zip(self.servers, dockers, strict=True):
+            add_agent_step(plan, server, access, self.join, controller, docker)
+        self._add_cluster_steps(has_cluster)
+        if (
+            not has_cluster
+            or not get_emergency_path(access).exists()
+            or access.cluster not in list_kubeconfig_clusters()
+        ):
+            change = f"set context fairlead-{access.cluster} in {get_default_path()}, and switch to the cluster"
+            plan.add(
+                "Kubeconfig",
+                partial(write_kubeconfigs, self.servers, access),
+                *plan.titles,
+                on=WORKSTATION,
+                change=change,
+            )
+        plan.add("kubectl get nodes", partial(verify_access, plan, self.first, access), *plan.titles)
+        return plan
+
+    def _check_servers(self, has_cluster: bool, needs_images: bool) -> Iterator[checks.Failure]:
+        servers, access, images = self.servers, self.access, self.images
+        platforms = images.platforms if needs_images else list_agent_platforms(access) or SUPPORTED_PLATFORMS
+        for server in servers:
+            yield from checks.check_system(server, platforms)
+        yield from checks.check_nodes(servers, 0 if has_cluster else count_control_planes(servers))
+        yield from (
+            checks.check_names(servers, read_node_ids(access))
+            if access.context
+            else checks.check_address(servers, self.address)
+        )
+        if needs_images and not images.bundle:
+            yield from checks.check_build(self.first)
+        if needs_images and self.first.facts.controller_image not in ("", images.controller_image):
+            yield checks.Failure(
+                self.first, "version", "The controller has another version. Run the command with --upgrade first."
+            )
+        if not has_cluster and not self.spec_file.exists() and not os.access(self.spec_file.parent, os.W_OK):
+            raise Invalid(f"Cannot write {self.spec_file.absolute()}.", "Choose another file with --file.")
+
+    def _choose_cluster(self) -> bool:
+        """Set the cluster's name, and return whether it exists."""
+        access, used = self.access, list_kubeconfig_clusters()
+        names = [get_short_name(cluster.name) for cluster in access.run(list_clusters)] if access.context else []
+        access.cluster = access.cluster or (names[0] if len(names) == 1 else choose_unused_name(DEFAULT_CLUSTER, used))
+        if names and access.cluster not in names:
+            raise Refused(
+                f"The fleet on {self.first.host.name} already has other clusters: {', '.join(names)}.",
+                "Select one with --cluster and --file. For another, use `fairlead node add` and `fairlead apply`.",
+            )
+        return bool(names)
+
+    def _has_images(self) -> bool:
+        if self.access.context is None:
+            return False
+        stored = {(image.reference, image.platform) for image in self.access.run(list_fleet_images).images}
+        if bundle := self.images.bundle:
+            return all(
+                (normalize_reference(name), entry.platform) in stored
+                for entry in bundle.document.images
+                for name in entry.references
+            )
+        # The build is deleted only after a complete import.
+        return not self.first.facts.has_build and any(
+            name.endswith(f"/kubelet:{self.images.release}") for name, _ in stored
+        )
+
+    def _add_controller_steps(self, needs_images: bool, docker: str) -> str:
+        """Add the steps up to a controller that has all images, and return the last one's title."""
+        plan, images, facts, name = self.plan, self.images, self.first.facts, self.first.host.name
+        last = docker
+        if needs_images:
+            last = plan.add("Images", images.provide_controller, last, on=name, change=images.describe())
+        change = "" if facts.controller_state else f"start the controller at {self.address} (ports 7070 to 7072)"
+        if change and facts.has_database:
+            change = "start the controller with the existing data in /var/lib/fairlead-controller"
+        last = plan.add("Controller", self._start_controller, last, on=name, change=change)
+        if find_kubectl() is None:
+            plan.add("kubectl", partial(provide_kubectl, plan, images), last, on=WORKSTATION, change="install kubectl")
+        if needs_images:
+            last = plan.add("Fleet registry", partial(images.import_into_fleet, self.access), last)
+            if facts.has_build or not images.bundle:
+                plan.add("Build cache", images.remove_build, *plan.titles)
+        return last
+
+    def _start_controller(self, report: ReportStatus) -> str:
+        if self.access.context is None:
+            report("starting")
+            fleet = self.first.host.change(report, "ensure_fleet", self.images.controller_image, self.address)
+            self.access.connect(self.first, fleet)
+        name = self.access.save_context()
+        save_encryption_key(self.plan, self.first, self.access)
+        return f"context {name}, at {self.access.get_context().endpoint}"
+
+    def _add_cluster_steps(self, has_cluster: bool) -> None:
+        plan, name = self.plan, self.access.cluster
+        change = f"create cluster {name} from the existing {self.spec_file}"
+        if not self.spec_file.exists():
+            members = ", ".join(server.facts.hostname for server in self.servers[: count_control_planes(self.servers)])
+            ingress = (
+                "ingress on ports 80 and 443"
+                if can_serve_ingress(self.servers)
+                else "no ingress, because port 80 or 443 is in use"
+            )
+            change = (
+                f"write {self.spec_file}, and create cluster {name}: Kubernetes {self.images.release}, "
+                f"control plane on {members}, {ingress}"
+            )
+        cluster = plan.add(
+            "Cluster", self._ensure_cluster, *plan.titles, on=WORKSTATION, change="" if has_cluster else change
+        )
+        for server in self.servers:
+            plan.add(f"Node {server.facts.hostname}", partial(wait_for_node, server, self.access), cluster)
+
+    def _ensure_cluster(self, report: ReportStatus) -> str:
+        """Create the cluster, or resume its creation. Later changes need the preview of `fairlead apply`."""
+        access, target, path = self.access, self.access.target, self.spec_file
+        cluster = next(
+            (item for item in access.run(list_clusters) if get_short_name(item.name) == access.cluster), None
+        )
+        if cluster is None:
+            if not path.exists():
+                members = self.servers[: count_control_planes(self.servers)] if access.route is Route.PUBLIC else ()
+                text = render_spec(
+                    access.cluster,
+                    self.images.release,
+                    self.servers,
+                    [item.host.find_public_name() for item in members],
+                )
+                replace_file(path, text.encode(), 0o644)
+            report("running preflight checks")
+            finish_operation(target, submit_spec(target, path), path, report)
+            return "ready"
+        cluster = access.run(lambda client: get_cluster(client, access.cluster))
+        is_applied = path.exists() and read_source(str(path)).spec_yaml == cluster.spec_yaml
+        if path.exists() and not is_applied:
+            self.plan.notes.append(
+                f"{path} differs from the cluster's spec. To apply it, run `fairlead apply -f {path}`."
+            )
+        operation = find_unfinished_operation(target)
+        if (
+            cluster.revision > 1
+            or operation is None
+            or operation.kind != operations_pb2.OPERATION_KIND_APPLY
+            or operation.HasField("rolling")
+        ):
+            return "exists"
+        if not is_applied:
+            target = replace(target, retry_command=f"fairlead --context {access.get_context().name} apply -f {path}")
+        finish_operation(target, operation, path if is_applied else None, report)
+        return "ready"

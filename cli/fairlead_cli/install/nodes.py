@@ -1,0 +1,165 @@
+"""Plans the steps that turn servers into nodes, for `fairlead install` and `fairlead node add`."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Mapping, Sequence
+from contextlib import suppress
+from dataclasses import dataclass, field
+from functools import partial
+
+from fairlead.api.v1 import nodes_pb2
+from fairlead_cli.bringup.fleet import create_join_token
+from fairlead_cli.bringup.processes import StepError
+from fairlead_cli.bringup.steps import ReportStatus
+from fairlead_cli.bringup.wait import STALL_TIMEOUT_SECONDS, wait_until
+from fairlead_cli.images.upload import list_fleet_images
+from fairlead_cli.install import checks
+from fairlead_cli.install.access import FleetAccess
+from fairlead_cli.install.facts import Server
+from fairlead_cli.install.hosts import Host
+from fairlead_cli.install.plans import Plan
+from fairlead_cli.lookup import get_cluster, list_clusters, list_nodes
+from fairlead_wire.display.formatting import get_short_name
+from fairlead_wire.errors import Invalid
+from fairlead_wire.images.platforms import SUPPORTED_PLATFORMS
+
+PLACEMENT_SECONDS = 15.0
+
+
+@dataclass(frozen=True)
+class JoinOptions:
+    """The labels and the node policy of new nodes."""
+
+    labels: Mapping[str, str] = field(default_factory=dict)
+    policy: str = ""
+
+
+def add_docker_step(plan: Plan, server: Server) -> str:
+    """Add the step that installs or enables Docker, if that is necessary, and return its title."""
+    host, facts = server.host, server.facts
+    if not facts.needs_docker and not facts.is_docker_disabled:
+        return ""
+    origin = "from the distribution, or from download.docker.com if that version is too old"
+    change = f"install Docker {origin}" if facts.needs_docker else "start Docker at boot"
+    return plan.add(
+        f"Docker on {host.name}", lambda report: host.change(report, "ensure_docker"), on=host.name, change=change
+    )
+
+
+def add_agent_step(plan: Plan, server: Server, access: FleetAccess, options: JoinOptions, *after: str) -> str:
+    """Add the step that starts a server's agent if necessary and waits for its connection, and return its title."""
+    host, facts = server.host, server.facts
+    has_joined = bool(facts.node_id) and facts.agent_state == "running"
+
+    def is_connected() -> bool:
+        nodes = (node for node in access.run(list_nodes) if node.state == nodes_pb2.NODE_STATE_REACHABLE)
+        node_id = facts.node_id or host.read("read_identity", "node_id")
+        return any(node.id == node_id for node in nodes)
+
+    def join(report: ReportStatus) -> str:
+        if not has_joined:
+            report("pulling the agent's image")
+            _start_agent(host, access, options, report)
+        wait_until(
+            is_connected,
+            description=f"the agent on {host.name} connects to the controller",
+            timeout=STALL_TIMEOUT_SECONDS,
+            advice=lambda: f"Last lines of the agent's log:\n{host.read('read_log', 'fairlead-agent')}",
+            period=0.5,
+        )
+        return "connected"
+
+    change = "" if has_joined else f"start the agent, and join as node {facts.hostname}"
+    return plan.add(f"Agent on {host.name}", join, *after, on=host.name, change=change)
+
+
+def _start_agent(host: Host, access: FleetAccess, options: JoinOptions, report: ReportStatus) -> None:
+    # The registry starts a moment after the controller.
+    with suppress(StepError):
+        wait_until(
+            lambda: access.run(list_fleet_images).registry, description="the registry runs", timeout=30, advice=str
+        )
+    token = create_join_token(access.target, options.labels)
+    try:
+        host.change(report, "start_agent", options.policy, token.command)
+    except StepError as error:
+        registry = token.image_source.partition("/")[0]
+        hint = token.image_advice or f"The server must reach {token.enrolment_endpoint} and {registry}."
+        error.next_step = f"{hint} {error.next_step}"
+        raise
+
+
+def wait_for_node(server: Server, access: FleetAccess, report: ReportStatus) -> str:
+    """Wait until a node is healthy in its cluster. Raises StepError if the cluster does not select it."""
+    name, started = server.facts.hostname, time.monotonic()
+    why = f"Run `fairlead --context {access.get_context().name} why {name}` to see the cause"
+
+    def find_role() -> str:
+        node = access.call(lambda client: client.nodes.GetNode, nodes_pb2.GetNodeRequest(name=f"nodes/{name}")).node
+        if not node.cluster and time.monotonic() - started > PLACEMENT_SECONDS:
+            raise StepError(f"node {name} has joined the fleet, but cluster {access.cluster} does not select it", why)
+        if not node.cluster:
+            return ""
+        cluster = access.run(lambda client: get_cluster(client, get_short_name(node.cluster)))
+        states = {item.component: item.state for item in cluster.components if item.node == name}
+        if node.health == nodes_pb2.NODE_HEALTH_HEALTHY and states.get("kubelet") == "healthy":
+            return f"{node.role} of cluster {get_short_name(node.cluster)}"
+        report(f"{list(states.values()).count('healthy')} of {len(states)} components are healthy")
+        return ""
+
+    return wait_until(
+        find_role,
+        description=f"node {name} is healthy",
+        timeout=2 * STALL_TIMEOUT_SECONDS,
+        advice=lambda: why,
+        period=1.0,
+    )
+
+
+def read_node_ids(access: FleetAccess) -> dict[str, str]:
+    """Return the IDs of the fleet's nodes by name."""
+    return {get_short_name(node.name): node.id for node in access.run(list_nodes)}
+
+
+def list_agent_platforms(access: FleetAccess) -> set[str]:
+    """Return the platforms for which the fleet's registry has an agent image."""
+    return {image.platform for image in access.run(list_fleet_images).images if "/fairlead/agent:" in image.reference}
+
+
+def plan_node_add(servers: Sequence[Server], access: FleetAccess, options: JoinOptions) -> Plan:
+    """Check servers, and plan how they join the fleet of `access`, and its cluster if that exists."""
+    access.require_confirmed_fleet()
+    clusters = [get_short_name(cluster.name) for cluster in access.run(list_clusters)]
+    if not access.cluster and len(clusters) > 1:
+        raise Invalid(f"The fleet has several clusters: {', '.join(clusters)}.", "Select one with --cluster.")
+    access.cluster = access.cluster or "".join(clusters)
+    platforms = list_agent_platforms(access) or SUPPORTED_PLATFORMS  # the servers may already have the image
+    failures = [
+        *(failure for server in servers for failure in checks.check_system(server, platforms)),
+        *(
+            list(checks.check_fleet(servers, access.get_context().fleet_id))
+            or checks.check_names(servers, read_node_ids(access))
+        ),
+        *checks.check_nodes(servers, 0),
+    ]
+    checks.require_no_failures(failures, access.skipped_checks)
+    plan = Plan(result={"cluster": access.cluster, "nodes": [server.facts.hostname for server in servers]})
+    for server in servers:
+        agent = add_agent_step(plan, server, access, options, add_docker_step(plan, server))
+        if access.cluster in clusters:
+            change = (
+                ""
+                if server.facts.has_components
+                else f"join cluster {access.cluster} (context {access.get_context().name})"
+            )
+            plan.add(
+                f"Node {server.facts.hostname}",
+                partial(wait_for_node, server, access),
+                agent,
+                on=server.host.name,
+                change=change,
+            )
+    if access.cluster not in clusters:
+        plan.notes.append("The nodes are not in a cluster yet. Run `fairlead apply` with a spec that selects them.")
+    return plan

@@ -1,0 +1,37 @@
+"""A plan: the steps of a command, with the changes that they make."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, field
+
+from fairlead_cli.bringup.steps import SetupStep, StepAction
+
+
+@dataclass
+class Plan:
+    """A step and its description are added together, so the preview cannot differ from what runs.
+
+    `changes` lists the descriptions by machine. The steps store what the user needs afterward in `result` and `notes`.
+    """
+
+    steps: list[SetupStep] = field(default_factory=list)
+    changes: dict[str, list[str]] = field(default_factory=dict)
+    result: dict[str, object] = field(default_factory=dict)
+    notes: list[str] = field(default_factory=list)
+    exit_code: int = 0
+
+    def add(self, title: str, action: StepAction, *after: str, on: str = "", change: str = "") -> str:
+        """Add a step, and return its title for `after`. An empty title in `after` is a step that is not needed."""
+        self.steps.append(SetupStep(title, title, lambda: None, action, tuple(filter(None, after))))
+        if change:
+            self.changes.setdefault(on, []).append(change)
+        return title
+
+    @property
+    def titles(self) -> list[str]:
+        """The titles of all steps so far."""
+        return [step.name for step in self.steps]
+
+    def format_changes(self) -> str:
+        """Return the changes as an indented list."""
+        return "\n".join("\n  - ".join((f"{machine}:", *changes)) for machine, changes in self.changes.items())

@@ -1,0 +1,165 @@
+"""Sets up the workstation: kubectl, the kubeconfigs, and the copy of the encryption key."""
+
+from __future__ import annotations
+
+import base64
+import os
+import platform
+import shlex
+import shutil
+import sys
+import tempfile
+from collections.abc import Sequence
+from pathlib import Path
+
+from fairlead.client.proxy import host_and_port
+from fairlead_cli import contexts
+from fairlead_cli.bringup.kubectl import find_kubectl, install_kubectl
+from fairlead_cli.bringup.processes import StepError, try_command
+from fairlead_cli.bringup.steps import ReportStatus
+from fairlead_cli.builder.upstream.download import download_programs
+from fairlead_cli.builder.upstream.locations import read_locations
+from fairlead_cli.bundle.selection import get_local_platform
+from fairlead_cli.credential_plugin import create_exec_kubeconfig
+from fairlead_cli.images.errors import ImageError
+from fairlead_cli.install.access import API_SERVER_PORT, TUNNEL_HOST, FleetAccess, Route, list_fleet_contexts
+from fairlead_cli.install.facts import Server
+from fairlead_cli.install.images import ImageSupply, create_reporter
+from fairlead_cli.install.plans import Plan
+from fairlead_cli.kubeconfig_file import (
+    Kubeconfig,
+    build_node_context_name,
+    get_default_path,
+    merge_kubeconfigs,
+    read_kubeconfig,
+    remove_plugin_entries,
+)
+from fairlead_cli.kubeconfig_issuing import issue_kubeconfig, write_kubeconfig
+from fairlead_cli.kubernetes_access import AccessRequest
+from fairlead_wire.display.formatting import get_short_name
+from fairlead_wire.errors import Invalid
+from fairlead_wire.images.platforms import get_architecture
+from fairlead_wire.util.atomic_files import write_private
+from fairlead_wire.util.hosts import join_address
+
+KUBECTL_URL = "https://dl.k8s.io/release/{release}/bin/{platform}/kubectl"
+
+
+def get_recovery_directory(fleet_id: str) -> Path:
+    """Return the directory for the files that a user needs when the controller's server is lost."""
+    if not fleet_id.isalnum():
+        raise Invalid(f"The server reports an invalid fleet ID: {fleet_id!r}.", "Check the controller's database.")
+    return contexts.config_directory() / "recovery" / fleet_id
+
+
+def save_encryption_key(plan: Plan, server: Server, access: FleetAccess) -> None:
+    """Copy the controller's encryption key, unless the user keeps it outside the data directory."""
+    path = get_recovery_directory(access.get_context().fleet_id) / "seal.key"
+    if not path.exists() and (key := base64.b64decode(server.host.read("read_encryption_key"))):
+        write_private(path, key)
+    if path.exists():
+        plan.result["encryption_key"] = str(path)
+        plan.notes.append(
+            f"Encryption key: {path}\n  Keep a copy on another machine. No backup can be restored without it."
+        )
+
+
+def provide_kubectl(plan: Plan, images: ImageSupply, report: ReportStatus) -> str:
+    """Install kubectl from the bundle or from upstream. The cluster is usable without it, so a failure is a note."""
+    target = f"{platform.system().lower()}/{get_architecture(get_local_platform())}"
+    if content := images.read_kubectl(target):
+        return str(install_kubectl(content))
+    url = read_locations(os.environ).locate_file(KUBECTL_URL.format(release=images.release, platform=target))
+    with tempfile.TemporaryDirectory() as directory:
+        try:
+            download_programs(url, ["kubectl"], Path(directory), create_reporter(report))
+        except ImageError as error:
+            plan.notes.append(f"Install kubectl manually. {error.message}")
+            return "not installed"
+        return str(install_kubectl(Path(directory, "kubectl").read_bytes()))
+
+
+def list_kubeconfig_clusters() -> set[str]:
+    """Return the names of the Fairlead clusters in the user's kubeconfig. Raises `Invalid` if it is malformed."""
+    names = (str(entry.get("name")) for entry in read_kubeconfig(get_default_path()).get("contexts") or ())
+    return {name.removeprefix("fairlead-") for name in names if name.startswith("fairlead-")}
+
+
+def is_used_by_other_fleet(cluster: str, fleet_id: str) -> bool:
+    """Return whether the user's kubeconfig has a cluster of this name from another fleet's context."""
+    others = {*contexts.names()} - {context.name for context in list_fleet_contexts(fleet_id)}
+    remaining = remove_plugin_entries(read_kubeconfig(get_default_path()), others).get("contexts") or ()
+    return cluster in list_kubeconfig_clusters() and all(
+        item.get("name") != f"fairlead-{cluster}" for item in remaining
+    )
+
+
+def get_emergency_path(access: FleetAccess) -> Path:
+    """Return the path of the static kubeconfig, which works without the controller."""
+    return get_recovery_directory(access.get_context().fleet_id) / f"{access.cluster}.kubeconfig"
+
+
+def write_kubeconfigs(servers: Sequence[Server], access: FleetAccess, report: ReportStatus) -> str:
+    """Select the fleet and the cluster in both tools, and save the emergency kubeconfig."""
+    name, path = f"fairlead-{access.cluster}", get_default_path()
+    addresses = {}
+    if access.route is Route.TUNNEL:
+        addresses = {name: join_address(TUNNEL_HOST, access.tunnel_ports[1])}
+    elif access.route is Route.PUBLIC:
+        addresses = {
+            build_node_context_name(name, server.facts.hostname): join_address(
+                server.host.find_public_name(), API_SERVER_PORT
+            )
+            for server in servers
+        }
+
+    def redirect(config: Kubeconfig) -> Kubeconfig:
+        for entry in config["clusters"]:
+            if address := addresses.get(entry["name"]):
+                entry["cluster"] |= {"server": f"https://{address}", "tls-server-name": "kubernetes"}
+        return config
+
+    contexts.use(access.get_context().name)
+    config = access.run(lambda client: create_exec_kubeconfig(client, AccessRequest(access.cluster)))
+    write_kubeconfig(path, merge_kubeconfigs(read_kubeconfig(path), redirect(config)))
+    # Last, because this file shows the next run that the step is complete.
+    static, _ = access.run(lambda client: issue_kubeconfig(client, access.cluster))
+    write_kubeconfig(get_emergency_path(access), redirect(static))
+    return f"context {name} in {path}"
+
+
+def verify_access(plan: Plan, server: Server, access: FleetAccess, report: ReportStatus) -> str:
+    """Run `kubectl get nodes` as the user will, and record how to use the cluster."""
+    kubectl, host, emergency = find_kubectl(), server.host, get_emergency_path(access)
+    plan.result |= {"cluster": access.cluster, "context": access.get_context().name, "route": access.route.value}
+    plan.result |= {
+        "kubeconfig": str(get_default_path()),
+        "emergency_kubeconfig": str(emergency),
+        "kubectl": str(kubectl or ""),
+    }
+    plan.notes.append(
+        f"Emergency kubeconfig: {emergency}\n  It works without the controller, and expires after a year."
+    )
+    if access.route is Route.TUNNEL:
+        ports = zip(access.tunnel_ports, (host_and_port(access.fleet_endpoint)[1], API_SERVER_PORT), strict=True)
+        plan.result["tunnel"] = tunnel = host.format_tunnel_command(dict(ports))
+        plan.notes.append(
+            f"This machine reaches the servers only through SSH. `fairlead` and kubectl need this tunnel:\n  {tunnel}"
+        )
+        host.forward_port(access.tunnel_ports[1], API_SERVER_PORT)
+    programs = (Path(sys.executable).with_name("fairlead"), *([kubectl] if kubectl else []))
+    missing = dict.fromkeys(
+        shlex.quote(str(path.parent)) for path in programs if path.exists() and shutil.which(path.name) != str(path)
+    )
+    export = [f"export PATH={':'.join(missing)}:$PATH"] if missing else []
+    plan.notes.append("\n  ".join(("Next:", *export, "kubectl get nodes", "fairlead status")))
+    if kubectl is None:
+        return "not tested, because kubectl is missing"
+    options = (f"--context=fairlead-{access.cluster}", "--request-timeout=20s", "--output=name")
+    result = try_command([kubectl, "get", "nodes", *options], timeout=150)
+    if not result.ok:
+        raise StepError(
+            f"cluster {access.cluster} exists, but kubectl cannot reach it: {result.last_message}",
+            f"Allow TCP port {API_SERVER_PORT} from this machine, and run the command again. Or use `fairlead tunnel`",
+        )
+    return ", ".join(map(get_short_name, result.output.split()))

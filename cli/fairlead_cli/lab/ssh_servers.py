@@ -1,0 +1,70 @@
+"""Creates lab servers with only Docker and sshd, on which a user can try `fairlead install`."""
+
+from __future__ import annotations
+
+from functools import partial
+from pathlib import Path
+
+from fairlead_cli.bringup.processes import run_checked
+from fairlead_cli.bringup.steps import ReportStatus, SetupStep
+from fairlead_cli.builder.estimate import BuildCost
+from fairlead_cli.lab import bringup, network, servers
+from fairlead_cli.lab.host import docker
+from fairlead_cli.lab.images.image_source import NGINX, REGISTRY, ImageSource, format_image_origins
+from fairlead_cli.lab.names import Lab
+
+IMAGE = "lab-node-ssh"
+_AUTHORIZE_SCRIPT = "mkdir -p ~admin/.ssh && cat > ~admin/.ssh/authorized_keys && cat /etc/ssh/ssh_host_ed25519_key.pub"
+
+
+def get_config_path(lab: Lab) -> Path:
+    """Return the SSH configuration for the lab's servers."""
+    return lab.directory / "ssh_config"
+
+
+def build_steps(lab: Lab, source: ImageSource) -> list[SetupStep]:
+    """Build the steps that create the servers, their Docker Hub mirror and their SSH configuration."""
+
+    def load_images(report: ReportStatus) -> str:
+        return format_image_origins(source.load([IMAGE, REGISTRY, NGINX], report))
+
+    def start_server(node: str, report: ReportStatus) -> str:
+        [image] = source.get(IMAGE)
+        addresses = network.require_addresses(lab)
+        return f"Docker {servers.ensure_server(lab, node, addresses, image.images[0], lambda _: None)}"
+
+    mirror = partial(bringup.check_mirror, lab, source), partial(bringup.start_mirror, lab, source)
+    return [
+        *bringup.build_preflight_steps(lab, BuildCost(), ()),
+        SetupStep("images", "Lab images", lambda: None, load_images, ("preflight",)),
+        SetupStep("registry", "Docker Hub mirror", *mirror, ("images",)),
+        *(
+            SetupStep(
+                node, f"Server {node}", partial(bringup.check_server, node), partial(start_server, node), ("images",)
+            )
+            for node in lab.nodes
+        ),
+        SetupStep("ssh", "SSH access", lambda: None, partial(_configure_ssh, lab), tuple(lab.nodes)),
+    ]
+
+
+def _configure_ssh(lab: Lab, report: ReportStatus) -> str:
+    key, known_hosts, addresses = (
+        lab.directory / "ssh_key",
+        lab.directory / "known_hosts",
+        network.require_addresses(lab),
+    )
+    run_keygen = partial(run_checked, timeout=60, advice="Install the OpenSSH client")
+    if not key.exists():
+        run_keygen(["ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-f", key])
+    public_key, host_keys, config = run_keygen(["ssh-keygen", "-y", "-f", key]), "", ""
+    for position, node in enumerate(lab.nodes):
+        address = addresses.get_server_address(position)
+        host_keys += f"{address} {docker.run('exec', '-i', node, 'sh', '-c', _AUTHORIZE_SCRIPT, stdin=public_key)}\n"
+        config += f"Host {node}\n  HostName {address}\n"
+    config += (
+        f'Host *\n  User admin\n  IdentitiesOnly yes\n  IdentityFile "{key}"\n  UserKnownHostsFile "{known_hosts}"\n'
+    )
+    known_hosts.write_text(host_keys, encoding="utf-8")
+    get_config_path(lab).write_text(config, encoding="utf-8")
+    return str(get_config_path(lab))

@@ -1,0 +1,45 @@
+# Creates the image bundle on the controller's server, so that the workstation needs neither Docker nor Linux.
+build_dir=$work_dir/build
+
+run_cli() { "$build_dir/source/.venv/bin/fairlead" "$@"; }
+
+# Standard input is a tar archive of Fairlead's source. A resumed build reuses the cache.
+receive_source() {
+  rm -rf "$build_dir/source"
+  mkdir -p "$build_dir/source"
+  tar -xzC "$build_dir/source" --no-same-owner
+}
+
+build_bundle() {
+  export FAIRLEAD_CACHE="$build_dir/cache" XDG_CACHE_HOME="$build_dir/cache" GOPATH="$build_dir/go" LC_ALL=C.UTF-8
+  keep_controller_image
+  cd "$build_dir/source"
+  sh deploy/environment.sh .venv
+  run_cli bundle create --kubernetes "$1" --out "$build_dir/bundle.tar"
+  run_cli bundle load "$build_dir/bundle.tar" controller
+}
+
+# The argument is an admin's context.
+import_bundle() {
+  FAIRLEAD_CONFIG=$(mktemp -dp /run)
+  export FAIRLEAD_CONFIG FAIRLEAD_CONTEXT=admin LC_ALL=C.UTF-8
+  trap 'rm -rf "$FAIRLEAD_CONFIG"' EXIT
+  mkdir "$FAIRLEAD_CONFIG/contexts"
+  printf '%s' "$1" >"$FAIRLEAD_CONFIG/contexts/admin.json"
+  run_cli bundle import "$build_dir/bundle.tar"
+}
+
+# Print the bundle's kubectl in base64, or nothing if it is for another platform than the argument.
+read_kubectl() {
+  [ -e "$build_dir/bundle.tar" ] || return 0
+  "$build_dir/source/.venv/bin/python" -c '
+import base64, pathlib, sys
+from fairlead_cli.bundle.reader import Bundle
+print(base64.b64encode(Bundle(pathlib.Path(sys.argv[1])).read_program("kubectl", sys.argv[2])).decode())' \
+    "$build_dir/bundle.tar" "$1"
+}
+
+remove_build() {
+  remove_paths "$build_dir" "$work_dir/log"
+  rmdir "$work_dir" 2>/dev/null || true
+}

@@ -1,0 +1,127 @@
+# Creates, upgrades and administers the controller, in the container that the manual installation also uses.
+python=/opt/fairlead/bin/python
+controller_options="--pull never --network host --security-opt label=disable -v $controller_dir:$controller_dir"
+
+# A reboot during an upgrade can leave only the replacement.
+find_controller() {
+  for name in "$controller" "$controller-next"; do has_container "$name" && echo "$name" && return; done
+  return 1
+}
+
+# Print the fleet's ID and endpoint, or nothing if `init` has not finished. The controller may be stopped.
+read_fleet() {
+  docker run --rm $controller_options --entrypoint "$python" "$1" -Sc "
+import sqlite3
+query = sqlite3.connect('file:$controller_dir/fairlead.db?mode=ro', uri=True).execute
+if query('SELECT 1 FROM sqlite_master WHERE name = ?', ['fleet']).fetchone():
+    print(*query('SELECT id, fleet_endpoint FROM fleet').fetchone() or ())"
+}
+
+# Arguments: the image, and the address of a new fleet. The first admin's key is discarded with its container.
+ensure_fleet() {
+  fleet=
+  [ ! -e "$controller_dir/fairlead.db" ] || fleet=$(read_fleet "$1")
+  if [ -z "$fleet" ]; then
+    mkdir -p -m 700 "$controller_dir"
+    docker run --rm $controller_options "$1" init --address "$2" --context-file /dev/shm/admin.json >/dev/null
+  fi
+  start_controller "$1"
+  read_fleet "$1"
+}
+
+start_controller() {
+  rm -f "$controller_dir/uninstalled"
+  case $(find_controller) in
+    '') docker create --name "$controller" --restart always --label fairlead.controller=true $controller_options "$1" serve >/dev/null ;;
+    *-next) docker rename "$controller-next" "$controller" ;;
+  esac
+  docker start "$controller" >/dev/null
+}
+
+# Print the context of an admin. Its key exists only in memory on this server.
+issue_context() {
+  docker exec "$controller" sh -ec 'd=$(mktemp -dp /dev/shm); trap "rm -r $d" EXIT
+    fairlead-controller admin-cert --name admin --context-file "$d/admin.json" >/dev/null; cat "$d/admin.json"'
+}
+
+read_encryption_key() { [ ! -e "$controller_dir/seal.key" ] || base64 "$controller_dir/seal.key"; }
+
+# Run a command with the controller's image and mounts. Arguments: options for Docker, and then the command.
+run_beside_controller() {
+  options=$1; shift
+  docker run --rm --pull never --network host --security-opt label=disable --volumes-from "$controller" $options \
+    "$(inspect_container "$controller" '{{.Image}}')" "$@"
+}
+
+# Print the path of a new backup. The daily backups' retention does not apply to its name.
+back_up_controller() {
+  backup=$controller_dir/before-$1-$(date -u +%Y%m%dT%H%M%SZ).db
+  run_beside_controller '' backup --out "$backup" >/dev/null
+  echo "$backup"
+}
+
+# The containerd image store cannot run an image by its ID once it has lost its last tag.
+keep_controller_image() {
+  if has_container "$controller"; then docker tag "$(inspect_container "$controller" '{{.Image}}')" fairlead/controller:running; fi
+}
+
+load_controller_image() { keep_controller_image; docker load --quiet >/dev/null; }
+read_image_id() { docker image inspect --format '{{.Id}}' "$1" 2>/dev/null || true; }
+
+# Replace the controller's container with one that differs only in its image. Print the backup's path, if it changed.
+upgrade_controller() {
+  has_container "$controller" || start_controller "$1"
+  old_image=$(inspect_container "$controller" '{{.Image}}')
+  if [ "$old_image" = "$(read_image_id "$1")" ]; then start_controller "$1"; return; fi
+  backup=$(back_up_controller upgrade)
+  docker tag "$old_image" fairlead/controller:previous
+  ! has_container "$controller-next" || docker rm "$controller-next" >/dev/null
+  docker run --rm --pull never --network none --security-opt label=disable -v /var/run/docker.sock:/var/run/docker.sock \
+    --entrypoint "$python" "$1" -c "
+import docker, sys
+api = docker.APIClient()
+old = api.inspect_container('$controller')
+config = {**old['Config'], 'Image': sys.argv[1], 'Hostname': '', 'HostConfig': old['HostConfig']}
+api.create_container_from_config(config, '$controller-next')" "$1"
+  if [ -e "$unit_dir/$controller.service" ]; then
+    for file in "$unit_dir/$controller.service" "$unit_dir/$controller.service.d"/*.conf; do
+      [ ! -e "$file" ] || sed -i "s|fairlead/controller:[A-Za-z0-9._-]*|$1|" "$file"
+    done
+    systemctl daemon-reload
+  fi
+  docker stop -t 20 "$controller" >/dev/null
+  docker rm "$controller" >/dev/null
+  start_controller "$1"
+  echo "$backup"
+}
+
+# Run a `fairlead-controller` command. Standard input is a tar archive of its input files.
+# Arguments: "stop" if the controller must not run meanwhile, the image for a new server, and then the command.
+# Prints the exit code, and then the command's output and its output file as one line of base64 each.
+administer_controller() {
+  mode=$1 image=$2 code=0 was_running=$(inspect_container "$controller" '{{.State.Running}}' || true); shift 2
+  transfer=$(mktemp -dp /run)
+  trap 'rm -rf "$transfer"; [ "$was_running" != true ] || docker start "$controller" >/dev/null' EXIT
+  trap 'exit 1' PIPE HUP INT TERM
+  tar -xC "$transfer"
+  [ -e "$transfer/complete" ] || fail "the upload was interrupted"
+  has_new_key=
+  if [ -e "$transfer/seal.key" ] && [ -e "$controller_dir/seal.key" ]; then
+    [ "$(base64 "$transfer/seal.key")" = "$(read_encryption_key)" ] || fail "$controller_dir/seal.key is another encryption key"
+  elif [ -e "$transfer/seal.key" ]; then
+    mkdir -p -m 700 "$controller_dir"
+    install -m 600 "$transfer/seal.key" "$controller_dir/seal.key"
+    has_new_key=1
+  fi
+  if has_container "$controller"; then
+    [ "$mode" != stop ] || docker stop -t 20 "$controller" >/dev/null
+    run_beside_controller "-v $transfer:/transfer" "$@" >"$transfer/log" 2>&1 || code=$?
+  else
+    docker run --rm $controller_options -v "$transfer:/transfer" "$image" "$@" >"$transfer/log" 2>&1 || code=$?
+  fi
+  # A wrong key must not block the next attempt.
+  if [ -n "$has_new_key" ] && [ ! -e "$controller_dir/fairlead.db" ]; then rm "$controller_dir/seal.key"; fi
+  if [ "$mode" = stop ] && [ "$code" = 0 ]; then start_controller "$image"; fi
+  echo "$code"
+  for file in log out; do [ ! -e "$transfer/$file" ] || base64 -w 0 "$transfer/$file"; echo; done
+}

@@ -1,0 +1,54 @@
+# Reads the state of a server as KEY=VALUE lines, and changes nothing.
+
+read_identity() { sed -n "s/.*\"$1\": *\"\([^\"]*\)\".*/\1/p" "$agent_dir/identity.json" 2>/dev/null || true; }
+read_free_kib() { df -Pk "$1" 2>/dev/null | awk 'NR == 2 { print $4 }'; }
+
+list_listening_ports() {
+  cat /proc/net/tcp /proc/net/tcp6 2>/dev/null | awk '$4 == "0A" { sub(/.*:/, "0x", $2); print $2 }' | xargs printf '%d\n'
+  # Without its userland proxy, Docker may publish a port with only a firewall rule.
+  docker ps --format '{{.Ports}}' 2>/dev/null | tr , '\n' | sed -n 's/.*:\([0-9]*\)->.*tcp/\1/p'
+}
+
+print_facts() {
+  set +e
+  # A short change from an interrupted run finishes first. A long one is awaited by the next change.
+  [ -e "$work_dir/log" ] || flock -w 60 /var/lib true 2>/dev/null
+  echo "hostname=$(uname -n)"
+  echo "system=$(uname -s)"
+  echo "machine=$(uname -m)"
+  echo "machine_id=$(cat /etc/machine-id 2>/dev/null)"
+  echo "cpus=$(nproc)"
+  echo "memory_kib=$(awk '/^MemTotal:/ { print $2 }' /proc/meminfo)"
+  echo "free_kib=$(read_free_kib /var/lib)"
+  echo "address=$(ip -4 route get 192.0.2.1 2>/dev/null | sed -n 's/.* src \([0-9.]*\).*/\1/p')"
+  echo "ports=$(list_listening_ports | xargs)"
+  echo "programs=$(for name in apt-get dnf docker flock; do has_program $name && echo $name; done | xargs)"
+  docker_root=$(docker info --format '{{.DockerRootDir}}' 2>/dev/null)
+  echo "docker_root=$docker_root"
+  echo "docker_free_kib=$(read_free_kib "${docker_root:-/var/lib}")"
+  [ -z "$docker_root" ] || echo "docker_version=$(docker version --format '{{.Server.Version}}')"
+  has_systemd && ! is_docker_enabled && echo is_docker_disabled=1
+  [ -e "$work_dir/docker-unfinished" ] && echo is_docker_unfinished=1
+  [ -d "$work_dir/build" ] && echo has_build=1
+  has_components && echo has_components=1
+  [ -d /var/lib/etcd/data/member ] && echo has_etcd_data=1
+  echo "node_id=$(read_identity node_id)"
+  echo "node_fleet=$(read_identity fleet_id)"
+  echo "agent_state=$(inspect_container fairlead-agent '{{.State.Status}}')"
+  print_controller_facts
+  return 0
+}
+
+has_components() { [ -n "$(docker ps -aq --filter label=fairlead.component 2>/dev/null)" ]; }
+
+print_controller_facts() {
+  [ -d "$controller_dir" ] && echo has_controller_data=1
+  [ -e "$controller_dir/fairlead.db" ] && echo has_database=1
+  { [ -e "$controller_dir/database-url" ] || [ -e "$controller_dir/database-url-path" ]; } && echo has_postgres=1
+  [ -e "$controller_dir/uninstalled" ] && echo is_uninstalled=1
+  container=$(find_controller) || return
+  inspect_container "$container" 'controller_state={{.State.Status}}
+controller_image={{.Config.Image}}
+{{range .Mounts}}{{if and (eq .Source .Destination) (eq .Source "'"$controller_dir"'")}}has_standard_mount=1{{end}}{{end}}'
+  [ -e "$controller_dir/fairlead.db" ] && echo "controller_fleet=$(read_fleet "$(inspect_container "$container" '{{.Image}}')")"
+}

@@ -1,0 +1,140 @@
+# Removes what remains after the agent has removed a cluster and undone its changes to the server.
+
+# The directories of local volumes, until the agent is removed. After that, the birth time and path of the kept data.
+volume_list=$agent_dir/volume-directories
+kept_list=$agent_dir/kept-data
+
+# Fail if a deletion could reach other data.
+require_removable() {
+  for path; do
+    mount=$(PARENT="$(readlink -m "$path")/" awk 'index($5, ENVIRON["PARENT"]) == 1 { print $5; exit }' /proc/self/mountinfo)
+    [ -z "$mount" ] || fail "cannot delete $path while $mount is mounted"
+    if [ -L "$path" ] && [ -d "$path" ]; then
+      case $(basename "$(readlink -f "$path")") in *fairlead*) ;; *) fail "$path links to a directory that may contain other data" ;; esac
+    fi
+  done
+}
+
+# Delete files and directories. A mount point, or the target of a link, is emptied.
+remove_paths() {
+  require_removable "$@"
+  for path; do
+    if [ -d "$path" ]; then find "$path/" -xdev -mindepth 1 -delete; fi
+    mountpoint -q "$path" || rm -rf "$path"
+  done
+}
+
+remove_if_empty() { for path; do rmdir "$path" 2>/dev/null || true; done; }
+
+record_volume_directories() {
+  [ ! -e "$agent_dir/identity.json" ] || printf '%s\n' /opt/local-path-provisioner "$@" >>"$volume_list"
+}
+
+# Print the birth time of the agent's oldest file, or nothing if that is unknown.
+read_join_time() {
+  [ ! -e "$agent_dir/identity.json" ] ||
+    find "$agent_dir/" -maxdepth 1 -type f \( -name '*lock' -o -name 'journal*' -o -name identity.json \) \
+      -exec stat -c %W {} + | grep '^[1-9]' | sort -n | head -n 1
+}
+
+# Print "own" or "other", the birth time and the path of each data directory. Arguments: more volume directories.
+# Other distributions use the same paths, so a directory is Fairlead's only if it was created while this was a node.
+list_data() {
+  joined_at=$(read_join_time)
+  {
+    printf '%s\n' /var/lib/etcd/data /var/lib/etcd/data.*-* /var/lib/etcd/snapshots /var/lib/etcd/sandbox /var/log/kubernetes/audit
+    { printf '%s\n' /opt/local-path-provisioner "$@"; cat "$volume_list" 2>/dev/null || true; } |
+      while IFS= read -r directory; do printf '%s\n' "$directory"/pvc-????????-????-????-????-????????????_*; done
+    cut -d ' ' -f 2- "$kept_list" 2>/dev/null || true
+  } | sort -u | while IFS= read -r path; do
+    [ -d "$path" ] || continue
+    born_at=$(stat -c %W "$path") owner=other
+    if grep -qsxF "$born_at $path" "$kept_list" || { [ -n "$joined_at" ] && [ "$born_at" -ge "$joined_at" ]; }; then owner=own; fi
+    [ ! -L "$path" ] || owner=other
+    printf '%s\n' "$owner $born_at $path"
+  done
+}
+
+# A running agent undoes its last changes shortly after its node is removed. Its firewall checks run every second.
+wait_for_cleanup() {
+  [ "$(inspect_container fairlead-agent '{{.State.Running}}')" = true ] || return 0
+  for _ in $(seq 15); do
+    [ -n "$(find "$agent_dir/ledger" -type f 2>/dev/null)" ] || break
+    sleep 1
+  done
+  sleep 2
+}
+
+remove_units() {
+  for unit; do
+    [ -e "$unit_dir/$unit.service" ] || continue
+    systemctl disable --quiet --now "$unit.service"
+    rm -rf "$unit_dir/$unit.service" "$unit_dir/$unit.service.d"
+    systemctl daemon-reload
+  done
+}
+
+remove_containers() { for filter; do docker ps -aq --filter "$filter" | xargs -r docker rm --force >/dev/null; done; }
+
+# An image stays if a container uses it.
+remove_images() {
+  docker images --filter "reference=$1" --format '{{.Repository}}:{{.Tag}}' | xargs -r docker rmi >/dev/null 2>&1 || true
+}
+
+# The agent deletes these files after its node is removed, but only if it is still running then.
+remove_docker_settings() {
+  # The client certificates for the fleet's registries are recognized by the node's own key.
+  for key in /etc/docker/certs.d/*/client.key; do
+    if [ -s "$key" ] && sed -n '2{/.\{60\}/p}' "$key" | grep -qsFf - "$agent_dir/identity.json"; then
+      rm -f "${key%/*}/ca.crt" "${key%/*}/client.cert" "$key"
+      remove_if_empty "${key%/*}" /etc/docker/certs.d
+    fi
+  done
+  for file in /etc/docker/certs.d/*/fairlead-ca.crt; do
+    if [ -e "$file" ]; then rm "$file"; remove_if_empty "${file%/*}" /etc/docker/certs.d; fi
+  done
+  rm -f "$unit_dir/docker.service.d/fairlead-proxy.conf" /etc/docker/fairlead-proxy.env
+  if has_systemd; then systemctl daemon-reload; fi
+}
+
+# The argument is "destroy" to also delete the cluster data.
+remove_agent() {
+  ! has_components || fail "the server still runs Kubernetes components"
+  if [ -e "$agent_dir/identity.json" ]; then
+    list_data | sed -n 's/^own //p' >"$kept_list.new"
+    mv "$kept_list.new" "$kept_list"
+  fi
+  wait_for_cleanup
+  remove_units fairlead-join fairlead-agent
+  if has_program docker; then
+    remove_containers 'name=^fairlead-agent-updater$' 'name=^fairlead-agent$' label=fairlead.agent label=fairlead.seed label=fairlead.temporary
+    docker volume rm --force fairlead-seed >/dev/null
+    for name in agent kubelet cri-dockerd api-proxy keepalived network-policies gateway-api registry network-base python-base; do remove_images "fairlead/$name"; done
+  fi
+  remove_docker_settings
+  remove_paths /run/fairlead /etc/fairlead/join.sh /etc/fairlead/agent.env "$work_dir"
+  remove_if_empty /etc/fairlead
+  if [ "$1" = destroy ]; then
+    list_data | sed -n 's/^own [0-9]* //p' | while IFS= read -r data; do remove_paths "$data"; remove_if_empty "${data%/*}"; done
+    [ ! -e "$kept_list" ] || remove_if_empty /var/lib/etcd /var/log/kubernetes /opt/local-path-provisioner
+    remove_paths "$agent_dir"
+  else
+    for entry in "$agent_dir"/*; do
+      case $entry in "$kept_list" | */policy.json | */lost+found) ;; *) remove_paths "$entry" ;; esac
+    done
+  fi
+}
+
+# The argument is "destroy" to also delete the database, the encryption key and the backups.
+remove_controller() {
+  touch "$controller_dir/uninstalled"
+  remove_units "$controller"
+  if has_program docker; then
+    ! has_container "$controller" || docker stop -t 20 "$controller" >/dev/null
+    remove_containers "name=^$controller(-next)?\$"
+    remove_images fairlead/controller
+  fi
+  # The database is deleted first, because it is protected again without the marker.
+  if [ "$1" = destroy ]; then remove_paths /etc/fairlead/controller.env "$controller_dir/fairlead.db" "$controller_dir"; fi
+  remove_if_empty /etc/fairlead
+}

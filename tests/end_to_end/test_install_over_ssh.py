@@ -1,0 +1,189 @@
+"""One fleet from `fairlead install` to `fairlead uninstall`. Each test continues where the previous one ended."""
+
+import json
+import signal
+
+import pytest
+
+from fairlead_cli.bringup.wait import wait_until
+from fairlead_cli.lab import network
+from fairlead_cli.lab.names import Lab
+from fairlead_testing.lab.workstation import open_workstation, run_on_server
+
+pytestmark = pytest.mark.timeout(1800)
+
+LAB = Lab("ssh", 4)
+FIRST, SECOND, THIRD, JUMP = LAB.nodes
+OPTIONS = "--sudo-password-file password -y"
+INSTALL = f"fairlead install {FIRST} {SECOND} {THIRD} --bundle fairlead.tar --skip-check etcd-disk {OPTIONS}"
+UNINSTALL = f"fairlead uninstall {' '.join(LAB.nodes)} {OPTIONS}"
+FOREIGN_VOLUME = "/opt/local-path-provisioner/pvc-00000000-0000-0000-0000-000000000000_k3s_data"
+CONTAINERS = "docker ps -aq {} | xargs -r docker inspect -f '{{{{.Name}}}} {{{{.Id}}}} {{{{.State.StartedAt}}}}' | sort"
+STATE = f"""
+{CONTAINERS.format("")}
+docker volume ls -q
+cut -d ' ' -f 5 /proc/self/mountinfo | grep -v '^/run/docker/'
+iptables-save | grep -v '^[#*]\\|^COMMIT\\|^:[A-Z]* ACCEPT' | sed 's/ \\[.*//'
+ip -brief link | cut -d ' ' -f 1
+find /etc /home /opt /root /run /srv /tmp /usr /var \\
+  -regextype egrep -regex '/(run|var/lib)/(docker|containerd|sudo|mount|xtables.lock)' -prune -o -print
+"""
+APP = """
+{apiVersion: v1, kind: PersistentVolumeClaim, metadata: {name: web}, spec: {accessModes: [ReadWriteOnce],
+  resources: {requests: {storage: 1Mi}}}}
+---
+{apiVersion: v1, kind: Pod, metadata: {name: web, labels: {app: web}}, spec: {
+  volumes: [{name: data, persistentVolumeClaim: {claimName: web}}],
+  containers: [{name: web, image: nginx, volumeMounts: [{name: data, mountPath: /usr/share/nginx/html}]}]}}
+---
+{apiVersion: v1, kind: Service, metadata: {name: web}, spec: {selector: {app: web}, ports: [{port: 80}]}}
+---
+{apiVersion: networking.k8s.io/v1, kind: Ingress, metadata: {name: web}, spec: {rules: [{http: {paths: [
+  {path: /, pathType: Prefix, backend: {service: {name: web, port: {number: 80}}}}]}}]}}
+"""
+
+
+@pytest.fixture(scope="module")
+def user():
+    with open_workstation(LAB) as workstation:
+        yield workstation
+
+
+def run_everywhere(script):
+    return [f"{node}: {line}" for node in LAB.nodes for line in run_on_server(node, script).splitlines()]
+
+
+def test_unsuitable_servers_are_named_before_anything_changes(user):
+    run_on_server(SECOND, f"mkdir -p {FOREIGN_VOLUME}; docker start own || docker run -d --name own -p 8080:80 nginx")
+    user.run(f"{UNINSTALL} --dry-run")  # sshd and sudo create files at the first login
+    before = run_everywhere(STATE)
+    (user.home / "before.json").write_text(json.dumps(before))
+    assert f"nobody@{THIRD}" in user.run(f"fairlead install {FIRST} nobody@{THIRD} {OPTIONS}", 1).splitlines()[2]
+    assert "--sudo-password-file" in user.run(f"fairlead install {FIRST} -y", 1)
+    assert f"admin@{FIRST} (host-name)" in user.run(f"{INSTALL} admin@{FIRST}", 1)
+    assert "--yes" in user.run(INSTALL.removesuffix("-y"), 1)
+    assert set(run_everywhere(STATE)) ^ set(before) == set()
+
+
+@pytest.mark.parametrize(
+    ("step", "evidence"),
+    [
+        ("Images", "pgrep -f '^docker load' || docker images -q fairlead/controller"),
+        ("Controller", "ls /var/lib/fairlead-controller"),
+        ("Fleet registry", "find /var/lib/fairlead-controller/registry -name data"),
+        ("Agent on", "ls /var/lib/fairlead"),
+        ("Cluster", "docker ps -q -f name=fairlead-etcd"),
+    ],
+    ids=["images", "controller", "registry", "agents", "cluster"],
+)
+def test_install_is_killed_in_a_step(user, step, evidence):
+    code = user.interrupt(INSTALL, f"… {step}", when=lambda: run_on_server(FIRST, f"{evidence} || true"))
+    assert code == -signal.SIGKILL
+
+
+def test_install_resumes_and_kubectl_works(user):
+    assert user.interrupt(INSTALL, "✓ Cluster", signal.SIGINT) == 130
+    result = user.json(INSTALL)
+    control_planes = user.run("kubectl get nodes -o name -l node-role.kubernetes.io/control-plane").split()
+    assert control_planes == [f"node/{node}" for node in LAB.nodes[:3]]
+    user.run(f"kubectl --kubeconfig {result['emergency_kubeconfig']} apply -f nginx-test-pod.yaml")
+    user.run("kubectl wait pod/nginx-test --for=condition=Ready --timeout=5m")
+    key = user.run(f"sha256sum <{result['encryption_key']}").strip()
+    assert key == run_on_server(FIRST, "sha256sum </var/lib/fairlead-controller/seal.key")
+
+
+def test_ingress_answers_on_port_80_of_each_node(user):
+    (user.home / "app.yaml").write_text(APP)
+    user.run("kubectl apply -f app.yaml")
+    user.run("kubectl wait pod/web --for=condition=Ready --timeout=5m")
+    user.run("kubectl exec web -- sh -c 'echo hello >/usr/share/nginx/html/index.html'")
+    addresses = " ".join(str(network.require_addresses(LAB).get_server_address(position)) for position in range(3))
+
+    def fetch():
+        return run_on_server(JUMP, f"curl -sSm5 {addresses} 2>&1 || true")
+
+    wait_until(lambda: fetch().split() == ["hello"] * 3, description="ingress responds", timeout=120, advice=fetch)
+
+
+def test_repeated_install_changes_nothing(user):
+    before = run_everywhere(CONTAINERS.format("-f name=^fairlead")), user.run("fairlead kubeconfigs -o json")
+    assert user.json(INSTALL.removesuffix("-y"))["changes"] == {}
+    assert (run_everywhere(CONTAINERS.format("-f name=^fairlead")), user.run("fairlead kubeconfigs -o json")) == before
+    assert f"{SECOND} (fleet)" in user.run(f"fairlead install {JUMP} {SECOND} --bundle fairlead.tar {OPTIONS}", 1)
+
+
+def test_workstation_without_a_route_uses_a_tunnel(user):
+    rule = f"INPUT -s {network.require_addresses(LAB).host} -p tcp -j REJECT"
+    run_on_server(FIRST, f"iptables -I {rule}")
+    try:
+        other = "env FAIRLEAD_CONFIG=$HOME/other KUBECONFIG=$HOME/other/kubeconfig"
+        assert user.json(f"{other} {INSTALL}")["route"] == "tunnel"
+    finally:
+        run_on_server(FIRST, f"iptables -D {rule}")
+
+
+def test_short_join_command_joins_a_server(user):
+    command = user.json("fairlead token create")["short_command"]
+    assert 0 < len(command) <= 400
+    run_on_server(JUMP, command)
+    wait_until(
+        lambda: f"{JUMP} reachable" in " ".join(user.run("fairlead node ls").split()),
+        description="it joins",
+        timeout=120,
+        advice=str,
+    )
+    user.run(f"fairlead node remove {JUMP} -y")
+    user.run(f"fairlead uninstall {JUMP} {OPTIONS}")
+    assert run_on_server(JUMP, "docker ps -aq") == ""
+
+
+def test_node_add_adds_a_worker(user):
+    user.run(f"fairlead node add {JUMP} {OPTIONS}")
+    user.run(f"kubectl wait node/{JUMP} --for=condition=Ready --timeout=0")
+
+
+def test_controller_is_backed_up_and_restored(user):
+    controller = f"fairlead controller --host {FIRST} {OPTIONS}"
+    (user.home / "fleet.db").unlink(missing_ok=True)
+    user.run(f"{controller} backup --out fleet.db")
+    user.run(f"{controller} restore --from app.yaml", 1)
+    user.run(f"{controller} restore --from fleet.db")
+    assert user.json("fairlead fleet show")["generation"] > 1
+    wait_until(
+        lambda: user.json("fairlead fleet show")["connected_nodes"] == 4,
+        description="agents connect",
+        timeout=120,
+        advice=str,
+    )
+    user.run("fairlead fleet confirm -y")
+
+
+def test_upgrade_keeps_the_controllers_options_and_all_components(user):
+    run_on_server(
+        FIRST,
+        """docker commit fairlead-controller fairlead/controller:0.2.0; docker rm -f fairlead-controller
+        docker run -d --name fairlead-controller --restart always --network host --label fairlead.controller=true \\
+          -v /var/lib/fairlead-controller:/var/lib/fairlead-controller \\
+          fairlead/controller:0.2.0 serve --health-port 7075""",
+    )
+    components = CONTAINERS.format("-f label=fairlead.component")
+    before = run_everywhere(components)
+    result = user.json(f"fairlead install {FIRST} --upgrade --bundle fairlead.tar {OPTIONS}")
+    run_on_server(FIRST, f"test -s {result['backup']}; curl -fsm5 127.0.0.1:7075/healthz")
+    assert "0.2.0" not in run_on_server(FIRST, "docker inspect -f '{{.Config.Image}}' fairlead-controller")
+    assert run_everywhere(components) == before
+
+
+def test_uninstall_keeps_data(user):
+    assert JUMP in user.run(f"fairlead uninstall {FIRST} {SECOND} {THIRD} {OPTIONS}", 1)
+    assert f"{JUMP} (cluster)" in user.run(f"fairlead uninstall {JUMP} {OPTIONS}", 1)
+    backup = user.json(UNINSTALL)["backup"]
+    run_on_server(FIRST, f"test -s {backup}; test -d /var/lib/etcd/data/member")
+    assert len(run_everywhere("grep -rs hello /opt/local-path-provisioner || true")) == 1
+    assert run_everywhere("docker ps -a --format '{{.Names}}'") == [f"{SECOND}: own"]
+    assert user.run("kubectl config get-contexts -o name") == ""
+
+
+def test_destroy_data_leaves_the_servers_as_they_were(user):
+    user.run(f"{UNINSTALL} --destroy-data")
+    assert sorted(set(run_everywhere(STATE)) ^ set(json.loads((user.home / "before.json").read_text()))) == []

@@ -1,0 +1,153 @@
+"""An unprivileged user with Fairlead from a wheel, who reaches bare lab servers through a jump host and sudo."""
+
+import json
+import os
+import shutil
+import signal
+import subprocess
+import sys
+import sysconfig
+import tempfile
+import threading
+from contextlib import contextmanager
+from dataclasses import dataclass
+from pathlib import Path
+
+from fairlead_cli.bringup.wait import wait_until
+from fairlead_cli.builder.recipe import load_recipes
+from fairlead_cli.lab import down, product_cli, ssh_servers
+from fairlead_cli.lab.host import docker
+from fairlead_cli.lab.names import Lab
+from fairlead_cli.shipped_files import POD, ROOT
+
+USER = "fairlead-test"
+PASSWORD = "it's a $ecret \\n"
+TIMEOUT_SECONDS = 1200
+
+
+def run_as_root(*command):
+    result = subprocess.run(command, capture_output=True, text=True, timeout=TIMEOUT_SECONDS, check=False)
+    assert result.returncode == 0, result.stdout + result.stderr
+    return result.stdout
+
+
+def run_on_server(node, script):
+    return docker.run("exec", "-i", node, "sh", "-e", stdin=script)
+
+
+@dataclass(frozen=True)
+class Workstation:
+    """The user's home directory, which has `fairlead.tar`, `password`, the sample pod and the virtual environment."""
+
+    home: Path
+
+    def start(self, line, **options):
+        env = {
+            "HOME": str(self.home),
+            "PATH": f"{self.home}/venv/bin:/usr/bin:/bin",
+            "LANG": "C.UTF-8",
+            "FAIRLEAD_DEBUG": "1",
+        }
+        account = {"user": USER, "group": USER, "extra_groups": []}
+        streams = {"stdin": subprocess.DEVNULL, "stdout": subprocess.PIPE, "stderr": subprocess.PIPE}
+        return subprocess.Popen(
+            ["sh", "-c", f"exec {line}"], cwd=self.home, env=env, text=True, **account, **streams, **options
+        )
+
+    def run(self, line, code=0):
+        """Run a command, and return its output, or its errors if it is expected to fail."""
+        with self.start(line) as process:
+            try:
+                output, errors = process.communicate(timeout=TIMEOUT_SECONDS)
+            finally:
+                process.kill()
+        print(f"$ {line}\n{errors}{output[:2000]}", flush=True)
+        assert process.returncode == code, errors
+        return errors if code else output
+
+    def json(self, line):
+        return json.loads(self.run(f"{line} -o json"))
+
+    def interrupt(self, line, text, number=signal.SIGKILL, when=lambda: True):
+        """Send a signal to a command and its SSH connections once it has printed `text` and `when()` is true."""
+        with self.start(line, start_new_session=True) as process:
+            deadline = threading.Timer(TIMEOUT_SECONDS, process.kill)
+            deadline.start()
+            try:
+                for progress in process.stderr:
+                    print(progress, end="", flush=True)
+                    if text in progress:
+                        wait_until(when, description=f"{text} has begun", timeout=300, advice=str)
+                        os.killpg(process.pid, number)
+                        return process.wait(60)
+            finally:
+                deadline.cancel()
+        raise AssertionError(f"`{line}` never printed {text!r}")
+
+
+def _install_wheel(home):
+    """Install the wheel with the dependencies of this environment, whose interpreter the user may be unable to read."""
+    python = Path(sys._base_executable).resolve()
+    if subprocess.call(["test", "-x", python], user=USER, group=USER, extra_groups=[]):
+        python = Path(f"/usr/bin/python3.{sys.version_info.minor}")
+    run_as_root(python, "-m", "venv", "--without-pip", home / "venv")
+    [packages] = home.glob("venv/lib/*/site-packages")
+    shutil.copytree(
+        sysconfig.get_path("purelib"),
+        packages,
+        ignore=shutil.ignore_patterns("*fairlead*", "playwright", "mypy*"),
+        dirs_exist_ok=True,
+    )
+    pip = (sys.executable, "-m", "pip", "--quiet")
+    run_as_root(*pip, "wheel", "--no-deps", "--no-build-isolation", "--wheel-dir", home, ROOT)
+    run_as_root(*pip, "--python", home / "venv/bin/python", "install", "--no-deps", *home.glob("*.whl"))
+
+
+def _prepare(home, lab):
+    fairlead = product_cli.find_executable("fairlead")
+    run_as_root(
+        fairlead,
+        "bundle",
+        "create",
+        "--kubernetes",
+        load_recipes(ROOT).release,
+        "--from",
+        "source",
+        "--out",
+        home / "fairlead.tar",
+    )
+    run_as_root(fairlead, "lab", "servers", "--name", lab.name, "--servers", str(lab.servers))
+    _install_wheel(home)
+    (home / ".ssh").mkdir()
+    for name in ("ssh_key", "known_hosts"):
+        shutil.copy(lab.directory / name, home / ".ssh")
+    config = ssh_servers.get_config_path(lab).read_text().replace(str(lab.directory), "~/.ssh")
+    (home / ".ssh/config").write_text(f"Host * !{lab.nodes[-1]}\n  ProxyJump {lab.nodes[-1]}\n{config}")
+    (home / "password").write_text(f"{PASSWORD}\n")
+    shutil.copy(POD, home)
+    run_as_root("chown", "-R", f"{USER}:", home)
+    for node in lab.nodes:
+        docker.run("exec", "-i", node, "chpasswd", stdin=f"admin:{PASSWORD}\n")
+        run_on_server(node, "echo 'admin ALL=(ALL) ALL' >/etc/sudoers.d/admin; sed -i '1i echo Welcome' ~admin/.bashrc")
+
+
+@contextmanager
+def open_workstation(lab: Lab):
+    """Create the user and the servers. The last server is the jump host. FAIRLEAD_KEEP_LABS keeps and reuses both."""
+    keep = bool(os.environ.get("FAIRLEAD_KEEP_LABS"))
+    home = Path(os.path.expanduser(f"~{USER}"))  # noqa: PTH111  # no error for an unknown user
+    try:
+        if not (keep and lab.directory.exists() and (home / "password").exists()):
+            _remove(lab)
+            home = Path(tempfile.mkdtemp(prefix="workstation-", dir="/var/tmp"))
+            run_as_root("useradd", "--user-group", "--no-create-home", "--shell=/bin/sh", f"--home-dir={home}", USER)
+            _prepare(home, lab)
+        yield Workstation(home)
+    finally:
+        if not keep:
+            _remove(lab)
+
+
+def _remove(lab):
+    down.remove_lab(lab)
+    subprocess.run(["userdel", "--force", "--remove", USER], capture_output=True, timeout=120, check=False)
