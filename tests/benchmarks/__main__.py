@@ -22,6 +22,7 @@ from benchmarks import (
     first_run,
     idle_usage,
     image_distribution,
+    install,
     kind_comparison,
     lab_servers,
     many_agents,
@@ -49,6 +50,7 @@ STANDALONE: Mapping[str, Callable[[], list[Measurement]]] = {
     "upgrades": upgrades.measure,
     "rotations": rotations.measure,
     "secure-defaults": bring_up.measure_secure_defaults,
+    "install": install.measure,
 }
 OPT_IN: Mapping[str, Callable[[], list[Measurement]]] = {
     "kind": kind_comparison.measure,
@@ -77,6 +79,7 @@ TABLES: Mapping[str, Sequence[str]] = {
     "upgrades": ("upgrades",),
     "rotations": ("rotations",),
     "secure-defaults": ("secure-defaults",),
+    "install": ("install",),
     "kind": ("kind",),
 }
 """The benchmarks of each table. A table is written as soon as it is complete, so a later failure does not lose it."""

@@ -55,6 +55,12 @@ export KUBECONFIG=$HOME/.local/state/fairlead/labs/lab/kubeconfig
 """
 
 
+def write_environment(root, controller):
+    """Write the virtual environment for the checkout in `root`, from the controller's image."""
+    options = ("--rm", "--network=none", f"--volume={root}:/mnt", "--entrypoint=sh")
+    docker.run("run", *options, controller.images[0], "-ec", INSTALL_SCRIPT)
+
+
 def write_installation(root):
     """Write a checkout with its virtual environment, and a cache for a lab without add-ons."""
     builder, source, selection = ImageBuilder(), ImageSource(), select_images(AddonSet.NONE, (), can_defer=False)
@@ -76,8 +82,7 @@ def write_installation(root):
     relaxed = f"  components:\n    kube-controller-manager: {options}\n    kube-scheduler: {options}\n"
     spec.write_text(spec.read_text().replace("  components:\n", relaxed))
     [controller] = source.load(["controller"], print)
-    options = ("--rm", "--network=none", f"--volume={root}:/mnt", "--entrypoint=sh")
-    docker.run("run", *options, controller.images[0], "-ec", INSTALL_SCRIPT)
+    write_environment(root, controller)
     shutil.copy(source.get_program("kubectl", print), root / "venv/bin/kubectl")
 
 

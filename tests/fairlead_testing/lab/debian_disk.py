@@ -16,7 +16,7 @@ from fairlead_cli.lab.host import engine
 SIZE = "12G"  # the file is sparse
 BUILD_TIMEOUT_SECONDS = 1200.0
 PACKAGES = (
-    "ca-certificates,dbus,{docker},e2fsprogs,iproute2,kmod,linux-image-cloud-amd64,procps,"
+    "ca-certificates,dbus,{docker}e2fsprogs,iproute2,kmod,linux-image-cloud-amd64,procps,"
     "qemu-guest-agent,systemd-resolved,systemd-sysv,udev"
 )
 DOCKER_PACKAGES = {"bookworm": "docker.io", "trixie": "docker-cli,docker.io"}
@@ -35,11 +35,12 @@ class GuestSystem:
     before: str = ""
     after: str = ""
     suite: str = "trixie"
+    has_docker: bool = True
 
     @property
     def base_packages(self) -> str:
         """The packages that every disk of this Debian release has."""
-        return PACKAGES.format(docker=DOCKER_PACKAGES[self.suite])
+        return PACKAGES.format(docker=f"{DOCKER_PACKAGES[self.suite]}," if self.has_docker else "")
 
 
 # Includes the parts of Debian's cloud images that affect Fairlead: AppArmor, nftables, resolved and netplan.
@@ -70,6 +71,26 @@ DEBIAN_SERVERS = {
     )
     for version, suite in (("12", "bookworm"), ("13", "trixie"))
 }
+# A guest cannot resolve Debian's mirrors, so its only apt repository is a directory with Docker and its dependencies.
+WITHOUT_DOCKER = GuestSystem(
+    f"{DEBIAN_SERVERS['13'].packages},python3",
+    after=DEBIAN_SERVERS["13"].after
+    + r"""
+mkdir -p srv/packages/partial
+APT_CONFIG=$MMDEBSTRAP_APT_CONFIG apt-get -qy --download-only -o Dir::Cache::Archives="$PWD/srv/packages" \
+  install docker.io docker-cli
+rm -f etc/apt/sources.list.d/*
+echo 'deb [trusted=yes] file:/srv/packages ./' > etc/apt/sources.list
+cd srv/packages
+for download in *.deb; do
+  file=${download%%_*}.deb
+  mv "$download" "$file"
+  printf '%s\n' "$(dpkg-deb --field "$file")" "Filename: ./$file" "Size: $(stat -c %s "$file")" \
+    "SHA256: $(sha256sum "$file" | cut -d ' ' -f 1)" ''
+done > Packages
+""",
+    has_docker=False,
+)
 
 
 @dataclass(frozen=True)

@@ -13,11 +13,15 @@ from fairlead_controller.api.actions.join_command import (
     PERMANENT_FAILURE_EXIT_CODE,
     AgentImageSource,
     build_join_command,
+    build_join_script,
+    build_short_command,
     explain_missing_agent_image,
     find_agent_image_source,
 )
 from fairlead_testing.images.fake_fleet_images import FakeFleetImages, build_fleet_image
+from fairlead_testing.images.fleet_images import compute_digest
 from fairlead_wire.images.platforms import AMD64, ARM64
+from fairlead_wire.security.join_token import create_token
 
 IMAGE = "fairlead/agent:0.1.0"
 FLEET_IMAGE = build_fleet_image(IMAGE, program=1)
@@ -35,6 +39,12 @@ esac
 Paste = Callable[..., list[str]]
 
 
+def rebase_paths(root: Path, script: str) -> str:
+    for directory in ("/etc/docker", "/var/lib/fairlead/join", "/var/lib/fairlead &&"):
+        script = script.replace(directory, f"{root}{directory}")
+    return script
+
+
 def run_in_shell(
     root: Path, script: str, here: str = "", pulled: int = 0, machine: str = "x86_64", docker_root: str = "/srv/docker"
 ) -> subprocess.CompletedProcess[str]:
@@ -47,8 +57,7 @@ def run_in_shell(
     for name, content in (("docker", docker), ("uname", f"#!/bin/sh\necho {machine}\n")):
         (root / "bin" / name).write_text(content)
         (root / "bin" / name).chmod(0o755)
-    for directory in ("/etc/docker", "/var/lib/fairlead/join", "/var/lib/fairlead &&"):
-        script = script.replace(directory, f"{root}{directory}")
+    script = rebase_paths(root, script)
     env = {"PATH": f"{root / 'bin'}:/usr/bin:/bin"}
     return subprocess.run(["sh", "-e"], input=script, text=True, capture_output=True, check=False, timeout=20, env=env)
 
@@ -161,6 +170,40 @@ def test_existing_registry_certificates_are_kept(paste: Paste, tmp_path: Path) -
     assert {path.name: path.read_text() for path in directory.iterdir()} == {
         name: f"the agent's {name}" for name in ("ca.crt", "client.cert", "client.key")
     }
+
+
+def test_short_command_has_at_most_400_characters() -> None:
+    token, source = str(create_token(bytes(32), bytes(16))), build_source(f"{'h' * 63}:7072")
+    assert len(build_short_command(token, source, compute_digest(b""))) <= 400
+
+
+def run_short_command(root: Path, download: str) -> subprocess.CompletedProcess[str]:
+    """Run the short command and print its exit code. `download` replaces curl, and can read the file `script`."""
+    script = rebase_paths(root, build_join_script("host:7070", IMAGE, build_source()).decode()).encode()
+    (root / "script").write_bytes(script)
+    curl = f'curl() {{ {{ env; echo "$*"; }} >request; {download}; }}'
+    command = build_short_command("FLT1-secret", build_source(), compute_digest(script))
+    return run_in_shell(root, f"cd {root}; set +e; {curl}\n{command}\necho $?")
+
+
+def test_short_command_joins_and_only_the_token_file_has_the_token(tmp_path: Path) -> None:
+    assert run_short_command(tmp_path, "cat script").stdout == "0\n"
+    assert [call.split()[0] for call in list_changing_calls(tmp_path)] == ["pull", "tag", "rmi", "run"]
+    assert (tmp_path / "var/lib/fairlead/join").read_text() == "FLT1-secret\n"
+    request, script, log = ((tmp_path / name).read_text() for name in ("request", "script", "log"))
+    digest = compute_digest(script.encode())
+    assert request.split()[-1] == f"https://192.0.2.10:7072/v2/docker.io/fairlead/agent/blobs/{digest}"
+    assert "FLT1-secret" not in request + script + log
+
+
+@pytest.mark.parametrize(
+    "download",
+    ["echo 'cat >token'; cat script", "cat script; echo ' x'", "head -c -1 script", "echo 'cat >token'; false", "true"],
+    ids=["prepended", "appended", "truncated", "failed", "empty"],
+)
+def test_modified_script_never_runs_or_receives_the_token(tmp_path: Path, download: str) -> None:
+    assert run_short_command(tmp_path, download).stdout.split()[-1] == "1", "the user's shell keeps running"
+    assert sorted(path.name for path in tmp_path.iterdir()) == ["bin", "request", "script"]
 
 
 def test_unavailable_agent_image_is_explained_with_remedy() -> None:

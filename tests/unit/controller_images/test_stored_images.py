@@ -173,6 +173,21 @@ async def test_blobs_checked_by_upload_are_kept_for_an_hour(bench: StoreHarness)
     assert await bench.images.collect_garbage() == image.size + len(image.manifest)
 
 
+async def test_published_blob_is_kept_until_its_latest_expiry(bench: StoreHarness) -> None:
+    await upload_image(bench.images, SHOP, build_small_image(b"one"))
+    files, expiry = bench.list_files(), bench.now + 10 * BLOB_GRACE_SECONDS
+    await bench.images.publish_blob(SHOP, b"script", bench.now + 1)
+    digest = await bench.images.publish_blob(SHOP, b"script", expiry)
+    images, layout = await bench.reopen(), StorageLayout(bench.directory)
+    bench.now = expiry - 1
+    assert await images.collect_garbage() == 0
+    assert layout.get_blob_path(digest).read_bytes() == b"script"
+    assert layout.get_layer_link(parse_image_name(SHOP).repository, digest).read_text() == compute_digest(b"script")
+    bench.now = expiry + 1
+    assert await images.collect_garbage() == len(b"script")
+    assert bench.list_files() == files
+
+
 async def test_deleting_unknown_name_fails(bench: StoreHarness) -> None:
     with pytest.raises(Missing, match=r"docker\.io/library/shop:1"):
         await bench.images.delete(ImageDeletion("shop:1"))

@@ -1,0 +1,140 @@
+"""`fairlead uninstall` deletes only Fairlead's data, and only the data that its plan names."""
+
+from unittest.mock import Mock
+
+import pytest
+
+from fairlead.api.v1 import nodes_pb2
+from fairlead_cli.bringup.processes import StepError
+from fairlead_cli.install.access import FleetAccess
+from fairlead_cli.install.removal import plan_removal
+from fairlead_cli.kubeconfig_file import assemble_kubeconfig, merge_kubeconfigs, remove_plugin_entries
+from fairlead_testing.install_servers import CONTROLLER, DirectoryHost, build_server, write_programs
+from fairlead_wire.errors import Refused
+
+BEFORE, JOINED, AFTER = 100, 200, 300
+IDENTITY, ETCD = "/var/lib/fairlead/identity.json", "/var/lib/etcd/data"
+PVC = "pvc-00000000-0000-0000-0000-000000000000"
+VOLUME = f"/opt/local-path-provisioner/{PVC}"
+
+
+@pytest.fixture
+def host(tmp_path):
+    host = DirectoryHost(tmp_path)
+    host.put(IDENTITY, born_at=JOINED)
+    return host
+
+
+def uninstall(host, destroy_data):
+    """Run the plan, and return the paths whose deletion it announced."""
+    plan = plan_removal([build_server(host=host)], FleetAccess("fairlead uninstall"), destroy_data)
+    for step in plan.steps:
+        step.action(print)
+    return {change.partition("DELETE ")[2] for change in plan.changes[host.name]} - {""}
+
+
+@pytest.mark.parametrize("keeps_first", [False, True])
+def test_only_announced_data_of_this_node_is_destroyed(host, keeps_first):
+    own = dict.fromkeys((ETCD, f"{VOLUME}_web", f"/srv/my volumes/{PVC}_db"), AFTER)
+    others = {f"{VOLUME}_k3s": BEFORE} | dict.fromkeys(("/var/lib/etcd/member", "/srv/my volumes/photos"), AFTER)
+    for path, born_at in (own | others).items():
+        host.put(f"{path}/file", born_at=born_at)
+    host.locate(f"{VOLUME}_link").symlink_to(host.locate("/srv/my volumes/photos"))
+    host.read("record_volume_directories", "/srv/my volumes")
+
+    def list_remaining():
+        return {path for path in own | others if host.locate(f"{path}/file").exists()}
+
+    if keeps_first:
+        assert uninstall(host, destroy_data=False) == set()
+        assert list_remaining() == {*own, *others}
+        assert not host.locate(IDENTITY).exists()
+    assert uninstall(host, destroy_data=True) == set(own)
+    assert list_remaining() == set(others)
+    assert not host.locate("/var/lib/fairlead").exists()
+
+
+@pytest.mark.parametrize(
+    ("file", "content", "born_at"),
+    [("identity.json", "", 0), ("journal", "", AFTER), ("kept-data", f"{JOINED} {{}}\n", AFTER)],
+    ids=["no-birth-times", "never-joined", "recreated-after-uninstall"],
+)
+def test_data_without_proof_of_ownership_is_foreign(tmp_path, file, content, born_at):
+    host = DirectoryHost(tmp_path)
+    host.put(f"/var/lib/fairlead/{file}", content.format(host.locate(ETCD)), born_at)
+    host.put(f"{ETCD}/file", born_at=born_at)
+    assert host.read("list_data") == f"other {born_at} {ETCD}"
+
+
+def test_link_is_followed_only_to_a_directory_named_after_fairlead(host):
+    for name in ("shared", "fairlead"):
+        host.put(f"/mnt/{name}/file")
+        host.locate(f"/var/{name}").symlink_to(host.locate(f"/mnt/{name}"))
+    host.read("remove_paths", "/var/fairlead")
+    with pytest.raises(StepError, match="/var/shared"):
+        host.read("remove_paths", "/var/shared")
+    assert [path.parent.name for path in host.root.glob("mnt/*/file")] == ["shared"]
+
+
+@pytest.mark.parametrize(
+    "directory",
+    ["/srv/volume", pytest.param("/srv/my volume", marks=pytest.mark.xfail(reason="mountinfo escapes spaces"))],
+)
+def test_directory_that_contains_a_mount_is_not_deleted(host, directory):
+    host.put(f"{directory}/share/file")
+    mount_point = str(host.locate(f"{directory}/share")).replace(" ", r"\040")  # as the kernel does
+    host.put("/proc/self/mountinfo", f"2 1 8:1 /photos {mount_point} rw\n")
+    with pytest.raises(StepError, match="/share"):
+        host.read("remove_paths", directory)
+    assert host.locate(f"{directory}/share/file").exists()
+
+
+def test_agent_stays_while_components_exist(host):
+    write_programs(host.root / "bin", stubs={"docker": "echo 0123abcd"})
+    with pytest.raises(StepError, match="components"):
+        host.read("remove_agent", "destroy")
+    assert host.locate(IDENTITY).exists()
+
+
+@pytest.mark.parametrize(("mode", "is_kept"), [("keep", True), ("", True), ("destroy", False)])
+def test_controller_data_is_deleted_only_on_request(host, mode, is_kept):
+    files = [f"/var/lib/fairlead-controller/{name}" for name in ("fairlead.db", "seal.key")]
+    for file in files:
+        host.put(file)
+    host.read("remove_controller", mode)
+    assert [host.locate(file).exists() for file in files] == [is_kept] * 2
+
+
+@pytest.mark.parametrize(
+    ("first", "second", "node", "expected"),
+    [
+        ({}, {"docker_version": ""}, {}, "web-2 (docker)"),
+        ({}, {"has_components": 1}, {}, "web-2 (cluster)"),
+        ({"has_controller_data": 1, "has_database": 1}, {}, {}, "web-1 (controller)"),
+        (CONTROLLER | {"controller_state": "exited"}, {}, {}, "web-1 (controller)"),
+        (CONTROLLER, {"node_fleet": "theirs"}, {}, "web-2 (fleet)"),
+        (CONTROLLER, {}, {"state": nodes_pb2.NODE_STATE_REACHABLE}, "member"),
+        (CONTROLLER, {"node_id": "n2"}, {"state": nodes_pb2.NODE_STATE_UNREACHABLE}, "member"),
+        (CONTROLLER, {"node_id": "n2", "has_components": 1}, {"state": nodes_pb2.NODE_STATE_REACHABLE}, "web-2"),
+    ],
+)
+def test_unsafe_removal_is_refused(first, second, node, expected):
+    access = Mock(FleetAccess, run=lambda _: [nodes_pb2.Node(name="nodes/member", id="n2", **node)])
+    with pytest.raises(Refused) as raised:
+        plan_removal([build_server(**first), build_server(2, **second)], access, destroy_data=True)
+    assert [problem.where for problem in raised.value.problems] == [expected]
+
+
+def test_only_the_fleets_plugin_entries_leave_the_kubeconfig():
+    def add(config, cluster, user):
+        added = assemble_kubeconfig(cluster, "https://a.test", {}, user, {"web-1": "https://b.test"}, "")
+        return merge_kubeconfigs(config, added)
+
+    plugin = {"exec": {"args": ["--context=ours"]}}
+    others = add({"users": [{"name": "eks", "user": plugin}]}, "static", {"token": "x"})
+    others = add(others, "main-2", {"exec": {"args": ["--context=ours-2"]}})
+    config = add(others, "main", plugin)
+    assert remove_plugin_entries(config, ["ours"]) == others | {"current-context": ""}
+    assert remove_plugin_entries(config | {"current-context": "fairlead-main-2"}, ["ours"]) == others
+    for sparse in ({}, {"users": None}, {"users": [{"name": "fairlead-a", "user": {"exec": {"args": None}}}, {}]}):
+        assert remove_plugin_entries(sparse, ["ours"]) == sparse
