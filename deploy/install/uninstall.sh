@@ -7,7 +7,8 @@ kept_list=$agent_dir/kept-data
 # Fail if a deletion could reach other data.
 require_removable() {
   for path; do
-    mount=$(PARENT="$(readlink -m "$path")/" awk 'index($5, ENVIRON["PARENT"]) == 1 { print $5; exit }' /proc/self/mountinfo)
+    mount=$(PARENT="$(readlink -m "$path" | sed 's/\\/\\134/g; s/ /\\040/g; s/\t/\\011/g')/" \
+      awk 'index($5, ENVIRON["PARENT"]) == 1 { print $5; exit }' /proc/self/mountinfo)
     [ -z "$mount" ] || fail "cannot delete $path while $mount is mounted"
     if [ -L "$path" ] && [ -d "$path" ]; then
       case $(basename "$(readlink -f "$path")") in *fairlead*) ;; *) fail "$path links to a directory that may contain other data" ;; esac

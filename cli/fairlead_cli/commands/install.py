@@ -268,8 +268,8 @@ def controller(
 ) -> None:
     """Back up, restore or administer the controller over SSH.
 
-    Runs a `fairlead-controller` command with the installed controller's image and data. For a command's options, run
-    `fairlead-controller COMMAND --help`. Files are on this machine, unless they are in /var/lib/fairlead-controller.
+    Runs a `fairlead-controller` command with the installed controller's image and data. For options, see for example
+    `fairlead-controller restore --help`. Files are on this machine, unless they are in /var/lib/fairlead-controller.
 
     `restore` and `set-address` stop and start the controller. On a new server, `restore` installs the controller.
     """

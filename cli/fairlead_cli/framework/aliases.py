@@ -43,7 +43,7 @@ _NEW_CLUSTER_HINT = (
     "Run `fairlead lab up` to create a cluster on this machine, or `fairlead apply -f cluster.yaml` to create "
     "one on your servers."
 )
-_JOIN_HINT = "Run `fairlead token create` and paste the join command on the server."
+_JOIN_HINT = "Run `fairlead node add [USER@]HOST`. For a server without SSH, run `fairlead token create`."
 _EDIT_SPEC_HINT = (
     "Edit the cluster spec, review the change with `fairlead plan -f cluster.yaml`, then run `fairlead apply -f "
     "cluster.yaml`."

@@ -148,7 +148,7 @@ def connect_hosts(targets: Sequence[str], config: Path | None, password_file: Pa
 def _log_in(host: Host, stack: ExitStack) -> str:
     """Open the connection that later commands share, and return the reason if that fails.
 
-    The connection closes with its standard input, so it does not outlive this process even after SIGKILL.
+    The connection closes with its standard input, so it ends with this process, even after SIGKILL.
     """
     options = ("-oControlMaster=yes", "-oControlPersist=no", "-oConnectTimeout=20", "-oServerAliveInterval=15")
     script = f'echo; echo {_MARKER} "$SSH_CONNECTION"; cat >/dev/null'

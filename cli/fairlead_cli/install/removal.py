@@ -46,12 +46,13 @@ def plan_removal(servers: Sequence[Server], access: FleetAccess, destroy_data: b
     directories = _add_fleet_steps(plan, servers, access, destroy_data) if has_fleet else {}
     before = plan.titles
     for server in servers:
-        server.host.read("require_removable", "/var/lib/fairlead", *["/var/lib/fairlead-controller"] * destroy_data)
         lines = server.host.read("list_data", *directories.get(server.facts.node_id, ())).splitlines()
         data = [line.split(" ", 2) for line in lines]
-        _add_removal_step(
-            plan, server, "agent", [path for owner, _, path in data if owner == "own"], destroy_data, before
+        own = [path for owner, _, path in data if owner == "own"]
+        server.host.read(
+            "require_removable", "/var/lib/fairlead", *["/var/lib/fairlead-controller", *own] * destroy_data
         )
+        _add_removal_step(plan, server, "agent", own, destroy_data, before)
         plan.changes[server.host.name] += (
             f"keep {path}, which may not be Fairlead's" for owner, _, path in data if owner != "own"
         )

@@ -43,7 +43,8 @@ def render_spec(name: str, release: str, servers: Sequence[Server], public_names
         f"    count: {len(names)}" if len(names) == len(servers) else f"    nodes: {json.dumps(names)}",
         "    schedulable: true    # also run workloads on the control plane nodes",
     ]
-    if public_names:
+    # A certificate cannot contain every name that `ssh` accepts.
+    if public_names := [item for item in public_names if all(map(_NAME_PATTERN.fullmatch, item.split(".")))]:
         lines.append(f"    extraSANs: {json.dumps(list(dict.fromkeys(public_names)))}")
         lines.append(f"  endpoint: {json.dumps(join_address(public_names[0], API_SERVER_PORT))}")
     lines.append("  workers: {match: {}}   # all other servers, including those from `fairlead node add`")

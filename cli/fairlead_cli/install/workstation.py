@@ -112,6 +112,7 @@ def write_kubeconfigs(servers: Sequence[Server], access: FleetAccess, report: Re
             )
             for server in servers
         }
+        addresses[name] = next(iter(addresses.values()))
 
     def redirect(config: Kubeconfig) -> Kubeconfig:
         for entry in config["clusters"]:

@@ -97,7 +97,7 @@ class EnrollmentService(EnrollmentServiceServicer):
         if isinstance(result, WaitingServer):
             raise Unreachable(
                 f"This server is waiting for approval to join (key fingerprint {result.key_digest}).",
-                f"Run `fairlead node accept {result.name}` to approve it.",
+                f"Run `fairlead node approve {result.name}` to approve it.",
             )
         issuer, node, chain = result
         return pb.EnrollResponse(

@@ -72,7 +72,7 @@ async def open_listeners(
         fleet,
         health,
         _bind_port(
-            enrollment, listen, enroll_port, build_enrollment_server_credentials(get_credentials), "--enrol-port"
+            enrollment, listen, enroll_port, build_enrollment_server_credentials(get_credentials), "--enroll-port"
         ),
         _bind_port(fleet, listen, fleet_port, build_fleet_server_credentials(get_credentials), "--fleet-port"),
     )

@@ -122,7 +122,7 @@ async def issue_user_context(
 
 def _build_fleet_record(endpoints: FleetEndpoints, clock: Clock) -> FleetRecord:
     if endpoints.enroll_port == endpoints.fleet_port:
-        raise Invalid("--enrol-port and --fleet-port must be different.", "Change one of the ports.")
+        raise Invalid("--enroll-port and --fleet-port must be different.", "Change one of the ports.")
     enrollment_endpoint, fleet_endpoint = (
         format_endpoint(endpoints.address, endpoints.enroll_port),
         format_endpoint(endpoints.address, endpoints.fleet_port),

@@ -51,7 +51,13 @@ class Workstation:
         account = {"user": USER, "group": USER, "extra_groups": []}
         streams = {"stdin": subprocess.DEVNULL, "stdout": subprocess.PIPE, "stderr": subprocess.PIPE}
         return subprocess.Popen(
-            ["sh", "-c", f"exec {line}"], cwd=self.home, env=env, text=True, **account, **streams, **options
+            ["sh", "-c", f"exec env --default-signal {line}"],
+            cwd=self.home,
+            env=env,
+            text=True,
+            **account,
+            **streams,
+            **options,
         )
 
     def run(self, line, code=0):

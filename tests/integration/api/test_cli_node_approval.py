@@ -52,7 +52,7 @@ def test_server_cannot_enroll_until_it_is_accepted(beside: ThreadedServer, fairl
     server = JoiningServer(beside, token, "web-1", cpus=16)
     error = server.try_enroll()
     assert isinstance(error, Unreachable), "agents of every version retry on this error"
-    assert "`fairlead node accept web-1`" in error.next_step
+    assert "`fairlead node approve web-1`" in error.next_step
     assert list_names(fairlead, "ls") == [], "a waiting server is not a node yet"
     [waiting] = json.loads(fairlead("node", "waiting", "-o", "json").out)
     assert (waiting["address"], waiting["cluster"], waiting["labels"]) == ("192.0.2.7", "lab", {"size": "big"})
@@ -78,7 +78,7 @@ def test_rejected_server_stays_rejected_and_frees_its_token_slot(
     rejected = fairlead("node", "refuse", "odd")
     assert (rejected.code, "odd" in rejected.out) == (0, True)
     assert isinstance(stranger.try_enroll(), Refused)
-    assert "`fairlead node accept web-2`" in str(others[1].try_enroll())
+    assert "`fairlead node approve web-2`" in str(others[1].try_enroll())
     assert list_names(fairlead, "waiting") == ["web-1", "web-2"]
     fairlead("node", "approve", "odd").expect_error("'odd'", "`fairlead node pending`")
 

@@ -79,7 +79,7 @@ async def test_an_interrupted_init_can_be_run_again(tmp_path: Path) -> None:
         (["--address", "10.0.0.1:7070"], "without a port"),
         (["--address", "a b"], "not a valid hostname"),
         (["--address", "192.0.2.300"], "not a valid hostname"),
-        (["--fleet-port", "7070"], "--enrol-port and --fleet-port"),
+        (["--fleet-port", "7070"], "--enroll-port and --fleet-port"),
         (["--fleet-port", "70000"], "from 1 to 65535"),
         (["--name", "a\nb"], "user name"),
         (["--key-file", "k", "--systemd-credential"], "--key-file, --passphrase-file"),

@@ -78,7 +78,7 @@ def test_link_is_followed_only_to_a_directory_named_after_fairlead(host):
 
 @pytest.mark.parametrize(
     "directory",
-    ["/srv/volume", pytest.param("/srv/my volume", marks=pytest.mark.xfail(reason="mountinfo escapes spaces"))],
+    ["/srv/volume", "/srv/my volume"],
 )
 def test_directory_that_contains_a_mount_is_not_deleted(host, directory):
     host.put(f"{directory}/share/file")

@@ -39,14 +39,12 @@ def test_ingress_requires_free_ports_on_every_server(ports, expected):
     [
         (["203.0.113.1", "203.0.113.2", "c.example"], "203.0.113.1:6443"),
         (["nat.example"] * 3, "nat.example:6443"),
-        pytest.param(
-            ["2001:db8::1"] * 3, "[2001:db8::1]:6443", marks=pytest.mark.xfail(reason="the spec rejects IPv6")
-        ),
+        (["2001:db8::1", "web_2", "c.example."], ""),
     ],
 )
 def test_public_names_behind_nat_are_in_the_certificate(names, endpoint):
     spec = generate([build_server(number) for number in (1, 2, 3)], names)
-    assert (spec.endpoint, sorted(spec.control_plane.extra_sans)) == (endpoint, sorted(set(names)))
+    assert (spec.endpoint, sorted(spec.control_plane.extra_sans)) == (endpoint, sorted(set(names)) if endpoint else [])
 
 
 @pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16", "utf-16-be", "cp1252"])

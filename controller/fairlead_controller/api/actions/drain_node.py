@@ -218,7 +218,7 @@ def _build_drain_timeout_error(name: str, seconds: int, remaining: Sequence[PodL
     remedy = (
         "Add replicas on other nodes or relax the PodDisruptionBudget"
         if is_blocked
-        else "Inspect the pods with `kubectl describe pod` or increase `--deadline`"
+        else "Inspect the pods with `kubectl describe pod` or increase `--drain-timeout`"
     )
     return Refused(
         f"Draining {name} timed out after {seconds} s: {describe_remaining_pods(remaining)}.",

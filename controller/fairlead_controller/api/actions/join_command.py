@@ -1,6 +1,6 @@
 """Builds the shell command that installs the agent on a server and joins it to the fleet. No I/O.
 
-The command needs only a shell and Docker. The server does not need curl, Python or the fleet's CA certificate.
+The long command needs only a shell and Docker. The short one also needs curl.
 """
 
 from __future__ import annotations

@@ -79,7 +79,7 @@ def _require_waiting_server(repositories: Repositories, name: str) -> tuple[Wait
     if entry is None:
         raise Missing(
             "No server with this key fingerprint is waiting for approval.",
-            "Run `fairlead node waiting` to list waiting servers.",
+            "Run `fairlead node pending` to list waiting servers.",
         )
     return entry
 

@@ -92,8 +92,8 @@ def list_waiting_server_concerns(servers: Sequence[WaitingServer]) -> Iterator[C
     if undecided := [server for server in servers if not server.accepted_at]:
         reason = f"Approval to join the fleet is pending for {join_names([server.name for server in undecided])}."
         remedy = (
-            "Run `fairlead node waiting` to list the pending servers, then `fairlead node accept` or `fairlead "
-            "node refuse`."
+            "Run `fairlead node pending` to list the pending servers, then `fairlead node approve` or `fairlead "
+            "node reject`."
         )
         yield Concern((), WAITING, reason, cure=remedy, since=undecided[0].since, warning=True)
 
