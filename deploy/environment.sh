@@ -73,7 +73,7 @@ install_python() {
         fi
         echo "Installing $package"
         apt-get update -qq || true # one unreachable repository does not prevent the installation
-        package=$(find_package) && DEBIAN_FRONTEND=noninteractive apt-get install -y -qq "$package" >/dev/null &&
+        package=$(find_package) && DEBIAN_FRONTEND=noninteractive apt-get install -y -qq -o DPkg::Lock::Timeout=600 "$package" >/dev/null &&
             python=$(find_python) && return
     fi
     echo "Install a suitable Python with your package manager, or run: conda create -n fairlead -c conda-forge python=3.14"

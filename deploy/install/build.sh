@@ -12,6 +12,7 @@ receive_source() {
 
 build_bundle() {
   export FAIRLEAD_CACHE="$build_dir/cache" XDG_CACHE_HOME="$build_dir/cache" GOPATH="$build_dir/go" LC_ALL=C.UTF-8
+  export NEEDRESTART_SUSPEND=1 # Ubuntu would restart the user's services
   keep_controller_image
   cd "$build_dir/source"
   sh deploy/environment.sh .venv

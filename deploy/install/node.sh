@@ -16,7 +16,8 @@ install_and_configure_docker() {
 }
 END
   # A daemon that a package starts must not inherit the lock.
-  install_docker 9<&-
+  # The installation can conflict with packages that a user has installed after an earlier failure.
+  install_docker 9<&- || docker version >/dev/null 2>&1
   rm "$work_dir/docker-unfinished"
 }
 

@@ -33,7 +33,7 @@ add_apt_repository() (
 
 install_docker_with_dnf() (
   . /etc/os-release
-  case $ID in fedora | rhel) ;; *) ID=centos ;; esac
+  case $ID in fedora | rhel) ;; amzn) dnf -y install docker && systemctl enable --now docker.service; exit ;; *) ID=centos ;; esac
   file=/etc/yum.repos.d/docker-ce.repo
   [ -s "$file" ] || curl -fsSL --max-time 60 "https://download.docker.com/linux/$ID/docker-ce.repo" -o "$file" || exit
   dnf -y install docker-ce docker-ce-cli containerd.io && systemctl enable --now docker.service

@@ -16,6 +16,13 @@ require_removable() {
   done
 }
 
+# The agent's directory is always deleted, so links must not lead into it from the data paths in the arguments.
+require_outside_agent_directory() {
+  for path in "$controller_dir" "$@"; do
+    case $(readlink -m "$path")/ in "$(readlink -m "$agent_dir")"/*) fail "$path is stored inside $agent_dir" ;; esac
+  done
+}
+
 # Delete files and directories. A mount point, or the target of a link, is emptied.
 remove_paths() {
   require_removable "$@"

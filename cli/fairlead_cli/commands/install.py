@@ -151,6 +151,7 @@ def install(
         JoinOptions({}, _read_policy(node_policy)),
     )
     with _open_servers(hosts or (), ssh_config, password_file) as listed:
+        _require_selected_fleet(context, listed)
         servers = put_controller_first(listed)
         images = choose_images(servers[0], bundle, kubernetes)
         plan = (
@@ -209,6 +210,9 @@ def uninstall(
     context: typer.Context,
     hosts: HostsArgument = None,
     *,
+    local: Annotated[
+        bool, typer.Option("--local", help="Confirm that --destroy-data --yes applies to this server.")
+    ] = False,
     destroy_data: Annotated[
         bool,
         typer.Option(
@@ -230,7 +234,14 @@ def uninstall(
     from fairlead_cli.install.installation import put_controller_first
     from fairlead_cli.install.removal import plan_removal
 
+    if local and hosts:
+        raise Invalid("--local cannot be used with hosts.", "Omit one of them.")
+    if destroy_data and yes and not (hosts or local):  # an unset shell variable must not select this server
+        raise Invalid(
+            "No servers are listed. Nothing was changed.", "List the servers, or add --local for this server."
+        )
     with _open_servers(hosts or (), ssh_config, password_file) as servers:
+        _require_selected_fleet(context, servers)
         plan = plan_removal(put_controller_first(servers), FleetAccess(format_command(context)), destroy_data)
         _run_plan(context, plan, dry_run, yes, output)
 
@@ -279,6 +290,7 @@ def controller(
 
     command, access = parse_command(words), FleetAccess(format_command(context), skip_checks or ())
     with _open_servers([host] if host else [], ssh_config, password_file) as [server]:
+        _require_selected_fleet(context, [server])
         _run_plan(
             context, plan_command(command, choose_images(server, bundle, kubernetes), access), dry_run, yes, output
         )
@@ -294,6 +306,14 @@ def _open_servers(targets: Sequence[str], config: Path | None, password_file: Pa
     print_err(f"Checking {', '.join(targets) or 'this server'}…")
     with connect_hosts(targets, config, password_file) as hosts:
         yield inspect_servers(hosts)
+
+
+def _require_selected_fleet(context: typer.Context, servers: Sequence[Server]) -> None:
+    """Raise `Refused` if --context names another fleet. The servers, not the context, are the command's target."""
+    from fairlead_cli.install import checks
+
+    if name := get_global_options(context).context:
+        checks.require_no_failures(checks.check_fleet(servers, contexts.find(name).fleet_id))
 
 
 def _read_policy(path: Path | None) -> str:

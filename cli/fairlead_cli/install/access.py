@@ -6,6 +6,7 @@ The workstation tries the fleet's address, then the address that `ssh` uses (NAT
 from __future__ import annotations
 
 import json
+import socket
 import zlib
 from collections.abc import Callable, Collection, Coroutine, Sequence
 from contextlib import suppress
@@ -56,13 +57,16 @@ class FleetAccess:
         """The cluster as the target of API calls."""
         return ClusterTarget(self.get_context, self.cluster, self.retry_command, self.skipped_checks)
 
-    @property
-    def route(self) -> Route:
-        """How the context reaches the controller."""
-        endpoint = self.get_context().endpoint
-        if endpoint == self.fleet_endpoint:
+    def find_route(self, server: Server) -> Route:
+        """Return how the context reaches the controller on a server."""
+        host, addresses = host_and_port(self.get_context().endpoint)[0], server.facts.addresses
+        if not server.host.target:
             return Route.DIRECT
-        return Route.TUNNEL if endpoint.startswith(f"{TUNNEL_HOST}:") else Route.PUBLIC
+        if host == TUNNEL_HOST:
+            return Route.TUNNEL
+        with suppress(OSError):
+            return Route.DIRECT if not addresses or socket.gethostbyname(host) in addresses else Route.PUBLIC
+        return Route.PUBLIC
 
     @property
     def tunnel_ports(self) -> tuple[int, int]:
@@ -84,27 +88,27 @@ class FleetAccess:
         return self.run(lambda client: client.call(select_method(client), request, STALL_TIMEOUT_SECONDS))
 
     def connect(self, server: Server, fleet: str) -> None:
-        """Use a saved context of an admin, or else issue one in memory. `fleet` is the fleet's ID and endpoint."""
-        fleet_id, self.fleet_endpoint = fleet.split()
+        """Use a saved context of an admin, or else issue one in memory. `fleet` is as in `ServerFacts`."""
+        fleet_id, generation, self.fleet_endpoint = fleet.split()
         host, port = server.host, host_and_port(self.fleet_endpoint)[1]
         if port not in server.facts.ports:
             wait_for_controller(host, port)
         for saved in list_fleet_contexts(fleet_id):
             self.context = saved
-            if self.route is Route.TUNNEL:
+            if self.find_route(server) is Route.TUNNEL:
                 host.forward_port(self.tunnel_ports[0], port)  # fails if the user's own tunnel has the port
-            if self._is_admin():
+            if self._is_usable(generation):
                 return
         content = json.loads(host.read("issue_context"))
         credentials = (content[key] for key in ("authority", "certificate", "key"))
         self.context = contexts.Context(_choose_name(server), "", fleet_id, *credentials)
         tunnel = f"{TUNNEL_HOST}:{self.tunnel_ports[0]}"
-        remote = (join_address(host.find_public_name(), port), tunnel) if host.target else ()
+        remote = (join_address(host.find_public_name(), port), tunnel) if host.target else (f"localhost:{port}",)
         for endpoint in dict.fromkeys((self.fleet_endpoint, *remote)):
             if endpoint == tunnel:
                 host.forward_port(self.tunnel_ports[0], port)
             self.context = replace(self.context, endpoint=endpoint)
-            if self._is_admin():
+            if self._is_usable(generation):
                 return
         raise StepError(
             f"cannot connect to the controller at {self.fleet_endpoint}, directly or through SSH",
@@ -126,15 +130,18 @@ class FleetAccess:
             self.context = contexts.load(contexts.save(self.get_context()))
         return self.get_context().name
 
-    def _is_admin(self) -> bool:
-        """Return whether the context reaches the controller, and may make a call that requires a fleet admin."""
+    def _is_usable(self, generation: str) -> bool:
+        """Return whether the context is a fleet admin's, and reaches this controller and not a restored copy."""
+
+        async def probe(client: Client) -> bool:
+            await client.call(client.people.ListPeople, people_pb2.ListPeopleRequest(), PROBE_SECONDS)
+            response = await client.call(client.fleet.GetFleet, fleet_pb2.GetFleetRequest())
+            return str(response.fleet.generation) == generation
+
         try:
-            self.run(
-                lambda client: client.call(client.people.ListPeople, people_pb2.ListPeopleRequest(), PROBE_SECONDS)
-            )
+            return self.run(probe)
         except (Unreachable, Unidentified, Denied, Invalid):
             return False
-        return True
 
 
 def wait_for_controller(host: Host, port: int) -> None:

@@ -27,6 +27,7 @@ class ServerFacts(BaseModel, frozen=True):
     free_kib: int = 0
     address: str = ""
     ports: Annotated[frozenset[int], BeforeValidator(lambda text: text.split())] = frozenset()
+    addresses: Annotated[frozenset[str], BeforeValidator(lambda text: text.split())] = frozenset()
     programs: Annotated[frozenset[str], BeforeValidator(lambda text: text.split())] = frozenset()
     docker_root: str = ""
     docker_free_kib: int = 0
@@ -47,7 +48,7 @@ class ServerFacts(BaseModel, frozen=True):
     controller_state: str = ""
     controller_image: str = ""
     controller_fleet: str = ""
-    """The fleet's ID and endpoint, separated by a space."""
+    """The fleet's ID, generation and endpoint, separated by spaces."""
 
     @property
     def platform(self) -> str:

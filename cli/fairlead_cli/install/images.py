@@ -12,6 +12,7 @@ from importlib.metadata import version
 from pathlib import Path
 from typing import IO
 
+from fairlead.client.proxy import host_and_port
 from fairlead_cli import shipped_files
 from fairlead_cli.bringup.steps import ReportStatus
 from fairlead_cli.builder.python_files import list_package_files
@@ -90,7 +91,8 @@ class ImageSupply:
         if bundle := self.bundle:
             access.run(lambda client: import_images(client, bundle, bundle.document.images, create_reporter(report)))
         else:
-            context = replace(access.get_context(), endpoint=access.fleet_endpoint)
+            endpoint = f"127.0.0.1:{host_and_port(access.fleet_endpoint)[1]}"
+            context = replace(access.get_context(), endpoint=endpoint, endpoints=())
             self.server.host.change(report, "run_job", "import_bundle", json.dumps(asdict(context)))
         return "imported"
 

@@ -215,7 +215,11 @@ class Installation:
         )
         if cluster is None:
             if not path.exists():
-                members = self.servers[: count_control_planes(self.servers)] if access.route is Route.PUBLIC else ()
+                members = (
+                    self.servers[: count_control_planes(self.servers)]
+                    if access.find_route(self.first) is Route.PUBLIC
+                    else ()
+                )
                 text = render_spec(
                     access.cluster,
                     self.images.release,

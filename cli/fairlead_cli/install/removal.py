@@ -48,6 +48,7 @@ def plan_removal(servers: Sequence[Server], access: FleetAccess, destroy_data: b
     for server in servers:
         lines = server.host.read("list_data", *directories.get(server.facts.node_id, ())).splitlines()
         data = [line.split(" ", 2) for line in lines]
+        server.host.read("require_outside_agent_directory", *(path for *_, path in data))
         own = [path for owner, _, path in data if owner == "own"]
         server.host.read(
             "require_removable", "/var/lib/fairlead", *["/var/lib/fairlead-controller", *own] * destroy_data

@@ -50,7 +50,11 @@ def plan_upgrade(images: ImageSupply, access: FleetAccess) -> Plan:
     change = "upgrade the agents in waves, without restarting components or pods"
     last = plan.add("Agents", partial(_upgrade_agents, plan, access), last, on="All nodes", change=change)
     if not images.bundle:
-        plan.add("Build cache", images.remove_build, last)
+        plan.add(
+            "Build cache",
+            lambda report: "kept for the skipped nodes" if plan.exit_code else images.remove_build(report),
+            last,
+        )
     plan.notes.append(
         "Clusters are unchanged. Run `fairlead plan` with each spec to preview the new images and defaults."
     )

@@ -26,6 +26,7 @@ from fairlead_cli.install.access import API_SERVER_PORT, TUNNEL_HOST, FleetAcces
 from fairlead_cli.install.facts import Server
 from fairlead_cli.install.images import ImageSupply, create_reporter
 from fairlead_cli.install.plans import Plan
+from fairlead_cli.install.spec import count_control_planes
 from fairlead_cli.kubeconfig_file import (
     Kubeconfig,
     build_node_context_name,
@@ -102,22 +103,27 @@ def get_emergency_path(access: FleetAccess) -> Path:
 def write_kubeconfigs(servers: Sequence[Server], access: FleetAccess, report: ReportStatus) -> str:
     """Select the fleet and the cluster in both tools, and save the emergency kubeconfig."""
     name, path = f"fairlead-{access.cluster}", get_default_path()
-    addresses = {}
-    if access.route is Route.TUNNEL:
+    route, addresses = access.find_route(servers[0]), {}
+    if route is Route.TUNNEL:
         addresses = {name: join_address(TUNNEL_HOST, access.tunnel_ports[1])}
-    elif access.route is Route.PUBLIC:
+    elif route is Route.PUBLIC:
         addresses = {
             build_node_context_name(name, server.facts.hostname): join_address(
                 server.host.find_public_name(), API_SERVER_PORT
             )
-            for server in servers
+            for server in servers[: count_control_planes(servers)]
         }
         addresses[name] = next(iter(addresses.values()))
 
     def redirect(config: Kubeconfig) -> Kubeconfig:
-        for entry in config["clusters"]:
-            if address := addresses.get(entry["name"]):
-                entry["cluster"] |= {"server": f"https://{address}", "tls-server-name": "kubernetes"}
+        """Replace the private addresses. Each control plane node has a context, because the first one can fail."""
+        if addresses:
+            cluster = config["clusters"][0]["cluster"] | {"tls-server-name": "kubernetes"}
+            config["clusters"] = [
+                {"name": key, "cluster": cluster | {"server": f"https://{address}"}}
+                for key, address in addresses.items()
+            ]
+            config["contexts"] = [{"name": key, "context": {"cluster": key, "user": name}} for key in addresses]
         return config
 
     contexts.use(access.get_context().name)
@@ -132,7 +138,11 @@ def write_kubeconfigs(servers: Sequence[Server], access: FleetAccess, report: Re
 def verify_access(plan: Plan, server: Server, access: FleetAccess, report: ReportStatus) -> str:
     """Run `kubectl get nodes` as the user will, and record how to use the cluster."""
     kubectl, host, emergency = find_kubectl(), server.host, get_emergency_path(access)
-    plan.result |= {"cluster": access.cluster, "context": access.get_context().name, "route": access.route.value}
+    plan.result |= {
+        "cluster": access.cluster,
+        "context": access.get_context().name,
+        "route": access.find_route(server).value,
+    }
     plan.result |= {
         "kubeconfig": str(get_default_path()),
         "emergency_kubeconfig": str(emergency),
@@ -141,7 +151,7 @@ def verify_access(plan: Plan, server: Server, access: FleetAccess, report: Repor
     plan.notes.append(
         f"Emergency kubeconfig: {emergency}\n  It works without the controller, and expires after a year."
     )
-    if access.route is Route.TUNNEL:
+    if access.find_route(server) is Route.TUNNEL:
         ports = zip(access.tunnel_ports, (host_and_port(access.fleet_endpoint)[1], API_SERVER_PORT), strict=True)
         plan.result["tunnel"] = tunnel = host.format_tunnel_command(dict(ports))
         plan.notes.append(

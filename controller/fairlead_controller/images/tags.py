@@ -126,17 +126,17 @@ class TagStore:
         for directory in list(_find_repository_dirs(self._layout.repositories_dir)):
             repository = directory.relative_to(self._layout.repositories_dir).as_posix()
             links = self._layout.get_layers_dir(repository).glob(f"*/{LINK}")
-            kept = {read_link(link) for link in links if link.stat().st_mtime > now}
-            self._prune_repository(repository, by_repository.get(repository, {}), kept)
-            published |= kept
+            unexpired = {read_link(link) for link in links if link.stat().st_mtime > now}
+            self._prune_repository(repository, by_repository.get(repository, {}), unexpired)
+            published |= unexpired
         return published
 
-    def _prune_repository(self, repository: str, tags: Mapping[ImageName, StoredTag], kept: Set[str]) -> None:
+    def _prune_repository(self, repository: str, tags: Mapping[ImageName, StoredTag], unexpired: Set[str]) -> None:
         """Delete an image repository's unused tag, manifest and layer link files, and the repository if it is empty."""
         layout = self._layout
         self._delete_entries_except(
             layout.get_layers_dir(repository),
-            {_strip_algorithm(digest) for tag in tags.values() for digest in (*tag.blob_digests, *kept)},
+            {_strip_algorithm(digest) for tag in tags.values() for digest in (*tag.blob_digests, *unexpired)},
         )
         self._delete_entries_except(
             layout.get_revisions_dir(repository),

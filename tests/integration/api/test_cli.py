@@ -90,7 +90,7 @@ def test_version_prints_client_and_controller_versions(
 
 def test_token_is_created_listed_and_revoked(fairlead: Run) -> None:
     created = json.loads(fairlead("token", "create", "--label", "disk=ssd", "--ttl", "10m", "-o", "json").out)
-    assert created.keys() == {"id", "token", "command", "image", "expires"}
+    assert created.keys() == {"id", "token", "command", "short_command", "image", "expires"}
     assert created["token"] in created["command"]
     listed = fairlead("token", "ls").out
     assert re.search(rf"^{created['id']} +- +disk=ssd +.* ago +in (9|10) min +1 of 1 +- +anna$", listed, re.MULTILINE)
