@@ -179,9 +179,9 @@ def test_a_second_controller_on_the_same_data_is_refused(
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("which", ["enrol", "fleet"])
+@pytest.mark.parametrize("which", ["enroll", "fleet"])
 def test_port_conflict_error_names_the_port_option(fleet: Fleet, environment: dict[str, str], which: str) -> None:
-    port = fleet.enroll_port if which == "enrol" else fleet.fleet_port
+    port = fleet.enroll_port if which == "enroll" else fleet.fleet_port
     with socket.create_server(("127.0.0.1", port)):
         stderr = run_failing_serve(fleet, environment)
     assert f"listen on 127.0.0.1:{port}" in stderr
