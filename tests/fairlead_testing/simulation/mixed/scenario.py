@@ -42,6 +42,7 @@ class MixedScenario(RotationScenario):
         self.snapshots: list[str] = []
         self.backups: list[TableStore] = []
         self._change_count = 0
+        self._failed_name = ""
 
     def _create_fleet(self, schedule: Schedule, directory: Path) -> MixedFleet:
         return MixedFleet(schedule, TableStore(), directory=directory)
@@ -145,6 +146,7 @@ class MixedScenario(RotationScenario):
     async def lose_node(self) -> None:
         """Replace a lost member. An operation that awaits approval must not delay that."""
         [name] = await self._power_off_members(1)
+        self._failed_name = name
         if self.is_restoring:
             await self.restore_newest()
         else:
@@ -211,7 +213,8 @@ class MixedScenario(RotationScenario):
         assert boots == [server.host.read_boot_id() for server in self.fleet.servers], "a reboot was repeated"
 
     def _list_expected_ids(self) -> set[str]:
-        return {node.server.identity.node_id for node in self.fleet.nodes if not self.fleet.is_lost(node)}
+        nodes = (node for node in self.fleet.nodes if node.name != self._failed_name)
+        return {node.server.identity.node_id for node in nodes if not self.fleet.is_lost(node)}
 
     def _have_agents_reported(self) -> bool:
         sessions = self.fleet.controller.subsystems.deps.sessions

@@ -199,7 +199,11 @@ def _reconfigure(state: ClusterState, phased: PhasedOperation, node: NodeState) 
     components = [ETCD] if is_member else []
     if phased.version_change:
         components += (name for name in API_COMPONENTS if node.current.find_task(name) and node.desired.find_task(name))
-    elif is_member and _find_encryption_config(node.current) != _find_encryption_config(node.desired):
+    elif (
+        # A node that is joining the control plane has an API server before it is a member.
+        (is_member or (node.current.find_task(APISERVER) and node.desired.find_task(APISERVER)))
+        and _find_encryption_config(node.current) != _find_encryption_config(node.desired)
+    ):
         components.append(APISERVER)
     assignment = stale_nodes.drop_removals(assign_tasks(_keep_etcd_image(state, node), components))
     objects = tuple(stamp_object(spec, phased.operation_id) for spec in assignment.objects)
