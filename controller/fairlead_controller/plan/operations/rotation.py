@@ -119,7 +119,9 @@ def list_key_waits(state: ClusterState, rolling: RollingOperation) -> Iterator[s
             yield "" if status.is_settled else f"waiting for {node.node.name} to {activity} ({status.summary})"
     for removal in diff.leaving:
         if removal.tasks:
-            yield f"waiting for {removal.node.name} to leave the cluster"
+            name = removal.node.name
+            fix = f" (if the server is permanently lost, run `fairlead node forget {name}`)"
+            yield f"waiting for {name} to leave the cluster{'' if removal.node.id in state.fleet.reachable else fix}"
 
 
 def find_action_failure(state: ClusterState, rolling: RollingOperation) -> str:

@@ -10,9 +10,10 @@ from pathlib import Path
 import grpc
 from grpc.aio import AioRpcError
 
-from fairlead.api.v1 import clusters_pb2, fleet_pb2, reboots_pb2
+from fairlead.api.v1 import clusters_pb2, fleet_pb2, nodes_pb2, reboots_pb2
 from fairlead.api.v1.clusters_pb2_grpc import ClusterServiceStub
 from fairlead.api.v1.fleet_pb2_grpc import FleetServiceStub
+from fairlead.api.v1.nodes_pb2_grpc import NodeServiceStub
 from fairlead.api.v1.reboots_pb2_grpc import RebootServiceStub
 from fairlead_controller.model.operation import Operation, OperationState
 from fairlead_controller.model.phased_operation import AWAITING_CONFIRMATION
@@ -27,6 +28,7 @@ from fairlead_testing.simulation.schedule import Schedule
 from fairlead_testing.simulation.server import SimulatedServer
 from fairlead_testing.simulation.upgrade.scenario import NEW, OLD, WITH_APPROVAL, change_spec
 from fairlead_testing.simulation.user import CLUSTER, Intent
+from fairlead_wire.reasons import Reason
 
 MAX_USER_STEPS = 12
 APPROVAL_PHASES = ("await-finalize", "await-drop")
@@ -199,6 +201,11 @@ class MixedScenario(RotationScenario):
             raise SimulationFailure("a current backup cannot be confirmed")
         sessions = self.fleet.controller.subsystems.deps.sessions
         await self.wait_until(lambda: self._list_expected_ids() <= sessions.get_reachable_ids(), "the adoption")
+        # A restored controller leaves it to the user to give up a node that is being removed.
+        for node in self.fleet.database.now(lambda repositories: repositories.nodes.all()):
+            if node.name == self._failed_name and node.leaves:
+                request = nodes_pb2.ForgetNodeRequest(name=f"nodes/{node.name}")
+                await self._call(NodeServiceStub, "ForgetNode", request, Reason.NODE_CONNECTED)
         records = self.fleet.database.now(lambda repositories: repositories.snapshots.all(CLUSTER))
         self.snapshots = [name for name in self.snapshots if name in {record.name for record in records}]
 
