@@ -176,8 +176,8 @@ class Restorer:
         """Choose the members and the first phase of a restore, or of a recovery if `record` is None."""
         cluster = state.cluster
         records = await self._deps.store.read(lambda repositories: repositories.snapshots.all(cluster.name))
-        revision = max((stored.snapshot.revision for stored in records), default=0)
         operation_id, now = self._deps.clock.random_bytes(6).hex(), self._deps.clock.now()
+        revision = restore_requests.estimate_revision(records, now)
         if record is None:
             phased = restore_requests.plan_recovery(state, revision, operation_id, now)
             return PlannedRestore(state, phased, lifecycle.start_restore(cluster, phased))

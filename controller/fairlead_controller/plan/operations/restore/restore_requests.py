@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from dataclasses import replace
 
 from fairlead_controller.model.backups.snapshot import SnapshotRecord
@@ -24,12 +25,24 @@ REVISIONS_PER_SECOND = 10_000
 CANCELED_ERROR = "canceled with `fairlead snapshot undo`"
 
 
+def estimate_revision(records: Iterable[SnapshotRecord], now: float) -> int:
+    """Return the highest revision that etcd can have reached since the snapshots.
+
+    It grows with time, because a confirmed restore may have started from the same records and left no trace of that.
+    """
+    snapshots = (record.snapshot for record in records)
+    return max(
+        (item.revision + int(max(0, now - item.created_ms / 1000) * REVISIONS_PER_SECOND) for item in snapshots),
+        default=0,
+    )
+
+
 def plan_restore(
     state: ClusterState, record: SnapshotRecord, known_revision: int, operation_id: str, now: float
 ) -> PhasedOperation:
     """Return a restore of a snapshot in its first phase. Raises `Refused` if the restore is not possible.
 
-    `known_revision` is the highest etcd revision in the cluster's snapshot records.
+    `known_revision` comes from `estimate_revision`.
     """
     _check_cluster(state, "restore")
     _check_snapshot(state, record)
