@@ -33,7 +33,8 @@ def kept(lab: RunningLab) -> Iterator[str]:
 def test_a_snapshot_is_listed_and_exported_whole(lab: RunningLab, tmp_path: Path) -> None:
     created = run_snapshot_command(lab, "create", lab.lab.name)
     listed = run_snapshot_command(lab, "ls", lab.lab.name)
-    assert created in listed["snapshots"]
+    changing = {"copies": None, "verification": None}  # both continue in the background
+    assert created | changing in [snapshot | changing for snapshot in listed["snapshots"]]
     assert listed["unreachable_nodes"] == []
     name, out = created["name"].rpartition("/")[2], tmp_path / "copy.db"
     product_cli.run_fairlead(lab.lab, "snapshot", "export", name, "--out", str(out))

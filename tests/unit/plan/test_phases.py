@@ -143,7 +143,7 @@ def test_failed_restore_keeps_the_earlier_one_unconfirmed():
     first = world.phased
     world.failing.add(ActionKind.STAGE_ETCD_DATA)
     world.restore()
-    assert world.phased.restore.revision == first.restore.revision + 1_000_000_000
+    assert world.phased.restore.revision > first.restore.revision
     world.run_until()
     assert world.phased == first
 

@@ -132,9 +132,13 @@ def _build_operation(
 ) -> PhasedOperation:
     """Return an operation on the reachable etcd members in its first phase. It supersedes the cluster's current one."""
     previous, survivors = state.cluster.phased, restore_members.list_survivors(state)
-    previous_revision = previous.restore.revision if previous is not None else 0
+    revision = max(int(now * REVISIONS_PER_SECOND), known_revision + REVISION_MARGIN)
+    if previous is not None:
+        # Margins must not add up, because a later restore could not derive their sum from the snapshots.
+        growth = int((now - previous.started_at) * REVISIONS_PER_SECOND)
+        revision = max(revision, previous.restore.revision + (growth if growth > 0 else REVISION_MARGIN))
     restore = RestoreSettings(
-        revision=max(int(now * REVISIONS_PER_SECOND), max(previous_revision, known_revision) + REVISION_MARGIN),
+        revision=revision,
         member_ids=tuple(node.id for node in survivors),
         lost_ids=restore_members.list_lost_ids(state),
         needs_server=not survivors,
