@@ -40,7 +40,7 @@ def test_each_phase_survives_each_interruption(tmp_path, operation, phase, inter
     run_steps(f"{history} {operation} @{phase} ?{interruption}", tmp_path)
 
 
-@pytest.mark.parametrize("seed", [*range(1, 9), 136, 313, 445])
+@pytest.mark.parametrize("seed", [*range(1, 9), 136, 313, 359, 445])
 def test_sample_schedule(tmp_path, seed):
     run_seed(seed, tmp_path)
 

@@ -154,10 +154,10 @@ def rewind_rotation(rolling: RollingOperation) -> RollingOperation:
 
 
 def catch_up_rotation(state: ClusterState, rolling: RollingOperation) -> RollingOperation:
-    """Return a rotation in the phase that the control plane has reached."""
+    """Return a rotation in the phase that the control plane has reached. A stopped one needs a user to resume it."""
     witnesses = (item for item in state.assignments.values() if has_signing_key(item, state.pki))
     phase = find_reached_phase(state.cluster, state.pki, witnesses)
-    return replace(rolling, phase=phase.name, error="") if phase else rolling
+    return replace(rolling, phase=phase.name) if phase else rolling
 
 
 def find_lost_rotation(rings: Mapping[KeyName, KeyRing], now: float) -> RollingOperation | None:

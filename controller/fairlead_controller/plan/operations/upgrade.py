@@ -87,7 +87,7 @@ def catch_up_upgrade(state: ClusterState, rolling: RollingOperation) -> RollingO
     if target in list_minors(catalog.APISERVER):
         has_controllers = target in list_minors(catalog.CONTROLLER_MANAGER, catalog.SCHEDULER)
         phase = tables.FINALIZE_CONTROLLERS if has_controllers else tables.FINALIZE_APISERVERS
-        return replace(rolling, phase=phase.name, error="", wave=())
+        return replace(rolling, phase=phase.name, wave=())
     # If no node has the new version, a user may have undone the upgrade after the backup.
     has_started = target in map(get_image_minor, list_tasks(state, catalog.APISERVER))
     return rolling if has_started else replace(rolling, error="interrupted by a restore of the controller")
