@@ -114,12 +114,8 @@ class SnapshotRecords:
             is_shared = (
                 record.lineage != state.lineage and CopyLocation.S3 in record.off_node_locations | state.locations
             )
-            if is_shared and not state.reachable_ids:
-                raise Refused(
-                    f"Snapshot {name} may belong to another copy of this controller, because no node is connected.",
-                    "Delete the snapshot on the controller that the nodes use.",
-                    reason=Reason.STORAGE_NOT_OWNED,
-                )
+            if is_shared:
+                _require_original_nodes(state, record)
             previous.append(record)
             event = Event("snapshot-deleted", f"Deleted etcd snapshot {name}.", record.cluster, principal=principal)
             return [RecordChange(retention.mark_deleted(state, record), event)]
@@ -211,6 +207,19 @@ def describe_place(copy: SnapshotCopy) -> str:
 def _read_by_name(repositories: Repositories, cluster: str) -> RecordsByName:
     records = (*repositories.snapshots.all(cluster), *repositories.snapshots.list_deleted(cluster))
     return {record.name: record for record in records}
+
+
+def _require_original_nodes(state: BackupState, record: SnapshotRecord) -> None:
+    """Raise `Refused` unless most nodes from before a snapshot are connected. A copy can have new or stray nodes."""
+    ids = {node.id for node in state.nodes.values() if node.enrolled_at <= record.created_at} or state.reachable_ids
+    if 2 * len(ids & state.reachable_ids) <= len(ids):
+        raise Refused(
+            f"Snapshot {record.name} may belong to another copy of this controller, because too few of the original "
+            "nodes are connected.",
+            "Delete the snapshot on the controller that the nodes use. If servers are permanently lost, run "
+            "`fairlead node forget NAME` first.",
+            reason=Reason.STORAGE_NOT_OWNED,
+        )
 
 
 def _require_unused(state: BackupState, record: SnapshotRecord) -> None:

@@ -23,6 +23,7 @@ from fairlead_controller.images.fleet_images import StoredImages
 from fairlead_controller.model.backups.s3_settings import S3Settings
 from fairlead_controller.model.backups.snapshot import CopyLocation, SnapshotCopy
 from fairlead_controller.model.fleet_image import ImageDeletion
+from fairlead_controller.model.node import Node
 from fairlead_controller.plan.status.fleet_concerns import list_s3_backup_concerns
 from fairlead_controller.ports import Clock
 from fairlead_controller.process import s3_restore, setup
@@ -34,6 +35,7 @@ from fairlead_controller.store.sqlite_store import SqliteStore
 from fairlead_testing.controller.stored_backups import DirectoryBucket, build_record, join_chunks
 from fairlead_testing.images.fleet_images import build_small_image, iter_chunks, upload_image
 from fairlead_wire.errors import Invalid, Refused
+from fairlead_wire.protocol.facts import Facts
 from fairlead_wire.reasons import Reason
 from fairlead_wire.util.atomic_files import write_private
 
@@ -301,18 +303,31 @@ async def test_copy_cannot_start_with_a_link_to_the_images_of_a_running_controll
     assert (caught.value.reason, await list_images(root / "data")) == (Reason.STORAGE_NOT_OWNED, [APP])
 
 
-@pytest.mark.parametrize(("is_own", "node_ids"), [(False, ()), (False, ("id-1",)), (True, ())])
-async def test_copy_without_nodes_deletes_only_its_own_snapshots(root: Path, is_own, node_ids) -> None:
+@pytest.mark.parametrize(
+    ("is_own", "old_ids", "node_ids", "deletes"),
+    [
+        (True, "abc", "", True),
+        (False, "", "", False),
+        (False, "", "x", True),
+        (False, "a", "xy", False),
+        (False, "ab", "a", False),
+        (False, "abc", "ab", True),
+    ],
+)
+async def test_copy_without_the_nodes_deletes_only_its_own_snapshots(root, is_own, old_ids, node_ids, deletes) -> None:
     async with AsyncExitStack() as stack:
         store = SqliteStore.open_exclusive(await restore(root, "copy"))
         stack.push_async_callback(store.close)
         fleet = await store.read(lambda repositories: repositories.fleets.get())
         record = replace(SNAPSHOT, copies=(SnapshotCopy(CopyLocation.S3),), lineage=fleet.lineage if is_own else "")
         await store.write(lambda repositories: repositories.snapshots.put(record))
+        for name in {*old_ids, *node_ids}:
+            node = Node(name, name, Facts(name), enrolled_at=record.created_at + (-1 if name in old_ids else 1))
+            await store.write(lambda repositories, node=node: repositories.nodes.put(node))
         deps = Mock(store=store, clock=CLOCK, get_storages=AsyncMock(return_value={}))
         deps.sessions.get_reachable_ids.return_value = frozenset(node_ids)
         records = SnapshotRecords(deps)
-        if is_own or node_ids:
+        if deletes:
             await records.delete(record.name, "admin")
             assert await records.get(record.name) is None
         else:
