@@ -2,12 +2,14 @@
 
 import json
 from base64 import b64encode
+from unittest.mock import AsyncMock, Mock
 
 import pytest
 
 from fairlead_agent.components.api_resources import Resource
 from fairlead_agent.components.draining import CORDON_ANNOTATION
 from fairlead_agent.components.restore.object_plan import Effect, ObjectPlanner, RestoredObject, describe_changes
+from fairlead_agent.components.restore.objects import RestoredObjects
 from fairlead_controller.plan.k8s_objects import to_object_spec
 from fairlead_wire.kubernetes.annotations import (
     FROM_DIRECTORY,
@@ -165,3 +167,26 @@ def test_class_of_a_gated_pod_is_applied_first(kind, group):
     pod = to_spec(build("Pod", spec={"restartPolicy": "Never", f"{kind}ClassName": "used"}))
     changes = ObjectPlanner([], [pod, unused, used], Reconciliation(), 0).plan()
     assert [change.path for change in changes if change.method == "APPLY"] == [used.path, pod.path]
+
+
+@pytest.mark.parametrize(("is_restored", "is_desired"), [(True, True), (False, True), (True, False)])
+async def test_gated_pod_is_admitted_by_the_current_namespace(monkeypatch, is_restored, is_desired):
+    namespace, pod, applied = build("Namespace"), build("Pod", spec={"restartPolicy": "Never"}), {}
+    namespace.content["metadata"]["name"] = "shop"
+
+    async def request(method, target, content=None, *_):
+        path = target.partition("?")[0]
+        if path == pod.path and namespace.path not in applied:
+            return 403, '{"message": "violates PodSecurity"}'
+        if method == "GET":
+            return 404, "{}"
+        if "force=true" in target:
+            applied[path] = json.loads(content)
+        return 200, content.decode()
+
+    desired = [to_spec(pod), *[to_spec(namespace)] * is_desired]
+    planner = ObjectPlanner([namespace] * is_restored, desired, Reconciliation(), 0)
+    monkeypatch.setattr(RestoredObjects, "_plan", AsyncMock(return_value=(planner, [*planner.plan()])))
+    monkeypatch.setattr("asyncio.sleep", AsyncMock())
+    await RestoredObjects(Mock(request=request), list).perform(Mock())
+    assert is_suspended_by_restore(applied.get(pod.path, {})) is is_desired

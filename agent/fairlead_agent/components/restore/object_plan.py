@@ -236,16 +236,18 @@ class ObjectPlanner:
         manifest = json.loads(spec.manifest)
         if ("", "namespaces", namespace) not in self._by_identity:
             yield ObjectChange("POST", "/api/v1/namespaces", {"metadata": {"name": namespace}})
+            yield from self._apply_desired({f"namespace/{namespace}"})  # Pod Security admission reads its labels
         if manifest["kind"] == "Pod":
             classes = {f"{kind}class/{manifest['spec'].get(f'{kind}ClassName')}" for kind in ("priority", "runtime")}
-            yield from (
-                ObjectChange("APPLY", item.path, json.loads(item.manifest))
-                for item in self.desired
-                if item.name in classes
-            )
+            yield from self._apply_desired(classes)
             account = {"metadata": {"name": manifest["spec"].get("serviceAccountName") or "default"}}
             yield ObjectChange("POST", f"/api/v1/namespaces/{namespace}/serviceaccounts", account)
         yield ObjectChange("APPLY", spec.path, suspend_run(manifest), effect, f"{namespace}/{name}")
+
+    def _apply_desired(self, names: set[str]) -> Iterator[ObjectChange]:
+        for spec in self.desired:
+            if spec.name in names:
+                yield ObjectChange("APPLY", spec.path, json.loads(spec.manifest))
 
     def _delete_changed_bindings(self) -> Iterator[ObjectChange]:
         """Delete the bindings whose role has changed, because an apply cannot change that field."""

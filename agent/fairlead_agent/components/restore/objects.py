@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import json
 import logging
 import time
@@ -45,6 +46,7 @@ from fairlead_wire.protocol.actions import Action, Reconciliation
 from fairlead_wire.protocol.assignment import ObjectSpec
 
 PAGE_SIZE = 250
+_ADMISSION_CACHE_SECONDS = 2
 _METADATA_ONLY = "application/json;as=PartialObjectMetadataList;g=meta.k8s.io;v=v1"
 _NEEDED_METADATA = ("name", "namespace", "uid", "ownerReferences", "finalizers")
 _log = logging.getLogger(__name__)
@@ -65,9 +67,11 @@ class RestoredObjects:
     async def perform(self, action: Action) -> None:
         """Make the changes, and then update the restored objects that the spec still has."""
         planner, changes = await self._plan(action.reconciliation)
+        rejected = []
         for change in changes:
-            if change.method:
-                await self._send(change)
+            status = await self._send(change) if change.method else 0
+            if status == 403 and change.effect in (Effect.GATE, Effect.SUSPEND):
+                rejected.append(change)
         applier = ManifestApplier(self.client)
         for spec in planner.list_updates():
             if get_object_policy(spec).owner != MANIFESTS:
@@ -75,6 +79,13 @@ class RestoredObjects:
                 continue
             with suppress(ApiServerError, BlockedError):  # the regular apply reports these
                 await applier.apply(spec)
+        # An outdated Namespace or LimitRange can reject an object that the regular apply would create and run.
+        if rejected:
+            await asyncio.sleep(_ADMISSION_CACHE_SECONDS)
+        for change in rejected:
+            if await self._send(change) == 403:  # To fail would keep the whole cluster stopped.
+                _log.warning("cannot suspend %s, which runs once the API server admits it", change.subject)
+                changes.remove(change)
         for line in describe_changes(changes):
             _log.info("reconciled the restored objects: %s", line)
 
@@ -130,7 +141,7 @@ class RestoredObjects:
             raise HostFailure(f"cannot read {target.partition('?')[0]}: {extract_error_message(body) or status}")
         return dict(json.loads(body))
 
-    async def _send(self, change: ObjectChange) -> None:
+    async def _send(self, change: ObjectChange) -> int:
         # An invalid manifest is harmless here, because the regular apply cannot create the object either. So is a
         # terminating namespace.
         method, query, content_type, harmless = {
@@ -143,3 +154,4 @@ class RestoredObjects:
         status, body = await self.client.request(method, f"{change.path}?{query}", content, content_type)
         if not 200 <= status < 300 and status not in harmless and SCHEMA_MISMATCH not in body:
             raise HostFailure(interpret_response(status, body, change.path).message)
+        return status
