@@ -7,6 +7,7 @@ import pytest
 
 from fairlead_controller.api.actions.restore.comparison import add_reconciliation
 from fairlead_controller.api.actions.restore.preview import PlannedRestore
+from fairlead_controller.model.phased_operation import DataVersion, VersionChange
 from fairlead_controller.plan.catalog import APISERVER
 from fairlead_controller.plan.operations.restore.phase import PhaseEnd
 from fairlead_controller.plan.operations.restore.restore_requests import plan_restore
@@ -57,3 +58,14 @@ def test_late_server_never_drops_the_previewed_reconciliation(obstacle, reconcil
     must_stop = bool(obstacle) and reconciliation is not None
     assert bool(result.error) is must_stop
     assert result.phased.restore == replace(waiting, member_ids=() if must_stop else MEMBERS)
+
+
+async def test_version_change_repairs_only_the_rollback_of_another_version_change():
+    planned, change = plan(MEMBERS), VersionChange(1, 2, DataVersion(2, "v1.36.0"), None, False)
+    planned = replace(planned, phased=replace(planned.phased, version_change=change))
+    with pytest.raises(Refused):
+        await add_reconciliation(Mock(), planned, prunes=True)
+    ends_upgrade = replace(planned.phased, version_change=replace(change, rolling=Mock()))
+    restoring = replace(planned.state, cluster=replace(planned.state.cluster, phased=planned.phased))
+    for allowed in (replace(planned, phased=ends_upgrade), replace(planned, state=restoring)):
+        assert (await add_reconciliation(Mock(), allowed, prunes=True)).phased.restore.reconciliation

@@ -74,7 +74,10 @@ def _choose_first_member(planned: PlannedRestore) -> PlannedRestore:
 
     phased, is_rolled_back = planned.phased, partial(has_rolled_back_apiserver, planned.state)
     member_ids = tuple(sorted(phased.restore.member_ids, key=is_rolled_back))
-    if member_ids and is_rolled_back(member_ids[0]) and phased.version_change is None:
+    # A version change keeps the spec's options, so it repairs only the failure of an unfinished version change.
+    change, previous = phased.version_change, planned.state.cluster.phased
+    is_repaired = change and (change.rolling or (previous and previous.is_running and previous.version_change))
+    if member_ids and is_rolled_back(member_ids[0]) and not is_repaired:
         raise Refused(
             "The restored objects cannot be reconciled, because the API server's latest update has failed.",
             "If etcd has quorum, apply a corrected spec first. To risk repeated Jobs and empty volumes instead, run "
