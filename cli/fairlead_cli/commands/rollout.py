@@ -36,7 +36,13 @@ from fairlead_cli.render.plain_values import to_plain
 from fairlead_cli.render.rollouts.revisions import format_history, format_revision
 from fairlead_wire.display.fleet_summary import describe_change
 from fairlead_wire.display.formatting import get_short_name
-from fairlead_wire.display.rolling import describe_keys, is_awaiting_approval
+from fairlead_wire.display.rolling import (
+    AWAIT_DROP,
+    AWAIT_FINALIZE,
+    describe_keys,
+    get_running_phase,
+    is_awaiting_approval,
+)
 from fairlead_wire.errors import Invalid, Refused
 from fairlead_wire.reasons import Reason
 
@@ -156,6 +162,8 @@ def resume(
         operation = _fetch_operation(run, name)
         if approve := is_awaiting_approval(operation) and not operation.rolling.on_hold:
             _confirm_approval(run, operation, dry_run)
+    if approve is False:
+        _require_no_implicit_approval(run, name)
     if dry_run:
         _preview_resume(run, name, approve)
     _resume_cluster(run, name, approve)
@@ -368,6 +376,17 @@ def _confirm_approval(run: OperationRun, operation: Operation, dry_run: bool) ->
     for text in details:
         print_err(text)
     require_consent(f"{action}?{warning}")
+
+
+def _require_no_implicit_approval(run: OperationRun, name: str) -> None:
+    """Raise `Refused` if resuming would approve. A controller that ignores `approve` never sets `awaits_approval`."""
+    operation = _fetch_operation(run, name)
+    is_waiting = operation.rolling.paused and get_running_phase(operation) in (AWAIT_FINALIZE, AWAIT_DROP)
+    if is_waiting and not operation.rolling.awaits_approval:
+        raise Refused(
+            "The controller is too old to resume without approving the irreversible step. Nothing was changed.",
+            f"Upgrade the controller, or approve the step with `{run.program} rollout resume {name} --yes`.",
+        )
 
 
 def _preview_resume(run: OperationRun, name: str, approve: bool | None) -> None:

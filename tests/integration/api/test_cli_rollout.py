@@ -13,6 +13,7 @@ from unittest.mock import Mock
 
 import pytest
 
+from fairlead_controller.api.actions.pausing import set_rollout_paused
 from fairlead_controller.model.security.keys import KeyName
 from fairlead_testing.controller.api_server import ThreadedServer
 from fairlead_testing.controller.cli_runner import SPEC, CliResult, Run
@@ -106,6 +107,18 @@ def test_resume_prompts_on_a_terminal_before_it_drops_a_ca(rotation: RotatingFle
     terminal("n\n", "rollout", "resume", "lab").expect_error("--yes")
     assert has_old_ca(rotation)
     assert (terminal("y\n", "rollout", "resume", "lab").code, has_old_ca(rotation)) == (0, False)
+
+
+def test_no_approve_is_refused_if_the_controller_would_ignore_it(
+    rotation: RotatingFleet, fairlead: Run, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    api = "fairlead_controller.api"
+    monkeypatch.setattr(f"{api}.views.phases.awaits_approval", lambda _: False)
+    monkeypatch.setattr(f"{api}.services.clusters.set_rollout_paused", lambda *args: set_rollout_paused(*args[:3]))
+    for flags in ((), ("--dry-run",)):
+        result = fairlead("rollout", "resume", "lab", "--no-approve", *flags)
+        assert has_old_ca(rotation)
+        result.expect_error("--yes")
 
 
 def test_dry_run_reports_an_approval_and_keeps_the_ca(rotation: RotatingFleet, fairlead: Run) -> None:
