@@ -379,6 +379,17 @@ def restore(
     s3_region: Annotated[
         str, typer.Option("--s3-region", metavar="NAME", help="Region of the bucket. Default: us-east-1.")
     ] = "",
+    s3_addressing_style: Annotated[
+        str,
+        typer.Option(
+            "--s3-addressing-style",
+            metavar="STYLE",
+            help="Bucket addressing: `path` or `virtual` (virtual-hosted). Default: `path` with --s3-endpoint.",
+        ),
+    ] = "",
+    s3_use_proxy: Annotated[
+        bool, typer.Option("--s3-use-proxy", help="Connect to S3 through the controller's https_proxy or http_proxy.")
+    ] = False,
     s3_ca_file: Annotated[
         Path | None,
         typer.Option("--s3-ca-file", metavar="FILE", help="CA certificates of the S3 server. Default: the public CAs."),
@@ -411,7 +422,9 @@ def restore(
     from fairlead_controller.process import restore_command, setup
 
     key = setup.parse_key_options(key_file, passphrase_file, systemd_credential)
-    s3_flags = restore_command.S3Flags(s3_endpoint, s3_credentials_file, s3_profile, s3_region, s3_ca_file)
+    s3_flags = restore_command.S3Flags(
+        s3_endpoint, s3_credentials_file, s3_profile, s3_region, s3_ca_file, s3_addressing_style, s3_use_proxy
+    )
     request = restore_command.RestoreRequest(data, source, s3_flags, key, address, database_url_file, drill)
     asyncio.run(restore_command.run_restore(request, create_system_clock(), typer.echo))
 

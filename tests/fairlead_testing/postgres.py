@@ -108,6 +108,15 @@ class PostgresServer:
         self.stop(crash)
         self.start()
 
+    def enable_tls(self, pem: bytes) -> None:
+        """Restart the server with the certificate and the key in `pem`."""
+        for path in (self._data / "server.crt", self._data / "server.key"):
+            path.touch(0o600)
+            path.write_bytes(pem)
+            os.chown(path, self._data.stat().st_uid, -1)
+        self.execute("ALTER SYSTEM SET ssl = on")
+        self.restart()
+
     def remove(self) -> None:
         """Stop the server and its replicas, and delete their files."""
         for replica in self._replicas:

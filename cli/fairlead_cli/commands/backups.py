@@ -19,7 +19,7 @@ from fairlead_cli.render.plain_values import to_plain
 from fairlead_wire.display.formatting import format_time_ago
 from fairlead_wire.errors import Invalid
 from fairlead_wire.security.s3_credentials import S3Credentials, parse_credentials, read_credentials_file
-from fairlead_wire.util.text_files import decode_text
+from fairlead_wire.util.text_files import read_limited, read_stream_text
 
 SET_TIMEOUT_SECONDS = 120.0
 CREATE_TIMEOUT_SECONDS = 6 * 3600.0
@@ -86,6 +86,17 @@ def set_s3(
             help="Verify the server with the CA certificates in FILE (PEM or DER). Default: the public CAs.",
         ),
     ] = "",
+    addressing_style: Annotated[
+        str,
+        typer.Option(
+            "--addressing-style",
+            metavar="STYLE",
+            help="Bucket addressing: `path` or `virtual` (virtual-hosted). Default: `path` with --endpoint.",
+        ),
+    ] = "",
+    use_proxy: Annotated[
+        bool, typer.Option("--use-proxy", help="Connect to S3 through the controller's https_proxy or http_proxy.")
+    ] = False,
     include_images: Annotated[
         bool, typer.Option("--include-images", help="Also back up the images in the fleet's registry.")
     ] = False,
@@ -107,15 +118,22 @@ def set_s3(
         region=region,
         access_key_id=credentials.access_key_id,
         include_images=include_images,
+        addressing_style=addressing_style,
+        use_proxy=use_proxy,
     )
     request = backups_pb2.SetS3StorageRequest(
-        s3=storage, secret_access_key=credentials.secret_access_key, ca_file=ca_certificates
+        s3=storage,
+        secret_access_key=credentials.secret_access_key,
+        ca_file=ca_certificates,
+        session_token=credentials.session_token,
     )
     response = run_with_client(
         context, lambda client: client.call(client.backups.SetS3Storage, request, SET_TIMEOUT_SECONDS)
     )
     print_result(output, to_plain(response.settings), lambda: format_settings(response.settings))
     print_err(KEY_NOTE)
+    if credentials.session_token:
+        print_err("Warning: backups fail once the session token expires. Repeat this command with new credentials.")
 
 
 @app.command("show", epilog=format_examples("fairlead backup show", "fairlead backup show -o json"))
@@ -167,7 +185,9 @@ def format_settings(settings: backups_pb2.BackupSettings) -> str:
         "Storage": s3.url,
         "Endpoint": (s3.endpoint or "Amazon S3") + (" (private CA)" if s3.has_private_ca else ""),
         "Region": s3.region,
-        "Access key ID": s3.access_key_id,
+        "Addressing": s3.addressing_style,
+        "Proxy": "from the controller's environment" if s3.use_proxy else "",
+        "Access key ID": s3.access_key_id + (" (temporary)" if s3.has_session_token else ""),
         "Images": "included" if s3.include_images else "not included",
         "Latest backup": f"{format_time_ago(latest.create_time, now)}, of {_describe_content(latest)}"
         if latest.url
@@ -191,7 +211,7 @@ def _read_credentials(credentials_file: str, profile: str, access_key_id: str, s
             "Use either --credentials-file FILE [--profile NAME], or --access-key-id ID [--secret-key-file FILE].",
         )
     if credentials_file == STDIN:
-        return parse_credentials(sys.stdin.buffer.read(), "stdin", profile)
+        return parse_credentials(read_limited(sys.stdin.buffer, "stdin"), "stdin", profile)
     if credentials_file:
         return read_credentials_file(Path(credentials_file), profile)
     if not (secret := _read_secret(secret_key_file).strip()):
@@ -205,7 +225,7 @@ def _read_credentials(credentials_file: str, profile: str, access_key_id: str, s
 def _read_secret(file: str) -> str:
     """Read the secret access key from a file or stdin, or prompt for it on a terminal."""
     if file == STDIN:
-        return decode_text(sys.stdin.buffer.read(), "stdin")
+        return read_stream_text(sys.stdin.buffer, "stdin")
     if not file:
         can_prompt = sys.stdin.isatty()
         return (
@@ -214,7 +234,8 @@ def _read_secret(file: str) -> str:
             else ""
         )
     try:
-        return decode_text(Path(file).read_bytes(), "the secret key file")
+        with Path(file).open("rb") as stream:
+            return read_stream_text(stream, "the secret key file")
     except OSError as error:
         # The name is omitted, because a user may have passed the secret itself.
         raise Invalid(

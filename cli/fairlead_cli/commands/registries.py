@@ -26,7 +26,7 @@ from fairlead_cli.render.plain_values import to_plain
 from fairlead_cli.render.tables import format_table
 from fairlead_wire.display.formatting import format_time_ago, get_short_name
 from fairlead_wire.errors import Invalid, Missing, Refused
-from fairlead_wire.util.text_files import decode_text, read_text
+from fairlead_wire.util.text_files import read_stream_text, read_text
 
 STDIN = "-"
 NO_REGISTRIES_MESSAGE = (
@@ -179,7 +179,7 @@ def read_password(file: str) -> str:
     if not file:
         return ""
     try:
-        text = decode_text(sys.stdin.buffer.read(), "stdin") if file == STDIN else read_text(Path(file))
+        text = read_stream_text(sys.stdin.buffer, "stdin") if file == STDIN else read_text(Path(file))
     except FileNotFoundError:
         raise Missing(
             f"Password file {file} not found.", "Check the path, or use `--password-file -` to read from stdin."

@@ -11,7 +11,7 @@ from fairlead_controller.model.backups.s3_settings import S3Settings
 from fairlead_wire.errors import Invalid, Problem
 from fairlead_wire.security.ca_bundle import normalize_ca_file
 from fairlead_wire.security.s3_credentials import S3Credentials
-from fairlead_wire.util.hosts import is_host
+from fairlead_wire.util.hosts import is_host, is_host_name
 
 SCHEME = "s3://"
 MAX_PREFIX_BYTES = 512
@@ -19,6 +19,7 @@ MAX_PREFIX_BYTES = 512
 _BUCKET = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]{1,253}[A-Za-z0-9]")
 _REGION = re.compile(r"[A-Za-z0-9]([A-Za-z0-9-]{0,61}[A-Za-z0-9])?")
 _ACCESS_KEY_ID = re.compile(r"[!-~]{1,256}")
+_SESSION_TOKEN = re.compile(r"[!-~]{0,16384}")
 _MAX_SECRET_LENGTH = 1024
 
 
@@ -32,6 +33,8 @@ class S3Options:
     region: str = ""
     ca_file: bytes = b""
     include_images: bool = False
+    addressing_style: str = ""
+    use_proxy: bool = False
 
 
 def is_s3_url(text: str) -> bool:
@@ -57,6 +60,9 @@ def parse_s3_options(options: S3Options) -> S3Settings:
         "/".join(filter(None, prefix.split("/"))),
         normalize_ca_file(options.ca_file, "The CA file") if options.ca_file else "",
         options.include_images,
+        options.addressing_style.strip().lower(),
+        options.use_proxy,
+        options.credentials.session_token.strip(),
     )
     if problems := list(_list_problems(settings)):
         summary = "; ".join(map(str, problems))
@@ -73,6 +79,14 @@ def _list_problems(settings: S3Settings) -> Iterator[Problem]:
         yield Problem("url", f"the prefix must be a path of at most {MAX_PREFIX_BYTES} bytes, without . or ..")
     if settings.endpoint and not _is_valid_endpoint(settings.endpoint):
         yield Problem("endpoint", "must be https://HOST[:PORT] or http://HOST[:PORT], without credentials")
+    elif (
+        settings.addressing_style == "virtual"
+        and (host := urlsplit(settings.endpoint).hostname)
+        and not is_host_name(host)
+    ):
+        yield Problem("addressing_style", "virtual requires an endpoint with a hostname")
+    if settings.addressing_style not in ("", "path", "virtual"):
+        yield Problem("addressing_style", "must be path or virtual")
     if settings.ca_bundle and settings.endpoint.lower().startswith("http://"):
         yield Problem("ca_file", "requires an https:// endpoint")
     if settings.region and not _REGION.fullmatch(settings.region):
@@ -81,6 +95,8 @@ def _list_problems(settings: S3Settings) -> Iterator[Problem]:
         yield Problem("access_key_id", "is required, and must be ASCII text without spaces")
     if not (0 < len(settings.secret_access_key) <= _MAX_SECRET_LENGTH and settings.secret_access_key.isprintable()):
         yield Problem("secret_access_key", "is required, and must be a single line")
+    if not _SESSION_TOKEN.fullmatch(settings.session_token):
+        yield Problem("session_token", "must be ASCII text without spaces, of at most 16 KiB")
 
 
 def _is_valid_endpoint(endpoint: str) -> bool:

@@ -24,6 +24,7 @@ class ProviderMetadata:
     token_endpoint: str
     jwks_uri: str
     device_endpoint: str
+    user_info_endpoint: str
     scopes: tuple[str, ...]
     client_authentication: tuple[str, ...]
 
@@ -64,11 +65,13 @@ def parse_metadata(issuer: str, document: Mapping[str, Any]) -> ProviderMetadata
         if (offered := _list_strings(document, name)) and set(offered).isdisjoint(accepted):
             raise _build_unsupported_error(issuer, feature)
     device_endpoint = document.get("device_authorization_endpoint")
+    user_info_endpoint = document.get("userinfo_endpoint")
     return ProviderMetadata(
         authorization_endpoint=document["authorization_endpoint"],
         token_endpoint=document["token_endpoint"],
         jwks_uri=document["jwks_uri"],
         device_endpoint=device_endpoint if is_https_url(device_endpoint) else "",
+        user_info_endpoint=user_info_endpoint if is_https_url(user_info_endpoint) else "",
         scopes=_list_strings(document, "scopes_supported"),
         client_authentication=_list_strings(document, "token_endpoint_auth_methods_supported"),
     )

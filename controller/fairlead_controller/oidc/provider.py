@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import base64
 import hashlib
+import re
 import time
 from collections.abc import Mapping
 from dataclasses import dataclass, field
@@ -22,6 +23,8 @@ METADATA_TTL_SECONDS = 300.0
 DEFAULT_POLL_SECONDS, MAX_POLL_SECONDS = 5, 60
 MAX_DEVICE_SECONDS = 900
 _DEVICE_GRANT = "urn:ietf:params:oauth:grant-type:device_code"
+_BROWSER_HINT = "Run `fairlead login --browser`. On a remote machine, forward its port with `ssh -L`."
+_CLIENT_ERRORS = ("invalid_client", "unauthorized_client", "unsupported_grant_type")
 
 
 class Pending(Enum):
@@ -52,6 +55,7 @@ class Provider:
         self.settings, self._transport = settings, Transport(settings.ca_bundle)
         self._metadata: ProviderMetadata | None = None
         self._metadata_expires_at = 0.0
+        self._accepts_secret_in_form: bool | None = None
 
     async def fetch_metadata(self) -> ProviderMetadata:
         """Return the provider's discovery document, which is cached for 5 minutes."""
@@ -86,12 +90,12 @@ class Provider:
         if not (endpoint := (await self.fetch_metadata()).device_endpoint):
             raise Refused(
                 f"The OIDC provider {self.settings.issuer} does not support the device flow.",
-                "Run `fairlead login --browser`. On a remote machine, forward its port with `ssh -L`.",
+                _BROWSER_HINT,
                 reason=Reason.SSO_LOGIN_FAILED,
             )
         response = await self._post(endpoint, self._build_login_parameters(verifier))
         if response.status != 200:
-            raise self._build_rejection(response)
+            raise self._build_rejection(response, is_device_flow=True)
         body = response.body
         # Google names the field `verification_url`.
         url = body.get("verification_uri_complete") or body.get("verification_uri") or body.get("verification_url")
@@ -106,8 +110,7 @@ class Provider:
         """Return the verified claims of the user who confirmed a device flow, or `Pending` if no user has yet."""
         form = {"grant_type": _DEVICE_GRANT, "device_code": device_code, "code_verifier": verifier}
         response = await self._post((await self.fetch_metadata()).token_endpoint, form)
-        pending = next((state for state in Pending if state.value == response.body.get("error")), None)
-        return pending or await self._read_claims(response, "")
+        return _find_pending(response) or await self._read_claims(response, "")
 
     def _build_login_parameters(self, verifier: str) -> dict[str, str]:
         """Return the scopes and the PKCE challenge, which start both flows."""
@@ -125,40 +128,76 @@ class Provider:
 
     async def _post(self, url: str, form: dict[str, str]) -> JsonResponse:
         """Send a form with the client's credentials (RFC 6749, 2.3.1)."""
+        if not self.settings.client_secret:
+            return await self._transport.request(url, form | {"client_id": self.settings.client_id})
+        if (in_form := self._accepts_secret_in_form) is None:
+            # Dex reads the credentials of a device flow only from the form.
+            in_form = "client_secret_post" in (await self.fetch_metadata()).client_authentication
+        response = await self._post_with_secret(url, form, in_form)
+        if response.body.get("error") != "invalid_client":
+            return response
+        # Discovery lists the methods of the provider, but a client may be registered for only one of them.
+        retry = await self._post_with_secret(url, form, not in_form)
+        if retry.status == 200:
+            self._accepts_secret_in_form = not in_form
+        return retry if retry.status == 200 or _find_pending(retry) else response
+
+    async def _post_with_secret(self, url: str, form: dict[str, str], in_form: bool) -> JsonResponse:
         client_id, secret = self.settings.client_id, self.settings.client_secret
-        if not secret:
-            return await self._transport.request(url, form | {"client_id": client_id})
-        # Dex reads the credentials of a device flow only from the form.
-        if "client_secret_post" in (await self.fetch_metadata()).client_authentication:
+        if in_form:
             return await self._transport.request(url, form | {"client_id": client_id, "client_secret": secret})
         credentials = base64.b64encode(f"{quote(client_id, safe='')}:{quote(secret, safe='')}".encode()).decode()
         return await self._transport.request(url, form, {"Authorization": f"Basic {credentials}"})
 
     async def _read_claims(self, response: JsonResponse, nonce: str) -> Mapping[str, Any]:
-        """Return the verified claims of the ID token in a token response. All other tokens are discarded."""
+        """Return the verified claims of the ID token in a token response. `nonce` is empty in the device flow."""
         if response.status != 200 or "error" in response.body:
-            raise self._build_rejection(response)
+            raise self._build_rejection(response, is_device_flow=not nonce)
         if not isinstance(token := response.body.get("id_token"), str):
             raise build_provider_error(
                 "The provider returned no ID token.", "Ask a fleet admin to allow the `openid` scope for the client."
             )
-        return verify_id_token(token, await self.fetch_signing_keys(), self.settings, nonce)
+        claims = verify_id_token(token, await self.fetch_signing_keys(), self.settings, nonce)
+        return await self._add_user_info(claims, str(response.body.get("access_token", "")))
 
-    def _build_rejection(self, response: JsonResponse) -> FairleadError:
+    async def _add_user_info(self, claims: Mapping[str, Any], access_token: str) -> Mapping[str, Any]:
+        """Add a missing user name or group list from the UserInfo endpoint (OpenID Connect Core 1.0, 5.3 and 5.4)."""
+        missing = [name for name in (self.settings.username_claim, self.settings.groups_claim) if name not in claims]
+        url = (await self.fetch_metadata()).user_info_endpoint
+        if not (missing and url and re.fullmatch(r"[!-~]+", access_token)):
+            return claims
+        response = await self._transport.request(url, headers={"Authorization": f"Bearer {access_token}"})
+        info = response.body if response.status == 200 else {}
+        if info.get("sub") != claims["sub"]:
+            result = "another account" if "sub" in info else f"no JSON claims (HTTP status {response.status})"
+            raise Denied(
+                f"Your ID token has no `{missing[0]}` claim, and the provider's UserInfo endpoint returned {result}.",
+                "Log in again, or ask a fleet admin to add the claim to the provider's ID tokens.",
+                reason=Reason.SSO_LOGIN_FAILED,
+            )
+        if claims.get("email_verified", True) in (True, "true"):  # Either source can mark the address as unverified.
+            missing.append("email_verified")
+        return {**claims, **{name: info[name] for name in missing if name in info}}
+
+    def _build_rejection(self, response: JsonResponse, is_device_flow: bool) -> FairleadError:
         """Build the error for a request that the provider did not accept."""
         if response.status >= 500 or not (code := response.body.get("error")):
             return build_provider_error(f"The OIDC provider responded with HTTP status {response.status}.")
         text = f"{code} ({description})" if (description := response.body.get("error_description")) else str(code)
         if self.settings.client_secret:
             text = text.replace(self.settings.client_secret, "[secret]")
-        is_misconfigured = code in ("invalid_client", "unauthorized_client", "invalid_scope")
+        next_step = "Log in again."
+        if code in _CLIENT_ERRORS and is_device_flow:
+            next_step = f"The provider may not allow the device flow for this client. {_BROWSER_HINT}"
+        elif code in (*_CLIENT_ERRORS, "invalid_scope"):
+            next_step = "Ask a fleet admin to check the client ID, client secret and scopes."
         return Denied(
-            f"The OIDC provider rejected the login: {quote_text(text)}.",
-            "Ask a fleet admin to check the client ID, client secret and scopes."
-            if is_misconfigured
-            else "Log in again.",
-            reason=Reason.SSO_LOGIN_FAILED,
+            f"The OIDC provider rejected the login: {quote_text(text)}.", next_step, reason=Reason.SSO_LOGIN_FAILED
         )
+
+
+def _find_pending(response: JsonResponse) -> Pending | None:
+    return next((state for state in Pending if state.value == response.body.get("error")), None)
 
 
 def _read_seconds(value: object, default: int, maximum: int) -> int:

@@ -36,6 +36,8 @@ class S3Flags:
     profile: str = ""
     region: str = ""
     ca_file: Path | None = None
+    addressing_style: str = ""
+    use_proxy: bool = False
 
 
 @dataclass(frozen=True)
@@ -93,7 +95,8 @@ def _read_s3_settings(url: str, flags: S3Flags) -> S3Settings:
         )
     credentials = read_credentials_file(flags.credentials_file, flags.profile)
     ca_file = _read_ca_file(flags.ca_file) if flags.ca_file else b""
-    return parse_s3_options(S3Options(url, credentials, flags.endpoint, flags.region, ca_file))
+    options = S3Options(url, credentials, flags.endpoint, flags.region, ca_file)
+    return parse_s3_options(replace(options, addressing_style=flags.addressing_style, use_proxy=flags.use_proxy))
 
 
 def _read_ca_file(path: Path) -> bytes:

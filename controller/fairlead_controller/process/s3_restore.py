@@ -28,7 +28,7 @@ from fairlead_controller.process import backup_restore, drill, image_backups
 from fairlead_controller.process.setup import get_default_key_source
 from fairlead_controller.process.shared_dir import find_own_dir
 from fairlead_controller.store.encryption import BackupKey, derive_backup_key
-from fairlead_controller.store.key_sources import SALT_BYTES, KeySource, load_key
+from fairlead_controller.store.key_sources import SALT_BYTES, KeySource, find_key
 from fairlead_controller.store.sqlite import restore as sqlite_restore
 from fairlead_wire.errors import FairleadError, Invalid, Missing, Refused
 from fairlead_wire.reasons import Reason
@@ -72,7 +72,7 @@ async def restore_from_s3(
     The prefix of `settings` is the one that was configured, a fleet's directory in it, or the path of one backup.
     """
     key = key or get_default_key_source(data_dir)
-    await asyncio.to_thread(load_key, key, bytes(SALT_BYTES))  # report a missing key before any request
+    await asyncio.to_thread(find_key, key, bytes(SALT_BYTES), lambda _: True)  # report a missing key before any request
     with backup_restore.lock_data_dir(data_dir):
         fleet, backup_key = await _select_fleet(await _find_fleets(settings), key, format_s3_url(settings))
         with closing(S3Store(fleet.settings)) as s3:
@@ -159,9 +159,13 @@ async def _match_key(fleet: _FleetBackups, key: KeySource) -> BackupKey | None:
                 if error.reason == Reason.SNAPSHOT_INCOMPATIBLE:
                     raise
                 continue
-            backup_key = derive_backup_key(await asyncio.to_thread(load_key, key, header.salt), header.salt)
-            return backup_key if backup_key.id == header.key_id else None
+            return await asyncio.to_thread(_find_backup_key, key, header.salt, header.key_id)
     return None
+
+
+def _find_backup_key(source: KeySource, salt: bytes, key_id: str) -> BackupKey | None:
+    key = find_key(source, salt, lambda key: derive_backup_key(key, salt).id == key_id)
+    return derive_backup_key(key, salt) if key else None
 
 
 async def _download_database(objects: EncryptedStore, names: list[BackupName], directory: Path) -> Path:

@@ -10,7 +10,7 @@ from sqlalchemy import Engine
 from sqlmodel import Session
 
 from fairlead_controller.store.encryption import ValueCipher
-from fairlead_controller.store.key_sources import KEY_FILE, SALT_BYTES, KeyKind, KeySource, load_key
+from fairlead_controller.store.key_sources import KEY_FILE, SALT_BYTES, KeyKind, KeySource, find_key, load_key
 from fairlead_controller.store.tables import KeyBindingRow
 from fairlead_wire.errors import Missing, Refused
 
@@ -74,13 +74,13 @@ def read_salt(engine: Engine) -> bytes:
 
 def _load_verified_cipher(row: KeyBindingRow, source: KeySource) -> ValueCipher:
     """Load the key and return its cipher. Raises `Refused` if the key does not match the row's key check."""
-    cipher = ValueCipher(load_key(source, row.salt), os.urandom)
-    if not cipher.matches_key_check(row.sealed_check):
+    key = find_key(source, row.salt, lambda key: ValueCipher(key, os.urandom).matches_key_check(row.sealed_check))
+    if key is None:
         raise Refused(
             f"The encryption key in {_describe_key_source(source)} does not match this database.",
             "Restore the original key, or specify its location with --key-file.",
         )
-    return cipher
+    return ValueCipher(key, os.urandom)
 
 
 def _describe_key_source(source: KeySource) -> str:

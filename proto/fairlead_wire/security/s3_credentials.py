@@ -18,10 +18,11 @@ _FORMAT_HINT = f"Use three lines: `[default]`, `{_KEY_ID} = ID` and `{_SECRET} =
 
 @dataclass(frozen=True)
 class S3Credentials:
-    """A long-lived access key."""
+    """An access key. Only temporary credentials have a session token."""
 
     access_key_id: str
     secret_access_key: str = field(repr=False)
+    session_token: str = field(default="", repr=False)
 
 
 def read_credentials_file(path: Path, profile: str = "") -> S3Credentials:
@@ -49,14 +50,9 @@ def parse_credentials(content: bytes, name: str, profile: str = "") -> S3Credent
             f"{name} has no access key in profile {selected!r}.",
             f"Specify one of its profiles: {', '.join(profiles)}.",
         )
-    if values.get("aws_session_token"):
-        raise Invalid(
-            f"Profile {selected!r} in {name} has temporary credentials, which are not supported.",
-            "Create a long-lived access key for the bucket.",
-        )
     if missing := [key for key in (_KEY_ID, _SECRET) if not values.get(key)]:
         raise Invalid(f"Profile {selected!r} in {name} has no value for `{missing[0]}`.", _FORMAT_HINT)
-    return S3Credentials(values[_KEY_ID], values[_SECRET])
+    return S3Credentials(values[_KEY_ID], values[_SECRET], values.get("aws_session_token", ""))
 
 
 def _parse_profiles(text: str, name: str) -> Mapping[str, Mapping[str, str]]:

@@ -9,10 +9,12 @@ from __future__ import annotations
 import json
 import re
 from pathlib import Path
+from typing import BinaryIO
 from unicodedata import category
 
 from fairlead_wire.errors import Invalid
 
+MAX_TEXT_BYTES = 64 << 20
 _BOM = "\ufeff"
 _INVISIBLE_CATEGORIES = ("Zs", "Cf")
 """The Unicode categories of spaces and formatting characters."""
@@ -21,7 +23,20 @@ _LINE_END = re.compile(r"\r+\n")
 
 def read_text(path: Path, comment: str = "") -> str:
     """Read a text file and decode it with `decode_text`. Raises `OSError` or `Invalid`."""
-    return decode_text(path.read_bytes(), str(path), comment)
+    with path.open("rb") as file:
+        return decode_text(read_limited(file, str(path)), str(path), comment)
+
+
+def read_stream_text(stream: BinaryIO, name: str) -> str:
+    """Read an open file, such as stdin, and decode it with `decode_text`. Raises `OSError` or `Invalid`."""
+    return decode_text(read_limited(stream, name), name)
+
+
+def read_limited(stream: BinaryIO, name: str) -> bytes:
+    """Read the open file `name`. Raises `Invalid` at the size limit, because a wrong file may be huge or endless."""
+    if len(content := stream.read(MAX_TEXT_BYTES + 1)) > MAX_TEXT_BYTES:
+        raise Invalid(f"The size of {name} exceeds {MAX_TEXT_BYTES >> 20} MiB.", "Check that it is the correct file.")
+    return content
 
 
 def decode_text(content: bytes, name: str, comment: str = "") -> str:

@@ -23,6 +23,7 @@ from fairlead_controller.pki.signing import IssueStamp
 from fairlead_wire.security.identity import encode_key_pem, generate_key
 
 CLIENT_ID, CLIENT_SECRET = "fairlead", "s3cret-of-the-client"
+ACCESS_TOKEN = "access-token"
 Reply = tuple[int, Any]
 
 
@@ -51,6 +52,8 @@ class MockIssuer:
         self.device_errors: list[str] = []
         """The errors with which the next polls of a device flow fail."""
         self.client_secret = CLIENT_SECRET
+        self.secret_methods = ["client_secret_basic", "client_secret_post"]
+        self.user_info: dict[str, Any] = {}
         self.is_responsive = threading.Event()
         self.is_responsive.set()
         self._logins: dict[str, dict[str, str]] = {}
@@ -82,11 +85,14 @@ class MockIssuer:
         if path == "/authorize":
             query = urlencode({"code": self._store_login(fields), "state": fields["state"]})
             return 302, f"{fields['redirect_uri']}?{query}"
+        if path == "/userinfo":
+            return (200, {"sub": "1001"} | self.user_info) if authorization == f"Bearer {ACCESS_TOKEN}" else (401, "")
         if path not in ("/device", "/token"):
             return 404, "not found"
         basic = base64.b64decode(authorization.removeprefix("Basic ")).decode()
         credentials = basic or f"{fields.get('client_id')}:{fields.get('client_secret', '')}"
-        if credentials != f"{CLIENT_ID}:{self.client_secret}":
+        method = "client_secret_basic" if basic else "client_secret_post"
+        if credentials != f"{CLIENT_ID}:{self.client_secret}" or method not in self.secret_methods:
             return 401, {"error": "invalid_client", "error_description": f"unknown client {credentials}"}
         if path == "/device":
             body = {"user_code": "ABCD-EFGH", "verification_uri": f"{self.url}/confirm", "expires_in": 300}
@@ -104,13 +110,14 @@ class MockIssuer:
             return 400, {"error": "invalid_grant"}
         if "device_code" in fields and self.device_errors:
             return 400, {"error": self.device_errors.pop(0)}
-        return 200, {"access_token": "unused", "id_token": self.sign(self.build_claims(nonce=login.get("nonce")))}
+        return 200, {"access_token": ACCESS_TOKEN, "id_token": self.sign(self.build_claims(nonce=login.get("nonce")))}
 
     def _build_metadata(self) -> dict[str, Any]:
         metadata = {
             "issuer": self.url,
             "authorization_endpoint": f"{self.url}/authorize",
             "token_endpoint": f"{self.url}/token",
+            "userinfo_endpoint": f"{self.url}/userinfo",
             "jwks_uri": f"{self.url}/keys",
             "device_authorization_endpoint": f"{self.url}/device",
             "scopes_supported": ["openid", "email", "groups"],

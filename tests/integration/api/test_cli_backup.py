@@ -62,6 +62,22 @@ def test_storage_is_set_shown_and_removed(fairlead: Run, backups: FakeController
     assert not json.loads(fairlead("backup", "show", "-o", "json").out)["s3"]["url"]
 
 
+def test_session_token_and_connection_options_are_saved(
+    fairlead: Run, beside: ThreadedServer, backups: FakeControllerBackups, tmp_path: Path
+) -> None:
+    (file := tmp_path / "keys").write_text(
+        f"aws_access_key_id=A\naws_secret_access_key={SECRET}\naws_session_token=T0K"
+    )
+    result = fairlead(
+        *SET_S3, "--credentials-file", str(file), "--addressing-style=virtual", "--use-proxy", "-o", "json"
+    )
+    s3 = json.loads(result.out)["s3"]
+    assert (s3["addressing_style"], s3["use_proxy"], s3["has_session_token"]) == ("virtual", True, True)
+    assert beside.store(lambda stored: stored.s3_settings.get()).session_token == "T0K"
+    assert "expires" in result.err
+    assert "T0K" not in repr([result, fairlead("audit", "ls"), fairlead("events")])
+
+
 def test_failed_test_saves_nothing(
     fairlead: Run, backups: FakeControllerBackups, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import io
 import json
+import shlex
 import socket
 import time
 from dataclasses import replace
@@ -392,3 +393,47 @@ class TestLimitsOfSsoUsers:
         issuer.claims = {}
         log_in()
         assert beside.server.events("token-revoked")
+
+
+@pytest.mark.slow
+class TestProviderDefaults:
+    def test_missing_claims_are_read_from_user_info(self, issuer, log_in, pauses):
+        issuer.claims = {"email": None, "email_verified": None, "groups": None}
+        issuer.user_info = {"email": "ben@example.com", "groups": ["platform"]}
+        assert f"{BEN} (role admin" in log_in().out
+        issuer.claims = {"email": None}
+        assert f"{BEN} (role operator" in log_in("--device").out
+        issuer.user_info["email_verified"] = False
+        log_in().expect_error("email_verified")
+        issuer.user_info = {"sub": "1002", "email": "ben@example.com"}
+        log_in().expect_error("another account")
+        issuer.replies = {"/userinfo": (500, "")}
+        log_in().expect_error("UserInfo", "500")
+        issuer.claims = {}
+        assert log_in().code == 0
+
+    def test_client_may_allow_only_one_of_the_announced_secret_methods(self, issuer, log_in, pauses):
+        issuer.metadata = {"token_endpoint_auth_methods_supported": issuer.secret_methods}
+        for method in ("client_secret_basic", "client_secret_post"):
+            issuer.secret_methods = [method]
+            assert (log_in().code, log_in("--device").code) == (0, 0)
+
+    def test_unverified_email_names_the_setting(self, issuer, log_in):
+        issuer.claims = {"email_verified": False}
+        log_in().expect_error("--username-claim", "scope mapping")
+
+    def test_client_without_the_device_flow_suggests_the_browser(self, issuer, log_in, pauses):
+        for path, code in (("/token", "invalid_client"), ("/device", "unauthorized_client")):
+            issuer.replies = {path: (400, {"error": code})}
+            log_in("--device").expect_error("--browser", "ssh -L")
+
+    def test_group_overage_suggests_app_roles(self, issuer, log_in):
+        issuer.claims = {"groups": None, "_claim_names": {"groups": "src1"}}
+        log_in().expect_error("overage", "--groups-claim roles")
+
+    def test_user_with_an_apostrophe_can_log_in_and_be_revoked(self, fairlead, issuer, log_in):
+        issuer.claims = {"email": "sean.o'brien@example.com"}
+        assert (log_in().code, fairlead("--context", "ben", "status").code) == (0, 0)
+        assert fairlead("user", "revoke", "sso:sean.o'brien@example.com").code == 0
+        suggestion = shlex.split(log_in().err.split("`")[-2])
+        assert (fairlead(*suggestion[1:]).code, log_in().code) == (0, 0)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import socket
 import ssl
 import threading
@@ -14,11 +15,13 @@ from pathlib import Path
 
 import pytest
 
+from fairlead_controller.app import main as controller_main
 from fairlead_controller.backups.objects import s3
 from fairlead_controller.backups.objects.s3 import S3Store
 from fairlead_controller.backups.objects.store import read_bytes, write_bytes
 from fairlead_controller.model.backups.s3_settings import S3Settings
 from fairlead_controller.pki.fleet_ca import issue_registry_certificate
+from fairlead_controller.store.key_sources import ensure_key_file
 from fairlead_testing.certificates import FleetCa
 from fairlead_testing.ports import reserve_port
 from fairlead_wire.errors import Refused
@@ -134,3 +137,46 @@ async def test_request_to_a_hanging_server_has_a_deadline(monkeypatch: pytest.Mo
         with closing(S3Store(settings, attempts=1)) as store, pytest.raises(Refused, match="in time") as caught:
             await write_bytes(store, "name", b"content")
     assert caught.value.reason == Reason.STORAGE_FAILED
+
+
+def test_restore_uses_the_addressing_style_the_session_token_and_the_proxy(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    ensure_key_file(tmp_path / "seal.key", os.urandom)
+    (file := tmp_path / "credentials").write_text("aws_access_key_id=A\naws_secret_access_key=B\naws_session_token=T=")
+    with run_stub(403) as (proxy, requests):
+        monkeypatch.setenv("http_proxy", proxy.endpoint.replace("//", "//user:password@"))
+        monkeypatch.setenv("no_proxy", "")
+        source = ["--from", "s3://bucket", "--s3-endpoint", proxy.endpoint.replace("127.0.0.1", "localhost")]
+        options = ["--s3-credentials-file", str(file), "--s3-addressing-style", "virtual", "--s3-use-proxy"]
+        controller_main(["restore", "--data", str(tmp_path), *source, *options])
+    [request] = requests
+    assert request.startswith("GET http://bucket.localhost:")
+    assert "X-Amz-Security-Token: T=" in request
+    assert "Proxy-Authorization: Basic" in request
+
+
+async def test_failed_proxy_is_named_and_no_proxy_bypasses_it(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("http_proxy", f"http://user:hunter2@127.0.0.1:{reserve_port()}")
+    monkeypatch.setenv("no_proxy", "")
+    with run_stub(body=b"content") as (settings, _):
+        with pytest.raises(Refused, match="no_proxy") as caught:
+            await read_object(replace(settings, use_proxy=True))
+        assert "hunter2" not in str(caught.value)
+        monkeypatch.setenv("no_proxy", "127.0.0.1")
+        assert await read_object(replace(settings, use_proxy=True)) == b"content"
+
+
+@pytest.mark.parametrize(
+    ("code", "term"),
+    [
+        ("InvalidObjectState", "lifecycle"),
+        ("ExpiredToken", "session token"),
+        ("SecondLevelDomainForbidden", "--addressing-style virtual"),
+        ("UnknownToFairlead", "--addressing-style virtual"),
+    ],
+)
+async def test_rejection_names_the_setting_to_change(code: str, term: str) -> None:
+    body = f"<Error><Code>{code}</Code></Error>".encode()
+    with run_stub(403, body) as (settings, _), pytest.raises(Refused, match=term):
+        await read_object(settings)

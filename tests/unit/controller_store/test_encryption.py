@@ -1,6 +1,7 @@
 from __future__ import annotations
 
 import base64
+import hashlib
 import os
 import sqlite3
 from contextlib import closing
@@ -21,6 +22,7 @@ from fairlead_wire.errors import FairleadError, Invalid, Missing, Refused
 
 CIPHER = ValueCipher(bytes(KEY_BYTES), create_deterministic_random())
 SALT = bytes(16)
+PASSPHRASE, DECOMPOSED = "caf\u00e9 horse battery", "cafe\u0301 horse battery"
 
 
 @given(st.binary(max_size=200), st.text(max_size=20))
@@ -74,7 +76,7 @@ def _write_file(path: Path, content: bytes, mode: int = 0o600) -> str:
 
 
 def test_key_is_loaded_from_systemd_credential(tmp_path: Path) -> None:
-    _write_file(tmp_path / "fairlead-key", base64.b64encode(b"k" * KEY_BYTES), 0o400)
+    _write_file(tmp_path / "fairlead-key", base64.b64encode(b"k" * KEY_BYTES), 0o440)
     source = KeySource(KeyKind.CREDENTIAL)
     assert load_key(source, SALT, {"CREDENTIALS_DIRECTORY": str(tmp_path)}) == b"k" * KEY_BYTES
     with pytest.raises(Missing, match="LoadCredentialEncrypted=fairlead-key"):
@@ -92,6 +94,7 @@ def test_key_is_derived_from_passphrase_and_salt(tmp_path: Path) -> None:
         (KeyKind.FILE, b"not base64!", 0o600, Invalid, "openssl rand -base64 32"),
         (KeyKind.FILE, base64.b64encode(b"short"), 0o600, Invalid, "32 bytes"),
         (KeyKind.FILE, base64.b64encode(bytes(KEY_BYTES)), 0o640, Refused, "chmod 600"),
+        (KeyKind.PASSPHRASE, "too short".encode("utf-16"), 0o600, Invalid, "longer"),
         (KeyKind.PASSPHRASE, b"too short", 0o600, Invalid, "longer"),
     ],
 )
@@ -155,3 +158,42 @@ async def test_tampered_database_value_is_detected(data: Path, key: KeySource) -
     with pytest.raises(Refused, match=r"decrypt .*authority/a/etcd"):
         await store.read(lambda r: r.cas.get("a", "etcd"))
     await store.close()
+
+
+@pytest.fixture
+def cheap_scrypt(monkeypatch: pytest.MonkeyPatch) -> dict[str, int]:
+    parameters = {"n": 2, "r": 8, "p": 1}
+    monkeypatch.setattr("fairlead_controller.store.key_sources._SCRYPT_PARAMETERS", parameters)
+    return parameters
+
+
+@pytest.mark.usefixtures("cheap_scrypt")
+def test_new_key_does_not_depend_on_how_the_passphrase_was_saved(tmp_path: Path) -> None:
+    forms = (PASSPHRASE.encode(), DECOMPOSED.encode("utf-8-sig"), f"{PASSPHRASE}\r\n".encode("utf-16"))
+    keys = {load_key(KeySource(KeyKind.PASSPHRASE, _write_file(tmp_path / "phrase", form)), SALT) for form in forms}
+    assert len(keys) == 1
+
+
+@pytest.mark.parametrize(
+    ("original", "current"),
+    [
+        (DECOMPOSED.encode("utf-8-sig"), PASSPHRASE.encode()),
+        (f"{PASSPHRASE}\r\n".encode("utf-16"), PASSPHRASE.encode()),
+        ("too short".encode("utf-16-be"),) * 2,
+        (PASSPHRASE.encode("latin-1"),) * 2,
+    ],
+)
+async def test_passphrase_that_was_hashed_as_saved_still_unlocks(
+    data: Path, tmp_path: Path, cheap_scrypt: dict[str, int], original: bytes, current: bytes
+) -> None:
+    source = KeySource(KeyKind.PASSPHRASE, _write_file(tmp_path / "phrase", current))
+    with pytest.MonkeyPatch.context() as released:
+        released.setattr(
+            "fairlead_controller.store.key_binding.load_key",
+            lambda _, salt: hashlib.scrypt(original.strip(), salt=salt, dklen=KEY_BYTES, **cheap_scrypt),
+        )
+        await SqliteStore.create(data, source).close()
+    await SqliteStore.open_exclusive(data).close()
+    _write_file(tmp_path / "phrase", b"cafe horse battery")
+    with pytest.raises(Refused, match="does not match"):
+        SqliteStore.open_exclusive(data)

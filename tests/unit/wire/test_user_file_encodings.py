@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import base64
 import json
+import os
 from collections.abc import Callable
 from dataclasses import asdict
 from io import BytesIO
@@ -109,3 +110,11 @@ def test_legacy_encoding_is_reported_with_line(kind: str, text: str, line: int, 
         KINDS[kind][1](path)
     message = "\n".join([str(caught.value), *map(str, caught.value.problems)])
     assert_mentions(message, f"Line {line} of {path} ... UTF-8")
+
+
+@pytest.mark.parametrize("kind", ["vars.env", "password", "seal.key"])
+def test_huge_file_is_refused(kind: str, tmp_path: Path) -> None:
+    (path := tmp_path / kind).touch(0o600)
+    os.truncate(path, 65 << 20)
+    with pytest.raises(Invalid, match="64 MiB"):
+        KINDS[kind][1](path)

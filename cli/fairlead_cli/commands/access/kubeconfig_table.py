@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import shlex
 from collections.abc import Sequence
 
 from fairlead.api.v1.kubeconfigs_pb2 import IssuedKubeconfig
@@ -40,7 +41,7 @@ def format_remaining_kubeconfigs(entries: Sequence[IssuedKubeconfig], name: str,
         for entry in latest
     ]
     if omitted := len(entries) - len(latest):
-        lines.append(f"  and {omitted} more: run `{program} kubeconfigs --user {name}`")
+        lines.append(f"  and {omitted} more: run `{program} kubeconfigs --user {shlex.quote(name)}`")
     return "\n".join(("These static kubeconfigs remain valid:", *lines, format_rotation_hint(entries, program)))
 
 

@@ -18,7 +18,7 @@ from fairlead_cli.render.plain_values import to_plain
 from fairlead_cli.render.tables import format_fields, format_table
 from fairlead_wire.errors import Invalid
 from fairlead_wire.security.sso import USER_PREFIX
-from fairlead_wire.util.text_files import decode_text, read_text
+from fairlead_wire.util.text_files import read_stream_text, read_text
 
 SET_TIMEOUT_SECONDS = 30.0
 OFF_MESSAGE = "Single sign-on is off. Run `fairlead sso set --help` to learn how to configure an OIDC provider."
@@ -75,10 +75,10 @@ def set_provider(
         ),
     ] = None,
     username_claim: Annotated[
-        str, typer.Option("--username-claim", metavar="CLAIM", help="ID token claim that contains the user name.")
+        str, typer.Option("--username-claim", metavar="CLAIM", help="Top-level claim with the user name.")
     ] = "email",
     groups_claim: Annotated[
-        str, typer.Option("--groups-claim", metavar="CLAIM", help="ID token claim that contains the user's groups.")
+        str, typer.Option("--groups-claim", metavar="CLAIM", help="Top-level claim with the user's groups.")
     ] = "groups",
     session_ttl: Annotated[
         str, typer.Option("--session-ttl", metavar="TIME", help="Session lifetime, from 5m to 24h.")
@@ -194,7 +194,7 @@ def _read_secret(file: str) -> str:
     if not file:
         return ""
     try:
-        secret = (decode_text(sys.stdin.buffer.read(), "stdin") if file == STDIN else read_text(Path(file))).strip()
+        secret = (read_stream_text(sys.stdin.buffer, "stdin") if file == STDIN else read_text(Path(file))).strip()
     except OSError as error:
         # The argument is not repeated, because it may be the secret itself.
         raise Invalid(

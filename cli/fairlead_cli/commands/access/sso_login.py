@@ -29,8 +29,8 @@ from fairlead_wire.security.identity import build_csr, encode_key_pem, generate_
 from fairlead_wire.security.sso import LoginAddress
 from fairlead_wire.security.tls_bootstrap import TIMEOUT_SECONDS, find_controller, parse_fleet_id
 
-CALL_SECONDS = 30.0
-"""One call may wait for three requests to the provider."""
+CALL_SECONDS = 45.0
+"""One call may wait for five requests to the provider."""
 SLOW_DOWN_SECONDS = 5  # RFC 8628, 3.5
 MAX_FAILED_POLLS = 3
 _NEW_ADDRESS_HINT = "Ask a fleet admin for the login command that `fairlead sso show` prints."

@@ -35,9 +35,18 @@ class BackupService(backups_pb2_grpc.BackupServiceServicer):
     ) -> backups_pb2.SetS3StorageResponse:
         """Test S3 storage, and save its settings if the test passes."""
         s3 = request.s3
-        credentials = S3Credentials(s3.access_key_id, request.secret_access_key)
+        credentials = S3Credentials(s3.access_key_id, request.secret_access_key, request.session_token)
         settings = parse_s3_options(
-            S3Options(s3.url, credentials, s3.endpoint, s3.region, request.ca_file, s3.include_images)
+            S3Options(
+                s3.url,
+                credentials,
+                s3.endpoint,
+                s3.region,
+                request.ca_file,
+                s3.include_images,
+                s3.addressing_style,
+                s3.use_proxy,
+            )
         )
         await self._require_backups().check_storage(settings)
 
@@ -103,6 +112,9 @@ class BackupService(backups_pb2_grpc.BackupServiceServicer):
                 access_key_id=settings.access_key_id,
                 include_images=settings.include_images,
                 has_private_ca=bool(settings.ca_bundle),
+                addressing_style=settings.addressing_style,
+                use_proxy=settings.use_proxy,
+                has_session_token=bool(settings.session_token),
             ),
             latest_backup=_build_backup_message(status.latest) if status.latest else None,
             failure=f"{status.failure} {status.next_step}".strip(),

@@ -16,6 +16,7 @@ from fairlead_controller.api import mutations
 from fairlead_controller.api.access import get_caller
 from fairlead_controller.api.actions.join_tokens import revoke_join_tokens
 from fairlead_controller.api.actions.kubeconfigs import SHORT_TTL_SECONDS
+from fairlead_controller.api.actions.sso.users import is_valid_sso_name
 from fairlead_controller.api.authorization import AUDIT_TOPIC
 from fairlead_controller.api.dependencies import ApiDependencies
 from fairlead_controller.api.pagination import paginate
@@ -104,7 +105,8 @@ class UserService(people_pb2_grpc.PeopleServiceServicer):
     async def RevokePerson(self, request: pb.RevokePersonRequest, context: Any) -> pb.RevokePersonResponse:
         """Revoke a user's certificates, sessions and join tokens, and cancel the user's running calls."""
         name, now = parse_resource_name(USERS, request.name), self._deps.clock.now()
-        validate_user_name(name.removeprefix(USER_PREFIX))
+        if not is_valid_sso_name(name):
+            validate_user_name(name.removeprefix(USER_PREFIX))
         if name == get_caller().name:
             raise Refused(
                 f"You cannot revoke your own user ({name}).",

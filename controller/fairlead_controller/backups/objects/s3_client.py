@@ -8,7 +8,7 @@ from __future__ import annotations
 import os
 import re
 import weakref
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 import boto3.session
 import botocore.session
@@ -34,13 +34,18 @@ READ_TIMEOUT_SECONDS = 30
 # A server that is not an S3 server can omit fields that every S3 response has.
 CLIENT_ERRORS = (exceptions.BotoCoreError, exceptions.ClientError, ResponseParserError, HTTPError, OSError, KeyError)
 
-_CHECK_ENDPOINT = "Check the endpoint's URL and port, and that the controller can reach the S3 server."
+_CHECK_ENDPOINT = (
+    "Check the endpoint's URL and port, and that the controller can reach the S3 server. Behind an HTTP proxy, set "
+    "https_proxy for the controller and add --use-proxy (for a restore, --s3-use-proxy)."
+)
 _CHECK_CREDENTIALS = "Check the access key ID and the secret access key."
 _CHECK_PERMISSIONS = (
     "Check the credentials, and allow s3:ListBucket, s3:GetObject, s3:PutObject, s3:DeleteObject and "
     "s3:AbortMultipartUpload for the bucket."
 )
 _CHECK_REGION = "Specify the bucket's region."
+_RENEW_CREDENTIALS = "Pass new credentials to `fairlead backup set-s3` or to the restore."
+_USE_VIRTUAL = "`--addressing-style virtual` (for a restore, `--s3-addressing-style virtual`)"
 _EXPLANATIONS_BY_CODE = {
     "NoSuchBucket": ("the bucket does not exist", "Create the bucket, or correct its name."),
     "InvalidAccessKeyId": ("the server does not recognize the access key ID", _CHECK_CREDENTIALS),
@@ -49,19 +54,28 @@ _EXPLANATIONS_BY_CODE = {
     "RequestTimeTooSkewed": ("the clocks of the controller and the server differ", "Synchronize the clocks with NTP."),
     "AuthorizationHeaderMalformed": ("the region is wrong", _CHECK_REGION),
     "PermanentRedirect": ("the bucket is in another region", _CHECK_REGION),
+    "ExpiredToken": ("the session token has expired", _RENEW_CREDENTIALS),
+    "InvalidToken": ("the session token is invalid", _RENEW_CREDENTIALS),
+    "InvalidTokenId": ("the session token is invalid", _RENEW_CREDENTIALS),
+    "SecondLevelDomainForbidden": ("the server rejects path-style requests", f"Add {_USE_VIRTUAL}."),
+    "InvalidObjectState": (
+        "the object is in an archive storage class",
+        "Restore the archived objects at the provider, and exclude the prefix from the bucket's lifecycle rules.",
+    ),
 }
 _FULL_CODES = ("507", "InsufficientStorage", "QuotaExceeded", "XMinioStorageFull", "XMinioAdminBucketQuotaExceeded")
 
 
 def create_client(settings: S3Settings, attempts: int) -> S3Client:
     """Return a client that sends each request up to `attempts` times. Blocks, but contacts no server."""
+    style: Any = settings.addressing_style or ("path" if settings.endpoint else "auto")
     config = Config(
         signature_version="s3v4",
-        s3={"addressing_style": "path" if settings.endpoint else "auto"},
+        s3={"addressing_style": style},
         connect_timeout=CONNECT_TIMEOUT_SECONDS,
         read_timeout=READ_TIMEOUT_SECONDS,
         retries={"mode": "standard", "total_max_attempts": attempts},
-        proxies={},
+        proxies=None if settings.use_proxy else {},  # With None, boto3 reads the proxy variables.
         ignore_configured_endpoint_urls=True,  # type: ignore[call-arg]  # The stubs omit this option.
         # Many S3-compatible servers reject the checksum trailers that boto3 sends by default.
         request_checksum_calculation="when_required",
@@ -75,6 +89,7 @@ def create_client(settings: S3Settings, attempts: int) -> S3Client:
         endpoint_url=settings.endpoint or None,
         aws_access_key_id=settings.access_key_id,
         aws_secret_access_key=settings.secret_access_key,
+        aws_session_token=settings.session_token or None,
         verify=True if ca_descriptor is None else get_descriptor_path(ca_descriptor),
         config=config,
     )
@@ -112,7 +127,9 @@ def _explain_response(code: str, status: int) -> tuple[str, str]:
     cause = f"the server responded with HTTP status {status}" + (f" ({code})" if code not in ("", str(status)) else "")
     if status >= 500:
         return cause, "Check the S3 server's log and free space."
-    return cause, _CHECK_PERMISSIONS if status in (401, 403) else "Check that the endpoint is the URL of an S3 API."
+    next_step = _CHECK_PERMISSIONS if status in (401, 403) else "Check that the endpoint is the URL of an S3 API."
+    # Each provider has its own code for a rejected path-style request.
+    return cause, f"{next_step} Some providers require {_USE_VIRTUAL}."
 
 
 def _explain_connection_error(error: BaseException) -> tuple[str, str]:
@@ -124,6 +141,11 @@ def _explain_connection_error(error: BaseException) -> tuple[str, str]:
                 "Specify the CA certificate that signed it, and use a hostname that the certificate contains.",
             )
         return "the TLS handshake failed", "Check the endpoint's port, and use http:// for a server without TLS."
+    if isinstance(error, exceptions.ProxyConnectionError):
+        return (
+            "the HTTP proxy is unreachable or refused the connection",
+            "Check https_proxy, http_proxy and no_proxy in the controller's environment.",
+        )
     if isinstance(error, TimeoutError | exceptions.ConnectTimeoutError | exceptions.ReadTimeoutError):
         return "the server did not respond in time", _CHECK_ENDPOINT
     if isinstance(error, exceptions.EndpointConnectionError):

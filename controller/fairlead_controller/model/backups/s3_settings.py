@@ -17,3 +17,6 @@ class S3Settings:
     prefix: str = ""
     ca_bundle: str = ""
     include_images: bool = False
+    addressing_style: str = ""
+    use_proxy: bool = False
+    session_token: str = field(default="", repr=False)

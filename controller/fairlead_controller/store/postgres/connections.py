@@ -2,11 +2,14 @@
 
 from __future__ import annotations
 
+import os
+import ssl
 from collections.abc import Mapping
 from contextlib import ExitStack, suppress
 from dataclasses import replace
 from typing import Any, TypeVar
 
+import certifi
 import psycopg
 from sqlalchemy import Engine
 
@@ -48,6 +51,7 @@ def open_connection(url: DatabaseUrl, settings: Mapping[str, str], connection_ty
     Raises `StorageFault` if no host is usable, and `Refused` if the server is unsuitable.
     """
     parameters: dict[str, Any] = {**_DEFAULT_PARAMETERS, **url.parameters, **_REQUIRED_PARAMETERS}
+    parameters |= _resolve_system_cas(parameters)
     try:
         connection = connection_type.connect(autocommit=True, **parameters)
     except (psycopg.Error, UnicodeError) as error:
@@ -61,6 +65,16 @@ def open_connection(url: DatabaseUrl, settings: Mapping[str, str], connection_ty
         apply_settings(connection, {**_SESSION_SETTINGS, **durability, **settings})
         cleanup.pop_all()
     return connection
+
+
+def _resolve_system_cas(parameters: Mapping[str, str]) -> dict[str, str]:
+    """Return the parameters that replace `sslrootcert=system`, for which psycopg's own OpenSSL finds no CAs."""
+    is_verified = parameters.get("sslmode", "verify-full") == "verify-full"
+    # libpq itself refuses a weaker mode, and reads $SSL_CERT_DIR.
+    if parameters.get("sslrootcert") != "system" or not is_verified or os.environ.get("SSL_CERT_DIR"):
+        return {}
+    # The controller's image may have no system CAs.
+    return {"sslrootcert": ssl.get_default_verify_paths().cafile or certifi.where(), "sslmode": "verify-full"}
 
 
 def apply_settings(connection: psycopg.Connection[Any], settings: Mapping[str, str]) -> None:

@@ -6,10 +6,12 @@ from sqlalchemy import Connection, inspect
 
 _SUPPORT_TABLE_PREFIX = "fairlead_"
 # A role without pg_read_all_stats can count replicas, but cannot see their state. No commit completes while a
-# configured synchronous replica is missing, so the setting is sufficient.
+# configured synchronous replica is missing, so the setting is sufficient. PostgreSQL cannot detect a replicated
+# disk, so an admin declares it in the URL.
 _SELECT_STATUS = """
 SELECT split_part(current_setting('server_version'), ' ', 1), pg_database_size(current_database()),
     (SELECT count(*) FROM pg_stat_replication), current_setting('synchronous_standby_names') <> ''
+        OR coalesce(current_setting('fairlead.synchronous_storage', true), '') IN ('on', 'true')
 """
 
 

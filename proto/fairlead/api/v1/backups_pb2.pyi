@@ -29,6 +29,9 @@ class S3Storage(_message.Message):
     ACCESS_KEY_ID_FIELD_NUMBER: _builtins.int
     INCLUDE_IMAGES_FIELD_NUMBER: _builtins.int
     HAS_PRIVATE_CA_FIELD_NUMBER: _builtins.int
+    ADDRESSING_STYLE_FIELD_NUMBER: _builtins.int
+    USE_PROXY_FIELD_NUMBER: _builtins.int
+    HAS_SESSION_TOKEN_FIELD_NUMBER: _builtins.int
     url: _builtins.str
     """The bucket and an optional prefix, in the format `s3://BUCKET[/PREFIX]`. The bucket must exist."""
     endpoint: _builtins.str
@@ -41,6 +44,12 @@ class S3Storage(_message.Message):
     """Whether the controller's backups include the images of the fleet registry."""
     has_private_ca: _builtins.bool
     """Output only. Whether the server's TLS certificate is verified with a private CA."""
+    addressing_style: _builtins.str
+    """`path` for path-style or `virtual` for virtual-hosted-style requests. Default: `path` if `endpoint` is set."""
+    use_proxy: _builtins.bool
+    """Whether the controller connects through the HTTP proxy in its environment (`https_proxy`, `http_proxy`, `no_proxy`)."""
+    has_session_token: _builtins.bool
+    """Output only. Whether the credentials are temporary."""
     def __init__(
         self,
         *,
@@ -50,10 +59,13 @@ class S3Storage(_message.Message):
         access_key_id: _builtins.str = ...,
         include_images: _builtins.bool = ...,
         has_private_ca: _builtins.bool = ...,
+        addressing_style: _builtins.str = ...,
+        use_proxy: _builtins.bool = ...,
+        has_session_token: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["access_key_id", b"access_key_id", "endpoint", b"endpoint", "has_private_ca", b"has_private_ca", "include_images", b"include_images", "region", b"region", "url", b"url"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["access_key_id", b"access_key_id", "addressing_style", b"addressing_style", "endpoint", b"endpoint", "has_private_ca", b"has_private_ca", "has_session_token", b"has_session_token", "include_images", b"include_images", "region", b"region", "url", b"url", "use_proxy", b"use_proxy"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -181,10 +193,13 @@ class SetS3StorageRequest(_message.Message):
     S3_FIELD_NUMBER: _builtins.int
     SECRET_ACCESS_KEY_FIELD_NUMBER: _builtins.int
     CA_FILE_FIELD_NUMBER: _builtins.int
+    SESSION_TOKEN_FIELD_NUMBER: _builtins.int
     secret_access_key: _builtins.str
     """Required. The secret access key. It is encrypted at rest."""
     ca_file: _builtins.bytes
     """The CA certificates (PEM or DER) with which to verify the server, instead of the public CAs."""
+    session_token: _builtins.str
+    """The session token of temporary credentials. It is encrypted at rest, and is not renewed."""
     @_builtins.property
     def s3(self) -> Global___S3Storage:
         """Required. The storage, which replaces the previous one."""
@@ -195,10 +210,11 @@ class SetS3StorageRequest(_message.Message):
         s3: Global___S3Storage | None = ...,
         secret_access_key: _builtins.str = ...,
         ca_file: _builtins.bytes = ...,
+        session_token: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["s3", b"s3"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["ca_file", b"ca_file", "s3", b"s3", "secret_access_key", b"secret_access_key"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["ca_file", b"ca_file", "s3", b"s3", "secret_access_key", b"secret_access_key", "session_token", b"session_token"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+import shlex
 from collections.abc import Mapping
 from dataclasses import dataclass, replace
 from typing import Any
@@ -18,7 +19,7 @@ from fairlead_wire.security.identity import Principal, Role
 from fairlead_wire.security.sso import USER_PREFIX, is_sso_name
 
 MAX_USERNAME_LENGTH = MAX_NAME_LENGTH - len(USER_PREFIX)
-_USERNAME_PATTERN = re.compile(rf"[A-Za-z0-9][A-Za-z0-9._@+-]{{0,{MAX_USERNAME_LENGTH - 1}}}")
+_USERNAME_PATTERN = re.compile(rf"[A-Za-z0-9][A-Za-z0-9._@+'-]{{0,{MAX_USERNAME_LENGTH - 1}}}")
 
 
 @dataclass(frozen=True)
@@ -30,23 +31,36 @@ class SsoAccount:
     groups: frozenset[str]
 
 
+def is_valid_sso_name(name: str) -> bool:
+    """Return whether a login can yield this user name. Unlike an invited user's name, it may have an apostrophe."""
+    return is_sso_name(name) and bool(_USERNAME_PATTERN.fullmatch(name.removeprefix(USER_PREFIX)))
+
+
 def read_account(settings: SsoSettings, claims: Mapping[str, Any]) -> SsoAccount:
     """Return the account that verified claims describe. Raises `Denied` if they have no usable user name."""
     claim, username = settings.username_claim, claims.get(settings.username_claim)
     if not isinstance(username, str) or not _USERNAME_PATTERN.fullmatch(username):
         raise Denied(
-            f"The `{claim}` claim of your ID token is missing or is not a valid user name (1 to "
-            f"{MAX_USERNAME_LENGTH} letters, digits and the characters . _ @ + -).",
+            f"The `{claim}` claim of your account is missing or is not a valid user name (1 to "
+            f"{MAX_USERNAME_LENGTH} letters, digits and the characters . _ @ + ' -).",
             "Ask a fleet admin to change --scope or --username-claim of `fairlead sso set`.",
             reason=Reason.SSO_LOGIN_FAILED,
         )
     if claim == "email" and claims.get("email_verified", True) not in (True, "true"):
         raise Denied(
             f"The OIDC provider has not verified the email address {username}.",
-            "Verify the address at the provider, and log in again.",
+            "Verify the address at the provider. If the provider verifies no addresses, ask a fleet admin to set "
+            "`email_verified` in its scope mapping, or to change --username-claim of `fairlead sso set`.",
             reason=Reason.SSO_LOGIN_FAILED,
         )
     groups = claims.get(settings.groups_claim)
+    if not groups and isinstance(omitted := claims.get("_claim_names"), dict) and settings.groups_claim in omitted:
+        raise Denied(
+            f"The OIDC provider omitted the groups of {username}, because the user has too many (group overage).",
+            "Ask a fleet admin to use app roles with `fairlead sso set --groups-claim roles`, or to limit the claim to "
+            "the groups that are assigned to the application.",
+            reason=Reason.SSO_LOGIN_FAILED,
+        )
     names = frozenset(name for name in (groups if isinstance(groups, list) else [groups]) if isinstance(name, str))
     return SsoAccount(USER_PREFIX + username, f"{settings.issuer} {claims['sub']}", names)
 
@@ -79,7 +93,7 @@ def register_account(repositories: Repositories, account: SsoAccount, grant: Gra
         if other.revoked_at and (other.name == account.name or other.sso_identity == account.identity):
             raise Denied(
                 f"Access for user {other.name} has been revoked.",
-                f"Ask a fleet admin to run `fairlead sso allow {other.name}`.",
+                f"Ask a fleet admin to run `fairlead sso allow {shlex.quote(other.name)}`.",
                 reason=Reason.PERSON_REVOKED,
             )
     user = repositories.users.get(account.name) or User(account.name)
@@ -88,8 +102,8 @@ def register_account(repositories: Repositories, account: SsoAccount, grant: Gra
     if has_same_issuer and user.sso_identity != account.identity:
         raise Denied(
             f"The name {user.name} belongs to another account of the OIDC provider.",
-            f"If your account replaces that account, ask a fleet admin to run `fairlead user revoke {user.name}` and "
-            f"then `fairlead sso allow {user.name}`.",
+            "If your account replaces that account, ask a fleet admin to run "
+            f"`fairlead user revoke {shlex.quote(user.name)}` and then `fairlead sso allow {shlex.quote(user.name)}`.",
             reason=Reason.SSO_LOGIN_FAILED,
         )
     repositories.users.put(replace(user, sso_identity=account.identity))
