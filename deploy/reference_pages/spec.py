@@ -21,31 +21,34 @@ def render_spec_reference(schema: Schema) -> str:
     return "\n\n".join([INTRODUCTION, *_render_object("", schema)]) + "\n"
 
 
-def _render_object(path: str, schema: Schema) -> Iterator[str]:
-    """Yield the section of an object, followed by the sections of the objects in it."""
+def _render_object(path: str, *forms: Schema) -> Iterator[str]:
+    """Yield the section of an object with a table for each of its forms, then the sections of the objects in it."""
     yield f"## {path or 'Top-level fields'}"
-    rows, children = [], []
-    for key, field in schema["properties"].items():
-        name = f"`{key}`"
-        if child := _find_object(f"{path}.{key}".lstrip("."), field):
-            children.append(child)
-            name = f"[{name}](#{child[0].replace('.', '').lower()})"
-        default = "Required" if key in schema.get("required", ()) else _format_default(field)
-        rows.append((name, _format_type(field), default, escape_text(field["description"])))
-    yield format_table(("Field", "Type", "Default", "Description"), rows)
-    for child in children:
-        yield from _render_object(*child)
+    children: list[str] = []
+    for schema in forms:
+        rows = []
+        for key, field in schema["properties"].items():
+            name = f"`{key}`"
+            if found := [*_find_objects(f"{path}.{key}".lstrip("."), field)]:
+                child_path = found[0][0]
+                children += _render_object(child_path, *(form for _, form in found))
+                name = f"[{name}](#{child_path.replace('.', '').lower()})"
+            default = "Required" if key in schema.get("required", ()) else _format_default(field)
+            rows.append((name, _format_type(field), default, escape_text(field["description"])))
+        if len(forms) > 1:
+            yield f"With {' and '.join(map(_format_value, schema['required']))}:"
+        yield format_table(("Field", "Type", "Default", "Description"), rows)
+    yield from children
 
 
-def _find_object(path: str, field: Schema) -> tuple[str, Schema] | None:
-    """Return the path and schema of the object that a field contains directly, or as the values of a map or list."""
+def _find_objects(path: str, field: Schema) -> Iterator[tuple[str, Schema]]:
+    """Yield the path and schema of each object that a field can contain directly, or as the values of a map or list."""
     for choice in field.get("anyOf", [field]):
         if "properties" in choice:
-            return path, choice
+            yield path, choice
         for key, suffix in (("additionalProperties", ".NAME"), ("items", "")):
-            if isinstance(choice.get(key), dict) and (child := _find_object(path + suffix, choice[key])):
-                return child
-    return None
+            if isinstance(choice.get(key), dict):
+                yield from _find_objects(path + suffix, choice[key])
 
 
 def _format_type(field: Schema) -> str:

@@ -29,6 +29,8 @@ _DEX_PACKAGE = "github.com/dexidp/dex/cmd/dex"
 _DEX_MODULES = (f"github.com/dexidp/dex/api/v2@v2.4.1-0.{_DEX_COMMIT}", f"{_DEX_PACKAGE}@v0.0.0-{_DEX_COMMIT}")
 _SEAWEEDFS = "seaweedfs=4.18"
 _SEAWEEDFS_BUILDS = {"x86_64": "[sha256=9267bfd6eaa3b3c0fd8278f28cca98b8f63c8593b1ab02b309aad26043445288]"}
+_HELM = "kubernetes-helm=4.2.0"
+_HELM_BUILDS = {"x86_64": "[sha256=3ffe57d53a8e727ac8c896efad0c2cd334bda2aa9d79332a0b63beccbbff693b]"}
 _CONDA_INSTALL_SCRIPT = """\
 import asyncio, sys, rattler
 async def install():
@@ -39,15 +41,24 @@ asyncio.run(install())
 
 
 def ensure_weed() -> Path:
-    """Return the SeaweedFS program from the PATH or the cache. A missing one is installed from conda-forge."""
-    if on_path := shutil.which("weed"):
+    """Return the path of the SeaweedFS program."""
+    return _ensure_conda_program("weed", _SEAWEEDFS + _SEAWEEDFS_BUILDS.get(platform.machine(), ""))
+
+
+def ensure_helm() -> Path:
+    """Return the path of the Helm program."""
+    return _ensure_conda_program("helm", _HELM + _HELM_BUILDS.get(platform.machine(), ""))
+
+
+def _ensure_conda_program(name: str, package: str) -> Path:
+    """Return a program from the PATH or the cache. A missing one is installed from conda-forge."""
+    if on_path := shutil.which(name):
         return Path(on_path)
-    package = _SEAWEEDFS + _SEAWEEDFS_BUILDS.get(platform.machine(), "")
     build_cache = BuildCache(get_default_cache_root(os.environ, Path.home()))
-    path = build_cache.get_directory("programs", compute_key(package)) / "weed"
+    path = build_cache.get_directory("programs", compute_key(package)) / name
     if path.exists():
         return path
-    print("Installing SeaweedFS from conda-forge. To use another build, add `weed` to the PATH.", flush=True)
+    print(f"Installing {name} from conda-forge. To use another build, add `{name}` to the PATH.", flush=True)
     pip_install = ("-m", "pip", "install", "--quiet", "--disable-pip-version-check", "--require-hashes", "--target=.")
     with build_cache.create_scratch_dir() as scratch, build_cache.write_atomically(path) as temporary:
         for arguments in (
@@ -55,7 +66,7 @@ def ensure_weed() -> Path:
             ("-c", _CONDA_INSTALL_SCRIPT, package),
         ):
             subprocess.run([sys.executable, *arguments], cwd=scratch, check=True, timeout=INSTALL_TIMEOUT_SECONDS)
-        shutil.copy(scratch / "prefix/bin/weed", temporary)
+        shutil.copy(scratch / "prefix/bin" / name, temporary)
     return path
 
 
@@ -98,4 +109,4 @@ def extract_program(recipe: str, path_in_image: str) -> Path:
 
 if __name__ == "__main__":
     for program in sys.argv[1:]:
-        {"dex": ensure_dex, "weed": ensure_weed}[program]()
+        {"dex": ensure_dex, "helm": ensure_helm, "weed": ensure_weed}[program]()

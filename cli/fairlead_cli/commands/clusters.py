@@ -10,7 +10,7 @@ import typer
 from fairlead.api.v1 import clusters_pb2
 from fairlead.client.source import read_source
 from fairlead_cli import contexts
-from fairlead_cli.client import NoController
+from fairlead_cli.client import PLAN_TIMEOUT_SECONDS, NoController
 from fairlead_cli.commands import apply, plan
 from fairlead_cli.commands.restore import RECOVER_EXAMPLES, recover
 from fairlead_cli.framework import output as printing
@@ -94,7 +94,7 @@ def _validate_spec(
     if context_name or contexts.names():
         try:
             response: clusters_pb2.ValidateClusterResponse = run_with_client(
-                context, lambda client: client.call(client.clusters.ValidateCluster, request)
+                context, lambda client: client.call(client.clusters.ValidateCluster, request, PLAN_TIMEOUT_SECONDS)
             )
             return response
         except NoController as error:

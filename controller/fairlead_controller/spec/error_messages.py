@@ -9,7 +9,7 @@ from fnmatch import fnmatchcase
 from ipaddress import IPv4Network
 from typing import Annotated, Any, Union, get_args, get_origin
 
-from pydantic import BaseModel
+from pydantic import BaseModel, Discriminator, Tag
 from pydantic_core import ErrorDetails
 
 from fairlead_controller.model.cluster_spec import ClusterSpec
@@ -49,9 +49,13 @@ def _find_unknown_model_keys(model: type[BaseModel], content: Any, path: tuple[s
 
 
 def _list_nested_models(annotation: Any, value: Any) -> Iterator[tuple[type[BaseModel], Any]]:
-    """Yield each pydantic model in a type annotation, paired with `value`."""
+    """Yield each pydantic model in a type annotation, paired with `value`. A discriminator selects one of a union."""
     if get_origin(annotation) in (Union, types.UnionType, Annotated):
-        yield from (pair for member in get_args(annotation) for pair in _list_nested_models(member, value))
+        members = get_args(annotation)
+        if isinstance(last := members[-1], Discriminator) and callable(last.discriminator):
+            tag = Tag(str(last.discriminator(value)))
+            members = tuple(member for member in get_args(members[0]) if tag in get_args(member))
+        yield from (pair for member in members for pair in _list_nested_models(member, value))
     elif _is_model(annotation):
         yield annotation, value
 
@@ -153,8 +157,14 @@ _ADVICE_BY_PATH: Mapping[str, str] = {
     "spec.pools.*.maxUnavailable": "Use a number of nodes or a percentage, such as 2 or 25%.",
     "spec.pools.*.taints.*.effect": "Use NoSchedule, PreferNoSchedule or NoExecute.",
     "spec.pools.*.taints.[0-9]": "Use a map, such as {key: dedicated, value: gpu, effect: NoSchedule}.",
+    "spec.manifests.*.values.*": "Put the value in quotes.",
+    "spec.manifests.*.values": "Use a map of the chart's values. List files under `valuesFiles`.",
+    "spec.manifests.*.valuesFiles*": "Use a list of paths, such as [values.yaml].",
+    "spec.manifests.*.apiVersions*": "Use a list of API versions, such as [monitoring.coreos.com/v1].",
+    "spec.manifests.*.version": "Use a full chart version, such as 1.2.3.",
+    "spec.manifests.*.name": "Use a release name of at most 53 lowercase letters, digits and hyphens.",
     "spec.manifests.*.namespace": _NAME_ADVICE,
-    "spec.manifests.*": "Use a path, or {path: PATH, namespace: NAME}.",
+    "spec.manifests.*": "Use a path, {path: PATH, namespace: NAME}, or {name: NAME, chart: CHART}.",
     "spec.tenants.*.admins.*": "Use a user name without spaces, such as alice or alice@example.com.",
     "spec.tenants.*.cpu": "Use a number of CPUs, such as 8, 0.5 or 500m.",
     "spec.tenants.*.memory": "Use a quantity with a unit, such as 16Gi or 512Mi.",

@@ -11,9 +11,9 @@ from collections.abc import Iterator
 
 from fairlead_controller.plan.k8s_objects import Document, add_annotations
 from fairlead_controller.plan.rollout.pruning import compute_job_version
-from fairlead_controller.spec.manifest_hooks import is_hook, is_install_only
 from fairlead_wire.kubernetes.annotations import JOB_VERSION, RUN_ONCE
 from fairlead_wire.kubernetes.assigned_fields import Path, list_assigned_fields
+from fairlead_wire.kubernetes.manifest_hooks import is_hook, is_install_only
 from fairlead_wire.kubernetes.object_fields import get_annotations, get_field, get_group_and_kind, get_list, get_map
 
 _EXPORT_MARKERS = ("uid", "resourceVersion", "managedFields", "selfLink")

@@ -36,7 +36,7 @@ class _Loader(yaml.CSafeLoader):
         return super().construct_object(node, deep)
 
 
-def read_documents(text: str) -> Iterator[tuple[int, Any]]:
+def read_documents(text: str, is_chart: bool = False) -> Iterator[tuple[int, Any]]:
     """Yield each document of a manifest file with its first line.
 
     The text must have passed `find_size_problem`. Raises `UnsupportedYamlError`, whose message never quotes the text
@@ -46,7 +46,7 @@ def read_documents(text: str) -> Iterator[tuple[int, Any]]:
     try:
         while loader.check_node() and (node := loader.get_node()):
             line = node.start_mark.line + 1
-            _check_keys(node)
+            _check_keys(node, is_chart)
             yield line, loader.construct_document(node)
     except UnsupportedYamlError:
         raise
@@ -77,11 +77,11 @@ def _build_json_object(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
     return content
 
 
-def _check_keys(root: yaml.Node) -> None:
+def _check_keys(root: yaml.Node, is_chart: bool) -> None:
     """Raise `UnsupportedYamlError` for a duplicate key, because YAML would silently drop the first value.
 
     That value may be a whole object. A repeated key with the same scalar value is allowed: it loses nothing, and charts
-    often repeat a label that way.
+    often repeat a label that way. In a chart entry, which users cannot edit, the last nested key wins as in Helm.
     """
     pending, visited = [root], set[int]()
     while pending:
@@ -94,7 +94,8 @@ def _check_keys(root: yaml.Node) -> None:
             continue
         first: dict[str, tuple[yaml.Node, yaml.Node]] = {}
         for key, value in node.value:
-            pending.append(value)
+            if not is_chart:
+                pending.append(value)
             if not isinstance(key, yaml.ScalarNode) or key.tag == f"{_TAG}merge":
                 continue
             first_key, first_value = first.setdefault(key.value, (key, value))

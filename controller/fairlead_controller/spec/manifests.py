@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import json
 import re
-from collections.abc import Iterator, Mapping
+from collections.abc import Collection, Iterator, Mapping
 from dataclasses import dataclass
 from types import MappingProxyType
 from typing import Any
@@ -22,12 +22,13 @@ from fairlead_controller.plan.k8s_objects import (
 )
 from fairlead_controller.spec.line_numbers import UnsupportedYamlError
 from fairlead_controller.spec.manifest_cleanup import normalize_object
-from fairlead_controller.spec.manifest_hooks import find_skip_reason
 from fairlead_controller.spec.manifest_notes import ManifestNotes, add_notes_between_objects
 from fairlead_controller.spec.manifest_size import MAX_OBJECTS, find_size_problem
 from fairlead_controller.spec.manifest_yaml import read_documents
 from fairlead_controller.spec.parse import NEXT_STEP
 from fairlead_wire.errors import Invalid, Problem
+from fairlead_wire.kubernetes.helm_charts import CHART_PREFIX, TEMPLATE_HEADER
+from fairlead_wire.kubernetes.manifest_hooks import find_skip_reason
 from fairlead_wire.kubernetes.manifest_paths import MAX_SOURCE_LENGTH
 from fairlead_wire.kubernetes.object_fields import get_annotations, get_group_and_kind, get_map
 from fairlead_wire.kubernetes.prune_rules import PRUNE, resembles_prune_key
@@ -59,10 +60,13 @@ class Manifests:
     notes: tuple[str, ...]
 
 
-def read_manifests(files: Mapping[str, str], namespaces: Mapping[str, str] = MappingProxyType({})) -> Manifests:
+def read_manifests(
+    files: Mapping[str, str], namespaces: Mapping[str, str] = MappingProxyType({}), provided: Collection[str] = ()
+) -> Manifests:
     """Parse, validate and normalize manifest files.
 
-    `namespaces` maps paths to their default namespace. Raises `Invalid` with the first problem of each file.
+    `namespaces` maps paths to their default namespace. A chart's namespace is added as an object, unless the manifests
+    define it or it is among the `provided` namespaces. Raises `Invalid` with the first problem of each file.
     """
     if oversized := find_size_problem(files):
         raise Invalid("The manifests are too large.", NEXT_STEP, [oversized], Reason.SPEC_INVALID)
@@ -75,6 +79,7 @@ def read_manifests(files: Mapping[str, str], namespaces: Mapping[str, str] = Map
             objects_by_path[path] = list(_read_objects(path, text, notes))
         except UnsupportedYamlError as error:
             problems.append(_explain_yaml_error(path, text, error))
+    _add_chart_namespaces(objects_by_path, namespaces, provided)
     located_objects = [(f"{path}:{line}", item) for path, objects in objects_by_path.items() for line, item in objects]
     defined = find_custom_resources(item for _, item in located_objects)
     for path, namespace in namespaces.items():
@@ -94,11 +99,29 @@ def read_manifests(files: Mapping[str, str], namespaces: Mapping[str, str] = Map
     return Manifests(json_by_path, notes.render())
 
 
+def _add_chart_namespaces(
+    objects_by_path: Mapping[str, list[tuple[int, Document]]], namespaces: Mapping[str, str], provided: Collection[str]
+) -> None:
+    """Add each missing Namespace to the first chart that is installed in it, like `helm install --create-namespace`."""
+    documents = (document for objects in objects_by_path.values() for _, document in objects)
+    known = {
+        *provided,
+        *(item["metadata"]["name"] for item in documents if get_group_and_kind(item) == ("", "Namespace")),
+    }
+    for path, objects in objects_by_path.items():
+        if path.startswith(CHART_PREFIX) and (name := namespaces.get(path)) and name not in known:
+            known.add(name)
+            objects.insert(0, (1, {"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": name}}))
+
+
 def _explain_yaml_error(path: str, text: str, error: UnsupportedYamlError) -> Problem:
     """Convert a YAML error to a problem, recognizing text that was pasted from a web page.
 
     Unlike in a spec, Unicode spaces are not replaced, because they may be part of the user's data.
     """
+    if path.startswith(CHART_PREFIX):  # users never see the rendered text, so a line number would not help
+        templates = TEMPLATE_HEADER.findall("\n".join(text.split("\n")[: error.line]))
+        return Problem(f"{path} {templates[-1][:300]}" if templates else path, error.message)
     if match := _UNICODE_INDENT.search(text):
         error = UnsupportedYamlError(
             text.count("\n", 0, match.start()) + 1,
@@ -116,7 +139,7 @@ def _read_objects(path: str, text: str, notes: ManifestNotes) -> Iterator[tuple[
 
     Raises `UnsupportedYamlError` for the first invalid object.
     """
-    for line, content in read_documents(text):
+    for line, content in read_documents(text, path.startswith(CHART_PREFIX)):
         for item in _unpack_lists(content):
             if reason := find_skip_reason(item):
                 notes.add(reason, f"{path}:{line}", item)

@@ -13,15 +13,23 @@ import yaml
 from fairlead.api.v1 import clusters_pb2
 from fairlead_controller.model.cluster_spec import ClusterSpec
 from fairlead_controller.plan.desired.addons.manifests import find_default_namespaces, list_manifest_files
+from fairlead_controller.plan.desired.addons.registry import ADDONS
 from fairlead_controller.plan.validation.component_options import SchemaLookup, describe_unchecked_options
 from fairlead_controller.spec import addon_rules
 from fairlead_controller.spec.file_rules import collect_component_files
 from fairlead_controller.spec.manifests import read_manifests
 from fairlead_controller.spec.parse import normalize_zone_files, parse_spec
 from fairlead_wire.errors import Invalid
-from fairlead_wire.kubernetes.manifest_paths import MAX_SOURCE_LENGTH
+from fairlead_wire.kubernetes.manifest_paths import MAX_SOURCE_LENGTH, MAX_UPLOAD_BYTES, check_total_size
 
 MAX_FILES = 5000
+_SYSTEM_NAMESPACES = (
+    "default",
+    "kube-system",
+    "kube-public",
+    "kube-node-lease",
+    *(addon.namespace for addon in ADDONS.values()),
+)
 
 
 @dataclass(frozen=True)
@@ -43,12 +51,8 @@ def read_source(message: clusters_pb2.ClusterSource, schema_lookup: SchemaLookup
 
     If `accepted` is set, component options and zone records are not validated.
     """
-    size = len(message.spec_yaml) + sum(map(len, message.files.values()))
-    if size > MAX_SOURCE_LENGTH:
-        raise Invalid(
-            f"The spec and its files are too large: {size} characters.",
-            f"Reduce them to at most {MAX_SOURCE_LENGTH} characters.",
-        )
+    sizes = {path: len(text) for path, text in message.files.items()}
+    check_total_size(sizes, MAX_UPLOAD_BYTES)
     if len(message.files) > MAX_FILES:
         raise Invalid(
             f"The spec refers to too many files: {len(message.files)}.", f"Combine them into at most {MAX_FILES} files."
@@ -57,8 +61,13 @@ def read_source(message: clusters_pb2.ClusterSource, schema_lookup: SchemaLookup
     spec = parse_spec(message.spec_yaml, message.files, file_name, schema_lookup, accepted)
     files = normalize_zone_files(spec, message.files)
     texts = {path: message.files[path] for path in list_manifest_files(spec.spec, message.files)}
-    manifests = read_manifests(texts, find_default_namespaces(spec.spec, texts))
+    manifests = read_manifests(
+        texts, find_default_namespaces(spec.spec, texts), (*_SYSTEM_NAMESPACES, *spec.spec.tenants)
+    )
     files |= manifests.files | collect_component_files(spec.spec, message.files)
+    if sum(sizes.values()) > MAX_SOURCE_LENGTH:
+        stored_sizes = {path: len(text.encode()) for path, text in files.items()}
+        check_total_size(stored_sizes, MAX_SOURCE_LENGTH, " with manifests as compact JSON")
     notes = (
         *describe_unchecked_options(spec, schema_lookup(spec.spec.kubernetes)),
         *addon_rules.list_notes(spec),

@@ -1,4 +1,4 @@
-"""Reads a cluster spec and the zone files, manifests and component files that it references."""
+"""Reads a cluster spec and the zone files, manifests, Helm charts and component files that it references."""
 
 from __future__ import annotations
 
@@ -11,8 +11,15 @@ from stat import S_ISDIR
 import yaml
 
 from fairlead.api.v1 import clusters_pb2
+from fairlead.client.helm import render_charts
 from fairlead_wire.errors import Invalid, Problem
-from fairlead_wire.kubernetes.manifest_paths import MAX_SOURCE_LENGTH, MAX_SPEC_LENGTH, join_manifest_path
+from fairlead_wire.kubernetes.manifest_paths import (
+    MAX_SPEC_LENGTH,
+    MAX_UPLOAD_BYTES,
+    build_size_error,
+    check_total_size,
+    join_manifest_path,
+)
 from fairlead_wire.reasons import Reason
 from fairlead_wire.util.text_files import decode_text, normalize_invisible, read_text
 
@@ -22,18 +29,34 @@ MANIFESTS = (".yaml", ".yml", ".json")
 def read_source(file: str | Path) -> clusters_pb2.ClusterSource:
     """Read the cluster spec in `file` ("-" for standard input) and the files that it references.
 
-    Referenced paths are relative to the spec's directory. Raises `Invalid` if a file cannot be read or is too large.
+    Referenced paths are relative to the spec's directory. Helm charts are downloaded and rendered with `helm`.
+    Raises `Invalid` if a file cannot be read or is too large, or if a chart cannot be rendered.
     Errors in the spec and missing files are left to the controller, which reports them all at once with line numbers.
     """
     text = _read_spec(file)
     directory = Path() if file == "-" else Path(file).parent
-    files, problems = {}, []
-    remaining_bytes = 4 * MAX_SOURCE_LENGTH  # enough for any encoding
-    for relative_path, comment in _find_referenced_files(text, directory):
+    normalized = normalize_invisible(text)
+    try:
+        content = yaml.safe_load(normalized)
+    except (yaml.YAMLError, ValueError, RecursionError):  # the controller reports this with a line number
+        content = None
+    files = _read_referenced_files(content, directory)
+    files |= render_charts(normalized, content, directory, files.values())
+    check_total_size({path: len(file_text.encode()) for path, file_text in files.items()}, MAX_UPLOAD_BYTES)
+    return clusters_pb2.ClusterSource(spec_yaml=text, files=files, file_name="stdin" if file == "-" else str(file))
+
+
+def _read_referenced_files(content: object, directory: Path) -> dict[str, str]:
+    """Return the text of each existing file that a parsed spec references, by its path in the spec."""
+    files, sizes, problems = {}, {}, []
+    remaining_bytes = 4 * MAX_UPLOAD_BYTES  # enough for any encoding
+    for relative_path, comment in _find_referenced_files(content, directory):
         path = directory / relative_path
         try:
-            if path.is_file() and (remaining_bytes := remaining_bytes - path.stat().st_size) >= 0:
-                files[relative_path] = read_text(path, comment)
+            if path.is_file():
+                sizes[relative_path] = path.stat().st_size
+                if (remaining_bytes := remaining_bytes - sizes[relative_path]) >= 0:
+                    files[relative_path] = read_text(path, comment)
         except Invalid as error:
             problems.append(Problem("", str(error)))
         except OSError as error:
@@ -44,12 +67,9 @@ def read_source(file: str | Path) -> clusters_pb2.ClusterSource:
             "Fix these files or remove them from the spec.",
             problems,
         )
-    if remaining_bytes < 0 or sum(map(len, files.values())) > MAX_SOURCE_LENGTH:
-        raise Invalid(
-            "The files referenced in the cluster spec are too large.",
-            f"Keep their total size under {MAX_SOURCE_LENGTH >> 20} MiB.",
-        )
-    return clusters_pb2.ClusterSource(spec_yaml=text, files=files, file_name="stdin" if file == "-" else str(file))
+    if remaining_bytes < 0:
+        raise build_size_error(sizes, MAX_UPLOAD_BYTES)
+    return files
 
 
 def _read_spec(file: str | Path) -> str:
@@ -72,12 +92,8 @@ def _read_spec(file: str | Path) -> str:
     return text
 
 
-def _find_referenced_files(text: str, directory: Path) -> Iterator[tuple[str, str]]:
+def _find_referenced_files(content: object, directory: Path) -> Iterator[tuple[str, str]]:
     """Yield the path and comment prefix of each file that a spec references. The spec may be malformed."""
-    try:
-        content = yaml.safe_load(normalize_invisible(text))
-    except (yaml.YAMLError, ValueError, RecursionError):  # the controller reports this with a line number
-        return
     zones, manifests = _get_nested(content, "spec", "dns", "zones"), _get_nested(content, "spec", "manifests")
     if isinstance(zones, dict):
         yield from ((path, ";") for path in sorted({path for path in zones.values() if isinstance(path, str)}))

@@ -1,0 +1,208 @@
+"""Renders the Helm charts in a cluster spec's `manifests` with the user's `helm` program."""
+
+from __future__ import annotations
+
+import os
+import re
+import subprocess
+from collections.abc import Iterable, Iterator, Set
+from contextlib import suppress
+from dataclasses import dataclass
+from pathlib import Path
+from tempfile import TemporaryDirectory
+from typing import Any
+
+import yaml
+
+from fairlead.client.helm_capabilities import BUILTIN_API_VERSIONS, list_crd_versions, load_documents
+from fairlead_wire.errors import Invalid, Problem
+from fairlead_wire.kubernetes import helm_charts
+from fairlead_wire.kubernetes.manifest_hooks import find_skip_reason
+from fairlead_wire.kubernetes.object_fields import get_field, get_list
+
+TIMEOUT_SECONDS = 120
+_MAX_ERROR_LINES = 20
+_KEY_TYPES: dict[str, type] = {
+    **dict.fromkeys(("name", "namespace", "chart", "repo", "version"), str),
+    "values": dict,
+    "values_files": list,
+    "api_versions": list,
+}
+
+
+@dataclass(frozen=True)
+class _Release:
+    """A chart entry of a spec. `values` is YAML."""
+
+    name: str
+    chart: str
+    namespace: str = "default"
+    repo: str = ""
+    version: str = ""
+    values: str = ""
+    values_files: Iterable[str] = ()
+    api_versions: Iterable[str] = ()
+
+    def build_error(self, cause: str, next_step: str, details: Iterable[str] = ()) -> Invalid:
+        """Return the error for a failure to render this release."""
+        problems = [Problem("", detail) for detail in details]
+        return Invalid(f"Cannot render the Helm chart of {self.namespace}/{self.name}: {cause}.", next_step, problems)
+
+
+def render_charts(text: str, content: Any, directory: Path, manifests: Iterable[str]) -> dict[str, str]:
+    """Return the objects of each chart in a spec as YAML, by the key under which the controller expects them.
+
+    `content` is the parsed `text` of the spec, and `manifests` has the contents of its other files. Invalid entries are
+    skipped, because the controller reports them with line numbers. Raises `Invalid` if a chart cannot be rendered.
+    """
+    kubernetes = get_field(content, "spec", "kubernetes")
+    if not isinstance(kubernetes, str) or not re.fullmatch(r"v\d+\.\d+\.\d+", kubernetes):
+        return {}
+    rendered, api_versions = {}, set(BUILTIN_API_VERSIONS)
+    for release in _list_releases(text, content):
+        api_versions.update(version for manifest in manifests for version in list_crd_versions(manifest))
+        with TemporaryDirectory(prefix="fairlead-chart-") as scratch:
+            is_remote = helm_charts.is_remote_chart(release.chart, release.repo)
+            chart = _pull_chart(release, Path(scratch)) if is_remote else _find_local_chart(release, directory)
+            arguments = [f"--kube-version={kubernetes}", *_build_template_arguments(release, chart, directory)]
+            output = _render_reproducibly(release, arguments, api_versions.union(release.api_versions))
+        rendered[helm_charts.format_chart_path(release.namespace, release.name)] = output
+        manifests = [output]
+    return rendered
+
+
+def _list_releases(text: str, content: Any) -> Iterator[_Release]:
+    """Yield the valid chart entries of a spec."""
+    for index, entry in enumerate(get_list(content, "spec", "manifests")):
+        if not isinstance(entry, dict) or not entry.get("chart") or "name" not in entry:
+            continue
+        fields = {re.sub("(?=[A-Z])", "_", str(key)).lower(): value for key, value in entry.items()}
+        if not all(isinstance(value, _KEY_TYPES.get(key, ())) for key, value in fields.items()):
+            continue
+        fields["values"] = _extract_values(text, index) if fields.get("values") else ""
+        release = _Release(**fields)
+        words = (release.chart, release.namespace, *release.values_files, *release.api_versions)
+        if (
+            all(isinstance(word, str) and word.isprintable() for word in words)
+            and re.fullmatch(helm_charts.RELEASE_PATTERN, release.name)
+            and not any(helm_charts.find_reference_errors(release.chart, release.repo, release.version))
+        ):
+            yield release
+
+
+def _extract_values(text: str, index: int) -> str:
+    """Return an entry's inline values as they were typed, because PyYAML and Helm disagree on scalars such as 12:30."""
+    loader = yaml.SafeLoader(text)
+    node: Any = loader.get_single_node()
+    loader.construct_document(node)  # resolves merge keys in place
+    for step in ("spec", "manifests", index, "values"):
+        node = node.value[step] if isinstance(step, int) else {key.value: value for key, value in node.value}[step]
+    return " " * int(node.start_mark.column) + text[node.start_mark.index : node.end_mark.index]
+
+
+def _pull_chart(release: _Release, scratch: Path) -> Path:
+    """Download a chart into an empty directory and return its archive."""
+    next_step = (
+        "Check `chart`, `repo`, `version` and the network. For a private chart, run `helm repo add` or "
+        "`helm registry login` first."
+    )
+    if not release.repo:
+        source = ["--", release.chart]
+    elif release.repo.startswith(helm_charts.OCI_PREFIX):
+        source = ["--", f"{release.repo.rstrip('/')}/{release.chart}"]
+    elif alias := _find_repository_alias(release):  # `--repo` ignores the stored credentials and CA
+        _run_helm(release, ["repo", "update", "--", alias], next_step)
+        source = ["--", f"{alias}/{release.chart}"]
+    else:
+        source = [f"--repo={release.repo}", "--", release.chart]
+    _run_helm(release, ["pull", f"--version={release.version}", f"--destination={scratch}", *source], next_step)
+    return next(scratch.iterdir(), scratch)
+
+
+def _find_repository_alias(release: _Release) -> str:
+    """Return the name under which `helm repo add` stored the release's repository, or an empty string."""
+    with suppress(Invalid):  # Helm 3 fails if it has no repositories
+        for repository in next(load_documents(_run_helm(release, ["repo", "list", "--output=yaml"], "")), ()):
+            if str(get_field(repository, "url")).rstrip("/") == release.repo.rstrip("/"):
+                return str(repository["name"])
+    return ""
+
+
+def _find_local_chart(release: _Release, directory: Path) -> Path:
+    """Return the absolute path of a local chart, after checking that the chart exists and has the entry's version."""
+    path = (directory / release.chart).absolute()
+    if not os.access(path, os.R_OK):
+        next_step = "Use a path relative to the spec file, or set `repo` to the URL of the chart's repository."
+        raise release.build_error(f"cannot read {path}", next_step)
+    if release.version:
+        metadata = _run_helm(release, ["show", "chart", "--", str(path)], "Check that the path is a Helm chart.")
+        version = str(get_field(next(load_documents(metadata), None), "version"))
+        if version.removeprefix("v") != release.version.removeprefix("v"):
+            cause = f"{release.chart} has version {version}, not {release.version}"
+            raise release.build_error(cause, "Change `version` in the spec, or replace the chart.")
+    return path
+
+
+def _build_template_arguments(release: _Release, chart: Path, directory: Path) -> list[str]:
+    """Return the arguments of `helm template` that select the chart, its release and its values."""
+    # Helm reads this option as CSV, and would download a relative path that looks like a URL.
+    paths = (str((directory / file).absolute()).replace('"', '""') for file in release.values_files)
+    values = [*(f'--values="{path}"' for path in paths), "--values=-"]
+    return [f"--namespace={release.namespace}", *values, "--", release.name, str(chart)]
+
+
+def _render_reproducibly(release: _Release, arguments: list[str], api_versions: Set[str]) -> str:
+    """Render a chart at least twice and return its output. Raises `Invalid` if the objects differ."""
+
+    def render(versions: Set[str]) -> str:
+        options = ["--include-crds", "--skip-tests", *(f"--api-versions={version}" for version in sorted(versions))]
+        return _run_helm(release, ["template", *options, *arguments], "Fix the chart or its values.", release.values)
+
+    first = render(api_versions)
+    if not first.strip():  # this would prune all objects of the release
+        raise release.build_error("the chart has no objects", "Check its values, or remove it from the spec.")
+    # `helm install` creates the CRDs in crds/ before it renders the templates.
+    crd_files = (text for path, text in _split_templates(first) if "/templates/" not in path)
+    api_versions = api_versions | {version for text in crd_files for version in list_crd_versions(text)}
+    output = render(api_versions)
+    if output != first:
+        changed = _split_templates(output) ^ _split_templates(render(api_versions))
+        if paths := {path for path, text in changed if not all(map(find_skip_reason, load_documents(text)))}:
+            raise release.build_error(
+                "these templates produce different output each time",
+                "Set their generated passwords, certificates or timestamps in the chart's values, or refer to an "
+                "existing Secret. Otherwise, every apply would replace them.",
+                sorted(paths),
+            )
+    return output
+
+
+def _split_templates(output: str) -> set[tuple[str, str]]:
+    """Return the template path and the text of each part of Helm's output."""
+    parts = helm_charts.TEMPLATE_HEADER.split(output)
+    return set(zip(parts[1::2], map(str.rstrip, parts[2::2]), strict=True))
+
+
+def _run_helm(release: _Release, arguments: list[str], next_step: str, stdin: str = "") -> str:
+    """Run `helm` without a kubeconfig and return its output. Raises `Invalid` with Helm's error and `next_step`."""
+    try:
+        result = subprocess.run(
+            ["helm", *arguments],
+            input=stdin,
+            env={**os.environ, "KUBECONFIG": os.devnull},
+            capture_output=True,
+            encoding="utf-8",
+            errors="replace",
+            timeout=TIMEOUT_SECONDS,
+            check=False,
+        )
+    except OSError as error:
+        install = "Install Helm on this machine (https://helm.sh/docs/intro/install/), and add it to the PATH."
+        raise release.build_error(f"cannot run `helm` ({error.strerror})", install) from None
+    except subprocess.TimeoutExpired:
+        cause = f"`helm {arguments[0]}` did not finish within {TIMEOUT_SECONDS} seconds"
+        raise release.build_error(cause, next_step) from None
+    if result.returncode:
+        lines = [line for line in result.stderr.splitlines() if line.strip() and not line.startswith("Use --debug")]
+        raise release.build_error(f"`helm {arguments[0]}` failed", next_step, lines[-_MAX_ERROR_LINES:])
+    return result.stdout
