@@ -77,6 +77,7 @@ from fairlead_agent.machine.restore.stopping import APISERVER
 from fairlead_agent.machine.view import PersistentState
 from fairlead_agent.pod_network.endpoint import PodNetworkEndpoint
 from fairlead_agent.pod_network.firewall import PodFirewallReconciler
+from fairlead_agent.pod_runtime.containerd import HostContainerd
 from fairlead_agent.policy import NodePolicy, load_policy
 from fairlead_agent.runtime.docker_engine import DockerEngine
 from fairlead_agent.runtime.port import RuntimeFailure
@@ -226,6 +227,11 @@ async def _run_services(config: AgentSettings) -> None:
             tasks.create_task(supervise("snapshot sandbox cleanup", agent.verifier.remove_leftovers_forever))
             tasks.create_task(supervise("file ownership", agent.ownership.run))
             tasks.create_task(supervise("pod firewall", agent.pod_firewall.run))
+            tasks.create_task(
+                supervise(
+                    "containerd settings", lambda: agent.containerd.keep_settings(agent.loop.get_persistent_state)
+                )
+            )
             tasks.create_task(supervise("memory trimming", memory_trim.trim_memory_forever))
             tasks.create_task(
                 supervise("pod traffic forwarding", ForwardingReconciler(HostPaths(config.host_root)).run)
@@ -248,6 +254,7 @@ class _Agent:
     verifier: SnapshotVerifier
     ownership: OwnershipReconciler
     pod_firewall: PodFirewallReconciler
+    containerd: HostContainerd
 
 
 async def _build_agent(config: AgentSettings, exit_stack: AsyncExitStack) -> _Agent:
@@ -383,6 +390,7 @@ async def _build_agent(config: AgentSettings, exit_stack: AsyncExitStack) -> _Ag
         lambda assignment: find_key_prefix(assignment.tasks),
     )
     ownership = OwnershipReconciler(paths, policy, lambda: loop.get_persistent_state())
+    containerd = HostContainerd(paths, user_docker, guard)
     worker = Worker(
         runtime,
         host,
@@ -398,6 +406,7 @@ async def _build_agent(config: AgentSettings, exit_stack: AsyncExitStack) -> _Ag
         secrets,
         RestoredObjects(secrets.apiserver, lambda: loop.view.assignment.objects).perform,
         ownership=ownership,
+        pod_runtime=containerd,
     )
     loop = AgentLoop(worker, policy, persistent, save_state, reporter, event_queue, clock)
     if journal.warning:
@@ -433,6 +442,7 @@ async def _build_agent(config: AgentSettings, exit_stack: AsyncExitStack) -> _Ag
         verifier,
         ownership,
         firewall,
+        containerd,
     )
 
 

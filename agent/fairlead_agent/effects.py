@@ -213,3 +213,13 @@ class RelayTargets(Protocol):
     async def connect(self, target: str) -> tuple[asyncio.StreamReader, asyncio.StreamWriter]:
         """Connect to a named target. Raises `HostFailure` if it is not on the allowlist or does not respond."""
         ...
+
+
+class PodRuntimeHooks(Protocol):
+    """The host's part in running pods outside Docker. Both methods ignore other components, and raise HostFailure."""
+
+    async def prepare(self, task: TaskSpec) -> None:
+        """Write the node's own settings for a runtime that is about to start."""
+
+    async def remove_pods(self, footprint: Footprint) -> None:
+        """Kill the pods that a footprint lists."""

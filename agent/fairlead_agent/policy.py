@@ -26,7 +26,8 @@ defaults, and "none" removes a default. The levels are:
 
 `privileged` lists the components that may be privileged and may share the host's PID namespace. Each of them controls
 the whole server, regardless of `paths`. The kubelet relies on that: it works on the host's own files, because pod
-volumes can be anywhere. If cri-dockerd is listed, the agent may also run connectivity checks from the pod network.
+volumes can be anywhere. Listing cri-dockerd or containerd allows both, so that a conversion cannot leave a node
+without a pod runtime. It also allows connectivity checks from the pod network.
 
 `capabilities` lists the Linux capabilities that unprivileged components may have beyond Docker's defaults. It replaces
 the default mapping.
@@ -56,6 +57,7 @@ from fairlead_agent.effects import HostFailure
 from fairlead_agent.host.paths import is_within, normalize_path
 from fairlead_wire.errors import Invalid
 from fairlead_wire.images.references import qualify_name
+from fairlead_wire.protocol.pod_runtimes import CONTAINERD_HOME, CONTAINERD_ROOT, CONTAINERD_STATE, RUNTIME_COMPONENTS
 from fairlead_wire.protocol.task import Mount, TaskSpec
 from fairlead_wire.util.text_files import read_text
 
@@ -82,6 +84,9 @@ DEFAULT_PATHS: Mapping[str, str] = {
     "/var/lib/kubelet": REMOVE,
     "/var/lib/cni": REMOVE,
     "/var/lib/cri-dockerd": REMOVE,
+    CONTAINERD_ROOT: REMOVE,
+    CONTAINERD_STATE: REMOVE,
+    CONTAINERD_HOME: REMOVE,
     "/var/log/pods": REMOVE,
     "/var/log/containers": REMOVE,
     "/var/log/kubernetes": REMOVE,
@@ -149,7 +154,7 @@ class NodePolicy:
 
         A check can reach whatever a pod can, so checks are allowed only on nodes that may run pods.
         """
-        if POD_NETWORK_COMPONENT in self.privileged:
+        if self._may_be_privileged(POD_NETWORK_COMPONENT):
             return ""
         return self._format_refusal(
             "pod connectivity checks", f'add "{POD_NETWORK_COMPONENT}" to "privileged" in {self.file}'
@@ -166,11 +171,15 @@ class NodePolicy:
         """Return why the policy forbids rebooting the server, or "" if it is allowed."""
         return "" if self.reboot else self._format_refusal("reboots", f'set "reboot" to true in {self.file}')
 
+    def _may_be_privileged(self, component: str) -> bool:
+        names = RUNTIME_COMPONENTS if component in RUNTIME_COMPONENTS else (component,)
+        return any(name in self.privileged for name in names)
+
     def _list_task_refusals(self, task: TaskSpec) -> Iterator[str]:
         """Yield every reason why the policy forbids the task's image, privileges, mounts or directories."""
         if refusal := self.find_image_refusal(task.image):
             yield refusal
-        if (task.privileged or task.host_pid) and task.component not in self.privileged:
+        if (task.privileged or task.host_pid) and not self._may_be_privileged(task.component):
             action = "run privileged" if task.privileged else "use the host's PID namespace"
             yield self._format_refusal(
                 f"{task.component} to {action}", f'add "{task.component}" to "privileged" in {self.file}'
@@ -188,7 +197,7 @@ class NodePolicy:
     def _find_mount_refusal(self, mount: Mount, task: TaskSpec) -> str:
         """Return why the policy forbids the task to use this mount, or "" if it is allowed."""
         allowed = (READ, WRITE, REMOVE) if mount.read_only else (WRITE, REMOVE)
-        if task.privileged and task.component in self.privileged:
+        if task.privileged and self._may_be_privileged(task.component):
             allowed = (*allowed, PRIVILEGED)
         mode = "mounted read-only" if mount.read_only else "mounted"
         action = f"{mode} by {task.component}"

@@ -25,6 +25,7 @@ from fairlead_agent.effects import (
     HostFailure,
     ObjectApplier,
     PermanentFailure,
+    PodRuntimeHooks,
     Prober,
     Rebooter,
     SecretRewriter,
@@ -125,6 +126,7 @@ class Worker:
     secrets: SecretRewriter | None = None
     reconcile_objects: Callable[[Action], Awaitable[None]] | None = None
     ownership: OwnershipReconciler | None = None
+    pod_runtime: PodRuntimeHooks | None = None
 
     async def perform(self, instruction: Instruction) -> Outcome:
         """Execute an action on Docker, the host or Kubernetes, log container changes, and return the outcome.
@@ -257,6 +259,8 @@ class Worker:
         await self._finish_data_switch(task.component)
         if self.ownership is not None:
             await self.ownership.prepare(task)
+        if self.pod_runtime is not None:
+            await self.pod_runtime.prepare(task)
 
     async def _finish_data_switch(self, component: str) -> None:
         """Complete an interrupted switch of etcd's data, whose action may no longer be assigned."""
@@ -313,6 +317,8 @@ class Worker:
             return ()
         removal = instruction.removal
         await self._finish_data_switch(instruction.component)
+        if self.pod_runtime is not None:
+            await self.pod_runtime.remove_pods(removal.footprint)
         notes = await self.host.clean_footprint(removal.footprint, removal.destroy_data, self.runtime)
         destroys_etcd_data = removal.destroy_data and ETCD_DATA_DIRECTORY in removal.footprint.data_directories
         if destroys_etcd_data and self.etcd_data is not None:

@@ -6,7 +6,7 @@ from dataclasses import replace
 from pathlib import Path
 
 from fairlead_agent.host.paths import HostPaths
-from fairlead_agent.inspection.settings import DOCKER_PID_FILE, PROC
+from fairlead_agent.inspection.settings import PROC, read_dockerd_environment
 from fairlead_agent.runtime.port import EngineInfo
 from fairlead_wire.images.proxy import ENVIRONMENT_FILE, MARKER_VARIABLE
 from fairlead_wire.protocol.inspection import EngineDetails
@@ -21,9 +21,8 @@ def add_proxy_details(details: EngineDetails, info: EngineInfo, paths: HostPaths
         installed = set(paths.resolve(ENVIRONMENT_FILE).read_bytes().splitlines())
     except OSError:
         installed = set()
-    try:
-        loaded = set((proc / paths.resolve(DOCKER_PID_FILE).read_text().strip() / "environ").read_bytes().split(b"\0"))
-    except OSError:  # Docker was started without this PID file, so only its reported settings are known.
+    loaded = read_dockerd_environment(paths, proc)
+    if loaded is None:  # only the reported settings are known
         is_pending = bool(installed) and f"NO_PROXY={info.no_proxy}".encode() not in installed
     else:
         is_pending = not installed <= loaded if installed else f"{MARKER_VARIABLE}=1".encode() in loaded

@@ -7,6 +7,7 @@ import resource
 from dataclasses import dataclass
 from itertools import pairwise
 from pathlib import Path
+from typing import Any
 
 from fairlead_agent.effects import HostFailure
 from fairlead_agent.host.mounts import find_containing_mount, parse_mountinfo
@@ -93,18 +94,29 @@ def _may_have_docker_option(paths: HostPaths, proc: Path, flag: str, key: str) -
     arguments = _read_dockerd_arguments(paths, proc)
     if any(argument.removeprefix(f"--{flag}=").startswith(f"{key}=") for argument in arguments):
         return True
-    config_file = next(
-        (argument for previous, argument in pairwise(("", *arguments)) if previous == "--config-file"),
-        DAEMON_CONFIG_FILE,
-    )
+    config = read_daemon_config(paths, proc)
+    return config is None or key in (config.get(f"{flag}s") or ())
+
+
+def read_daemon_config(paths: HostPaths, proc: Path) -> dict[str, Any] | None:
+    """Return the content of Docker's daemon.json, or None if the file exists and is unreadable."""
+    arguments = [part for argument in _read_dockerd_arguments(paths, proc) for part in argument.split("=", 1)]
+    config_file = next((value for flag, value in pairwise(arguments) if flag == "--config-file"), DAEMON_CONFIG_FILE)
     try:
         config = json.loads(read_text(paths.resolve(config_file)) or "{}")
     except FileNotFoundError:
-        return False
+        return {}
     except (OSError, ValueError, HostFailure, Invalid):
-        return True
-    options = config.get(f"{flag}s") if isinstance(config, dict) else None
-    return isinstance(options, dict) and key in options
+        return None
+    return config if isinstance(config, dict) else {}
+
+
+def read_dockerd_environment(paths: HostPaths, proc: Path) -> set[bytes] | None:
+    """Return the variables of the running Docker as NAME=VALUE, or None if it was started without its PID file."""
+    try:
+        return set((proc / paths.resolve(DOCKER_PID_FILE).read_text().strip() / "environ").read_bytes().split(b"\0"))
+    except OSError:
+        return None
 
 
 def _read_dockerd_arguments(paths: HostPaths, proc: Path) -> list[str]:

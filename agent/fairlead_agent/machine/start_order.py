@@ -12,6 +12,7 @@ from collections.abc import Callable, Iterator, Mapping
 
 from fairlead_agent.machine.view import ContainerHealth, Moment, View
 from fairlead_agent.runtime.port import Container
+from fairlead_wire.protocol.pod_runtimes import RUNTIME_COMPONENTS
 from fairlead_wire.protocol.task import TaskSpec
 
 # How long a running dependency may take to reach the awaited condition.
@@ -45,7 +46,7 @@ def _has_been_healthy(health: ContainerHealth) -> bool:
 
 _KUBELET_NEEDS: Mapping[str, Condition] = {
     "kube-apiserver": _has_responded,
-    "cri-dockerd": _has_been_healthy,
+    **dict.fromkeys(RUNTIME_COMPONENTS, _has_been_healthy),
     "api-proxy": _has_been_healthy,
     "network-policies": _has_responded,  # its rules exist by then, so no pod starts before its NetworkPolicies
 }
@@ -58,7 +59,7 @@ _APISERVER_NEEDS: Mapping[str, Condition] = {"etcd": _has_started, "api-proxy": 
 _DEPENDENCIES: Mapping[str, Mapping[str, Condition]] = {
     "kube-apiserver": _APISERVER_NEEDS,
     "api-proxy": {"etcd": _has_started},
-    "cri-dockerd": _CONTROL_PLANE_STARTED,
+    **dict.fromkeys(RUNTIME_COMPONENTS, _CONTROL_PLANE_STARTED),
     "network-policies": _CONTROL_PLANE_STARTED,
     "kubelet": _KUBELET_NEEDS,
     "kube-controller-manager": _CONTROLLERS_NEED,

@@ -18,9 +18,8 @@ from fairlead_agent.machine.view import PersistentState
 from fairlead_agent.pod_network.firewall_rules import TABLE, ControllerEndpoints, parse_cni_result, render_rules
 from fairlead_wire.protocol.conditions import POD_FIREWALL
 from fairlead_wire.protocol.pod_firewall import find_pod_firewall
+from fairlead_wire.protocol.pod_runtimes import CNI_RESULTS
 
-CNI_RESULTS_DIRECTORY = "/var/lib/cni/cache/results"
-"""cri-dockerd stores a pod's result here before the pod's first container starts."""
 POLL_INTERVAL_SECONDS, RESYNC_INTERVAL_SECONDS = 1.0, 10.0
 _RESOLVE_TIMEOUT_SECONDS = 2.0
 _log = logging.getLogger(__name__)
@@ -110,7 +109,9 @@ class PodFirewallReconciler:
     def _list_pod_interfaces(self, namespaces: Collection[str]) -> list[str]:
         """Return the host's network interfaces of the pods in these namespaces."""
         pods: dict[Path, tuple[str, str]] = {}
-        for path in self._paths.resolve(CNI_RESULTS_DIRECTORY).glob("*-eth0"):
+        for path in (
+            file for directory in CNI_RESULTS.values() for file in self._paths.resolve(directory).glob("*-eth0")
+        ):
             with suppress(OSError):
                 if pod := self._pods_by_file.get(path) or parse_cni_result(path.read_bytes()):
                     pods[path] = pod

@@ -38,6 +38,7 @@ DirectoryPath = Annotated[str, Field(pattern=r"^(/[\w-][\w.-]*)+/?$")]
 Bytes = Annotated[str, Field(pattern=r"^(0|[0-9]{1,9}(\.[0-9]{1,3})?[MGT]i?)$"), BeforeValidator(_coerce_to_str)]
 Count = Annotated[int, Field(ge=0, le=1_000_000), _NOT_BOOLEAN]
 Duration = Annotated[str, Field(pattern=r"^(0|[0-9]{1,5}[smh])$"), BeforeValidator(_coerce_to_str)]
+RuntimeName = Literal["docker", "containerd"]
 Name = Annotated[str, Field(pattern=NAME_PATTERN)]
 Url = Annotated[str, Field(pattern=r"^https?://[A-Za-z0-9.-]+(:[0-9]{1,5})?(/[A-Za-z0-9._~/?=&%+:,@-]*)?$")]
 
@@ -116,6 +117,12 @@ class Proxy(_Part):
     no_proxy: tuple[str, ...] = ()
 
 
+class Monitoring(_Part):
+    """The spec section that lets a Prometheus in the cluster scrape the components."""
+
+    expose_components: bool = False
+
+
 class ComponentOptions(_Part):
     """User overrides for one component's flags and configuration file.
 
@@ -151,6 +158,7 @@ class Pool(_Part):
     taints: tuple[Taint, ...] = ()
     max_unavailable: MaxUnavailable = DEFAULT_MAX_UNAVAILABLE
     components: dict[str, ComponentOptions] = Field(default_factory=dict)
+    runtime: RuntimeName | None = Field(default=None, exclude_if=lambda value: value is None)
 
     @property
     def is_dedicated(self) -> bool:
@@ -324,7 +332,7 @@ class Tenant(_Part):
     `runtime` is the Docker runtime that runs its pods.
     """
 
-    admins: tuple[Annotated[str, Field(pattern=r"^(sso:)?[A-Za-z0-9][A-Za-z0-9._@+-]*$")], ...] = ()
+    admins: tuple[Annotated[str, Field(pattern=r"^(sso:)?[A-Za-z0-9][A-Za-z0-9._@+'-]*$")], ...] = ()
     cpu: Annotated[
         str, Field(pattern=r"^([0-9]{1,6}(\.[0-9]{1,3})?|[0-9]{1,9}m)$"), BeforeValidator(_coerce_to_str)
     ] = "2"
@@ -365,6 +373,8 @@ class ClusterConfig(_Part):
     network: Network = Field(default_factory=Network)
     dns: Dns = Field(default_factory=Dns)
     # These are omitted if unset, so that stored specs and their pins do not change.
+    runtime: RuntimeName = Field(default="docker", exclude_if=lambda value: value == "docker")
+    monitoring: Monitoring = Field(default=Monitoring(), exclude_if=lambda value: value == Monitoring())
     proxy: Proxy | None = Field(default=None, exclude_if=lambda value: value is None)
     backups: BackupSettings | None = Field(default=None, exclude_if=lambda value: value is None)
     upgrades: UpgradeOptions | None = Field(default=None, exclude_if=lambda value: value is None)

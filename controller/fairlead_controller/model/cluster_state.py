@@ -99,6 +99,11 @@ class Cluster:
         """The unfinished reboot."""
         return self.rolling if self.rolling and self.rolling.kind is RollingKind.REBOOT else None
 
+    @property
+    def conversion(self) -> RollingOperation | None:
+        """The unfinished change of the pod runtime, if any."""
+        return self.rolling if self.rolling and self.rolling.kind is RollingKind.CONVERSION else None
+
 
 @dataclass(frozen=True)
 class NodeImages:

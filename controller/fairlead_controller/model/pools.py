@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
-from fairlead_controller.model.cluster_spec import DEFAULT_MAX_UNAVAILABLE, ClusterConfig, Taint
+from fairlead_controller.model.cluster_spec import DEFAULT_MAX_UNAVAILABLE, ClusterConfig, RuntimeName, Taint
 from fairlead_controller.model.cluster_state import Cluster
 from fairlead_controller.model.edition import Edition
 from fairlead_controller.model.labels import is_valid_label
@@ -67,3 +67,13 @@ def build_node_labels(config: ClusterConfig, pool_name: str, zone: str) -> dict[
 def get_pool_taints(config: ClusterConfig, pool_name: str) -> tuple[Taint, ...]:
     """Return the taints of a pool's nodes. The default pool has none."""
     return config.pools[pool_name].taints if pool_name in config.pools else ()
+
+
+def get_pool_runtime(config: ClusterConfig, pool_name: str) -> RuntimeName:
+    """Return the pod runtime that the spec selects for a pool's nodes."""
+    return (pool.runtime if (pool := config.pools.get(pool_name)) else None) or config.runtime
+
+
+def list_runtimes(config: ClusterConfig) -> frozenset[RuntimeName]:
+    """Return the pod runtimes that a spec uses."""
+    return frozenset(get_pool_runtime(config, name) for name in (DEFAULT_POOL, *config.pools))

@@ -21,6 +21,8 @@ class RollingKind(StrEnum):
     """The return from an upgrade that has not passed its point of no return."""
     REBOOT = "reboot"
     ROTATION = "rotation"
+    CONVERSION = "conversion"
+    """The change of nodes to the other pod runtime."""
 
     @property
     def changes_version(self) -> bool:
@@ -39,7 +41,7 @@ class WaveStage(StrEnum):
 
 @dataclass(frozen=True)
 class WaveNode:
-    """A node that is out of service for an upgrade or a reboot. Times are Unix times.
+    """A node that is out of service for an upgrade, a conversion or a reboot. Times are Unix times.
 
     `admitted_at` distinguishes this drain from an earlier one. The timeout of the stage counts from `since`.
     """

@@ -7,6 +7,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 
 from fairlead_controller.model.edition import LATEST_EDITION, Edition
+from fairlead_wire.protocol.pod_runtimes import RUNTIME_COMPONENTS
 
 ETCD = "etcd"
 APISERVER = "kube-apiserver"
@@ -14,7 +15,7 @@ CONTROLLER_MANAGER = "kube-controller-manager"
 SCHEDULER = "kube-scheduler"
 KEEPALIVED = "keepalived"
 API_PROXY = "api-proxy"
-CRI_DOCKERD = "cri-dockerd"
+CRI_DOCKERD, CONTAINERD = RUNTIME_COMPONENTS
 KUBELET = "kubelet"
 KUBE_PROXY = "kube-proxy"
 FLANNEL = "flannel"
@@ -22,7 +23,8 @@ COREDNS = "coredns"
 NETWORK_POLICIES = "network-policies"
 
 CONTROL_PLANE = (ETCD, APISERVER, CONTROLLER_MANAGER, SCHEDULER)
-NODE_COMPONENTS = (API_PROXY, CRI_DOCKERD, KUBELET, KUBE_PROXY, FLANNEL, COREDNS)
+NODE_COMPONENTS = (API_PROXY, CRI_DOCKERD, CONTAINERD, KUBELET, KUBE_PROXY, FLANNEL, COREDNS)
+"""A node runs all of these, except one of the two pod runtimes."""
 
 VIP_COMPONENTS = (KEEPALIVED,)
 """Components that run on control plane nodes if the cluster has a `controlPlane.address`."""
@@ -38,6 +40,7 @@ REMOVAL_ORDER = (
     FLANNEL,
     COREDNS,
     CRI_DOCKERD,
+    CONTAINERD,
     SCHEDULER,
     CONTROLLER_MANAGER,
     APISERVER,
@@ -91,6 +94,7 @@ def _build_release(version: str, etcd: str, coredns: str, pause: str) -> Release
             FLANNEL: "ghcr.io/flannel-io/flannel:v0.28.10",
             KUBELET: f"fairlead/kubelet:{version}",
             CRI_DOCKERD: "fairlead/cri-dockerd:0.4.0-1",
+            CONTAINERD: "fairlead/containerd:2.4.3",
             API_PROXY: "fairlead/api-proxy:3.0",
             KEEPALIVED: "fairlead/keepalived:2.3",
             NETWORK_POLICIES: "fairlead/network-policies:1.1.1",

@@ -26,6 +26,7 @@ CA_FILES = {
 """The certificate path of each CA in `ClusterPki.authorities`."""
 
 CRI_SOCKET = "/run/cri-dockerd.sock"
+CNI_STATE = "/var/lib/cni"
 KUBELET = "/var/lib/kubelet"
 ETCD = "/var/lib/etcd"
 ETCD_DATA = f"{ETCD}/data"

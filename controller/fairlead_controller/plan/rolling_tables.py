@@ -86,6 +86,7 @@ UNDO_CONTROLLERS = RollingPhase(
 )
 UNDO_APISERVERS = RollingPhase("undo-apiservers", "Roll back the API servers", replaces=_API, configures=True)
 REBOOT = RollingPhase("reboot", "Reboot the nodes in waves", Awaited.WAVES, configures=True)
+CONVERT = RollingPhase("convert", "Change the pod runtime in waves", Awaited.WAVES, configures=True)
 
 _rotation = partial(RollingPhase, awaits=Awaited.KEYS, replaces=REPLACEMENT_ORDER, configures=True)
 _before_switch = partial(_rotation, can_roll_back=True, holds_serving_certificate=True)
@@ -124,6 +125,7 @@ _TABLES: Mapping[RollingKind, tuple[RollingPhase, ...]] = {
     ),
     RollingKind.ROLLBACK: (UNDO_CONTROLLERS, UNDO_APISERVERS),
     RollingKind.REBOOT: (REBOOT,),
+    RollingKind.CONVERSION: (CONVERT,),
     RollingKind.ROTATION: (TRUST, REISSUE, REFRESH, AWAIT_DROP, SWITCH, DROP),
 }
 _UNDO_ROTATION = (UNDO_REISSUE, UNDO_REFRESH, UNDO_DROP)

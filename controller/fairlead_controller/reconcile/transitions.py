@@ -150,7 +150,7 @@ def _list_events(state: ClusterState, before: RollingOperation, after: RollingOp
             "phase-started", f"The {after.kind} entered phase {after.phase}: {rolling_tables.get_phase(after).title}."
         )
     stages = {entry.node_id: entry.stage for entry in before.wave}
-    work = "Rebooting" if state.cluster.reboot else "Upgrading"
+    work = "Rebooting" if state.cluster.reboot else "Converting" if state.cluster.conversion else "Upgrading"
     verbs = {WaveStage.DRAIN: "Draining", WaveStage.WORK: work, WaveStage.UNCORDON: "Uncordoning"}
     for entry in after.wave:
         if stages.get(entry.node_id) is not entry.stage:

@@ -7,12 +7,15 @@ from contextlib import suppress
 from pathlib import PurePosixPath
 
 from fairlead_controller.model import addons
+from fairlead_controller.model.chart_entry import ChartEntry
 from fairlead_controller.model.cluster_spec import ClusterConfig, ClusterSpec
 from fairlead_controller.plan import paths
 from fairlead_controller.plan.addresses import AddressRange, get_load_balancer_ranges
 from fairlead_controller.plan.desired.certificates import get_tenant_user_name
 from fairlead_wire.errors import Problem
+from fairlead_wire.kubernetes.helm_charts import find_reference_errors
 from fairlead_wire.kubernetes.manifest_paths import is_under
+from fairlead_wire.protocol.pod_runtimes import CONTAINERD_HOME, CONTAINERD_ROOT
 
 MAX_USER_LENGTH = 64
 """The limit of a certificate's common name."""
@@ -27,6 +30,8 @@ _RESERVED_DIRECTORIES = (
     "/var/lib/docker",
     "/var/lib/cni",
     "/var/lib/cri-dockerd",
+    CONTAINERD_ROOT,
+    CONTAINERD_HOME,
     "/var/log",
     "/opt/cni",
     "/etc",
@@ -58,7 +63,10 @@ def find_problems(spec: ClusterSpec, files: Mapping[str, str]) -> Iterator[Probl
     namespaces: dict[str, str | None] = {}
     for index, entry in enumerate(spec.spec.manifest_entries):
         entry_path = entry.path
-        if not any(is_under(path, entry_path) for path in files):
+        if isinstance(entry, ChartEntry):
+            yield from _check_chart(entry, f"spec.manifests.{index}", files, is_repeated=entry_path in namespaces)
+            namespaces[entry_path] = entry.namespace
+        elif not any(is_under(path, entry_path) for path in files):
             message = (
                 f"{entry_path} is not a file or a directory with .yaml or .json files. Use a path relative to the "
                 "spec file."
@@ -67,6 +75,18 @@ def find_problems(spec: ClusterSpec, files: Mapping[str, str]) -> Iterator[Probl
         elif namespaces.setdefault(entry_path.rstrip("/"), entry.namespace) != entry.namespace:
             message = f"{entry_path} is already listed with a different namespace. List it once, or copy the files."
             yield Problem(f"spec.manifests.{index}", message)
+
+
+def _check_chart(entry: ChartEntry, where: str, files: Mapping[str, str], is_repeated: bool) -> Iterator[Problem]:
+    """Yield the problems of a chart entry. Accepting a chart that was not rendered would prune its objects."""
+    if errors := [*find_reference_errors(entry.chart, entry.repo, entry.version)]:
+        yield from (Problem(f"{where}.{key}", message) for key, message in errors)
+    elif is_repeated:
+        yield Problem(
+            f"{where}.name", f"{entry.name} is already used in namespace {entry.namespace}. Rename one chart."
+        )
+    elif entry.path not in files:
+        yield Problem(where, "the client did not render this chart. Fix any other problems, or upgrade the CLI.")
 
 
 def list_notes(spec: ClusterSpec) -> Iterator[str]:

@@ -30,6 +30,11 @@ DESCRIPTIONS: Mapping[str, Mapping[str, str]] = {
             "Selects the worker nodes of the default pool. If omitted, the cluster has only the workers that `pools` "
             "selects."
         ),
+        "runtime": (
+            "The container runtime of pods. `containerd` supports every Kubernetes feature. With `docker`, pods are "
+            "visible to Docker's commands. A change drains and converts the nodes in waves."
+        ),
+        "monitoring": "Settings for a Prometheus that runs in the cluster.",
         "pools": (
             "Node pools (node groups) by name. A pool selects workers by their fleet labels, and sets their "
             "Kubernetes labels, taints and kubelet settings. Control plane nodes are never in a pool."
@@ -73,9 +78,9 @@ DESCRIPTIONS: Mapping[str, Mapping[str, str]] = {
             "`kube-*` and `fairlead-*` are reserved."
         ),
         "manifests": (
-            "Kubernetes manifests, such as rendered Helm charts. Fairlead applies them, reapplies them "
+            "Kubernetes manifests and Helm charts. Fairlead applies them, reapplies them "
             "periodically, and deletes (prunes) the objects that you remove from them. Each entry is the path of a "
-            "file or directory, or a map with `path` and `namespace`. At most 2,000 entries."
+            "file or directory, a map with `path`, or a map with `name` and `chart`. At most 2,000 entries."
         ),
     },
     "ControlPlane": {
@@ -213,7 +218,14 @@ DESCRIPTIONS: Mapping[str, Mapping[str, str]] = {
             "in the API server's image are trusted."
         ),
     },
+    "Monitoring": {
+        "exposeComponents": (
+            "Whether etcd, the scheduler, the controller manager, kube-proxy and CoreDNS serve metrics on the node's "
+            "network, with Services in `kube-system`. The metrics of etcd, kube-proxy and CoreDNS need no credentials."
+        ),
+    },
     "Pool": {
+        "runtime": "The container runtime of the pool's pods. Default: `spec.runtime`.",
         "match": (
             "Fleet labels that a node must have to join the cluster in this pool, such as `gpu: a100`. If a node "
             "matches several pools, the pool with the most `match` labels is used, and then the first name in "
@@ -383,6 +395,16 @@ DESCRIPTIONS: Mapping[str, Mapping[str, str]] = {
         "namespace": (
             "Namespace for namespaced objects that do not specify one. If omitted, they are created in `default`."
         ),
+    },
+    "ChartEntry": {
+        "name": "Helm release name, which most charts include in the names of their objects.",
+        "namespace": "Namespace of the release. Fairlead creates it if necessary.",
+        "chart": "Name of a chart in `repo`, an `oci://` URL, or the path of a local chart relative to the spec file.",
+        "repo": "URL of the chart repository, without credentials.",
+        "version": "Exact chart version, such as `1.2.3`. Required unless the chart is local.",
+        "values": "Chart values, which override `valuesFiles`. Anyone who can read the spec can read them.",
+        "valuesFiles": "Paths of values files, relative to the spec file. Later files override earlier files.",
+        "apiVersions": "Additional entries for `.Capabilities.APIVersions`, as GROUP/VERSION or GROUP/VERSION/KIND.",
     },
     "Tenant": {
         "admins": (

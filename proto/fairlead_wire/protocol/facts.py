@@ -16,6 +16,8 @@ class Capability(StrEnum):
 
     AGENT_UPGRADE = "agent-upgrade"
     """`UpgradeAgent`."""
+    CONTAINERD = "containerd"
+    """The settings and the removal of containerd as the pod runtime."""
     ENDPOINTS = "endpoints"
     """`ControllerEndpoints` and `EndpointReport`."""
     ETCD_RESTORE = "etcd-restore"

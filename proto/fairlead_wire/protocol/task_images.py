@@ -5,7 +5,7 @@ from __future__ import annotations
 from fairlead_wire.protocol.assignment import Assignment
 from fairlead_wire.protocol.task import TaskSpec
 
-# cri-dockerd starts each pod with this image, and makes Docker pull it if it is missing.
+# The pod runtime starts each pod with this image from Docker, and pulls it if it is missing.
 POD_IMAGE_FLAG = "--pod-infra-container-image="
 ADDON_IMAGES_PATH = "/etc/kubernetes/addons/images"
 """An assigned file with one image per line.

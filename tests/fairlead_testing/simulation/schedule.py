@@ -7,6 +7,7 @@ from dataclasses import dataclass, replace
 from random import Random
 
 from fairlead_controller.plan import catalog
+from fairlead_controller.plan.pod_runtimes import RUNTIMES
 from fairlead_testing.simulation.user import Intent
 
 # All faults except the long ones end by this virtual time.
@@ -150,7 +151,7 @@ FAULT_KINDS: Mapping[str, tuple[int, float]] = {
     "reboot": (3, 20.0),
     "unplug_registry": (3, 30.0),
 }
-COMPONENTS = (*catalog.CONTROL_PLANE, *catalog.NODE_COMPONENTS)
+COMPONENTS = (*catalog.CONTROL_PLANE, *RUNTIMES["docker"].node_components)
 
 
 def generate_schedule(seed: int) -> Schedule:

@@ -14,11 +14,12 @@ from fairlead_agent.host.commands import run_checked
 from fairlead_agent.host.paths import HostPaths
 from fairlead_agent.machine.view import PersistentState
 from fairlead_agent.pod_network import firewall
-from fairlead_agent.pod_network.firewall import CNI_RESULTS_DIRECTORY, PodFirewallReconciler
+from fairlead_agent.pod_network.firewall import PodFirewallReconciler
 from fairlead_agent.pod_network.firewall_rules import TABLE, parse_cni_result
 from fairlead_wire.protocol.assignment import Assignment, FileSpec
 from fairlead_wire.protocol.conditions import POD_FIREWALL
 from fairlead_wire.protocol.pod_firewall import POD_FIREWALL_PATH, PodFirewall, encode_pod_firewall, find_pod_firewall
+from fairlead_wire.protocol.pod_runtimes import CNI_RESULTS
 
 RULES = PodFirewall(IPv4Network("10.244.0.0/16"), (IPv4Address("192.0.2.11"),), (2379, 2380), 10250, ("metrics",))
 
@@ -75,7 +76,7 @@ async def test_host_without_nftables_is_fine_without_a_pod_firewall(tmp_path: Pa
 
 
 async def test_only_current_pods_of_exempt_namespaces_are_exempt(tmp_path: Path, network: tuple[str, ...]) -> None:
-    results = tmp_path / CNI_RESULTS_DIRECTORY.lstrip("/")
+    results = tmp_path / CNI_RESULTS["containerd"].lstrip("/")
     results.mkdir(parents=True)
     (results / "fairlead-a-eth0").write_bytes(build_cni_result("metrics", "veth0a"))
     (results / "fairlead-b-eth0").write_bytes(build_cni_result("default", "veth0b"))

@@ -10,7 +10,7 @@ import pytest
 
 from fairlead_agent.policy import NodePolicy
 from fairlead_controller.plan import paths
-from fairlead_controller.plan.desired.components import cri_dockerd, etcd, kubelet
+from fairlead_controller.plan.desired.components import cni, etcd, kubelet
 from fairlead_controller.plan.placement.nodes import list_control_plane_candidates, place_nodes
 from fairlead_testing.planner.world import World, build_cluster, build_fleet, build_node
 from fairlead_wire.protocol.assignment import Assignment
@@ -63,7 +63,7 @@ def test_etcd_gets_cipher_suites_only_while_it_allows_tls12(args: dict[str, str]
 def test_file_modes_are_restricted_only_with_the_secure_defaults(security: object, mode: int) -> None:
     assignment = converge(security=security).assignments["id-lab-2"]
     modes = {file.path: file.mode for file in assignment.files}
-    assert (modes[kubelet.CONFIG_PATH], modes[cri_dockerd.CONFLIST]) == (mode, mode)
+    assert (modes[kubelet.CONFIG_PATH], modes[cni.CONFLIST]) == (mode, mode)
     assert find_pod_firewall(assignment) is None
 
 

@@ -29,7 +29,8 @@ from fairlead_cli.shipped_files import ROOT
 
 STAGING_VERSION = "v0.0.0"  # the placeholder that Kubernetes requires for its staging modules
 MAX_ROUNDS = 10
-INDEPENDENT_MODULES = frozenset({"cri-dockerd", "etcd", "registry"})  # these keep their own library versions
+INDEPENDENT_MODULES = frozenset({"containerd", "cri-dockerd", "etcd", "registry"})
+"""These keep their own library versions."""
 
 
 def read_requirements(module_dir: Path, file: str = "go.mod") -> dict[str, str]:

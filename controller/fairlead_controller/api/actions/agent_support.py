@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from fairlead_controller.model.cluster_state import Cluster
 from fairlead_controller.model.node import Fleet, NodeRole
+from fairlead_controller.model.pools import find_pool_name, get_pool_runtime, list_runtimes
 from fairlead_controller.model.security.settings import resolve_security
 from fairlead_controller.plan.formatting import join_names
 from fairlead_controller.plan.placement.nodes import place_nodes, select_roles
@@ -52,15 +53,30 @@ def _list_outdated_nodes(cluster: Cluster, fleet: Fleet, with_workers: bool) -> 
 
 
 def check_pool_support(cluster: Cluster, fleet: Fleet) -> None:
-    """Raise `Refused` if the spec has pools and a control plane agent would never remove their labels and taints.
-
-    The agents of workers need no new feature.
-    """
+    """Raise `Refused` if an agent does not support its node's runtime, or would never remove a pool's labels."""
+    _check_runtime_support(cluster, fleet)
     claims = place_nodes(cluster, fleet).claims if cluster.spec.spec.pools else ()
     members = (fleet.get_node(claim.node_id) for claim in claims if claim.role is NodeRole.CONTROL_PLANE)
     if outdated := [node.name for node in members if Capability.NODE_POOLS not in node.facts.capabilities]:
         raise Refused(
             f"The agent on {join_names(outdated)} is too old to support spec.pools. Nothing was changed.",
             "Upgrade the agents of the control plane nodes first. See docs/guides/upgrades.md.",
+            reason=Reason.AGENT_TOO_OLD,
+        )
+
+
+def _check_runtime_support(cluster: Cluster, fleet: Fleet) -> None:
+    config = cluster.spec.spec
+    roles = select_roles(cluster, fleet) if "containerd" in list_runtimes(config) else {}
+    outdated = [
+        node.name
+        for node in map(fleet.get_node, roles)
+        if get_pool_runtime(config, find_pool_name(config, node, roles[node.id])) == "containerd"
+        and Capability.CONTAINERD not in node.facts.capabilities
+    ]
+    if outdated:
+        raise Refused(
+            f"The agent on {join_names(outdated)} is too old to support `runtime: containerd`. Nothing was changed.",
+            "Upgrade the agents with `fairlead agents upgrade`, or use `runtime: docker`.",
             reason=Reason.AGENT_TOO_OLD,
         )

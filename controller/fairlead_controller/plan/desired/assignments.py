@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
 
+from fairlead_controller.model.cluster_spec import RuntimeName
 from fairlead_controller.model.cluster_state import Cluster, ClusterPki, ClusterState
 from fairlead_controller.model.node import NO_ETCD_MEMBER, Claim, Node
 from fairlead_controller.plan.desired.addons.registry import build_addon_objects, build_image_list_file
@@ -30,6 +31,7 @@ from fairlead_controller.plan.desired.wave_requests import build_reboot_actions,
 from fairlead_controller.plan.desired.zones import Zones, apply_zones, build_zones
 from fairlead_controller.plan.memo import ClusterMemo
 from fairlead_controller.plan.placement.etcd_members import MembershipPlan
+from fairlead_controller.plan.pod_runtimes import find_assigned_runtime
 from fairlead_wire.protocol.actions import Action
 from fairlead_wire.protocol.assignment import (
     Assignment,
@@ -53,7 +55,18 @@ def build_desired_assignments(state: ClusterState, membership_plan: MembershipPl
     node_ids = dict.fromkeys(claim.node_id for claim in (*membership_plan.claims, *current_claims))
     nodes = tuple(filter(None, map(fleet.nodes_by_id.get, node_ids)))
     inputs = cluster, state.pki, nodes, current_claims, membership_plan.claims, membership_plan.change, stamp
-    return _ASSIGNMENTS_MEMO.get(cluster.name, *inputs, revision=cluster.revision)
+    return _ASSIGNMENTS_MEMO.get(cluster.name, *inputs, _list_kept_runtimes(state), revision=cluster.revision)
+
+
+def _list_kept_runtimes(state: ClusterState) -> tuple[tuple[str, RuntimeName | None], ...]:
+    """Return the current runtime by node ID while no conversion can run, so that no other operation waits for one."""
+    cluster = state.cluster
+    is_blocked = cluster.rolling is not None and (cluster.conversion is None or bool(cluster.rolling.error))
+    if not is_blocked and not (cluster.phased and cluster.phased.is_running):
+        return ()
+    return tuple(
+        (id, find_assigned_runtime(item)) for id, item in state.assignments.items() if item.cluster == cluster.name
+    )
 
 
 def _compute_assignments(
@@ -64,14 +77,18 @@ def _compute_assignments(
     claims: tuple[Claim, ...],
     change: MembershipChange,
     stamp: str,
+    kept_runtimes: tuple[tuple[str, RuntimeName | None], ...],
 ) -> Mapping[str, Assignment]:
     """Build the containers, files and objects that each cluster member's agent should maintain, by node ID.
 
     `_ASSIGNMENTS_MEMO` caches the result.
     """
-    nodes_by_id = {node.id: node for node in nodes}
+    nodes_by_id, kept = {node.id: node for node in nodes}, dict(kept_runtimes)
     context = build_cluster_context(cluster, pki, nodes_by_id, claims)
-    contexts = {claim.node_id: build_node_context(context, nodes_by_id[claim.node_id], claim) for claim in claims}
+    contexts = {
+        claim.node_id: build_node_context(context, nodes_by_id[claim.node_id], claim, kept.get(claim.node_id))
+        for claim in claims
+    }
     # A node that is being removed is still a Kubernetes Node, so its objects are kept until it is released.
     leaving_claims = [
         claim for claim in current_claims if claim.node_id not in contexts and claim.node_id in nodes_by_id

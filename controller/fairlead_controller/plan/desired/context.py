@@ -9,14 +9,15 @@ from ipaddress import IPv4Network
 from typing import Any, Concatenate, ParamSpec, TypeVar, cast
 
 from fairlead_controller.model.addons import get_enabled_addons
-from fairlead_controller.model.cluster_spec import ClusterSpec, ComponentOptions
+from fairlead_controller.model.cluster_spec import ClusterSpec, ComponentOptions, RuntimeName
 from fairlead_controller.model.cluster_state import Cluster, ClusterPki
 from fairlead_controller.model.edition import Edition
 from fairlead_controller.model.node import NO_ETCD_MEMBER, Claim, EtcdBootstrap, Node, NodeRole
-from fairlead_controller.model.pools import DEFAULT_POOL, find_pool_name, find_zone, is_dedicated_pool
+from fairlead_controller.model.pools import DEFAULT_POOL, find_pool_name, find_zone, get_pool_runtime, is_dedicated_pool
 from fairlead_controller.model.rolling_operation import RollingKind
 from fairlead_controller.plan import addresses, catalog
 from fairlead_controller.plan.desired.image_pins import resolve_addon_image, resolve_node_image
+from fairlead_controller.plan.pod_runtimes import RUNTIMES, PodRuntime
 from fairlead_controller.plan.rolling_tables import AWAIT_FINALIZE, find_open_upgrade, get_emulated_versions
 from fairlead_wire.kubernetes.manifest_paths import is_under
 from fairlead_wire.protocol.facts import Facts
@@ -103,6 +104,11 @@ class NodeContext:
     birth: EtcdBootstrap = NO_ETCD_MEMBER
     pool: str = DEFAULT_POOL
     zone: str = ""
+    runtime: RuntimeName = "docker"
+
+    @property
+    def pod_runtime(self) -> PodRuntime:
+        return RUNTIMES[self.runtime]
 
     @property
     def address(self) -> str:
@@ -175,11 +181,14 @@ def build_cluster_context(
     return ClusterContext(key, cluster, pki, release, control_planes, has_workers, addon_images)
 
 
-def build_node_context(cluster: ClusterContext, node: Node, claim: Claim) -> NodeContext:
-    """Build the inputs for one node's component specs."""
+def build_node_context(
+    cluster: ClusterContext, node: Node, claim: Claim, kept_runtime: RuntimeName | None = None
+) -> NodeContext:
+    """Build the inputs for one node's component specs. `kept_runtime` takes precedence over the spec's runtime."""
     pool, zone = find_pool_name(cluster.spec.spec, node, claim.role), find_zone(node, cluster.cluster.edition)
+    runtime = kept_runtime or get_pool_runtime(cluster.spec.spec, pool)
     return NodeContext(
-        cluster, node.name, node.facts, node.platform, claim.role, claim.range_index, claim.birth, pool, zone
+        cluster, node.name, node.facts, node.platform, claim.role, claim.range_index, claim.birth, pool, zone, runtime
     )
 
 

@@ -16,6 +16,7 @@ from fairlead_controller.model.pools import (
     build_node_labels,
     find_pool_name,
     find_zone,
+    get_pool_runtime,
     get_pool_taints,
     list_matching_pools,
 )
@@ -25,11 +26,12 @@ from fairlead_controller.plan.placement.nodes import place_nodes
 
 @dataclass(frozen=True)
 class NodeMetadata:
-    """A node's pool, and the labels and taints that it gets from its pool and zone. Labels are like "team=ml"."""
+    """A node's pool and runtime, and the labels and taints from its pool and zone. Labels are like "team=ml"."""
 
     pool: str = DEFAULT_POOL
     labels: tuple[str, ...] = ()
     taints: tuple[Taint, ...] = ()
+    runtime: str = ""
 
 
 def build_node_metadata(cluster: Cluster, node: Node, role: NodeRole) -> NodeMetadata:
@@ -38,7 +40,7 @@ def build_node_metadata(cluster: Cluster, node: Node, role: NodeRole) -> NodeMet
     pool = find_pool_name(config, node, role)
     labels = build_node_labels(config, pool, find_zone(node, cluster.edition))
     pairs = tuple(f"{key}={value}" for key, value in sorted(labels.items()) if key != POOL_LABEL)
-    return NodeMetadata(pool, pairs, get_pool_taints(config, pool))
+    return NodeMetadata(pool, pairs, get_pool_taints(config, pool), get_pool_runtime(config, pool))
 
 
 def format_pool(name: str) -> str:
@@ -58,7 +60,13 @@ def describe_metadata_change(old: NodeMetadata, new: NodeMetadata) -> str:
 
 
 def describe_evictions(names: Sequence[str], old: NodeMetadata, new: NodeMetadata) -> Iterator[str]:
-    """Yield a warning for each new NoExecute taint on nodes that already run pods."""
+    """Yield a warning for a new runtime and each new NoExecute taint on nodes that already run pods."""
+    if old.runtime and old.runtime != new.runtime:
+        yield (
+            f"The pod runtime of {join_names(names)} changes from {old.runtime} to {new.runtime}, in waves. Unless "
+            "`upgrades.drain` is false, each node is drained, which deletes emptyDir data and pods without a "
+            "controller. All remaining containers restart. PersistentVolumes are kept."
+        )
     for taint in new.taints:
         if taint.effect == "NoExecute" and taint not in old.taints:
             yield (
@@ -99,7 +107,7 @@ def list_pool_notes(previous: Cluster | None, candidate: Cluster, fleet: Fleet) 
 
 
 def list_eviction_impacts(previous: Cluster | None, candidate: Cluster, fleet: Fleet) -> Iterator[Impact]:
-    """Yield the plan's warnings about NoExecute taints that are added to nodes of the cluster."""
+    """Yield the plan's warnings about new runtimes and NoExecute taints on nodes of the cluster."""
     for (old, new), names in _group_changes(previous, candidate, fleet).items():
         for message in describe_evictions(names, old, new) if old else ():
             yield Impact(ImpactKind.PODS_EVICTED, f"pool/{new.pool}", message, outage=True)

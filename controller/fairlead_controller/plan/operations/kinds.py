@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 from fairlead_controller.model.cluster_state import ClusterState
 from fairlead_controller.model.operation import OperationKind
@@ -55,6 +55,14 @@ KINDS: Mapping[RollingKind, Definition] = {
         interrupt=lambda rolling: rolling,
         catch_up=lambda state, rolling: None,  # Nothing shows which nodes have rebooted since the backup.
         describe_undo=lambda name, rolling: f"To cancel the reboot, run `fairlead rollout cancel {name}`.",
+    ),
+    RollingKind.CONVERSION: Definition(
+        operation_kind=OperationKind.APPLY,
+        stops_on_failure=True,
+        survives_restore=True,
+        interrupt=lambda rolling: rolling,
+        catch_up=lambda state, rolling: replace(rolling, wave=()),  # Its nodes may run pods again.
+        describe_undo=lambda name, rolling: "To convert the nodes back, apply a spec with the previous `runtime`.",
     ),
     RollingKind.ROTATION: Definition(
         operation_kind=OperationKind.ROTATE,

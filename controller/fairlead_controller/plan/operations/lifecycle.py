@@ -16,6 +16,7 @@ from fairlead_controller.plan import rolling_tables as tables
 from fairlead_controller.plan.catalog import get_minor_number
 from fairlead_controller.plan.operations import upgrade
 from fairlead_controller.plan.operations.conflicts import build_rolling_error
+from fairlead_controller.plan.operations.conversion import find_due_conversion
 from fairlead_controller.plan.operations.kinds import KINDS
 from fairlead_controller.plan.operations.node_waves import advance_wave, find_wave_failure
 from fairlead_controller.plan.operations.progress import describe_undo, list_phase_waits
@@ -43,7 +44,7 @@ def advance(state: ClusterState, failure: str, now: float) -> Cluster:
     if is_running(cluster) or cluster.phase is ClusterPhase.DELETING:
         return cluster
     if rolling is None:
-        return continue_with(cluster, find_lost_rotation(state.pki.rings, now))
+        return continue_with(cluster, find_lost_rotation(state.pki.rings, now) or find_due_conversion(state, now))
     if not rolling.error and (
         error := failure or find_wave_failure(state, rolling, now) or find_action_failure(state, rolling)
     ):
@@ -104,6 +105,8 @@ def revise(newest: Cluster, planned: ClusterState, is_undo: bool, now: float) ->
         raise build_rolling_error(newest, rolling, "plan or apply a spec")
     if candidate.revision == newest.revision:
         return continue_with(candidate, _retry(rolling, now) if rolling.error else rolling)
+    if newest.conversion and not minors_ahead:
+        return continue_with(candidate, _retry(rolling, now))
     if minors_ahead == -1 and newest.upgrade:
         if not tables.can_undo(rolling):
             raise _build_irreversible_error(newest, rolling)

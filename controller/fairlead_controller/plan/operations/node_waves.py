@@ -17,6 +17,7 @@ from fairlead_controller.plan import catalog
 from fairlead_controller.plan.desired.wave_requests import build_reboot_actions
 from fairlead_controller.plan.memo import cache_per_instance
 from fairlead_controller.plan.observations import ObservedStatus, get_action_status, get_task_status
+from fairlead_controller.plan.operations.conversion import find_conversion_blocker
 from fairlead_controller.plan.operations.wave_order import get_drain_seconds, list_remaining_waves
 from fairlead_controller.plan.placement import quorum
 from fairlead_controller.plan.rollout.draining import check_drain
@@ -52,7 +53,8 @@ def advance_wave(state: ClusterState, rolling: RollingOperation, now: float) -> 
         elif _describe_stage_wait(state, rolling, entry, node) or (entry.stage is WaveStage.DRAIN and not may_start):
             wave.append(entry)
         elif entry.stage is WaveStage.DRAIN:
-            wave.append(replace(entry, stage=WaveStage.WORK, since=now))
+            is_skipped = state.cluster.conversion is not None and not node.has_old_runtime
+            wave.append(replace(entry, stage=WaveStage.UNCORDON if is_skipped else WaveStage.WORK, since=now))
         elif entry.stage is WaveStage.WORK and entry.drains:
             wave.append(replace(entry, stage=WaveStage.UNCORDON, since=now))
         elif rolling.kind is RollingKind.REBOOT:
@@ -105,6 +107,8 @@ def _start_wave(state: ClusterState, rolling: RollingOperation, now: float) -> R
 
 def _find_start_blocker(state: ClusterState, rolling: RollingOperation, node: NodeDiff) -> str:
     """Return why a node must not be taken out of service now, or an empty string."""
+    if rolling.kind is RollingKind.CONVERSION:
+        return describe_disconnection(state, node) or find_conversion_blocker(state, node)
     stops_etcd = rolling.kind is RollingKind.REBOOT and node.claim.has_etcd_member
     return describe_disconnection(state, node) or (quorum.find_stop_blocker(state, node.node.id) if stops_etcd else "")
 
@@ -114,7 +118,8 @@ def _describe_stage_wait(state: ClusterState, rolling: RollingOperation, entry: 
     if entry.stage is WaveStage.UNCORDON:
         return f"waiting for {node.node.name} to be uncordoned" if _has_drain_request(state, node) else ""
     if entry.stage is WaveStage.DRAIN:
-        is_required = get_drain_seconds(state, rolling) > 0  # a corrected spec can turn the drain off
+        # A corrected spec can turn the drain off, or return to the node's current runtime.
+        is_required = get_drain_seconds(state, rolling) > 0 and (node.has_old_runtime or not state.cluster.conversion)
         drain = check_drain(state, compute_cluster_diff(state), node.node) if is_required else None
         return drain.wait_message if drain else _find_start_blocker(state, rolling, node)
     if (status := _get_reboot_status(state, node)) and not status.is_settled:
@@ -149,7 +154,8 @@ def _list_names_on_drainers(state: ClusterState) -> list[set[str]]:
 def describe_unfinished_component(state: ClusterState, node_diff: NodeDiff, components: Collection[str]) -> str:
     """Return a wait message for the first of these components that is unhealthy or outdated, or an empty string."""
     name, observed = node_diff.node.name, state.get_observations(node_diff.node.id)
-    outdated = [task.component for task in node_diff.replacement_tasks if task.component in components]
+    pending = (node_diff.new_runtime_task, *node_diff.replacement_tasks)
+    outdated = [task.component for task in pending if task and task.component in components]
     statuses = (
         (task.component, get_task_status(observed, task))
         for task in sort_for_replacement(node_diff.current.tasks)

@@ -1,4 +1,4 @@
-"""Divides the nodes of an upgrade or a reboot into waves."""
+"""Divides the nodes of an upgrade, a conversion or a reboot into waves."""
 
 from __future__ import annotations
 
@@ -68,15 +68,17 @@ def _group_workers(
 def _needs_turn(rolling: RollingOperation, node: NodeDiff) -> bool:
     if rolling.kind is RollingKind.REBOOT:
         return node.node.id in rolling.reboot.node_ids and node.node.id not in rolling.reboot.done_ids
+    if rolling.kind is RollingKind.CONVERSION:
+        return node.has_old_runtime
     return any(task.component not in catalog.CONTROL_PLANE for task in node.replacement_tasks)
 
 
 def _needs_drain(state: ClusterState, rolling: RollingOperation, node: NodeDiff) -> bool:
-    """Return whether a node is drained: for a reboot, or as a worker whose kubelet gets another image."""
+    """Return whether a node is drained. An upgrade drains only the workers whose kubelet gets another image."""
     current, desired = node.current.find_task(catalog.KUBELET), node.desired.find_task(catalog.KUBELET)
     if current is None or desired is None or not get_drain_seconds(state, rolling):
         return False
-    return rolling.kind is RollingKind.REBOOT or (not node.is_control_plane and current.image != desired.image)
+    return not rolling.kind.changes_version or (not node.is_control_plane and current.image != desired.image)
 
 
 def _is_available(state: ClusterState, node: NodeDiff) -> bool:

@@ -37,6 +37,7 @@ from fairlead_wire.protocol.assignment import (
     RemovalKind,
     normalize_assignment,
 )
+from fairlead_wire.protocol.pod_runtimes import RUNTIME_COMPONENTS
 from fairlead_wire.protocol.task import OnChange, TaskSpec
 from fairlead_wire.protocol.task_images import list_addon_images
 
@@ -94,6 +95,17 @@ class NodeDiff:
         """The current tasks that are no longer desired, in removal order."""
         desired_components = {task.component for task in self.desired.tasks}
         return sort_for_removal(task for task in self.current.tasks if task.component not in desired_components)
+
+    @cached_property
+    def has_old_runtime(self) -> bool:
+        """Whether the node's pods still run in a runtime that is to be removed."""
+        return any(task.component in RUNTIME_COMPONENTS for task in self.dropped_tasks)
+
+    @cached_property
+    def new_runtime_task(self) -> TaskSpec | None:
+        """The pod runtime that a node with a kubelet does not have yet."""
+        added = self.added_tasks if self.current.find_task(catalog.KUBELET) else ()
+        return next((task for task in added if task.component in RUNTIME_COMPONENTS), None)
 
     @cached_property
     def new_addon_images(self) -> tuple[str, ...]:

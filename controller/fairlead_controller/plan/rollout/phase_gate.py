@@ -12,16 +12,18 @@ from fairlead_controller.plan import rolling_tables as tables
 from fairlead_controller.plan.catalog import get_minor_number
 from fairlead_controller.plan.memo import cache_per_instance
 from fairlead_controller.plan.observations import get_task_status
-from fairlead_controller.plan.rollout.node_diff import compute_cluster_diff
+from fairlead_controller.plan.pod_runtimes import CONVERTED_COMPONENTS
+from fairlead_controller.plan.rollout.node_diff import NodeDiff, compute_cluster_diff
 from fairlead_controller.plan.rollout.versions import get_image_minor
+from fairlead_wire.protocol.pod_runtimes import RUNTIME_COMPONENTS
 from fairlead_wire.protocol.task import TaskState
 
 
 def find_phase_wait(state: ClusterState, move: Move) -> str:
     """Return why the cluster's rolling operation does not allow a move yet, or an empty string."""
     rolling = state.cluster.rolling
-    if rolling is None:
-        return ""
+    if (wait := _find_conversion_wait(state, move)) or rolling is None or state.cluster.conversion:
+        return wait
     phase = tables.get_phase(rolling)
     is_open = tables.find_open_upgrade(state.cluster) is not None
     later = f"waiting for a later phase of the {rolling.kind}"
@@ -37,6 +39,31 @@ def find_phase_wait(state: ClusterState, move: Move) -> str:
         return ""
     if phase.awaits is not tables.Awaited.WAVES:
         return later
+    return _find_wave_wait(state, move)
+
+
+def _find_conversion_wait(state: ClusterState, move: Move) -> str:
+    """Order a node's change of runtime: drain, remove the old runtime, start the new one, and replace the kubelet.
+
+    Once the old runtime is gone, the node continues even without its wave, because it can run no pods until then.
+    """
+    node = _index_converting_nodes(state).get(move.node_id) if move.component in CONVERTED_COMPONENTS else None
+    if node is None:
+        return ""
+    if node.has_old_runtime and ((wait := _find_wave_wait(state, move)) or move.action is MoveAction.REMOVE):
+        return wait
+    is_removing = node.has_old_runtime or any(removal.name in RUNTIME_COMPONENTS for removal in node.pending_removals)
+    if is_removing and move.action is MoveAction.PLACE:
+        return f"waiting for the previous pod runtime to be removed from {move.node}"
+    return f"waiting for the new pod runtime to start on {move.node}" if move.action is MoveAction.REPLACE else ""
+
+
+@cache_per_instance
+def _index_converting_nodes(state: ClusterState) -> Mapping[str, NodeDiff]:
+    return {node.node.id: node for node in compute_cluster_diff(state).staying if node.new_runtime_task}
+
+
+def _find_wave_wait(state: ClusterState, move: Move) -> str:
     stage = _index_wave_stages(state).get(move.node_id)
     if stage is WaveStage.DRAIN:
         return f"waiting for {move.node} to be drained"

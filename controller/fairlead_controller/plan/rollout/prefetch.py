@@ -70,15 +70,12 @@ def _list_new_images(node_diff: NodeDiff) -> tuple[str, ...]:
     if node_diff.is_converged:
         return ()
     addon_references = tuple(map(normalize_reference, node_diff.new_addon_images))
-    if not node_diff.replacement_tasks:
+    tasks = (*node_diff.replacement_tasks, *filter(None, [node_diff.new_runtime_task]))
+    if not tasks:
         return addon_references
     current_images = set(_iter_task_images(node_diff.current.tasks))
     return (
-        *(
-            image
-            for image in dict.fromkeys(_iter_task_images(node_diff.replacement_tasks))
-            if image not in current_images
-        ),
+        *(image for image in dict.fromkeys(_iter_task_images(tasks)) if image not in current_images),
         *addon_references,
     )
 

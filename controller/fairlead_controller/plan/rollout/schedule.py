@@ -9,14 +9,16 @@ from dataclasses import dataclass, field, replace
 from fairlead_controller.model.cluster_state import ClusterPhase, ClusterState
 from fairlead_controller.model.move import Move, MoveAction
 from fairlead_controller.model.node import NO_ETCD_MEMBER, Claim, NodeRole
-from fairlead_controller.plan.catalog import ETCD
+from fairlead_controller.plan.catalog import ETCD, KUBELET
 from fairlead_controller.plan.memo import with_pauses
 from fairlead_controller.plan.placement.etcd_members import plan_membership
+from fairlead_controller.plan.pod_runtimes import build_conversion_footprint
 from fairlead_controller.plan.rollout.moves import HOST_COMPONENT
 from fairlead_controller.plan.rollout.node_diff import ClusterDiff, Entry, NodeDiff, NodeRemoval, compute_cluster_diff
 from fairlead_controller.plan.rollout.waits import MoveGate
 from fairlead_controller.plan.rollout.waves import Wait
 from fairlead_wire.protocol.assignment import Assignment, Removal, RemovalKind, normalize_assignment
+from fairlead_wire.protocol.pod_runtimes import RUNTIME_COMPONENTS
 from fairlead_wire.protocol.task import TaskSpec
 
 MAX_ROUND_COST = 2000
@@ -236,15 +238,12 @@ def with_task_removal(assignment: Assignment, component: str, reason: str, destr
     task = assignment.find_task(component)
     if task is None:
         return assignment
-    removal = _build_task_removal(task, reason, destroy_data)
+    is_converted = component in RUNTIME_COMPONENTS and assignment.find_task(KUBELET) is not None
+    footprint = build_conversion_footprint(task) if is_converted else task.footprint
+    removal = Removal(RemovalKind.TASK, component, task.hash, reason, destroy_data, footprint)
     return replace(
         assignment, tasks=_without_component(assignment.tasks, component), removals=(*assignment.removals, removal)
     )
-
-
-def _build_task_removal(task: TaskSpec, reason: str, destroy_data: bool) -> Removal:
-    """Build the request for an agent to remove a component's container, and optionally its data."""
-    return Removal(RemovalKind.TASK, task.component, task.hash, reason, destroy_data, task.footprint)
 
 
 def with_host_removal(assignment: Assignment, cluster: str, reason: str, destroy_data: bool) -> Assignment:

@@ -45,7 +45,7 @@ DROP_IN_DIR = f"{paths.get_config_dir(KUBELET)}/conf.d"
 TAINTS_PATH = f"{DROP_IN_DIR}/taints.conf"
 _CONFIG_TYPE = {"apiVersion": "kubelet.config.k8s.io/v1beta1", "kind": "KubeletConfiguration"}
 RESOLV_CONF = f"{paths.get_config_dir(KUBELET)}/resolv.conf"
-ENTRYPOINT = ("/usr/bin/nsenter", "--target=1", "--mount", "--wd=.", "--", "./usr/local/bin/kubelet")
+ENTER_HOST, PROGRAM = ("/usr/bin/nsenter", "--target=1", "--mount", "--wd=.", "--"), "./usr/local/bin/kubelet"
 """The working directory stays the image's root, where the binary is opened.
 
 A dynamically linked binary, such as upstream's, loads the host's glibc.
@@ -55,8 +55,6 @@ LOGIND_CONFIG_PATH = "/etc/systemd/logind.conf.d/99-kubelet.conf"
 START_TIMEOUT_SECONDS = 300
 """The kubelet is healthy once its Node is Ready. That needs all other components, which may still be pulling images."""
 DEFAULT_MAX_PODS = 110
-POD_CONTAINER_LABELS = ("io.kubernetes.docker.type=container", "io.kubernetes.docker.type=podsandbox")
-"""Containers are removed before the sandboxes whose network they use."""
 
 
 def build(node: NodeContext) -> ComponentSpec:
@@ -73,7 +71,8 @@ def build(node: NodeContext) -> ComponentSpec:
     task = TaskSpec(
         KUBELET,
         node.get_image(KUBELET),
-        entrypoint=ENTRYPOINT,
+        entrypoint=(*ENTER_HOST, *node.pod_runtime.kubelet_wrapper, PROGRAM),
+        mounts=node.pod_runtime.kubelet_mounts,
         args=render_flags(flags, options.args),
         inputs=(
             replace_on_change(configuration),
@@ -85,7 +84,7 @@ def build(node: NodeContext) -> ComponentSpec:
         probe=_build_node_ready_probe(node),
         footprint=Footprint(
             directories=(paths.KUBELET, *paths.POD_LOGS),
-            container_labels=POD_CONTAINER_LABELS,
+            container_labels=node.pod_runtime.container_labels,
             files=_list_created_files(content),
         ),
         directories=(f"{paths.KUBELET}:rshared", *paths.POD_LOGS),
@@ -160,7 +159,7 @@ def _build_default_config(node: NodeContext) -> dict[str, Any]:
     network, serving = node.cluster.spec.spec.network, certificates.get_serving_cert_path(KUBELET)
     return {
         **_CONFIG_TYPE,
-        "containerRuntimeEndpoint": f"unix://{paths.CRI_SOCKET}",
+        **node.pod_runtime.kubelet_config,
         "authentication": {
             "anonymous": {"enabled": False},
             "webhook": {"enabled": True},
@@ -179,8 +178,6 @@ def _build_default_config(node: NodeContext) -> dict[str, Any]:
         "healthzPort": ports.KUBELET_HEALTH,
         "failSwapOn": False,
         "seccompDefault": True,
-        # cri-dockerd cannot reopen a log file. With the limit that preflight recommends, Docker rotates logs first.
-        "containerLogMaxSize": "50Mi",
         **_build_streaming_config(node),
         **_build_volume_plugin_config(node),
         **_build_limits_config(node),

@@ -17,9 +17,9 @@ from fairlead_controller.plan.desired.components.component_spec import (
     replace_on_change,
     reread_on_change,
 )
-from fairlead_controller.plan.desired.components.cri_dockerd import CNI_STATE
 from fairlead_controller.plan.desired.context import NodeContext
 from fairlead_controller.plan.desired.rendering import render_flags
+from fairlead_controller.plan.paths import CNI_STATE
 from fairlead_wire.protocol.task import Footprint, TaskSpec
 
 START_TIMEOUT_SECONDS = 300
@@ -64,6 +64,6 @@ def _build_default_flags(node: NodeContext) -> dict[str, str]:
         "asker": str(addresses.get_probe_address(pod_cidr)),
         "own-pods": str(pod_cidr),
         "all-pods": str(node.cluster.spec.spec.network.pods),
-        "results": f"{CNI_STATE}/cache/results",
+        "results": node.pod_runtime.cni_results,
         "health": f"{ports.LOCALHOST}:{ports.NETWORK_POLICIES_HEALTH}",
     }

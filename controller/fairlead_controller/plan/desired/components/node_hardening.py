@@ -11,7 +11,7 @@ from ipaddress import IPv4Address
 from fairlead_controller.model.security.settings import resolve_security
 from fairlead_controller.plan import catalog, ports
 from fairlead_controller.plan.desired.addons import metrics
-from fairlead_controller.plan.desired.components import cri_dockerd, kubelet
+from fairlead_controller.plan.desired.components import cni, kubelet
 from fairlead_controller.plan.desired.components.component_spec import ComponentSpec
 from fairlead_controller.plan.desired.context import ClusterContext, NodeContext, cache_per_cluster
 from fairlead_wire.protocol.assignment import FileSpec
@@ -19,7 +19,7 @@ from fairlead_wire.protocol.pod_firewall import PodFirewall, encode_pod_firewall
 
 KUBELET_CLIENT_NAMESPACES = (metrics.NAMESPACE, "kube-system")
 PRIVATE_MODE = 0o600
-_PRIVATE_FILES = frozenset((kubelet.CONFIG_PATH, kubelet.TAINTS_PATH, cri_dockerd.CONFLIST))
+_PRIVATE_FILES = frozenset((kubelet.CONFIG_PATH, kubelet.TAINTS_PATH, cni.CONFLIST))
 """Kubeconfig files and keys have this mode in every cluster."""
 
 

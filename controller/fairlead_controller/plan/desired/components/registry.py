@@ -11,6 +11,7 @@ from fairlead_controller.plan import catalog
 from fairlead_controller.plan.desired.components import (
     api_proxy,
     apiserver_flags,
+    containerd,
     coredns,
     cri_dockerd,
     etcd,
@@ -65,6 +66,7 @@ COMPONENTS: Mapping[str, ComponentDefinition] = {
     catalog.KEEPALIVED: ComponentDefinition(keepalived.build),
     catalog.API_PROXY: ComponentDefinition(api_proxy.build),
     catalog.CRI_DOCKERD: ComponentDefinition(cri_dockerd.build, cri_dockerd.OWNED_FLAGS),
+    catalog.CONTAINERD: ComponentDefinition(containerd.build, None, containerd.OWNED_CONFIG),
     catalog.KUBELET: ComponentDefinition(
         kubelet.build, kubelet.OWNED_FLAGS, kubelet.OWNED_CONFIG, kubelet_options.validate_options
     ),
@@ -79,7 +81,7 @@ COMPONENTS: Mapping[str, ComponentDefinition] = {
 
 def build_components(node: NodeContext) -> tuple[ComponentSpec, ...]:
     """Build all components that run on a node. etcd is included only after its member has been added."""
-    names = catalog.NODE_COMPONENTS + (catalog.CONTROL_PLANE if node.is_control_plane else ())
+    names = node.pod_runtime.node_components + (catalog.CONTROL_PLANE if node.is_control_plane else ())
     if keepalived.is_needed(node):
         names += catalog.VIP_COMPONENTS
     if network_policies.is_needed(node):

@@ -11,6 +11,7 @@ from fairlead_controller.model.node import Node, NodeRole
 from fairlead_controller.model.preflight import Finding, Severity
 from fairlead_controller.plan import catalog
 from fairlead_controller.plan.formatting import join_names
+from fairlead_controller.plan.pod_runtimes import RUNTIMES
 from fairlead_controller.plan.validation.preflight.context import PreflightIssue, build_error
 from fairlead_wire.images.build_tags import strip_build_tag
 from fairlead_wire.images.labels import NEEDS_GLIBC_LABEL
@@ -124,7 +125,11 @@ def list_role_images(role: NodeRole, version: str) -> tuple[str, ...]:
     """Return the images that every node of a role needs, or nothing for an unsupported Kubernetes version."""
     control_plane = catalog.CONTROL_PLANE if role is NodeRole.CONTROL_PLANE else ()
     release = catalog.get_release(version) if catalog.is_supported(version) else None
-    return tuple(map(release.get_image, (*catalog.NODE_COMPONENTS, catalog.PAUSE, *control_plane))) if release else ()
+    return (
+        tuple(map(release.get_image, (*RUNTIMES["docker"].node_components, catalog.PAUSE, *control_plane)))
+        if release
+        else ()
+    )
 
 
 def _format_bundle_remedy(context: ImageContext, *options: str) -> str:

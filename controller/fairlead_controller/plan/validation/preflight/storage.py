@@ -6,7 +6,7 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 
 from fairlead_controller.plan import paths
-from fairlead_controller.plan.desired.components.cri_dockerd import CNI_CONFIG_DIRECTORY, CONFLIST
+from fairlead_controller.plan.desired.components.cni import CNI_CONFIG_DIRECTORY, CONFLIST
 from fairlead_controller.plan.desired.eviction import (
     compute_threshold_bytes,
 )

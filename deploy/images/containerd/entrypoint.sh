@@ -1,0 +1,56 @@
+#!/bin/sh
+# Runs containerd as if it were a service of the host, so that pods outlive this container.
+# fairlead_wire/protocol/pod_runtimes.py has the same paths.
+set -eu
+home=/opt/fairlead-containerd
+cgroups=/proc/1/root/sys/fs/cgroup
+cgroup=fairlead-containerd
+
+# A rename leaves running shims their old program.
+install_programs() {
+    for program in /programs/*/*; do
+        target=$home/${program#/programs/}
+        cmp -s "$program" "$target" || { install -D "$program" "$target.new"; mv "$target.new" "$target"; }
+    done
+}
+
+# Docker kills every process in a stopped container's cgroup, which would include the pods' shims.
+leave_container_cgroup() {
+    if [ -e "$cgroups/cgroup.procs" ]; then set -- "$cgroups"; else set -- "$cgroups"/*; fi
+    for hierarchy; do
+        [ -e "$hierarchy/cgroup.procs" ] || continue
+        mkdir -p "$hierarchy/$cgroup"
+        if [ -e "$hierarchy/cpuset.cpu_exclusive" ]; then # a new cpuset of cgroup v1 is empty
+            for file in cpuset.cpus cpuset.mems; do cat "$hierarchy/$file" >"$hierarchy/$cgroup/$file"; done
+        fi
+        echo 0 >"$hierarchy/$cgroup/cgroup.procs"
+    done
+}
+
+run_daemon() {
+    leave_container_cgroup
+    if [ -e "$home/environment" ]; then
+        while IFS= read -r variable; do export "${variable?}"; done <"$home/environment"
+    fi
+    # The first entry takes precedence over the programs of Docker's containerd. Flatcar's users install to the last.
+    export PATH="$home/bin:$PATH:/opt/bin"
+    exec setpriv --pdeathsig KILL nsenter --target=1 --mount --uts --ipc -- "$home/bin/containerd" "$@"
+}
+
+# containerd reads these files from the agent only at startup.
+read_settings() { cat "$home/environment" "$home/runtimes.toml" 2>/dev/null || true; }
+
+install_programs
+daemon=
+trap 'kill "$daemon" 2>/dev/null && wait "$daemon"; exit 0' TERM INT
+while true; do
+    settings=$(read_settings)
+    run_daemon "$@" &
+    daemon=$!
+    (while [ "$(read_settings)" = "$settings" ]; do sleep 10; done; kill "$daemon") &
+    watcher=$!
+    code=0
+    wait "$daemon" || code=$?
+    kill "$watcher" 2>/dev/null || true
+    [ "$(read_settings)" != "$settings" ] || exit "$code"
+done
