@@ -6,6 +6,8 @@ from fairlead_cli.builder.recipe import RecipeCatalog
 from fairlead_cli.builder.releases import KUBERNETES, get_minor_version
 from fairlead_wire.errors import Invalid
 
+CONTAINERD = "containerd"
+"""Bundles of Fairlead 0.2.0 and earlier do not have this image."""
 COMPONENTS = (
     "etcd",
     "kube-apiserver",
@@ -14,6 +16,7 @@ COMPONENTS = (
     "api-proxy",
     "keepalived",
     "cri-dockerd",
+    CONTAINERD,
     "kubelet",
     "kube-proxy",
     "flannel",

@@ -16,7 +16,7 @@ from fairlead_cli.bringup.processes import StepError
 from fairlead_cli.bringup.progress import build_summary_table, outcomes_to_plain, run_with_display
 from fairlead_cli.bringup.steps import SetupStep, StepOutcome
 from fairlead_cli.builder.recipe import load_recipes
-from fairlead_cli.bundle.release import ADDONS
+from fairlead_cli.bundle.release import ADDONS, CONTAINERD
 from fairlead_cli.commands.images import cache
 from fairlead_cli.framework.options import create_group_app, format_examples
 from fairlead_cli.framework.output import OutputFormat, OutputOption, format_document, print_result
@@ -31,7 +31,7 @@ from fairlead_cli.lab.images import cached_bundle
 from fairlead_cli.lab.images.image_source import ImageSource
 from fairlead_cli.lab.images.preparation import choose_quick_addons, prepare_images
 from fairlead_cli.lab.lock import lock_lab
-from fairlead_cli.lab.names import AddonSet, DockerVersion, ImageOrigin, Lab, SecurityProfile
+from fairlead_cli.lab.names import AddonSet, DockerVersion, ImageOrigin, Lab, PodRuntime, SecurityProfile
 from fairlead_cli.lab.preflight.checks import HostCheck
 from fairlead_cli.render.console import colorize, print_out
 from fairlead_cli.render.rich_console import EscapingConsole
@@ -128,6 +128,16 @@ ProfileOption = Annotated[
         show_default=False,
     ),
 ]
+RuntimeOption = Annotated[
+    PodRuntime | None,
+    typer.Option(
+        "--runtime",
+        envvar="FAIRLEAD_LAB_RUNTIME",
+        help="Container runtime for pods (`spec.runtime`). Changing it drains and converts the nodes. Default: "
+        "unchanged for an existing lab, `docker` for a new lab.",
+        show_default=False,
+    ),
+]
 FromOption = Annotated[
     ImageOrigin | None,
     typer.Option(
@@ -173,6 +183,7 @@ BundleOption = Annotated[
         "fairlead lab up --kubernetes v1.37.3",
         "fairlead lab up --addons none",
         "fairlead lab up --profile cis",
+        "fairlead lab up --runtime containerd",
         "fairlead lab up --from source",
         "fairlead lab up --bundle lab.tar",
     )
@@ -187,6 +198,7 @@ def up(
     kubernetes: KubernetesOption = "",
     addons: AddonsOption = None,
     profile: ProfileOption = None,
+    runtime: RuntimeOption = None,
     origin: FromOption = None,
     bundle: BundleOption = None,
     quick: QuickOption = False,
@@ -207,6 +219,9 @@ def up(
     console = EscapingConsole(stderr=output is not OutputFormat.TABLE)
     with lock_lab(Lab(name)):
         bundle_source = open_bundle_source(bundle) if bundle else None
+        runtime = runtime or settings.load_runtime(name)
+        if bundle_source and runtime is PodRuntime.CONTAINERD:
+            bundle_source.require_images([CONTAINERD])
         release = resolve_release(kubernetes, bundle_source)
         lab = settings.resolve_lab(name, servers, control_planes, zones, docker, release, controllers)
         if lab.controllers > 1:
@@ -223,6 +238,7 @@ def up(
             settings.save_addons(lab, addons)
         if profile:
             settings.save_profile(lab, profile)
+        settings.save_runtime(lab, runtime)
         settings.save_settings(lab)
         selection, estimate = prepare_images(lab, image_source)
         print_lines(console, messages.format_host_warnings(lab))

@@ -62,6 +62,8 @@ def is_ready(lab: Lab) -> bool:
 
 def can_run_pods(operation: Operation) -> bool:
     """Return whether pods can run on every node of an operation, even if the operation is still running."""
+    if operation.HasField("rolling"):  # a later wave would drain the test pod's node
+        return False
     required_steps = [step for step in operation.steps if step.component in POD_PREREQUISITES]
     return {step.component for step in required_steps} == POD_PREREQUISITES and all(
         step.state == "healthy" for step in required_steps

@@ -55,6 +55,13 @@ class SecurityProfile(StrEnum):
     CIS = "cis"
 
 
+class PodRuntime(StrEnum):
+    """The value of `spec.runtime` in a lab's cluster."""
+
+    DOCKER = "docker"
+    CONTAINERD = "containerd"
+
+
 class ImageOrigin(StrEnum):
     """Where a lab gets the images that are not cached. `AUTO` is upstream if it is reachable, and otherwise source."""
 
@@ -209,6 +216,11 @@ class Lab:
     def profile_file(self) -> Path:
         """The file that records the requested security profile."""
         return self.directory / "profile"
+
+    @property
+    def pod_runtime_file(self) -> Path:
+        """The file that records the requested pod runtime."""
+        return self.directory / "pod-runtime"
 
     @property
     def image_origin_file(self) -> Path:

@@ -5,7 +5,15 @@ from __future__ import annotations
 from pathlib import Path
 
 from fairlead_cli.bringup.processes import StepError
-from fairlead_cli.lab.names import DEFAULT_SERVERS, AddonSet, DockerVersion, ImageOrigin, Lab, SecurityProfile
+from fairlead_cli.lab.names import (
+    DEFAULT_SERVERS,
+    AddonSet,
+    DockerVersion,
+    ImageOrigin,
+    Lab,
+    PodRuntime,
+    SecurityProfile,
+)
 
 
 def resolve_lab(
@@ -144,6 +152,21 @@ def save_profile(lab: Lab, profile: SecurityProfile) -> None:
     if profile is not load_profile(lab.name):
         _write_setting(lab.spec_changed_marker, "")
     _write_setting(lab.profile_file, profile)
+
+
+def load_runtime(name: str) -> PodRuntime:
+    """Return the saved pod runtime, or `DOCKER` if none was requested."""
+    try:
+        return PodRuntime(Lab(name).pod_runtime_file.read_text(encoding="ascii").strip())
+    except (OSError, ValueError):
+        return PodRuntime.DOCKER
+
+
+def save_runtime(lab: Lab, runtime: PodRuntime) -> None:
+    """Save the pod runtime, and make `up` apply the spec again if the runtime has changed."""
+    if runtime is not load_runtime(lab.name):
+        _write_setting(lab.spec_changed_marker, "")
+    _write_setting(lab.pod_runtime_file, runtime)
 
 
 def can_defer_addons(lab: Lab) -> bool:

@@ -6,7 +6,7 @@ import re
 from pathlib import Path
 
 from fairlead_cli.lab import network, settings
-from fairlead_cli.lab.names import AddonSet, Lab, SecurityProfile
+from fairlead_cli.lab.names import AddonSet, Lab, PodRuntime, SecurityProfile
 from fairlead_cli.shipped_files import SPEC
 
 RELEASE_LINE = re.compile(r"^(\s*kubernetes: )\S+", re.MULTILINE)
@@ -22,6 +22,8 @@ def prepare_spec(lab: Lab) -> Path:
     )
     if lab.kubernetes:
         customized = RELEASE_LINE.sub(rf"\g<1>{lab.kubernetes}", customized)
+    if settings.load_runtime(lab.name) is PodRuntime.CONTAINERD:
+        customized += "  runtime: containerd\n"
     if settings.load_profile(lab.name) is SecurityProfile.CIS:
         customized += "  security: {profile: cis}\n"
     customized += _format_addons(lab)

@@ -175,11 +175,11 @@ def test_lab_uses_release_of_its_bundle(bundle: Bundle, cache: BuildCache) -> No
     assert "v1.37.2, v1.37.3" in caught.value.next_step
 
 
-def test_bundle_without_addons_provides_remaining_images(tmp_path: Path, cache: BuildCache) -> None:
+def test_older_bundle_provides_remaining_images(tmp_path: Path, cache: BuildCache) -> None:
     inputs = [
         small_bundle.build_image(tmp_path / "blobs", name, {f"/{name}": b""})
         for name in LAB_IMAGES
-        if name not in ADDONS
+        if name not in (*ADDONS, "containerd")
     ]
     create.write_bundle(
         small_bundle.build_bundle_contents(inputs, {}), tmp_path / "old.tar", small_bundle.build_silent_step()
@@ -187,5 +187,9 @@ def test_bundle_without_addons_provides_remaining_images(tmp_path: Path, cache: 
     source = BundleImageSource(open_bundle(tmp_path / "old.tar"), cache)
     assert source.find(image_source.COMPONENTS) is None
     built = source.build(image_source.COMPONENTS, lambda _: None)
-    assert {image.name for image in built} == {*image_source.COMPONENTS} - {*ADDONS}
+    assert {image.name for image in built} == {*image_source.COMPONENTS} - {*ADDONS, "containerd"}
     assert source.find(image_source.COMPONENTS) == source.get(*image_source.COMPONENTS) == built
+    with pytest.raises(Invalid, match="containerd"):
+        source.require_images(["containerd"])
+    cache_first = cached_bundle.CacheFirstImageSource(lambda: source, ImageBuilder(cache=cache))
+    assert cache_first.list_available(["keepalived", "containerd"]) == ["keepalived"]

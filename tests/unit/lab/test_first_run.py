@@ -21,7 +21,7 @@ from fairlead_cli.lab.images.image_source import COMPONENTS, OPTIONAL_IMAGES, Im
 from fairlead_cli.lab.images.preparation import BuildEstimate, choose_quick_addons, prepare_images
 from fairlead_cli.lab.images.selection import ADDON_SET_IMAGES, ImageSelection, select_images
 from fairlead_cli.lab.lock import lock_lab
-from fairlead_cli.lab.names import AddonSet, ImageOrigin, Lab
+from fairlead_cli.lab.names import AddonSet, ImageOrigin, Lab, PodRuntime
 from fairlead_cli.lab.network import LabAddresses
 from fairlead_cli.lab.spec import prepare_spec
 from fairlead_cli.main import main
@@ -61,7 +61,7 @@ def test_each_addon_set_selects_exactly_the_images_of_its_spec(addons: AddonSet)
 
 def test_optional_images_are_deferred_or_omitted_if_nothing_is_cached() -> None:
     assert set(NOTHING_CACHED.initial) == set(COMPONENTS) - set(OPTIONAL_IMAGES)
-    assert NOTHING_CACHED.omitted == ("keepalived",)
+    assert NOTHING_CACHED.omitted == ("keepalived", "containerd")
     assert select_images(AddonSet.NONE, (), can_defer=True).deferred == ()
 
 
@@ -181,3 +181,15 @@ def test_quick_lab_omits_only_addons_that_must_be_compiled(tmp_path, monkeypatch
     settings.save_addons(LAB, addons)
     notes = " ".join(messages.format_notes(LAB, select_images(addons, (), can_defer=True)))
     assert ("lab up --name spare --addons all" in notes) is (addons is AddonSet.BASIC)
+
+
+def test_runtime_changes_the_spec_and_only_containerd_builds_its_image(tmp_path, monkeypatch):
+    monkeypatch.setenv("FAIRLEAD_CACHE", str(tmp_path / "cache"))
+    for runtime in (PodRuntime.CONTAINERD, PodRuntime.DOCKER):
+        settings.save_runtime(LAB, runtime)
+        LAB.spec_changed_marker.unlink()
+        settings.save_runtime(LAB, runtime)
+        assert not LAB.spec_changed_marker.exists()
+        selection, _ = prepare_images(LAB, ImageSource(origin=ImageOrigin.SOURCE))
+        assert "containerd" in (selection.initial if runtime is PodRuntime.CONTAINERD else selection.omitted)
+        assert yaml.safe_load(prepare_spec(LAB).read_text())["spec"].get("runtime", "docker") == runtime

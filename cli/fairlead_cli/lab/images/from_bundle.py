@@ -9,7 +9,7 @@ from __future__ import annotations
 import json
 import os
 import time
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from pathlib import Path
 
 from fairlead_cli.bringup.steps import ReportStatus
@@ -20,7 +20,7 @@ from fairlead_cli.bundle import docker_archive
 from fairlead_cli.bundle import load as bundle_load
 from fairlead_cli.bundle.document import ImageEntry
 from fairlead_cli.bundle.reader import Bundle, select_images
-from fairlead_cli.bundle.release import ADDONS
+from fairlead_cli.bundle.release import ADDONS, CONTAINERD
 from fairlead_cli.bundle.selection import find_local_program
 from fairlead_cli.images import archive
 from fairlead_cli.images.engine import EngineImages
@@ -29,27 +29,33 @@ from fairlead_cli.lab.images import image_source
 from fairlead_wire.errors import Invalid
 from fairlead_wire.images.references import normalize_reference
 
+_NEWER_IMAGES = frozenset({CONTAINERD, *ADDONS})
+"""The images that an older bundle may not have."""
+
 
 class BundleImageSource(image_source.ImageSource):
     """Provides a lab's container images from a verified bundle file instead of building or pulling them.
 
-    Raises Invalid if the bundle is missing an image that the lab requires. Missing add-on images are omitted from every
-    result.
+    Raises Invalid if the bundle is missing an image that the lab requires. Missing optional images are omitted from
+    every result.
     """
 
     def __init__(self, bundle: Bundle, cache: BuildCache | None = None) -> None:
         super().__init__()
         self._bundle = bundle
         self._cache = cache or BuildCache(get_default_cache_root(os.environ, Path.home()))
-        required = {*image_source.COMPONENTS, *image_source.HOST_IMAGES, *image_source.AGENT_IMAGES} - {*ADDONS}
-        missing = sorted(required - {entry.name for entry in bundle.document.images})
-        if missing:
-            message = f"Bundle {bundle.path} is missing images that a lab requires: {', '.join(missing)}."
+        required = {*image_source.COMPONENTS, *image_source.HOST_IMAGES, *image_source.AGENT_IMAGES}
+        self.require_images(required - _NEWER_IMAGES)
+
+    def require_images(self, names: Iterable[str]) -> None:
+        """Raise Invalid unless the bundle has these images."""
+        if missing := sorted(name for name in names if not self.has_image(name)):
+            message = f"Bundle {self._bundle.path} is missing images that the lab requires: {', '.join(missing)}."
             raise Invalid(message, "Run `fairlead bundle create --for-lab` to create a bundle for a lab.")
 
     def find(self, names: Sequence[str]) -> list[BuiltImage] | None:
         """Return the named images of the bundle, or None if an archive must first be extracted into the cache."""
-        names = self._drop_missing_addons(names)
+        names = self._drop_missing_images(names)
         images = {name: self._to_built_image(name) for name in names}
         archived = {name for name, image in images.items() if image.archive.exists()}
         self._built |= {
@@ -62,7 +68,7 @@ class BundleImageSource(image_source.ImageSource):
 
     def estimate_cost(self, names: Sequence[str]) -> BuildCost:
         """Return the space of the images that are not extracted yet. Extracting them takes no significant time."""
-        archived = [name for name in self._drop_missing_addons(names) if name not in image_source.HOST_IMAGES]
+        archived = [name for name in self._drop_missing_images(names) if name not in image_source.HOST_IMAGES]
         entries = map(self._get_entry, archived)
         return BuildCost(cache_bytes=sum(entry.size for entry in entries if not self._get_archive_path(entry).exists()))
 
@@ -72,7 +78,7 @@ class BundleImageSource(image_source.ImageSource):
 
     def build(self, names: Sequence[str], report: ReportStatus) -> list[BuiltImage]:
         """Return the images after writing their missing archives from the bundle."""
-        for name in self._drop_missing_addons(names):
+        for name in self._drop_missing_images(names):
             built = self._to_built_image(name)
             if not built.archive.exists():
                 report(f"{name}: extracting the image from the bundle")
@@ -92,8 +98,8 @@ class BundleImageSource(image_source.ImageSource):
         return self.get(*names)
 
     def get(self, *names: str) -> list[BuiltImage]:
-        """Return the named images that `find`, `build` or `load` already provided, without add-ons that are missing."""
-        return super().get(*self._drop_missing_addons(names))
+        """Return the named images that `find`, `build` or `load` already provided, without missing optional ones."""
+        return super().get(*self._drop_missing_images(names))
 
     def get_program(self, name: str, report: ReportStatus) -> Path:
         """Extract a program from the bundle and return its path. Raises Invalid if the bundle does not have it."""
@@ -132,9 +138,9 @@ class BundleImageSource(image_source.ImageSource):
             labels = json.loads(source.read(config.size)).get("config", {}).get("Labels") or {}
         return str(labels.get(archive.KEY_LABEL, ""))
 
-    def _drop_missing_addons(self, names: Sequence[str]) -> list[str]:
-        """Return the image names without the add-on images that the bundle does not have."""
-        return [name for name in names if name not in ADDONS or self.has_image(name)]
+    def _drop_missing_images(self, names: Sequence[str]) -> list[str]:
+        """Return the image names without the optional images that the bundle does not have."""
+        return [name for name in names if name not in _NEWER_IMAGES or self.has_image(name)]
 
     def _get_entry(self, name: str) -> ImageEntry:
         """Return an image's entry in the bundle document. Raises Missing if there is none."""

@@ -28,10 +28,10 @@ def choose_quick_addons(lab: Lab, source: ImageSource) -> AddonSet:
 
 def prepare_images(lab: Lab, source: ImageSource) -> tuple[ImageSelection, BuildEstimate]:
     """Resolve the origin of `source`, and return the images to provide with their build cost. Requires the lock."""
-    addons = settings.load_addons(lab.name)
+    addons, runtime = settings.load_addons(lab.name), settings.load_runtime(lab.name)
     _resolve_origin(lab, source, addons)
     settings.save_image_origin(lab, source.origin)
-    selection = select_images(addons, source.list_available(OPTIONAL_IMAGES), settings.can_defer_addons(lab))
+    selection = select_images(addons, source.list_available(OPTIONAL_IMAGES), settings.can_defer_addons(lab), runtime)
     settings.save_addons_deferred(lab, bool(selection.deferred))
     initial = [*selection.initial, *list_host_images(lab), *AGENT_IMAGES]
     cost = source.estimate_cost(initial)
@@ -40,4 +40,5 @@ def prepare_images(lab: Lab, source: ImageSource) -> tuple[ImageSelection, Build
 
 
 def _resolve_origin(lab: Lab, source: ImageSource, addons: AddonSet) -> None:
-    source.resolve_origin([*select_images(addons, (), can_defer=False).initial, *list_host_images(lab)])
+    selection = select_images(addons, (), can_defer=False, runtime=settings.load_runtime(lab.name))
+    source.resolve_origin([*selection.initial, *list_host_images(lab)])

@@ -5,8 +5,9 @@ from __future__ import annotations
 from collections.abc import Collection, Mapping
 from dataclasses import dataclass
 
+from fairlead_cli.bundle.release import CONTAINERD
 from fairlead_cli.lab.images.image_source import COMPONENTS, OPTIONAL_IMAGES
-from fairlead_cli.lab.names import AddonSet
+from fairlead_cli.lab.names import AddonSet, PodRuntime
 
 _BASIC_IMAGES = ("local-path-provisioner", "busybox", "network-policies")
 _USUAL_IMAGES = (*_BASIC_IMAGES, "metrics-server")
@@ -34,12 +35,16 @@ class ImageSelection:
         return tuple(name for name in OPTIONAL_IMAGES if name not in (*self.initial, *self.deferred))
 
 
-def select_images(addons: AddonSet, available: Collection[str], can_defer: bool) -> ImageSelection:
-    """Select the images that the add-ons need, and all optional images that are `available` without a build.
+def select_images(
+    addons: AddonSet, available: Collection[str], can_defer: bool, runtime: PodRuntime = PodRuntime.DOCKER
+) -> ImageSelection:
+    """Select the images that the add-ons and the runtime need, and all optional images `available` without a build.
 
-    Needed images that are not available are deferred if `can_defer` is set.
+    Add-on images that are not available are deferred if `can_defer` is set.
     """
     missing = [name for name in ADDON_SET_IMAGES[addons] if name not in available]
     optional = {*available, *(() if can_defer else missing)}
+    if runtime is PodRuntime.CONTAINERD:
+        optional.add(CONTAINERD)
     initial = tuple(name for name in COMPONENTS if name not in OPTIONAL_IMAGES or name in optional)
     return ImageSelection(initial, tuple(missing) if can_defer else ())
