@@ -8,13 +8,15 @@ find_controller() {
   return 1
 }
 
-# Print the fleet's ID, generation and endpoint, or nothing if `init` has not finished. The controller may be stopped.
+# Print the fleet's ID, generation with lineage, and endpoint, or nothing before `init`. The controller may be stopped.
 read_fleet() {
   docker run --rm $controller_options --entrypoint "$python" "$1" -Sc "
 import sqlite3
 query = sqlite3.connect('file:$controller_dir/fairlead.db?mode=ro', uri=True).execute
-if query('SELECT 1 FROM sqlite_master WHERE name = ?', ['fleet']).fetchone():
-    print(*query('SELECT id, generation, fleet_endpoint FROM fleet').fetchone() or ())"
+columns = [column[1] for column in query('PRAGMA table_info(fleet)')]
+generation = 'generation || lineage' if 'lineage' in columns else 'generation'
+if columns:
+    print(*query(f'SELECT id, {generation}, fleet_endpoint FROM fleet').fetchone() or ())"
 }
 
 # Arguments: the image, and the address of a new fleet. The first admin's key is discarded with its container.

@@ -29,6 +29,7 @@ from benchmarks import (
     planning,
     recovery,
     rotations,
+    runtimes,
     upgrades,
 )
 from benchmarks.support import machine, report
@@ -51,6 +52,7 @@ STANDALONE: Mapping[str, Callable[[], list[Measurement]]] = {
     "rotations": rotations.measure,
     "secure-defaults": bring_up.measure_secure_defaults,
     "install": install.measure,
+    "runtimes": runtimes.measure,
 }
 OPT_IN: Mapping[str, Callable[[], list[Measurement]]] = {
     "kind": kind_comparison.measure,
@@ -80,6 +82,7 @@ TABLES: Mapping[str, Sequence[str]] = {
     "rotations": ("rotations",),
     "secure-defaults": ("secure-defaults",),
     "install": ("install",),
+    "runtimes": ("runtimes",),
     "kind": ("kind",),
 }
 """The benchmarks of each table. A table is written as soon as it is complete, so a later failure does not lose it."""

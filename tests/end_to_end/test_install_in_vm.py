@@ -24,7 +24,7 @@ from fairlead_testing.lab.virtual_machine import get_machine_address, prepare_se
 from fairlead_testing.lab.workstation import run_as_root
 
 LAB = Lab("single", 1)
-IMAGES = (*RECIPES, "controller")
+IMAGES = (*RECIPES, "containerd", "controller")
 INSTALL = "fairlead install --bundle fairlead.tar --skip-check etcd-disk"
 IN_HOME = f"{ENVIRONMENT}unset KUBECONFIG; cd\n"
 SETUP_SCRIPT = """
@@ -47,6 +47,7 @@ def write_installation(root):
     run_as_root(product_cli.find_executable("fairlead"), "bundle", "create", *options, "--out", home / "fairlead.tar")
     spec = {
         "kubernetes": builder.recipes.release,
+        "runtime": "containerd",
         "controlPlane": {"count": 1},
         "addons": {"localStorage": False, "metricsServer": False, "networkPolicies": False},
         "components": {
@@ -108,6 +109,14 @@ def test_single_server_gets_docker_and_survives_a_reboot(server):
     run(f"bash -o pipefail -c '{INSTALL} -y 2>&1 | tee /dev/console'", UP_TIMEOUT_SECONDS)
     assert run("docker info --format '{{.LiveRestoreEnabled}}'") == "true"
     start_pod("before")
+
+    processes = run("pgrep nginx")
+    run("docker rm --force fairlead-containerd")
+    wait_for_pod("before")
+    run("systemctl daemon-reload; systemctl restart docker.service")
+    wait_for_pod("before")
+    assert run("pgrep nginx") == processes
+    retry("kubectl get --raw /api/v1/nodes/single/proxy/metrics/cadvisor | grep -q 'container=.before.'")
 
     server.reboot()
 

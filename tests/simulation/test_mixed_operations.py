@@ -21,6 +21,9 @@ REGRESSIONS = {
     "change-before-rotation-approval": "start_rotation @await-drop apply_urgently",
     "repair-before-upgrade-approval": "start_upgrade @await-finalize lose_node",
     "restore-across-minors-keeps-spec": f"{UPGRADED} apply_urgently settle restore_oldest",
+    "conversion-follows-upgrade": "start_upgrade_and_conversion",
+    "conversion-follows-rotation": "start_rotation @await-drop start_conversion",
+    "conversion-follows-older-backup": "start_conversion settle restore_controller",
 }
 
 

@@ -136,7 +136,7 @@ class FleetAccess:
         async def probe(client: Client) -> bool:
             await client.call(client.people.ListPeople, people_pb2.ListPeopleRequest(), PROBE_SECONDS)
             response = await client.call(client.fleet.GetFleet, fleet_pb2.GetFleetRequest())
-            return str(response.fleet.generation) == generation
+            return f"{response.fleet.generation}{response.fleet.lineage}" == generation
 
         try:
             return self.run(probe)

@@ -48,7 +48,7 @@ class ServerFacts(BaseModel, frozen=True):
     controller_state: str = ""
     controller_image: str = ""
     controller_fleet: str = ""
-    """The fleet's ID, generation and endpoint, separated by spaces."""
+    """The fleet's ID, generation with lineage, and endpoint, separated by spaces."""
 
     @property
     def platform(self) -> str:

@@ -26,7 +26,6 @@ from fairlead_cli.install.access import API_SERVER_PORT, TUNNEL_HOST, FleetAcces
 from fairlead_cli.install.facts import Server
 from fairlead_cli.install.images import ImageSupply, create_reporter
 from fairlead_cli.install.plans import Plan
-from fairlead_cli.install.spec import count_control_planes
 from fairlead_cli.kubeconfig_file import (
     Kubeconfig,
     build_node_context_name,
@@ -103,27 +102,19 @@ def get_emergency_path(access: FleetAccess) -> Path:
 def write_kubeconfigs(servers: Sequence[Server], access: FleetAccess, report: ReportStatus) -> str:
     """Select the fleet and the cluster in both tools, and save the emergency kubeconfig."""
     name, path = f"fairlead-{access.cluster}", get_default_path()
-    route, addresses = access.find_route(servers[0]), {}
-    if route is Route.TUNNEL:
-        addresses = {name: join_address(TUNNEL_HOST, access.tunnel_ports[1])}
-    elif route is Route.PUBLIC:
-        addresses = {
-            build_node_context_name(name, server.facts.hostname): join_address(
-                server.host.find_public_name(), API_SERVER_PORT
-            )
-            for server in servers[: count_control_planes(servers)]
-        }
-        addresses[name] = next(iter(addresses.values()))
+    route = access.find_route(servers[0])
 
     def redirect(config: Kubeconfig) -> Kubeconfig:
-        """Replace the private addresses. Each control plane node has a context, because the first one can fail."""
-        if addresses:
-            cluster = config["clusters"][0]["cluster"] | {"tls-server-name": "kubernetes"}
-            config["clusters"] = [
-                {"name": key, "cluster": cluster | {"server": f"https://{address}"}}
-                for key, address in addresses.items()
-            ]
-            config["contexts"] = [{"name": key, "context": {"cluster": key, "user": name}} for key in addresses]
+        """Replace the private addresses that have a known route. Each control plane node keeps its own context."""
+        clusters = {entry["name"]: entry["cluster"] for entry in config["clusters"]}
+        addresses = {name: join_address(TUNNEL_HOST, access.tunnel_ports[1])} if route is Route.TUNNEL else {}
+        if route is Route.PUBLIC:
+            hosts = {build_node_context_name(name, server.facts.hostname): server.host for server in servers}
+            hosts = {key: host for key, host in hosts.items() if key in clusters}
+            hosts[name] = next(iter(hosts.values()), servers[0].host)
+            addresses = {key: join_address(host.find_public_name(), API_SERVER_PORT) for key, host in hosts.items()}
+        for key, address in addresses.items():
+            clusters[key] |= {"server": f"https://{address}", "tls-server-name": "kubernetes"}
         return config
 
     contexts.use(access.get_context().name)

@@ -12,6 +12,8 @@ from pydantic import BaseModel, BeforeValidator, ConfigDict, Discriminator, Fiel
 from pydantic.alias_generators import to_camel
 from pydantic_core import PydanticKnownError
 
+from fairlead_controller.model.chart_entry import ChartEntry
+
 NAME_PATTERN = r"^[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?$"
 DOMAIN_PATTERN = r"^[a-z0-9]([a-z0-9-]*[a-z0-9])?(\.[a-z0-9]([a-z0-9-]*[a-z0-9])?)*$"
 
@@ -353,12 +355,16 @@ class ManifestEntry(_Part):
 
 
 def _choose_entry_form(value: object) -> str:
-    """Return whether a manifest entry is a map or a string, so that an error is reported for one form only."""
+    """Return the form of a manifest entry, so that an error is reported for one form only."""
+    if isinstance(value, ChartEntry) or (isinstance(value, dict) and value.keys() & {"chart", "repo"}):
+        return "(chart)"
     return "(map)" if isinstance(value, dict | ManifestEntry) else "(string)"
 
 
 _PathOrEntry = Annotated[
-    Annotated[str, Field(min_length=1), Tag("(string)")] | Annotated[ManifestEntry, Tag("(map)")],
+    Annotated[str, Field(min_length=1), Tag("(string)")]
+    | Annotated[ManifestEntry, Tag("(map)")]
+    | Annotated[ChartEntry, Tag("(chart)")],
     Discriminator(_choose_entry_form),
 ]
 
@@ -391,8 +397,8 @@ class ClusterConfig(_Part):
         return self.upgrades or UpgradeOptions()
 
     @property
-    def manifest_entries(self) -> tuple[ManifestEntry, ...]:
-        """All `manifests` as `ManifestEntry` objects.
+    def manifest_entries(self) -> tuple[ManifestEntry | ChartEntry, ...]:
+        """All `manifests` as objects with a `path` and a `namespace`.
 
         Plain paths stay strings in `manifests`, so that stored specs and their pins do not change.
         """

@@ -20,6 +20,7 @@ from fairlead_testing.simulation.ticks import PROBE_TICK, TICK, round_up_to_tick
 from fairlead_wire.protocol.assignment import CertificateSpec, FileSpec, ObjectSpec
 from fairlead_wire.protocol.etcd_members import MEMBERS_OBJECT_NAME
 from fairlead_wire.protocol.facts import Facts
+from fairlead_wire.protocol.pod_runtimes import POD_CONTAINER_LABELS
 from fairlead_wire.protocol.task import Footprint, Probe
 
 T = TypeVar("T")
@@ -32,7 +33,7 @@ _LOCAL_DEPENDENCIES = {
     catalog.APISERVER: (catalog.API_PROXY,),
     catalog.CONTROLLER_MANAGER: (catalog.APISERVER,),
     catalog.SCHEDULER: (catalog.APISERVER,),
-    catalog.KUBELET: (catalog.CRI_DOCKERD, catalog.API_PROXY),
+    catalog.KUBELET: (catalog.API_PROXY,),
 }
 _NEEDS_APISERVER = (catalog.KUBELET, catalog.KUBE_PROXY, catalog.FLANNEL)
 
@@ -97,7 +98,9 @@ class HealthModel:
             return "connection refused"
         if asyncio.get_running_loop().time() < self.warm_up(container):
             return "not yet"
-        for needed in _LOCAL_DEPENDENCIES.get(container.component, ()):
+        labels = container.spec.footprint.container_labels
+        runtimes = (name for name, own_labels in POD_CONTAINER_LABELS.items() if labels == own_labels)
+        for needed in (*runtimes, *_LOCAL_DEPENDENCIES.get(container.component, ())):
             if not self.engine.runs(needed):
                 return f"{needed} does not answer"
         if container.component in _NEEDS_APISERVER and not self.some_apiserver():

@@ -158,6 +158,7 @@ class FleetService(fleet_pb2_grpc.FleetServiceServicer):
         return fleet_pb2.Fleet(
             id=fleet.id,
             generation=fleet.generation,
+            lineage=fleet.lineage,
             enrolment_endpoint=fleet.enrolment_endpoint,
             fleet_endpoint=fleet.fleet_endpoint,
             endpoints=[endpoint.fleet for endpoint in fleet.endpoints],

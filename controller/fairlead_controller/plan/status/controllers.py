@@ -95,7 +95,8 @@ def list_availability_concerns(status: HighAvailabilityStatus) -> Iterator[Conce
             REPLICATION,
             "PostgreSQL has no synchronous replica.",
             cause="If its server fails, the latest changes can be lost.",
-            cure="Add a replica, list it in synchronous_standby_names, and set synchronous_commit to on.",
+            cure="Add a replica, list it in synchronous_standby_names, and set synchronous_commit to on. If your "
+            "provider replicates the disk, add `options=-cfairlead.synchronous_storage%3Don` to the database URL.",
             warning=True,
         )
     if not status.list_with_role(ControllerRole.STANDBY):

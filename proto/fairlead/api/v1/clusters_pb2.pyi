@@ -498,7 +498,7 @@ class ClusterSource(_message.Message):
     @_builtins.property
     def files(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]:
         """The contents of the DNS zone files and manifests that the spec references, keyed by the path in the spec. A file in
-        a referenced directory has the key `DIRECTORY/FILE`.
+        a referenced directory has the key `DIRECTORY/FILE`. A rendered Helm chart has the key `helm:NAMESPACE/NAME`.
         """
 
     def __init__(

@@ -31,17 +31,17 @@ from fairlead.api.v1 import operations_pb2 as fairlead_dot_api_dot_v1_dot_operat
 from google.protobuf import timestamp_pb2 as google_dot_protobuf_dot_timestamp__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1b\x66\x61irlead/api/v1/fleet.proto\x12\x0f\x66\x61irlead.api.v1\x1a\x1e\x66\x61irlead/api/v1/clusters.proto\x1a\x1e\x66\x61irlead/api/v1/concerns.proto\x1a!fairlead/api/v1/controllers.proto\x1a\x1e\x66\x61irlead/api/v1/fleet_ca.proto\x1a\x1b\x66\x61irlead/api/v1/nodes.proto\x1a fairlead/api/v1/operations.proto\x1a\x1fgoogle/protobuf/timestamp.proto\"\xaa\x01\n\tAheadNode\x12\x0c\n\x04node\x18\x01 \x01(\t\x12\x0e\n\x06reason\x18\x02 \x01(\t\x12\x14\n\x0cheld_cluster\x18\x03 \x01(\t\x12\x15\n\rheld_revision\x18\x04 \x01(\x03\x12\x16\n\x0estored_cluster\x18\x05 \x01(\t\x12\x17\n\x0fstored_revision\x18\x06 \x01(\x03\x12\x13\n\x0b\x64ifferences\x18\x07 \x03(\t\x12\x0c\n\x04told\x18\x08 \x01(\x08\"\xa2\x01\n\x0eRecoveringNode\x12\x0c\n\x04node\x18\x01 \x01(\t\x12-\n\x05state\x18\x02 \x01(\x0e\x32\x1e.fairlead.api.v1.RecoveryState\x12\x0f\n\x07\x63luster\x18\x03 \x01(\t\x12\x0c\n\x04role\x18\x04 \x01(\t\x12\x0f\n\x07\x61\x64\x64ress\x18\x05 \x01(\t\x12\x10\n\x08pod_cidr\x18\x06 \x01(\t\x12\x11\n\tnext_step\x18\x07 \x01(\t\"t\n\x0e\x42lockedCluster\x12\x0f\n\x07\x63luster\x18\x01 \x01(\t\x12,\n\x06reason\x18\x02 \x01(\x0e\x32\x1c.fairlead.api.v1.BlockReason\x12\x10\n\x08removals\x18\x03 \x03(\t\x12\x11\n\tnext_step\x18\x04 \x01(\t\"\x93\x05\n\x05\x46leet\x12\n\n\x02id\x18\x01 \x01(\t\x12\x12\n\ngeneration\x18\x02 \x01(\x03\x12\x1a\n\x12\x65nrolment_endpoint\x18\x03 \x01(\t\x12\x16\n\x0e\x66leet_endpoint\x18\x04 \x01(\t\x12/\n\x0b\x63reate_time\x18\x05 \x01(\x0b\x32\x1a.google.protobuf.Timestamp\x12\x30\n\x0crestore_time\x18\x06 \x01(\x0b\x32\x1a.google.protobuf.Timestamp\x12\r\n\x05nodes\x18\x07 \x01(\x05\x12\x17\n\x0f\x63onnected_nodes\x18\x08 \x01(\x05\x12/\n\x0b\x61head_nodes\x18\t \x03(\x0b\x32\x1a.fairlead.api.v1.AheadNode\x12\x1a\n\x12\x63ontroller_version\x18\n \x01(\t\x12\x34\n\x10last_backup_time\x18\x0b \x01(\x0b\x32\x1a.google.protobuf.Timestamp\x12#\n\x04\x64isk\x18\x0c \x01(\x0b\x32\x15.fairlead.api.v1.Disk\x12\x39\n\x10recovering_nodes\x18\r \x03(\x0b\x32\x1f.fairlead.api.v1.RecoveringNode\x12\x16\n\x0e\x64\x65parted_nodes\x18\x0e \x03(\t\x12\x39\n\x10\x62locked_clusters\x18\x0f \x03(\x0b\x32\x1f.fairlead.api.v1.BlockedCluster\x12$\n\x02\x63\x61\x18\x10 \x01(\x0b\x32\x18.fairlead.api.v1.FleetCa\x12<\n\x11high_availability\x18\x11 \x01(\x0b\x32!.fairlead.api.v1.HighAvailability\x12\x11\n\tendpoints\x18\x12 \x03(\t\"\x11\n\x0fGetFleetRequest\"9\n\x10GetFleetResponse\x12%\n\x05\x66leet\x18\x01 \x01(\x0b\x32\x16.fairlead.api.v1.Fleet\"-\n\x13\x43onfirmFleetRequest\x12\x16\n\x0e\x61llow_removals\x18\x01 \x01(\x08\"e\n\x14\x43onfirmFleetResponse\x12%\n\x05\x66leet\x18\x01 \x01(\x0b\x32\x16.fairlead.api.v1.Fleet\x12\x15\n\radopted_nodes\x18\x02 \x03(\t\x12\x0f\n\x07\x63hanged\x18\x03 \x01(\x08\"<\n\x13ListConcernsRequest\x12\x11\n\tpage_size\x18\x01 \x01(\x05\x12\x12\n\npage_token\x18\x02 \x01(\t\"[\n\x14ListConcernsResponse\x12*\n\x08\x63oncerns\x18\x01 \x03(\x0b\x32\x18.fairlead.api.v1.Concern\x12\x17\n\x0fnext_page_token\x18\x02 \x01(\t\"\x13\n\x11WatchFleetRequest\"\xdf\x01\n\x12WatchFleetResponse\x12\r\n\x05whole\x18\x01 \x01(\x08\x12$\n\x05nodes\x18\x02 \x03(\x0b\x32\x15.fairlead.api.v1.Node\x12\x12\n\ngone_nodes\x18\x03 \x03(\t\x12*\n\x08\x63lusters\x18\x04 \x03(\x0b\x32\x18.fairlead.api.v1.Cluster\x12*\n\x08\x63oncerns\x18\x05 \x03(\x0b\x32\x18.fairlead.api.v1.Concern\x12(\n\x07\x63hanges\x18\x06 \x03(\x0b\x32\x17.fairlead.api.v1.Change\"Z\n\x06\x43hange\x12-\n\toperation\x18\x01 \x01(\x0b\x32\x1a.fairlead.api.v1.Operation\x12\r\n\x05steps\x18\x02 \x01(\x05\x12\x12\n\ndone_steps\x18\x03 \x01(\x05\"\x13\n\x11GetMetricsRequest\"\"\n\x12GetMetricsResponse\x12\x0c\n\x04text\x18\x01 \x01(\t*\x85\x01\n\rRecoveryState\x12\x1e\n\x1aRECOVERY_STATE_UNSPECIFIED\x10\x00\x12\x1a\n\x16RECOVERY_STATE_UNKNOWN\x10\x01\x12\x19\n\x15RECOVERY_STATE_UNSEEN\x10\x02\x12\x1d\n\x19RECOVERY_STATE_REENROLLED\x10\x03*\xc8\x01\n\x0b\x42lockReason\x12\x1c\n\x18\x42LOCK_REASON_UNSPECIFIED\x10\x00\x12\x19\n\x15\x42LOCK_REASON_REMOVALS\x10\x01\x12 \n\x1c\x42LOCK_REASON_UNKNOWN_CLUSTER\x10\x02\x12!\n\x1d\x42LOCK_REASON_NO_CONTROL_PLANE\x10\x03\x12\x1b\n\x17\x42LOCK_REASON_NEWER_KEYS\x10\x04\x12\x1e\n\x1a\x42LOCK_REASON_OTHER_VERSION\x10\x05\x32\xc9\x03\n\x0c\x46leetService\x12O\n\x08GetFleet\x12 .fairlead.api.v1.GetFleetRequest\x1a!.fairlead.api.v1.GetFleetResponse\x12[\n\x0c\x43onfirmFleet\x12$.fairlead.api.v1.ConfirmFleetRequest\x1a%.fairlead.api.v1.ConfirmFleetResponse\x12[\n\x0cListConcerns\x12$.fairlead.api.v1.ListConcernsRequest\x1a%.fairlead.api.v1.ListConcernsResponse\x12W\n\nWatchFleet\x12\".fairlead.api.v1.WatchFleetRequest\x1a#.fairlead.api.v1.WatchFleetResponse0\x01\x12U\n\nGetMetrics\x12\".fairlead.api.v1.GetMetricsRequest\x1a#.fairlead.api.v1.GetMetricsResponseb\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1b\x66\x61irlead/api/v1/fleet.proto\x12\x0f\x66\x61irlead.api.v1\x1a\x1e\x66\x61irlead/api/v1/clusters.proto\x1a\x1e\x66\x61irlead/api/v1/concerns.proto\x1a!fairlead/api/v1/controllers.proto\x1a\x1e\x66\x61irlead/api/v1/fleet_ca.proto\x1a\x1b\x66\x61irlead/api/v1/nodes.proto\x1a fairlead/api/v1/operations.proto\x1a\x1fgoogle/protobuf/timestamp.proto\"\xaa\x01\n\tAheadNode\x12\x0c\n\x04node\x18\x01 \x01(\t\x12\x0e\n\x06reason\x18\x02 \x01(\t\x12\x14\n\x0cheld_cluster\x18\x03 \x01(\t\x12\x15\n\rheld_revision\x18\x04 \x01(\x03\x12\x16\n\x0estored_cluster\x18\x05 \x01(\t\x12\x17\n\x0fstored_revision\x18\x06 \x01(\x03\x12\x13\n\x0b\x64ifferences\x18\x07 \x03(\t\x12\x0c\n\x04told\x18\x08 \x01(\x08\"\xa2\x01\n\x0eRecoveringNode\x12\x0c\n\x04node\x18\x01 \x01(\t\x12-\n\x05state\x18\x02 \x01(\x0e\x32\x1e.fairlead.api.v1.RecoveryState\x12\x0f\n\x07\x63luster\x18\x03 \x01(\t\x12\x0c\n\x04role\x18\x04 \x01(\t\x12\x0f\n\x07\x61\x64\x64ress\x18\x05 \x01(\t\x12\x10\n\x08pod_cidr\x18\x06 \x01(\t\x12\x11\n\tnext_step\x18\x07 \x01(\t\"t\n\x0e\x42lockedCluster\x12\x0f\n\x07\x63luster\x18\x01 \x01(\t\x12,\n\x06reason\x18\x02 \x01(\x0e\x32\x1c.fairlead.api.v1.BlockReason\x12\x10\n\x08removals\x18\x03 \x03(\t\x12\x11\n\tnext_step\x18\x04 \x01(\t\"\xa4\x05\n\x05\x46leet\x12\n\n\x02id\x18\x01 \x01(\t\x12\x12\n\ngeneration\x18\x02 \x01(\x03\x12\x1a\n\x12\x65nrolment_endpoint\x18\x03 \x01(\t\x12\x16\n\x0e\x66leet_endpoint\x18\x04 \x01(\t\x12/\n\x0b\x63reate_time\x18\x05 \x01(\x0b\x32\x1a.google.protobuf.Timestamp\x12\x30\n\x0crestore_time\x18\x06 \x01(\x0b\x32\x1a.google.protobuf.Timestamp\x12\r\n\x05nodes\x18\x07 \x01(\x05\x12\x17\n\x0f\x63onnected_nodes\x18\x08 \x01(\x05\x12/\n\x0b\x61head_nodes\x18\t \x03(\x0b\x32\x1a.fairlead.api.v1.AheadNode\x12\x1a\n\x12\x63ontroller_version\x18\n \x01(\t\x12\x34\n\x10last_backup_time\x18\x0b \x01(\x0b\x32\x1a.google.protobuf.Timestamp\x12#\n\x04\x64isk\x18\x0c \x01(\x0b\x32\x15.fairlead.api.v1.Disk\x12\x39\n\x10recovering_nodes\x18\r \x03(\x0b\x32\x1f.fairlead.api.v1.RecoveringNode\x12\x16\n\x0e\x64\x65parted_nodes\x18\x0e \x03(\t\x12\x39\n\x10\x62locked_clusters\x18\x0f \x03(\x0b\x32\x1f.fairlead.api.v1.BlockedCluster\x12$\n\x02\x63\x61\x18\x10 \x01(\x0b\x32\x18.fairlead.api.v1.FleetCa\x12<\n\x11high_availability\x18\x11 \x01(\x0b\x32!.fairlead.api.v1.HighAvailability\x12\x11\n\tendpoints\x18\x12 \x03(\t\x12\x0f\n\x07lineage\x18\x13 \x01(\t\"\x11\n\x0fGetFleetRequest\"9\n\x10GetFleetResponse\x12%\n\x05\x66leet\x18\x01 \x01(\x0b\x32\x16.fairlead.api.v1.Fleet\"-\n\x13\x43onfirmFleetRequest\x12\x16\n\x0e\x61llow_removals\x18\x01 \x01(\x08\"e\n\x14\x43onfirmFleetResponse\x12%\n\x05\x66leet\x18\x01 \x01(\x0b\x32\x16.fairlead.api.v1.Fleet\x12\x15\n\radopted_nodes\x18\x02 \x03(\t\x12\x0f\n\x07\x63hanged\x18\x03 \x01(\x08\"<\n\x13ListConcernsRequest\x12\x11\n\tpage_size\x18\x01 \x01(\x05\x12\x12\n\npage_token\x18\x02 \x01(\t\"[\n\x14ListConcernsResponse\x12*\n\x08\x63oncerns\x18\x01 \x03(\x0b\x32\x18.fairlead.api.v1.Concern\x12\x17\n\x0fnext_page_token\x18\x02 \x01(\t\"\x13\n\x11WatchFleetRequest\"\xdf\x01\n\x12WatchFleetResponse\x12\r\n\x05whole\x18\x01 \x01(\x08\x12$\n\x05nodes\x18\x02 \x03(\x0b\x32\x15.fairlead.api.v1.Node\x12\x12\n\ngone_nodes\x18\x03 \x03(\t\x12*\n\x08\x63lusters\x18\x04 \x03(\x0b\x32\x18.fairlead.api.v1.Cluster\x12*\n\x08\x63oncerns\x18\x05 \x03(\x0b\x32\x18.fairlead.api.v1.Concern\x12(\n\x07\x63hanges\x18\x06 \x03(\x0b\x32\x17.fairlead.api.v1.Change\"Z\n\x06\x43hange\x12-\n\toperation\x18\x01 \x01(\x0b\x32\x1a.fairlead.api.v1.Operation\x12\r\n\x05steps\x18\x02 \x01(\x05\x12\x12\n\ndone_steps\x18\x03 \x01(\x05\"\x13\n\x11GetMetricsRequest\"\"\n\x12GetMetricsResponse\x12\x0c\n\x04text\x18\x01 \x01(\t*\x85\x01\n\rRecoveryState\x12\x1e\n\x1aRECOVERY_STATE_UNSPECIFIED\x10\x00\x12\x1a\n\x16RECOVERY_STATE_UNKNOWN\x10\x01\x12\x19\n\x15RECOVERY_STATE_UNSEEN\x10\x02\x12\x1d\n\x19RECOVERY_STATE_REENROLLED\x10\x03*\xc8\x01\n\x0b\x42lockReason\x12\x1c\n\x18\x42LOCK_REASON_UNSPECIFIED\x10\x00\x12\x19\n\x15\x42LOCK_REASON_REMOVALS\x10\x01\x12 \n\x1c\x42LOCK_REASON_UNKNOWN_CLUSTER\x10\x02\x12!\n\x1d\x42LOCK_REASON_NO_CONTROL_PLANE\x10\x03\x12\x1b\n\x17\x42LOCK_REASON_NEWER_KEYS\x10\x04\x12\x1e\n\x1a\x42LOCK_REASON_OTHER_VERSION\x10\x05\x32\xc9\x03\n\x0c\x46leetService\x12O\n\x08GetFleet\x12 .fairlead.api.v1.GetFleetRequest\x1a!.fairlead.api.v1.GetFleetResponse\x12[\n\x0c\x43onfirmFleet\x12$.fairlead.api.v1.ConfirmFleetRequest\x1a%.fairlead.api.v1.ConfirmFleetResponse\x12[\n\x0cListConcerns\x12$.fairlead.api.v1.ListConcernsRequest\x1a%.fairlead.api.v1.ListConcernsResponse\x12W\n\nWatchFleet\x12\".fairlead.api.v1.WatchFleetRequest\x1a#.fairlead.api.v1.WatchFleetResponse0\x01\x12U\n\nGetMetrics\x12\".fairlead.api.v1.GetMetricsRequest\x1a#.fairlead.api.v1.GetMetricsResponseb\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
 _builder.BuildTopDescriptorsAndMessages(DESCRIPTOR, 'fairlead.api.v1.fleet_pb2', _globals)
 if not _descriptor._USE_C_DESCRIPTORS:
   DESCRIPTOR._loaded_options = None
-  _globals['_RECOVERYSTATE']._serialized_start=2173
-  _globals['_RECOVERYSTATE']._serialized_end=2306
-  _globals['_BLOCKREASON']._serialized_start=2309
-  _globals['_BLOCKREASON']._serialized_end=2509
+  _globals['_RECOVERYSTATE']._serialized_start=2190
+  _globals['_RECOVERYSTATE']._serialized_end=2323
+  _globals['_BLOCKREASON']._serialized_start=2326
+  _globals['_BLOCKREASON']._serialized_end=2526
   _globals['_AHEADNODE']._serialized_start=276
   _globals['_AHEADNODE']._serialized_end=446
   _globals['_RECOVERINGNODE']._serialized_start=449
@@ -49,29 +49,29 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['_BLOCKEDCLUSTER']._serialized_start=613
   _globals['_BLOCKEDCLUSTER']._serialized_end=729
   _globals['_FLEET']._serialized_start=732
-  _globals['_FLEET']._serialized_end=1391
-  _globals['_GETFLEETREQUEST']._serialized_start=1393
-  _globals['_GETFLEETREQUEST']._serialized_end=1410
-  _globals['_GETFLEETRESPONSE']._serialized_start=1412
-  _globals['_GETFLEETRESPONSE']._serialized_end=1469
-  _globals['_CONFIRMFLEETREQUEST']._serialized_start=1471
-  _globals['_CONFIRMFLEETREQUEST']._serialized_end=1516
-  _globals['_CONFIRMFLEETRESPONSE']._serialized_start=1518
-  _globals['_CONFIRMFLEETRESPONSE']._serialized_end=1619
-  _globals['_LISTCONCERNSREQUEST']._serialized_start=1621
-  _globals['_LISTCONCERNSREQUEST']._serialized_end=1681
-  _globals['_LISTCONCERNSRESPONSE']._serialized_start=1683
-  _globals['_LISTCONCERNSRESPONSE']._serialized_end=1774
-  _globals['_WATCHFLEETREQUEST']._serialized_start=1776
-  _globals['_WATCHFLEETREQUEST']._serialized_end=1795
-  _globals['_WATCHFLEETRESPONSE']._serialized_start=1798
-  _globals['_WATCHFLEETRESPONSE']._serialized_end=2021
-  _globals['_CHANGE']._serialized_start=2023
-  _globals['_CHANGE']._serialized_end=2113
-  _globals['_GETMETRICSREQUEST']._serialized_start=2115
-  _globals['_GETMETRICSREQUEST']._serialized_end=2134
-  _globals['_GETMETRICSRESPONSE']._serialized_start=2136
-  _globals['_GETMETRICSRESPONSE']._serialized_end=2170
-  _globals['_FLEETSERVICE']._serialized_start=2512
-  _globals['_FLEETSERVICE']._serialized_end=2969
+  _globals['_FLEET']._serialized_end=1408
+  _globals['_GETFLEETREQUEST']._serialized_start=1410
+  _globals['_GETFLEETREQUEST']._serialized_end=1427
+  _globals['_GETFLEETRESPONSE']._serialized_start=1429
+  _globals['_GETFLEETRESPONSE']._serialized_end=1486
+  _globals['_CONFIRMFLEETREQUEST']._serialized_start=1488
+  _globals['_CONFIRMFLEETREQUEST']._serialized_end=1533
+  _globals['_CONFIRMFLEETRESPONSE']._serialized_start=1535
+  _globals['_CONFIRMFLEETRESPONSE']._serialized_end=1636
+  _globals['_LISTCONCERNSREQUEST']._serialized_start=1638
+  _globals['_LISTCONCERNSREQUEST']._serialized_end=1698
+  _globals['_LISTCONCERNSRESPONSE']._serialized_start=1700
+  _globals['_LISTCONCERNSRESPONSE']._serialized_end=1791
+  _globals['_WATCHFLEETREQUEST']._serialized_start=1793
+  _globals['_WATCHFLEETREQUEST']._serialized_end=1812
+  _globals['_WATCHFLEETRESPONSE']._serialized_start=1815
+  _globals['_WATCHFLEETRESPONSE']._serialized_end=2038
+  _globals['_CHANGE']._serialized_start=2040
+  _globals['_CHANGE']._serialized_end=2130
+  _globals['_GETMETRICSREQUEST']._serialized_start=2132
+  _globals['_GETMETRICSREQUEST']._serialized_end=2151
+  _globals['_GETMETRICSRESPONSE']._serialized_start=2153
+  _globals['_GETMETRICSRESPONSE']._serialized_end=2187
+  _globals['_FLEETSERVICE']._serialized_start=2529
+  _globals['_FLEETSERVICE']._serialized_end=2986
 # @@protoc_insertion_point(module_scope)

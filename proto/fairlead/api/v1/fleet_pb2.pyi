@@ -250,6 +250,7 @@ class Fleet(_message.Message):
     CA_FIELD_NUMBER: _builtins.int
     HIGH_AVAILABILITY_FIELD_NUMBER: _builtins.int
     ENDPOINTS_FIELD_NUMBER: _builtins.int
+    LINEAGE_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     """The unique ID of the fleet."""
     generation: _builtins.int
@@ -264,6 +265,8 @@ class Fleet(_message.Message):
     """The number of nodes whose agent is connected."""
     controller_version: _builtins.str
     """The version of the controller."""
+    lineage: _builtins.str
+    """A random ID that distinguishes restored copies of one database. Empty if the database was never restored."""
     @_builtins.property
     def create_time(self) -> _timestamp_pb2.Timestamp:
         """The time when the fleet was created."""
@@ -331,10 +334,11 @@ class Fleet(_message.Message):
         ca: _fleet_ca_pb2.FleetCa | None = ...,
         high_availability: _controllers_pb2.HighAvailability | None = ...,
         endpoints: _abc.Iterable[_builtins.str] | None = ...,
+        lineage: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["ca", b"ca", "create_time", b"create_time", "disk", b"disk", "high_availability", b"high_availability", "last_backup_time", b"last_backup_time", "restore_time", b"restore_time"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["ahead_nodes", b"ahead_nodes", "blocked_clusters", b"blocked_clusters", "ca", b"ca", "connected_nodes", b"connected_nodes", "controller_version", b"controller_version", "create_time", b"create_time", "departed_nodes", b"departed_nodes", "disk", b"disk", "endpoints", b"endpoints", "enrolment_endpoint", b"enrolment_endpoint", "fleet_endpoint", b"fleet_endpoint", "generation", b"generation", "high_availability", b"high_availability", "id", b"id", "last_backup_time", b"last_backup_time", "nodes", b"nodes", "recovering_nodes", b"recovering_nodes", "restore_time", b"restore_time"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["ahead_nodes", b"ahead_nodes", "blocked_clusters", b"blocked_clusters", "ca", b"ca", "connected_nodes", b"connected_nodes", "controller_version", b"controller_version", "create_time", b"create_time", "departed_nodes", b"departed_nodes", "disk", b"disk", "endpoints", b"endpoints", "enrolment_endpoint", b"enrolment_endpoint", "fleet_endpoint", b"fleet_endpoint", "generation", b"generation", "high_availability", b"high_availability", "id", b"id", "last_backup_time", b"last_backup_time", "lineage", b"lineage", "nodes", b"nodes", "recovering_nodes", b"recovering_nodes", "restore_time", b"restore_time"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -73,7 +73,7 @@ class MixedFleet(RotationFleet):
         (root / "run/systemd/system").mkdir(parents=True)
         reboot = partial(self._reboot, self.nodes[-1])
         server.rebooter = HostRebooter(HostPaths(str(root)), root / "reboot", server.host.read_boot_id, "", reboot)
-        capabilities = (*server.facts.capabilities, Capability.REBOOT.value)
+        capabilities = (*server.facts.capabilities, Capability.REBOOT.value, Capability.CONTAINERD.value)
         server.facts = server.host.host_facts = replace(server.facts, capabilities=capabilities)
         return server
 

@@ -19,6 +19,7 @@ from fairlead_controller.model.operation import Operation, OperationState
 from fairlead_controller.model.phased_operation import AWAITING_CONFIRMATION
 from fairlead_controller.model.security.keys import KeyName
 from fairlead_controller.plan.catalog import get_minor_number
+from fairlead_controller.plan.pod_runtimes import RUNTIMES
 from fairlead_testing.simulation.database import TableStore
 from fairlead_testing.simulation.fleet import SimulationFailure
 from fairlead_testing.simulation.mixed.fleet import MixedFleet
@@ -28,6 +29,7 @@ from fairlead_testing.simulation.schedule import Schedule
 from fairlead_testing.simulation.server import SimulatedServer
 from fairlead_testing.simulation.upgrade.scenario import NEW, OLD, WITH_APPROVAL, change_spec
 from fairlead_testing.simulation.user import CLUSTER, Intent
+from fairlead_wire.protocol.pod_runtimes import RUNTIME_COMPONENTS
 from fairlead_wire.reasons import Reason
 
 MAX_USER_STEPS = 12
@@ -95,6 +97,14 @@ class MixedScenario(RotationScenario):
     async def start_reboot(self) -> None:
         request = reboots_pb2.RebootNodesRequest(cluster=CLUSTER_NAME, allow_outage=True)
         await self._call(RebootServiceStub, "RebootNodes", request)
+
+    async def start_conversion(self, **changes) -> None:
+        runtime = "containerd" if self.fleet.read_cluster().spec.spec.runtime == "docker" else "docker"
+        await self.apply(change_spec(self.read_spec(), runtime=runtime, **changes))
+        await self.fleet.advance_time(0.3)  # the next round starts the operation
+
+    async def start_upgrade_and_conversion(self) -> None:
+        await self.start_conversion(kubernetes=NEW)
 
     async def start_restore(self) -> None:
         await self.restore(self.snapshots[-1])
@@ -255,6 +265,10 @@ class MixedScenario(RotationScenario):
         if self.fleet.phased and self.fleet.phased.phase == AWAITING_CONFIRMATION:
             await self.confirm()
         await self.wait_until(lambda: not self.fleet.objects.cordoned.keys() & self._list_powered(), "the uncordon")
+        await self.wait_until(lambda: not self.phase, "the end of a conversion that no request has started")
+        expected = RUNTIMES[self.fleet.read_cluster().spec.spec.runtime].component
+        for engine in (node.server.engine for node in self.fleet.nodes if node.is_powered):
+            assert [*filter(engine.runs, RUNTIME_COMPONENTS)] == [expected] or not engine.runs("kubelet")
         self._check_snapshot_versions()
 
     def _list_powered(self) -> set[str]:

@@ -20,6 +20,9 @@ PHASES_BY_OPERATION = {
     "start_reboot": ("reboot",),
     "start_restore": ("stage", "stop-etcd", "save", "switch", "start-etcd", "reconcile-objects", "start-apiservers"),
 }
+_DRAWN_OPERATIONS = (*PHASES_BY_OPERATION, "start_upgrade", "start_rotation")
+"""Later kinds have seeds of their own, so that a seed that once found a defect keeps its schedule."""
+PHASES_BY_OPERATION["start_conversion"] = ("convert",)
 _ON_ANY_CLUSTER = (
     "restore_oldest",
     "restore_newest",
@@ -36,7 +39,7 @@ def generate_steps(seed: int) -> str:
     """Return a random schedule with one or two operations, each of which is interrupted once or twice."""
     random, steps = Random(seed), []
     for _ in range(random.choice((1, 1, 2))):
-        operation = random.choice((*PHASES_BY_OPERATION, "start_upgrade", "start_rotation"))
+        operation = "start_conversion" if seed % 11 == 0 and not steps else random.choice(_DRAWN_OPERATIONS)
         steps += ["settle", *random.sample(("save_snapshot", "save_backup"), random.randrange(3))] if steps else []
         steps += [f"?{operation}", f"@{random.choice(PHASES_BY_OPERATION[operation])}"]
         for _ in range(random.choice((1, 2))):

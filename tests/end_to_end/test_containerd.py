@@ -1,0 +1,122 @@
+"""One worker of the default lab converts to containerd and back. The tests run in order."""
+
+import json
+
+import pytest
+
+from fairlead_testing.lab.history_lab import build_stateful_set, retry
+from fairlead_testing.lab.workloads import (
+    DROPPED,
+    OPEN,
+    KubectlUser,
+    apply_spec,
+    build_network_policy,
+    build_pod,
+    eventually,
+)
+from fairlead_wire.protocol.pod_runtimes import CONTAINERD_HOME, CONTAINERD_ROOT, CONTAINERD_STATE
+
+from .conftest import push_images
+
+NODE, DOCKER_NODE, NAMESPACE = "lab-3", "lab-2", "runtimes"
+POOLS = {"converted": {"match": {"runtime": "containerd"}, "runtime": "containerd"}}
+LIST_POD_PROCESSES = "pgrep --full '^sleep 86400' || true"
+
+
+@pytest.fixture(scope="module")
+def kube(lab):
+    """The lab after the conversion, with a volume that was written on Docker."""
+    kube = KubectlUser(lab.lab, NAMESPACE)
+    push_images(lab, {"containerd": "fairlead/containerd:2.4.3"})
+    apply_spec(lab.lab)
+    assert lab.fairlead("node", "label", NODE, "runtime=containerd").ok
+    kube("delete", "namespace", NAMESPACE, "--ignore-not-found")
+    kube("create", "namespace", NAMESPACE)
+    kube("label", "namespace", NAMESPACE, "pod-security.kubernetes.io/enforce=privileged")
+    daemon = build_stateful_set("daemon", node=NODE, script="exec sleep 86400") | {"kind": "DaemonSet"}
+    daemon["spec"] = {key: daemon["spec"][key] for key in ("selector", "template")}
+    daemon["spec"]["template"]["spec"]["volumes"] = [{"name": "data", "emptyDir": {}}]
+    kube.apply_objects(build_stateful_set("keeper", node=NODE), daemon)
+    retry(lambda: kube.run_in("keeper-0", "echo kept > /data/file"))
+    apply_spec(lab.lab, pools=POOLS)
+    yield kube
+    kube("delete", "namespace", NAMESPACE, "--wait=false")
+
+
+def read_runtime(kube, node):
+    return kube.read(f"node/{node}", ".status.nodeInfo.containerRuntimeVersion").partition(":")[0]
+
+
+def assert_pods_have_moved(lab, kube, runtime):
+    eventually(lambda: read_runtime(kube, NODE) == runtime, f"the Node reports {runtime}", 30)
+    assert retry(lambda: kube.run_in("keeper-0", "getent hosts kubernetes.default >&2 && cat /data/file")) == "kept"
+    retry(lambda: kube.run_in("daemonset/daemon", "getent hosts kubernetes.default"))
+    assert len(lab.on_server(LIST_POD_PROCESSES, node=NODE).split()) == 1
+
+
+def test_conversion_keeps_volumes_and_leaves_no_pod_in_docker(lab, kube):
+    assert_pods_have_moved(lab, kube, "containerd")
+    assert read_runtime(kube, DOCKER_NODE) == "docker"
+    assert lab.on_server("docker ps -aq --filter label=io.kubernetes.docker.type", node=NODE) == ""
+
+
+def test_network_policy_affects_only_its_pod(kube):
+    kube.apply_objects(build_network_policy("closed"), build_pod("closed", NODE), build_pod("client", DOCKER_NODE))
+    assert kube.connect("client", kube.get_ip_address("pod/closed")) == DROPPED
+    assert kube.connect("client", kube.get_ip_address("pod/keeper-0")) == OPEN
+
+
+def test_pod_runs_the_latest_build_of_an_image_from_docker(lab, kube, tmp_path):
+    for version in ("first", "second"):
+        (tmp_path / "Dockerfile").write_text(f"FROM nginx\nENV BUILD={version}\n")
+        result = lab.fairlead("docker", "build", "--node", NODE, "-t", "built:1", str(tmp_path), timeout=120)
+        assert result.ok, result.errors
+        kube.apply_objects(build_pod(version, NODE, container={"image": "built:1", "imagePullPolicy": "Never"}))
+        assert kube.run_in(version, "echo $BUILD") == version
+
+
+def test_pod_with_only_var_log_reads_the_log_of_another_pod(kube):
+    mounts = {"volumeMounts": [{"name": "logs", "mountPath": "/var/log", "readOnly": True}]}
+    reader = build_pod(
+        "reader", NODE, "sleep 600", mounts, volumes=[{"name": "logs", "hostPath": {"path": "/var/log"}}]
+    )
+    kube.apply_objects(reader, build_pod("writer", NODE, "echo hello; sleep 600"))
+    assert kube.run_in("reader", "cat /var/log/containers/writer_*").endswith(" stdout F hello")
+    assert kube("logs", "writer") == "hello"
+
+
+def test_user_namespace_and_image_volume(kube):
+    mounts = {"volumeMounts": [{"name": "image", "mountPath": "/image"}]}
+    with_volume = build_pod("volume", NODE, "", mounts, volumes=[{"name": "image", "image": {"reference": "nginx"}}])
+    kube.apply_objects(with_volume, build_pod("mapped", NODE, hostUsers=False))
+    assert kube.run_in("mapped", "cat /proc/self/uid_map").split()[1] != "0"
+    assert "nginx.conf" in kube.run_in("volume", "ls /image/etc/nginx")
+
+
+def test_container_metrics_have_labels(kube):
+    def list_series():
+        lines = kube("get", "--raw", f"/api/v1/nodes/{NODE}/proxy/metrics/cadvisor").splitlines()
+        return {line.partition("{")[0] for line in lines if 'pod="keeper-0"' in line and 'image=""' not in line}
+
+    names = ("cpu_usage_seconds_total", "memory_working_set_bytes", "network_receive_bytes_total")
+    eventually(lambda: {f"container_{name}" for name in names} <= list_series(), "the series exist", 60)
+
+
+def test_pods_keep_their_processes_when_containerd_is_replaced(lab, kube):
+    def read_container_id():
+        return json.loads(lab.on_server("docker inspect fairlead-containerd", node=NODE))[0]["Id"]
+
+    processes, container = lab.on_server(LIST_POD_PROCESSES, node=NODE), read_container_id()
+    apply_spec(lab.lab, pools=POOLS, components={"containerd": {"config": {"debug": {"level": "warn"}}}})
+    assert read_container_id() != container
+    kube.apply_objects(build_pod("later", NODE))
+    assert lab.on_server(LIST_POD_PROCESSES, node=NODE) == processes
+
+
+def test_conversion_back_leaves_nothing_of_containerd(lab, kube):
+    result = lab.fairlead("node", "label", NODE, "runtime-", "--yes", timeout=300)
+    assert result.ok, result.output + result.errors
+    assert_pods_have_moved(lab, kube, "docker")
+    paths = f"{CONTAINERD_HOME} {CONTAINERD_ROOT} {CONTAINERD_STATE} /run/netns/cni-*"
+    assert lab.on_server(f"ls -d {paths} 2>/dev/null; pgrep -af '^{CONTAINERD_HOME}'; true", node=NODE) == ""
+    apply_spec(lab.lab)
