@@ -130,6 +130,18 @@ class ImageBuilder:
         modules = assembler.programs.group_uncompiled(list_needed_binaries(assembler.variant, planned))
         return estimate_cost(assembler.variant, planned, modules, os.cpu_count() or 1)
 
+    def check_cross_build(self, names: Sequence[str]) -> None:
+        """Raise ImageError if the images are for another architecture and a tool for building them is missing."""
+        if self.architecture == detect_architecture():
+            return
+        assembler, planned = self._assemblers[self.choose_source(names)], self.plan(names)
+        for name in assembler.programs.group_uncompiled(list_needed_binaries(assembler.variant, planned)):
+            if (module := self.recipes.modules[name]).cgo:
+                host_tools.require_cross_tools(self.architecture, name, module.libraries)
+        built = [image.name for image in planned if image.origin == "build"]
+        if with_packages := [name for name in built if self.recipes.recipes[name].kind != "static"]:
+            host_tools.require_emulation(self.architecture, ", ".join(with_packages))
+
     def build(self, names: Iterable[str] = ()) -> dict[str, BuiltImage]:
         """Build or pull the images that are not cached in parallel, and return them by recipe name.
 
@@ -231,13 +243,7 @@ class ImageBuilder:
     def _create_images(self, assembler: ImageAssembler, missing: Sequence[PlannedImage]) -> list[float]:
         """Pull or build images in parallel, and return the seconds that each took."""
         require_linux()
-        with_packages = [
-            image.name
-            for image in missing
-            if image.origin == "build" and self.recipes.recipes[image.name].kind != "static"
-        ]
-        if with_packages and self.architecture != detect_architecture():
-            host_tools.require_emulation(self.architecture, ", ".join(with_packages))
+        self.check_cross_build([image.name for image in missing])
         run = BuildRun(self._report, self._clock, self._measure_work(assembler, missing))
         binaries = list_needed_binaries(assembler.variant, missing)
         with lock_entry(self.cache, WHOLE_CACHE, run.check_canceled, shared=True):

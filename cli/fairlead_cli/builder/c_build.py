@@ -13,14 +13,14 @@ from fairlead_cli.images.process import run_tool
 from fairlead_cli.images.progress import StepReporter
 
 COMPILE_TIMEOUT_SECONDS = 120.0
-CROSS_COMPILERS = {"amd64": "x86_64-linux-gnu-gcc", "arm64": "aarch64-linux-gnu-gcc"}
 
 
 def compile_c_program(
     program: CProgram, module_dir: Path, toolchain: GoToolchain, out: Path, step: StepReporter
 ) -> None:
     """Compile a C file of a pinned Go module to `out`. Raises ImageError if no compiler is available."""
-    name = "gcc" if toolchain.architecture == detect_architecture() else CROSS_COMPILERS[toolchain.architecture]
+    architecture = toolchain.architecture
+    name = "gcc" if architecture == detect_architecture() else f"{host_tools.get_gnu_triplet(architecture)}-gcc"
     compiler = host_tools.require_program(name, f"compile {program.name}", step)
     source = go_build.fetch_module_source(program.package, module_dir, toolchain, step) / program.source
     step.update(f"compiling {source.name}")

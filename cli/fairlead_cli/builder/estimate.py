@@ -14,6 +14,7 @@ MODULE_CPU_SECONDS = {
     "kubernetes": 1100.0,
     "docker-engine": 400.0,
     "traefik": 500.0,  # its Go release differs, so it shares no compiled packages
+    "containerd": 250.0,
     "cri-dockerd": 120.0,
     "etcd": 100.0,
     "registry": 70.0,
@@ -24,7 +25,7 @@ KIND_CPU_SECONDS = {"static": 2.0, "dockerfile": 15.0, "debian": 40.0}
 PULL_CPU_SECONDS = 6.0
 MAX_USEFUL_CPUS = 8  # linking and package installation do not scale further
 MIN_FRACTION_FOR_MEASUREMENT = 0.2
-MODULE_MEGABYTES = {"kubernetes": 2800, "docker-engine": 1500, "traefik": 2500}
+MODULE_MEGABYTES = {"kubernetes": 2800, "docker-engine": 1500, "traefik": 2500, "containerd": 800}
 """The size of a Go module's sources, compiled packages and programs."""
 DEFAULT_MODULE_MEGABYTES = 120
 IMAGE_MEGABYTES = 130

@@ -5,7 +5,7 @@ from __future__ import annotations
 import os
 import shutil
 import threading
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 from contextlib import suppress
 from functools import partial
 from pathlib import Path
@@ -23,6 +23,7 @@ PACKAGES = {
     "x86_64-linux-gnu-gcc": ("gcc-x86-64-linux-gnu", "libc6-dev-amd64-cross"),
     "gcc": ("gcc", "libc6-dev"),
     "libseccomp": ("pkg-config", "libseccomp-dev"),
+    "pkg-config": ("pkg-config",),
     "mmdebstrap": ("mmdebstrap",),
     DEBIAN_KEYRING: (DEBIAN_KEYRING,),
 }
@@ -43,6 +44,33 @@ def require_emulation(architecture: str, images: str, binfmt_dir: Path = BINFMT_
             f"emulation, but {handler} is missing, disabled or does not have the F flag.",
             "Run `apt-get install qemu-user-static binfmt-support && update-binfmts --enable` as root, or build on a "
             f"machine with an {architecture} CPU.",
+        )
+
+
+def get_gnu_triplet(architecture: str) -> str:
+    """Return the prefix of an architecture's cross-compiler, which also names Debian's directory of its libraries."""
+    return f"{KERNEL_ARCHITECTURES[f'linux/{architecture}']}-linux-gnu"
+
+
+def build_cross_environment(architecture: str) -> dict[str, str]:
+    """Return the variables with which cgo finds the C compiler and the libraries of another architecture."""
+    triplet = get_gnu_triplet(architecture)
+    return {"CC": f"{triplet}-gcc", "PKG_CONFIG_LIBDIR": f"/usr/lib/{triplet}/pkgconfig"}
+
+
+def require_cross_tools(architecture: str, module: str, libraries: Iterable[str]) -> None:
+    """Raise ImageError unless a Go module's C code can be compiled and linked for another architecture.
+
+    Nothing is installed automatically, because a second dpkg architecture affects every later `apt-get update`.
+    """
+    environment = build_cross_environment(architecture)
+    missing = list_missing_packages([environment["CC"], "pkg-config"])
+    missing += [f"{name}-dev:{architecture}" for name in libraries if not _is_installed(name, environment)]
+    if missing:
+        raise ImageError(
+            f"Cannot compile {module} for linux/{architecture}: packages that its C code requires are not installed.",
+            f"Run `dpkg --add-architecture {architecture} && apt-get update && apt-get install {' '.join(missing)}` "
+            "as root, or use `--from upstream`.",
         )
 
 
@@ -74,14 +102,14 @@ def list_missing_packages(names: Iterable[str]) -> list[str]:
     return [package for name in names if not _is_installed(name) for package in PACKAGES[name]]
 
 
-def _is_installed(name: str) -> bool:
+def _is_installed(name: str, environment: Mapping[str, str] | None = None) -> bool:
     """Return whether a program, a C library or Debian's keyring is installed."""
     if name == DEBIAN_KEYRING:
         return any(Path("/usr/share/keyrings").glob(f"{name}.*"))
     if not name.startswith("lib"):
         return shutil.which(name) is not None
     try:
-        run_tool(["pkg-config", "--exists", name], timeout=QUICK_TIMEOUT_SECONDS, advice="")
+        run_tool(["pkg-config", "--exists", name], timeout=QUICK_TIMEOUT_SECONDS, advice="", env=environment)
     except ImageError:
         return False
     return True

@@ -91,7 +91,7 @@ class ProgramProvider:
             with self._cache.write_atomically(directory) as temporary:
                 temporary.mkdir()
                 digest = download_programs(
-                    self._locations.locate_file(download.url), download.programs, temporary, step
+                    self._locations.locate_file(download.url), download.programs, temporary, step, download.checksums
                 )
                 write_provenance(directory, Provenance("downloaded", (Source(download.url, digest),)), self._cache)
             step.finish("downloaded and verified")

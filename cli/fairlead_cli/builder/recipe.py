@@ -191,12 +191,14 @@ class GoModule(RecipeModel):
 class Download(RecipeModel):
     """A file that upstream releases, with the programs of a Go module that it contains.
 
-    `url` may contain `{release}` and `{architecture}`. `needs_glibc` marks dynamically linked programs.
+    `url` may contain `{release}` and `{architecture}`. `needs_glibc` marks dynamically linked programs. `checksums`
+    names a file next to it with the output of `sha256sum`. By default, the checksum is at URL.sha256.
     """
 
     module: str
     programs: tuple[str, ...] = Field(min_length=1)
     url: Annotated[str, Field(pattern="^https://")]
+    checksums: str = ""
     needs_glibc: bool = False
 
 

@@ -57,6 +57,8 @@ def create_bundle(
     inputs: list[InputImage] = []
     programs: list[InputProgram] = []
     cache = next(iter(builders.values())).cache
+    for builder in builders.values():  # before the first platform's long build
+        builder.check_cross_build(release.list_release_recipes(kubernetes, builder.recipes, for_lab=for_lab))
     with use_cache(cache), cache.create_scratch_dir() as scratch:
         for platform, builder in builders.items():
             built = builder.build(release.list_release_recipes(kubernetes, builder.recipes, for_lab=for_lab))

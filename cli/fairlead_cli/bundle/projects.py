@@ -12,7 +12,10 @@ PROJECTS = {
     "agent": FAIRLEAD,
     "api-proxy": UpstreamProject(name="HAProxy", licence="GPL-2.0-or-later"),
     "busybox": UpstreamProject(name="BusyBox", licence="GPL-2.0-only"),
-    "containerd": UpstreamProject(name="containerd, runc and the CNI plugins", licence="Apache-2.0"),
+    # No package database lists the C libraries that are linked into runc.
+    "containerd": UpstreamProject(
+        name="containerd, runc with libseccomp, and the CNI plugins", licence="Apache-2.0 AND LGPL-2.1-only"
+    ),
     "controller": FAIRLEAD,
     "coredns": UpstreamProject(name="CoreDNS", licence="Apache-2.0"),
     "cri-dockerd": UpstreamProject(name="cri-dockerd and the CNI plugins", licence="Apache-2.0"),

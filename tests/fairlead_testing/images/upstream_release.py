@@ -57,7 +57,7 @@ def publish_release(upstream: UpstreamServer) -> dict[str, str]:
     }
     for download in builder.recipes.downloads:
         url = download.url.format(release=builder.recipes.release, architecture=builder.architecture)
-        upstream.publish_file(url, _package_programs(download, builder, upstream.directory))
+        upstream.publish_file(url, _package_programs(download, builder, upstream.directory), download.checksums)
     return digests
 
 

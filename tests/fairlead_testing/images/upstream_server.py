@@ -16,6 +16,16 @@ from fairlead_cli.builder.upstream.locations import DOWNLOAD_MIRROR_VARIABLE, RE
 from fairlead_cli.images import archive
 from fairlead_wire.images.references import normalize_reference
 
+CLEARSIGNED = """-----BEGIN PGP SIGNED MESSAGE-----
+Hash: SHA512
+
+{}
+-----BEGIN PGP SIGNATURE-----
+
+c3RhbmQtaW4=
+-----END PGP SIGNATURE-----
+"""
+
 
 @dataclass
 class UpstreamServer:
@@ -32,9 +42,14 @@ class UpstreamServer:
         """The variables that direct the image builder to this server."""
         return {REGISTRY_MIRROR_VARIABLE: self.url, DOWNLOAD_MIRROR_VARIABLE: self.url}
 
-    def publish_file(self, url: str, content: bytes) -> str:
-        """Serve a released file and its checksum, and return its digest."""
+    def publish_file(self, url: str, content: bytes, checksums: str = "") -> str:
+        """Serve a released file and its checksum, and return its digest. `checksums` names a list like runc's."""
         blob = self.serve(url.partition(":/")[2], content)
+        if checksums:
+            parent, _, name = url.partition(":/")[2].rpartition("/")
+            lines = f"{'0' * 64}  {name}le\n{blob.digest}  {name}\n{'1' * 64}  source.tar.xz"
+            self.serve(f"{parent}/{checksums}", CLEARSIGNED.format(lines).encode())
+            return f"sha256:{blob.digest}"
         # Kubernetes publishes only the digest, and the CNI project publishes the output of `sha256sum`.
         checksum = f"{blob.digest}  {url.rpartition('/')[2]}\n" if url.endswith(".tgz") else blob.digest
         self.serve(f"{url.partition(':/')[2]}.sha256", checksum.encode())

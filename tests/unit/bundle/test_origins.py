@@ -42,6 +42,7 @@ class FakeBuilders:
             recipes=load_recipes(ROOT, options["kubernetes"]),
             cache=BuildCache(self.directory),
             choose_source=lambda _: automatic if options["source"] == "auto" else options["source"],
+            check_cross_build=lambda _: None,
             build=lambda names: self._build(names, options),
             build_binary=lambda *_: Path(__file__),
             get_program_provenance=lambda *_: Provenance("downloaded", (download,)),

@@ -120,6 +120,7 @@ def test_every_configurable_component_is_queried_in_its_release_image() -> None:
     configurable = {
         name for name, kind in COMPONENTS.items() if kind.owned_flags is not None or kind.owned_config is not None
     }
+    configurable.discard("containerd")  # it accepts no flags from a spec, and its configuration has no schema
     assert configurable == option_schemas.PROGRAMS.keys()
     release = RELEASES[recipes.release]
     assert {name: recipes.recipes[name].images[0] for name in configurable} == {

@@ -38,7 +38,7 @@ def test_source_build_uses_nothing_from_upstream() -> None:
 def test_upstream_build_compiles_only_what_upstream_does_not_release(release: str) -> None:
     planned = plan_builds(UPSTREAM, list_release_recipes(release, RECIPES, for_lab=True), set().__contains__)
     compiled = {binary.name for binary in list_needed_binaries(UPSTREAM, planned) if not UPSTREAM.find_download(binary)}
-    assert compiled == {"cri-dockerd", "network-policies", "registry"}
+    assert compiled == {"containerd", "containerd-shim-runc-v2", "cri-dockerd", "network-policies", "registry"}
     [kubelet] = UPSTREAM.list_downloads(RECIPES.resolve_for_release("kubelet", release))
     assert kubelet.url == f"https://dl.k8s.io/release/{release}/bin/linux/arm64/kubelet"
 
@@ -47,6 +47,11 @@ def test_downloaded_cni_plugins_have_the_compiled_version() -> None:
     version = read_requirements(RECIPES.get_module_dir("cni"))["github.com/containernetworking/plugins"]
     [download] = UPSTREAM.list_downloads("cri-dockerd")
     assert download.url.endswith(f"/{version}/cni-plugins-linux-arm64-{version}.tgz")
+
+
+def test_downloaded_runc_has_the_compiled_version() -> None:
+    version = read_requirements(RECIPES.get_module_dir("runc"))["github.com/opencontainers/runc"]
+    assert any(download.url.endswith(f"/{version}/runc.arm64") for download in UPSTREAM.list_downloads("containerd"))
 
 
 def test_every_pinned_digest_belongs_to_an_upstream_image() -> None:

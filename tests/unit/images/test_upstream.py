@@ -89,6 +89,26 @@ def test_unverified_download_fails_and_is_neither_cached_nor_compiled(
     assert list((tmp_path / "cache").rglob("kubectl")) == []
 
 
+def test_runc_is_verified_against_its_own_line_in_the_checksum_list(upstream, make_builder):
+    [download] = [download for download in make_builder().recipes.downloads if download.module == "runc"]
+    url = download.url.format(architecture=detect_architecture())
+    upstream.publish_file(download.url.format(architecture="s390x"), b"runc", download.checksums)
+    with pytest.raises(ImageError, match="no SHA-256 checksum"):
+        make_builder().build_binary("runc")
+    upstream.publish_file(url, b"runc", download.checksums)
+    assert make_builder().build_binary("runc").read_bytes() == b"runc"
+
+
+def test_only_a_source_cross_build_of_runc_requires_c_packages(make_builder, monkeypatch, tmp_path):
+    other = "arm64" if detect_architecture() == "amd64" else "amd64"
+    monkeypatch.setenv("PATH", str(tmp_path))
+    monkeypatch.setattr("fairlead_cli.builder.host_tools.require_emulation", lambda *_: None)
+    make_builder(source="upstream", platform=other).check_cross_build(["containerd"])
+    with pytest.raises(ImageError, match="runc") as caught:
+        make_builder(source="source", platform=other).build(["containerd"])
+    assert f"libc6-dev-{other}-cross pkg-config libseccomp-dev:{other}" in caught.value.next_step
+
+
 def test_only_the_named_programs_are_unpacked_from_an_archive(upstream, make_builder, tmp_path):
     [download] = [download for download in make_builder().recipes.downloads if download.module == "cni"]
     url = download.url.format(architecture=detect_architecture())

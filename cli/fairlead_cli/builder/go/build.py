@@ -16,6 +16,7 @@ from fairlead_cli.builder.go import overrides, release_pins
 from fairlead_cli.builder.go.toolchain import GoToolchain, build_go_environment
 from fairlead_cli.builder.locks import lock_entry
 from fairlead_cli.builder.recipe import GoModule, ModuleFiles
+from fairlead_cli.builder.variant import detect_architecture
 from fairlead_cli.images.errors import ImageError
 from fairlead_cli.images.process import run_tool
 from fairlead_cli.images.progress import StepReporter
@@ -67,10 +68,10 @@ def build_binaries(
     paths = {program: cache.get_binary_path(name, key, program) for program in programs}
     missing = {program: module.binaries[program] for program in paths if not paths[program].exists()}
     if missing:
-        if module.cgo:
+        if module.cgo and toolchain.architecture == detect_architecture():  # cross-builds are checked earlier
             host_tools.require_program("gcc", f"compile the C code in {name}", step)
-        for library in module.libraries:
-            host_tools.require_package(library, f"link {name}", step)
+            for library in module.libraries:
+                host_tools.require_package(library, f"link {name}", step)
         with (
             cache.create_scratch_dir() as scratch,
             prepare_sources(module, module_dir, toolchain, cache, step) as source_dir,
@@ -142,6 +143,14 @@ def build_environment(module: GoModule) -> dict[str, str]:
     environment = {**build_go_environment(), **GC_ENVIRONMENT, "CGO_ENABLED": "1" if module.cgo else "0"}
     if module.pins != DEFAULT_PINS:
         environment["GOFLAGS"] += f" -modfile={module.pins}"
+    return environment
+
+
+def _build_target_environment(module: GoModule, architecture: str) -> dict[str, str]:
+    """Return the environment variables to add when compiling a module for an architecture."""
+    environment = build_environment(module) | {"GOARCH": architecture}
+    if module.cgo and architecture != detect_architecture():
+        environment |= host_tools.build_cross_environment(architecture)
     return environment
 
 
@@ -219,7 +228,7 @@ def _compile_packages(
         advice=ADVICE,
         cwd=module_dir,
         # /tmp is often a small file system in memory.
-        env=build_environment(module) | {"GOARCH": toolchain.architecture, "GOTMPDIR": str(out)},
+        env=_build_target_environment(module, toolchain.architecture) | {"GOTMPDIR": str(out)},
         on_line=report_line,
         on_tick=step.tick,
     )
@@ -252,7 +261,7 @@ def _list_stale_packages(
         timeout=LIST_TIMEOUT_SECONDS,
         advice=ADVICE,
         cwd=module_dir,
-        env=build_environment(module) | {"GOARCH": toolchain.architecture},
+        env=_build_target_environment(module, toolchain.architecture),
         on_line=lambda line: step.update(line.removeprefix("go: ")) if line.startswith("go: ") else None,
         on_tick=step.tick,
     )

@@ -27,14 +27,19 @@ STALL_TIMEOUT_SECONDS = 60.0
 DOWNLOAD_TIMEOUT_SECONDS = 1800.0
 
 
-def download_programs(url: str, programs: Sequence[str], directory: Path, step: StepReporter) -> str:
+def download_programs(
+    url: str, programs: Sequence[str], directory: Path, step: StepReporter, checksums: str = ""
+) -> str:
     """Write the programs of a released file to `directory`, and return the file's "sha256:…" digest.
 
-    The file is either one program or a .tgz archive. Raises ImageError if it cannot be downloaded or verified.
+    The file is either one program or a .tgz archive. `checksums` names a list of checksums next to the file.
+    Raises ImageError if the file cannot be downloaded or verified.
     """
-    name = url.rpartition("/")[2]
+    parent, _, name = url.rpartition("/")
     step.update(f"downloading {name}")
-    expected = _fetch_checksum(url + CHECKSUM_SUFFIX)
+    expected = (
+        _fetch_listed_checksum(f"{parent}/{checksums}", name) if checksums else _fetch_checksum(url + CHECKSUM_SUFFIX)
+    )
     path, digest = directory / name, hashlib.sha256()
     with path.open("wb") as stream:
         for chunk, total in _read_chunks(url, MAX_FILE_BYTES):
@@ -50,6 +55,8 @@ def download_programs(url: str, programs: Sequence[str], directory: Path, step: 
     if name.endswith(".tgz"):
         _extract_programs(path, programs, directory)
         path.unlink()
+    else:
+        path.rename(directory / programs[0])
     for program in programs:
         (directory / program).chmod(0o755)
     return f"sha256:{expected}"
@@ -61,6 +68,14 @@ def _fetch_checksum(url: str) -> str:
     if match is None:
         raise ImageError(f"{url} is not a SHA-256 checksum file. A proxy may have returned an error page.", ADVICE)
     return match[1].decode().lower()
+
+
+def _fetch_listed_checksum(url: str, name: str) -> str:
+    """Return a file's hexadecimal SHA-256 from the output of `sha256sum`. A PGP signature around it is ignored."""
+    for line in b"".join(chunk for chunk, _ in _read_chunks(url, MAX_CHECKSUM_BYTES)).splitlines():
+        if (match := CHECKSUM.match(line)) and line[match.end() :].strip(b" *") == name.encode():
+            return match[1].decode().lower()
+    raise ImageError(f"{url} has no SHA-256 checksum for {name}. A proxy may have returned an error page.", ADVICE)
 
 
 def _read_chunks(url: str, max_bytes: int) -> Iterator[tuple[bytes, int]]:
