@@ -16,10 +16,11 @@ from fairlead_cli.lab.host import docker
 from fairlead_cli.lab.names import Lab
 from fairlead_cli.lab.walkthrough import Kubectl
 from fairlead_testing.images.engine_image import get_docker_socket
+from fairlead_testing.lab.pod_runtime import RUNTIME_COMPONENT
 
 UP_TIMEOUT_SECONDS = 2400.0  # with an empty cache, most of this time compiles Kubernetes
 CONTROL_PLANE_COMPONENTS = ("etcd", "kube-apiserver", "kube-controller-manager", "kube-scheduler")
-NODE_COMPONENTS = ("api-proxy", "coredns", "cri-dockerd", "flannel", "kube-proxy", "kubelet", "network-policies")
+NODE_COMPONENTS = ("api-proxy", "coredns", RUNTIME_COMPONENT, "flannel", "kube-proxy", "kubelet", "network-policies")
 
 
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
@@ -77,6 +78,14 @@ class RunningLab:
         script = "docker inspect $(docker ps -aq) 2>/dev/null; true"
         containers: list[dict[str, Any]] = json.loads(self.on_server(script, node=node))
         return containers
+
+    def find_pod_process(self, name: str, namespace: str = "default") -> int:
+        """Return the lowest PID in a pod's first container, as its node sees it. This works with either runtime."""
+        pod = self.get("pod", name, f"--namespace={namespace}")
+        container_id = pod["status"]["containerStatuses"][0]["containerID"].partition("://")[2]
+        paths = self.on_server(f"grep -ls {container_id} /proc/[0-9]*/cgroup; true", node=pod["spec"]["nodeName"])
+        assert paths, f"pod {name} has no process"
+        return min(int(path.split("/")[2]) for path in paths.split())
 
     def components(self, node: str) -> list[str]:
         """Return the component name of each running component container on a node, sorted."""

@@ -166,8 +166,7 @@ def test_policy_rules_are_restored_and_enforced_without_their_daemon(lab, me):
 
 def test_pod_cannot_spoof_its_source_address(lab, me):
     me.apply_objects(build_network_policy("liar", policyTypes=["Egress"]), build_pod("liar", "lab-2"))
-    container = me.read("pod/liar", ".status.containerStatuses[0].containerID").removeprefix("docker://")
-    enter_pod = f"nsenter -n -t $(docker inspect -f '{{{{.State.Pid}}}}' {container})"
+    enter_pod = f"nsenter -n -t {lab.find_pod_process('liar', me.namespace)}"
     spoofed_ip, remote_ip = me.get_ip_address("pod/two"), me.get_ip_address("pod/three")
     spoof = f"ip address add {spoofed_ip}/32 dev lo; ip route change $(ip route show default) src {spoofed_ip}"
     lab.on_server(f"{enter_pod} bash -ec '{spoof}; echo > /dev/udp/{remote_ip}/7002'", node="lab-2")

@@ -17,6 +17,7 @@ from fairlead_cli.client import connect
 from fairlead_cli.top.fleet import TopApp
 from fairlead_testing.controller.browser import open_dashboard, run_web_command, wait_until_live
 from fairlead_testing.controller.top_screen import wait_for_screen
+from fairlead_testing.lab.pod_runtime import RUNTIME
 
 
 @contextmanager
@@ -44,7 +45,8 @@ async def test_dashboard_and_top_show_a_fault_and_its_recovery(lab, pod, tmp_pat
             await page.screenshot(path=directory / f"{title}.png", full_page=title not in ("events", "phone"))
 
         await page.goto(f"/nodes/{pod_node}")
-        await expect(page.locator("#containers")).to_contain_text(f"default/{pod}")
+        # The page lists only Docker's containers.
+        await expect(page.locator("#containers")).to_contain_text(f"default/{pod}" if RUNTIME == "docker" else RUNTIME)
         await page.goto(f"/clusters/{name}")
         await take_screenshot("cluster", f"{name} ready", "Revision")
         await page.get_by_role("link", name=re.compile("^Revision")).first.click()

@@ -8,6 +8,8 @@ import tarfile
 
 import pytest
 
+from fairlead_testing.lab.pod_runtime import RUNTIME
+
 from .conftest import CONTROL_PLANE_COMPONENTS, NODE_COMPONENTS, RunningLab
 
 # Matches private keys, join tokens and bearer tokens.
@@ -18,13 +20,13 @@ SERVERS = ("lab-1", "lab-2", "lab-3")
 
 
 @pytest.mark.parametrize("name", SERVERS)
-def test_each_node_is_ready_with_the_expected_version_on_docker(lab: RunningLab, name: str) -> None:
+def test_each_node_is_ready_with_the_expected_version_and_runtime(lab: RunningLab, name: str) -> None:
     node = lab.get("node", name)
     node_info = node["status"]["nodeInfo"]
     ready = {condition["type"]: condition["status"] for condition in node["status"]["conditions"]}
     assert ready["Ready"] == "True"
     assert node_info["kubeletVersion"] == "v1.37.2"
-    assert node_info["containerRuntimeVersion"].startswith("docker://")
+    assert node_info["containerRuntimeVersion"].startswith(f"{RUNTIME}://")
 
 
 def test_first_node_is_the_control_plane_and_the_others_are_workers(lab: RunningLab) -> None:

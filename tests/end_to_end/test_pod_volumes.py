@@ -21,6 +21,7 @@ from fairlead_cli.lab.host import docker
 from fairlead_cli.lab.names import Lab
 from fairlead_controller.model.edition import Edition
 from fairlead_testing.lab.fault_lab import WAIT_TIMEOUT_SECONDS, FaultLab, run_lab_command
+from fairlead_testing.lab.pod_runtime import RUNTIME
 from fairlead_testing.lab.workloads import extend_spec
 
 UP_TIMEOUT_SECONDS, DOWN_TIMEOUT_SECONDS = 2400.0, 200.0
@@ -297,6 +298,7 @@ def test_database_keeps_every_row_across_kubelet_changes_and_reboot(lab: VolumeL
 OLD = VolumeCase("old", host={"path": "/srv"}, mount={"subPath": "old"})
 
 
+@pytest.mark.skipif(RUNTIME != "docker", reason="version 0.1.0 runs pods only in Docker")
 def test_upgrade_from_the_first_release_loses_no_file(lab: VolumeLab) -> None:
     """The first release's kubelet keeps pod directories in its container.
 

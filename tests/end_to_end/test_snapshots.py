@@ -53,13 +53,12 @@ def test_unknown_snapshot_is_not_exported(lab: RunningLab, tmp_path: Path) -> No
         assert list(tmp_path.iterdir()) == []
 
 
-@pytest.mark.usefixtures("pod")
-def test_the_documented_restore_brings_a_deleted_object_back(lab: RunningLab, kept: str) -> None:
+def test_the_documented_restore_brings_a_deleted_object_back(lab: RunningLab, pod: str, kept: str) -> None:
     lab.kubectl("create", "configmap", kept, "--from-literal=key=value")
     created = run_snapshot_command(lab, "create", lab.lab.name)
     lab.kubectl("delete", "configmap", kept)
     lab.kubectl("create", "configmap", "after-the-snapshot")
-    before = get_pod_container(lab)
+    before = lab.find_pod_process(pod)
     name = created["name"].rpartition("/")[2]
     recovery_guide.restore_etcd([lab.node], name)
     wait_until(
@@ -70,7 +69,7 @@ def test_the_documented_restore_brings_a_deleted_object_back(lab: RunningLab, ke
     )
     assert lab.get("configmap", kept)["data"] == {"key": "value"}
     assert not lab.kubectl.try_run("get", "configmap", "after-the-snapshot").ok
-    assert get_pod_container(lab) == before, "running pods must not restart"
+    assert lab.find_pod_process(pod) == before, "running pods must not restart"
     lab.on_server("rm -r /var/lib/etcd/data.before-*")
     wait_until(
         lambda: all(line["well"] for line in json.loads(get_lab_status(lab))),
@@ -78,17 +77,6 @@ def test_the_documented_restore_brings_a_deleted_object_back(lab: RunningLab, ke
         timeout=90,
         advice=lambda: get_lab_status(lab),
     )
-
-
-def get_pod_container(lab: RunningLab) -> tuple[str, str]:
-    """Return the ID and start time of the container of the `pod` fixture."""
-    label = "label=io.kubernetes"
-    find = f"docker ps -q --filter {label}.pod.name=tested --filter {label}.docker.type=container"
-    for node in lab.lab.nodes:
-        if container_id := lab.on_server(find, node=node).strip():
-            [container] = json.loads(lab.on_server(f"docker inspect {container_id}", node=node))
-            return container["Id"], container["State"]["StartedAt"]
-    raise AssertionError("the test pod has no container")
 
 
 def are_nodes_reachable(lab: RunningLab) -> bool:

@@ -81,4 +81,5 @@ def test_bundle_records_the_origin_of_each_image(lab, tmp_path):
     )
     origins = {image["name"]: image["origin"] for image in json.loads(created)["images"]}
     assert [origins[name] for name in ("kube-proxy", "kubelet", "api-proxy")] == ["pulled", "downloaded", "built"]
+    assert origins["containerd"] == "downloaded"
     lab.fairlead("bundle", "verify", str(tmp_path / "bundle.tar"), timeout=UP_TIMEOUT_SECONDS)

@@ -17,13 +17,14 @@ from fairlead_cli.lab.controller import process as controller_process
 from fairlead_cli.lab.host import docker
 from fairlead_cli.lab.names import Lab
 from fairlead_cli.lab.walkthrough import Kubectl
+from fairlead_testing.lab.pod_runtime import RUNTIME_COMPONENT
 from fairlead_testing.lab.workloads import extend_spec
 
 COMPONENTS = frozenset(
     {
         "api-proxy",
         "coredns",
-        "cri-dockerd",
+        RUNTIME_COMPONENT,
         "etcd",
         "flannel",
         "kube-apiserver",

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Callable, Collection, Iterator
 
+from fairlead_wire.protocol.pod_runtimes import CONTAINERD_HOME, CONTAINERD_ROOT, CONTAINERD_STATE
+
 DIRECTORIES = (
     "/etc/kubernetes",
     "/etc/cni/net.d",
@@ -11,13 +13,16 @@ DIRECTORIES = (
     "/var/lib/cni",
     "/var/lib/cri-dockerd",
     "/var/lib/kubelet",
+    CONTAINERD_HOME,
+    CONTAINERD_ROOT,
+    CONTAINERD_STATE,
 )
 INTERFACES = ("flannel", "veth", "cni")
 RULES = ("KUBE-", "FLANNEL-", "CNI-", "FAIRLEAD-FENCE", "kube-proxy", "flannel", "fairlead-fence")
 
 
 def find_leftovers(run_script: Callable[[str], str], users: Collection[str] = ()) -> list[str]:
-    """Return the cluster's containers, files, mounts, interfaces, routes and firewall rules that remain on a server.
+    """Return the cluster's containers, processes, files, mounts, interfaces, routes and firewall rules on a server.
 
     `run_script` returns the output of a shell script on the server. `users` names containers and files to ignore. The
     agent must still be running.
@@ -29,6 +34,8 @@ def _iter_leftovers(run_script: Callable[[str], str], ignored: Collection[str]) 
     for name in run_script("docker ps --all --format '{{.Names}}'").split():
         if name not in ignored:
             yield f"container {name}"
+    processes = run_script(f"find /proc/[0-9]*/exe -lname '{CONTAINERD_HOME}/*' -printf '%l\\n' 2>/dev/null || true")
+    yield from (f"process {program}" for program in processes.splitlines())
     for directory in DIRECTORIES:  # the directory itself can be a lab volume
         yield from (
             f"{directory}/{name}"
