@@ -5,6 +5,7 @@ import (
 	"log"
 	"net"
 	"os"
+	"path/filepath"
 	"time"
 
 	"github.com/containerd/containerd/v2/client"
@@ -21,6 +22,9 @@ type imageService struct {
 }
 
 func serveImages(address, containerdAddress, records, pauseImage string) error {
+	if err := os.MkdirAll(filepath.Dir(address), 0o711); err != nil {
+		return err
+	}
 	_ = os.Remove(address)
 	listener, err := net.Listen("unix", address)
 	if err != nil {

@@ -18,11 +18,12 @@ func main() {
 	imageAddress := flag.String("image-address", "", "socket of the image service")
 	pauseImage := flag.String("pod-infra-container-image", "", "sandbox image to copy from Docker")
 	flag.Parse()
+	log.SetFlags(0)
 
 	go func() {
-		log.Fatal("image service: ", serveImages(*imageAddress, *address, filepath.Join(*root, "docker-ids"), *pauseImage))
+		log.Fatal("Error: image service: ", serveImages(*imageAddress, *address, filepath.Join(*root, "docker-ids"), *pauseImage))
 	}()
 	if err := command.App().Run(context.Background(), []string{"containerd", "--config", *config, "--root", *root}); err != nil {
-		log.Fatal("containerd: ", err)
+		log.Fatal("Error: ", err)
 	}
 }
