@@ -174,7 +174,7 @@ def test_broken_kubelet_stops_the_rollout_and_is_rolled_back(fleet: RunningLab) 
     plan = json.loads(fleet.fairlead("plan", "-f", str(write_release_spec(fleet, NEW)), "-o", "json").output)
     new_images = (change["new_image"] for change in plan["image_changes"])
     [kubelet] = (image for image in new_images if image.startswith(NEW_KUBELET_IMAGE))
-    fleet.on_server(f"docker tag {kubelet} kept:1; docker tag fairlead/cri-dockerd:0.4.0-1 {kubelet}", node=worker)
+    fleet.on_server(f"docker tag {kubelet} kept:1; docker tag fairlead/cri-dockerd:0.4.0-2 {kubelet}", node=worker)
     before = get_component_ids(fleet)
     try:
         failed = apply_release(fleet, NEW)

@@ -29,6 +29,8 @@ class Edition(IntEnum):
     """Nodes get their zone label, and the kubelet uses the default streaming protocol."""
     ACCESS_AND_ROTATION = 8
     """Clusters get the RBAC role and bindings for read-only kubeconfigs, and a separate file for the signing CA."""
+    POD_RUNTIMES = 9
+    """cri-dockerd passes CDI devices to Docker, and an admission policy warns about features that need containerd."""
 
 
 LATEST_EDITION = max(Edition)
@@ -57,6 +59,10 @@ EDITION_CHANGES: Mapping[Edition, Mapping[str, str]] = {
     Edition.ACCESS_AND_ROTATION: {
         "kube-controller-manager": "reads the CA that signs certificates from a separate file, so that the cluster CA "
         "can be rotated",
+    },
+    Edition.POD_RUNTIMES: {
+        "cri-dockerd": "passes CDI devices, such as GPUs, to Docker instead of ignoring them (containers with such "
+        "devices start only if CDI is enabled in Docker)",
     },
 }
 """Descriptions for the plan of what each edition changes and why, by edition and component."""

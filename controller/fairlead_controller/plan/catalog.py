@@ -93,7 +93,7 @@ def _build_release(version: str, etcd: str, coredns: str, pause: str) -> Release
             PAUSE: f"registry.k8s.io/pause:{pause}",
             FLANNEL: "ghcr.io/flannel-io/flannel:v0.28.10",
             KUBELET: f"fairlead/kubelet:{version}",
-            CRI_DOCKERD: "fairlead/cri-dockerd:0.4.0-1",
+            CRI_DOCKERD: "fairlead/cri-dockerd:0.4.0-2",
             CONTAINERD: "fairlead/containerd:2.4.3",
             API_PROXY: "fairlead/api-proxy:3.0",
             KEEPALIVED: "fairlead/keepalived:2.3",
@@ -130,6 +130,7 @@ _IMAGES_BEFORE_EDITION: Mapping[Edition, Mapping[str, str]] = {
     Edition.REAL_HOSTS: {"traefik": "docker.io/library/traefik:v3.7.13", "gateway-api": "fairlead/gateway-api:v1.6.1"},
     # Some builds with this tag return streaming URLs without a scheme, so the kubelet must not use WebSockets.
     Edition.NODE_POOLS: {CRI_DOCKERD: "fairlead/cri-dockerd:0.4.0"},
+    Edition.POD_RUNTIMES: {CRI_DOCKERD: "fairlead/cri-dockerd:0.4.0-1"},
 }
 """The images that an edition replaced. Older revisions keep them, so that a controller upgrade changes no image."""
 

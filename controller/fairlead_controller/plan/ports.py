@@ -7,16 +7,18 @@ ETCD_PROXY = 2378
 ETCD_CLIENT = 2379
 ETCD_PEER = 2380
 ETCD_METRICS = 2381
-"""Loopback only."""
+"""Loopback by default."""
 APISERVER = 6443
 API_PROXY = 7443
 """Loopback only. 6443 is in use on control plane nodes, and one port for all nodes is simpler."""
 METALLB_MEMBERLIST = 7946
 """MetalLB speakers use this port to detect which of them are running."""
+COREDNS_METRICS = 9153
+"""Only with `monitoring.exposeComponents`."""
 KUBELET_HEALTH = 10248
 """Loopback only."""
 KUBE_PROXY_METRICS = 10249
-"""Loopback only."""
+"""Loopback by default."""
 KUBELET = 10250
 NETWORK_POLICIES_HEALTH = 10251
 """Loopback only. kube-scheduler used this port before 1.23."""
@@ -28,13 +30,14 @@ COREDNS_READY = 10254
 """Loopback only."""
 KUBE_PROXY_HEALTH = 10256
 CONTROLLER_MANAGER = 10257
-"""Loopback only."""
+"""Loopback by default."""
 SCHEDULER = 10259
-"""Loopback only."""
+"""Loopback by default."""
 METALLB_HEALTH = 17472
 """Loopback only."""
 
 LOCALHOST = "127.0.0.1"
+ANY_ADDRESS = "0.0.0.0"  # noqa: S104
 
 
 def format_url(host: str, port: int) -> str:

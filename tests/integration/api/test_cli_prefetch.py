@@ -61,7 +61,7 @@ def test_plan_lists_images_to_fetch(agent: FakeAgent, fairlead: Run) -> None:
     assert lines[1].startswith("  lab-1  ")
     assert "170 MiB" in lines[1]
     assert "size unknown" in lines[1]
-    assert "fairlead/cri-dockerd:0.4.0-1" in lines[2]
+    assert "fairlead/cri-dockerd:0.4.0-2" in lines[2]
     assert "fairlead/kubelet" not in lines[2]
     assert "`fairlead bundle import FILE`" in lines[3]
     assert "`fairlead images prefetch -f cluster.yaml`" in lines[4]

@@ -23,7 +23,7 @@ REQUIRED_IMAGES = [
     "registry.k8s.io/pause:3.10.2",
     "ghcr.io/flannel-io/flannel:v0.28.10",
     "fairlead/kubelet:v1.37.2",
-    "fairlead/cri-dockerd:0.4.0-1",
+    "fairlead/cri-dockerd:0.4.0-2",
     "fairlead/api-proxy:3.0",
     "fairlead/keepalived:2.3",
     "fairlead/lab-node:2",

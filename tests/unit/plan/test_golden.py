@@ -20,11 +20,13 @@ from fairlead_testing.planner.world import World, build_cluster, build_node
 from fairlead_wire.protocol.assignment import Assignment
 
 GOLDEN = Path(__file__).parent / "golden"
+EDITION = Edition.ACCESS_AND_ROTATION
+"""test_monitoring.py lists what the latest edition changes."""
 UPDATE = bool(os.environ.get("UPDATE_GOLDEN"))
 
 
 def render_one_server() -> Mapping[str, str]:
-    world = World((build_node(asks_questions=True),), build_cluster())
+    world = World((build_node(asks_questions=True),), replace(build_cluster(), edition=EDITION))
     world.run()
     return render_assignment(world.assignments["id-lab-1"])
 
@@ -53,7 +55,7 @@ def render_modern_worker() -> Mapping[str, str]:
     }
     world = World(
         (build_node(1, asks_questions=True), build_node(2, **facts)),
-        build_cluster(workers={}, dns={"forward": ["/etc/resolv.conf", "9.9.9.9"]}),
+        replace(build_cluster(workers={}, dns={"forward": ["/etc/resolv.conf", "9.9.9.9"]}), edition=EDITION),
     )
     world.run()
     return render_assignment(world.assignments["id-lab-2"])

@@ -120,7 +120,7 @@ def _list_apiserver_sans(node: NodeContext) -> tuple[tuple[str, ...], tuple[str,
 
 
 def build_loopback_serving_cert(component: str, node: NodeContext) -> CertificateSpec:
-    """Build the serving certificate spec of a component that listens only on 127.0.0.1."""
+    """Build the serving certificate spec of a component that listens on 127.0.0.1 by default."""
     return CertificateSpec(
         get_serving_cert_path(component),
         CLUSTER,

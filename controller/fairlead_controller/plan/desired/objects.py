@@ -24,6 +24,7 @@ from fairlead_controller.plan import addresses
 from fairlead_controller.plan.desired import certificates
 from fairlead_controller.plan.desired.certificates import READERS
 from fairlead_controller.plan.desired.context import ClusterContext, NodeContext
+from fairlead_controller.plan.desired.docker_warnings import build_docker_warnings
 from fairlead_controller.plan.desired.pool_settings import build_pool_taints
 from fairlead_controller.plan.k8s_objects import (
     READ_VERBS,
@@ -65,14 +66,15 @@ DNS_PORTS = ({"name": "dns", "port": 53, "protocol": "UDP"}, {"name": "dns-tcp",
 
 
 def build_cluster_objects(cluster: ClusterContext) -> tuple[ObjectSpec, ...]:
-    """Build the objects that every cluster has once: RBAC and the DNS Service."""
+    """Build the objects that every cluster has once: RBAC, the warnings for Docker nodes and the DNS Service."""
     rbac = (*_build_rbac_objects(), *build_reader_objects(cluster.cluster.edition))
-    return (*map(to_object_spec, rbac), _build_dns_service(cluster))
+    return (*map(to_object_spec, (*rbac, *build_docker_warnings(cluster.cluster))), _build_dns_service(cluster))
 
 
 def build_node_objects(node: NodeContext, runtimes: tuple[str, ...]) -> tuple[ObjectSpec, ...]:
     """Build a node's patch and DNS endpoint. `runtimes` are the runtime classes of the whole cluster."""
-    return (_build_node_patch(node, runtimes), _build_dns_endpoint_slice(node))
+    dns_slice = build_endpoint_slice(DNS_SERVICE, node.name, DNS_PORTS, (node,))
+    return (_build_node_patch(node, runtimes), to_object_spec(dns_slice))
 
 
 def list_runtime_classes(cluster: ClusterContext, nodes: Iterable[NodeContext]) -> tuple[str, ...]:
@@ -162,14 +164,14 @@ def _build_dns_service(cluster: ClusterContext) -> ObjectSpec:
     return to_object_spec(build_document("v1", "Service", f"kube-system/{DNS_SERVICE}", labels, spec=spec))
 
 
-def _build_dns_endpoint_slice(node: NodeContext) -> ObjectSpec:
-    name = f"{DNS_SERVICE}-{node.name}"
-    labels = {"kubernetes.io/service-name": DNS_SERVICE, "endpointslice.kubernetes.io/managed-by": "fairlead"}
-    endpoint = {"addresses": [node.address], "conditions": {"ready": True}, "nodeName": node.name}
-    content = {"addressType": "IPv4", "ports": list(DNS_PORTS), "endpoints": [endpoint]}
-    return to_object_spec(
-        build_document("discovery.k8s.io/v1", "EndpointSlice", f"kube-system/{name}", labels, **content)
-    )
+def build_endpoint_slice(
+    service: str, suffix: str, ports: Iterable[Document], nodes: Iterable[NodeContext]
+) -> Document:
+    """Build an EndpointSlice that adds the addresses of nodes to a Service in kube-system."""
+    labels = {"kubernetes.io/service-name": service, "endpointslice.kubernetes.io/managed-by": "fairlead"}
+    endpoints = [{"addresses": [node.address], "conditions": {"ready": True}, "nodeName": node.name} for node in nodes]
+    content = {"addressType": "IPv4", "ports": list(ports), "endpoints": endpoints}
+    return build_document("discovery.k8s.io/v1", "EndpointSlice", f"kube-system/{service}-{suffix}", labels, **content)
 
 
 def _build_node_patch(node: NodeContext, runtimes: tuple[str, ...]) -> ObjectSpec:

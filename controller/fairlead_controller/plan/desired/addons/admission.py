@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 
 from fairlead_controller.plan.k8s_objects import (
     Document,
@@ -58,11 +58,22 @@ def build_forbidden_items_policy(
     return _build_policy_and_binding(name, constraints, when, [validation], action)
 
 
+def build_warning_policy(
+    name: str, constraints: Document, variables: Mapping[str, str], *rules: Validation
+) -> Iterator[Document]:
+    """Build an admission policy and binding that only warn, and that admit a request even if evaluation fails."""
+    validations = [{"expression": expression, "message": message} for expression, message in rules]
+    named = [{"name": variable, "expression": expression} for variable, expression in variables.items()]
+    return _build_policy_and_binding(
+        name, constraints, "", validations, "Warn", variables=named, failurePolicy="Ignore"
+    )
+
+
 def _build_policy_and_binding(
-    name: str, constraints: Document, when: str, validations: list[dict[str, str]], action: str
+    name: str, constraints: Document, when: str, validations: list[dict[str, str]], action: str, **fields: object
 ) -> Iterator[Document]:
     conditions = {"matchConditions": [{"name": "applies", "expression": when}]} if when else {}
-    spec = {"matchConstraints": constraints, "validations": validations, **conditions}
+    spec = {"matchConstraints": constraints, "validations": validations, **conditions, **fields}
     yield build_document(VERSION, "ValidatingAdmissionPolicy", name, spec=spec)
     yield build_document(
         VERSION, "ValidatingAdmissionPolicyBinding", name, spec={"policyName": name, "validationActions": [action]}

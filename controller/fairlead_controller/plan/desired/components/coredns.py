@@ -86,6 +86,7 @@ def _render_zone_block(node: NodeContext, file: FileSpec) -> str:
     bind {node.address}
     errors
     nsid {node.name}/{file.digest[:8]}
+{_render_metrics_line(node)}\
     file {file.path}
 }}
 """
@@ -98,7 +99,7 @@ def _render_main_block(node: NodeContext, forward: str, nsid: str = "") -> str:
 .:53 {{
     bind {node.address}
     errors
-{nsid}\
+{nsid}{_render_metrics_line(node)}\
     health {ports.LOCALHOST}:{ports.COREDNS_HEALTH}
     ready {ports.LOCALHOST}:{ports.COREDNS_READY}
     kubernetes {domain} in-addr.arpa ip6.arpa {{
@@ -113,6 +114,12 @@ def _render_main_block(node: NodeContext, forward: str, nsid: str = "") -> str:
     loadbalance
 }}
 """
+
+
+def _render_metrics_line(node: NodeContext) -> str:
+    """Render the `prometheus` directive. CoreDNS counts only the queries of the blocks that have it."""
+    is_exposed = node.cluster.spec.spec.monitoring.expose_components
+    return f"    prometheus {node.address}:{ports.COREDNS_METRICS}\n" if is_exposed else ""
 
 
 def _render_forward_block(node: NodeContext) -> str:

@@ -24,6 +24,7 @@ from fairlead_controller.plan.desired.components.component_spec import (
     reread_on_change,
     split_names,
 )
+from fairlead_controller.plan.desired.components.metrics_listeners import ETCD_METRICS_URLS
 from fairlead_controller.plan.desired.context import NodeContext
 from fairlead_controller.plan.desired.rendering import render_flags
 from fairlead_wire.protocol.assignment import CertificateSpec
@@ -33,7 +34,7 @@ from fairlead_wire.protocol.task import Footprint, Limits, TaskSpec, compute_dig
 OWNED_FLAGS = split_names(
     """name data-dir wal-dir listen-client-urls advertise-client-urls listen-peer-urls initial-advertise-peer-urls
     initial-cluster initial-cluster-state initial-cluster-token cert-file key-file trusted-ca-file client-cert-auth
-    peer-cert-file peer-key-file peer-trusted-ca-file peer-client-cert-auth listen-metrics-urls config-file
+    peer-cert-file peer-key-file peer-trusted-ca-file peer-client-cert-auth config-file
     force-new-cluster auto-tls peer-auto-tls"""
 )
 CORRUPTION_CHECK_GATE = "InitialCorruptCheck=true"
@@ -125,7 +126,7 @@ def _build_default_flags(node: NodeContext, server: str, peer: str) -> dict[str,
         "peer-key-file": paths.get_key_path(peer),
         "peer-trusted-ca-file": paths.ETCD_CA,
         "peer-client-cert-auth": "true",
-        "listen-metrics-urls": f"http://{ports.LOCALHOST}:{ports.ETCD_METRICS}",
+        **ETCD_METRICS_URLS.build_default(node),
         "snapshot-count": "10000",
         "feature-gates": CORRUPTION_CHECK_GATE,
         "watch-progress-notify-interval": "5s",

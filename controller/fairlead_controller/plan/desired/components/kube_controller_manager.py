@@ -24,6 +24,7 @@ from fairlead_controller.plan.desired.components.component_spec import (
     split_names,
 )
 from fairlead_controller.plan.desired.components.kube_apiserver import SIGNING_KEY, build_service_account_key_files
+from fairlead_controller.plan.desired.components.metrics_listeners import BIND_ADDRESS
 from fairlead_controller.plan.desired.components.secure_defaults.ciphers import build_cipher_flags
 from fairlead_controller.plan.desired.context import NodeContext
 from fairlead_controller.plan.desired.rendering import render_flags, split_flag_list
@@ -31,7 +32,7 @@ from fairlead_wire.protocol.assignment import FileSpec
 from fairlead_wire.protocol.task import TaskSpec
 
 OWNED_FLAGS = split_names(
-    """kubeconfig authentication-kubeconfig authorization-kubeconfig bind-address secure-port leader-elect
+    """kubeconfig authentication-kubeconfig authorization-kubeconfig secure-port leader-elect
     allocate-node-cidrs cluster-cidr client-ca-file requestheader-client-ca-file root-ca-file tls-cert-file
     tls-private-key-file cluster-signing-cert-file cluster-signing-key-file service-account-private-key-file
     use-service-account-credentials master"""
@@ -49,6 +50,7 @@ SIGNER_CERTIFICATE = f"{paths.get_cert_dir(CONTROLLER_MANAGER)}/ca.crt"
 
 def validate_options(options: ComponentOptions) -> Iterator[tuple[str, str]]:
     """Yield the spec path and message of each kube-controller-manager flag that would break the cluster."""
+    yield from BIND_ADDRESS.validate_options(options)
     controllers = options.args.get("controllers", "*")
     if not {"*", "serviceaccount", "serviceaccount-controller"} & set(split_flag_list(controllers)):
         yield "args.controllers", f"disables the default controllers, so no pods could be created (use *,{controllers})"
@@ -101,7 +103,7 @@ def _build_default_flags(node: NodeContext) -> dict[str, str]:
         "kubeconfig": kubeconfig_path,
         "authentication-kubeconfig": kubeconfig_path,
         "authorization-kubeconfig": kubeconfig_path,
-        "bind-address": ports.LOCALHOST,
+        **BIND_ADDRESS.build_default(node),
         "leader-elect": "true",
         "use-service-account-credentials": "true",
         "allocate-node-cidrs": "false",

@@ -21,14 +21,13 @@ from fairlead_controller.plan.desired.components.component_spec import (
     reread_on_change,
     split_names,
 )
+from fairlead_controller.plan.desired.components.metrics_listeners import KUBE_PROXY_METRICS_ADDRESS
 from fairlead_controller.plan.desired.context import NodeContext
 from fairlead_controller.plan.desired.rendering import deep_merge, render_config
 from fairlead_wire.protocol.assignment import FileSpec
 from fairlead_wire.protocol.task import Footprint, TaskSpec
 
-OWNED_CONFIG = split_names(
-    "apiVersion kind clientConnection mode clusterCIDR healthzBindAddress metricsBindAddress hostnameOverride"
-)
+OWNED_CONFIG = split_names("apiVersion kind clientConnection mode clusterCIDR healthzBindAddress hostnameOverride")
 CONFIG_PATH = f"{paths.get_config_dir(KUBE_PROXY)}/config.yaml"
 START_TIMEOUT_SECONDS = 180
 ADDRESS_KEYWORDS = ("primary", "localhost", "all")
@@ -38,7 +37,8 @@ MIN_MINOR_FOR_KEYWORD_LISTS = 37
 
 
 def validate_options(options: ComponentOptions) -> Iterator[tuple[str, str]]:
-    """Yield the spec path and message of each invalid `nodePortAddresses` setting."""
+    """Yield the spec path and message of each invalid address setting."""
+    yield from KUBE_PROXY_METRICS_ADDRESS.validate_options(options)
     node_port_addresses = options.config.get("nodePortAddresses", [])
     if not isinstance(node_port_addresses, list):
         yield "config.nodePortAddresses", f"{node_port_addresses!r} is not a list (use [{node_port_addresses}])"
@@ -110,7 +110,7 @@ def _build_default_config(node: NodeContext) -> dict[str, Any]:
         "detectLocalMode": "ClusterCIDR",
         **_build_node_port_config(node),
         "healthzBindAddress": f"0.0.0.0:{ports.KUBE_PROXY_HEALTH}",
-        "metricsBindAddress": f"{ports.LOCALHOST}:{ports.KUBE_PROXY_METRICS}",
+        **KUBE_PROXY_METRICS_ADDRESS.build_default(node),
         "conntrack": _build_conntrack_config(node),
         # Avoids setting route_localnet, which would let other hosts reach services on 127.0.0.1.
         "iptables": {"localhostNodePorts": False},

@@ -16,13 +16,14 @@ from fairlead_controller.plan.desired.components.component_spec import (
     reread_on_change,
     split_names,
 )
+from fairlead_controller.plan.desired.components.metrics_listeners import BIND_ADDRESS
 from fairlead_controller.plan.desired.components.secure_defaults.ciphers import build_cipher_flags
 from fairlead_controller.plan.desired.context import NodeContext
 from fairlead_controller.plan.desired.rendering import render_flags
 from fairlead_wire.protocol.task import TaskSpec
 
 OWNED_FLAGS = split_names(
-    """kubeconfig authentication-kubeconfig authorization-kubeconfig bind-address secure-port leader-elect
+    """kubeconfig authentication-kubeconfig authorization-kubeconfig secure-port leader-elect
     tls-cert-file tls-private-key-file client-ca-file requestheader-client-ca-file master config"""
 )
 START_TIMEOUT_SECONDS = 180
@@ -56,7 +57,7 @@ def _build_default_flags(node: NodeContext) -> dict[str, str]:
         "kubeconfig": kubeconfig_path,
         "authentication-kubeconfig": kubeconfig_path,
         "authorization-kubeconfig": kubeconfig_path,
-        "bind-address": ports.LOCALHOST,
+        **BIND_ADDRESS.build_default(node),
         "leader-elect": "true",
         "client-ca-file": paths.CLUSTER_CA,
         "requestheader-client-ca-file": paths.FRONT_PROXY_CA,

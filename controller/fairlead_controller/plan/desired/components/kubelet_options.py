@@ -13,7 +13,7 @@ _NO_NODE_REASON = "the kubelet would not register its Node, so no pods could run
 _RESTRICTED_FLAGS: Mapping[str, tuple[tuple[str, ...], str]] = {
     "register-node": (("true",), _NO_NODE_REASON),
     "healthz-port": ((str(ports.KUBELET_HEALTH),), _HEALTH_REASON),
-    "healthz-bind-address": ((ports.LOCALHOST, "0.0.0.0"), _HEALTH_REASON),  # noqa: S104
+    "healthz-bind-address": ((ports.LOCALHOST, ports.ANY_ADDRESS), _HEALTH_REASON),
 }
 """The allowed values of each flag, and the reason that others are rejected."""
 

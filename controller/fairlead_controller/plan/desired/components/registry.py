@@ -27,6 +27,7 @@ from fairlead_controller.plan.desired.components import (
     node_hardening,
 )
 from fairlead_controller.plan.desired.components.component_spec import ComponentSpec
+from fairlead_controller.plan.desired.components.metrics_listeners import BIND_ADDRESS, ETCD_METRICS_URLS
 from fairlead_controller.plan.desired.components.secrets_encryption import add_secrets_encryption
 from fairlead_controller.plan.desired.context import NodeContext
 from fairlead_controller.plan.desired.key_rotation import stamp_task
@@ -53,7 +54,7 @@ class ComponentDefinition:
 
 
 COMPONENTS: Mapping[str, ComponentDefinition] = {
-    catalog.ETCD: ComponentDefinition(etcd.build, etcd.OWNED_FLAGS),
+    catalog.ETCD: ComponentDefinition(etcd.build, etcd.OWNED_FLAGS, validate=ETCD_METRICS_URLS.validate_options),
     catalog.APISERVER: ComponentDefinition(
         kube_apiserver.build, kube_apiserver.OWNED_FLAGS, validate=apiserver_flags.validate_options
     ),
@@ -62,7 +63,9 @@ COMPONENTS: Mapping[str, ComponentDefinition] = {
         kube_controller_manager.OWNED_FLAGS,
         validate=kube_controller_manager.validate_options,
     ),
-    catalog.SCHEDULER: ComponentDefinition(kube_scheduler.build, kube_scheduler.OWNED_FLAGS),
+    catalog.SCHEDULER: ComponentDefinition(
+        kube_scheduler.build, kube_scheduler.OWNED_FLAGS, validate=BIND_ADDRESS.validate_options
+    ),
     catalog.KEEPALIVED: ComponentDefinition(keepalived.build),
     catalog.API_PROXY: ComponentDefinition(api_proxy.build),
     catalog.CRI_DOCKERD: ComponentDefinition(cri_dockerd.build, cri_dockerd.OWNED_FLAGS),

@@ -1,0 +1,67 @@
+"""Metrics listeners and their Services, and the warnings for Docker nodes."""
+
+import json
+from dataclasses import replace
+
+import pytest
+
+from fairlead_controller.model.cluster_spec import ComponentOptions
+from fairlead_controller.model.edition import Edition
+from fairlead_controller.plan.desired.components.registry import COMPONENTS
+from fairlead_controller.plan.desired.docker_warnings import POLICY_NAME, build_docker_warnings
+from fairlead_testing.planner.world import World, build_cluster, build_node
+
+EXPOSED = {"exposeComponents": True}
+
+
+def build_assignment(cluster):
+    world = World((build_node(1), build_node(2)), cluster)
+    world.run()
+    return world.assignments["id-lab-1"]
+
+
+@pytest.mark.parametrize(
+    ("component", "section", "name", "valid", "invalid"),
+    [
+        ("etcd", "args", "listen-metrics-urls", "http://0.0.0.0:2381", "http://0.0.0.0:2382"),
+        ("kube-scheduler", "args", "bind-address", "0.0.0.0", "192.0.2.1"),
+        ("kube-controller-manager", "args", "bind_address", "127.0.0.1", "::1"),
+        ("kube-proxy", "config", "metricsBindAddress", "0.0.0.0:10249", "0.0.0.0:80"),
+        ("kube-proxy", "config", "metricsBindAddress", "0.0.0.0", ["0.0.0.0"]),
+    ],
+)
+def test_bind_address_must_include_loopback(component, section, name, valid, invalid):
+    definition = COMPONENTS[component]
+    assert name.replace("_", "-") not in (definition.owned_flags or definition.owned_config)
+    assert not dict(definition.validate(ComponentOptions(**{section: {name: valid}})))
+    assert list(dict(definition.validate(ComponentOptions(**{section: {name: invalid}})))) == [f"{section}.{name}"]
+
+
+def test_opt_in_opens_five_ports_and_keeps_the_probes():
+    old, new = build_assignment(build_cluster()), build_assignment(build_cluster(monitoring=EXPOSED))
+    assert [task.probe for task in old.tasks] == [task.probe for task in new.tasks]
+    assert "--listen-metrics-urls=http://0.0.0.0:2381" in new.find_task("etcd").args
+    for component in ("kube-scheduler", "kube-controller-manager"):
+        assert "--bind-address=0.0.0.0" in new.find_task(component).args
+    corefile, proxy = (file.content.decode() for file in new.files if file not in old.files)
+    assert corefile.count("prometheus 172.30.0.11:9153\n") == corefile.count(":53 {")
+    assert json.loads(proxy)["metricsBindAddress"] == "0.0.0.0:10249"
+
+
+def test_latest_edition_changes_only_cri_dockerd_and_the_warnings():
+    old = build_assignment(replace(build_cluster(), edition=Edition.ACCESS_AND_ROTATION))
+    new = build_assignment(build_cluster())
+    assert [task.image for task in new.tasks if task not in old.tasks] == ["fairlead/cri-dockerd:0.4.0-2"]
+    assert {spec.name.partition("/")[2] for spec in new.objects if spec not in old.objects} == {POLICY_NAME}
+    assert new.files == old.files
+
+
+def test_warnings_need_docker_and_never_block():
+    assert not list(build_docker_warnings(build_cluster(runtime="containerd")))
+    pools = {
+        "old": {"match": {"a": "1"}, "runtime": "docker", "labels": {"disk": "ssd"}},
+        "new": {"match": {"a": "2"}, "labels": {"disk": "ssd", "gpu": "a100"}},
+    }
+    policy, binding = (item["spec"] for item in build_docker_warnings(build_cluster(runtime="containerd", pools=pools)))
+    assert (policy["failurePolicy"], binding["validationActions"]) == ("Ignore", ["Warn"])
+    assert {"name": "labels", "expression": '["fairlead.dev/pool=new", "gpu=a100"]'} in policy["variables"]
