@@ -121,7 +121,7 @@ remove_agent() {
   fi
   remove_docker_settings
   remove_paths /run/fairlead /etc/fairlead/join.sh /etc/fairlead/agent.env "$work_dir"
-  remove_if_empty /etc/fairlead
+  remove_if_empty /etc/fairlead /run/netns
   if [ "$1" = destroy ]; then
     list_data | sed -n 's/^own [0-9]* //p' | while IFS= read -r data; do remove_paths "$data"; remove_if_empty "${data%/*}"; done
     [ ! -e "$kept_list" ] || remove_if_empty /var/lib/etcd /var/log/kubernetes /opt/local-path-provisioner

@@ -31,6 +31,8 @@ _SEAWEEDFS = "seaweedfs=4.18"
 _SEAWEEDFS_BUILDS = {"x86_64": "[sha256=9267bfd6eaa3b3c0fd8278f28cca98b8f63c8593b1ab02b309aad26043445288]"}
 _HELM = "kubernetes-helm=4.2.0"
 _HELM_BUILDS = {"x86_64": "[sha256=3ffe57d53a8e727ac8c896efad0c2cd334bda2aa9d79332a0b63beccbbff693b]"}
+_PROMETHEUS = "prometheus=2.34.0"
+_PROMETHEUS_BUILDS = {"x86_64": "[sha256=8fa3d0b91d722c2e98ce9f74f497f9e5a7134f60cd9454766a84bd887b948954]"}
 _CONDA_INSTALL_SCRIPT = """\
 import asyncio, sys, rattler
 async def install():
@@ -48,6 +50,11 @@ def ensure_weed() -> Path:
 def ensure_helm() -> Path:
     """Return the path of the Helm program."""
     return _ensure_conda_program("helm", _HELM + _HELM_BUILDS.get(platform.machine(), ""))
+
+
+def ensure_prometheus() -> Path:
+    """Return the path of the Prometheus server. Debian 12's build has no Kubernetes service discovery."""
+    return _ensure_conda_program("prometheus", _PROMETHEUS + _PROMETHEUS_BUILDS.get(platform.machine(), ""))
 
 
 def _ensure_conda_program(name: str, package: str) -> Path:
@@ -109,4 +116,4 @@ def extract_program(recipe: str, path_in_image: str) -> Path:
 
 if __name__ == "__main__":
     for program in sys.argv[1:]:
-        {"dex": ensure_dex, "helm": ensure_helm, "weed": ensure_weed}[program]()
+        {"dex": ensure_dex, "helm": ensure_helm, "prometheus": ensure_prometheus, "weed": ensure_weed}[program]()

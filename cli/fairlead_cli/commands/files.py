@@ -26,6 +26,7 @@ FILES = {
         (shipped_files.UNITS / "fairlead-agent.service", "systemd unit for the agent"),
         (shipped_files.MONITORING / "fairlead-alerts.yaml", "Prometheus alerting rules"),
         (shipped_files.MONITORING / "fairlead-grafana.json", "Grafana dashboard"),
+        (shipped_files.MONITORING / "kube-prometheus-stack.yaml", "Helm values for kube-prometheus-stack"),
     )
 }
 

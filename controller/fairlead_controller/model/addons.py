@@ -11,8 +11,8 @@ LOCAL_STORAGE, SHARED_STORAGE = "localStorage", "sharedStorage"
 METRICS_SERVER, NETWORK_POLICIES = "metricsServer", "networkPolicies"
 LOAD_BALANCER, INGRESS = "loadBalancer", "ingress"
 RUNTIME_CLASSES, RESERVES = "runtimeClasses", "reserves"
-TENANTS, MANIFESTS = "tenants", "manifests"
-"""These two keys are siblings of `addons` in a spec, but are managed and displayed like add-ons."""
+TENANTS, MANIFESTS, MONITORING = "tenants", "manifests", "monitoring"
+"""These keys are siblings of `addons` in a spec, but are managed and displayed like add-ons."""
 
 DEFAULT_ADDONS = (LOCAL_STORAGE, METRICS_SERVER, NETWORK_POLICIES, RUNTIME_CLASSES, RESERVES)
 """The add-ons that are enabled by default, because they need no input from the user."""
@@ -44,6 +44,7 @@ def read_addon_switches(spec: ClusterConfig) -> dict[str, bool]:
         NETWORK_POLICIES: bool(spec.tenants),
         RUNTIME_CLASSES: any(tenant.runtime for tenant in spec.tenants.values()),
         MANIFESTS: bool(spec.manifests),
+        MONITORING: spec.monitoring.expose_components,
     }
     explicit = {to_camel(name): addon.enabled for name, addon in spec.addons if addon is not None}
     return {name: True for name, is_on in implied.items() if is_on} | explicit

@@ -7,9 +7,13 @@ import pytest
 
 from fairlead_controller.model.cluster_spec import ComponentOptions
 from fairlead_controller.model.edition import Edition
+from fairlead_controller.model.node import NodeRole
 from fairlead_controller.plan.desired.components.registry import COMPONENTS
 from fairlead_controller.plan.desired.docker_warnings import POLICY_NAME, build_docker_warnings
+from fairlead_controller.plan.validation.preflight.network import check_ports
+from fairlead_testing.planner.preflight import build_case
 from fairlead_testing.planner.world import World, build_cluster, build_node
+from fairlead_wire.protocol.inspection import Listener
 
 EXPOSED = {"exposeComponents": True}
 
@@ -46,6 +50,24 @@ def test_opt_in_opens_five_ports_and_keeps_the_probes():
     corefile, proxy = (file.content.decode() for file in new.files if file not in old.files)
     assert corefile.count("prometheus 172.30.0.11:9153\n") == corefile.count(":53 {")
     assert json.loads(proxy)["metricsBindAddress"] == "0.0.0.0:10249"
+
+
+@pytest.mark.parametrize(("component", "nodes"), [("etcd", ["lab-1"]), ("coredns", ["lab-1", "lab-2"])])
+def test_services_list_the_nodes_that_run_the_component(component, nodes):
+    assignment = build_assignment(build_cluster(workers={}, monitoring=EXPOSED))
+    specs = (spec for spec in assignment.objects if f"fairlead-{component}-metrics" in spec.name)
+    endpoints, endpoint_slice, service = (json.loads(spec.manifest) for spec in specs)
+    assert [item["nodeName"] for item in endpoints["subsets"][0]["addresses"]] == nodes
+    assert [item["nodeName"] for item in endpoint_slice["endpoints"]] == nodes
+    assert service["spec"]["ports"] == endpoint_slice["ports"]
+
+
+@pytest.mark.parametrize(("port", "is_required"), [(9153, True), (10249, True), (2381, False)])
+def test_preflight_checks_the_opened_ports_of_a_worker(port, is_required):
+    listener = Listener(protocol="tcp", address=build_case().node.address, port=port)
+    case = build_case(NodeRole.WORKER, listeners=(listener,))
+    assert not list(check_ports(case))
+    assert any(check_ports(replace(case, addons=frozenset({"monitoring"})))) == is_required
 
 
 def test_latest_edition_changes_only_cri_dockerd_and_the_warnings():

@@ -16,6 +16,7 @@ from fairlead_controller.model.addons import (
     DEFAULT_ADDONS,
     LOAD_BALANCER,
     METRICS_SERVER,
+    MONITORING,
     NETWORK_POLICIES,
     get_enabled_addons,
     has_ingress_host_ports,
@@ -164,6 +165,7 @@ def _choose_checks(plan: Plan, target: PreflightTarget) -> tuple[str, ...]:
         *(NEW_KUBELET_CHECKS if target.kubelet_sees_image else ()),
         *(NEW_ADDON_CHECKS if plan.new_addons & {NETWORK_POLICIES, LOAD_BALANCER, METRICS_SERVER} else ()),
         *(NEW_HOST_PORT_CHECKS if has_ingress_host_ports(plan.source.spec.spec) and not had_host_ports else ()),
+        *(NEW_HOST_PORT_CHECKS if MONITORING in plan.new_addons else ()),
         *(NEW_ADDRESS_CHECKS if plan.new_addresses and target.is_control_plane else ()),
     )
 

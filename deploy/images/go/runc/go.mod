@@ -1,6 +1,6 @@
 module fairlead.invalid/images/runc
 
-go 1.25.0
+go 1.26.0
 
 require (
 	cyphar.com/go-pathrs v0.2.6 // indirect
@@ -23,8 +23,8 @@ require (
 	github.com/urfave/cli v1.22.17 // indirect
 	github.com/vishvananda/netlink v1.3.1 // indirect
 	github.com/vishvananda/netns v0.0.5 // indirect
-	golang.org/x/net v0.55.0 // indirect
-	golang.org/x/sys v0.46.0 // indirect
+	golang.org/x/net v0.61.0 // indirect
+	golang.org/x/sys v0.49.0 // indirect
 )
 
 require (

@@ -8,7 +8,16 @@ from dataclasses import dataclass
 from fairlead_controller.model import addons
 from fairlead_controller.model.edition import Edition
 from fairlead_controller.plan.desired import certificates
-from fairlead_controller.plan.desired.addons import ingress, load_balancer, manifests, memory, metrics, storage, tenants
+from fairlead_controller.plan.desired.addons import (
+    ingress,
+    load_balancer,
+    manifests,
+    memory,
+    metrics,
+    monitoring,
+    storage,
+    tenants,
+)
 from fairlead_controller.plan.desired.context import ClusterContext, NodeContext, cache_per_cluster
 from fairlead_controller.plan.desired.key_rotation import stamp_workload
 from fairlead_controller.plan.desired.objects import RUNTIME_LABEL, list_runtime_classes
@@ -59,6 +68,7 @@ ADDONS: Mapping[str, AddonDefinition] = {
     addons.LOAD_BALANCER: AddonDefinition(load_balancer.build, load_balancer.IMAGES, load_balancer.NAMESPACE),
     addons.INGRESS: AddonDefinition(ingress.build, ingress.IMAGES, ingress.NAMESPACE),
     addons.RUNTIME_CLASSES: AddonDefinition(_build_runtime_classes),
+    addons.MONITORING: AddonDefinition(monitoring.build),
     addons.TENANTS: AddonDefinition(tenants.build),
     addons.MANIFESTS: AddonDefinition(manifests.build),
 }

@@ -87,7 +87,7 @@ NEW_KUBELET_CHECKS = (REACHABLE, "mount", "kubelet-folders")
 NEW_ADDON_CHECKS = ("network-policies", "ports", "balancer-addresses", "firewall")
 """The checks for an existing node whose cluster gets an add-on with server requirements."""
 NEW_HOST_PORT_CHECKS = ("ports",)
-"""The checks for an existing node whose HTTP and HTTPS ports the ingress add-on starts to use."""
+"""The checks for an existing node that opens ports for the ingress add-on or for metrics."""
 NEW_ADDRESS_CHECKS = ("shared-address", "balancer-addresses", "taken-addresses", "firewall")
 """The checks for an existing control plane node whose cluster will announce a new address."""
 

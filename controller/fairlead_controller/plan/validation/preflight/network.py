@@ -6,9 +6,10 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from ipaddress import IPv4Network, ip_address
 
-from fairlead_controller.model.addons import LOAD_BALANCER, NETWORK_POLICIES
+from fairlead_controller.model.addons import LOAD_BALANCER, MONITORING, NETWORK_POLICIES
 from fairlead_controller.plan import catalog, ports
 from fairlead_controller.plan.desired.addons import ingress
+from fairlead_controller.plan.desired.components.metrics_listeners import METRICS_PORTS
 from fairlead_controller.plan.formatting import join_names
 from fairlead_controller.plan.validation.preflight.context import (
     PreflightContext,
@@ -75,6 +76,12 @@ def check_ports(context: PreflightContext) -> Iterator[PreflightIssue]:
     required_ports += tuple(
         required for addon, addon_ports in ADDON_PORTS.items() if addon in context.addons for required in addon_ports
     )
+    if MONITORING in context.addons:
+        required_ports += tuple(
+            RequiredPort(port, component, NODE_ADDRESS if component == catalog.COREDNS else ALL_ADDRESSES)
+            for component, port in METRICS_PORTS.items()
+            if context.is_control_plane or component not in catalog.CONTROL_PLANE
+        )
     listeners = [
         candidate
         for candidate in context.inspection.listeners
