@@ -38,6 +38,7 @@ nav:
   - Guides:
       - guides/manage-nodes.md
       - guides/node-pools.md
+      - guides/container-runtimes.md
       - guides/provisioning.md
       - guides/cluster-access.md
       - guides/high-availability.md

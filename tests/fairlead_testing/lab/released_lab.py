@@ -1,4 +1,4 @@
-"""A single-server lab that a released commit has created, for tests of upgrades and migrations."""
+"""A lab that a released commit has created, for tests of upgrades and migrations."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ from fairlead_testing.lab.fault_lab import COMPONENTS, FaultLab, get_container_i
 from fairlead_testing.lab.workloads import eventually
 
 RELEASED_AGENT = "fairlead/agent:0.1.0"
-RELEASED_CRI_DOCKERD = "fairlead/cri-dockerd:0.4.0"
+RELEASED_CRI_DOCKERD_TAGS = ("0.4.0", "0.4.0-1")
 UP_TIMEOUT_SECONDS, DOWN_TIMEOUT_SECONDS, BUILD_TIMEOUT_SECONDS = 2400.0, 300.0, 900.0
 
 
@@ -92,18 +92,20 @@ def run_released_lab(name: str, programs: Path) -> Iterator[MixedLab]:
 
 
 @contextmanager
-def run_released_fleet(name: str, programs: Path) -> Iterator[MixedLab]:
+def run_released_fleet(name: str, programs: Path, count: int = 1) -> Iterator[MixedLab]:
     """Run a cluster without add-ons that a release's controller, agent and CLI create.
 
-    The server has the current component images, so nothing is compiled.
+    The servers have the current component images, so nothing is compiled.
     """
-    with run_bare_servers(name, 1) as servers:
-        lab, [node], host = servers.lab, servers.nodes, network.require_addresses(servers.lab).host
+    with run_bare_servers(name, count) as servers:
+        lab, host = servers.lab, network.require_addresses(servers.lab).host
         # Building the current agent deletes other agent images from the cache, so the release's is built afterward.
         [agent] = json.loads(_run_command(programs / "fairlead", "images", "build", "agent", "-o", "json"))
-        docker.load_archive(node, Path(agent["archive"]), BUILD_TIMEOUT_SECONDS)
         [cri_dockerd] = ImageSource().build(["cri-dockerd"], print)
-        servers.shell(node, f"docker tag {cri_dockerd.images[0]} {RELEASED_CRI_DOCKERD}")
+        for node in lab.nodes:
+            docker.load_archive(node, Path(agent["archive"]), BUILD_TIMEOUT_SECONDS)
+            for tag in RELEASED_CRI_DOCKERD_TAGS:
+                servers.shell(node, f"docker tag {cri_dockerd.images[0]} fairlead/cri-dockerd:{tag}")
 
         process.stop_controller(lab)
         shutil.rmtree(lab.controller_data)
@@ -113,7 +115,8 @@ def run_released_fleet(name: str, programs: Path) -> Iterator[MixedLab]:
         start_detached([controller, "serve", *data, "--listen", str(host)], process.get_log_path(lab))
         eventually(lambda: process.is_listening(host, process.FLEET_PORT), "the released controller is listening")
 
-        install.ensure_agent(lab, node, RELEASED_AGENT, set())
+        for node in lab.nodes:
+            install.ensure_agent(lab, node, agent["images"][0], set())
         settings.save_addons(lab, AddonSet.NONE)
         fairlead = (programs / "fairlead", "--context", name)
         _run_command(*fairlead, "apply", "-f", prepare_spec(lab))

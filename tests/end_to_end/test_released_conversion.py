@@ -1,0 +1,69 @@
+"""A cluster that version 0.2.0 has created converts to containerd while an app keeps responding."""
+
+import threading
+from concurrent.futures import ThreadPoolExecutor
+from urllib.request import ProxyHandler, build_opener
+
+import pytest
+
+from fairlead_cli.lab import network
+from fairlead_cli.lab.controller import process
+from fairlead_testing.lab.history_lab import HistoryLab, build_template
+from fairlead_testing.lab.leftovers import find_leftovers
+from fairlead_testing.lab.released_lab import install_release, run_released_fleet
+from fairlead_testing.lab.workloads import build_object, build_service, eventually, fetch_page
+
+pytestmark = pytest.mark.filterwarnings("ignore:subprocess .* is still running:ResourceWarning")
+
+
+def start_app(lab):
+    """Start two replicas with the settings that any drain needs, and return the address of their node port."""
+    selector = {"matchLabels": {"app": "web"}}
+    container = {
+        "readinessProbe": {"tcpSocket": {"port": 80}, "periodSeconds": 2},
+        "lifecycle": {"preStop": {"sleep": {"seconds": 5}}},
+    }
+    template = build_template("web", container=container)
+    template["spec"]["terminationGracePeriodSeconds"] = 10
+    lab.kube.apply_objects(
+        build_object("Deployment", "web", "apps/v1", replicas=2, selector=selector, template=template),
+        build_object("PodDisruptionBudget", "web", "policy/v1", minAvailable=1, selector=selector),
+        build_service("web", type="NodePort"),
+    )
+    lab.kube("rollout", "status", "deployment/web")
+    address = f"{lab.address(lab.nodes[0])}:{lab.kube.read('service/web', '.spec.ports[0].nodePort')}"
+    eventually(lambda: fetch_page(address), "the app responds")
+    return address
+
+
+def request_until(done, address):
+    count, opener = 0, build_opener(ProxyHandler({}))
+    while not done.wait(0.1):
+        with opener.open(f"http://{address}", timeout=5) as response:
+            assert response.read() == b"web\n"
+        count += 1
+    return count
+
+
+def test_app_responds_throughout_the_conversion(tmp_path):
+    with run_released_fleet("converted", install_release("8c76f9dc", tmp_path), 3) as released:
+        lab = HistoryLab(released.lab)
+        address, spec = start_app(lab), lab.write_spec(runtime="containerd")
+        released.stop_controller()
+        process.start_controller(lab.lab, network.require_addresses(lab.lab))
+        assert "fairlead agents upgrade" in lab.fairlead("apply", "-f", str(spec)).errors
+        lab.join()
+
+        done = threading.Event()
+        with ThreadPoolExecutor(1) as pool:
+            requests = pool.submit(request_until, done, address)
+            try:
+                lab.apply_file(spec)
+            finally:
+                done.set()
+        print(f"All {requests.result()} requests succeeded.")
+        versions = [node["status"]["nodeInfo"]["containerRuntimeVersion"] for node in lab.get("nodes")["items"]]
+        assert [version.partition(":")[0] for version in versions] == ["containerd"] * 3
+
+        lab.delete_cluster()
+        assert find_leftovers(lambda script: lab.shell(lab.nodes[1], script)) == []
