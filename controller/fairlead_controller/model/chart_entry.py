@@ -4,14 +4,17 @@ from __future__ import annotations
 
 from typing import Annotated
 
-from pydantic import BaseModel, ConfigDict, Field, JsonValue
+from pydantic import BaseModel, ConfigDict, Field
 from pydantic.alias_generators import to_camel
 
 from fairlead_wire.kubernetes.helm_charts import RELEASE_PATTERN, format_chart_path
 
 
 class ChartEntry(BaseModel):
-    """A Helm chart that the client renders. The controller treats the output as a manifest file."""
+    """A Helm chart that the client renders. The controller treats the output as a manifest file.
+
+    There are no inline values, because any value can be a password, and a spec is neither encrypted nor private.
+    """
 
     model_config = ConfigDict(frozen=True, extra="forbid", alias_generator=to_camel, populate_by_name=True)
 
@@ -20,7 +23,6 @@ class ChartEntry(BaseModel):
     chart: Annotated[str, Field(min_length=1)]
     repo: str = ""
     version: str = ""
-    values: dict[str, JsonValue] = Field(default_factory=dict)
     values_files: tuple[str, ...] = ()
     api_versions: tuple[str, ...] = ()
 

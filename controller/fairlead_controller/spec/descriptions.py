@@ -402,7 +402,6 @@ DESCRIPTIONS: Mapping[str, Mapping[str, str]] = {
         "chart": "Name of a chart in `repo`, an `oci://` URL, or the path of a local chart relative to the spec file.",
         "repo": "URL of the chart repository, without credentials.",
         "version": "Exact chart version, such as `1.2.3`. Required unless the chart is local.",
-        "values": "Chart values, which override `valuesFiles`. Anyone who can read the spec can read them.",
         "valuesFiles": "Paths of values files, relative to the spec file. Later files override earlier files.",
         "apiVersions": "Additional entries for `.Capabilities.APIVersions`, as GROUP/VERSION or GROUP/VERSION/KIND.",
     },

@@ -12,6 +12,7 @@ from typing import Annotated, Any, Union, get_args, get_origin
 from pydantic import BaseModel, Discriminator, Tag
 from pydantic_core import ErrorDetails
 
+from fairlead_controller.model.chart_entry import ChartEntry
 from fairlead_controller.model.cluster_spec import ClusterSpec
 from fairlead_controller.spec.rules import suggest_closest_name
 
@@ -33,7 +34,10 @@ def _find_unknown_model_keys(model: type[BaseModel], content: Any, path: tuple[s
     for key, value in content.items():
         name = aliases.get(str(key), str(key))
         if name not in annotations:
-            yield ".".join((*path, str(key))), f"unknown field. {suggest_closest_name(str(key), tuple(annotations))}"
+            advice = suggest_closest_name(str(key), tuple(annotations))
+            if model is ChartEntry and name == "values":
+                advice = "Move the values to a file in `valuesFiles`, because viewers could read passwords in the spec."
+            yield ".".join((*path, str(key))), f"unknown field. {advice}"
             continue
         for inner, values in _list_nested_models(annotations[name], value):
             yield from _find_unknown_model_keys(inner, values, (*path, str(key)))
@@ -157,8 +161,6 @@ _ADVICE_BY_PATH: Mapping[str, str] = {
     "spec.pools.*.maxUnavailable": "Use a number of nodes or a percentage, such as 2 or 25%.",
     "spec.pools.*.taints.*.effect": "Use NoSchedule, PreferNoSchedule or NoExecute.",
     "spec.pools.*.taints.[0-9]": "Use a map, such as {key: dedicated, value: gpu, effect: NoSchedule}.",
-    "spec.manifests.*.values.*": "Put the value in quotes.",
-    "spec.manifests.*.values": "Use a map of the chart's values. List files under `valuesFiles`.",
     "spec.manifests.*.valuesFiles*": "Use a list of paths, such as [values.yaml].",
     "spec.manifests.*.apiVersions*": "Use a list of API versions, such as [monitoring.coreos.com/v1].",
     "spec.manifests.*.version": "Use a full chart version, such as 1.2.3.",

@@ -12,8 +12,6 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import Any
 
-import yaml
-
 from fairlead.client.helm_capabilities import BUILTIN_API_VERSIONS, list_crd_versions, load_documents
 from fairlead_wire.errors import Invalid, Problem
 from fairlead_wire.kubernetes import helm_charts
@@ -24,7 +22,6 @@ TIMEOUT_SECONDS = 120
 _MAX_ERROR_LINES = 20
 _KEY_TYPES: dict[str, type] = {
     **dict.fromkeys(("name", "namespace", "chart", "repo", "version"), str),
-    "values": dict,
     "values_files": list,
     "api_versions": list,
 }
@@ -32,14 +29,13 @@ _KEY_TYPES: dict[str, type] = {
 
 @dataclass(frozen=True)
 class _Release:
-    """A chart entry of a spec. `values` is YAML."""
+    """A chart entry of a spec."""
 
     name: str
     chart: str
     namespace: str = "default"
     repo: str = ""
     version: str = ""
-    values: str = ""
     values_files: Iterable[str] = ()
     api_versions: Iterable[str] = ()
 
@@ -49,17 +45,17 @@ class _Release:
         return Invalid(f"Cannot render the Helm chart of {self.namespace}/{self.name}: {cause}.", next_step, problems)
 
 
-def render_charts(text: str, content: Any, directory: Path, manifests: Iterable[str]) -> dict[str, str]:
+def render_charts(content: Any, directory: Path, manifests: Iterable[str]) -> dict[str, str]:
     """Return the objects of each chart in a spec as YAML, by the key under which the controller expects them.
 
-    `content` is the parsed `text` of the spec, and `manifests` has the contents of its other files. Invalid entries are
-    skipped, because the controller reports them with line numbers. Raises `Invalid` if a chart cannot be rendered.
+    `content` is the parsed spec, and `manifests` has the contents of its other files. Invalid entries are skipped,
+    because the controller reports them with line numbers. Raises `Invalid` if a chart cannot be rendered.
     """
     kubernetes = get_field(content, "spec", "kubernetes")
     if not isinstance(kubernetes, str) or not re.fullmatch(r"v\d+\.\d+\.\d+", kubernetes):
         return {}
     rendered, api_versions = {}, set(BUILTIN_API_VERSIONS)
-    for release in _list_releases(text, content):
+    for release in _list_releases(content):
         api_versions.update(version for manifest in manifests for version in list_crd_versions(manifest))
         with TemporaryDirectory(prefix="fairlead-chart-") as scratch:
             is_remote = helm_charts.is_remote_chart(release.chart, release.repo)
@@ -71,15 +67,14 @@ def render_charts(text: str, content: Any, directory: Path, manifests: Iterable[
     return rendered
 
 
-def _list_releases(text: str, content: Any) -> Iterator[_Release]:
+def _list_releases(content: Any) -> Iterator[_Release]:
     """Yield the valid chart entries of a spec."""
-    for index, entry in enumerate(get_list(content, "spec", "manifests")):
+    for entry in get_list(content, "spec", "manifests"):
         if not isinstance(entry, dict) or not entry.get("chart") or "name" not in entry:
             continue
         fields = {re.sub("(?=[A-Z])", "_", str(key)).lower(): value for key, value in entry.items()}
         if not all(isinstance(value, _KEY_TYPES.get(key, ())) for key, value in fields.items()):
             continue
-        fields["values"] = _extract_values(text, index) if fields.get("values") else ""
         release = _Release(**fields)
         words = (release.chart, release.namespace, *release.values_files, *release.api_versions)
         if (
@@ -88,16 +83,6 @@ def _list_releases(text: str, content: Any) -> Iterator[_Release]:
             and not any(helm_charts.find_reference_errors(release.chart, release.repo, release.version))
         ):
             yield release
-
-
-def _extract_values(text: str, index: int) -> str:
-    """Return an entry's inline values as they were typed, because PyYAML and Helm disagree on scalars such as 12:30."""
-    loader = yaml.SafeLoader(text)
-    node: Any = loader.get_single_node()
-    loader.construct_document(node)  # resolves merge keys in place
-    for step in ("spec", "manifests", index, "values"):
-        node = node.value[step] if isinstance(step, int) else {key.value: value for key, value in node.value}[step]
-    return " " * int(node.start_mark.column) + text[node.start_mark.index : node.end_mark.index]
 
 
 def _pull_chart(release: _Release, scratch: Path) -> Path:
@@ -145,9 +130,14 @@ def _find_local_chart(release: _Release, directory: Path) -> Path:
 
 def _build_template_arguments(release: _Release, chart: Path, directory: Path) -> list[str]:
     """Return the arguments of `helm template` that select the chart, its release and its values."""
-    # Helm reads this option as CSV, and would download a relative path that looks like a URL.
-    paths = (str((directory / file).absolute()).replace('"', '""') for file in release.values_files)
-    values = [*(f'--values="{path}"' for path in paths), "--values=-"]
+    values = []
+    for file in release.values_files:
+        # Helm would download a relative path that looks like a URL, and read its own empty /dev/stdin.
+        path = os.path.realpath(directory / file)
+        if not (os.access(path, os.R_OK) and Path(path).is_file()):
+            next_step = "Use a path relative to the spec file. A pipe does not work, because Helm runs several times."
+            raise release.build_error(f"{file} is not a readable regular file", next_step)
+        values.append('--values="' + path.replace('"', '""') + '"')  # Helm reads this option as CSV
     return [f"--namespace={release.namespace}", *values, "--", release.name, str(chart)]
 
 
@@ -156,10 +146,10 @@ def _render_reproducibly(release: _Release, arguments: list[str], api_versions: 
 
     def render(versions: Set[str]) -> str:
         options = ["--include-crds", "--skip-tests", *(f"--api-versions={version}" for version in sorted(versions))]
-        return _run_helm(release, ["template", *options, *arguments], "Fix the chart or its values.", release.values)
+        return _run_helm(release, ["template", *options, *arguments], "Fix the chart or its values.")
 
     first = render(api_versions)
-    if not first.strip():  # this would prune all objects of the release
+    if _has_no_objects(first):  # this would prune all objects of the release
         raise release.build_error("the chart has no objects", "Check its values, or remove it from the spec.")
     # `helm install` creates the CRDs in crds/ before it renders the templates.
     crd_files = (text for path, text in _split_templates(first) if "/templates/" not in path)
@@ -167,7 +157,7 @@ def _render_reproducibly(release: _Release, arguments: list[str], api_versions: 
     output = render(api_versions)
     if output != first:
         changed = _split_templates(output) ^ _split_templates(render(api_versions))
-        if paths := {path for path, text in changed if not all(map(find_skip_reason, load_documents(text)))}:
+        if paths := {path for path, text in changed if not _has_no_objects(text)}:
             raise release.build_error(
                 "these templates produce different output each time",
                 "Set their generated passwords, certificates or timestamps in the chart's values, or refer to an "
@@ -177,18 +167,23 @@ def _render_reproducibly(release: _Release, arguments: list[str], api_versions: 
     return output
 
 
+def _has_no_objects(output: str) -> bool:
+    """Return whether Helm's output has only comments and hooks that are never applied."""
+    return all(map(find_skip_reason, load_documents(output)))
+
+
 def _split_templates(output: str) -> set[tuple[str, str]]:
     """Return the template path and the text of each part of Helm's output."""
     parts = helm_charts.TEMPLATE_HEADER.split(output)
     return set(zip(parts[1::2], map(str.rstrip, parts[2::2]), strict=True))
 
 
-def _run_helm(release: _Release, arguments: list[str], next_step: str, stdin: str = "") -> str:
+def _run_helm(release: _Release, arguments: list[str], next_step: str) -> str:
     """Run `helm` without a kubeconfig and return its output. Raises `Invalid` with Helm's error and `next_step`."""
     try:
         result = subprocess.run(
             ["helm", *arguments],
-            input=stdin,
+            stdin=subprocess.DEVNULL,
             env={**os.environ, "KUBECONFIG": os.devnull},
             capture_output=True,
             encoding="utf-8",

@@ -35,13 +35,12 @@ def read_source(file: str | Path) -> clusters_pb2.ClusterSource:
     """
     text = _read_spec(file)
     directory = Path() if file == "-" else Path(file).parent
-    normalized = normalize_invisible(text)
     try:
-        content = yaml.safe_load(normalized)
+        content = yaml.safe_load(normalize_invisible(text))
     except (yaml.YAMLError, ValueError, RecursionError):  # the controller reports this with a line number
         content = None
     files = _read_referenced_files(content, directory)
-    files |= render_charts(normalized, content, directory, files.values())
+    files |= render_charts(content, directory, files.values())
     check_total_size({path: len(file_text.encode()) for path, file_text in files.items()}, MAX_UPLOAD_BYTES)
     return clusters_pb2.ClusterSource(spec_yaml=text, files=files, file_name="stdin" if file == "-" else str(file))
 

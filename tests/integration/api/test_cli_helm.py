@@ -68,7 +68,9 @@ def test_a_chart_is_planned_pruned_and_rolled_back(fairlead, cluster):
     hooks = {hook: format_object(name="skip{{ randNumeric 9 }}", hook=hook) for hook in ("test", "pre-delete")}
     write_chart(group="zoo.io", a=format_object(name="{{ .Values.name }}"), **hooks)
     apply, plan = ((verb, "-f", "cluster.yaml") for verb in ("apply", "plan"))
-    entry = "{name: a, chart: app, namespace: shop, values: {name: old}}"
+    entry = "{name: a, chart: app, namespace: shop, valuesFiles: [old]}"
+    for name in ("old", "new"):
+        Path(name).write_text(f"name: {name}")
     write_spec(entry)
     first = fairlead(*plan).out
     assert all(name in first for name in ("namespace/shop", "configmap/shop/old", "mice.zoo.io"))
@@ -82,13 +84,11 @@ def test_a_chart_is_planned_pruned_and_rolled_back(fairlead, cluster):
     assert (entry in shown, fairlead(*plan).code) == (True, 0)
 
 
-def test_inline_values_reach_helm_as_typed_and_override_files():
+def test_later_values_files_override_earlier_files():
     write_chart("--app", a=format_object("{{ toJson .Values }}"))
     Path("a, b.yaml").write_text("{a: 1, b: 1, c: 1}")
     Path("-").write_text("{b: 2, c: 2}")
-    entry = "name: a\n    values:\n      c: 12:30\n      d: '1e3'\n      e: |\n        é\n    chart: --app\n"
-    data = render_data(entry + "    valuesFiles: ['a, b.yaml', '-']")
-    assert data == {"a": 1, "b": 2, "c": "12:30", "d": "1e3", "e": "é\n"}
+    assert render_data("{name: a, chart: --app, valuesFiles: ['a, b.yaml', '-']}") == {"a": 1, "b": 2, "c": 2}
 
 
 def test_capabilities_come_from_the_spec():
@@ -107,11 +107,14 @@ def test_capabilities_come_from_the_spec():
         (format_object("hunter2{{ randAlpha 20 }}"), "chart: app", "app/templates/a.yaml"),
         ('{{ fail "set a host" }}', "chart: app", "set a host"),
         ("", "chart: app", "default/a"),
+        ("# License", "chart: app", "default/a"),
+        (format_object(hook="pre-delete"), "chart: app", "default/a"),
+        (format_object(), "chart: app, valuesFiles: [/dev/stdin]", "/dev/stdin"),
         (format_object(), "chart: app, version: 2.0.0", "1.2.3"),
         (format_object(), "chart: app, valuesFiles: [absent.yaml]", "absent.yaml"),
         (format_object(), "chart: absent/app", "absent/app"),
     ],
-    ids=["random", "failing", "empty", "other version", "no values file", "no chart"],
+    ids=["random", "failing", "empty", "comment", "hook", "stdin", "other version", "no values file", "no chart"],
 )
 def test_an_error_names_its_cause(template, fields, named):
     write_chart(a=template)

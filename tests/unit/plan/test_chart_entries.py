@@ -63,6 +63,11 @@ def test_an_invalid_entry_never_reaches_helm_and_is_refused_once(read_without_he
     assert list_locations(read_source, source, get_no_schemas) == [f"spec.manifests.0.{key}"]
 
 
+def test_inline_values_are_refused_because_the_spec_is_not_secret():
+    entry = "{name: a, chart: ., values: {url: 'postgres://me:hunter2@db'}}"
+    assert list_locations(accept, entry, {"helm:default/a": OBJECT}) == ["spec.manifests.0.values"]
+
+
 def test_a_missing_helm_is_an_error(read_without_helm):
     with pytest.raises(Invalid, match="PATH"):
         read_without_helm(ENTRY)
@@ -102,7 +107,7 @@ def test_a_namespace_is_added_once_unless_it_has_an_owner(namespace, added):
 
 def test_the_stored_and_the_effective_spec_round_trip():
     files = {"helm:default/a": OBJECT}
-    source = accept("{name: a, chart: ., valuesFiles: [b], values: {a_b: [1, '2', null, {c: true}]}}", files)
+    source = accept("{name: a, chart: ., valuesFiles: [b]}", files)
     effective = describe_source(source).effective_yaml
     assert ClusterSpec.model_validate_json(source.spec.model_dump_json(by_alias=True)) == source.spec
     assert read_source(build_source(effective, **files), get_no_schemas).spec == source.spec
