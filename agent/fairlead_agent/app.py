@@ -104,6 +104,7 @@ from fairlead_wire.errors import FairleadError, Refused
 from fairlead_wire.protocol import draining, usage
 from fairlead_wire.protocol.docker_calls import RELAY_TARGET
 from fairlead_wire.protocol.facts import Facts
+from fairlead_wire.protocol.pod_runtimes import CONTAINERD_ROOT
 from fairlead_wire.protocol.task import TaskSpec
 
 _log = logging.getLogger("fairlead_agent")
@@ -458,10 +459,10 @@ def _find_upgrade_refusal(policy: Policy, image: str) -> str:
 
 
 def _list_data_directories(policy: Policy, persistent: PersistentState) -> dict[str, str]:
-    """Return the Docker and etcd data directories whose disk usage is reported, by name."""
+    """Return the data directories whose disk usage is reported, by name."""
     directories = {usage.DOCKER: policy.docker_root} if isinstance(policy, NodePolicy) else {}
-    has_etcd = any(task.component == "etcd" for task in persistent.assignment.tasks)
-    return directories | {usage.ETCD: ETCD_DIRECTORY} if has_etcd else directories
+    optional = {usage.ETCD: ETCD_DIRECTORY, usage.CONTAINERD: CONTAINERD_ROOT}
+    return directories | {name: path for name, path in optional.items() if persistent.assignment.find_task(name)}
 
 
 async def _load_node_policy(config: AgentSettings, runtime: DockerEngine) -> Policy:

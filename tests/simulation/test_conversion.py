@@ -35,6 +35,18 @@ def test_nodes_convert_in_both_directions_one_at_a_time_and_only_while_cordoned(
     run_scenario(lambda: MixedScenario(tmp_path, 3, 1, 1), run, tmp_path)
 
 
+def test_pause_lets_the_current_node_finish(tmp_path):
+    async def run(scenario):
+        await scenario.start_conversion()
+        await scenario.wait_until(lambda: [] in list_runtimes(scenario).values(), "the removal", 0.02)
+        await scenario.pause()
+        await scenario.wait_until(lambda: not scenario.fleet.objects.cordoned, "the uncordon")
+        await scenario.fleet.advance_time(30)
+        assert sorted(list_runtimes(scenario).values()) == [[CONTAINERD], [CRI_DOCKERD]]
+
+    run_scenario(lambda: MixedScenario(tmp_path, 2, 1, 1), run, tmp_path)
+
+
 @pytest.mark.parametrize("running", [[CRI_DOCKERD], [], [CONTAINERD]], ids=["draining", "between", "converted"])
 @pytest.mark.parametrize("interruption", ["start_conversion", "restore_oldest", "restore_controller"])
 def test_half_converted_node_gets_a_runtime(tmp_path, running, interruption):

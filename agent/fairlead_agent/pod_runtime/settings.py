@@ -92,5 +92,7 @@ def _render_handlers(docker: DockerSettings) -> Iterator[tuple[str, str]]:
             yield f"{path}.toml", render_toml({"binary_name": path, "root": f"{CONTAINERD_STATE}/runsc"})
             options = {"TypeUrl": "io.containerd.runsc.v1.options", "ConfigPath": f"{path}.toml"}
             handlers[name] = {"runtime_type": "io.containerd.runsc.v1", "options": options}
-    plugins = {CRI_RUNTIME_PLUGIN: {"containerd": {"runtimes": handlers}}} if handlers else None
+    default = docker.info.get("DefaultRuntime")
+    section = {"default_runtime_name": default if default in handlers else None, "runtimes": handlers}
+    plugins = {CRI_RUNTIME_PLUGIN: {"containerd": section}} if handlers else None
     yield CONTAINERD_HANDLERS, render_toml({"version": CONTAINERD_CONFIG_VERSION, "plugins": plugins})

@@ -6,7 +6,7 @@ import struct
 from collections.abc import Sequence
 
 from fairlead.agent.v1 import session_pb2
-from fairlead_wire.protocol.usage import DOCKER, ETCD, Disk, Usage
+from fairlead_wire.protocol.usage import CONTAINERD, DOCKER, ETCD, Disk, Usage
 
 HISTORY_MINUTES = 60
 _SAMPLE = struct.Struct("<dHQ")
@@ -65,7 +65,7 @@ def _sanitize_usage(reported: session_pb2.Usage) -> Usage:
     by_purpose = {disk.purpose: disk for disk in reported.disks if 0 <= disk.free_bytes <= disk.total_bytes != 0}
     disks = tuple(
         Disk(purpose, disk.free_bytes, disk.total_bytes)
-        for purpose in (DOCKER, ETCD)
+        for purpose in (DOCKER, ETCD, CONTAINERD)
         if (disk := by_purpose.get(purpose)) is not None
     )
     cpu_permille = min(max(reported.cpu_permille, 0), 1000)

@@ -87,3 +87,10 @@ def build_conversion_footprint(task: TaskSpec) -> Footprint:
     results = CNI_RESULTS[task.component]
     directories = tuple(results if path == paths.CNI_STATE else path for path in task.footprint.directories)
     return replace(task.footprint, directories=directories, container_labels=POD_CONTAINER_LABELS[task.component])
+
+
+def is_built_for(task: TaskSpec, runtime: PodRuntime) -> bool:
+    """Return whether a task is a kubelet or a network-policies that works only with this runtime."""
+    return (
+        task.footprint.container_labels == runtime.container_labels or f"--results={runtime.cni_results}" in task.args
+    )

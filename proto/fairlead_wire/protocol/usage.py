@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
-DOCKER, ETCD = "docker", "etcd"
+DOCKER, ETCD, CONTAINERD = "docker", "etcd", "containerd"
 
 
 @dataclass(frozen=True, slots=True)
 class Disk:
-    """The size and free space of the file system that stores the data of `purpose` (`DOCKER` or `ETCD`).
+    """The size and free space of the file system that stores the data of `purpose`, such as `DOCKER`.
 
     The free space excludes blocks that are reserved for root.
     """

@@ -9,6 +9,7 @@ from fairlead.api.v1 import clusters_pb2
 from fairlead_controller.api.actions.live_objects import list_objects
 from fairlead_controller.api.actions.node_impact import inspect_placement
 from fairlead_controller.api.actions.planning import Plan
+from fairlead_controller.api.actions.upgrade_review import list_conversion_impacts
 from fairlead_controller.api.dependencies import ApiDependencies
 from fairlead_controller.model.impact import Impact, ImpactKind
 from fairlead_controller.model.node_impact import NodeImpact, PodReason
@@ -37,7 +38,7 @@ async def find_impacts(deps: ApiDependencies, plan: Plan) -> Sequence[Impact]:
     )
     selected = await run_planner(plan.state, _select_impact_checks, plan)
     checks = (_run_check(deps, plan.cluster, check) for check in selected)
-    results = await asyncio.gather(_check_leaving_nodes(deps, plan), *checks)
+    results = await asyncio.gather(_check_leaving_nodes(deps, plan), list_conversion_impacts(deps, plan), *checks)
     impacts = [
         *(impact for result in results for impact in result),
         *pools.list_eviction_impacts(plan.previous, plan.state.cluster, plan.state.fleet),

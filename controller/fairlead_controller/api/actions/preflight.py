@@ -24,7 +24,7 @@ from fairlead_controller.model.addons import (
 from fairlead_controller.model.cluster_spec import Network
 from fairlead_controller.model.cluster_state import Cluster
 from fairlead_controller.model.node import Fleet, Node, NodeRole
-from fairlead_controller.model.pools import find_pool_name
+from fairlead_controller.model.pools import find_pool_name, get_pool_runtime
 from fairlead_controller.model.preflight import Finding, InspectionResult
 from fairlead_controller.offload import run_planner, run_sized
 from fairlead_controller.plan.addresses import get_load_balancer_ranges
@@ -33,6 +33,7 @@ from fairlead_controller.plan.desired.components.kubelet_legacy import is_legacy
 from fairlead_controller.plan.desired.eviction import (
     find_eviction_thresholds,
 )
+from fairlead_controller.plan.operations.conversion import needs_conversion, preview_conversion
 from fairlead_controller.plan.placement import nodes
 from fairlead_controller.plan.validation.preflight.checks import (
     CHECK_NAMES,
@@ -40,6 +41,7 @@ from fairlead_controller.plan.validation.preflight.checks import (
     NEW_ADDRESS_CHECKS,
     NEW_HOST_PORT_CHECKS,
     NEW_KUBELET_CHECKS,
+    NEW_RUNTIME_CHECKS,
     build_unreachable_finding,
     list_blocking_errors,
     list_unknown_checks,
@@ -129,7 +131,8 @@ async def run_plan_preflight(deps: ApiDependencies, plan: Plan) -> tuple[Finding
     host_findings = [
         finding for item in results for finding in select_findings(item.findings, _choose_checks(plan, item.target))
     ]
-    image_findings = check_planned_images(plan.state, deps.images.inventory)
+    converting = await run_planner(plan.state, preview_conversion, plan.state)
+    image_findings = check_planned_images(converting or plan.state, deps.images.inventory)
     bundle_findings = () if plan.is_undo else check_bundle(plan.previous, plan.state.cluster)
     return await run_planner(plan.state, sort_errors_first, chain(bundle_findings, image_findings, host_findings))
 
@@ -163,6 +166,7 @@ def _choose_checks(plan: Plan, target: PreflightTarget) -> tuple[str, ...]:
     had_host_ports = plan.previous is not None and has_ingress_host_ports(plan.previous.spec.spec)
     return (
         *(NEW_KUBELET_CHECKS if target.kubelet_sees_image else ()),
+        *(NEW_RUNTIME_CHECKS if needs_conversion(plan.state, target.node, target.role) else ()),
         *(NEW_ADDON_CHECKS if plan.new_addons & {NETWORK_POLICIES, LOAD_BALANCER, METRICS_SERVER} else ()),
         *(NEW_HOST_PORT_CHECKS if has_ingress_host_ports(plan.source.spec.spec) and not had_host_ports else ()),
         *(NEW_HOST_PORT_CHECKS if MONITORING in plan.new_addons else ()),
@@ -258,9 +262,14 @@ async def _check_target(
     )
     if (cluster := target.cluster) is not None:
         spec = cluster.spec.spec
-        eviction = find_eviction_thresholds(spec, find_pool_name(spec, node, target.role))
+        pool = find_pool_name(spec, node, target.role)
         case = replace(
-            case, eviction=eviction, dns=spec.dns, files=cluster.files, balancer=get_load_balancer_ranges(spec)
+            case,
+            eviction=find_eviction_thresholds(spec, pool),
+            runs_pods_in_docker=get_pool_runtime(spec, pool) == "docker",
+            dns=spec.dns,
+            files=cluster.files,
+            balancer=get_load_balancer_ranges(spec),
         )
     return PreflightResult(target, run_checks(case), inspection)
 

@@ -19,6 +19,7 @@ from fairlead_controller.model.preflight import Finding
 from fairlead_controller.offload import run_planner
 from fairlead_controller.plan.impact.nodes import ClusterObjects
 from fairlead_controller.plan.impact.scheduling import Object
+from fairlead_controller.plan.operations.conversion import preview_conversion
 from fairlead_controller.plan.operations.lifecycle import adopts_running_version
 from fairlead_controller.plan.operations.upgrade import compare_minor_versions
 from fairlead_controller.plan.operations.wave_order import Wave, list_remaining_waves
@@ -95,6 +96,17 @@ async def review_upgrade(deps: ApiDependencies, plan: Plan, skipped: Collection[
     if drains.error:
         impacts.append(Impact(ImpactKind.UNKNOWN, "", "Could not list the pods that the drains evict."))
     return UpgradeReview(build_review_message(plan.state, waves, drains.evictions), findings, tuple(impacts))
+
+
+async def list_conversion_impacts(deps: ApiDependencies, plan: Plan) -> list[Impact]:
+    """Return the pods that lose data when a plan changes their node's runtime, and the budgets that block that."""
+    state = await run_planner(plan.state, preview_conversion, plan.state)
+    if state is None:
+        return []
+    drains = await _inspect_drains(deps, state, await run_planner(state, list_remaining_waves, state))
+    kind = ImpactKind.UNKNOWN if drains.error else ImpactKind.POD_STRANDED
+    budgets = (Impact(kind, "", f"{finding.reason} {finding.cure}") for finding in _check_drains(drains))
+    return [*list_eviction_impacts(drains.evictions), *budgets]
 
 
 async def _check_requested_apis(deps: ApiDependencies, current: ClusterState, candidate: Cluster) -> list[Finding]:

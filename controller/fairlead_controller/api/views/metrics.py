@@ -311,10 +311,10 @@ def _collect_node_metrics(survey: FleetSummary, usages: Mapping[str, Usage]) -> 
         ((labels, disk.total_bytes) for labels, disk in disks),
     )
     yield _build_metric_family(
-        "node_disk_free_bytes", "Free space on the node's Docker or etcd disk, in bytes.", "cluster node purpose", free
+        "node_disk_free_bytes", "Free space on a data disk of the node, in bytes.", "cluster node purpose", free
     )
     yield _build_metric_family(
-        "node_disk_size_bytes", "Size of the node's Docker or etcd disk, in bytes.", "cluster node purpose", sizes
+        "node_disk_size_bytes", "Size of a data disk of the node, in bytes.", "cluster node purpose", sizes
     )
     versions = (((*node_labels[name], node.agent_version), 1) for name, node in survey.nodes.items())
     yield _build_metric_family("agent_info", "Agent version. The value is always 1.", "cluster node version", versions)

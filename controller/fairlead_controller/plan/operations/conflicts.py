@@ -24,7 +24,7 @@ class Activity(Enum):
     RESTORING = auto()
     ROLLING = auto()
     CHANGING_PHASES = auto()
-    """A rolling operation that does not just await approval."""
+    """A rolling operation that does not just await approval. A conversion follows nodes into any pool."""
     HOLDING_NODES = auto()
     """A phase of an upgrade in which nodes cannot join or leave."""
     APPLYING = auto()
@@ -115,7 +115,7 @@ def _list_activities(cluster: Cluster, running: Sequence[Operation], action: str
     if cluster.rolling is not None:
         error = build_rolling_error(cluster, cluster.rolling, action)
         yield Activity.ROLLING, error
-        if not rolling_tables.awaits_approval(cluster):
+        if not rolling_tables.awaits_approval(cluster) and not cluster.conversion:
             yield Activity.CHANGING_PHASES, error
             if not rolling_tables.get_phase(cluster.rolling).configures:
                 yield Activity.HOLDING_NODES, error

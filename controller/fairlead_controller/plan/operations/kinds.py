@@ -62,7 +62,9 @@ KINDS: Mapping[RollingKind, Definition] = {
         survives_restore=True,
         interrupt=lambda rolling: rolling,
         catch_up=lambda state, rolling: replace(rolling, wave=()),  # Its nodes may run pods again.
-        describe_undo=lambda name, rolling: "To convert the nodes back, apply a spec with the previous `runtime`.",
+        describe_undo=lambda name, rolling: (
+            "To convert nodes back, apply the previous `runtime`, or restore their labels and resume."
+        ),
     ),
     RollingKind.ROTATION: Definition(
         operation_kind=OperationKind.ROTATE,

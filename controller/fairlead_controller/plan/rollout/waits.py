@@ -21,8 +21,9 @@ from fairlead_controller.model.cluster_state import ClusterPhase, ClusterState, 
 from fairlead_controller.model.move import Move, MoveAction
 from fairlead_controller.model.node import NodeRecovery
 from fairlead_controller.plan import catalog
-from fairlead_controller.plan.observations import get_removal_status
+from fairlead_controller.plan.observations import get_removal_status, get_task_status
 from fairlead_controller.plan.placement import etcd_members
+from fairlead_controller.plan.pod_runtimes import RUNTIMES, find_assigned_runtime, is_built_for
 from fairlead_controller.plan.rolling_tables import is_paused_by_user
 from fairlead_controller.plan.rollout import prefetch
 from fairlead_controller.plan.rollout.draining import PendingDrain, list_pending_drains
@@ -30,8 +31,10 @@ from fairlead_controller.plan.rollout.moves import HOST_COMPONENT, find_host_rem
 from fairlead_controller.plan.rollout.node_diff import ClusterDiff, NodeDiff, NodeRemoval
 from fairlead_controller.plan.rollout.phase_gate import find_phase_wait
 from fairlead_controller.plan.rollout.versions import describe_downgrade
-from fairlead_controller.plan.rollout.waves import NO_WAIT, Wait, WaveScheduler
+from fairlead_controller.plan.rollout.waves import NO_WAIT, ObservedTask, Wait, WaveScheduler
 from fairlead_wire.protocol.assignment import Removal, RemovalKind
+from fairlead_wire.protocol.facts import Capability
+from fairlead_wire.protocol.task import TaskSpec
 
 UNCONFIRMED_RESTORE_MESSAGE = (
     "waiting for an admin to confirm the restored database (run `fairlead fleet show`, then `fairlead fleet confirm`)"
@@ -114,6 +117,9 @@ class MoveGate:
 
         A node that rejoins must first finish its host cleanup.
         """
+        capabilities = self._staying[move.node_id].node.facts.capabilities
+        if move.component == catalog.CONTAINERD and Capability.CONTAINERD not in capabilities:
+            return Wait(f"waiting for a newer agent on {move.node} (run `fairlead agents upgrade`)", (move.node, ""))
         return self._bootstrap_wait or self._wait_for_pending_removal(
             self._staying[move.node_id], lambda removal: removal.kind is RemovalKind.HOST
         )
@@ -161,6 +167,10 @@ class MoveGate:
     def _check_replace(self, move: Move) -> Wait:
         """Return what blocks replacing a component."""
         image_wait = Wait(self._image_waits.get(move.node_id, ""), (move.node, ""))
+        if runtime := _find_unused_runtime(self._staying[move.node_id], move.component):
+            # The node can run no pods until this replacement, so neither a pause nor another node may delay it.
+            status = get_task_status(self._state.get_observations(move.node_id), runtime)
+            return image_wait if status.is_settled else ObservedTask(move.node_id, move.node, runtime, status).blocker
         return self._check_place(move) or self._pause_wait or image_wait or self._waves.find_blocker(move)
 
     @property
@@ -261,6 +271,14 @@ class MoveGate:
             detail = f" ({status.message})" if status.message else ""
             return Wait(f"waiting for {subject} to be removed from {node_diff.node.name}{detail}", target)
         return NO_WAIT
+
+
+def _find_unused_runtime(node_diff: NodeDiff, component: str) -> TaskSpec | None:
+    """Return a node's pod runtime if this component is still configured for the other runtime."""
+    name, task = find_assigned_runtime(node_diff.current), node_diff.current.find_task(component)
+    if name and task and any(is_built_for(task, other) for other in RUNTIMES.values() if other is not RUNTIMES[name]):
+        return node_diff.current.find_task(RUNTIMES[name].component)
+    return None
 
 
 def _get_target(move: Move) -> tuple[str, str]:

@@ -15,7 +15,8 @@ from fairlead_controller.plan.desired.eviction import (
 )
 from fairlead_controller.plan.formatting import choose_verb, join_names
 from fairlead_controller.plan.status.concerns import CONFIRM_REMEDY, NODE, UNREACHABLE_REMEDY
-from fairlead_wire.protocol.usage import DOCKER, Disk, Usage
+from fairlead_wire.protocol.pod_runtimes import CONTAINERD_ROOT
+from fairlead_wire.protocol.usage import CONTAINERD, DOCKER, Disk, Usage
 
 DISK, BACKUP, DATABASE, WAITING = "disk", "backup", "database", "waiting"
 LOW_PERCENT = 10
@@ -105,15 +106,16 @@ def list_disk_concerns(node: str, usage: Usage | None, eviction: EvictionThresho
     if low:
         purposes = " and ".join("Docker" if purpose == DOCKER else purpose for purpose in low)
         reason = f"The disk for {purposes} on {node} has less than {max(low.values())}% free space."
-        if DOCKER in low:
+        if DOCKER in low or CONTAINERD in low:
             reason += f" Below {eviction.imagefs}, the kubelet deletes images and evicts pods."
         remedy = "Free up disk space on the node. Run `docker system df` on it to see Docker's disk usage."
+        remedy += f" Pods and their images are in {CONTAINERD_ROOT}." * (CONTAINERD in low)
         yield Concern((node,), DISK, reason, cure=remedy, warning=True)
 
 
 def _get_min_free_percent(disk: Disk, eviction: EvictionThresholds) -> int:
     """Return the percentage of free space below which a disk causes a warning."""
-    if disk.purpose != DOCKER or not disk.total_bytes:
+    if disk.purpose not in (DOCKER, CONTAINERD) or not disk.total_bytes:
         return LOW_PERCENT
     threshold_bytes = compute_threshold_bytes(eviction.imagefs, disk.total_bytes)
     return round(100 * threshold_bytes / disk.total_bytes) + EVICTION_MARGIN_PERCENT

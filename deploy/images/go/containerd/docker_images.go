@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/containerd/containerd/v2/client"
+	"github.com/containerd/errdefs"
 	"github.com/distribution/reference"
 	"golang.org/x/sync/singleflight"
 	cri "k8s.io/cri-api/pkg/apis/runtime/v1"
@@ -25,6 +26,8 @@ const (
 	copyTimeout    = time.Hour
 	indexTimeout   = time.Minute
 )
+
+const supersededPrefix = "superseded "
 
 var dockerClient = http.Client{Transport: &http.Transport{
 	DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
@@ -54,10 +57,12 @@ func (d *dockerImages) copyIfChanged(ctx context.Context, image string) error {
 		defer cancel()
 		currentID, err := d.findInContainerd(ctx, name)
 		recordedID, _ := os.ReadFile(d.locateRecord(name))
-		if err != nil || (currentID != "" && string(recordedID) == dockerID) {
+		if err != nil || string(recordedID) == supersededPrefix+dockerID || (currentID != "" && string(recordedID) == dockerID) {
 			return nil, err
 		}
 		if err := d.copy(ctx, name); err != nil {
+			// The tag now names an incomplete image or an outdated one.
+			_ = d.containerd.ImageService().Delete(ctx, name)
 			return nil, fmt.Errorf("cannot copy image %s from Docker to containerd: %w", name, err)
 		}
 		return nil, d.record(name, dockerID)
@@ -73,7 +78,7 @@ func (d *dockerImages) copyIfChanged(ctx context.Context, image string) error {
 // supersede records that containerd's image is newer than the one that Docker has now.
 func (d *dockerImages) supersede(ctx context.Context, image string) error {
 	if name, dockerID := findInDocker(ctx, image); dockerID != "" {
-		return d.record(name, dockerID)
+		return d.record(name, supersededPrefix+dockerID)
 	}
 	return nil
 }
@@ -95,8 +100,10 @@ func (d *dockerImages) copy(ctx context.Context, name string) error {
 	if err != nil {
 		return err
 	}
-	// Creating the container unpacks for any other snapshotter, but within the kubelet's timeout.
-	_ = image.Unpack(ctx, "")
+	// This also finds missing layers. Without overlayfs, the image is unpacked for the first container.
+	if err := image.Unpack(ctx, ""); err != nil && !errdefs.IsInvalidArgument(err) {
+		return err
+	}
 	// The CRI plugin learns about the image from an event.
 	ctx, cancel := context.WithTimeout(ctx, indexTimeout)
 	defer cancel()

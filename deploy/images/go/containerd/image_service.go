@@ -61,7 +61,7 @@ func keepImage(docker *dockerImages, name string) {
 
 func (s *imageService) ImageStatus(ctx context.Context, r *cri.ImageStatusRequest) (*cri.ImageStatusResponse, error) {
 	if err := s.docker.copyIfChanged(ctx, r.GetImage().GetImage()); err != nil {
-		return nil, err
+		log.Print(err) // The kubelet can still pull the image.
 	}
 	return s.next.ImageStatus(ctx, r)
 }

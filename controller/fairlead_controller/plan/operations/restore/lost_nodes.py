@@ -13,6 +13,7 @@ from fairlead_controller.model.node import Node
 from fairlead_controller.plan.catalog import ETCD
 from fairlead_controller.plan.observations import get_action_status, get_task_status, is_removed
 from fairlead_controller.plan.operations.restore.restore_members import supports_restore
+from fairlead_controller.plan.rollout.node_diff import sort_for_removal
 from fairlead_controller.plan.rollout.schedule import with_host_removal, with_task_removal
 from fairlead_wire.protocol.actions import Action, ActionKind, EtcdDataParameters
 from fairlead_wire.protocol.assignment import Assignment, RemovalKind, normalize_assignment
@@ -53,7 +54,7 @@ def _build_set_aside_action(assignment: Assignment, operation_id: str) -> Action
 
 
 def _remove_components(assignment: Assignment) -> Assignment:
-    for task in assignment.tasks:
+    for task in sort_for_removal(assignment.tasks):
         assignment = with_task_removal(assignment, task.component, _describe_reason(assignment), destroy_data=False)
     return normalize_assignment(replace(assignment, certificates=(), stopped=(), actions=()))
 

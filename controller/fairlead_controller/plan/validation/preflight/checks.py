@@ -84,6 +84,7 @@ CHECKS: Mapping[str, PreflightCheck] = {
 CHECK_NAMES = (REACHABLE, *CHECKS, *IMAGE_CHECKS, BUNDLE)
 NEW_KUBELET_CHECKS = (REACHABLE, "mount", "kubelet-folders")
 """The checks for an existing node whose kubelet switches from its image's file system to the server's."""
+NEW_RUNTIME_CHECKS = ("docker", "logging-driver", "selinux", "disk-space")
 NEW_ADDON_CHECKS = ("network-policies", "ports", "balancer-addresses", "firewall")
 """The checks for an existing node whose cluster gets an add-on with server requirements."""
 NEW_HOST_PORT_CHECKS = ("ports",)

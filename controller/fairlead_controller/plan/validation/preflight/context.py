@@ -56,6 +56,7 @@ class PreflightContext:
     proxy: ProxySettings | None = None
     eviction: EvictionThresholds = DEFAULT_THRESHOLDS
     ingress_host_ports: bool = False
+    runs_pods_in_docker: bool = True
 
     @property
     def inspection(self) -> Inspection:

@@ -44,7 +44,7 @@ def check_docker(context: PreflightContext) -> Iterator[PreflightIssue]:
             f"cri-dockerd requires {oldest} or newer.",
             "Install Docker Engine 23 or newer, from docker.com or Debian 13's `docker.io` package.",
         )
-    if parse_version(engine.oldest_api) > parse_version(catalog.CRI_DOCKER_API):
+    if context.runs_pods_in_docker and parse_version(engine.oldest_api) > parse_version(catalog.CRI_DOCKER_API):
         yield build_error(
             f"Docker Engine {context.facts.docker_version} requires API version {engine.oldest_api} or newer, but "
             f"cri-dockerd uses {catalog.CRI_DOCKER_API}.",
@@ -57,7 +57,7 @@ def check_image_store(context: PreflightContext) -> Iterator[PreflightIssue]:
 
     The kubelet frees space based only on the disk of Docker's root directory, because cri-dockerd reports no other.
     """
-    if CONTAINERD_DIRECTORY in {disk.path for disk in context.inspection.disks}:
+    if context.runs_pods_in_docker and CONTAINERD_DIRECTORY in {disk.path for disk in context.inspection.disks}:
         yield build_warning(
             f"Docker stores images in {CONTAINERD_DIRECTORY}, on a different file system than Docker's data root. "
             "The kubelet monitors only the data root, so it does not delete unused images when the image disk fills "
@@ -73,6 +73,8 @@ def check_image_store(context: PreflightContext) -> Iterator[PreflightIssue]:
 
 def check_logging_driver(context: PreflightContext) -> Iterator[PreflightIssue]:
     """Check that Docker uses the json-file logging driver with a size limit."""
+    if not context.runs_pods_in_docker:
+        return
     driver = context.inspection.engine.logging_driver
     if driver != "json-file":
         yield build_error(
@@ -104,8 +106,9 @@ def check_user_namespaces(context: PreflightContext) -> Iterator[PreflightIssue]
 def check_live_restore(context: PreflightContext) -> Iterator[PreflightIssue]:
     """Warn if Docker's live-restore is off."""
     if context.inspection.engine.answers and not context.facts.live_restore:
+        victim = "pod" if context.runs_pods_in_docker else "component"
         yield build_warning(
-            "Docker's live-restore is disabled, so restarting Docker stops every pod on this node.",
+            f"Docker's live-restore is disabled, so restarting Docker stops every {victim} on this node.",
             f'Set "live-restore": true in {DAEMON_CONFIG}, then run `systemctl reload docker`.',
         )
 
@@ -128,7 +131,7 @@ def check_selinux(context: PreflightContext) -> Iterator[PreflightIssue]:
 
     cri-dockerd relabels a pod's volumes only if the pod has `seLinuxOptions`, so other pods cannot access theirs.
     """
-    if context.inspection.engine.selinux and context.inspection.selinux_enforcing:
+    if context.runs_pods_in_docker and context.inspection.engine.selinux and context.inspection.selinux_enforcing:
         yield build_error(
             "SELinux is enforcing and Docker has SELinux support enabled, so pods cannot access their ConfigMap, "
             "Secret and emptyDir volumes.",
