@@ -11,6 +11,7 @@ from fairlead_cli.builder.cache import BuildCache, compute_key
 from fairlead_cli.builder.cache_keys import CacheKeys
 from fairlead_cli.builder.estimate import get_compile_step_name
 from fairlead_cli.builder.go import build, pins, toolchain
+from fairlead_cli.builder.go.memory import plan_local_memory
 from fairlead_cli.builder.locks import lock_entry
 from fairlead_cli.builder.parallel import BuildRun
 from fairlead_cli.builder.provenance import Provenance, Source, read_provenance, write_provenance
@@ -102,7 +103,8 @@ class ProgramProvider:
         # Two `go build` processes would both compile the libraries that they share, which takes minutes for Kubernetes.
         # Modules with different libraries compile in parallel, and use the CPU time that the other one leaves idle.
         libraries = pins.read_requirements(directory).get("k8s.io/api", "other")
-        with lock_entry(self._cache, f"{go.version}-libraries-{libraries}", run.check_canceled):
+        lock = f"{go.version}-libraries-{libraries}" if plan_local_memory().allows_parallel_modules else "go-memory"
+        with lock_entry(self._cache, lock, run.check_canceled):
             run.check_canceled()
             if names := self.group_uncompiled(binaries).get(module):
                 step = run.start_step(get_compile_step_name(module))

@@ -13,6 +13,7 @@ from pathlib import Path
 from fairlead_cli.builder import host_tools
 from fairlead_cli.builder.cache import BuildCache, compute_key, compute_tree_digest
 from fairlead_cli.builder.go import overrides, release_pins
+from fairlead_cli.builder.go.memory import plan_local_memory
 from fairlead_cli.builder.go.toolchain import GoToolchain, build_go_environment
 from fairlead_cli.builder.locks import lock_entry
 from fairlead_cli.builder.recipe import GoModule, ModuleFiles
@@ -30,7 +31,7 @@ LOCAL_SOURCES_GLOB = "*.go"  # for a module that has its own main package
 PACKAGE_LINE = re.compile(r"[\w.-]+(/[\w.~!-]+)*")
 SHARED_FLAGS = ("-mod=readonly", "-trimpath", "-buildvcs=false", "-gcflags=all=-dwarf=false")
 """All modules use the same flags so that they share Go's build cache. The linker would strip DWARF data anyway."""
-GC_ENVIRONMENT = {"GOGC": "600", "GOMEMLIMIT": "3GiB"}
+GC_PERCENT = "600"
 """Collect garbage less often, because the compiler exits before most of it matters."""
 STALE_TEMPLATE = '{{if and .Stale (ne .Name "main")}}{{.ImportPath}}{{end}}'
 BATCH_PACKAGES = 700
@@ -140,7 +141,10 @@ def _pin_release(module: GoModule, module_dir: Path, toolchain: GoToolchain, out
 
 def build_environment(module: GoModule) -> dict[str, str]:
     """Return the environment variables to add when running `go` for a module."""
-    environment = {**build_go_environment(), **GC_ENVIRONMENT, "CGO_ENABLED": "1" if module.cgo else "0"}
+    memory = plan_local_memory()
+    environment = build_go_environment() | {"GOGC": GC_PERCENT, "GOMEMLIMIT": f"{memory.limit_mib}MiB"}
+    environment["CGO_ENABLED"] = "1" if module.cgo else "0"
+    environment["GOFLAGS"] += f" -p={memory.processes}"
     if module.pins != DEFAULT_PINS:
         environment["GOFLAGS"] += f" -modfile={module.pins}"
     return environment

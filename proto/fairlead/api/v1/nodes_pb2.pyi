@@ -116,7 +116,7 @@ class Disk(_message.Message):
     FREE_BYTES_FIELD_NUMBER: _builtins.int
     TOTAL_BYTES_FIELD_NUMBER: _builtins.int
     purpose: _builtins.str
-    """The data that the file system stores: `docker`, `etcd` or `controller`."""
+    """The data that the file system stores: `docker`, `containerd`, `etcd` or `controller`."""
     free_bytes: _builtins.int
     """The available space, in bytes."""
     total_bytes: _builtins.int

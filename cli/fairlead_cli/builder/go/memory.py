@@ -1,0 +1,32 @@
+"""Fits Go's compilers and linkers into the machine's memory."""
+
+from __future__ import annotations
+
+import os
+from dataclasses import dataclass
+from pathlib import Path
+
+_RESERVED_MIB, _MIN_PROCESS_MIB, _MAX_PROCESS_MIB = 1024, 1536, 3072
+
+
+@dataclass(frozen=True)
+class MemoryPlan:
+    """The number of processes of one `go build`, their soft memory limit, and whether several modules build at once."""
+
+    processes: int
+    limit_mib: int
+    allows_parallel_modules: bool
+
+
+def plan_memory(total_mib: int, cpus: int) -> MemoryPlan:
+    """Return the fastest settings that fit. A process exceeds its limit if its live data does."""
+    usable = max(total_mib - _RESERVED_MIB, _MIN_PROCESS_MIB)
+    processes = min(cpus, usable // _MIN_PROCESS_MIB)
+    share = usable // processes
+    return MemoryPlan(processes, min(share * 3 // 4, _MAX_PROCESS_MIB), share >= 2 * _MAX_PROCESS_MIB)
+
+
+def plan_local_memory() -> MemoryPlan:
+    """Return the plan for this Linux machine."""
+    total_kib = int(Path("/proc/meminfo").read_text(encoding="ascii").split()[1])
+    return plan_memory(total_kib // 1024, len(os.sched_getaffinity(0)))
