@@ -29,9 +29,9 @@ def _render_object(path: str, *forms: Schema) -> Iterator[str]:
         rows = []
         for key, field in schema["properties"].items():
             name = f"`{key}`"
-            if found := [*_find_objects(f"{path}.{key}".lstrip("."), field)]:
-                child_path = found[0][0]
-                children += _render_object(child_path, *(form for _, form in found))
+            if models := [*_find_objects(f"{path}.{key}".lstrip("."), field)]:
+                child_path = models[0][0]
+                children += _render_object(child_path, *(form for _, form in models))
                 name = f"[{name}](#{child_path.replace('.', '').lower()})"
             default = "Required" if key in schema.get("required", ()) else _format_default(field)
             rows.append((name, _format_type(field), default, escape_text(field["description"])))

@@ -104,13 +104,13 @@ def _add_chart_namespaces(
 ) -> None:
     """Add each missing Namespace to the first chart that is installed in it, like `helm install --create-namespace`."""
     documents = (document for objects in objects_by_path.values() for _, document in objects)
-    known = {
+    declared_names = {
         *provided,
         *(item["metadata"]["name"] for item in documents if get_group_and_kind(item) == ("", "Namespace")),
     }
     for path, objects in objects_by_path.items():
-        if path.startswith(CHART_PREFIX) and (name := namespaces.get(path)) and name not in known:
-            known.add(name)
+        if path.startswith(CHART_PREFIX) and (name := namespaces.get(path)) and name not in declared_names:
+            declared_names.add(name)
             objects.insert(0, (1, {"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": name}}))
 
 

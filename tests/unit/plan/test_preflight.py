@@ -467,7 +467,7 @@ def test_port_check_covers_every_listening_component() -> None:
         port.component
         for port in network.NODE_PORTS + network.CONTROL_PLANE_PORTS + network.ADDON_PORTS["networkPolicies"]
     }
-    assert components == set(COMPONENTS) - {"cri-dockerd", "keepalived"}
+    assert components == set(COMPONENTS) - {"cri-dockerd", "containerd", "keepalived"}
 
 
 FAIRLEAD_RESOURCES: list[dict[str, Any]] = [

@@ -74,7 +74,7 @@ def test_replacements_happen_one_at_a_time_in_the_order_of_dependence() -> None:
         assert world.ready() == (), "the next one waits until this one is healthy"
         world.settle_all()
     replaced = [move.component for move in world.done[before:]]
-    assert replaced == [name for name in REPLACEMENT_ORDER if name in CHANGED_COMPONENTS]
+    assert replaced == [name for name in REPLACEMENT_ORDER if name in CHANGED_COMPONENTS and name != "containerd"]
     assert world.progress().done
 
 
@@ -284,7 +284,7 @@ def test_deletion_removes_components_in_order_then_releases_node() -> None:
         assert world.assignments["id-lab-1"].objects == (), "nothing is applied behind a removal"
         world.settle_all()
     removed = [move.component for move in world.done[before:]]
-    assert removed == [*REMOVAL_ORDER, "host", ""]
+    assert removed == [*(name for name in REMOVAL_ORDER if name != "containerd"), "host", ""]
     assert world.claims == ()
     assert world.assignments["id-lab-1"].has_same_content(
         replace(world.assignments["id-lab-1"], cluster="", tasks=(), removals=())

@@ -83,10 +83,10 @@ def _compute_assignments(
 
     `_ASSIGNMENTS_MEMO` caches the result.
     """
-    nodes_by_id, kept = {node.id: node for node in nodes}, dict(kept_runtimes)
+    nodes_by_id, runtimes = {node.id: node for node in nodes}, dict(kept_runtimes)
     context = build_cluster_context(cluster, pki, nodes_by_id, claims)
     contexts = {
-        claim.node_id: build_node_context(context, nodes_by_id[claim.node_id], claim, kept.get(claim.node_id))
+        claim.node_id: build_node_context(context, nodes_by_id[claim.node_id], claim, runtimes.get(claim.node_id))
         for claim in claims
     }
     # A node that is being removed is still a Kubernetes Node, so its objects are kept until it is released.
