@@ -60,7 +60,7 @@ class ImageSupply:
         """Return where the images come from, as a line of the plan."""
         if self.bundle:
             return f"load the images from {self.bundle.path}"
-        return f"install build tools with apt, and build the images for Kubernetes {self.release} (up to 30 minutes)"
+        return f"install build tools with apt, and build the images for Kubernetes {self.release} (15 to 60 minutes)"
 
     def verify(self) -> None:
         """Raise `Invalid` if the bundle is damaged."""
