@@ -103,6 +103,8 @@ async def list_conversion_impacts(deps: ApiDependencies, plan: Plan) -> list[Imp
     state = await run_planner(plan.state, preview_conversion, plan.state)
     if state is None:
         return []
+    if any(readiness.check_agents(state)):
+        return [Impact(ImpactKind.UNKNOWN, "", "Could not list the pods that the drains evict: an agent is too old.")]
     drains = await _inspect_drains(deps, state, await run_planner(state, list_remaining_waves, state))
     kind = ImpactKind.UNKNOWN if drains.error else ImpactKind.POD_STRANDED
     budgets = (Impact(kind, "", f"{finding.reason} {finding.cure}") for finding in _check_drains(drains))

@@ -65,8 +65,7 @@ def describe_evictions(names: Sequence[str], old: NodeMetadata, new: NodeMetadat
         yield (
             f"The pod runtime of {join_names(names)} changes from {old.runtime} to {new.runtime}, in waves. Unless "
             "`upgrades.drain` is false, each node is drained, which deletes emptyDir data and pods without a "
-            "controller. All remaining containers restart. PersistentVolumes are kept. Images stay in Docker until "
-            "you run `docker image prune --all`."
+            "controller. All remaining containers restart. PersistentVolumes are kept."
         )
     for taint in new.taints:
         if taint.effect == "NoExecute" and taint not in old.taints:

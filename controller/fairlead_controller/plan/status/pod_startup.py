@@ -25,7 +25,8 @@ _NODE_CONDITIONS: Mapping[str, tuple[str, str, str]] = {
     conditions.DISK_PRESSURE: (
         PRESSURE,
         "The node's free disk space or inodes are below the kubelet's eviction threshold.",
-        "Free up disk space on {node} (see `docker system df`), or lower the kubelet's `evictionHard` in the spec.",
+        "Free up disk space on {node} (see `docker system df` and /var/lib/containerd), or lower the "
+        "kubelet's `evictionHard` in the spec.",
     ),
     conditions.MEMORY_PRESSURE: (
         PRESSURE,
