@@ -9,7 +9,7 @@ import asyncio
 import time
 from collections.abc import Callable, Coroutine, Mapping, Sequence
 from concurrent.futures import Future
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import cache
 from pathlib import Path
 from threading import Thread
@@ -140,7 +140,9 @@ def finish_operation(
             check_succeeded(operation, target.retry_command)
             return
         report(f"retrying: {operation.error}")
-        retries, operation = retries + 1, submit_spec(target, spec)
+        # The agent of an overloaded server misses heartbeats. The operation then waits for it.
+        lenient_target = replace(target, skipped_checks=(*target.skipped_checks, "reachable"))
+        retries, operation = retries + 1, submit_spec(lenient_target, spec)
 
 
 def watch_operation(

@@ -39,7 +39,7 @@ def render_spec(name: str, release: str, servers: Sequence[Server], public_names
         f"metadata: {{name: {json.dumps(name)}}}",
         "spec:",
         f"  kubernetes: {release}",
-        "  runtime: containerd    # with `docker`, pods are visible to Docker, but some features are missing",
+        "  runtime: docker    # `containerd` supports every Kubernetes feature, but hides pods from Docker",
         "  controlPlane:",
         f"    count: {len(names)}" if len(names) == len(servers) else f"    nodes: {json.dumps(names)}",
         "    schedulable: true    # also run workloads on the control plane nodes",

@@ -10,6 +10,7 @@ from fairlead.api.v1 import operations_pb2
 from fairlead.api.v1.operations_pb2 import Operation, Step
 from fairlead_cli.bringup import fleet
 from fairlead_cli.lab import cluster
+from fairlead_cli.lab.controller import api
 from fairlead_cli.lab.names import Lab
 from fairlead_wire.errors import FairleadError
 
@@ -42,3 +43,11 @@ def test_spec_is_applied_again_only_after_progress(tmp_path, monkeypatch, record
     with pytest.raises(FairleadError) if unused and recorded == "own" else nullcontext():
         assert (cluster.wait_until_settled(lab, print) == "healthy") is (recorded == "own")
     assert list(results) == unused
+
+
+def test_retry_waits_for_an_agent_that_has_missed_its_heartbeats(tmp_path, monkeypatch):
+    submitted = []
+    monkeypatch.setattr(fleet, "watch_operation", lambda target, operation, *_: operation)
+    monkeypatch.setattr(fleet, "submit_spec", lambda target, spec: submitted.append(target) or SUCCEEDED)
+    fleet.finish_operation(api.build_target(Lab()), build_failed(2), tmp_path, print)
+    assert "reachable" in submitted[0].skipped_checks

@@ -20,7 +20,7 @@ from fairlead_controller.model.labels import is_valid_label
 from fairlead_controller.model.node import Fleet, Node, NodeRole
 from fairlead_controller.model.node_impact import NodeImpact
 from fairlead_controller.model.operation import Operation
-from fairlead_controller.model.pools import find_zone
+from fairlead_controller.model.pools import find_zone, get_pool_runtime
 from fairlead_controller.model.preflight import Finding
 from fairlead_controller.offload import run_planner
 from fairlead_controller.plan.desired.pool_settings import merge_kubelet_options
@@ -33,6 +33,7 @@ from fairlead_controller.plan.operations.conflicts import (
 from fairlead_controller.plan.operations.restore import progress
 from fairlead_controller.plan.placement.nodes import select_roles
 from fairlead_controller.plan.placement.relabeling import PlacementChange, Position, list_placement_changes
+from fairlead_controller.plan.validation.preflight.checks import NEW_RUNTIME_CHECKS, select_findings
 from fairlead_controller.plan.validation.preflight.indexes import PeerIndex
 from fairlead_controller.store.port import Repositories
 from fairlead_wire.errors import Invalid, Problem, Refused
@@ -87,10 +88,13 @@ class NodeLabeler:
         return await self._deps.store.read(lambda repositories: _plan_change(repositories, name, request, connected))
 
     async def run_preflight(self, relabeling: Relabeling) -> tuple[Finding, ...]:
-        """Run the preflight checks on the nodes that would join a cluster, and return the findings."""
+        """Run the preflight checks on the nodes that would join a cluster or change their runtime."""
         findings: list[Finding] = []
         for change in relabeling.changes:
-            if change.old is not None or change.new is None:
+            runtimes = {
+                item and get_pool_runtime(change.cluster.spec.spec, item.pool) for item in (change.old, change.new)
+            }
+            if change.new is None or len(runtimes) == 1:
                 continue
             cluster, fleet = change.cluster, change.fleet
             members = tuple((fleet.get_node(node_id), role) for node_id, role in select_roles(cluster, fleet).items())
@@ -102,7 +106,8 @@ class NodeLabeler:
             [result] = await preflight.run_preflight(self._deps, [target], fleet)
             state = replace(await self._deps.reconciler.read_state(cluster), fleet=fleet)
             images = await run_planner(state, list, check_planned_images(state, self._deps.images.inventory))
-            findings += (*(item for item in images if item.node == change.node.name), *result.findings)
+            findings += (item for item in images if item.node == change.node.name)
+            findings += select_findings(result.findings, NEW_RUNTIME_CHECKS) if change.old else result.findings
         return tuple(findings)
 
     async def inspect_impact(self, relabeling: Relabeling, timeout_seconds: float) -> NodeImpact:
@@ -118,7 +123,9 @@ class NodeLabeler:
         """Store the labels and start the operations. Raises `Refused` for unconfirmed changes and failed checks."""
         name, connected = preview.node.name, self._deps.sessions.get_reachable_ids()
         joined = next((change.cluster.name for change in preview.changes if change.old is None), "")
-        preflight.require_checks_passed(joined, findings, request.skip_checks)
+        preflight.require_checks_passed(
+            joined or next((item.cluster.name for item in preview.changes), ""), findings, request.skip_checks
+        )
         _check_pin(preview, request.pin)
         skipped = preflight.describe_skipped_errors(findings, request.skip_checks)
 
