@@ -48,9 +48,7 @@ SERVER_OPTIONS: tuple[tuple[str, int], ...] = (
     # A second controller on the same port must fail, not share it silently.
     ("grpc.so_reuseport", 0),
     ("grpc.max_concurrent_streams", 1_000),
-    # Each connection keeps buffers for the largest TLS record that it has sent. The default of 16 KiB takes 20 KiB more
-    # memory for each agent, and saves a tenth of the CPU time of large transfers.
-    ("grpc.tsi.max_frame_size", 4096),
+    # A lower grpc.tsi.max_frame_size would save memory, but gRPC 1.85 then corrupts TLS records in large transfers.
 )
 
 
