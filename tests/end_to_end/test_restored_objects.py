@@ -308,7 +308,8 @@ def test_snapshot_with_another_service_cidr_is_refused_before_anything_stops(lab
         )
         with pytest.raises(Refused) as refusal:
             api.run_with_client(
-                lab.lab, lambda client, request=request: client.call(client.restores.RestoreSnapshot, request, 180)
+                api.build_target(lab.lab),
+                lambda client, request=request: client.call(client.restores.RestoreSnapshot, request, 180),
             )
         assert refusal.value.reason == Reason.SNAPSHOT_INCOMPATIBLE, refusal.value
         assert cidr in refusal.value.next_step
