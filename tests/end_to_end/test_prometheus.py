@@ -151,7 +151,7 @@ def test_pod_on_containerd_has_network_series(query: Query, direction: str) -> N
 def test_collector_reads_the_log_of_another_pod(admin: KubectlUser, node: str) -> None:
     recipe, name = read_guide_block("volumes"), f"collector-{node}"
     mounts = {"volumeMounts": recipe["volumeMounts"] if node == DOCKER else recipe["volumeMounts"][:1]}
-    admin.apply_objects(build_pod(name, node, container=mounts, volumes=recipe["volumes"], tolerations=ANY_TAINT))
+    admin.apply_objects(build_pod(name, node, "sleep 600", mounts, volumes=recipe["volumes"], tolerations=ANY_TAINT))
     line = eventually(lambda: admin.run_in(name, f"cat /var/log/containers/{node}_default_main-*.log"), "a log", 30)
     assert json.loads(line)["log"] == "hello\n" if node == DOCKER else line.endswith(" stdout F hello")
 
