@@ -284,3 +284,26 @@ def test_backup_with_data_deletes_only_the_snapshot_of_an_interrupted_backup(sim
         assert set(await bucket.list_names(directory)) == expected
 
     simulate(test)
+
+
+@pytest.mark.parametrize(
+    ("later", "actions"), [("nothing", [VolumeAction.UNDO]), ("backup", [VolumeAction.RESTORE]), ("outage", [])]
+)
+def test_contents_of_a_missed_rollback_return_only_if_they_are_the_newest(simulate, later, actions):
+    async def test(user):
+        volume = (await user.open_planner()).inventory.find_volume(CLAIM)
+        await user.start_volume_move("lab-3")
+        failed = replace(await user.finish_volume(), phase=VolumePhase.FAILED, error="lab-2 was lost")
+        if later == "backup":
+            await user.start_volume_backup()
+            await user.finish_volume()
+        user.fleet.may_go_back = True
+        user.power_off("lab-3")
+        if later != "outage":
+            await user.forget("lab-3")
+        planner = await user.open_planner()
+        inventory = replace(planner.inventory, volumes=(volume,), operations=(failed,))
+        operations, _ = await replace(planner, inventory=inventory).plan_missing()
+        assert [item.action for item in operations] == actions
+
+    simulate(test, servers=3)

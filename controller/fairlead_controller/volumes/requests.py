@@ -27,6 +27,8 @@ from fairlead_wire.errors import FairleadError, Missing, Refused
 from fairlead_wire.kubernetes.object_fields import get_list
 from fairlead_wire.reasons import Reason
 
+_USE_BACKUP = "To use the backup anyway, run `fairlead volume restore {}`."
+
 
 @dataclass(frozen=True)
 class VolumePlanner:
@@ -94,11 +96,14 @@ class VolumePlanner:
                         await self._plan_switch(VolumeAction.REBIND, volume, volume, locations[volume.path])
                     )
                     continue
+                unlisted = self.access.members.keys() - directories.keys()
                 if undo := await self._plan_missed_rollback(volume):
+                    self._check_not_moved(volume, unlisted)
                     operations.append(undo)
                     continue
                 _, backup = _choose_backup(self.inventory.list_backups(volume.claim, volume.name), volume.claim)
-                await self._check_no_newer_data(volume, backup, self.access.members.keys() - directories.keys())
+                await self._check_no_newer_data(volume, backup)
+                self._check_not_moved(volume, unlisted)
                 operations.append(await self.plan_restore(volume.claim, backup.id))
             except FairleadError as error:
                 skipped[volume.claim] = error
@@ -126,34 +131,38 @@ class VolumePlanner:
 
     async def _plan_missed_rollback(self, volume: Volume) -> VolumeOperation | None:
         """Return an undo if a failed operation left the contents set aside, because their node was lost at the time."""
+        backups = [backup for _, backup in self.inventory.list_backups(volume.claim, volume.name) if backup.size]
         for item in reversed(self.inventory.operations):
             if item.target.name != volume.name or item.action is VolumeAction.BACKUP:
                 continue
-            if item.phase is not VolumePhase.FAILED:
+            # The record of a later success expires before that of a failure, but its backups remain.
+            if item.phase is not VolumePhase.FAILED or any(backup.created_at > item.updated_at for backup in backups):
                 break  # the volume has had other contents since
             if item.has_previous and await self.access.has_directory(item.source_node, volume, item.previous_copy):
                 undo = await self._plan_switch(VolumeAction.UNDO, volume, volume, item.source_node)
                 return replace(undo, undoes=item.id)
         return None
 
-    async def _check_no_newer_data(self, volume: Volume, backup: VolumeBackup, unlisted: set[str]) -> None:
-        """Raise `Refused` if a node may have newer contents of a volume whose directory is missing."""
-        override = f"To use the backup anyway, run `fairlead volume restore {volume.claim}`."
+    async def _check_no_newer_data(self, volume: Volume, backup: VolumeBackup) -> None:
+        """Raise `Refused` if an operation has set aside contents that are newer than the backup."""
         operations = [item for item in self.inventory.operations if item.target.name == volume.name]
         newer = [item for item in operations if item.created_at > backup.created_at and not item.is_running]
         if previous := await _find_previous(self.access, volume, newer):
             raise Refused(
                 f"{previous.source_node} has contents of volume {volume.claim} that are newer than its backup.",
-                f"Run `fairlead volume undo {volume.claim}`. {override}",
+                f"Run `fairlead volume undo {volume.claim}`. {_USE_BACKUP.format(volume.claim)}",
             )
+
+    def _check_not_moved(self, volume: Volume, unlisted: set[str]) -> None:
+        """Raise `Refused` if a volume's directory may be on a node whose directories could not be listed."""
         # A lost node explains a missing directory. Then, only the nodes that are known to have had the volume count.
-        holders = {item.node for item in operations} | {
+        holders = {item.node for item in self.inventory.operations if item.target.name == volume.name} | {
             item.volume.node for item in self.inventory.repositories if item.volume.name == volume.name
         }
         if volume.node and (nodes := unlisted if volume.node in self.access.members else unlisted & holders):
             raise Refused(
                 f"Volume {volume.claim} may have been moved to {min(nodes)}, whose directories cannot be listed.",
-                f"Try again when the node is connected or forgotten. {override}",
+                f"Try again when the node is connected or forgotten. {_USE_BACKUP.format(volume.claim)}",
                 reason=Reason.NODE_AWAY,
             )
 
