@@ -11,7 +11,7 @@ import asyncio
 from collections.abc import AsyncIterator
 from contextlib import AsyncExitStack, asynccontextmanager, suppress
 
-from fairlead_wire.util.backoff import compute_reconnect_spread
+from fairlead_wire.util.backoff import RECONNECT_ATTEMPTS, compute_reconnect_spread
 
 LARGE_FLEET_SIZE = 100
 """With fewer nodes, a round takes a few milliseconds and is not rate limited."""
@@ -22,7 +22,6 @@ MAX_REST_SECONDS = 2.0
 """The longest that a cluster without a running operation takes to react to its agents."""
 MAX_OPERATION_REST_SECONDS = 0.5
 DELIVERY_SECONDS_PER_NODE = 0.001
-RECONNECT_ATTEMPTS = 3
 
 
 class RoundRateLimiter:

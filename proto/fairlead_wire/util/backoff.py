@@ -7,6 +7,7 @@ from itertools import islice
 
 INITIAL_DELAY_SECONDS = 0.5
 MAX_DELAY_SECONDS = 30.0
+RECONNECT_ATTEMPTS = 3
 SESSIONS_PER_SECOND = 200
 """The rate of new agent sessions that a controller handles comfortably on one core."""
 # A shorter session counts as a failure. For example, two servers with the same identity terminate each other's

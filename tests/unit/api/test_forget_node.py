@@ -54,11 +54,11 @@ def test_control_plane_node_of_active_cluster_cannot_be_forgotten(standing: Node
 
 
 def test_only_confirmed_offline_node_can_be_forgotten() -> None:
-    check_disconnected("web-1", connected=False, uptime=RECONNECT_GRACE_SECONDS)
+    check_disconnected("web-1", connected=False, uptime=RECONNECT_GRACE_SECONDS, fleet_size=3)
     with pytest.raises(Refused, match="fairlead node remove web-1"):
-        check_disconnected("web-1", connected=True, uptime=RECONNECT_GRACE_SECONDS)
+        check_disconnected("web-1", connected=True, uptime=RECONNECT_GRACE_SECONDS, fleet_size=3)
     with pytest.raises(Refused, match="20 s ago") as caught:
-        check_disconnected("web-1", connected=False, uptime=20.0)
+        check_disconnected("web-1", connected=False, uptime=20.0, fleet_size=3)
     assert caught.value.reason == Reason.NODE_CONNECTED
     assert "40 s" in caught.value.next_step
 
@@ -82,3 +82,8 @@ def test_consequences_are_listed_in_advance(standing: NodeMembership, present: s
     assert present in description
     assert absent not in description
     assert "`fairlead token create`" in description
+
+
+def test_agents_of_a_large_fleet_get_more_time_to_reconnect() -> None:
+    with pytest.raises(Refused):
+        check_disconnected("web-1", connected=False, uptime=RECONNECT_GRACE_SECONDS, fleet_size=5000)

@@ -21,9 +21,9 @@ from fairlead_controller.plan.operations.restore.tables import WAIT_FOR_SERVER
 from fairlead_controller.store.port import Repositories
 from fairlead_wire.errors import FairleadError, Refused
 from fairlead_wire.reasons import Reason
+from fairlead_wire.util.backoff import RECONNECT_ATTEMPTS, compute_reconnect_spread
 
 RECONNECT_GRACE_SECONDS = 60.0
-"""Agents reconnect within this time after the controller starts. Until then, a disconnected node may be healthy."""
 DETECTION_TIMEOUT_SECONDS = 60.0
 """Longer than three heartbeats in the largest fleet."""
 PROBE_TIMEOUT_SECONDS, POLL_INTERVAL_SECONDS = 2.0, 0.5
@@ -60,7 +60,18 @@ class NodeMembership:
         return self.is_replaced_by_restore and not self.has_etcd_peer
 
 
-def check_disconnected(name: str, connected: bool, uptime: float) -> None:
+def check_reconnect_time_passed(names: str, uptime: float, fleet_size: int) -> None:
+    """Raise `Refused` if the controller has started so recently that the named disconnected nodes may be healthy."""
+    grace = max(RECONNECT_GRACE_SECONDS, RECONNECT_ATTEMPTS * compute_reconnect_spread(fleet_size))
+    if (uptime := max(uptime, 0.0)) < grace:
+        raise Refused(
+            f"The controller started only {uptime:.0f} s ago, so {names} may still reconnect.",
+            f"Try again in {grace - uptime:.0f} s.",
+            reason=Reason.NODE_CONNECTED,
+        )
+
+
+def check_disconnected(name: str, connected: bool, uptime: float, fleet_size: int) -> None:
     """Raise `Refused` if the node is connected or may still reconnect after a controller restart.
 
     `uptime` is the number of seconds since the controller started.
@@ -72,12 +83,7 @@ def check_disconnected(name: str, connected: bool, uptime: float) -> None:
             "node anyway, first remove its agent with `docker rm -f fairlead-agent` on the server.",
             reason=Reason.NODE_CONNECTED,
         )
-    if uptime < RECONNECT_GRACE_SECONDS:
-        raise Refused(
-            f"The controller started only {max(uptime, 0.0):.0f} s ago, so the agent on {name} may still reconnect.",
-            f"Try again in {RECONNECT_GRACE_SECONDS - max(uptime, 0.0):.0f} s.",
-            reason=Reason.NODE_CONNECTED,
-        )
+    check_reconnect_time_passed(f"the agent on {name}", uptime, fleet_size)
 
 
 def check_not_last_control_plane(membership: NodeMembership, connected: frozenset[str]) -> None:
@@ -205,11 +211,10 @@ class NodeForgetter:
         while node.id in deps.sessions.get_connected_ids() and deps.sessions.get_last_seen().get(node.id) == last_seen:  # noqa: ASYNC110
             await asyncio.sleep(POLL_INTERVAL_SECONDS)
 
-    def check_unreachable(self, name: str, node_id: str) -> None:
+    def check_unreachable(self, name: str, node_id: str, fleet_size: int) -> None:
         """Raise `Refused` if the node is connected or may still reconnect after a controller restart."""
-        check_disconnected(
-            name, node_id in self._deps.sessions.get_connected_ids(), self._deps.clock.now() - self._started_at
-        )
+        connected, uptime = self._deps.sessions.get_connected_ids(), self._deps.clock.now() - self._started_at
+        check_disconnected(name, node_id in connected, uptime, fleet_size)
 
     def _build_precondition_check(self, name: str, node_id: str) -> Callable[[Repositories], NodeMembership]:
         """Return a function for a transaction that loads the node and raises if it may not be forgotten."""
@@ -218,7 +223,7 @@ class NodeForgetter:
         def check_preconditions(repositories: Repositories) -> NodeMembership:
             membership = read_membership(repositories, name, node_id)
             check_node_change_allowed(repositories, membership.node, "forget", allow_lost=True)
-            check_disconnected(name, membership.node.id in connected, uptime)
+            check_disconnected(name, membership.node.id in connected, uptime, len(repositories.nodes.all()))
             if not membership.is_replaced_by_restore:
                 check_not_last_control_plane(membership, connected)
             return membership

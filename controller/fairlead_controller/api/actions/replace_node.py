@@ -132,7 +132,7 @@ class NodeReplacer:
                 reason=Reason.NODE_FREE,
             )
         if not is_connected:
-            self._forgetter.check_unreachable(name, membership.node.id)
+            self._forgetter.check_unreachable(name, membership.node.id, len(repositories.nodes.all()))
             check_not_last_control_plane(membership, connected)
         if name in cluster.spec.spec.control_plane.nodes:
             raise Refused(

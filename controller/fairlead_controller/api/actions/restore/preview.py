@@ -136,8 +136,8 @@ def _describe_data_effects(planned: PlannedRestore) -> Iterator[str]:
     keeps_spec = planned.restored.spec == cluster.spec
     if record is not None and keeps_spec and record.spec_revision not in (0, cluster.revision):
         yield (
-            f"The snapshot was created at revision {record.spec_revision} of the cluster spec. The spec stays at "
-            f"revision {cluster.revision}, and its add-ons, tenants and manifests are applied again."
+            f"The snapshot was created at revision {record.spec_revision} of the cluster spec. The current spec is "
+            "kept, and its add-ons, tenants and manifests are applied again."
         )
     if progress.is_running(cluster):
         yield "This operation supersedes the restore or recovery that is in progress."

@@ -9,16 +9,14 @@ from contextlib import suppress
 from fairlead_controller.api.actions.cluster_lookup import require_active_cluster
 from fairlead_controller.api.actions.forget_node import (
     DETECTION_TIMEOUT_SECONDS,
-    RECONNECT_GRACE_SECONDS,
     NodeForgetter,
+    check_reconnect_time_passed,
 )
 from fairlead_controller.api.dependencies import ApiDependencies
 from fairlead_controller.model.cluster_state import ClusterState
 from fairlead_controller.plan.formatting import join_names
 from fairlead_controller.plan.operations.conflicts import Request, check_nodes_adopted
 from fairlead_controller.plan.operations.restore.restore_members import list_control_plane_nodes
-from fairlead_wire.errors import Refused
-from fairlead_wire.reasons import Reason
 
 
 class NodeProber:
@@ -56,9 +54,5 @@ class NodeProber:
 def _check_not_reconnecting(state: ClusterState, uptime: float) -> None:
     """Raise `Refused` if a control plane node may still reconnect to a controller that started `uptime` seconds ago."""
     names = [node.name for node in list_control_plane_nodes(state) if node.id not in state.fleet.reachable]
-    if names and uptime < RECONNECT_GRACE_SECONDS:
-        raise Refused(
-            f"The controller started only {max(uptime, 0.0):.0f} s ago, so {join_names(names)} may still reconnect.",
-            f"Try again in {RECONNECT_GRACE_SECONDS - max(uptime, 0.0):.0f} s.",
-            reason=Reason.NODE_CONNECTED,
-        )
+    if names:
+        check_reconnect_time_passed(join_names(names), uptime, len(state.fleet.nodes))
