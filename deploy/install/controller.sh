@@ -82,6 +82,7 @@ upgrade_controller() {
 }
 
 set_web_port() {
+  has_container "$controller" || docker rename "$controller-next" "$controller"
   image=$(inspect_container "$controller" '{{.Config.Image}}')
   # If the tag has moved, the new container would be an upgrade without a backup.
   [ "$(read_image_id "$image")" = "$(inspect_container "$controller" '{{.Image}}')" ] ||

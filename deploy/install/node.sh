@@ -47,14 +47,15 @@ start_agent() {
 # Give the agent another controller address. After a reboot, only the copy may be left.
 set_agent_controller() {
   [ "$(inspect_container fairlead-agent-updater '{{.State.Running}}')" != true ] || fail "an agent upgrade is in progress"
-  if has_container fairlead-agent; then
-    image=$(inspect_container fairlead-agent '{{.Config.Image}}') id=$(inspect_container fairlead-agent '{{.Image}}')
-    [ "$(read_image_id "$image")" = "$id" ] || image=$id  # a moved tag must not change the version
-    copy_container fairlead-agent "$image" --controller "$1"
-    docker stop -t 20 fairlead-agent >/dev/null
-    docker rm fairlead-agent >/dev/null
-  fi
-  has_container fairlead-agent-next || fail "the agent's container is missing. Run a new join command on the server"
+  has_container fairlead-agent || docker rename fairlead-agent-next fairlead-agent ||
+    fail "the agent's container is missing. Run a new join command on the server"
+  image=$(inspect_container fairlead-agent '{{.Config.Image}}') id=$(inspect_container fairlead-agent '{{.Image}}')
+  [ "$(read_image_id "$image")" = "$id" ] || image=$id  # a moved tag must not change the version
+  copy_container fairlead-agent "$image" --controller "$1"
+  docker stop -t 20 fairlead-agent >/dev/null
+  # An agent ignores a --controller that equals its saved arguments, but the fleet can return to its first address.
+  [ ! -e "$agent_dir/endpoints.json" ] || sed -i '/"arguments": \[$/,/^ *\]/s/^    ".*"/    ""/' "$agent_dir/endpoints.json"
+  docker rm fairlead-agent >/dev/null
   docker rename fairlead-agent-next fairlead-agent
   docker start fairlead-agent >/dev/null
 }

@@ -330,7 +330,7 @@ def controller(
     with _open_servers([host] if host else [], ssh_config, password_file) as [server]:
         _require_selected_fleet(context, [server])
         if not (bundle or kubernetes) and (server.facts.has_build or not server.facts.controller_state):
-            with suppress(Invalid):  # an unrelated file must not block a recovery
+            with suppress(Invalid, OSError):  # an unrelated file must not block a recovery
                 _, release = read_name_and_release(Path("cluster.yaml"), "", "")
                 kubernetes = release and choose_images(server, None, release).release
         _run_plan(

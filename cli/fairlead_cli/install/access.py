@@ -133,6 +133,10 @@ class FleetAccess:
             self.context = contexts.load(contexts.save(self.get_context()))
         return self.get_context().name
 
+    def require_fleet_admin(self) -> None:
+        """Raise `Denied` unless the context is that of a fleet admin, who sees all nodes."""
+        self.call(lambda client: client.people.ListPeople, people_pb2.ListPeopleRequest())
+
     def _is_usable(self, generation: str) -> bool:
         """Return whether the context is a fleet admin's, and reaches this controller and not a restored copy."""
 

@@ -77,11 +77,23 @@ class Installation:
     def _changes_web_port(self) -> bool:
         return bool(self.first.facts.controller_state) and self.web_port not in (None, self.first.facts.web_port)
 
+    @property
+    def _fleet_port(self) -> int:
+        return host_and_port(self.first.facts.controller_fleet.split()[-1])[1]
+
     def build_plan(self) -> Plan:
         """Check all servers, and return the missing steps. Raises `Refused` if a server is unsuitable."""
         plan, access, facts = self.plan, self.access, self.first.facts
-        failures = [*checks.check_existing_controller(self.first), *checks.check_fleet(self.servers, facts.fleet_id)]
+        failures = [*checks.check_fleet(self.servers, facts.fleet_id)]
         failures += checks.check_web_port(self.first, self.web_port) if self.web_port else ()
+        if self._changes_web_port and facts.fleet_id and self._fleet_port not in facts.ports:
+            # A controller exits if another program has its web port.
+            checks.require_no_failures([*checks.check_controller(self.first), *failures])
+            change = f"start the controller with web port {self.web_port}"
+            plan.add("Controller", self._set_web_port, on=self.first.host.name, change=change)
+            plan.notes.append("Run the command again to check the rest of the installation.")
+            return plan
+        failures = [*checks.check_existing_controller(self.first), *failures]
         if facts.controller_state:
             checks.require_no_failures(failures)
             access.connect(self.first, facts.controller_fleet)
@@ -196,14 +208,18 @@ class Installation:
                 report, "ensure_fleet", self.images.controller_image, self.address, str(self.web_port or "")
             )
             self.access.connect(self.first, fleet)
-        elif self.web_port and self._changes_web_port:
-            report("restarting")
-            self.first.host.change(report, "set_web_port", str(self.web_port))
-            for port in (self.web_port, host_and_port(self.access.fleet_endpoint)[1]):
-                wait_for_controller(self.first.host, port)
+        elif self._changes_web_port:
+            self._set_web_port(report)
         name = self.access.save_context()
         save_encryption_key(self.plan, self.first, self.access)
         return f"context {name}, at {self.access.get_context().endpoint}"
+
+    def _set_web_port(self, report: ReportStatus) -> str:
+        report("restarting")
+        self.first.host.change(report, "set_web_port", str(self.web_port))
+        for port in filter(None, (self.web_port, self._fleet_port)):
+            wait_for_controller(self.first.host, port)
+        return f"web port {self.web_port}"
 
     def _add_cluster_steps(self, has_cluster: bool) -> None:
         plan, name = self.plan, self.access.cluster

@@ -150,6 +150,7 @@ def _add_restore_step(plan: Plan, access: FleetAccess) -> str:
 
 def plan_reconnect(servers: Sequence[Server], access: FleetAccess) -> Plan:
     """Plan how disconnected agents get the controller's current address. This also works in observe-only mode."""
+    access.require_fleet_admin()
     context = access.get_context()
     endpoint = access.call(lambda client: client.fleet.GetFleet, fleet_pb2.GetFleetRequest()).fleet.enrolment_endpoint
     failures = (failure for server in servers for failure in checks.check_reconnect(server, endpoint))

@@ -193,7 +193,7 @@ def _parse_addresses(path: Path, content: dict[str, object], key: str) -> tuple[
 
 _LIST_CONTEXTS_HINT = "Run `fairlead context ls` to list contexts."
 _FIRST_CONTEXT_HINT = (
-    "Start the local lab with `fairlead lab up`. To use an existing controller, run `fairlead login` with an "
-    "invitation, or copy the context file that `fairlead-controller init` created into {directory}."
+    "Set up servers with `fairlead install`, or a local lab with `fairlead lab up`. To use an existing controller, run "
+    "`fairlead login` with an invitation, or copy the context file of `fairlead-controller init` into {directory}."
 )
 _RECREATE_HINT = "Run `fairlead-controller admin-cert` on the controller's host to create a new context file."

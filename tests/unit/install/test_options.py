@@ -78,3 +78,15 @@ def test_web_port_is_part_of_the_container_command(tmp_path, port, command):
     docker = 'case "$*" in create*) echo "$*" >created ;; *inspect*) exit 1 ;; esac'
     DirectoryHost(tmp_path, {"docker": docker}).read("ensure_fleet", "image", "192.0.2.1", port)
     assert (tmp_path / "created").read_text().strip().endswith(command)
+
+
+@pytest.mark.parametrize("state", ["restarting", "running", "exited", "created"])
+def test_controller_that_cannot_bind_its_web_port_gets_another(preview, state):
+    facts = {"controller_state": state, "ports": "7074", "controller_command": "serve --web-port 7074"}
+    code, text = preview("install web-1 --web-port 8443", **CONTROLLER | facts)
+    assert (code, "8443" in text) == (0, True), text
+
+
+def test_unreadable_spec_does_not_block_a_restore(preview):
+    Path("cluster.yaml").mkdir()
+    assert preview("controller restore --from s3://backups/fleet")[0] == 0

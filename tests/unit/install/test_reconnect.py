@@ -5,10 +5,13 @@ from unittest.mock import ANY, Mock, call
 import pytest
 
 from fairlead.api.v1 import fleet_pb2, nodes_pb2
+from fairlead_agent.identity.endpoint_book import EndpointBook
+from fairlead_agent.identity.store import IdentityStore
 from fairlead_cli.bringup.processes import StepError
 from fairlead_cli.install.nodes import plan_reconnect
 from fairlead_testing.install_servers import DirectoryHost, build_server
-from fairlead_wire.errors import Refused
+from fairlead_wire.errors import Denied, Refused
+from fairlead_wire.protocol.endpoints import Endpoint
 
 ENDPOINT = "192.0.2.9:7070"
 # Each container is a file with its controller address. The file `fail-COMMAND` makes that command fail once.
@@ -74,7 +77,7 @@ def test_unsuitable_server_is_refused(facts):
 def test_interrupted_replacement_resumes(host, command):
     host.put(f"fail-{command}")
     with pytest.raises(StepError):
-        host.change(print, "set_agent_controller", ENDPOINT)
+        host.change(print, "set_agent_controller", "mistyped:7070")
     host.change(print, "set_agent_controller", ENDPOINT)
     assert read_containers(host) == {"fairlead-agent": ENDPOINT}
     assert host.locate("started").read_text() == ENDPOINT
@@ -93,3 +96,23 @@ def test_agent_with_an_updater_is_kept(host):
     with pytest.raises(StepError):
         host.change(print, "set_agent_controller", ENDPOINT)
     assert read_containers(host) == before
+
+
+def test_context_that_sees_only_some_nodes_is_refused():
+    access = build_access()
+    access.require_fleet_admin.side_effect = Denied("Only for a fleet admin.", "Use another context.")
+    with pytest.raises(Denied):
+        plan_reconnect([build_server(node_id="n1", node_fleet="ours")], access)
+
+
+def test_agent_returns_to_the_address_with_which_it_joined(host):
+    def start_agent():
+        book = EndpointBook(IdentityStore(host.locate("/var/lib/fairlead")))
+        book.open(Mock(fleet_id="ours", fleet_endpoint="192.0.2.9:7071"), [ENDPOINT])
+        return book
+
+    host.locate("/var/lib/fairlead").mkdir(parents=True)
+    start_agent().record_list([Endpoint("moved:7071", "moved:7070")])
+    assert [item.enrollment for item in start_agent().known.candidates] == ["moved:7070"]
+    host.change(print, "set_agent_controller", ENDPOINT)
+    assert [item.enrollment for item in start_agent().known.candidates] == [ENDPOINT, "moved:7070"]
