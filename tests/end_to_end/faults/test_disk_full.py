@@ -62,7 +62,8 @@ def small_data(lab: FaultLab, before: Runs) -> Iterator[Path]:
     data, backup = lab.lab.controller_data, lab.lab.directory / "aside"
     lab.stop_controller()
     run_locally("cp", "-a", data, backup)
-    run_locally("mount", "-t", "tmpfs", "-o", f"size={DISK_MIB}m,mode=700", "small", data)
+    size = sum(file.stat().st_size for file in data.rglob("*")) + (DISK_MIB << 20)  # earlier tests leave snapshots
+    run_locally("mount", "-t", "tmpfs", "-o", f"size={size},mode=700", "small", data)
     try:
         run_locally("cp", "-a", f"{backup}/.", data)
         lab.start_controller()

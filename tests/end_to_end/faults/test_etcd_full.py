@@ -22,9 +22,8 @@ def test_full_etcd_is_reported_and_recovers_after_data_is_deleted(lab: FaultLab,
     concerns = lab.until(partial(fill_and_list_concerns, lab), "a concern reports that etcd is full")
     assert "quota-backend-bytes" in concerns[0]["cure"]
     lab.wait_for_event("etcd-full", last_event)
-    last_event = lab.newest_event()
     lab.kubectl("delete", "configmap", "--selector=much=yes", "--timeout=60s", timeout=70)
-    lab.wait_for_event("etcd-writes", last_event)
+    lab.wait_for_event("etcd-writes", last_event)  # a defragmentation can free enough space before the deletion
     lab.until(lambda: not lab.concerns(), "no concerns remain")
     assert lab.kubectl.try_run("create", "configmap", "small").ok
     lab.kubectl("delete", "configmap", "small")
