@@ -2,6 +2,7 @@
 
 `python -m benchmarks planning commands` runs only the named benchmarks and writes nothing. With `--write`, it writes
 each table whose benchmarks are all named. The benchmarks in `OPT_IN` run only when they are named.
+`kind` has no table, because its result depends on the node image.
 """
 
 from __future__ import annotations
@@ -130,7 +131,7 @@ def main(args: Sequence[str]) -> int:
     for table, parts in TABLES.items():
         if selected := [part for part in parts if part in (names or default_names)]:
             measurements = measure_table(selected, "--keep" in args)
-            if not names or ("--write" in args and len(selected) == len(parts)):
+            if table != "kind" and (not names or ("--write" in args and len(selected) == len(parts))):
                 report.write_table(table, measurements)
     return 0
 

@@ -70,9 +70,9 @@ class DistributionLab:
 
     def clear(self) -> None:
         """Remove the images from all servers and the seed. Layers that the agent's image shares remain."""
-        names = " ".join(image_source.list_tags(self.all))
+        ids = " ".join(image_id for image in self.all for image_id in image.ids)  # a pull uses the build's own tag
         self.run_on_all_nodes(
-            lambda node: lab_servers.run_script(node, f"docker rmi -f {names} >/dev/null 2>&1 || true; sync")
+            lambda node: lab_servers.run_script(node, f"docker rmi -f {ids} >/dev/null 2>&1 || true; sync")
         )
         lab_servers.run_script(self.wait_for_seed(), CLEAR_SEED_SCRIPT)
 

@@ -47,8 +47,15 @@ def measure() -> list[Measurement]:
             _time_replanning(at_rest=False),
             _REMARK,
         ),
-        *_measure_growth(),
+        *_summarize_growth([*_measure_growth()]),
     ]
+
+
+def _summarize_growth(rows: list[Measurement]) -> list[Measurement]:
+    """Apply the budget to the largest growth, so that the page has one row."""
+    largest = max(rows, key=lambda row: row.median_value)
+    summary = replace(largest, name="Largest growth factor from 100 to 1,000 nodes", remark=largest.name.split(",")[0])
+    return [summary, *(replace(row, budget=0) for row in rows)]
 
 
 def _measure_growth() -> Iterator[Measurement]:
