@@ -11,7 +11,12 @@ from google.protobuf.descriptor_pb2 import FieldDescriptorProto
 from api_files.definitions import PACKAGE, ApiDefinition, get_client_attribute, get_pagination, get_python_name
 from fairlead.client.repeating import WATCHES, is_repeatable
 
+# In the site's search results, hundreds of message names would displace the guides.
 _HEAD = """\
+---
+search: {exclude: true}
+---
+
 # gRPC API reference
 
 This page lists every service, method, message and field in the package `fairlead.api.v1`. See [gRPC API](api.md) for
