@@ -145,7 +145,7 @@ def install(
     controller on the first server, creates a cluster, and sets up kubectl. With three or more servers, the first three
     are control plane nodes.
 
-    After an error or Ctrl-C, run the same command to resume. With --upgrade, exits with code 2 if it skips nodes.
+    After an error or Ctrl-C, run the same command to resume. Exits with code 2 if it skips nodes or steps.
     """
     from fairlead_cli.install.access import FleetAccess
     from fairlead_cli.install.images import choose_images

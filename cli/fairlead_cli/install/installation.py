@@ -49,6 +49,8 @@ from fairlead_wire.util.atomic_files import replace_file
 DEFAULT_CLUSTER = "main"
 WORKSTATION = "This machine"
 
+INCOMPLETE = 2
+
 
 def put_controller_first(servers: Sequence[Server]) -> list[Server]:
     """Return the servers, starting with the one that has a controller or its data."""
@@ -92,6 +94,7 @@ class Installation:
             change = f"start the controller with web port {self.web_port}"
             plan.add("Controller", self._set_web_port, on=self.first.host.name, change=change)
             plan.notes.append("Run the command again to check the rest of the installation.")
+            plan.exit_code = INCOMPLETE
             return plan
         failures = [*checks.check_existing_controller(self.first), *failures]
         if facts.controller_state:

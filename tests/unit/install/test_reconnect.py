@@ -7,6 +7,7 @@ import pytest
 from fairlead.api.v1 import fleet_pb2, nodes_pb2
 from fairlead_agent.identity.endpoint_book import EndpointBook
 from fairlead_agent.identity.store import IdentityStore
+from fairlead_agent.upgrade.record import Phase, UpgradeFiles, UpgradeRecord
 from fairlead_cli.bringup.processes import StepError
 from fairlead_cli.install.nodes import plan_reconnect
 from fairlead_testing.install_servers import DirectoryHost, build_server
@@ -116,3 +117,12 @@ def test_agent_returns_to_the_address_with_which_it_joined(host):
     assert [item.enrollment for item in start_agent().known.candidates] == ["moved:7070"]
     host.change(print, "set_agent_controller", ENDPOINT)
     assert [item.enrollment for item in start_agent().known.candidates] == [ENDPOINT, "moved:7070"]
+
+
+@pytest.mark.parametrize("phase", [Phase.SWITCH, Phase.SUCCEEDED])
+def test_prepared_upgrade_cannot_restore_the_old_address(host, phase):
+    (directory := host.locate("/var/lib/fairlead")).mkdir(parents=True)
+    files = UpgradeFiles(directory)
+    files.save(UpgradeRecord("1", "image", "new", "old", "fairlead-agent", {}, phase=phase))
+    host.change(print, "set_agent_controller", ENDPOINT)
+    assert (files.load() is None) == (phase is Phase.SWITCH)
