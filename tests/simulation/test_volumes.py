@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import shutil
 from contextvars import Context
 from dataclasses import replace
 from itertools import count
@@ -305,5 +306,60 @@ def test_contents_of_a_missed_rollback_return_only_if_they_are_the_newest(simula
         inventory = replace(planner.inventory, volumes=(volume,), operations=(failed,))
         operations, _ = await replace(planner, inventory=inventory).plan_missing()
         assert [item.action for item in operations] == actions
+
+    simulate(test, servers=3)
+
+
+def test_move_to_a_lost_node_is_restored_from_its_final_backup(simulate):
+    async def test(user):
+        await user.start_volume_backup()
+        await user.finish_volume()
+        await user.start_volume_move("lab-3")
+        move = await user.finish_volume()
+        await user.settle_volume()
+        await user.forget("lab-3")
+        planner = await user.open_planner()
+        [restore], _ = await planner.plan_missing()
+        assert restore.backup.id == move.backup.id
+
+        damaged = tuple(replace(item, is_suspect=True) for item in planner.inventory.repositories)
+        [restore], _ = await replace(planner, inventory=replace(planner.inventory, repositories=damaged)).plan_missing()
+        assert restore.backup.verified_at
+
+    simulate(test, servers=3)
+
+
+@pytest.mark.parametrize(("has_backup", "holders"), [(True, ["lab-3"]), (False, ["lab-1", "lab-3"])])
+def test_only_a_user_binds_a_directory_that_may_be_outdated(simulate, has_backup, holders):
+    async def test(user):
+        if has_backup:
+            await user.start_volume_backup()
+            await user.finish_volume()
+        [file] = user.fleet.list_files()
+        path = file.parent.relative_to(user.get_node("lab-2").root)
+        for name in holders:
+            shutil.copytree(file.parent, user.get_node(name).root / path)
+        await user.forget("lab-2")
+        planner = await user.open_planner()
+        operations, skipped = await planner.plan_missing()
+        assert (operations, [*skipped]) == ([], [CLAIM])
+        user.fleet.may_go_back = True
+        await user.start_volume_move("lab-3")
+        assert (await user.finish_volume()).action is VolumeAction.REBIND
+        assert user.fleet.writer.node.name == "lab-3"
+
+    simulate(test, servers=3)
+
+
+def test_newer_contents_on_a_former_member_are_reported(simulate):
+    async def test(user):
+        await user.start_volume_restore("lab-3")
+        restore = await user.finish_volume()
+        await user.forget("lab-3")
+        planner = await user.open_planner()
+        del planner.access.members["lab-2"]
+        operations, skipped = await planner.plan_missing()
+        assert not operations
+        assert restore.previous_copy in skipped[CLAIM].message
 
     simulate(test, servers=3)

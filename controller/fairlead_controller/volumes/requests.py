@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 import uuid
-from collections import Counter
+from collections import Counter, defaultdict
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass, field, replace
+from itertools import chain
 
 from fairlead_controller.model.backups.volumes import (
     Volume,
@@ -25,6 +26,7 @@ from fairlead_controller.volumes.phases import check_pods_return
 from fairlead_wire.display.formatting import format_duration
 from fairlead_wire.errors import FairleadError, Missing, Refused
 from fairlead_wire.kubernetes.object_fields import get_list
+from fairlead_wire.protocol.volumes import get_copy_path
 from fairlead_wire.reasons import Reason
 
 _USE_BACKUP = "To use the backup anyway, run `fairlead volume restore {}`."
@@ -60,12 +62,14 @@ class VolumePlanner:
         return replace(operation, repository=repository.path, backup=backup)
 
     async def plan_move(self, claim: str, node: str) -> VolumeOperation:
-        """Return the operation that moves a local volume with its current contents."""
+        """Return the operation that moves a local volume, or binds it if only the target has its directory."""
         volume = self._require_volume(claim)
         if volume.node in ("", node):
             raise Refused(
                 f"Volume {claim} is already available on {node}.", "Run `fairlead volume ls` to see its node."
             )
+        if not await self.access.has_directory(volume.node, volume) and await self.access.has_directory(node, volume):
+            return await self._plan_switch(VolumeAction.REBIND, volume, volume, node)
         self.access.require_node(volume.node)
         return await self._plan_switch(VolumeAction.MOVE, volume, volume, node)
 
@@ -84,7 +88,9 @@ class VolumePlanner:
     async def plan_missing(self) -> tuple[list[VolumeOperation], dict[str, FairleadError]]:
         """Return the operations for all volumes without a directory, and why each other such claim is skipped."""
         directories = await list_volume_directories(self.access.deps.instructions, self.access.state)
-        locations = {item.path: item.node for items in directories.values() for item in items}
+        locations = defaultdict(list)
+        for directory in chain.from_iterable(directories.values()):
+            locations[directory.path].append(directory.node)
         busy = {item.claim for item in self.inventory.operations if item.changes_volume}
         operations, skipped = [], {}
         for volume in (volume for volume in self.inventory.volumes if volume.claim not in busy):
@@ -92,18 +98,16 @@ class VolumePlanner:
                 if await self.access.has_directory(volume.node or await self._choose_node(), volume):
                     continue
                 if volume.node and volume.path in locations:
-                    operations.append(
-                        await self._plan_switch(VolumeAction.REBIND, volume, volume, locations[volume.path])
-                    )
+                    operations.append(await self._plan_rebind(volume, sorted(locations[volume.path])))
                     continue
                 unlisted = self.access.members.keys() - directories.keys()
                 if undo := await self._plan_missed_rollback(volume):
-                    self._check_not_moved(volume, unlisted)
+                    self._check_not_moved(volume, unlisted, f"{undo.node} has contents that are newer than any backup.")
                     operations.append(undo)
                     continue
-                _, backup = _choose_backup(self.inventory.list_backups(volume.claim, volume.name), volume.claim)
+                backup = self._choose_latest_backup(volume)
                 await self._check_no_newer_data(volume, backup)
-                self._check_not_moved(volume, unlisted)
+                self._check_not_moved(volume, unlisted, _USE_BACKUP.format(volume.claim))
                 operations.append(await self.plan_restore(volume.claim, backup.id))
             except FairleadError as error:
                 skipped[volume.claim] = error
@@ -129,6 +133,22 @@ class VolumePlanner:
                 f"`fairlead volume restore {claim} --backup {backup.id[:12]} --cluster {cluster}`."
             )
 
+    def _choose_latest_backup(self, volume: Volume) -> VolumeBackup:
+        """Return the newest backup with data. It can be unverified, because a download checks all data too."""
+        backups = self.inventory.list_backups(volume.claim, volume.name)
+        usable = (item for record, item in backups if item.size and (item.verified_at or not record.is_suspect))
+        return next(usable, None) or _choose_backup(backups, volume.claim)[1]
+
+    async def _plan_rebind(self, volume: Volume, holders: Sequence[str]) -> VolumeOperation:
+        """Return a rebind, unless the directory may be outdated, as on a lost server that has rejoined."""
+        if len(holders) > 1 or self.inventory.find_last_node(volume) not in (None, holders[0]):
+            raise Refused(
+                f"Volume {volume.claim} has a directory that may be outdated: {volume.path} on {', '.join(holders)}.",
+                f"If it has the current data, run `fairlead volume move {volume.claim} --to NODE`. Otherwise, move the "
+                "directory away, and try again.",
+            )
+        return await self._plan_switch(VolumeAction.REBIND, volume, volume, holders[0])
+
     async def _plan_missed_rollback(self, volume: Volume) -> VolumeOperation | None:
         """Return an undo if a failed operation left the contents set aside, because their node was lost at the time."""
         backups = [backup for _, backup in self.inventory.list_backups(volume.claim, volume.name) if backup.size]
@@ -152,8 +172,17 @@ class VolumePlanner:
                 f"{previous.source_node} has contents of volume {volume.claim} that are newer than its backup.",
                 f"Run `fairlead volume undo {volume.claim}`. {_USE_BACKUP.format(volume.claim)}",
             )
+        outsiders = {node.name for node in self.access.state.fleet.nodes} - self.access.members.keys()
+        for item in reversed(newer):
+            has_copy = item.has_previous and item.phase is not VolumePhase.SUCCEEDED
+            if volume.node and has_copy and item.source_node in outsiders:
+                raise Refused(
+                    f"{item.source_node} has left the cluster, but may have contents of volume {volume.claim} that are "
+                    f"newer than its backup, in {get_copy_path(volume.path, item.previous_copy)}.",
+                    f"Add the node to the cluster, and try again. {_USE_BACKUP.format(volume.claim)}",
+                )
 
-    def _check_not_moved(self, volume: Volume, unlisted: set[str]) -> None:
+    def _check_not_moved(self, volume: Volume, unlisted: set[str], advice: str) -> None:
         """Raise `Refused` if a volume's directory may be on a node whose directories could not be listed."""
         # A lost node explains a missing directory. Then, only the nodes that are known to have had the volume count.
         holders = {item.node for item in self.inventory.operations if item.target.name == volume.name} | {
@@ -162,7 +191,7 @@ class VolumePlanner:
         if volume.node and (nodes := unlisted if volume.node in self.access.members else unlisted & holders):
             raise Refused(
                 f"Volume {volume.claim} may have been moved to {min(nodes)}, whose directories cannot be listed.",
-                f"Try again when the node is connected or forgotten. {_USE_BACKUP.format(volume.claim)}",
+                f"Try again when the node is connected or forgotten. {advice}",
                 reason=Reason.NODE_AWAY,
             )
 

@@ -52,3 +52,11 @@ def test_next_backup_time(backup, operations, due_at):
 def test_history_keeps_the_latest_failure_and_unconfirmed_operations():
     unconfirmed = replace(FAILED, id="3", phase=model.VolumePhase.AWAIT_CONFIRMATION)
     assert list_obsolete_operations([FAILED, replace(FAILED, id="2"), unconfirmed], 86400) == [FAILED]
+
+
+def test_history_keeps_a_missed_rollback_until_a_retry_succeeds():
+    missed = replace(FAILED, action=model.VolumeAction.RESTORE, has_previous=True)
+    retry = replace(missed, id="2", has_previous=False)
+    assert list_obsolete_operations([missed, retry], 86400) == []
+    history = [missed, retry, replace(retry, id="3", phase=model.VolumePhase.SUCCEEDED, error="")]
+    assert list_obsolete_operations(history, 86400) == history

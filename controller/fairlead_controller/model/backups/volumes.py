@@ -198,3 +198,16 @@ class VolumeInventory:
             item for item in reversed(self.operations) if item.action is VolumeAction.BACKUP and item.is_finished
         )
         return next((item for item in finished if item.target.name == volume.name), None)
+
+    def find_last_node(self, volume: Volume) -> str | None:
+        """Return the node that had a local volume last, according to its backups and recent operations."""
+        sightings = [
+            # A move's final backup is from the old node. The operation comes first here, so it wins that tie.
+            (max(item.created_at, item.backup.created_at if item.backup else 0.0), item.node)
+            for item in self.operations
+            if item.target.name == volume.name and not item.error and item.action is not VolumeAction.BACKUP
+        ]
+        sightings += [
+            (item.created_at, record.volume.node) for record, item in self.list_backups(volume.claim, volume.name)
+        ]
+        return max(sightings, key=lambda pair: pair[0])[1] if sightings else None

@@ -116,6 +116,7 @@ class VolumeServiceServicer:
 
     def MoveVolume(self, request, context):
         """Starts moving a local volume to another node. The previous contents are kept until `ConfirmVolume`.
+        If the volume's directory is missing and the target has it, the operation is a `rebind`.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')

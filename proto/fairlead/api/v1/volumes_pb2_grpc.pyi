@@ -42,7 +42,9 @@ class VolumeServiceStub:
     RestoreMissingVolumes: _grpc.UnaryUnaryMultiCallable[_volumes_pb2.RestoreMissingVolumesRequest, _volumes_pb2.RestoreMissingVolumesResponse]
     """Starts restoring all volumes whose directories are missing. Also returns the restores that are already running."""
     MoveVolume: _grpc.UnaryUnaryMultiCallable[_volumes_pb2.MoveVolumeRequest, _volumes_pb2.MoveVolumeResponse]
-    """Starts moving a local volume to another node. The previous contents are kept until `ConfirmVolume`."""
+    """Starts moving a local volume to another node. The previous contents are kept until `ConfirmVolume`.
+    If the volume's directory is missing and the target has it, the operation is a `rebind`.
+    """
     ConfirmVolume: _grpc.UnaryUnaryMultiCallable[_volumes_pb2.ConfirmVolumeRequest, _volumes_pb2.ConfirmVolumeResponse]
     """Starts deleting the previous contents that a volume's restores, moves and undos have kept."""
     UndoVolume: _grpc.UnaryUnaryMultiCallable[_volumes_pb2.UndoVolumeRequest, _volumes_pb2.UndoVolumeResponse]
@@ -66,7 +68,9 @@ class VolumeServiceAsyncStub(VolumeServiceStub):
     RestoreMissingVolumes: _aio.UnaryUnaryMultiCallable[_volumes_pb2.RestoreMissingVolumesRequest, _volumes_pb2.RestoreMissingVolumesResponse]  # type: ignore[assignment]
     """Starts restoring all volumes whose directories are missing. Also returns the restores that are already running."""
     MoveVolume: _aio.UnaryUnaryMultiCallable[_volumes_pb2.MoveVolumeRequest, _volumes_pb2.MoveVolumeResponse]  # type: ignore[assignment]
-    """Starts moving a local volume to another node. The previous contents are kept until `ConfirmVolume`."""
+    """Starts moving a local volume to another node. The previous contents are kept until `ConfirmVolume`.
+    If the volume's directory is missing and the target has it, the operation is a `rebind`.
+    """
     ConfirmVolume: _aio.UnaryUnaryMultiCallable[_volumes_pb2.ConfirmVolumeRequest, _volumes_pb2.ConfirmVolumeResponse]  # type: ignore[assignment]
     """Starts deleting the previous contents that a volume's restores, moves and undos have kept."""
     UndoVolume: _aio.UnaryUnaryMultiCallable[_volumes_pb2.UndoVolumeRequest, _volumes_pb2.UndoVolumeResponse]  # type: ignore[assignment]
@@ -117,7 +121,9 @@ class VolumeServiceServicer(metaclass=_abc_1.ABCMeta):
         request: _volumes_pb2.MoveVolumeRequest,
         context: _ServicerContext,
     ) -> _typing.Union[_volumes_pb2.MoveVolumeResponse, _abc.Awaitable[_volumes_pb2.MoveVolumeResponse]]:
-        """Starts moving a local volume to another node. The previous contents are kept until `ConfirmVolume`."""
+        """Starts moving a local volume to another node. The previous contents are kept until `ConfirmVolume`.
+        If the volume's directory is missing and the target has it, the operation is a `rebind`.
+        """
 
     @_abc_1.abstractmethod
     def ConfirmVolume(
