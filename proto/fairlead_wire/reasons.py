@@ -74,6 +74,8 @@ class Reason(StrEnum):
     """The volume does not exist."""
     VOLUME_BACKUP_NOT_FOUND = auto()
     """The volume backup does not exist."""
+    VOLUME_LOCATION_UNCERTAIN = auto()
+    """Another node has the volume's directory, but its contents may be outdated."""
     VOLUME_IN_USE = auto()
     """A pod that uses the volume must stop, but no workload controller would recreate it."""
     BACKUP_AMBIGUOUS = auto()

@@ -22,6 +22,7 @@ from fairlead_testing.simulation.volumes.kubernetes import CLAIM, CLAIMS, VOLUME
 from fairlead_testing.simulation.volumes.restic import FakeRestic
 from fairlead_testing.simulation.volumes.scenario import VolumeScenario
 from fairlead_wire.errors import Refused
+from fairlead_wire.reasons import Reason
 
 pytestmark = pytest.mark.slow
 ACTIONS = [VolumeAction.BACKUP, VolumeAction.MOVE, VolumeAction.RESTORE, VolumeAction.UNDO]
@@ -342,7 +343,7 @@ def test_only_a_user_binds_a_directory_that_may_be_outdated(simulate, has_backup
         await user.forget("lab-2")
         planner = await user.open_planner()
         operations, skipped = await planner.plan_missing()
-        assert (operations, [*skipped]) == ([], [CLAIM])
+        assert (operations, skipped[CLAIM].reason) == ([], Reason.VOLUME_LOCATION_UNCERTAIN)
         user.fleet.may_go_back = True
         await user.start_volume_move("lab-3")
         assert (await user.finish_volume()).action is VolumeAction.REBIND

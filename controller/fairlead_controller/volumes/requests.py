@@ -146,6 +146,7 @@ class VolumePlanner:
                 f"Volume {volume.claim} has a directory that may be outdated: {volume.path} on {', '.join(holders)}.",
                 f"If it has the current data, run `fairlead volume move {volume.claim} --to NODE`. Otherwise, move the "
                 "directory away, and try again.",
+                reason=Reason.VOLUME_LOCATION_UNCERTAIN,
             )
         return await self._plan_switch(VolumeAction.REBIND, volume, volume, holders[0])
 

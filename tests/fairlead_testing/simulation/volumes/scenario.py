@@ -124,7 +124,11 @@ class VolumeScenario(MixedScenario):
     async def settle_volume(self) -> None:
         """Follow the advice of the messages until the pod writes, and confirm."""
         await self.wait_for_volume_operations()
-        if await self.restore_missing():
+        refusal = (await self.restore_missing()).get(CLAIM)
+        if refusal and refusal.reason == Reason.VOLUME_LOCATION_UNCERTAIN:
+            [holder] = (node.name for node in self.fleet.nodes if node.name in refusal.message)
+            await self.start_volume_move(holder)
+        elif refusal:
             await self.start_volume_undo()
         await self.finish_volume()
         if self._awaits_confirmation():
