@@ -41,7 +41,8 @@ def remove_state(lab: Lab) -> bool:
     The directory is renamed first, so that an interruption leaves no partial controller data behind.
     """
     existed, trash = lab.directory.exists(), lab.directory.with_name(f".{lab.name}.gone")
-    shutil.rmtree(trash, ignore_errors=True)
+    if trash.exists():
+        shutil.rmtree(trash)
     if existed:
         lab.directory.rename(trash)
         shutil.rmtree(trash)
