@@ -205,10 +205,13 @@ def _is_blocked(view: View, container: Container) -> bool:
     """Return whether Docker cannot start a stopped container again, although a new one may start.
 
     A restart of Docker can leave a containerd task or a layer behind that blocks this container ID permanently. A
-    container that has never run is kept, so that a permanent error keeps its backoff.
+    container that has never run is kept, so that a permanent error keeps its backoff. On a full disk, a new container
+    fails too, and the old one protects its image from garbage collection.
     """
-    failures = view.count_failures(f"task/{container.component}")
-    return container.status is ContainerStatus.EXITED and failures >= _MAX_RESTART_ATTEMPTS
+    backoff = view.backoffs.get(f"task/{container.component}")
+    if backoff is None or "no space left" in backoff.message.lower():
+        return False
+    return container.status is ContainerStatus.EXITED and backoff.failures >= _MAX_RESTART_ATTEMPTS
 
 
 def _build_launch(view: View, task: TaskSpec) -> LaunchContainer:

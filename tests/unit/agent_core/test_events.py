@@ -79,3 +79,18 @@ def test_container_with_a_permanent_start_error_is_recreated_only_once() -> None
             assert old_id != new_id == agent.runtime.get_container("fairlead-etcd").id
 
     run_virtual(main())
+
+
+def test_container_survives_start_errors_from_a_full_disk() -> None:
+    async def main() -> None:
+        async with run_agent("etcd:1") as agent:
+            old_id = await start_etcd(agent)
+            agent.runtime.unstartable["etcd"] = "mkdir: no space left on device"
+            await agent.runtime.stop(old_id, 1)
+            await agent.advance_time(30)
+            agent.runtime.unstartable.clear()
+            await agent.advance_time(60)
+            container = agent.runtime.get_container("fairlead-etcd")
+            assert (container.id, container.status) == (old_id, ContainerStatus.RUNNING)
+
+    run_virtual(main())
