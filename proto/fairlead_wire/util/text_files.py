@@ -15,10 +15,11 @@ from unicodedata import category
 from fairlead_wire.errors import Invalid
 
 MAX_TEXT_BYTES = 64 << 20
+_CHUNK_BYTES = 64 << 10
 _BOM = "\ufeff"
 _INVISIBLE_CATEGORIES = ("Zs", "Cf")
 """The Unicode categories of spaces and formatting characters."""
-_LINE_END = re.compile(r"\r+\n")
+_LINE_END = re.compile(r"(?<!\r)\r+\n")  # the lookbehind keeps long runs of CR linear
 
 
 def read_text(path: Path, comment: str = "") -> str:
@@ -34,9 +35,14 @@ def read_stream_text(stream: BinaryIO, name: str) -> str:
 
 def read_limited(stream: BinaryIO, name: str) -> bytes:
     """Read the open file `name`. Raises `Invalid` at the size limit, because a wrong file may be huge or endless."""
-    if len(content := stream.read(MAX_TEXT_BYTES + 1)) > MAX_TEXT_BYTES:
+    chunks = []  # one read of the maximum size would allocate all of it
+    for _ in range(MAX_TEXT_BYTES // _CHUNK_BYTES):
+        chunks.append(stream.read(_CHUNK_BYTES))
+        if len(chunks[-1]) < _CHUNK_BYTES:
+            return b"".join(chunks)
+    if stream.read(1):
         raise Invalid(f"The size of {name} exceeds {MAX_TEXT_BYTES >> 20} MiB.", "Check that it is the correct file.")
-    return content
+    return b"".join(chunks)
 
 
 def decode_text(content: bytes, name: str, comment: str = "") -> str:

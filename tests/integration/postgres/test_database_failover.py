@@ -95,7 +95,7 @@ async def test_commit_without_the_synchronous_replica_is_not_acknowledged(
     replica, first = primary.add_replica(), candidates.start(url_file)
     leader = await first.wait_until_leader()
     # The replica stops inside the transaction, so that the commit waits for it and not a heartbeat.
-    write = asyncio.create_task(leader.write(lambda r: (r.nodes.increment_epoch("n"), replica.stop())))
+    write = asyncio.create_task(leader.write(lambda r: (r.nodes.start_sessions(["n"], 0.0), replica.stop())))
     if is_canceled:
         cancel = "SELECT pg_cancel_backend(pid) FROM pg_stat_activity WHERE wait_event = 'SyncRep'"
         await asyncio.to_thread(wait_until, lambda: primary.execute(cancel), "the commit to wait for the replica")
