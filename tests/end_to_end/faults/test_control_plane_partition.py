@@ -22,6 +22,8 @@ from fairlead_testing.lab.network_partition import isolate_nodes
 
 MAX_WRITE_SECONDS = {"follower": 3.0, "leader": 8.0}
 """The maximum duration of a write including retries, by the etcd role of the failed node."""
+VIP_MOVE_SECONDS = 2.0
+"""A write can wait for the VIP, reach etcd before the election, and then wait for etcd's timeout too."""
 WARMUP_SECONDS, PARTITION_SECONDS, RECOVERY_SECONDS = 6.0, 25.0, 12.0
 
 
@@ -92,7 +94,8 @@ def test_api_stays_available_when_a_control_plane_node_fails_silently(three: HaC
             # If the VIP's node acknowledged a request just before it failed, the client retransmits nothing and must
             # time out.
             timed_out = any(error.startswith("TimeoutError") for _, error in results[endpoint][kind]["errors"])
-            allowance = TIMEOUT_SECONDS if endpoint == "address" and failed_node == holder and timed_out else 0.0
+            vip_delay = TIMEOUT_SECONDS if timed_out else VIP_MOVE_SECONDS if role == "leader" else 0.0
+            allowance = vip_delay if endpoint == "address" and failed_node == holder else 0.0
             assert results[endpoint][kind]["done"] > PARTITION_SECONDS, f"{kind} through {endpoint} stalled"
             assert results[endpoint][kind]["worst"] <= MAX_WRITE_SECONDS[role] + allowance, (
                 f"{kind} by {endpoint}: {results[endpoint][kind]}"
