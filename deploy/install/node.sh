@@ -45,7 +45,7 @@ start_agent() {
 }
 
 require_no_updater() {
-  [ "$(inspect_container fairlead-agent-updater '{{.State.Running}}')" != true ] || fail "an agent upgrade is in progress"
+  [ "$(inspect_container fairlead-agent-updater '{{.State.Running}}')" != true ] || fail "an agent upgrade is in progress. Run the command again when it ends"
 }
 
 # Give the agent another controller address. After a reboot, only the copy may be left.
