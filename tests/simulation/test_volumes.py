@@ -362,5 +362,6 @@ def test_newer_contents_on_a_former_member_are_reported(simulate):
         operations, skipped = await planner.plan_missing()
         assert not operations
         assert restore.previous_copy in skipped[CLAIM].message
+        assert f"--backup {restore.backup.id[:12]}`" in skipped[CLAIM].next_step
 
     simulate(test, servers=3)

@@ -29,7 +29,7 @@ from fairlead_wire.kubernetes.object_fields import get_list
 from fairlead_wire.protocol.volumes import get_copy_path
 from fairlead_wire.reasons import Reason
 
-_USE_BACKUP = "To use the backup anyway, run `fairlead volume restore {}`."
+_USE_BACKUP = "To use the backup anyway, run `fairlead volume restore {} --backup {:.12}`."
 
 
 @dataclass(frozen=True)
@@ -107,7 +107,7 @@ class VolumePlanner:
                     continue
                 backup = self._choose_latest_backup(volume)
                 await self._check_no_newer_data(volume, backup)
-                self._check_not_moved(volume, unlisted, _USE_BACKUP.format(volume.claim))
+                self._check_not_moved(volume, unlisted, _USE_BACKUP.format(volume.claim, backup.id))
                 operations.append(await self.plan_restore(volume.claim, backup.id))
             except FairleadError as error:
                 skipped[volume.claim] = error
@@ -171,7 +171,7 @@ class VolumePlanner:
         if previous := await _find_previous(self.access, volume, newer):
             raise Refused(
                 f"{previous.source_node} has contents of volume {volume.claim} that are newer than its backup.",
-                f"Run `fairlead volume undo {volume.claim}`. {_USE_BACKUP.format(volume.claim)}",
+                f"Run `fairlead volume undo {volume.claim}`. {_USE_BACKUP.format(volume.claim, backup.id)}",
             )
         outsiders = {node.name for node in self.access.state.fleet.nodes} - self.access.members.keys()
         for item in reversed(newer):
@@ -180,7 +180,7 @@ class VolumePlanner:
                 raise Refused(
                     f"{item.source_node} has left the cluster, but may have contents of volume {volume.claim} that are "
                     f"newer than its backup, in {get_copy_path(volume.path, item.previous_copy)}.",
-                    f"Add the node to the cluster, and try again. {_USE_BACKUP.format(volume.claim)}",
+                    f"Add the node to the cluster, and try again. {_USE_BACKUP.format(volume.claim, backup.id)}",
                 )
 
     def _check_not_moved(self, volume: Volume, unlisted: set[str], advice: str) -> None:
