@@ -161,6 +161,8 @@ def restore(
     restart. Afterward, run `fairlead volume confirm` to delete the previous contents, or `fairlead volume undo` to
     return to them.
 
+    --missing also uses unverified backups. If one is damaged, restore that volume by name.
+
     Ctrl-C stops watching the progress but does not cancel the restore.
     """
     if "" in (claim, backup_id, into, node):  # `--to "$UNSET"` must not replace the original volume
@@ -192,6 +194,8 @@ def move(
 
     The data is copied through the fleet's S3 storage. The pods stop only while the last changes are copied. The old
     node keeps its copy until you run `fairlead volume confirm`.
+
+    If only the target has the volume's directory, nothing is copied. That directory is used even if it is outdated.
 
     Ctrl-C stops watching the progress but does not cancel the move.
     """

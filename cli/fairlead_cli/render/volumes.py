@@ -14,7 +14,7 @@ _HEADLINES = {
     "restore": "Restore volume {claim} on {node}.",
     "move": "Move volume {claim} to {node}.",
     "undo": "Return volume {claim} to its previous contents on {node}.",
-    "rebind": "Bind volume {claim} to its existing directory on {node}.",
+    "rebind": "Bind volume {claim} to its existing directory on {node}. Newer data elsewhere is not copied.",
 }
 
 
