@@ -10,7 +10,7 @@
 name: fairlead
 
 x-controller: &controller
-  image: fairlead/controller:0.3.0
+  image: fairlead/controller:0.4.0
   pull_policy: never  # load the image with `fairlead bundle load`
   restart: unless-stopped  # a controller that loses its leadership exits, and must restart as a standby
   stop_grace_period: 20s
