@@ -31,6 +31,8 @@ class Edition(IntEnum):
     """Clusters get the RBAC role and bindings for read-only kubeconfigs, and a separate file for the signing CA."""
     POD_RUNTIMES = 9
     """cri-dockerd supports CDI devices and other CNIs, and an admission policy warns about its missing features."""
+    PUBLIC_SERVERS = 10
+    """CoreDNS refuses public clients, and pods stop gracefully at shutdown and get a higher limit of open files."""
 
 
 LATEST_EDITION = max(Edition)
