@@ -43,6 +43,12 @@ def build_server(number=1, host=None, **facts):
     return Server(host or SimpleNamespace(name=name, target=name, local_address=""), parse_facts("\n".join(lines)))
 
 
+def parse_firewall_advice(errors, program):
+    """Return the `ufw` or `firewall-cmd` commands in a command's errors by server, without `sudo`."""
+    sections = re.findall(r"^  (.+?) \(firewall\):.*((?:\n    .*)*)", errors, re.MULTILINE)
+    return {name: re.findall(rf"^ +(?:sudo )?({program} .*)", text, re.MULTILINE) for name, text in sections}
+
+
 def write_programs(directory, real="", stubs=()):
     """Fill a directory for PATH with links to the `real` programs, and with shell scripts by name."""
     directory.mkdir(exist_ok=True)

@@ -22,8 +22,9 @@ CONTROL_PLANE_MEMORY_KIB, CONTROL_PLANE_CPUS = 1700 * MIB, 2
 BUILD_MEMORY_KIB, BUILD_DISK_KIB = 3500 * MIB, 20 * GIB
 NODE_DISK_KIB = 4 * GIB
 CONTROLLER_PORTS, CONTROL_PLANE_PORTS, NODE_PORTS = {7070, 7071, 7072}, {2379, 2380, 6443}, {7443, 10250}
+FLEET_PORT = 7071
 SEED_PORT = 7073
-SKIPPABLE = frozenset({"memory", "processors", "disk-space", "ports", "machine-id", "address", "etcd-data"})
+SKIPPABLE = frozenset({"memory", "processors", "disk-space", "ports", "machine-id", "address", "etcd-data", "firewall"})
 _HOSTNAME_PATTERN = re.compile(
     r"(?=.{1,49}$)(?!localhost($|\.))[a-z0-9]([a-z0-9-]*[a-z0-9])?(\.[a-z0-9]([a-z0-9-]*[a-z0-9])?)*"
 )

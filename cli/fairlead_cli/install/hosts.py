@@ -48,7 +48,8 @@ _TARGET_PATTERN = re.compile(r"\w[\w.@:/%+\[\]-]*")
 class Host:
     """A server. `target` is its SSH destination, or empty for this machine.
 
-    `ssh` is the command up to the destination. `local_address` is the server's own end of the SSH connection.
+    `ssh` is the command up to the destination. `local_address` is the server's own end of the SSH connection, and
+    `client_address` is the other end as the server sees it.
     """
 
     target: str = ""
@@ -56,6 +57,7 @@ class Host:
     local_address: str = ""
     sudo: tuple[str, ...] = ()
     password: str = field(default="", repr=False)
+    client_address: str = ""
 
     @property
     def name(self) -> str:
@@ -78,8 +80,11 @@ class Host:
 
     def find_public_name(self) -> str:
         """Return the hostname or IP address to which `ssh` connects, or an empty string for this machine."""
-        settings = try_command([*self.ssh, "-G", "--", self.target], timeout=30).output if self.target else ""
-        return next(iter(re.findall(r"^hostname (\S+)$", settings, re.MULTILINE)), "")
+        return self._read_ssh_settings().get("hostname", "")
+
+    def has_jump_host(self) -> bool:
+        """Return whether `ssh` connects through a jump host or a proxy command."""
+        return not self._read_ssh_settings().keys().isdisjoint(("proxyjump", "proxycommand"))
 
     def forward_port(self, local_port: int, port: int) -> bool:
         """Forward a loopback port to the server's until the connection closes, and return whether that worked."""
@@ -90,6 +95,10 @@ class Host:
         """Return the command with which a user forwards local ports to the server's."""
         forwardings = (f"-L{local}:127.0.0.1:{remote}" for local, remote in ports.items())
         return shlex.join((*self.ssh[: self.ssh.index("-S")], "-N", *forwardings, self.target))
+
+    def _read_ssh_settings(self) -> dict[str, str]:
+        settings = try_command([*self.ssh, "-G", "--", self.target], timeout=30).output if self.target else ""
+        return dict(re.findall(r"^(\w+) (.+)$", settings, re.MULTILINE))
 
     def _run(
         self, call: str, timeout: float, report: ReportStatus | None = None, write_input: InputWriter | None = None
@@ -160,6 +169,7 @@ def _log_in(host: Host, stack: ExitStack) -> str:
     output = ""
     for line in filter(None, read_output_lines(process, LOGIN_TIMEOUT_SECONDS)):
         if line.startswith(_MARKER):
+            host.client_address = "".join(line.split()[1:2]).partition("%")[0]
             host.local_address = "".join(line.split()[3:4])
             return ""
         output += line

@@ -16,6 +16,7 @@ from fairlead_cli.bringup.wait import STALL_TIMEOUT_SECONDS, wait_until
 from fairlead_cli.images.upload import list_fleet_images
 from fairlead_cli.install import checks
 from fairlead_cli.install.access import FleetAccess
+from fairlead_cli.install.connections import check_connections
 from fairlead_cli.install.facts import Server
 from fairlead_cli.install.hosts import Host
 from fairlead_cli.install.plans import Plan
@@ -196,6 +197,7 @@ def plan_node_add(servers: Sequence[Server], access: FleetAccess, options: JoinO
         *checks.check_nodes(servers, 0),
     ]
     checks.require_no_failures(failures, access.skipped_checks)
+    checks.require_no_failures(check_connections(servers, access))
     plan = Plan(result={"cluster": access.cluster, "nodes": [server.facts.hostname for server in servers]})
     agents = [add_agent_step(plan, server, access, options, add_docker_step(plan, server)) for server in servers]
     restore = _add_restore_step(plan, access) if access.cluster in clusters else ""
