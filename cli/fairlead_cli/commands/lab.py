@@ -278,7 +278,8 @@ def create_servers(
 ) -> None:
     """Create bare servers with SSH, to try `fairlead install`.
 
-    Each server is a container with Docker, sshd and a user who may use sudo. `fairlead lab down` removes the servers.
+    Each server is a container that boots systemd, with Docker, sshd, an inactive ufw and a user who may use sudo.
+    `fairlead lab down` removes the servers.
     """
     machine.require_linux()
     lab = Lab(name, servers if servers is not None else settings.load_server_count(name) or Lab.servers)
@@ -286,7 +287,9 @@ def create_servers(
         if settings.has_fleet(lab):
             raise Invalid(f"Lab {name} was created by `fairlead lab up`.", "Choose another name with --name.")
         settings.save_settings(lab)
-        run_with_progress(EscapingConsole(stderr=True), lab, ssh_servers.build_steps(lab, ImageSource()), "servers")
+        console = EscapingConsole(stderr=True)
+        print_lines(console, messages.format_inotify_warning(lab))
+        run_with_progress(console, lab, ssh_servers.build_steps(lab, ImageSource()), "servers")
     config, release = str(ssh_servers.get_config_path(lab)), load_recipes(shipped_files.ROOT).release
     install = shlex.join(("fairlead", "install", *lab.nodes, "--ssh-config", config, "--bundle", "fairlead.tar"))
     commands = map(

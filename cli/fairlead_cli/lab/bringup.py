@@ -272,6 +272,7 @@ def start_server(lab: Lab, node: str, source: ImageSource, images: Sequence[str]
         if unpacked_dir := find_unpacked_images(lab, source, images):
             unpacked.populate_volumes(unpacked_dir, name)
 
+    machine.raise_inotify_limit()
     version = servers.ensure_server(lab, node, network.require_addresses(lab), server.images[0], populate_volumes)
     return f"Docker {version}"
 

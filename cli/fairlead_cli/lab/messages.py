@@ -57,16 +57,21 @@ def format_notes(lab: Lab, selection: ImageSelection) -> list[str]:
     return notes
 
 
+def format_inotify_warning(lab: Lab) -> list[str]:
+    """Return a line if this machine allows too few inotify instances for the lab's servers."""
+    if machine.has_enough_inotify_instances(lab.servers):
+        return []
+    return [
+        f"The limit on inotify instances may be too low for {lab.servers} servers. "
+        f"Run `sudo sysctl fs.inotify.max_user_instances={machine.MIN_INOTIFY_INSTANCES}`."
+    ]
+
+
 def format_host_warnings(lab: Lab) -> list[str]:
     """Return a line for each setting of this machine that only root can check or change."""
     if machine.is_root():
         return []
-    warnings = []
-    if not machine.has_enough_inotify_instances(lab.servers):
-        warnings.append(
-            f"The limit on inotify instances may be too low for {lab.servers} servers. "
-            f"Run `sudo sysctl fs.inotify.max_user_instances={machine.MIN_INOTIFY_INSTANCES}`."
-        )
+    warnings = format_inotify_warning(lab)
     if machine.is_ufw_enabled() and not lab.kubeconfig.exists():
         warnings.append(
             "The ufw firewall is enabled, and its rules cannot be checked without root. "

@@ -4,8 +4,9 @@ from __future__ import annotations
 
 import json
 import tarfile
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from contextlib import suppress
+from dataclasses import dataclass, field
 from io import BytesIO
 from ipaddress import IPv4Address
 from pathlib import Path
@@ -34,6 +35,17 @@ AWAIT_SOCKET_COMMAND = "for _ in $(seq 100); do [ -S /var/run/docker.sock ] && b
 """Waits up to 5 seconds on the server, because each `docker exec` takes CPU time from the starting Engine."""
 
 
+@dataclass(frozen=True)
+class BootSettings:
+    """The additional options of `docker create` and keys of daemon.json that a server's init system requires."""
+
+    container_options: tuple[str, ...] = ()
+    daemon_config: Mapping[str, Any] = field(default_factory=dict)
+
+
+WITHOUT_INIT_SYSTEM = BootSettings()
+
+
 def build_daemon_config(registry: IPv4Address) -> dict[str, Any]:
     """Build a server's daemon.json, which sets only a Docker Hub mirror and `live-restore` to keep pods running."""
     return {"registry-mirrors": [f"http://{registry}:5000"], "live-restore": True}
@@ -55,13 +67,13 @@ def find_nameservers() -> list[str]:
     return []
 
 
-def write_server_files(lab: Lab, node: str, registry: IPv4Address) -> Path:
+def write_server_files(lab: Lab, node: str, registry: IPv4Address, boot: BootSettings = WITHOUT_INIT_SYSTEM) -> Path:
     """Write a tar archive of the files that a server needs before its first start, and return its path.
 
     `docker cp` of a directory would apply this user's ID and umask to the server's /etc and /usr.
     """
     files = {
-        SETTINGS_PATH: (json.dumps(build_daemon_config(registry), indent=2) + "\n").encode(),
+        SETTINGS_PATH: (json.dumps({**build_daemon_config(registry), **boot.daemon_config}, indent=2) + "\n").encode(),
         RESOLVERS_PATH: "".join(f"nameserver {address}\n" for address in find_nameservers()).encode(),
     }
     if machine.needs_runtime_wrapper():
@@ -89,10 +101,12 @@ def list_container_options(lab: Lab, name: str) -> list[str]:
     return [*options, "--tmpfs", "/run", "--tmpfs", "/tmp:exec"]  # noqa: S108
 
 
-def build_create_arguments(lab: Lab, node: str, address: IPv4Address, image: str) -> list[str]:
+def build_create_arguments(
+    lab: Lab, node: str, address: IPv4Address, image: str, boot: BootSettings = WITHOUT_INIT_SYSTEM
+) -> list[str]:
     """Build the arguments of the `docker create` command for a server."""
     arguments = ["create", *list_container_options(lab, get_temporary_name(node)), "--hostname", node]
-    arguments += ["--network", lab.network, "--ip", str(address)]
+    arguments += ["--network", lab.network, "--ip", str(address), *boot.container_options]
     for volume, path in lab.get_volumes(node).items():
         arguments += ["--mount", f"type=volume,source={volume},target={path},volume-label={lab.label}"]
     if Path("/lib/modules").is_dir():
@@ -103,12 +117,17 @@ def build_create_arguments(lab: Lab, node: str, address: IPv4Address, image: str
 
 
 def create_server(
-    lab: Lab, node: str, addresses: LabAddresses, image: str, populate_volumes: Callable[[str], object]
+    lab: Lab,
+    node: str,
+    addresses: LabAddresses,
+    image: str,
+    populate_volumes: Callable[[str], object],
+    boot: BootSettings,
 ) -> None:
     """Create a server's volumes, container and files without starting it. `populate_volumes` adds the images."""
     docker.try_run("container", "rm", "--force", get_temporary_name(node))
     address = addresses.get_server_address(lab.nodes.index(node))
-    docker.run(*build_create_arguments(lab, node, address, image))
+    docker.run(*build_create_arguments(lab, node, address, image, boot))
     populate_volumes(node)
     if second := network.find_second_addresses(lab):
         connect_arguments = [
@@ -118,7 +137,7 @@ def create_server(
             get_temporary_name(node),
         ]
         docker.run("network", "connect", *connect_arguments)
-    docker.extract_archive(get_temporary_name(node), write_server_files(lab, node, addresses.registry))
+    docker.extract_archive(get_temporary_name(node), write_server_files(lab, node, addresses.registry, boot))
     docker.run("rename", get_temporary_name(node), node)
 
 
@@ -160,10 +179,14 @@ def is_up(node: str) -> bool:
 
 
 def ensure_server(
-    lab: Lab, node: str, addresses: LabAddresses, image: str, populate_volumes: Callable[[str], object]
+    lab: Lab,
+    node: str,
+    addresses: LabAddresses,
+    image: str,
+    populate_volumes: Callable[[str], object],
+    boot: BootSettings = WITHOUT_INIT_SYSTEM,
 ) -> str:
     """Create and start a server as needed, and return the version of its Docker Engine."""
-    machine.raise_inotify_limit()
     if docker.inspect("container", node) is None:
-        create_server(lab, node, addresses, image, populate_volumes)
+        create_server(lab, node, addresses, image, populate_volumes, boot)
     return start_server(node)

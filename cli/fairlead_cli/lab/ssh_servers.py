@@ -1,25 +1,38 @@
-"""Creates lab servers with only Docker and sshd, on which a user can try `fairlead install`."""
+"""Creates lab servers with systemd, Docker and sshd, on which a user can try `fairlead install`."""
 
 from __future__ import annotations
 
 from functools import partial
 from pathlib import Path
+from typing import Any
 
 from fairlead_cli.bringup.processes import run_checked
 from fairlead_cli.bringup.steps import ReportStatus, SetupStep
 from fairlead_cli.builder.estimate import BuildCost
 from fairlead_cli.lab import bringup, network, servers
-from fairlead_cli.lab.host import docker
+from fairlead_cli.lab.host import docker, machine
 from fairlead_cli.lab.images.image_source import NGINX, REGISTRY, ImageSource, format_image_origins
 from fairlead_cli.lab.names import Lab
 
 IMAGE = "lab-node-ssh"
+SHUTDOWN_TIMEOUT_SECONDS = 120
+# Logins are refused during the boot. A failed unit does not prevent them, and the servers of 0.3.0 have no systemd.
+_AWAIT_BOOT_SCRIPT = "systemctl is-system-running --wait || true"
 _AUTHORIZE_SCRIPT = "mkdir -p ~admin/.ssh && cat > ~admin/.ssh/authorized_keys && cat /etc/ssh/ssh_host_ed25519_key.pub"
 
 
 def get_config_path(lab: Lab) -> Path:
     """Return the SSH configuration for the lab's servers."""
     return lab.directory / "ssh_config"
+
+
+def build_boot_settings() -> servers.BootSettings:
+    """Build the settings of a server that boots systemd. The image's boot.sh explains the container options."""
+    options = ("--cgroupns=private", "--tty", "--restart=on-failure", f"--stop-timeout={SHUTDOWN_TIMEOUT_SECONDS}")
+    config: dict[str, Any] = {"exec-opts": ["native.cgroupdriver=systemd"]}  # the default only on cgroup v2
+    if machine.needs_runtime_wrapper():
+        config |= {"runtimes": {"fairlead": {"path": servers.RUNTIME_PATH}}, "default-runtime": "fairlead"}
+    return servers.BootSettings(options, config)
 
 
 def build_steps(lab: Lab, source: ImageSource) -> list[SetupStep]:
@@ -31,7 +44,9 @@ def build_steps(lab: Lab, source: ImageSource) -> list[SetupStep]:
     def start_server(node: str, report: ReportStatus) -> str:
         [image] = source.get(IMAGE)
         addresses = network.require_addresses(lab)
-        return f"Docker {servers.ensure_server(lab, node, addresses, image.images[0], lambda _: None)}"
+        report("booting")
+        version = servers.ensure_server(lab, node, addresses, image.images[0], lambda _: None, build_boot_settings())
+        return f"Docker {version}"
 
     mirror = partial(bringup.check_mirror, lab, source), partial(bringup.start_mirror, lab, source)
     return [
@@ -60,6 +75,7 @@ def _configure_ssh(lab: Lab, report: ReportStatus) -> str:
     public_key, host_keys, config = run_keygen(["ssh-keygen", "-y", "-f", key]), "", ""
     for position, node in enumerate(lab.nodes):
         address = addresses.get_server_address(position)
+        docker.run("exec", node, "sh", "-c", _AWAIT_BOOT_SCRIPT)
         host_keys += f"{address} {docker.run('exec', '-i', node, 'sh', '-c', _AUTHORIZE_SCRIPT, stdin=public_key)}\n"
         config += f"Host {node}\n  HostName {address}\n"
     config += (

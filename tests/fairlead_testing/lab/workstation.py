@@ -19,6 +19,7 @@ from fairlead_cli.lab import down, product_cli, ssh_servers
 from fairlead_cli.lab.host import docker
 from fairlead_cli.lab.names import Lab
 from fairlead_cli.shipped_files import POD, ROOT
+from fairlead_testing.lab.systemd_servers import create_servers, run_on_server
 
 USER = "fairlead-test"
 PASSWORD = "it's a $ecret \\n"
@@ -29,10 +30,6 @@ def run_as_root(*command):
     result = subprocess.run(command, capture_output=True, text=True, timeout=TIMEOUT_SECONDS, check=False)
     assert result.returncode == 0, result.stdout + result.stderr
     return result.stdout
-
-
-def run_on_server(node, script):
-    return docker.run("exec", "-i", node, "sh", "-e", stdin=script)
 
 
 @dataclass(frozen=True)
@@ -91,13 +88,13 @@ class Workstation:
         raise AssertionError(f"`{line}` never printed {text!r}")
 
 
-def _install_wheel(home):
+def install_wheel(home, source=ROOT, venv="venv"):
     """Install the wheel with the dependencies of this environment, whose interpreter the user may be unable to read."""
     python = Path(sys._base_executable).resolve()
     if subprocess.call(["test", "-x", python], user=USER, group=USER, extra_groups=[]):
         python = Path(f"/usr/bin/python3.{sys.version_info.minor}")
-    run_as_root(python, "-m", "venv", "--without-pip", home / "venv")
-    [packages] = home.glob("venv/lib/*/site-packages")
+    run_as_root(python, "-m", "venv", "--without-pip", home / venv)
+    [packages] = home.glob(f"{venv}/lib/*/site-packages")
     shutil.copytree(
         sysconfig.get_path("purelib"),
         packages,
@@ -105,25 +102,24 @@ def _install_wheel(home):
         dirs_exist_ok=True,
     )
     pip = (sys.executable, "-m", "pip", "--quiet")
-    run_as_root(*pip, "wheel", "--no-deps", "--no-build-isolation", "--wheel-dir", home, ROOT)
-    run_as_root(*pip, "--python", home / "venv/bin/python", "install", "--no-deps", *home.glob("*.whl"))
+    run_as_root(*pip, "wheel", "--no-deps", "--no-build-isolation", "--wheel-dir", home / venv, source)
+    run_as_root(*pip, "--python", home / venv / "bin/python", "install", "--no-deps", *home.glob(f"{venv}/*.whl"))
 
 
-def _prepare(home, lab):
-    fairlead = product_cli.find_executable("fairlead")
-    run_as_root(
-        fairlead,
-        "bundle",
-        "create",
-        "--kubernetes",
-        load_recipes(ROOT).release,
-        "--from",
-        "source",
-        "--out",
-        home / "fairlead.tar",
-    )
-    run_as_root(fairlead, "lab", "servers", "--name", lab.name, "--servers", str(lab.servers))
-    _install_wheel(home)
+def create_bundle(fairlead, out, release=""):
+    """Create a bundle from source with the `fairlead` executable of any version."""
+    release = release or load_recipes(ROOT).release
+    run_as_root(fairlead, "bundle", "create", "--kubernetes", release, "--from", "source", "--out", out)
+
+
+def provide_wheel_and_bundle(home):
+    create_bundle(product_cli.find_executable("fairlead"), home / "fairlead.tar")
+    install_wheel(home)
+
+
+def _prepare(home, lab, provide_fairlead):
+    create_servers(lab)
+    provide_fairlead(home)
     (home / ".ssh").mkdir()
     for name in ("ssh_key", "known_hosts"):
         shutil.copy(lab.directory / name, home / ".ssh")
@@ -138,7 +134,7 @@ def _prepare(home, lab):
 
 
 @contextmanager
-def open_workstation(lab: Lab):
+def open_workstation(lab: Lab, provide_fairlead=provide_wheel_and_bundle):
     """Create the user and the servers. The last server is the jump host. FAIRLEAD_KEEP_LABS keeps and reuses both."""
     keep = bool(os.environ.get("FAIRLEAD_KEEP_LABS"))
     home = Path(os.path.expanduser(f"~{USER}"))  # noqa: PTH111  # no error for an unknown user
@@ -147,7 +143,7 @@ def open_workstation(lab: Lab):
             _remove(lab)
             home = Path(tempfile.mkdtemp(prefix="workstation-", dir="/var/tmp"))
             run_as_root("useradd", "--user-group", "--no-create-home", "--shell=/bin/sh", f"--home-dir={home}", USER)
-            _prepare(home, lab)
+            _prepare(home, lab, provide_fairlead)
         yield Workstation(home)
     finally:
         if not keep:
