@@ -1,0 +1,121 @@
+"""The default installation: `fairlead install` with its generated spec, on servers with systemd and an enabled ufw."""
+
+import shlex
+import shutil
+from contextlib import contextmanager
+from dataclasses import dataclass
+
+from fairlead_cli.bringup.processes import try_command
+from fairlead_cli.bringup.wait import wait_until
+from fairlead_cli.lab.host import docker
+from fairlead_cli.lab.names import Lab
+from fairlead_testing.install_servers import parse_firewall_advice
+from fairlead_testing.lab.systemd_servers import enable_ufw, get_server_address
+from fairlead_testing.lab.workloads import LOW_EVICTION_THRESHOLDS
+from fairlead_testing.lab.workstation import Workstation, open_workstation
+
+# `etcd-disk` measures this machine's disk, which all servers share.
+INSTALL_OPTIONS = "--skip-check etcd-disk --sudo-password-file password -y"
+KUBELET_MIN_FREE_FRACTION = 0.15
+MAX_INSTALLATION_BYTES = 12 * 2**30
+GREETING = "hello"
+APP = """
+{apiVersion: v1, kind: PersistentVolumeClaim, metadata: {name: web}, spec: {accessModes: [ReadWriteOnce],
+  resources: {requests: {storage: 1Mi}}}}
+---
+{apiVersion: apps/v1, kind: Deployment, metadata: {name: web}, spec: {selector: {matchLabels: {app: web}},
+  template: {metadata: {labels: {app: web}}, spec: {
+  volumes: [{name: data, persistentVolumeClaim: {claimName: web}}],
+  containers: [{name: web, image: nginx, volumeMounts: [{name: data, mountPath: /usr/share/nginx/html}]}]}}}}
+---
+{apiVersion: v1, kind: Service, metadata: {name: web}, spec: {selector: {app: web}, ports: [{port: 80}]}}
+---
+{apiVersion: networking.k8s.io/v1, kind: Ingress, metadata: {name: web}, spec: {rules: [{http: {paths: [
+  {path: /, pathType: Prefix, backend: {service: {name: web, port: {number: 80}}}}]}}]}}
+"""
+
+
+@dataclass(frozen=True)
+class InstalledCluster:
+    """A lab's servers, and the user who runs `fairlead` and `kubectl` against them."""
+
+    lab: Lab
+    user: Workstation
+
+    @property
+    def node(self):
+        """The controller's server."""
+        return self.lab.nodes[0]
+
+    def install(self, program):
+        """Enable ufw, and install on all servers. `program` is the command without the hosts."""
+        command = f"{program} {' '.join(self.lab.nodes)} {INSTALL_OPTIONS}"
+        enable_ufw(*self.lab.nodes)
+        self.follow_firewall_advice(command)
+        self.adapt_spec_to_full_disk(command)
+        self.user.run(command)
+
+    def follow_firewall_advice(self, command):
+        """Run a command that ufw makes fail, and then run the `ufw` commands that it prints, through SSH."""
+        errors = self.user.run(command, 1)
+        advice = parse_firewall_advice(errors, "ufw")
+        assert advice, errors
+        for server, commands in advice.items():
+            remote = shlex.join(("sudo", "-S", "sh", "-ec", "\n".join(commands)))
+            self.user.run(f"ssh {server} {shlex.quote(remote)} <password")
+
+    def adapt_spec_to_full_disk(self, command):
+        """Lower the eviction thresholds in the generated spec, only if this machine's disk is too full."""
+        disk = shutil.disk_usage(docker.run("info", "--format", "{{.DockerRootDir}}"))
+        if disk.free - MAX_INSTALLATION_BYTES > disk.total * KUBELET_MIN_FREE_FRACTION:
+            return
+        spec = self.user.home / "cluster.yaml"
+        self.user.interrupt(command, "… Cluster", when=spec.exists)
+        spec.write_text(spec.read_text() + LOW_EVICTION_THRESHOLDS)
+
+    def run_sample_pod(self):
+        """Create the pod of nginx-test-pod.yaml, and check that it resolves a Service's name."""
+        self.user.run("kubectl apply -f nginx-test-pod.yaml")
+        self.user.run("kubectl wait pod/nginx-test --for=condition=Ready --timeout=5m")
+        self.user.run("kubectl exec nginx-test -- getent hosts kubernetes")
+
+    def start_app(self):
+        """Create a Deployment, a volume, a Service and an Ingress, all named `web`. It is safe to repeat."""
+        (self.user.home / "app.yaml").write_text(APP)
+        self.user.run("kubectl apply -f app.yaml")
+        self.user.run("kubectl rollout status deployment/web --timeout=5m")
+        self.user.run(f"kubectl exec deployment/web -- sh -c 'echo {GREETING} >/usr/share/nginx/html/index.html'")
+
+    def fetch(self, node, port=80):
+        """Return the response to an HTTP request from this machine to a server, or curl's error."""
+        url = f"http://{get_server_address(self.lab, node)}:{port}"
+        result = try_command(["curl", "-sS", "--max-time", "3", "--noproxy", "*", url], timeout=60)
+        return (result.output + result.errors).strip()
+
+    def wait_for_app(self, *nodes, timeout=300):
+        """Wait until the Ingress responds on port 80 of the servers. Default: all servers."""
+        nodes = nodes or self.lab.nodes
+        wait_until(
+            lambda: all(self.fetch(node) == GREETING for node in nodes),
+            description="the Ingress responds",
+            timeout=timeout,
+            advice=lambda: "\n".join([*map(self.fetch, nodes), self.describe()]),
+            period=1,
+        )
+
+    def describe(self):
+        """Return the state of the cluster, for a failure message."""
+        commands = ("fairlead status", "kubectl get nodes,pods -A -o wide", "kubectl events -A --types=Warning")
+        return "\n".join(self.user.start(f"timeout 60 {command} 2>&1").communicate()[0] for command in commands)
+
+
+@contextmanager
+def install_from_bundle(lab):
+    """Create servers and install Fairlead. FAIRLEAD_KEEP_LABS keeps the cluster, and reuses a complete one."""
+    with open_workstation(lab) as user:
+        cluster = InstalledCluster(lab, user)
+        marker = user.home / "installed"
+        if not marker.exists():
+            cluster.install("fairlead install --bundle fairlead.tar")
+            marker.touch()
+        yield cluster
