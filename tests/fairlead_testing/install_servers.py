@@ -31,7 +31,7 @@ CONTROLLER = {
     "has_standard_mount": 1,
     "ports": "7070 7071 7072",
 }
-REAL_PROGRAMS = "awk basename cat cut find grep head mkdir mv readlink rm rmdir sed sh sort touch"
+REAL_PROGRAMS = "awk basename cat cut date find grep head mkdir mv readlink rm rmdir sed sh sort touch"
 SYSTEM_PATH = re.compile(r"(?<!\w)(?=/(bin|boot|etc|home|lib|mnt|opt|proc|root|run|sbin|snap|srv|sys|tmp|usr|var)\b)")
 
 
