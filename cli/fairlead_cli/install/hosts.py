@@ -17,6 +17,7 @@ from functools import cache
 from getpass import getpass
 from itertools import chain
 from pathlib import Path
+from threading import Event
 from typing import IO
 
 from fairlead_cli import shipped_files
@@ -31,12 +32,14 @@ from fairlead_wire.util.text_files import read_text
 CALL_TIMEOUT_SECONDS = 300.0
 CHANGE_TIMEOUT_SECONDS = 4 * 3600.0  # a build from source on a small server, or the wait for one
 LOGIN_TIMEOUT_SECONDS = 300.0  # a user may have to check a host key
+SUDO_TIMEOUT_SECONDS = 120.0
 PASSWORD_ATTEMPTS = 3
 SSH_FAILURE = 255
 RESUME_ADVICE = "Fix the cause, then run the same command again to resume"
 _MARKER = "fairlead-begin"
+_READY = "fairlead-ready"
 _INTERPRETER = (
-    f'while read -r l && [ "$l" != {_MARKER} ]; do :; done; '
+    f'echo {_READY}; while read -r l && [ "$l" != {_MARKER} ]; do :; done; '
     f'IFS= read -r s && echo {_MARKER} && eval "$(printf %b "$s")"'
 )
 """Runs the line after the marker. It skips a password that sudo did not read, and marks the end of login messages."""
@@ -104,18 +107,27 @@ class Host:
         self, call: str, timeout: float, report: ReportStatus | None = None, write_input: InputWriter | None = None
     ) -> str:
         script = f"set -eu\n{_read_functions()}\n{call}".replace("\\", "\\\\").replace("\n", "\\n")
+        is_ready = Event()
 
         def write_script(stream: IO[bytes]) -> None:
-            stream.write(f"{self.password}\n{_MARKER}\n{script}\n".encode())
+            if self.password:
+                stream.write(f"{self.password}\n".encode())
+                stream.flush()
+                # sudo-rs before 0.2.8 discards any input that arrives together with the password.
+                if not is_ready.wait(SUDO_TIMEOUT_SECONDS):
+                    return
+            stream.write(f"{_MARKER}\n{script}\n".encode())
             if write_input:
                 write_input(stream)
 
-        def report_status(line: str) -> None:
-            if report and line.startswith("status: "):
+        def follow_output(line: str) -> None:
+            if line.endswith(_READY):
+                is_ready.set()
+            elif report and line.startswith("status: "):
                 report(escape_controls(line.removeprefix("status: ")))
 
         command = self.wrap_command(*self.sudo, "sh", "-c", _INTERPRETER)
-        result = try_command(command, timeout=timeout, write_input=write_script, on_line=report and report_status)
+        result = try_command(command, timeout=timeout, write_input=write_script, on_line=follow_output)
         if self.target and result.code == SSH_FAILURE:
             raise StepError(f"lost the SSH connection to {self.target}", "Run the same command again to resume")
         if not result.ok:

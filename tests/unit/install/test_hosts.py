@@ -26,6 +26,7 @@ eval "exec $3"
 case "$ACCOUNT $*" in
   guest*) echo 'not in the sudoers file' >&2; exit 1 ;;
   cloud*) ;;
+  buffered*' -S '*) dd bs=8192 count=1 >/dev/null 2>&1 ;;  # like sudo-rs 0.2.5
   *' -S '*) IFS= read -r typed; IFS= read -r right <right; [ "$typed" = "$right" ] || {{ echo Sorry >&2; exit 1; }} ;;
   *) echo 'sudo: a password is required' >&2; exit 1 ;;
 esac
@@ -44,7 +45,7 @@ break_down() { echo PRIVATE KEY; printf %s "$1" >&2; false; echo continued; }
 
 @pytest.fixture(autouse=True)
 def _stubs(tmp_path, monkeypatch):
-    write_programs(tmp_path / "bin", "cat env sh", STUBS)
+    write_programs(tmp_path / "bin", "cat dd env sh", STUBS)
     (tmp_path / "right").write_text(f"{PASSWORD}\n", "utf-8")
     monkeypatch.chdir(tmp_path)
     monkeypatch.setenv("PATH", str(tmp_path / "bin"))
@@ -59,7 +60,7 @@ def connect(*targets, password=PASSWORD, encoding="utf-8"):
         yield connected[0]
 
 
-@pytest.mark.parametrize("targets", [["root@web"], ["cloud@web"], ["admin@web"], []], ids=str)
+@pytest.mark.parametrize("targets", [["root@web"], ["cloud@web"], ["admin@web"], ["buffered@web"], []], ids=str)
 def test_arguments_arrive_unchanged_as_root_and_no_process_shows_them(targets):
     arguments = ["FLT1-token", "", 'it\'s "so"', "two\nlines\n", "\\n \\c \\0101 \\", "$(id) `id` * %s", "ü\t"]
     with connect(*targets) as host:
