@@ -187,7 +187,7 @@ def check_nodes(servers: Sequence[Server], control_planes: int) -> Iterator[Fail
 def _check_new_node(server: Server, is_control_plane: bool) -> Iterator[Failure]:
     facts, fail = server.facts, partial(Failure, server)
     if not _HOSTNAME_PATTERN.fullmatch(facts.hostname):
-        rule = "at most 49 lowercase letters, digits, hyphens and dots, and not localhost"
+        rule = "at most 49 letters, digits, hyphens and dots, and not localhost"
         yield fail("host-name", f"The hostname {facts.hostname!r} is not a valid node name ({rule}). {_RENAME}")
     if facts.docker_free_kib < NODE_DISK_KIB:
         yield fail("disk-space", f"Docker's disk has less than {NODE_DISK_KIB // GIB} GiB free.")

@@ -18,7 +18,8 @@ from fairlead_wire.images.platforms import normalize_platform
 class ServerFacts(BaseModel, frozen=True):
     """The output of `deploy/install/facts.sh`. A state is a container's status, or empty if there is no container."""
 
-    hostname: str = ""
+    hostname: Annotated[str, BeforeValidator(lambda text: text.lower())] = ""
+    """In lowercase, as the agent reports it for the node's name."""
     system: str = ""
     machine: str = ""
     machine_id: str = ""

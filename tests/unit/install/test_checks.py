@@ -31,8 +31,11 @@ def join_names(*groups):
         ({"docker_free_kib": 1}, "disk-space"),
         ({"ports": "22 10250"}, "ports"),
         ({"machine_id": "id1"}, "machine-id"),
-        *(({"hostname": name}, "host-name") for name in ("web-1", "old", "Web", "a_b", "localhost.lan", "a" * 50)),
-        *(({"hostname": name}, "") for name in ("123", "web.example.com", "localhost2", "a" * 49)),
+        *(
+            ({"hostname": name}, "host-name")
+            for name in ("web-1", "old", "WEB-1", "Old", "a_b", "localhost.lan", "a" * 50)
+        ),
+        *(({"hostname": name}, "") for name in ("123", "Web", "web.example.com", "localhost2", "a" * 49)),
         ({"hostname": "old", "agent_state": "running"}, ""),
         ({"hostname": "old", "node_id": "n1", "node_fleet": "ours", "ports": "10250"}, ""),
         ({"node_id": "removed", "node_fleet": "ours"}, "fleet"),
