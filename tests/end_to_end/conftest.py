@@ -16,6 +16,7 @@ from fairlead_cli.lab.host import docker
 from fairlead_cli.lab.names import Lab
 from fairlead_cli.lab.walkthrough import Kubectl
 from fairlead_testing.images.engine_image import get_docker_socket
+from fairlead_testing.lab.installed_cluster import InstalledCluster, install_from_bundle
 from fairlead_testing.lab.pod_runtime import RUNTIME_COMPONENT
 
 UP_TIMEOUT_SECONDS = 2400.0  # with an empty cache, most of this time compiles Kubernetes
@@ -123,6 +124,13 @@ def docker_lab() -> Iterator[RunningLab]:
     assert result.returncode == 0, result.stdout + result.stderr
     yield running_lab
     lab_command("down", "--name", "docker")
+
+
+@pytest.fixture(scope="session")
+def installed() -> Iterator[InstalledCluster]:
+    """One server with systemd and ufw after `fairlead install`, removed at the end of the session."""
+    with install_from_bundle(Lab("installed", 1)) as cluster:
+        yield cluster
 
 
 @pytest.fixture
