@@ -6,20 +6,14 @@ The tests use real interfaces, routes, firewall rules and sockets.
 from __future__ import annotations
 
 import asyncio
-import ctypes
 import os
-import secrets
 import socket
 import struct
-import subprocess
 import threading
 import time
-from collections.abc import AsyncIterator, Callable, Iterator
-from concurrent.futures import ThreadPoolExecutor
-from contextlib import ExitStack, asynccontextmanager
-from dataclasses import dataclass, replace
-from pathlib import Path
-from typing import TypeVar
+from collections.abc import AsyncIterator, Iterator
+from contextlib import asynccontextmanager
+from dataclasses import replace
 
 import pytest
 
@@ -27,39 +21,12 @@ from fairlead_agent.effects import HostFailure
 from fairlead_agent.pod_network.endpoint import LISTEN_BACKLOG, PodNetworkEndpoint
 from fairlead_agent.pod_network.link import INTERFACE
 from fairlead_agent.pod_network.probes import NO_OUTSIDE_NAMES, TIMEOUT_SECONDS
+from fairlead_testing.network_namespace import Namespace, create_namespace
 from fairlead_wire.protocol.assignment import CONNECTIVITY_CHECK_PORT, Question, QuestionKind
-
-Made = TypeVar("Made")
 
 NODES, PODS = ("192.0.2.1", "192.0.2.2"), ("10.42.0.254", "10.42.1.254")
 HOST_RESOLVER = f"127.9.{os.getpid() // 250 % 250}.{os.getpid() % 250 + 1}"
 NAME = "kubernetes.default.svc.cluster.local"
-
-
-@dataclass(frozen=True)
-class Node:
-    """A node with its own network namespace, in which `run` executes commands."""
-
-    name: str
-
-    @property
-    def prefix(self) -> tuple[str, ...]:
-        return ("ip", "netns", "exec", self.name)
-
-    def run(self, *argv: str) -> str:
-        command = (*self.prefix, *argv)
-        return subprocess.run(command, check=True, capture_output=True, text=True, timeout=20).stdout
-
-    def call_in_namespace(self, function: Callable[[], Made]) -> Made:
-        """Call a function in a thread that has entered the node's network namespace, and return its result."""
-
-        def enter_and_call() -> Made:
-            with Path("/run/netns", self.name).open() as namespace:
-                assert ctypes.CDLL(None).setns(namespace.fileno(), 0) == 0
-            return function()
-
-        with ThreadPoolExecutor(1) as thread:
-            return thread.submit(enter_and_call).result(20)
 
 
 def bind_udp_socket(address: str, port: int) -> socket.socket:
@@ -69,13 +36,10 @@ def bind_udp_socket(address: str, port: int) -> socket.socket:
 
 
 @pytest.fixture
-def nodes() -> Iterator[tuple[Node, Node]]:
+def nodes() -> Iterator[tuple[Namespace, Namespace]]:
     """Two nodes connected by a veth pair. Each forwards packets and has a route to the other's pods."""
-    first, second = (Node(f"fairlead-{secrets.token_hex(4)}") for _ in NODES)
-    with ExitStack() as stack:
+    with create_namespace() as first, create_namespace() as second:
         for node in (first, second):
-            subprocess.run(("ip", "netns", "add", node.name), check=True, timeout=20)
-            stack.callback(subprocess.run, ("ip", "netns", "delete", node.name), check=True, timeout=20)
             node.run("sysctl", "-qw", "net.ipv4.ip_forward=1")
         first.run(*["ip", "link", "add", "cable", "type", "veth", "peer", "name", "cable", "netns"], second.name)
         for node, index, peer_index in ((first, 0, 1), (second, 1, 0)):
@@ -90,7 +54,7 @@ async def list_host_resolvers() -> tuple[str, ...]:
 
 
 @pytest.fixture
-async def places(nodes: tuple[Node, Node]) -> AsyncIterator[tuple[PodNetworkEndpoint, PodNetworkEndpoint]]:
+async def places(nodes: tuple[Namespace, Namespace]) -> AsyncIterator[tuple[PodNetworkEndpoint, PodNetworkEndpoint]]:
     first, second = (PodNetworkEndpoint(list_host_resolvers, node.prefix) for node in nodes)
     await first.set_pod_address(PODS[0])
     await second.set_pod_address(PODS[1])
@@ -130,7 +94,7 @@ async def run_one_check(endpoint: PodNetworkEndpoint, check: Question) -> tuple[
 
 
 async def test_cross_node_check_fails_while_firewall_drops_packets(
-    nodes: tuple[Node, Node], places: tuple[PodNetworkEndpoint, PodNetworkEndpoint]
+    nodes: tuple[Namespace, Namespace], places: tuple[PodNetworkEndpoint, PodNetworkEndpoint]
 ) -> None:
     check = build_connect_check(PODS[1])
     assert await run_one_check(places[0], check) == (True, "")
@@ -141,7 +105,7 @@ async def test_cross_node_check_fails_while_firewall_drops_packets(
 
 
 async def test_checks_run_concurrently(
-    nodes: tuple[Node, Node], places: tuple[PodNetworkEndpoint, PodNetworkEndpoint]
+    nodes: tuple[Namespace, Namespace], places: tuple[PodNetworkEndpoint, PodNetworkEndpoint]
 ) -> None:
     nodes[0].run("iptables", "-P", "FORWARD", "DROP")
     checks = [replace(build_connect_check(PODS[1]), name=str(number)) for number in range(20)]
@@ -150,10 +114,10 @@ async def test_checks_run_concurrently(
 
 
 async def test_checked_server_never_has_to_accept_a_connection(
-    nodes: tuple[Node, Node], places: tuple[PodNetworkEndpoint, PodNetworkEndpoint]
+    nodes: tuple[Namespace, Namespace], places: tuple[PodNetworkEndpoint, PodNetworkEndpoint]
 ) -> None:
     """Servers log every accepted connection that sends no data."""
-    with nodes[1].call_in_namespace(lambda: socket.create_server(("", 10250))) as listener:
+    with nodes[1].call(lambda: socket.create_server(("", 10250))) as listener:
         listener.setblocking(False)
         assert await run_one_check(places[0], build_connect_check(NODES[1], 10250)) == (True, "")
         with pytest.raises(BlockingIOError):
@@ -161,19 +125,19 @@ async def test_checked_server_never_has_to_accept_a_connection(
 
 
 async def test_pending_connections_are_drained_each_round(
-    nodes: tuple[Node, Node], places: tuple[PodNetworkEndpoint, PodNetworkEndpoint]
+    nodes: tuple[Namespace, Namespace], places: tuple[PodNetworkEndpoint, PodNetworkEndpoint]
 ) -> None:
     def open_connections() -> None:
         for _ in range(LISTEN_BACKLOG // 2):
             socket.create_connection((PODS[1], CONNECTIVITY_CHECK_PORT), timeout=5).close()
 
     for _ in range(4):
-        nodes[1].call_in_namespace(open_connections)
+        nodes[1].call(open_connections)
         await places[1].run_checks([])
 
 
 async def test_connection_failure_reports_its_cause(
-    nodes: tuple[Node, Node], places: tuple[PodNetworkEndpoint, PodNetworkEndpoint]
+    nodes: tuple[Namespace, Namespace], places: tuple[PodNetworkEndpoint, PodNetworkEndpoint]
 ) -> None:
     nodes[0].run("ip", "route", "add", "unreachable", "198.51.100.0/24")
     assert await run_one_check(places[0], build_connect_check(NODES[1], 9)) == (
@@ -214,11 +178,11 @@ async def test_dns_check_verifies_response_code_and_identity(
     identity: str,
     wanted: str,
     problem: str,
-    nodes: tuple[Node, Node],
+    nodes: tuple[Namespace, Namespace],
     places: tuple[PodNetworkEndpoint, PodNetworkEndpoint],
 ) -> None:
     check = Question("dns", QuestionKind.RESOLVE, PODS[0], NODES[0], 53, NAME, wanted)
-    async with serve_dns(nodes[0].call_in_namespace(lambda: bind_udp_socket("", 53)), code, identity):
+    async with serve_dns(nodes[0].call(lambda: bind_udp_socket("", 53)), code, identity):
         healthy, message = await run_one_check(places[0], check)
     if problem:
         assert not healthy
@@ -241,18 +205,18 @@ async def test_external_name_check_fails_only_if_host_resolves_it(
     cluster: int,
     own: int,
     expected: tuple[bool, str],
-    nodes: tuple[Node, Node],
+    nodes: tuple[Namespace, Namespace],
     places: tuple[PodNetworkEndpoint, PodNetworkEndpoint],
 ) -> None:
     check = Question("outside", QuestionKind.RESOLVE_OUTSIDE, PODS[0], NODES[0], 53, "example.org")
     async with (
-        serve_dns(nodes[0].call_in_namespace(lambda: bind_udp_socket("", 53)), cluster),
+        serve_dns(nodes[0].call(lambda: bind_udp_socket("", 53)), cluster),
         serve_dns(bind_udp_socket(HOST_RESOLVER, 53), own),
     ):
         assert await run_one_check(places[0], check) == expected
 
 
-async def test_closed_endpoint_leaves_nothing_behind(nodes: tuple[Node, Node]) -> None:
+async def test_closed_endpoint_leaves_nothing_behind(nodes: tuple[Namespace, Namespace]) -> None:
     """This applies both when the address is released and when the agent exits without releasing it."""
     before, threads = nodes[0].run("ip", "-o", "address"), threading.active_count()
     routes = nodes[0].run("ip", "route")
@@ -269,7 +233,7 @@ async def test_closed_endpoint_leaves_nothing_behind(nodes: tuple[Node, Node]) -
     assert nodes[0].run("ip", "route") == routes
 
 
-async def test_new_agent_takes_over_endpoint_of_previous_agent(nodes: tuple[Node, Node]) -> None:
+async def test_new_agent_takes_over_endpoint_of_previous_agent(nodes: tuple[Namespace, Namespace]) -> None:
     old_endpoint, new_endpoint = (PodNetworkEndpoint(list_host_resolvers, nodes[0].prefix) for _ in range(2))
     await old_endpoint.set_pod_address(PODS[0])
     await new_endpoint.set_pod_address(PODS[0])
@@ -278,7 +242,7 @@ async def test_new_agent_takes_over_endpoint_of_previous_agent(nodes: tuple[Node
     new_endpoint.close()
 
 
-async def test_address_used_by_pod_is_not_taken(nodes: tuple[Node, Node]) -> None:
+async def test_address_used_by_pod_is_not_taken(nodes: tuple[Namespace, Namespace]) -> None:
     nodes[0].run(*["ip", "link", "add", "vethpod", "type", "veth", "peer", "name", "other"])
     nodes[0].run(*["ip", "link", "set", "vethpod", "up"])
     nodes[0].run("ip", "route", "add", f"{PODS[0]}/32", "dev", "vethpod")
@@ -294,7 +258,7 @@ async def test_address_used_by_pod_is_not_taken(nodes: tuple[Node, Node]) -> Non
 
 
 async def test_externally_deleted_interface_is_reported(
-    nodes: tuple[Node, Node], places: tuple[PodNetworkEndpoint, PodNetworkEndpoint]
+    nodes: tuple[Namespace, Namespace], places: tuple[PodNetworkEndpoint, PodNetworkEndpoint]
 ) -> None:
     nodes[0].run("ip", "link", "delete", INTERFACE)
     with pytest.raises(HostFailure, match=f"cannot use .*{INTERFACE}"):
@@ -304,13 +268,13 @@ async def test_externally_deleted_interface_is_reported(
 
 
 @pytest.mark.parametrize("address", ["10.42.0.254/24", "10.42.0.254\nlink delete cable", "fd00::1/64"])
-async def test_invalid_address_is_rejected_before_any_command(address: str, nodes: tuple[Node, Node]) -> None:
+async def test_invalid_address_is_rejected_before_any_command(address: str, nodes: tuple[Namespace, Namespace]) -> None:
     with pytest.raises(HostFailure, match="IP address"):
         await PodNetworkEndpoint(list_host_resolvers, nodes[0].prefix).set_pod_address(address)
 
 
 async def test_dual_stack_endpoints_connect_over_both_families(
-    nodes: tuple[Node, Node], places: tuple[PodNetworkEndpoint, PodNetworkEndpoint]
+    nodes: tuple[Namespace, Namespace], places: tuple[PodNetworkEndpoint, PodNetworkEndpoint]
 ) -> None:
     pods = ("fd42::fffe", "fd42:0:0:1::fffe")
     for index, node in enumerate(nodes):

@@ -175,6 +175,7 @@ def test_changed_pod_cidr_replaces_components_that_use_it() -> None:
         "replace kube-controller-manager on lab-1",
         "replace kube-proxy on lab-1",
         "replace flannel on lab-1",
+        "replace coredns on lab-1",
     ]
 
 

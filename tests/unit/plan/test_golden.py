@@ -21,7 +21,7 @@ from fairlead_wire.protocol.assignment import Assignment
 
 GOLDEN = Path(__file__).parent / "golden"
 EDITION = Edition.ACCESS_AND_ROTATION
-"""test_monitoring.py lists what the latest edition changes."""
+"""test_monitoring.py and test_host_defaults.py check what later editions change."""
 UPDATE = bool(os.environ.get("UPDATE_GOLDEN"))
 
 

@@ -70,9 +70,9 @@ def test_preflight_checks_the_opened_ports_of_a_worker(port, is_required):
     assert any(check_ports(replace(case, addons=frozenset({"monitoring"})))) == is_required
 
 
-def test_latest_edition_changes_only_cri_dockerd_and_the_warnings():
+def test_pod_runtimes_edition_changes_only_cri_dockerd_and_the_warnings():
     old = build_assignment(replace(build_cluster(), edition=Edition.ACCESS_AND_ROTATION))
-    new = build_assignment(build_cluster())
+    new = build_assignment(replace(build_cluster(), edition=Edition.POD_RUNTIMES))
     assert [task.image for task in new.tasks if task not in old.tasks] == ["fairlead/cri-dockerd:0.4.0-2"]
     assert {spec.name.partition("/")[2] for spec in new.objects if spec not in old.objects} == {POLICY_NAME}
     assert new.files == old.files

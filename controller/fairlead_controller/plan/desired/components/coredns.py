@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from ipaddress import IPv4Network, ip_address
+
 from fairlead_controller.model.cluster_state import Cluster
 from fairlead_controller.model.edition import Edition
 from fairlead_controller.plan import addresses, paths, ports
@@ -22,6 +24,9 @@ from fairlead_wire.protocol.component_files import ZONES_DIRECTORY
 from fairlead_wire.protocol.task import Mount, TaskSpec, compute_digest
 
 COREFILE = f"{paths.get_config_dir(COREDNS)}/Corefile"
+ACL_PATH = f"{paths.get_config_dir(COREDNS)}/acl"
+PRIVATE_CIDRS = ("10.0.0.0/8", "100.64.0.0/10", "127.0.0.0/8", "169.254.0.0/16", "172.16.0.0/12", "192.168.0.0/16")
+"""Addresses that are not routed on the internet. CoreDNS listens only on IPv4."""
 HOST_RESOLV_CONF = "/etc/resolv.conf"
 START_TIMEOUT_SECONDS = 300
 """CoreDNS is ready only after an API server has authorized it and sent the Services and Endpoints."""
@@ -32,6 +37,7 @@ def build(node: NodeContext) -> ComponentSpec:
     kubeconfig_file = kubeconfig.build_kubeconfig(COREDNS, node)
     zones = build_zone_files(node.cluster.cluster)
     corefile, _ = build_configuration(node, zones)
+    startup_files = (kubeconfig_file, *_build_acl_files(node))
     ca = build_ca_files(node, certificates.CLUSTER)
     certs = (certificates.build_client_cert(COREDNS, certificates.COREDNS_USER),)
     directories = (paths.get_config_dir(COREDNS), paths.get_cert_dir(COREDNS), paths.CA_DIRECTORY)
@@ -41,10 +47,10 @@ def build(node: NodeContext) -> ComponentSpec:
         entrypoint=("/coredns",),
         args=("-conf", COREFILE),
         mounts=(*mount_read_only(*directories), *_build_resolver_mounts(node)),
-        inputs=(replace_on_change(kubeconfig_file), *reread_on_change((corefile, *zones, *ca, *certs))),
+        inputs=(*map(replace_on_change, startup_files), *reread_on_change((corefile, *zones, *ca, *certs))),
         probe=build_http_probe(ports.COREDNS_READY, "/ready", START_TIMEOUT_SECONDS),
     )
-    return ComponentSpec(task, (corefile, *zones, kubeconfig_file, *ca), certs)
+    return ComponentSpec(task, (corefile, *zones, *startup_files, *ca), certs)
 
 
 def build_zone_files(cluster: Cluster) -> tuple[FileSpec, ...]:
@@ -99,7 +105,7 @@ def _render_main_block(node: NodeContext, forward: str, nsid: str = "") -> str:
 .:53 {{
     bind {node.address}
     errors
-{nsid}{_render_metrics_line(node)}\
+{nsid}{_render_metrics_line(node)}{_render_acl_block(node)}\
     health {ports.LOCALHOST}:{ports.COREDNS_HEALTH}
     ready {ports.LOCALHOST}:{ports.COREDNS_READY}
     kubernetes {domain} in-addr.arpa ip6.arpa {{
@@ -114,6 +120,37 @@ def _render_main_block(node: NodeContext, forward: str, nsid: str = "") -> str:
     loadbalance
 }}
 """
+
+
+def _build_acl_files(node: NodeContext) -> tuple[FileSpec, ...]:
+    """Build the rules that drop queries from the internet. A refusal could still be reflected to a forged sender.
+
+    The rules have their own file, so that adding them replaces the container. If an older source build has no `acl`
+    plugin, the agent then rolls back. After a failed reload, CoreDNS would instead crash at its next start.
+    """
+    if node.edition < Edition.PUBLIC_SERVERS:
+        return ()
+    allowed = " ".join(map(str, _list_allowed_cidrs(node)))
+    return (FileSpec.from_content(ACL_PATH, f"allow net {allowed}\ndrop\n"),)
+
+
+def _list_allowed_cidrs(node: NodeContext) -> tuple[IPv4Network, ...]:
+    return (*map(IPv4Network, PRIVATE_CIDRS), node.network.ipv4_pods)
+
+
+def _render_acl_block(node: NodeContext) -> str:
+    """Render the `acl` block. Pods on the host's network can send queries from any address of their node."""
+    if node.edition < Edition.PUBLIC_SERVERS:
+        return ""
+    virtual_ip = node.cluster.spec.spec.control_plane.address  # a failover must not change the file
+    allowed_cidrs = _list_allowed_cidrs(node)
+    public_addresses = (
+        str(address)
+        for address in map(ip_address, node.facts.addresses)
+        if address.version == 4 and address != virtual_ip and not any(address in cidr for cidr in allowed_cidrs)
+    )
+    allowed = " ".join(sorted({node.address, *public_addresses}))
+    return f"    acl {{\n        allow net {allowed}\n        import {ACL_PATH}\n    }}\n"
 
 
 def _render_metrics_line(node: NodeContext) -> str:
