@@ -68,6 +68,12 @@ EDITION_CHANGES: Mapping[Edition, Mapping[str, str]] = {
         "runs other programs' plugins with the host's files",
         "network-policies": "uses the image that also supports dual-stack clusters",
     },
+    Edition.PUBLIC_SERVERS: {
+        "coredns": "ignores queries from public IP addresses, except for the zones in `dns.zones` (a source build "
+        "must be from Fairlead 0.4.0 or later)",
+        "kubelet": "delays a shutdown or reboot by up to 90 seconds to terminate pods gracefully (a pod without a "
+        "Deployment or another controller then no longer returns after the reboot)",
+    },
 }
 """Descriptions for the plan of what each edition changes and why, by edition and component."""
 

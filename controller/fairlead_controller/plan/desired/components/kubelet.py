@@ -6,7 +6,6 @@ image, so `hostPath`, `local` and `subPath` volumes would fail or be deleted wit
 
 from __future__ import annotations
 
-from collections.abc import Mapping
 from typing import Any
 
 from fairlead_controller.model.cluster_spec import ComponentOptions
@@ -23,6 +22,12 @@ from fairlead_controller.plan.desired.components.component_spec import (
 )
 from fairlead_controller.plan.desired.components.kubelet_legacy import to_legacy_task
 from fairlead_controller.plan.desired.components.kubelet_reserves import build_reserve_config
+from fairlead_controller.plan.desired.components.kubelet_shutdown import (
+    LOGIND_CONFIG_PATH,
+    build_shutdown_config,
+    build_shutdown_wrapper,
+    has_grace_period,
+)
 from fairlead_controller.plan.desired.components.secure_defaults.ciphers import build_cipher_config
 from fairlead_controller.plan.desired.context import NodeContext
 from fairlead_controller.plan.desired.objects import CONTROL_PLANE_TAINT
@@ -50,8 +55,6 @@ ENTER_HOST, PROGRAM = ("/usr/bin/nsenter", "--target=1", "--mount", "--wd=.", "-
 
 A dynamically linked binary, such as upstream's, loads the host's glibc.
 """
-LOGIND_CONFIG_PATH = "/etc/systemd/logind.conf.d/99-kubelet.conf"
-"""The kubelet writes this file for graceful node shutdown, so that systemd waits for pods to stop."""
 START_TIMEOUT_SECONDS = 300
 """The kubelet is healthy once its Node is Ready. That needs all other components, which may still be pulling images."""
 DEFAULT_MAX_PODS = 110
@@ -64,7 +67,8 @@ def build(node: NodeContext) -> ComponentSpec:
     kubeconfig_file = kubeconfig.build_kubeconfig(KUBELET, node)
     options = merge_kubelet_options(node.cluster.spec.spec, node.pool)
     drop_ins = _build_drop_ins(node, options)
-    content = deep_merge(_build_default_config(node), options.config) | ({} if drop_ins else _build_taint_config(node))
+    defaults = {**_build_default_config(node), **build_shutdown_config(node.edition, options)}
+    content = deep_merge(defaults, options.config) | ({} if drop_ins else _build_taint_config(node))
     flags = _build_default_flags(node) | ({"config-dir": DROP_IN_DIR} if drop_ins else {})
     configuration = FileSpec.from_content(CONFIG_PATH, render_config(content))
     ca = build_ca_files(node, certificates.CLUSTER)
@@ -73,7 +77,7 @@ def build(node: NodeContext) -> ComponentSpec:
     task = TaskSpec(
         KUBELET,
         node.get_image(KUBELET),
-        entrypoint=(*ENTER_HOST, *node.pod_runtime.kubelet_wrapper, PROGRAM),
+        entrypoint=(*ENTER_HOST, *build_shutdown_wrapper(node.edition), *node.pod_runtime.kubelet_wrapper, PROGRAM),
         mounts=node.pod_runtime.kubelet_mounts,
         args=render_flags(flags, options.args),
         inputs=(
@@ -87,7 +91,7 @@ def build(node: NodeContext) -> ComponentSpec:
         footprint=Footprint(
             directories=(paths.KUBELET, *paths.POD_LOGS),
             container_labels=node.pod_runtime.container_labels,
-            files=_list_created_files(content),
+            files=(LOGIND_CONFIG_PATH,) if has_grace_period(content) else (),
             chains=CHAINS if node.network.has_custom_cni else (),
         ),
         directories=(f"{paths.KUBELET}:rshared", *paths.POD_LOGS),
@@ -124,12 +128,6 @@ def _build_resolv_conf(node: NodeContext) -> tuple[FileSpec, ...]:
     search = " ".join(node.facts.search_domains)
     lines = (f"nameserver {node.address}", *([f"search {search}"] if search else []))
     return (FileSpec.from_content(RESOLV_CONF, "".join(f"{line}\n" for line in lines)),)
-
-
-def _list_created_files(configuration: Mapping[str, Any]) -> tuple[str, ...]:
-    """Return the host files that the kubelet creates outside its own directories."""
-    has_graceful_shutdown = any(name.startswith("shutdownGracePeriod") for name in configuration)
-    return (LOGIND_CONFIG_PATH,) if has_graceful_shutdown else ()
 
 
 def _build_node_ready_probe(node: NodeContext) -> Probe:
