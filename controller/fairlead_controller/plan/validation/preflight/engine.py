@@ -16,6 +16,8 @@ from fairlead_wire.protocol.inspection import CONTAINERD_DIRECTORY
 
 DAEMON_CONFIG = "/etc/docker/daemon.json"
 RESTART_HINT = f"in {DAEMON_CONFIG} and restart Docker"
+MIN_OPEN_FILES = 2**14
+"""Docker 29 passes on systemd's soft limit of 1,024, which databases and proxies exceed."""
 MAX_OPEN_FILES = 2**20
 """The kernel's default for `fs.nr_open`. Where systemd raises that, `LimitNOFILE=infinity` means about 2**30."""
 
@@ -127,7 +129,7 @@ def check_mount_propagation(context: PreflightContext) -> Iterator[PreflightIssu
 
 
 def check_selinux(context: PreflightContext) -> Iterator[PreflightIssue]:
-    """Check that SELinux does not confine pods.
+    """Check that SELinux does not block the volumes of Docker's pods, and warn that it does not confine containerd's.
 
     cri-dockerd relabels a pod's volumes only if the pod has `seLinuxOptions`, so other pods cannot access theirs.
     """
@@ -138,16 +140,30 @@ def check_selinux(context: PreflightContext) -> Iterator[PreflightIssue]:
             f'Remove "selinux-enabled" from {DAEMON_CONFIG}, or `--selinux-enabled` from the options that `systemctl '
             "cat docker.service` shows, and restart Docker. The server can stay in enforcing mode.",
         )
+    elif not context.runs_pods_in_docker and context.inspection.selinux_enforcing:
+        yield build_warning(
+            "SELinux is enforcing, but does not confine pods on containerd. Their `seLinuxOptions` have no effect.",
+            "To limit untrusted pods, enforce the `restricted` Pod Security Standard in their namespaces.",
+        )
 
 
 def check_open_files(context: PreflightContext) -> Iterator[PreflightIssue]:
-    """Warn if containers inherit a practically unlimited number of open files."""
-    if (limit := context.inspection.inherited_open_files) > MAX_OPEN_FILES:
+    """Warn if containers inherit a low or practically unlimited number of open files."""
+    limit = context.inspection.inherited_open_files
+    remedy = (
+        f'Set "default-ulimits": {{"nofile": {{"Name": "nofile", "Soft": {MAX_OPEN_FILES}, "Hard": '
+        f"{MAX_OPEN_FILES}}}}} {RESTART_HINT}. Running containers keep their limit."
+    )
+    if context.runs_pods_in_docker and 0 < limit < MIN_OPEN_FILES:
+        yield build_warning(
+            f'Pods inherit a limit of only {limit} open files (nofile), so they can fail with "too many open files".',
+            remedy,
+        )
+    elif limit > MAX_OPEN_FILES:
         yield build_warning(
             f"Containers inherit a limit of {limit} open files (nofile). Programs that allocate memory for every "
             "possible file descriptor can run out of memory or start slowly.",
-            f'Set "default-ulimits": {{"nofile": {{"Name": "nofile", "Soft": {MAX_OPEN_FILES}, "Hard": '
-            f"{MAX_OPEN_FILES}}}}} {RESTART_HINT}. Running containers keep their limit.",
+            remedy,
         )
 
 
