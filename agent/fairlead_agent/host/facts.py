@@ -141,7 +141,7 @@ class FactsReader:
         system = os.uname()
         dns = self._read_dns_settings()
         return Facts(
-            hostname=system.nodename,
+            hostname=system.nodename.lower(),  # as the kubelet does for a node name
             machine_id=self._read_host_file("/etc/machine-id").strip(),
             os=parse_pretty_name(self._read_host_file("/etc/os-release")),
             kernel=system.release,
