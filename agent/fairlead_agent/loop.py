@@ -21,6 +21,7 @@ from fairlead_agent.machine.connectivity import REFUSAL_KEY
 from fairlead_agent.machine.event_log import detect_events
 from fairlead_agent.machine.instructions import Instruction, ListContainers
 from fairlead_agent.machine.report import collect_observations
+from fairlead_agent.machine.restart_requests import Process, record_restart_request
 from fairlead_agent.machine.restore import stopping
 from fairlead_agent.machine.restore.actions import NEEDS_IMAGE, get_action_key
 from fairlead_agent.machine.results import apply_outcome, is_routine_outcome
@@ -135,6 +136,10 @@ class AgentLoop:
         """Record a condition of `fairlead_wire.protocol.conditions`. An unchanged one does not wake the loop."""
         if self.view.conditions.get(name) != message:
             self._submit(partial(events.record_condition, name=name, message=message))
+
+    def request_restart(self, process: Process) -> None:
+        """Restart a component's container, unless the process has ended since."""
+        self._submit(partial(record_restart_request, process=process))
 
     def report_former_member(self, evidence: str) -> None:
         """Record that the cluster was restored without this node, which stops etcd, the API server and keepalived."""

@@ -71,8 +71,12 @@ from fairlead_agent.journal import Journal
 from fairlead_agent.loop import AgentLoop, Clock
 from fairlead_agent.machine.restore.stopping import APISERVER
 from fairlead_agent.machine.view import PersistentState
+from fairlead_agent.pod_network.attachments import AttachmentReader
 from fairlead_agent.pod_network.endpoint import PodNetworkEndpoint
 from fairlead_agent.pod_network.firewall import PodFirewallReconciler
+from fairlead_agent.pod_network.ingress_check import IngressMonitor
+from fairlead_agent.pod_network.repair.portmap import find_portmap
+from fairlead_agent.pod_network.repair.reconciler import PodNetworkRepair
 from fairlead_agent.pod_runtime.container_metrics import ContainerMetricsRepair
 from fairlead_agent.pod_runtime.containerd import HostContainerd
 from fairlead_agent.policy import NodePolicy, load_policy
@@ -194,6 +198,8 @@ async def _run_services(config: AgentSettings) -> None:
             tasks.create_task(supervise("snapshot sandbox cleanup", agent.verifier.remove_leftovers_forever))
             tasks.create_task(supervise("file ownership", agent.ownership.run))
             tasks.create_task(supervise("pod firewall", agent.pod_firewall.run))
+            tasks.create_task(supervise("pod network repair", agent.network_repair.run))
+            tasks.create_task(supervise("ingress check", agent.ingress.run))
             tasks.create_task(
                 supervise(
                     "containerd settings", lambda: agent.containerd.keep_settings(agent.loop.get_persistent_state)
@@ -225,6 +231,8 @@ class _Agent:
     ownership: OwnershipReconciler
     pod_firewall: PodFirewallReconciler
     containerd: HostContainerd
+    network_repair: PodNetworkRepair
+    ingress: IngressMonitor
 
 
 async def _build_agent(config: AgentSettings, exit_stack: AsyncExitStack) -> _Agent:
@@ -419,6 +427,8 @@ async def _build_agent(config: AgentSettings, exit_stack: AsyncExitStack) -> _Ag
         ownership,
         firewall,
         containerd,
+        PodNetworkRepair(paths, loop, partial(find_portmap, user_docker)),
+        IngressMonitor(AttachmentReader(paths), reader.find_address, loop.report_condition),
     )
 
 

@@ -42,6 +42,12 @@ def parse_pod_cidrs(subnet: str) -> list[str]:
     return re.findall(r"^FLANNEL_(?:IPV6_)?NETWORK=(\S+)", subnet, re.MULTILINE)
 
 
+def list_custom_cidrs(assignment: Assignment) -> list[str]:
+    """Return the pod CIDRs of a cluster with a custom CNI, while this node has a kubelet."""
+    files = (file for file in assignment.files if file.path == POD_CIDRS_PATH and assignment.find_task("kubelet"))
+    return [str(ip_network(cidr)) for file in files for cidr in file.content.decode().split()]
+
+
 def build_accept_script(saved: str, pod_cidr: str) -> str:
     """Return the `iptables-restore --noflush` input that accepts forwarded pod traffic, or "" if none is needed.
 
@@ -108,7 +114,7 @@ class ForwardingReconciler:
         """
         time, previous_stamp, next_resync = asyncio.get_running_loop().time, None, 0.0
         while True:
-            current_stamp = read_file_stamp(self._paths.resolve(SUBNET_FILE)), self._list_custom_cidrs()
+            current_stamp = read_file_stamp(self._paths.resolve(SUBNET_FILE)), list_custom_cidrs(self._get_assignment())
             if current_stamp != previous_stamp or time() >= next_resync:
                 try:
                     await self.reconcile()
@@ -122,7 +128,7 @@ class ForwardingReconciler:
     async def reconcile(self) -> None:
         """Add the rules that pod traffic needs, or remove them if there is no pod network. Raises HostFailure."""
         routed = self._list_flannel_cidrs()
-        cidrs = routed or self._list_custom_cidrs()
+        cidrs = routed or list_custom_cidrs(self._get_assignment())
         if not cidrs and self._is_clean:
             return
         for cidr in cidrs:
@@ -143,12 +149,6 @@ class ForwardingReconciler:
             if self._get_assignment().find_task("flannel") or self._paths.resolve(CONFLIST).exists():
                 return parse_pod_cidrs(self._paths.resolve(SUBNET_FILE).read_text())
         return []
-
-    def _list_custom_cidrs(self) -> list[str]:
-        """Return the pod CIDRs of a cluster with a custom CNI, while this node has a kubelet."""
-        assignment = self._get_assignment()
-        files = (file for file in assignment.files if file.path == POD_CIDRS_PATH and assignment.find_task("kubelet"))
-        return [str(ip_network(cidr)) for file in files for cidr in file.content.decode().split()]
 
     async def _route_by_main_table(self, version: int, pod_cidr: str) -> None:
         rules = json.loads(await self._run_on_host("ip", "-j", f"-{version}", "rule") or "[]")

@@ -45,6 +45,7 @@ def reset_after_restart(health: ContainerHealth, now: Moment) -> ContainerHealth
         adopted=False,
         misses=0,
         node_uid="",
+        needs_restart=False,
     )
 
 

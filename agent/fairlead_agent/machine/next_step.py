@@ -24,6 +24,7 @@ from fairlead_agent.machine.instructions import (
     StartContainer,
 )
 from fairlead_agent.machine.registration import has_lost_registration
+from fairlead_agent.machine.restart_requests import is_restart_requested
 from fairlead_agent.machine.restore.actions import describe_data_blocker
 from fairlead_agent.machine.stale_config import needs_config_restart
 from fairlead_agent.machine.start_order import describe_start_blocker
@@ -102,7 +103,7 @@ def _handle_outdated(view: View, task: TaskSpec, now: Moment) -> Instruction | N
     if task.kind is TaskKind.JOB:
         return DiscardContainer(task.component, container.id, task.limits.stop_seconds) if view.online else None
     fallback = view.persistent.fallbacks.get(task.component)
-    if fallback is not None and fallback.hash == container.hash and has_lost_registration(view, container):
+    if fallback is not None and fallback.hash == container.hash and _has_lost_state(view, container):
         loaded_fingerprint = view.persistent.signalled.get(container.id, "")
         return RestartContainer(
             task.component, view.assignment.cluster, fallback.task, container.id, loaded_fingerprint
@@ -197,8 +198,13 @@ _HANDLERS: Mapping[TaskPhase, PhaseHandler] = {
 
 
 def _needs_restart(view: View, container: Container) -> bool:
-    """Return whether the container must be restarted to reload its configuration or register its Node again."""
-    return needs_config_restart(view, container) or has_lost_registration(view, container)
+    """Return whether the container must be restarted to reload its configuration or write its state again."""
+    return needs_config_restart(view, container) or _has_lost_state(view, container)
+
+
+def _has_lost_state(view: View, container: Container) -> bool:
+    """Return whether something that the process writes only at startup is gone, in its Node or on the host."""
+    return has_lost_registration(view, container) or is_restart_requested(view, container)
 
 
 def _is_blocked(view: View, container: Container) -> bool:

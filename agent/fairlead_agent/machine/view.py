@@ -176,6 +176,7 @@ class ContainerHealth:
     - `misses`: the number of consecutive failed probes.
     - `exit_code`: its last exit code, which Docker forgets once it runs again.
     - `node_uid`: the Node that its process has registered with.
+    - `needs_restart`: another part of the agent has requested a restart of its process.
     """
 
     since: float
@@ -190,6 +191,7 @@ class ContainerHealth:
     message: str = ""
     exit_code: int = 0
     node_uid: str = ""
+    needs_restart: bool = False
 
 
 @dataclass(frozen=True)

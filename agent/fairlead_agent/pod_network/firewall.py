@@ -8,17 +8,16 @@ import socket
 from collections.abc import Callable, Collection, Iterable
 from contextlib import suppress
 from ipaddress import IPv4Address
-from pathlib import Path
 
 from fairlead_agent.effects import HostFailure
 from fairlead_agent.host.commands import run_checked, run_command
 from fairlead_agent.host.packet_filter import Firewall
 from fairlead_agent.host.paths import HostPaths
 from fairlead_agent.machine.view import PersistentState
-from fairlead_agent.pod_network.firewall_rules import TABLE, ControllerEndpoints, parse_cni_result, render_rules
+from fairlead_agent.pod_network.attachments import AttachmentReader
+from fairlead_agent.pod_network.firewall_rules import TABLE, ControllerEndpoints, render_rules
 from fairlead_wire.protocol.conditions import POD_FIREWALL
 from fairlead_wire.protocol.pod_firewall import find_pod_firewall
-from fairlead_wire.protocol.pod_runtimes import CNI_RESULTS
 
 POLL_INTERVAL_SECONDS, RESYNC_INTERVAL_SECONDS = 1.0, 10.0
 _RESOLVE_TIMEOUT_SECONDS = 2.0
@@ -40,10 +39,10 @@ class PodFirewallReconciler:
         report: Callable[[str, str], None],
         prefix: tuple[str, ...] = (),
     ) -> None:
-        self._paths, self._get_state, self._list_endpoints, self._report = paths, get_state, list_endpoints, report
+        self._get_state, self._list_endpoints, self._report = get_state, list_endpoints, report
         self._prefix = prefix
         self._controller = ControllerEndpoints()
-        self._pods_by_file: dict[Path, tuple[str, str]] = {}
+        self._attachments = AttachmentReader(paths)
         self._written: str | None = None
         """The rules that were last written, "" after their removal, or None if the host's state is unknown."""
         self._listed = ""
@@ -108,15 +107,7 @@ class PodFirewallReconciler:
 
     def _list_pod_interfaces(self, namespaces: Collection[str]) -> list[str]:
         """Return the host's network interfaces of the pods in these namespaces."""
-        pods: dict[Path, tuple[str, str]] = {}
-        for path in (
-            file for directory in CNI_RESULTS.values() for file in self._paths.resolve(directory).glob("*-eth0")
-        ):
-            with suppress(OSError):
-                if pod := self._pods_by_file.get(path) or parse_cni_result(path.read_bytes()):
-                    pods[path] = pod
-        self._pods_by_file = pods
-        return [interface for namespace, interface in pods.values() if namespace in namespaces]
+        return [pod.interface for pod in self._attachments.list_attachments() if pod.namespace in namespaces]
 
 
 async def _resolve_ipv4(host: str) -> frozenset[IPv4Address]:

@@ -6,8 +6,6 @@ DNAT, so a Service does not bypass them. They identify pods by network interface
 
 from __future__ import annotations
 
-import json
-import re
 from collections.abc import Collection, Iterable
 from dataclasses import dataclass
 from ipaddress import IPv4Address
@@ -15,7 +13,6 @@ from ipaddress import IPv4Address
 from fairlead_wire.protocol.pod_firewall import PodFirewall
 
 TABLE = "inet fairlead-pod-firewall"
-_POD_INTERFACE = re.compile("veth[0-9a-f]{1,11}")
 _OPENS_CONNECTION = "tcp flags & (syn | ack) == syn"
 """A pod's replies must pass, even if the client's source port is one of the closed ports."""
 
@@ -64,16 +61,6 @@ def render_rules(firewall: PodFirewall, controller: ControllerEndpoints, kubelet
     for name, rules in chains.items():
         lines += (f"  chain {name} {{", *(f"    {rule}" for rule in rules if rule), "  }")
     return "\n".join((*lines, "}", ""))
-
-
-def parse_cni_result(content: bytes) -> tuple[str, str] | None:
-    """Return the namespace of a pod and the host's end of its veth pair from a cached CNI result, or None."""
-    try:
-        cached = json.loads(content)
-        namespace, interface = dict(cached["cniArgs"])["K8S_POD_NAMESPACE"], cached["result"]["interfaces"][0]["name"]
-        return (namespace, interface) if _POD_INTERFACE.fullmatch(interface) else None
-    except (ValueError, LookupError, TypeError):
-        return None
 
 
 def _render_drop(addresses: Collection[IPv4Address], ports: Collection[int]) -> str:

@@ -66,6 +66,16 @@ async def run_check(check: Question, sock: socket.socket, resolvers: Resolvers) 
         return ProbeResult(False, str(failure))
 
 
+async def can_connect(host: str, port: int) -> bool:
+    """Return whether a TCP port accepts a connection from the host's network namespace."""
+    with open_check_socket(Question("", QuestionKind.CONNECT, "", host, port)) as sock:
+        try:
+            await _connect_socket(sock, host, port)
+        except CheckFailed:
+            return False
+    return True
+
+
 async def _check_connect(check: Question, sock: socket.socket, resolvers: Resolvers) -> str:
     """Check that the target accepts a TCP connection."""
     await _connect_socket(sock, check.host, check.port)

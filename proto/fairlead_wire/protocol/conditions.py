@@ -37,6 +37,12 @@ ADMISSION = "admission"
 POD_FIREWALL = "pod-firewall"
 """The message is the error that keeps the agent from writing the rules of the pod firewall. Pods still start."""
 
+POD_NETWORK_REPAIR = "pod-network-repair"
+"""The message lists the rules, routes and sysctls that are still missing after several repairs, and any error."""
+
+INGRESS_HOST_PORTS = "ingress-host-ports"
+"""The message lists the host ports that do not reach the node's ingress controller, although that pod responds."""
+
 SEPARATOR = ", "
 
 

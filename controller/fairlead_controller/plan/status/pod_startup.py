@@ -17,6 +17,7 @@ from fairlead_controller.plan.memo import ClusterMemo
 from fairlead_controller.plan.observations import get_active_condition
 from fairlead_controller.plan.status.cni import CNI, check_cni_config, list_cni_concerns
 from fairlead_controller.plan.status.cordons import find_cordoned, is_component_healthy
+from fairlead_controller.plan.status.host_network import check_host_network
 from fairlead_wire.protocol import conditions
 from fairlead_wire.protocol.assignment import Subject
 from fairlead_wire.protocol.task import TaskState
@@ -76,11 +77,12 @@ def find_startup_blockers(state: ClusterState, is_changing: bool) -> tuple[Conce
 
 
 def _check_node(node: str, observed: NodeObservations) -> tuple[Concern, ...]:
-    """Return the concerns about one node's conditions, CNI configuration and pod firewall."""
+    """Return the concerns about one node's conditions, CNI configuration and firewall rules."""
     return (
         *_check_node_conditions(node, observed),
         *check_cni_config(node, observed),
         *_check_pod_firewall(node, observed),
+        *check_host_network(node, observed),
     )
 
 

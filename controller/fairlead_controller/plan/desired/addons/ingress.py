@@ -25,9 +25,10 @@ from fairlead_controller.plan.k8s_objects import (
     build_document,
     build_rule,
 )
+from fairlead_wire.protocol.cni import INGRESS_NAMESPACE
 from fairlead_wire.protocol.task import compute_digest, to_canonical_json
 
-NAMESPACE, GATEWAY_GROUP = "fairlead-ingress", "gateway.networking.k8s.io"
+NAMESPACE, GATEWAY_GROUP = INGRESS_NAMESPACE, "gateway.networking.k8s.io"
 IMAGES = TRAEFIK, GATEWAY_CRDS = "traefik", "gateway-api"
 PORTS = {"web": 80, "websecure": 443}
 _PING_PORT = 8080

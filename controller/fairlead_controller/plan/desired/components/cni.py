@@ -11,7 +11,14 @@ from fairlead_controller.plan import addresses, paths
 from fairlead_controller.plan.desired.components.component_spec import mount_writable
 from fairlead_controller.plan.desired.context import NodeContext
 from fairlead_wire.protocol.assignment import FileSpec
-from fairlead_wire.protocol.cni import CNI_PLUGINS, CONFLIST, PLUGIN_CHECKSUMS, POD_CIDRS_PATH
+from fairlead_wire.protocol.cni import (
+    CNI_PLUGINS,
+    CNI_VERSION,
+    CONFLIST,
+    NETWORK_NAME,
+    PLUGIN_CHECKSUMS,
+    POD_CIDRS_PATH,
+)
 from fairlead_wire.protocol.task import TaskSpec, Variable
 
 PREPARE_HOST = ("/bin/sh", "/usr/local/bin/prepare-host")
@@ -88,4 +95,4 @@ def _render_cni_template(mtu: int, is_dual_stack: bool, **bounds: str) -> str:
         {"type": "ptp", "ipMasq": False, "mtu": mtu, "ipam": leases},
         {"type": "portmap", "capabilities": {"portMappings": True}},
     ]
-    return json.dumps({"cniVersion": "1.0.0", "name": "fairlead", "plugins": plugins}, indent=2) + "\n"
+    return json.dumps({"cniVersion": CNI_VERSION, "name": NETWORK_NAME, "plugins": plugins}, indent=2) + "\n"

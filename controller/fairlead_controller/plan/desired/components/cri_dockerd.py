@@ -24,7 +24,7 @@ from fairlead_controller.plan.desired.components.component_spec import (
 from fairlead_controller.plan.desired.context import NodeContext
 from fairlead_controller.plan.desired.rendering import render_flags
 from fairlead_controller.plan.paths import CNI_STATE
-from fairlead_wire.protocol.cni import CNI_CONFIG_DIRECTORY, CNI_PLUGINS
+from fairlead_wire.protocol.cni import CNI_CONFIG_DIRECTORY, CNI_PLUGINS, IMAGE_PLUGINS
 from fairlead_wire.protocol.facts import parse_version
 from fairlead_wire.protocol.task import Footprint, Mount, Probe, ProbeKind, Propagation, TaskSpec, Variable
 
@@ -33,7 +33,6 @@ OWNED_FLAGS = split_names(
     cri-dockerd-root-directory streaming-bind-addr pod-infra-container-image"""
 )
 START_TIMEOUT_SECONDS = 60
-IMAGE_PLUGINS = "/usr/local/lib/cni"
 STATE = "/var/lib/cri-dockerd"
 
 

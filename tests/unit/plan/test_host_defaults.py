@@ -1,0 +1,81 @@
+"""The defaults for servers with public addresses and systemd, and the concerns about a node's network."""
+
+import json
+from dataclasses import replace
+
+import pytest
+
+from fairlead_controller.model.edition import Edition
+from fairlead_controller.plan.desired.components import coredns, kubelet
+from fairlead_controller.plan.status.concerns import list_concerns
+from fairlead_controller.plan.validation.preflight.engine import check_open_files, check_selinux
+from fairlead_testing.planner.preflight import build_case
+from fairlead_testing.planner.world import World, build_cluster, build_node
+from fairlead_wire.protocol import conditions
+
+
+def create_world(cluster, **facts):
+    world = World((build_node(asks_questions=True, **facts),), cluster)
+    world.run()
+    return world
+
+
+def read_file(world, path):
+    return next(file.content.decode() for file in world.assignments["id-lab-1"].files if file.path == path)
+
+
+def read_shutdown_settings(cluster):
+    config = json.loads(read_file(create_world(cluster), kubelet.CONFIG_PATH))
+    return {name: value for name, value in config.items() if name.startswith("shutdown")}
+
+
+def test_graceful_shutdown_is_on_by_default_from_its_edition():
+    assert read_shutdown_settings(build_cluster())["shutdownGracePeriod"] == "90s"
+    assert not read_shutdown_settings(replace(build_cluster(), edition=Edition.POD_RUNTIMES))
+
+
+@pytest.mark.parametrize(
+    "options",
+    [
+        {"config": {"shutdownGracePeriod": "10s"}},
+        {"config": {"shutdownGracePeriodByPodPriority": [{"priority": 0, "shutdownGracePeriodSeconds": 5}]}},
+        {"config": {"featureGates": {"GracefulNodeShutdown": False}}},
+        {"args": {"feature-gates": "NodeSwap=true, GracefulNodeShutdown=false"}},
+    ],
+)
+def test_default_periods_never_make_the_users_settings_invalid(options):
+    settings = read_shutdown_settings(build_cluster(components={"kubelet": options}))
+    assert settings.keys() <= options.get("config", {}).keys()
+
+
+def test_dns_acl_arrives_with_a_new_container_that_can_be_rolled_back():
+    world = create_world(replace(build_cluster(), edition=Edition.POD_RUNTIMES))
+    old_task = world.assignments["id-lab-1"].find_task("coredns")
+    world.apply()
+    while world.plan():
+        world.perform(world.ready())
+        world.settle_all()
+        is_replaced = world.assignments["id-lab-1"].find_task("coredns") != old_task
+        assert (coredns.ACL_PATH in read_file(world, coredns.COREFILE)) == is_replaced
+    assert is_replaced
+
+
+def test_private_and_virtual_addresses_do_not_change_the_corefile():
+    cluster = build_cluster(controlPlane={"address": "198.51.100.9"})
+    before = create_world(cluster, addresses=("172.30.0.11",))
+    after = create_world(cluster, addresses=("172.30.0.11", "172.18.0.1", "10.244.0.1", "198.51.100.9"))
+    assert read_file(before, coredns.COREFILE) == read_file(after, coredns.COREFILE)
+
+
+@pytest.mark.parametrize("is_docker", [True, False])
+def test_preflight_warnings_depend_on_the_runtime(is_docker):
+    case = build_case(runs_pods_in_docker=is_docker, inherited_open_files=1024, selinux_enforcing=True)
+    assert any(check_open_files(case)) == is_docker
+    assert any(check_selinux(case)) != is_docker
+
+
+@pytest.mark.parametrize("name", [conditions.POD_NETWORK_REPAIR, conditions.INGRESS_HOST_PORTS])
+def test_network_condition_is_a_concern_about_its_node(name):
+    world = create_world(build_cluster())
+    world.record_observation("id-lab-1", conditions.observe_condition(name, "80"))
+    assert [item.nodes for item in list_concerns(world.snapshot(), None) if item.subject == name] == [("lab-1",)]
