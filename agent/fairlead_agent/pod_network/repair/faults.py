@@ -142,7 +142,8 @@ def _check_overlay(required: Requirements, node_cidr: Cidr, state: NetworkState)
     baseline = required.baselines[FLANNEL]
     has_address = Route(ip_network(node_cidr.network_address), interface, is_local=True) in state.routes
     had_peers = baseline is not None and bool(baseline.peers)
-    if not has_address or (required.has_peers and had_peers and not state.peers):
+    has_lost_peers = required.has_peers and had_peers and not state.peers
+    if not has_address or has_lost_peers or interface in state.down_interfaces:
         yield Fault(f"the interface {interface}", RestartComponent(FLANNEL))
 
 
@@ -157,8 +158,9 @@ def _check_peer_routes(node_cidr: Cidr, state: NetworkState) -> Iterator[Fault]:
 
 
 def _check_pod_interface(pod: Attachment, state: NetworkState) -> Iterator[Fault]:
-    """Check the address and the route that the ptp plugin has set. An interface that is down has no route."""
-    commands = [
+    """Check the link state, the address and the route that the ptp plugin has set."""
+    commands = [f"link set dev {pod.interface} up"] if pod.interface in state.down_interfaces else []
+    commands += [
         f"address replace {gateway} dev {pod.interface}"
         for gateway in pod.gateways
         if gateway.version == state.version and Route(ip_network(gateway), pod.interface, True) not in state.routes
@@ -169,7 +171,7 @@ def _check_pod_interface(pod: Attachment, state: NetworkState) -> Iterator[Fault
         if address.version == state.version and Route(ip_network(address), pod.interface) not in state.routes
     ]
     if commands:
-        yield Fault("the routes to this node's pods", RunIp((f"link set dev {pod.interface} up", *commands)))
+        yield Fault("the routes to this node's pods", RunIp(tuple(commands)))
 
 
 def _check_host_ports(pods: Sequence[Attachment], state: NetworkState) -> Iterator[Fault]:

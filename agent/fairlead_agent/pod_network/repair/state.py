@@ -58,6 +58,7 @@ class NetworkState:
     peers: frozenset[Address] = frozenset()
     tables: Mapping[str, NftTable] = field(default_factory=dict)
     nat_rules: Sequence[str] = ()
+    down_interfaces: frozenset[str] = frozenset()
 
 
 def get_forwarding_path(version: int, interface: str) -> Path:
@@ -77,9 +78,9 @@ async def read_network_state(pod_cidr: Cidr, *, has_host_ports: bool) -> Network
     # Reading iptables is the most expensive step, and most nodes have none of the pod network's rules there.
     uses_iptables = has_host_ports or not {PROXY_TABLE, FLANNEL_TABLES[version]} <= tables.keys()
     nat_rules = await _read_nat_rules(version) if uses_iptables else []
-    commands = f"route show table all root {pod_cidr}\nneighbour show nud permanent\n"
-    output = await run_checked(("ip", "-j", f"-{version}", "-batch", "-"), commands)
-    routes, neighbors = map(json.loads, output.splitlines())
+    commands = f"route show table all root {pod_cidr}\nneighbour show nud permanent\nlink show\n"
+    output = await run_checked(("ip", "-j", "-brief", f"-{version}", "-batch", "-"), commands)
+    routes, neighbors, links = map(json.loads, output.splitlines())
     return NetworkState(
         version,
         _read_forwarding(version),
@@ -87,6 +88,7 @@ async def read_network_state(pod_cidr: Cidr, *, has_host_ports: bool) -> Network
         frozenset(ip_address(entry["dst"]) for entry in neighbors if entry["dev"] == OVERLAY_INTERFACES[version]),
         tables,
         nat_rules,
+        frozenset(link["ifname"] for link in links if "UP" not in link["flags"]),
     )
 
 
