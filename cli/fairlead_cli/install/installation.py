@@ -17,6 +17,7 @@ from fairlead_cli.bringup.steps import ReportStatus
 from fairlead_cli.images.upload import list_fleet_images
 from fairlead_cli.install import checks
 from fairlead_cli.install.access import FleetAccess, Route, choose_unused_name, wait_for_controller
+from fairlead_cli.install.connections import check_connections
 from fairlead_cli.install.facts import Server
 from fairlead_cli.install.images import ImageSupply
 from fairlead_cli.install.nodes import (
@@ -45,6 +46,7 @@ from fairlead_wire.errors import Invalid, Refused
 from fairlead_wire.images.platforms import SUPPORTED_PLATFORMS
 from fairlead_wire.images.references import normalize_reference
 from fairlead_wire.util.atomic_files import replace_file
+from fairlead_wire.util.text_files import read_text
 
 DEFAULT_CLUSTER = "main"
 WORKSTATION = "This machine"
@@ -112,6 +114,7 @@ class Installation:
                 f"kubectl's context fairlead-{access.cluster} belongs to another fleet. Nothing was changed.",
                 "Choose a new spec with --file and another name with --cluster, or set KUBECONFIG to another file.",
             )
+        checks.require_no_failures(self._check_connections())
         if needs_images:
             self.images.verify()
         dockers = [add_docker_step(plan, server) for server in self.servers]
@@ -154,6 +157,13 @@ class Installation:
             )
         if not has_cluster and not self.spec_file.exists() and not os.access(self.spec_file.parent, os.W_OK):
             raise Invalid(f"Cannot write {self.spec_file.absolute()}.", "Choose another file with --file.")
+
+    def _check_connections(self) -> list[checks.Failure]:
+        if self.spec_file.exists():
+            spec_yaml = read_text(self.spec_file, "#")
+        else:
+            spec_yaml = render_spec(self.access.cluster, self.images.release, self.servers)
+        return check_connections(self.servers, self.access, self.address, spec_yaml, self.web_port)
 
     def _choose_cluster(self) -> bool:
         """Set the cluster's name, and return whether it exists."""
