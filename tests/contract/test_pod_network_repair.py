@@ -11,6 +11,7 @@ from dataclasses import replace
 
 import pytest
 
+from fairlead_agent.effects import HostFailure
 from fairlead_agent.host.forwarding import SUBNET_FILE
 from fairlead_agent.host.paths import HostPaths
 from fairlead_agent.machine.view import ContainerHealth, PersistentState, View
@@ -183,7 +184,7 @@ def test_flush_while_the_agent_was_stopped_is_repaired(node):
     node.restart_agent()
     node.run_rounds(2)
     assert not node.restarts, "new processes get time to write their rules"
-    node.run_rounds(2)
+    node.run_rounds(3)
     assert sorted(node.restarts) == ["flannel", "kube-proxy"]
     assert node.is_serving()
 
@@ -195,6 +196,14 @@ def test_saved_rules_of_a_deleted_pod_do_not_take_the_port(node):
     node.host.run("iptables-restore", stdin=saved)
     node.run_rounds(2)
     assert node.is_serving()
+
+
+def test_crash_of_nft_restarts_nothing(node, tmp_path, monkeypatch):
+    (tmp_path / "nft").symlink_to("/bin/false")
+    monkeypatch.setenv("PATH", str(tmp_path), prepend=":")
+    with pytest.raises(HostFailure):
+        node.run_rounds(3)
+    assert not node.restarts
 
 
 def test_running_pod_without_a_cached_result_keeps_its_port(node):

@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
-from ipaddress import ip_network
+from ipaddress import ip_address, ip_network
 
 from fairlead_agent.pod_network.attachments import Attachment
 from fairlead_agent.pod_network.repair.state import (
@@ -21,6 +21,7 @@ from fairlead_wire.protocol.cni import NETWORK_NAME
 
 FLANNEL, KUBE_PROXY = "flannel", "kube-proxy"
 _IPTABLES_SANDBOX = re.compile(rf'-A CNI-HOSTPORT-DNAT .*dnat name: \\"{NETWORK_NAME}\\" id: \\"([0-9a-f]+)\\"')
+_NFT_SANDBOX = re.compile(r'daddr ([0-9a-f.:]+) masquerade comment "([0-9a-f]+)"')
 _HOST_PORT_JUMPS = {
     "PREROUTING": "CNI-HOSTPORT-DNAT",
     "OUTPUT": "CNI-HOSTPORT-DNAT",
@@ -101,13 +102,13 @@ def find_faults(required: Requirements, state: NetworkState) -> Iterator[Fault]:
     for pod in required.pods:
         yield from _check_pod_interface(pod, state)
     if required.runtime in required.baselines:
-        yield from _check_host_ports(required.pods, state)
+        yield from _check_host_ports(required.pods, required.node_cidr, state)
 
 
 def _check_forwarding(required: Requirements, state: NetworkState) -> Iterator[Fault]:
     subject = f"IPv{state.version} forwarding"
     if state.version == 6:
-        # The runtime's entry point also keeps the host from losing its default route. Interfaces have no own switch.
+        # The runtime's entry point also keeps the host from losing its default route.
         if state.forwarding.get("all") is False and required.runtime in required.baselines:
             yield Fault(subject, RestartComponent(required.runtime))
         return
@@ -174,22 +175,28 @@ def _check_pod_interface(pod: Attachment, state: NetworkState) -> Iterator[Fault
         yield Fault("the routes to this node's pods", RunIp(tuple(commands)))
 
 
-def _check_host_ports(pods: Sequence[Attachment], state: NetworkState) -> Iterator[Fault]:
+def _check_host_ports(pods: Sequence[Attachment], node_cidr: Cidr, state: NetworkState) -> Iterator[Fault]:
     """Check portmap's rules. A saved ruleset can have rules of deleted pods, which would take a new pod's port."""
     subject = "the firewall rules for host ports"
-    mapped = {match[1] for line in state.nat_rules if (match := _IPTABLES_SANDBOX.match(line))}
+    in_nftables = _list_nft_sandboxes(node_cidr, state)
+    in_iptables = {match[1] for line in state.nat_rules if (match := _IPTABLES_SANDBOX.match(line))}
     interfaces = {route.interface for route in state.routes if route.interface.startswith("veth")}
     knows_all_pods = interfaces <= {pod.interface for pod in pods}
     if knows_all_pods:  # otherwise, the rules may belong to a running pod whose cached result is lost
-        for sandbox in sorted(mapped - {pod.sandbox for pod in pods}):
+        for sandbox in sorted((in_iptables | in_nftables) - {pod.sandbox for pod in pods}):
             yield Fault(subject, MapHostPorts(sandbox, None))
     has_jumps = all(_has_jump(state, chain, target) for chain, target in _HOST_PORT_JUMPS.items())
-    table = state.tables.get(HOST_PORT_TABLE)  # portmap uses nftables if the host has no iptables
+    working = in_iptables | in_nftables if has_jumps else in_nftables
     for pod in pods:
-        is_in_iptables = has_jumps and pod.sandbox in mapped
-        is_in_nftables = table is not None and pod.sandbox in table.rules
-        if pod.port_mappings and not is_in_iptables and not is_in_nftables:
+        if pod.port_mappings and pod.sandbox not in working:
             yield Fault(subject, MapHostPorts(pod.sandbox, pod))
+
+
+def _list_nft_sandboxes(node_cidr: Cidr, state: NetworkState) -> set[str]:
+    """Return the sandboxes of this node's pods in the table that portmap uses on a host without iptables."""
+    table = state.tables.get(HOST_PORT_TABLE)
+    entries = _NFT_SANDBOX.findall(table.rules) if table else []
+    return {sandbox for address, sandbox in entries if ip_address(address) in node_cidr}
 
 
 def _has_jump(state: NetworkState, chain: str, target: str) -> bool:

@@ -11,6 +11,7 @@ from ipaddress import IPv4Network, IPv6Network, ip_address, ip_network
 from pathlib import Path
 from typing import Any
 
+from fairlead_agent.effects import HostFailure
 from fairlead_agent.host.commands import run_checked, run_command
 from fairlead_agent.host.forwarding import BACKENDS
 from fairlead_agent.host.packet_filter import Firewall, parse_saved_tables
@@ -108,16 +109,25 @@ async def _read_nft_tables(version: int) -> dict[str, NftTable]:
     """Read the pod network's tables. Listing all of kube-proxy's rules would take seconds in a large cluster."""
     family = _NFT_FAMILIES[version]
     chains = {PROXY_TABLE: "nat-prerouting", FLANNEL_TABLES[version]: "postrtg", HOST_PORT_TABLE: "masquerading"}
-    listing = await run_command(("nft", "--json", "list", "tables", family))
-    if listing.code != 0:  # the kernel has no nftables
+    listing = await _query_nft("--json", "list", "tables", family)
+    if not listing:
         return {}
     tables = {}
-    for entry in json.loads(listing.out)["nftables"]:
+    for entry in json.loads(listing)["nftables"]:
         table = entry.get("table", {})
         if chain := chains.get(table.get("name")):
-            rules = await run_command(("nft", "list", "chain", family, table["name"], chain))
-            tables[table["name"]] = NftTable(table["handle"], rules.out)
+            rules = await _query_nft("list", "chain", family, table["name"], chain)
+            tables[table["name"]] = NftTable(table["handle"], rules)
     return tables
+
+
+async def _query_nft(*arguments: str) -> str:
+    """Return the output of `nft`, or "" if the object or nftables does not exist. Other errors prove no loss."""
+    result = await run_command(("nft", *arguments))
+    is_missing = "No such file" in result.err or "not supported" in result.err
+    if result.code != 0 and not is_missing:
+        raise HostFailure(f"`nft {' '.join(arguments)}` failed with exit code {result.code}: {result.err.strip()}")
+    return result.out
 
 
 async def _read_nat_rules(version: int) -> list[str]:
