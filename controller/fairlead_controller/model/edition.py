@@ -32,7 +32,7 @@ class Edition(IntEnum):
     POD_RUNTIMES = 9
     """cri-dockerd supports CDI devices and other CNIs, and an admission policy warns about its missing features."""
     PUBLIC_SERVERS = 10
-    """CoreDNS refuses public clients, and pods stop gracefully at shutdown and get a higher limit of open files."""
+    """CoreDNS ignores public clients, and pods stop gracefully at shutdown and get a higher limit of open files."""
 
 
 LATEST_EDITION = max(Edition)
@@ -78,10 +78,11 @@ EDITION_CHANGES: Mapping[Edition, Mapping[str, str]] = {
 """Descriptions for the plan of what each edition changes and why, by edition and component."""
 
 
-def list_edition_changes(component: str, since: Edition) -> tuple[str, ...]:
-    """Return descriptions of how the editions after `since` change a component, oldest first."""
+def list_edition_changes(component: str, since: Edition, target: Edition = LATEST_EDITION) -> tuple[str, ...]:
+    """Return descriptions of how a component changes from one edition to another, which is older in a rollback."""
+    prefix = "reverts this default: " if target < since else ""
     return tuple(
-        EDITION_CHANGES[edition][component]
-        for edition in sorted(EDITION_CHANGES)
-        if edition > since and component in EDITION_CHANGES[edition]
+        prefix + changes[component]
+        for edition, changes in sorted(EDITION_CHANGES.items())
+        if min(since, target) < edition <= max(since, target) and component in changes
     )

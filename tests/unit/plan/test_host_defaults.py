@@ -5,7 +5,7 @@ from dataclasses import replace
 
 import pytest
 
-from fairlead_controller.model.edition import Edition
+from fairlead_controller.model.edition import Edition, list_edition_changes
 from fairlead_controller.plan.desired.components import coredns, kubelet
 from fairlead_controller.plan.status.concerns import list_concerns
 from fairlead_controller.plan.validation.preflight.engine import check_open_files, check_selinux
@@ -58,6 +58,12 @@ def test_dns_acl_arrives_with_a_new_container_that_can_be_rolled_back():
         is_replaced = world.assignments["id-lab-1"].find_task("coredns") != old_task
         assert (coredns.ACL_PATH in read_file(world, coredns.COREFILE)) == is_replaced
     assert is_replaced
+
+
+def test_rollback_names_the_protection_that_it_removes():
+    [added] = list_edition_changes("coredns", Edition.POD_RUNTIMES, Edition.PUBLIC_SERVERS)
+    [removed] = list_edition_changes("coredns", Edition.PUBLIC_SERVERS, Edition.POD_RUNTIMES)
+    assert added in removed != added
 
 
 def test_private_and_virtual_addresses_do_not_change_the_corefile():

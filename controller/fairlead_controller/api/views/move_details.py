@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Mapping
 
 from fairlead_controller.model.cluster_state import ClusterState
-from fairlead_controller.model.edition import LATEST_EDITION, Edition, list_edition_changes
+from fairlead_controller.model.edition import Edition, list_edition_changes
 from fairlead_controller.model.move import Move, MoveAction
 from fairlead_controller.plan.desired.key_rotation import STAMP_VARIABLE
 from fairlead_controller.plan.rollout.pruning import (
@@ -26,18 +26,18 @@ EMPTY_ASSIGNMENT = Assignment()
 
 
 def describe_move(
-    move: Move, state: ClusterState, desired: Mapping[str, Assignment], since: Edition = LATEST_EDITION
+    move: Move, state: ClusterState, desired: Mapping[str, Assignment], since: Edition | None = None
 ) -> tuple[str, ...]:
     """Return the detail lines that a plan shows for one change on a node, such as a new image or argument.
 
-    The changes of editions newer than `since` come first, then the planner's details, then the differences between the
+    The changes from the edition `since` come first, then the planner's details, then the differences between the
     node's current and desired assignments.
     """
     current, target = state.assignments.get(move.node_id, EMPTY_ASSIGNMENT), desired.get(move.node_id, EMPTY_ASSIGNMENT)
-    details = [
-        *(list_edition_changes(move.component, since) if move.action is MoveAction.REPLACE else ()),
-        *move.details,
-    ]
+    details: list[str] = []
+    if move.action is MoveAction.REPLACE and since is not None:
+        details += list_edition_changes(move.component, since, state.cluster.edition)
+    details += move.details
     details += [line for line in _diff_assignments(move, current, target) if line not in details]
     return tuple(details)
 
