@@ -14,6 +14,7 @@ from functools import partial
 from pathlib import Path
 
 from fairlead_agent import logs
+from fairlead_agent.components.admission import ApiCalls
 from fairlead_agent.components.condition_monitor import ConditionMonitor, connect_to_apiserver
 from fairlead_agent.components.draining import NodeDrainer
 from fairlead_agent.components.etcd_maintenance import EtcdMaintainer
@@ -28,6 +29,7 @@ from fairlead_agent.components.restore.etcdutl import ContainerEtcdutl
 from fairlead_agent.components.restore.former_member import FormerMemberMonitor, query_peer
 from fairlead_agent.components.restore.objects import RestoredObjects
 from fairlead_agent.components.secret_rewrites.rewriter import ClusterSecretRewriter
+from fairlead_agent.components.shutdown_pods import delete_shutdown_pods_forever
 from fairlead_agent.config import (
     APISERVER_CA,
     APISERVER_CLIENT_CERTIFICATE,
@@ -200,6 +202,8 @@ async def _run_services(config: AgentSettings) -> None:
             tasks.create_task(supervise("pod firewall", agent.pod_firewall.run))
             tasks.create_task(supervise("pod network repair", agent.network_repair.run))
             tasks.create_task(supervise("ingress check", agent.ingress.run))
+            delete_pods = partial(delete_shutdown_pods_forever, agent.apiserver, agent.loop.get_persistent_state)
+            tasks.create_task(supervise("terminated pod cleanup", delete_pods))
             tasks.create_task(
                 supervise(
                     "containerd settings", lambda: agent.containerd.keep_settings(agent.loop.get_persistent_state)
@@ -233,6 +237,7 @@ class _Agent:
     containerd: HostContainerd
     network_repair: PodNetworkRepair
     ingress: IngressMonitor
+    apiserver: ApiCalls
 
 
 async def _build_agent(config: AgentSettings, exit_stack: AsyncExitStack) -> _Agent:
@@ -429,6 +434,7 @@ async def _build_agent(config: AgentSettings, exit_stack: AsyncExitStack) -> _Ag
         containerd,
         PodNetworkRepair(paths, loop, partial(find_portmap, user_docker)),
         IngressMonitor(AttachmentReader(paths), reader.find_address, loop.report_condition),
+        apiserver,
     )
 
 

@@ -19,7 +19,12 @@ from fairlead_agent.components.manifest_objects import (
     BlockedError,
     ManifestApplier,
 )
-from fairlead_agent.components.readiness import build_pods_path, find_readiness_problem
+from fairlead_agent.components.readiness import (
+    build_pods_path,
+    find_readiness_problem,
+    is_node_offline,
+    list_suspect_nodes,
+)
 from fairlead_agent.effects import ApplyResult
 from fairlead_agent.host.paths import HostPaths
 from fairlead_wire.kubernetes.annotations import MANIFESTS, get_object_policy
@@ -45,6 +50,8 @@ TEMPORARY_REJECTION = re.compile(
 """Temporary rejections: the namespace or type is still terminating, or a referenced object is just being created."""
 SCHEMA_MISMATCH = "failed to create typed patch object"
 """Text in the 500 response for a field that the object's kind does not have."""
+MAX_NODE_LOOKUPS = 20
+"""Limits the requests of one readiness check while a DaemonSet starts on many nodes."""
 
 
 class KubernetesApplier:
@@ -101,8 +108,14 @@ class KubernetesApplier:
         problem = find_readiness_problem(live)
         if problem and (path := build_pods_path(live)):
             status, body = await self._calls.request("GET", path, None, "application/json")
-            problem = find_readiness_problem(live, json.loads(body)["items"] if status == 200 else ())
+            pods = json.loads(body)["items"] if status == 200 else ()
+            suspects = list_suspect_nodes(live, pods)[:MAX_NODE_LOOKUPS]
+            problem = find_readiness_problem(live, pods, [name for name in suspects if await self._is_offline(name)])
         return ApplyResult(False, True, problem, unready=True) if problem else ApplyResult(True)
+
+    async def _is_offline(self, node: str) -> bool:
+        status, body = await self._calls.request("GET", f"/api/v1/nodes/{node}", None, "application/json")
+        return status == 200 and is_node_offline(json.loads(body))
 
     async def _patch(self, path: str, patch: dict[str, Any]) -> ApplyResult:
         """Send a merge patch for a Node, and remove the labels and taints that Fairlead no longer manages."""

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from typing import Any
 from urllib.parse import urlencode
 
@@ -12,21 +12,24 @@ from fairlead_wire.kubernetes.annotations import is_suspended_by_restore
 Object = Mapping[str, Any]
 
 
-def find_readiness_problem(live: Object, pods: Sequence[Object] = ()) -> str:
+def find_readiness_problem(live: Object, pods: Sequence[Object] = (), offline_nodes: Collection[str] = ()) -> str:
     """Return why an object is not ready, without a final period, or "" if it is ready.
 
-    If its `pods` are passed, the message includes the cause found in them.
+    If its `pods` are passed, the message includes the cause found in them. A DaemonSet needs no pod on
+    `offline_nodes`.
     """
     generation = live["metadata"].get("generation", 0)
     is_observed = live.get("status", {}).get("observedGeneration", generation) >= generation
+    failed_nodes = {*offline_nodes, *(pod["spec"].get("nodeName") for pod in pods if _is_on_failed_node(pod))}
     problem = (
-        _READINESS_CHECKS.get(live["kind"], _assume_ready)(live, pods)
+        _READINESS_CHECKS.get(live["kind"], _assume_ready)(live, len(failed_nodes))
         if is_observed
         else "waiting for the rollout to start"
     )
     if not problem:
         return ""
-    pod_problem = next((reason for pod in pods for reason in _list_pod_problems(pod)), "")
+    current_pods = (pod for pod in pods if not find_shutdown_time(pod))
+    pod_problem = next((reason for pod in current_pods for reason in _list_pod_problems(pod)), "")
     return "; ".join(filter(None, (f"{live['kind']} {live['metadata']['name']}: {problem}", pod_problem)))
 
 
@@ -39,12 +42,39 @@ def build_pods_path(live: Object) -> str:
     return f"/api/v1/namespaces/{live['metadata']['namespace']}/pods?{query}"
 
 
-def _assume_ready(live: Object, pods: Sequence[Object]) -> str:
+def list_suspect_nodes(live: Object, pods: Sequence[Object]) -> list[str]:
+    """Return the nodes on which a DaemonSet's pod may be unready because the node was shut down.
+
+    Only the Node shows this. The kubelet has terminated the pod, and the replacement stays Pending.
+    """
+    if live["kind"] != "DaemonSet":
+        return []
+    unready = (pod for pod in pods if _get_condition(pod, "ContainersReady").get("status") != "True")
+    return sorted({pod["spec"].get("nodeName", "") for pod in unready} - {""})
+
+
+def is_node_offline(node: Object) -> bool:
+    """Return whether a Node's kubelet has stopped reporting."""
+    return _get_condition(node, "Ready").get("status") == "Unknown"
+
+
+def find_shutdown_time(pod: Object) -> str:
+    """Return when a node shutdown terminated or rejected a pod, as an RFC 3339 timestamp, or "" for other pods."""
+    if pod["status"].get("phase") not in ("Succeeded", "Failed"):
+        return ""
+    if pod["status"].get("reason") == "NodeShutdown":
+        return str(pod["metadata"]["creationTimestamp"])
+    disruption = _get_condition(pod, "DisruptionTarget")
+    # An eviction has the same reason code.
+    return (disruption.get("lastTransitionTime") or "") if "node shutdown" in disruption.get("message", "") else ""
+
+
+def _assume_ready(live: Object, failed_nodes: int) -> str:
     """Report no problem for a kind that has no readiness check."""
     return ""
 
 
-def _check_deployment(live: Object, pods: Sequence[Object]) -> str:
+def _check_deployment(live: Object, failed_nodes: int) -> str:
     """Return why a Deployment is not ready, or "" if it is.
 
     Outdated pods are subtracted, because they may be the available ones.
@@ -54,31 +84,29 @@ def _check_deployment(live: Object, pods: Sequence[Object]) -> str:
     return _describe_missing_pods(status.get("availableReplicas", 0) - outdated, live["spec"]["replicas"])
 
 
-def _check_daemon_set(live: Object, pods: Sequence[Object]) -> str:
+def _check_daemon_set(live: Object, failed_nodes: int) -> str:
     """Return why a DaemonSet is not ready, or "" if it is.
 
     Pods on failed nodes are ignored. Such a node is reported separately and needs no pod.
     """
     status = live.get("status", {})
     ready = min(status.get("numberAvailable", 0), status.get("updatedNumberScheduled", 0))
-    return _describe_missing_pods(
-        ready, max(1, status.get("desiredNumberScheduled", 0) - sum(map(_is_on_failed_node, pods)))
-    )
+    return _describe_missing_pods(ready, max(1, status.get("desiredNumberScheduled", 0) - failed_nodes))
 
 
-def _check_job(live: Object, pods: Sequence[Object]) -> str:
+def _check_job(live: Object, failed_nodes: int) -> str:
     """Return a problem unless the Job has completed, or may have completed before a restore."""
     is_done = _get_condition(live, "Complete").get("status") == "True" or is_suspended_by_restore(live)
     return "" if is_done else "not completed yet"
 
 
-def _check_api_service(live: Object, pods: Sequence[Object]) -> str:
+def _check_api_service(live: Object, failed_nodes: int) -> str:
     """Return why an APIService is not available, or "" if it is."""
     available = _get_condition(live, "Available")
     return "" if available.get("status") == "True" else shorten_to_line(available.get("message", "not available"))
 
 
-def _check_service(live: Object, pods: Sequence[Object]) -> str:
+def _check_service(live: Object, failed_nodes: int) -> str:
     """Return a problem if a Service of type LoadBalancer has no external address yet."""
     has_address = live.get("status", {}).get("loadBalancer", {}).get("ingress")
     return (
@@ -88,7 +116,7 @@ def _check_service(live: Object, pods: Sequence[Object]) -> str:
     )
 
 
-_READINESS_CHECKS: Mapping[str, Callable[[Object, Sequence[Object]], str]] = {
+_READINESS_CHECKS: Mapping[str, Callable[[Object, int], str]] = {
     "Deployment": _check_deployment,
     "DaemonSet": _check_daemon_set,
     "Job": _check_job,

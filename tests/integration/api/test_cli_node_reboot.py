@@ -110,6 +110,7 @@ def test_preview_names_lost_data_and_refuses_a_budget_that_cannot_be_met(fairlea
     result = fairlead(*REBOOT, "web-1", "--dry-run")
     assert "not recreated: shop/cache" in result.out
     assert "emptyDir data of these pods is deleted: shop/cache" in result.out
+    assert fairlead(*REBOOT, "web-1", "--dry-run", "--no-drain").out.count("shop/cache") == 2
     objects["poddisruptionbudgets"] = [
         {
             "metadata": {"name": "strict", "namespace": "shop"},

@@ -45,7 +45,9 @@ def reboot(
     if_required: Annotated[
         bool, typer.Option("--if-required", help="Reboot only the servers that have /run/reboot-required.")
     ] = False,
-    no_drain: Annotated[bool, typer.Option("--no-drain", help="Reboot without evicting pods first.")] = False,
+    no_drain: Annotated[
+        bool, typer.Option("--no-drain", help="Reboot without evicting pods first. The shutdown terminates them.")
+    ] = False,
     drain_timeout: Annotated[
         str, typer.Option("--drain-timeout", metavar="TIME", help="Timeout for draining each node, such as 90s or 1h.")
     ] = "5m",

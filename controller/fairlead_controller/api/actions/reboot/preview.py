@@ -10,6 +10,7 @@ from fairlead_controller.api.actions.upgrade_review import query_drains
 from fairlead_controller.api.dependencies import ApiDependencies
 from fairlead_controller.api.resource_names import CLUSTERS, NODES, format_resource_name
 from fairlead_controller.model.cluster_state import ClusterState
+from fairlead_controller.model.edition import Edition
 from fairlead_controller.model.node import Node
 from fairlead_controller.plan.formatting import join_names
 from fairlead_controller.plan.operations.reboot import has_api_outage
@@ -35,6 +36,8 @@ async def build_cluster_preview(
     preview.outage = has_api_outage(candidate, selection.node_ids)
     evictions, warnings = await _inspect_drains(deps, candidate.cluster.name, waves)
     preview.warnings.extend((*warnings, *_describe_immovable_pods(evictions)))
+    if candidate.cluster.edition >= Edition.PUBLIC_SERVERS:
+        preview.warnings.extend(await _describe_terminated_pods(deps, candidate.cluster.name, waves))
     for number, wave in enumerate(waves, start=1):
         for diff in wave.nodes:
             message = _build_node_message(diff.node, number, evictions)
@@ -62,6 +65,20 @@ async def _inspect_drains(
             Reason.NODE_NOT_EMPTY,
         )
     return drains.evictions, [finding.reason for finding in findings]
+
+
+async def _describe_terminated_pods(deps: ApiDependencies, cluster: str, waves: Sequence[Wave]) -> list[str]:
+    """Return warnings about the nodes that are not drained, whose kubelet terminates the pods at shutdown."""
+    undrained = [[diff.node.name for diff in wave.nodes if diff.node.id not in wave.drained_ids] for wave in waves]
+    if not any(undrained):
+        return []
+    affected = await query_drains(deps, cluster, undrained)
+    warnings = [f"Could not check which pods the shutdown terminates. {affected.error}"] if affected.error else []
+    if names := [pod.name for pod in affected.evictions if pod.is_unmanaged]:
+        warnings.append(f"These pods have no controller, so the shutdown ends them permanently: {join_names(names)}.")
+    if names := [pod.name for pod in affected.evictions if pod.has_empty_dir]:
+        warnings.append(f"The shutdown deletes the emptyDir data of these pods: {join_names(names)}.")
+    return warnings
 
 
 def _describe_immovable_pods(evictions: Sequence[Eviction]) -> Iterator[str]:
