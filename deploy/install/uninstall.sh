@@ -109,12 +109,21 @@ remove_docker_settings() {
   if has_systemd; then systemctl daemon-reload; fi
 }
 
+# The kubelet never deletes its cgroups. They stay if they contain processes, which belong to another Kubernetes.
+remove_pod_cgroups() {
+  set -- /sys/fs/cgroup/kubepods /sys/fs/cgroup/kubepods.slice /sys/fs/cgroup/*/kubepods /sys/fs/cgroup/*/kubepods.slice
+  [ -z "$(find "$@" -name cgroup.procs -exec cat {} + 2>/dev/null)" ] || return 0
+  if has_systemd && systemctl is-active --quiet kubepods.slice; then systemctl stop kubepods.slice; fi
+  find "$@" -depth -type d -exec rmdir {} + 2>/dev/null || true
+}
+
 # The argument is "destroy" to also delete the cluster data.
 remove_agent() {
   ! has_components || fail "the server still runs Kubernetes components"
   if [ -e "$agent_dir/identity.json" ]; then
     list_data | sed -n 's/^own //p' >"$kept_list.new"
     mv "$kept_list.new" "$kept_list"
+    remove_pod_cgroups
   fi
   wait_for_cleanup
   remove_units fairlead-join fairlead-agent
@@ -146,7 +155,7 @@ remove_controller() {
   remove_units "$controller"
   if has_program docker; then
     ! has_container "$controller" || docker stop -t 20 "$controller" >/dev/null
-    remove_containers "name=^$controller(-next)?\$"
+    remove_containers "name=^$controller(-next|-previous|-updater)?\$"
     remove_images fairlead/controller
   fi
   # The database is deleted first, because it is protected again without the marker.

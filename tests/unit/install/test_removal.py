@@ -146,3 +146,14 @@ def test_only_the_fleets_plugin_entries_leave_the_kubeconfig():
     assert remove_plugin_entries(config | {"current-context": "fairlead-main-2"}, ["ours"]) == others
     for sparse in ({}, {"users": None}, {"users": [{"name": "fairlead-a", "user": {"exec": {"args": None}}}, {}]}):
         assert remove_plugin_entries(sparse, ["ours"]) == sparse
+
+
+@pytest.mark.parametrize("processes", ["", "4242"])
+def test_pod_cgroups_are_removed_unless_they_are_in_use(host, processes):
+    write_programs(host.locate("/bin"), stubs={"systemctl": '[ "$*" != "stop kubepods.slice" ] || touch stopped'})
+    host.put("/run/systemd/system/unit")
+    host.put("/sys/fs/cgroup/memory/kubepods.slice/pod/cgroup.procs", processes)
+    host.locate("/sys/fs/cgroup/cpuset/kubepods.slice/pod").mkdir(parents=True)
+    uninstall(host, destroy_data=False)
+    assert host.locate("stopped").exists() == (not processes)
+    assert host.locate("/sys/fs/cgroup/cpuset/kubepods.slice").exists() == bool(processes)
