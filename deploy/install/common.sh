@@ -18,21 +18,6 @@ inspect_container() { docker container inspect --format "$2" "$1" 2>/dev/null; }
 has_container() { inspect_container "$1" '{{.Id}}' >/dev/null; }
 print_job_status() { printf 'status: %s\n' "$(tail -n 1 "$work_dir/log" 2>/dev/null | tr -d '\r' | grep -a . || echo "$1")"; }
 
-# Create the container NAME-next as a copy. Arguments: NAME, the copy's image, and any option with its new value.
-copy_container() {
-  ! has_container "$1-next" || docker rm "$1-next" >/dev/null
-  docker run --rm --pull never --network none --security-opt label=disable -v /var/run/docker.sock:/var/run/docker.sock \
-    --entrypoint "$python" "$2" -c "
-import docker, sys
-name, image, *option = sys.argv[1:]
-api = docker.APIClient()
-old = api.inspect_container(name)
-words = old['Config']['Cmd']
-command = [word for before, word in zip(['', *words], words) if {before, word.split('=')[0]}.isdisjoint(option[:1])]
-config = {**old['Config'], 'Image': image, 'Cmd': command + option, 'Hostname': '', 'HostConfig': old['HostConfig']}
-api.create_container_from_config(config, name + '-next')" "$@"
-}
-
 # A function keeps running after a lost connection, so the next one must wait. Locking a directory leaves no file.
 lock_server() {
   exec 9</var/lib

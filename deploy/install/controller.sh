@@ -1,7 +1,7 @@
 # Creates, upgrades and administers the controller, in the container that the manual installation also uses.
 controller_options="--pull never --network host --security-opt label=disable -v $controller_dir:$controller_dir"
 
-# A reboot during an upgrade can leave only the replacement.
+# An interrupted installer of version 0.3.0 can have left only the replacement.
 find_controller() {
   for name in "$controller" "$controller-next"; do has_container "$name" && echo "$name" && return; done
   return 1
@@ -70,38 +70,19 @@ keep_controller_image() {
 load_controller_image() { keep_controller_image; docker load --quiet >/dev/null; }
 read_image_id() { docker image inspect --format '{{.Id}}' "$1" 2>/dev/null || true; }
 
-# Give the controller another image. Print the backup's path, if it changed.
-upgrade_controller() {
-  has_container "$controller" || start_controller "$1"
-  old_image=$(inspect_container "$controller" '{{.Image}}')
-  if [ "$old_image" = "$(read_image_id "$1")" ]; then start_controller "$1"; return; fi
-  backup=$(back_up_controller upgrade)
-  docker tag "$old_image" fairlead/controller:previous
-  replace_controller "$1"
-  echo "$backup"
-}
-
-set_web_port() {
-  has_container "$controller" || docker rename "$controller-next" "$controller"
-  image=$(inspect_container "$controller" '{{.Config.Image}}')
-  # If the tag has moved, the new container would be an upgrade without a backup.
-  [ "$(read_image_id "$image")" = "$(inspect_container "$controller" '{{.Image}}')" ] ||
-    fail "$image is not the image that the controller runs. Run the command with --upgrade first"
-  replace_controller "$image" --web-port "$1"
-}
-
-# Replace the controller's container with a copy. Arguments: its image, and any option with its new value.
-replace_controller() {
-  copy_container "$controller" "$@"
-  if [ -e "$unit_dir/$controller.service" ]; then
-    for file in "$unit_dir/$controller.service" "$unit_dir/$controller.service.d"/*.conf; do
-      [ ! -e "$file" ] || sed -i "s|fairlead/controller:[A-Za-z0-9._-]*|$1|" "$file"
-    done
-    systemctl daemon-reload
+# If the controller has the image in the argument, start the controller and print "current".
+start_controller_if_current() {
+  if [ "$(inspect_container "$(find_controller)" '{{.Image}}')" = "$(read_image_id "$1")" ]; then
+    start_controller "$1"
+    echo current
   fi
-  docker stop -t 20 "$controller" >/dev/null
-  docker rm "$controller" >/dev/null
-  start_controller "$1"
+}
+
+# The installer reads the controller's version from its tag, so a new container must have that tag too.
+require_unmoved_controller_tag() {
+  image=$(inspect_container "$(find_controller)" '{{.Config.Image}}')
+  [ "$(read_image_id "$image")" = "$(inspect_container "$(find_controller)" '{{.Image}}')" ] ||
+    fail "$image is not the image that the controller runs. Run the command with --upgrade first"
 }
 
 # Run a `fairlead-controller` command. Standard input is a tar archive of its input files.

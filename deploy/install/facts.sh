@@ -13,6 +13,8 @@ print_facts() {
   set +e
   # A short change from an interrupted run finishes first. A long one is awaited by the next change.
   [ -e "$work_dir/log" ] || flock -w 60 /var/lib true 2>/dev/null
+  wait_for_updater controller 60
+  has_container "$controller-updater" && [ -e "$updater_dir/upgrade.json" ] && echo has_controller_updater=1
   echo "hostname=$(uname -n)"
   echo "system=$(uname -s)"
   echo "machine=$(uname -m)"

@@ -44,27 +44,4 @@ start_agent() {
   printf '%s\n' "$2" | sh >/dev/null
 }
 
-require_no_updater() {
-  [ "$(inspect_container fairlead-agent-updater '{{.State.Running}}')" != true ] || fail "an agent upgrade is in progress. Run the command again when it ends"
-}
-
-# Give the agent another controller address. After a reboot, only the copy may be left.
-set_agent_controller() {
-  require_no_updater
-  has_container fairlead-agent || docker rename fairlead-agent-next fairlead-agent ||
-    fail "the agent's container is missing. Run a new join command on the server"
-  image=$(inspect_container fairlead-agent '{{.Config.Image}}') id=$(inspect_container fairlead-agent '{{.Image}}')
-  [ "$(read_image_id "$image")" = "$id" ] || image=$id  # a moved tag must not change the version
-  copy_container fairlead-agent "$image" --controller "$1"
-  docker stop -t 20 fairlead-agent >/dev/null
-  require_no_updater  # the agent can have started one since
-  # An agent ignores a --controller that equals its saved arguments, but the fleet can return to its first address.
-  [ ! -e "$agent_dir/endpoints.json" ] || sed -i '/"arguments": \[$/,/^ *\]/s/^    ".*"/    ""/' "$agent_dir/endpoints.json"
-  # A prepared upgrade would create the container with the old address. The agent prepares it again.
-  ! grep -qs '^ "phase": "switch"' "$agent_dir/upgrade.json" || rm "$agent_dir/upgrade.json"
-  docker rm fairlead-agent >/dev/null
-  docker rename fairlead-agent-next fairlead-agent
-  docker start fairlead-agent >/dev/null
-}
-
 read_log() { docker logs --tail 8 "$1" 2>&1 || true; }

@@ -1,5 +1,6 @@
 """Servers for the unit tests of `fairlead install`: only their facts, or a directory in which `deploy/install` runs."""
 
+import json
 import os
 import re
 import shlex
@@ -31,6 +32,7 @@ CONTROLLER = {
     "has_standard_mount": 1,
     "ports": "7070 7071 7072",
 }
+MIGRATION = "UPDATE alembic_version SET version_num = 'future'"
 REAL_PROGRAMS = "awk basename cat cut date find grep head mkdir mv readlink rm rmdir sed sh sort touch"
 SYSTEM_PATH = re.compile(r"(?<!\w)(?=/(bin|boot|etc|home|lib|mnt|opt|proc|root|run|sbin|snap|srv|sys|tmp|usr|var)\b)")
 
@@ -47,6 +49,14 @@ def parse_firewall_advice(errors, program):
     """Return the `ufw` or `firewall-cmd` commands in a command's errors by server, without `sudo`."""
     sections = re.findall(r"^  (.+?) \(firewall\):.*((?:\n    .*)*)", errors, re.MULTILINE)
     return {name: re.findall(rf"^ +(?:sudo )?({program} .*)", text, re.MULTILINE) for name, text in sections}
+
+
+def render_failing_controller(image, sql=MIGRATION):
+    """Return the Dockerfile of a controller that changes its database and then exits."""
+    script = f"""import sqlite3, sys
+sqlite3.connect('/var/lib/fairlead-controller/fairlead.db').executescript({sql!r})
+sys.exit('failed after the migration')"""
+    return f"FROM {image}\nENTRYPOINT {json.dumps(['/opt/fairlead/bin/python', '-c', script])}\n"
 
 
 def write_programs(directory, real="", stubs=()):

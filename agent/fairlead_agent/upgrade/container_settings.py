@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterable, Mapping, Sequence
+from itertools import pairwise
 from typing import Any
 
 from fairlead_agent.runtime.port import RestartPolicy
@@ -33,6 +34,12 @@ def copy_settings(container: Body, image: Body) -> Body:
         "Labels": {key: text for key, text in (config.get("Labels") or {}).items() if default_labels.get(key) != text},
         "HostConfig": container["HostConfig"],
     }
+
+
+def set_option(command: Sequence[str], flag: str, value: str) -> list[str]:
+    """Return a command in which a flag has only this value. The old values can be `FLAG VALUE` or `FLAG=VALUE`."""
+    others = [word for before, word in pairwise(("", *command)) if before != flag and word.partition("=")[0] != flag]
+    return [*others, flag, value]
 
 
 def build_helper_settings(body: Body, command: Sequence[str], restart_policy: RestartPolicy) -> Body:

@@ -8,6 +8,7 @@ from typing import Any
 from fairlead_agent.runtime.port import ContainerStatus, NoSuchContainer, Runtime, RuntimeFailure
 from fairlead_agent.runtime.user_port import EngineRequest, UserEngine
 from fairlead_agent.upgrade.container_settings import Body
+from fairlead_agent.upgrade.record import REPLACEMENT_LABEL
 from fairlead_agent.upgrade.steps import AgentContainer
 
 LOG_LINES = 20
@@ -41,6 +42,7 @@ class AgentContainers:
             container["HostConfig"]["RestartPolicy"]["Name"],
             container["RestartCount"],
             state["ExitCode"],
+            (container["Config"].get("Labels") or {}).get(REPLACEMENT_LABEL, ""),
         )
 
     async def create(self, name: str, image: str, body: Body) -> None:

@@ -18,6 +18,8 @@ RECORD_FILE_NAME = "upgrade.json"
 PASSED_FILE_NAME = "upgrade.passed"
 CURRENT_TAG, PREVIOUS_TAG = "fairlead/agent:current", "fairlead/agent:previous"
 """The image garbage collector removes only the names that it pulled, so these names keep both images on the node."""
+REPLACEMENT_LABEL = "fairlead.replacement"
+"""Has the record's ID, which distinguishes a new container from an old one with the same image."""
 
 
 class Phase(StrEnum):
@@ -38,6 +40,8 @@ class UpgradeRecord:
     - `name`, `body`: the name of the agent's container, and the Docker API request that creates it, without an image.
     - `boot_tags`: the tags from which a systemd unit or another tool recreates the container. They move on success.
     - `reason`, `log`: why the upgrade is rolled back, and the new agent's last log lines.
+    - `program`: "agent", or "controller" if the installer replaces the controller.
+    - `old_image`, `old_body`: the old container's image reference and settings. Only the installer sets them.
     """
 
     id: str
@@ -50,6 +54,9 @@ class UpgradeRecord:
     phase: Phase = Phase.SWITCH
     reason: str = ""
     log: str = ""
+    program: str = "agent"
+    old_image: str = ""
+    old_body: Mapping[str, Any] | None = field(default=None, repr=False)
 
     @property
     def is_finished(self) -> bool:
@@ -74,7 +81,17 @@ class UpgradeRecord:
     @property
     def final_tags(self) -> Mapping[str, str]:
         """The image ID that each local tag has after a successful upgrade. The old image gets its new name first."""
+        if self.new_image_id == self.old_image_id:
+            return {}
+        if self.program == "controller":
+            return {"fairlead/controller:previous": self.old_image_id}
         return {PREVIOUS_TAG: self.old_image_id} | dict.fromkeys((CURRENT_TAG, *self.boot_tags), self.new_image_id)
+
+    @property
+    def rollback_tags(self) -> Mapping[str, str]:
+        """The tag that a new build has taken from the old image. A systemd unit would start the failed build again."""
+        is_new_build = self.image == self.old_image and self.new_image_id != self.old_image_id
+        return {self.image: self.old_image_id} if is_new_build else {}
 
 
 class UpgradeFiles:

@@ -81,7 +81,10 @@ def check_docker_responds(server: Server) -> Iterator[Failure]:
 def check_controller(server: Server, image: str = "") -> Iterator[Failure]:
     """Check that a server has a standard controller that is not newer than `image`, or can get one."""
     facts, fail = server.facts, partial(Failure, server)
-    if facts.has_postgres or (facts.controller_state and not facts.has_standard_mount):
+    if facts.has_controller_updater:
+        fix = "Run `docker start --attach fairlead-controller-updater` on the server, and wait until it exits."
+        yield fail("controller", f"An earlier command is still replacing the controller. {fix}")
+    elif facts.has_postgres or (facts.controller_state and not facts.has_standard_mount):
         yield fail("controller", "The controller uses PostgreSQL or another data directory. Use the manual steps.")
     elif not facts.controller_state and (used := facts.ports & CONTROLLER_PORTS):
         yield fail("controller", f"Another program uses the controller's port {min(used)}. Stop that program.")

@@ -48,6 +48,7 @@ class ServerFacts(BaseModel, frozen=True):
     has_postgres: bool = False
     has_standard_mount: bool = False
     has_controller_unit: bool = False
+    has_controller_updater: bool = False
     controller_command: str = ""
     controller_state: str = ""
     controller_image: str = ""

@@ -20,6 +20,7 @@ from fairlead_cli.install.connections import check_connections
 from fairlead_cli.install.facts import Server
 from fairlead_cli.install.hosts import Host
 from fairlead_cli.install.plans import Plan
+from fairlead_cli.install.replacement import set_agent_controller
 from fairlead_cli.lookup import get_cluster, list_clusters, list_nodes
 from fairlead_wire.display.formatting import get_short_name
 from fairlead_wire.errors import Invalid
@@ -160,9 +161,10 @@ def plan_reconnect(servers: Sequence[Server], access: FleetAccess) -> Plan:
     plan = Plan(result={"controller": endpoint})
 
     def reconnect(server: Server, report: ReportStatus) -> str:
-        server.host.change(report, "set_agent_controller", endpoint)
         if states.get(server.facts.node_id) == nodes_pb2.NODE_STATE_UNREACHABLE:
-            return _wait_for_agent(server, access)
+            set_agent_controller(server.host, endpoint, partial(_is_connected, server, access), report)
+            return "connected"
+        set_agent_controller(server.host, endpoint, lambda: True, report)  # the controller will refuse this agent
         plan.exit_code = NODES_NOT_ENROLLED
         plan.notes.append(
             f"{server.host.name} has the new address, but must enroll again. "

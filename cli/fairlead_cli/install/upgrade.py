@@ -12,10 +12,11 @@ from fairlead_cli.bringup.processes import StepError
 from fairlead_cli.bringup.steps import ReportStatus
 from fairlead_cli.bringup.wait import wait_until
 from fairlead_cli.install import checks
-from fairlead_cli.install.access import FleetAccess, wait_for_controller
+from fairlead_cli.install.access import FleetAccess
 from fairlead_cli.install.hosts import CHANGE_TIMEOUT_SECONDS
 from fairlead_cli.install.images import ImageSupply
 from fairlead_cli.install.plans import Plan
+from fairlead_cli.install.replacement import upgrade_controller
 from fairlead_cli.install.workstation import save_encryption_key
 from fairlead_cli.render.plain_values import to_plain
 from fairlead_wire.display.formatting import get_short_name
@@ -66,17 +67,9 @@ def plan_upgrade(images: ImageSupply, access: FleetAccess) -> Plan:
 def _upgrade_controller(plan: Plan, images: ImageSupply, access: FleetAccess, report: ReportStatus) -> str:
     host, fleet = images.server.host, images.server.facts.controller_fleet
     report("backing up and replacing")
-    if backup := host.change(report, "upgrade_controller", images.controller_image):
+    if backup := upgrade_controller(images.server, images.controller_image, report):
         plan.result["backup"] = backup
         plan.notes.append(f"For a rollback, {host.name} keeps {backup} and the image fairlead/controller:previous.")
-    try:
-        wait_for_controller(host, host_and_port(fleet)[1])
-    except StepError as error:
-        error.next_step += (
-            "\nTo roll back, restore /var/lib/fairlead-controller/before-upgrade-*.db with the image "
-            "fairlead/controller:previous. See docs/guides/upgrade-fairlead.md."
-        )
-        raise
     access.connect(images.server, fleet)
     save_encryption_key(plan, images.server, access)
     return f"{images.controller_image}, backup in {backup}" if backup else "up to date"

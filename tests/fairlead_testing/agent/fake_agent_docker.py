@@ -92,6 +92,8 @@ class FakeAgentDocker:
                 self._get(name)["HostConfig"].update(request.body)
             case ["containers", name, "json"]:
                 return deepcopy(self._get(name)) | {"Name": f"/{name}"}
+            case ["images", *parts, "json"]:
+                return {"Id": self.tags.get("/".join(parts), parts[0])}
         return {}
 
     async def start(self, name: str) -> None:
