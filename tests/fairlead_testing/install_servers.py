@@ -38,11 +38,12 @@ SYSTEM_PATH = re.compile(r"(?<!\w)(?=/(bin|boot|etc|home|lib|mnt|opt|proc|root|r
 
 
 def build_server(number=1, host=None, **facts):
-    """Return the suitable server web-NUMBER, with changed `facts`. Its default host cannot run commands."""
+    """Return the suitable server web-NUMBER, with changed `facts`. Its default host prints nothing."""
     name = f"web-{number}"
     own = {"hostname": name, "machine_id": f"id{number}", "address": f"192.0.2.{number}"}
     lines = (f"{key}={value}" for key, value in (SUITABLE | own | facts).items())
-    return Server(host or SimpleNamespace(name=name, target=name, local_address=""), parse_facts("\n".join(lines)))
+    host = host or SimpleNamespace(name=name, target=name, local_address="", read=lambda *call: "")
+    return Server(host, parse_facts("\n".join(lines)))
 
 
 def parse_firewall_advice(errors, program):
