@@ -16,7 +16,7 @@ from fairlead_cli.bringup.kubectl import find_kubectl
 from fairlead_cli.bringup.steps import ReportStatus
 from fairlead_cli.images.upload import list_fleet_images
 from fairlead_cli.install import checks
-from fairlead_cli.install.access import FleetAccess, Route, choose_unused_name, wait_for_controller
+from fairlead_cli.install.access import FleetAccess, Route, choose_unused_name
 from fairlead_cli.install.connections import check_connections
 from fairlead_cli.install.facts import Server
 from fairlead_cli.install.images import ImageSupply
@@ -29,6 +29,7 @@ from fairlead_cli.install.nodes import (
     wait_for_node,
 )
 from fairlead_cli.install.plans import Plan
+from fairlead_cli.install.replacement import set_web_port
 from fairlead_cli.install.spec import can_serve_ingress, count_control_planes, render_spec
 from fairlead_cli.install.workstation import (
     get_emergency_path,
@@ -229,9 +230,8 @@ class Installation:
 
     def _set_web_port(self, report: ReportStatus) -> str:
         report("restarting")
-        self.first.host.change(report, "set_web_port", str(self.web_port))
-        for port in filter(None, (self.web_port, self._fleet_port)):
-            wait_for_controller(self.first.host, port)
+        assert self.web_port is not None
+        set_web_port(self.first, self.web_port, report)
         return f"web port {self.web_port}"
 
     def _add_cluster_steps(self, has_cluster: bool) -> None:
