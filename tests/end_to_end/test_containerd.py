@@ -27,7 +27,7 @@ LIST_POD_PROCESSES = "pgrep --full '^sleep 86400' || true"
 def kube(lab):
     """The lab after the conversion, with a volume that was written on Docker."""
     kube = KubectlUser(lab.lab, NAMESPACE)
-    push_images(lab, {"containerd": "fairlead/containerd:2.4.3"})
+    push_images(lab, {"containerd": "fairlead/containerd:2.4.3-1"})
     apply_spec(lab.lab)
     assert lab.fairlead("node", "label", NODE, "runtime=containerd").ok
     kube("delete", "namespace", NAMESPACE, "--ignore-not-found")
@@ -73,6 +73,30 @@ def test_pod_runs_the_latest_build_of_an_image_from_docker(lab, kube, tmp_path):
         assert result.ok, result.errors
         kube.apply_objects(build_pod(version, NODE, container={"image": "built:1", "imagePullPolicy": "Never"}))
         assert kube.run_in(version, "echo $BUILD") == version
+
+
+def test_pod_reports_why_containerd_cannot_pull_its_image(kube):
+    kube("run", "missing", "--image=localhost:1/missing", "--overrides", json.dumps({"spec": {"nodeName": NODE}}))
+    message = ".status.containerStatuses[*].state.waiting.message"
+    eventually(lambda: "connection refused" in kube.read("pod/missing", message), "the pod has the cause", 60)
+    kube("delete", "pod/missing")
+
+
+def test_pod_does_not_inherit_a_low_limit_of_open_files(lab, kube):
+    def read_daemon():
+        return lab.on_server(f"pgrep --full '^{CONTAINERD_HOME}/bin/containerd ' || true", node=NODE)
+
+    # Docker 29 starts containers with this soft limit. A changed setting restarts containerd in the same container.
+    previous = read_daemon()
+    lab.on_server(
+        "for pid in $(pgrep --full '^/bin/sh /usr/local/bin/run-containerd'); do prlimit --pid $pid --nofile=1024:; "
+        f"done; echo CHANGED=1 >> {CONTAINERD_HOME}/environment; kill {previous}",
+        node=NODE,
+    )
+    eventually(lambda: read_daemon() not in ("", previous), "containerd has restarted", 60)
+    kube.apply_objects(build_pod("files", NODE))
+    soft, hard = map(int, kube.run_in("files", "ulimit -Sn; ulimit -Hn").split())
+    assert 1024 < soft == hard <= 1048576
 
 
 def test_pod_with_only_var_log_reads_the_log_of_another_pod(kube):

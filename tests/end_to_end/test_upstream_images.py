@@ -10,8 +10,7 @@ import pytest
 from fairlead_cli.builder.builder import ImageBuilder
 from fairlead_cli.lab.names import Lab
 from fairlead_cli.shipped_files import ROOT
-from fairlead_testing.images.upstream_release import copy_checkout, publish_release
-from fairlead_testing.images.upstream_server import run_upstream_server
+from fairlead_testing.images.upstream_release import serve_release
 from fairlead_testing.lab.fault_lab import FaultLab, run_lab_command
 from fairlead_wire.images.labels import NEEDS_GLIBC_LABEL
 
@@ -34,8 +33,7 @@ def cache(tmp_path_factory):
 def lab(tmp_path_factory, cache):
     """A one-node lab with all add-ons, created by a copy of this checkout that pins the stand-in's digests."""
     directory = tmp_path_factory.mktemp("upstream")
-    with run_upstream_server(directory / "served") as upstream, pytest.MonkeyPatch.context() as patch:
-        clone = copy_checkout(directory / "clone", publish_release(upstream))
+    with serve_release(directory) as (upstream, clone), pytest.MonkeyPatch.context() as patch:
         packages = os.pathsep.join(str(clone / name) for name in ("proto", "controller", "agent", "cli"))
         for name, value in {**upstream.environment, "FAIRLEAD_CACHE": str(cache), "PYTHONPATH": packages}.items():
             patch.setenv(name, value)

@@ -10,7 +10,7 @@ from pathlib import Path
 from fairlead_cli.builder import c_build, debian_base, docker_build, python_files, static_image
 from fairlead_cli.builder.cache import BuildCache
 from fairlead_cli.builder.cache_keys import CacheKeys
-from fairlead_cli.builder.go import build
+from fairlead_cli.builder.go.module_files import fetch_module_files
 from fairlead_cli.builder.job import BuildJob
 from fairlead_cli.builder.locks import lock_entry
 from fairlead_cli.builder.parallel import BuildRun
@@ -113,8 +113,7 @@ class ImageAssembler:
         files: dict[str, Path] = {}
         for file_set in job.recipe.module_files:
             directory = self._recipes.get_module_dir(file_set.module)
-            go = self.programs.ensure_toolchain(file_set.module, run)
-            files |= build.fetch_module_files(file_set, directory, go, job.step)
+            files |= fetch_module_files(file_set, directory, job.scratch, job.step)
         ca_bundle = python_files.fetch_ca_bundle(self._root, self._cache, job.step) if job.recipe.authorities else None
         job.step.update("writing the archive")
         static_image.build_static_image(job, programs, ca_bundle, files)

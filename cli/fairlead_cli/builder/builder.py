@@ -176,14 +176,14 @@ class ImageBuilder:
 
     def build_binary(self, name: str, release: str = "") -> Path:
         """Return the path of a Go program such as kubectl, downloading or compiling it if it is not cached."""
-        binary = self._find_binary(name, release)
+        binary = self.recipes.find_binary(name, release)
         programs = self._assemblers[self._decide_source((), [binary])].programs
         with use_cache(self.cache):
             return programs.obtain(binary, BuildRun(self._report, self._clock))
 
     def get_program_provenance(self, name: str, release: str = "") -> Provenance:
         """Return where the program that `build_binary` returned came from."""
-        binary = self._find_binary(name, release)
+        binary = self.recipes.find_binary(name, release)
         return self._assemblers[self._decide_source((), [binary])].programs.get_provenance(binary)
 
     def ensure_toolchain(self) -> toolchain.GoToolchain:
@@ -200,10 +200,6 @@ class ImageBuilder:
         """Return the recipe names for recipe names or image references, or the default recipes for none."""
         default_names = [name for name, recipe in self.recipes.recipes.items() if not recipe.on_demand]
         return [self.recipes.resolve_name(name) for name in names] or default_names
-
-    def _find_binary(self, name: str, release: str) -> GoBinary:
-        module = self.recipes.resolve_for_release(self.recipes.find_module_for_binary(name), release)
-        return GoBinary(module=module, name=name)
 
     def _get_cached_keys(self, names: Sequence[str]) -> CacheKeys:
         """Return the keys of the chosen source or, before the choice, of the source with more of the images cached."""
@@ -231,8 +227,14 @@ class ImageBuilder:
             and not from_source.programs.group_uncompiled(binaries)
         ):
             self._source = "source"
+        elif is_registry_reachable(self._locations.registry_url):
+            self._source = "upstream"
         else:
-            self._source = "upstream" if is_registry_reachable(self._locations.registry_url) else "source"
+            self._source = "source"
+            StepReporter("upstream", self._report, self._clock).finish(
+                f"{self._locations.registry_url} is unreachable, so the images are built from source, which is slower "
+                "and omits some features. Add `--from upstream` to fail instead."
+            )
         return self._source
 
     def _measure_work(self, assembler: ImageAssembler, planned: Sequence[PlannedImage]) -> RemainingWork:

@@ -7,7 +7,7 @@ from pathlib import Path
 from fairlead_cli.builder import python_files
 from fairlead_cli.builder.cache import BuildCache, compute_key, compute_tree_digest
 from fairlead_cli.builder.go import build
-from fairlead_cli.builder.recipe import Recipe
+from fairlead_cli.builder.recipe import Download, Recipe
 from fairlead_cli.builder.variant import BuildVariant, detect_architecture
 from fairlead_cli.shipped_files import find_package_dirs
 
@@ -50,9 +50,15 @@ class CacheKeys:
         module, directory = self._recipes.modules[name], self._recipes.get_module_dir(name)
         return build.compute_module_key(module, directory, self.variant.architecture)
 
+    def identify_download(self, download: Download) -> str:
+        """Return a released file's URL and pinned checksum, so that a new pin does not accept an older download."""
+        return download.url + self._recipes.checksums.get(download.url, "")
+
     def _list_pull_inputs(self, name: str, recipe: Recipe) -> list[str | bytes]:
         """Return what identifies an upstream image. A tag without a pinned digest is pulled again after a refresh."""
         version = self.variant.get_pinned_digest(name) or self._cache.read_refresh_stamp()
+        if recipe.kind == "debian":  # a refresh must rebuild the images on it, which install the latest packages
+            version += self._cache.read_refresh_stamp()
         return [FORMAT_VERSION, "pulled", self.variant.architecture, version, *recipe.images]
 
     def _list_build_inputs(self, name: str, recipe: Recipe) -> list[str | bytes]:
@@ -66,7 +72,7 @@ class CacheKeys:
             parts.append(self.get_image_key(recipe.base))
         modules = {binary.module for binary in self.variant.list_compiled_binaries(name)} | recipe.source_modules
         parts += map(self.get_module_key, sorted(modules))
-        parts += [download.url for download in self.variant.list_downloads(name)]
+        parts += map(self.identify_download, self.variant.list_downloads(name))
         if recipe.kind == "debian" and (stamp := self._cache.read_refresh_stamp()):
             parts.append(stamp)
         if recipe.authorities:

@@ -7,11 +7,11 @@ from pathlib import Path
 
 from fairlead_cli.builder import host_tools, layers
 from fairlead_cli.builder.job import BuildJob
+from fairlead_cli.builder.upstream.locations import DEBIAN_MIRROR_VARIABLE
 from fairlead_cli.images import archive
 from fairlead_cli.images.process import run_tool
 
 BUILD_TIMEOUT_SECONDS = 1800.0  # allows for a cross-build, in which dpkg runs under emulation
-MIRROR_VARIABLE = "FAIRLEAD_DEBIAN_MIRROR"  # for machines that use a different Debian mirror
 # The same exclusions as in Debian's slim images. dpkg also applies them to packages that are installed later.
 EXCLUDED_SHARE_DIRS = ("doc", "groff", "info", "lintian", "locale", "man")
 SLIM_OPTIONS = [f"--dpkgopt=path-exclude=/usr/share/{name}/*" for name in EXCLUDED_SHARE_DIRS]
@@ -26,10 +26,12 @@ def build_debian_image(job: BuildJob) -> None:
     host_tools.require_package(host_tools.DEBIAN_KEYRING, "verify Debian's packages", job.step)
     rootfs = job.scratch / "rootfs.tar"
     run_tool(
-        build_mmdebstrap_command(job.recipe.suite, rootfs, os.environ.get(MIRROR_VARIABLE, ""), job.architecture),
+        build_mmdebstrap_command(
+            job.recipe.suite, rootfs, os.environ.get(DEBIAN_MIRROR_VARIABLE, ""), job.architecture
+        ),
         timeout=BUILD_TIMEOUT_SECONDS,
-        advice=f"Check that this machine can reach the Debian package repositories, or set {MIRROR_VARIABLE} to a "
-        "mirror.",
+        advice=f"Check that this machine can reach the Debian package repositories, or set {DEBIAN_MIRROR_VARIABLE} "
+        "to a mirror.",
         env={"SOURCE_DATE_EPOCH": str(archive.EPOCH)},
         on_line=lambda line: job.step.update(line.removeprefix("I: ")),
         on_tick=job.step.tick,

@@ -11,20 +11,22 @@ from fairlead_cli.builder.variant import BuildVariant
 from fairlead_cli.images.progress import BuildProgress
 
 MODULE_CPU_SECONDS = {
-    "kubernetes": 1100.0,
+    "kubernetes": 1400.0,
     "docker-engine": 400.0,
     "traefik": 500.0,  # its Go release differs, so it shares no compiled packages
     "containerd": 250.0,
     "cri-dockerd": 120.0,
-    "etcd": 100.0,
-    "registry": 70.0,
+    "etcd": 50.0,
+    "registry": 30.0,
+    "image-service": 5.0,
 }
-"""The cost of compiling a Go module with an empty Go cache, on the machine of the published benchmarks."""
+"""The cost of compiling a Go module with an empty Go cache, on a typical virtual machine."""
 DEFAULT_MODULE_CPU_SECONDS = 50.0
 KIND_CPU_SECONDS = {"static": 2.0, "dockerfile": 15.0, "debian": 40.0}
 PULL_CPU_SECONDS = 6.0
 MAX_USEFUL_CPUS = 8  # linking and package installation do not scale further
-MIN_FRACTION_FOR_MEASUREMENT = 0.2
+ASSUMED_CPU_SECONDS = 150.0
+"""The typical speed counts as much as this amount of measured work, so that the first downloads do not dominate."""
 MODULE_MEGABYTES = {"kubernetes": 2800, "docker-engine": 1500, "traefik": 2500, "containerd": 800}
 """The size of a Go module's sources, compiled packages and programs."""
 DEFAULT_MODULE_MEGABYTES = 120
@@ -99,9 +101,7 @@ class RemainingWork:
             self._remaining[progress.step] = min(self._remaining[progress.step], remaining)
 
     def estimate_seconds(self, elapsed_seconds: float = 0.0) -> float:
-        """Return the remaining seconds. The speed so far replaces the typical speed once enough work is done."""
+        """Return the remaining seconds. The measured speed gradually replaces the typical speed."""
         remaining = sum(self._remaining.values())
         done = self._total - remaining
-        if done and done >= MIN_FRACTION_FOR_MEASUREMENT * self._total:
-            return remaining * elapsed_seconds / done
-        return remaining / self._cpus
+        return remaining * (elapsed_seconds + ASSUMED_CPU_SECONDS / self._cpus) / (done + ASSUMED_CPU_SECONDS)

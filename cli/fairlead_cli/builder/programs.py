@@ -79,7 +79,9 @@ class ProgramProvider:
 
     def _get_download_dir(self, download: Download) -> Path:
         """Return the cache directory for the programs of a released file."""
-        return self._cache.get_directory("downloads", compute_key(download.url, *download.programs))
+        return self._cache.get_directory(
+            "downloads", compute_key(self._keys.identify_download(download), *download.programs)
+        )
 
     def _download(self, download: Download, run: BuildRun) -> None:
         """Download and verify a released file, unless another thread or process does so first."""
@@ -91,9 +93,9 @@ class ProgramProvider:
             step = run.start_step(f"{download.url.rpartition('/')[2]} (download)")
             with self._cache.write_atomically(directory) as temporary:
                 temporary.mkdir()
-                digest = download_programs(
-                    self._locations.locate_file(download.url), download.programs, temporary, step, download.checksums
-                )
+                url = self._locations.locate_file(download.url)
+                pin = self._recipes.checksums.get(download.url, "")
+                digest = download_programs(download, url, pin, temporary, step)
                 write_provenance(directory, Provenance("downloaded", (Source(download.url, digest),)), self._cache)
             step.finish("downloaded and verified")
 
@@ -102,7 +104,7 @@ class ProgramProvider:
         go, directory = self.ensure_toolchain(module, run), self._recipes.get_module_dir(module)
         # Two `go build` processes would both compile the libraries that they share, which takes minutes for Kubernetes.
         # Modules with different libraries compile in parallel, and use the CPU time that the other one leaves idle.
-        libraries = pins.read_requirements(directory).get("k8s.io/api", "other")
+        libraries = "other" if module in pins.INDEPENDENT_MODULES else "kubernetes"
         lock = f"{go.version}-libraries-{libraries}" if plan_local_memory().allows_parallel_modules else "go-memory"
         with lock_entry(self._cache, lock, run.check_canceled):
             run.check_canceled()

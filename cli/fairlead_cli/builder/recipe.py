@@ -148,10 +148,14 @@ class Recipe(RecipeModel):
 
 
 class Substitution(RecipeModel):
-    """A change to one source file of a Go dependency. The text `old` must occur exactly once in the file."""
+    """A change to one source file of a Go dependency. The text `old` must occur exactly once in the file.
+
+    With `until`, the replaced text continues to the end of the next occurrence of `until`.
+    """
 
     file: str
     old: str = Field(min_length=1)
+    until: str = ""
     new: str
 
 
@@ -192,20 +196,23 @@ class Download(RecipeModel):
     """A file that upstream releases, with the programs of a Go module that it contains.
 
     `url` may contain `{release}` and `{architecture}`. `needs_glibc` marks dynamically linked programs. `checksums`
-    names a file next to it with the output of `sha256sum`. By default, the checksum is at URL.sha256.
+    names a file next to it with its SHA-256, where `{file}` stands for its name. `prefix` is the directory of the
+    programs in an archive.
     """
 
     module: str
     programs: tuple[str, ...] = Field(min_length=1)
     url: Annotated[str, Field(pattern="^https://")]
-    checksums: str = ""
+    checksums: str = "{file}.sha256"
+    prefix: str = ""
     needs_glibc: bool = False
 
 
 class UpstreamPins(RecipeModel):
-    """The content of an upstream-*.toml file: image digests by full reference, and released files."""
+    """The content of an upstream-*.toml file: image digests by full reference, released files, and checksums by URL."""
 
     digests: dict[str, Annotated[str, Field(pattern="^sha256:[0-9a-f]{64}$")]] = {}
+    checksums: dict[str, Annotated[str, Field(pattern="^(sha256:[0-9a-f]{64}|sha512:[0-9a-f]{128})$")]] = {}
     downloads: tuple[Download, ...] = ()
 
 
@@ -218,6 +225,7 @@ class RecipeCatalog:
     modules: Mapping[str, GoModule]
     digests: Mapping[str, str] = field(default_factory=dict)
     downloads: tuple[Download, ...] = ()
+    checksums: Mapping[str, str] = field(default_factory=dict)
 
     @property
     def release(self) -> str:
@@ -259,6 +267,10 @@ class RecipeCatalog:
                 return name
         raise Invalid(f"No recipe found for image `{query}`.", f"Choose from: {', '.join(sorted(self.recipes))}.")
 
+    def find_binary(self, name: str, release: str = "") -> GoBinary:
+        """Return a Go program of a Kubernetes release. Raises Invalid if no module builds it."""
+        return GoBinary(module=self.resolve_for_release(self.find_module_for_binary(name), release), name=name)
+
     def find_module_for_binary(self, binary: str) -> str:
         """Return the name of the Go module that builds a program. Raises Invalid if there is none."""
         for name, module in self.modules.items():
@@ -281,8 +293,9 @@ def load_recipes(root: Path, kubernetes: str = "") -> RecipeCatalog:
     recipes = {name: _expand_version(recipe, root) for name, recipe in recipes.items()}
     pins = [pin for _, pin in _parse_toml_files(sorted(directory.glob("upstream-*.toml")), UpstreamPins, problems)]
     digests = {reference: digest for pin in pins for reference, digest in pin.digests.items()}
+    checksums = {url: checksum for pin in pins for url, checksum in pin.checksums.items()}
     downloads = tuple(download for pin in pins for download in pin.downloads)
-    catalog = _add_release_variants(RecipeCatalog(directory, recipes, modules, digests, downloads))
+    catalog = _add_release_variants(RecipeCatalog(directory, recipes, modules, digests, downloads, checksums))
     catalog = _add_etcd_variants(catalog, problems)
     problems += list(_find_dangling_references(catalog))
     if problems:

@@ -96,7 +96,7 @@ def _build_release(version: str, etcd: str, coredns: str, pause: str) -> Release
             FLANNEL: "ghcr.io/flannel-io/flannel:v0.28.10",
             KUBELET: f"fairlead/kubelet:{version}",
             CRI_DOCKERD: "fairlead/cri-dockerd:0.4.0-2",
-            CONTAINERD: "fairlead/containerd:2.4.3",
+            CONTAINERD: "fairlead/containerd:2.4.3-1",
             API_PROXY: "fairlead/api-proxy:3.0",
             KEEPALIVED: "fairlead/keepalived:2.3",
             NETWORK_POLICIES: "fairlead/network-policies:1.1.1-1",
@@ -136,6 +136,7 @@ _IMAGES_BEFORE_EDITION: Mapping[Edition, Mapping[str, str]] = {
         CRI_DOCKERD: "fairlead/cri-dockerd:0.4.0-1",
         NETWORK_POLICIES: "fairlead/network-policies:1.1.1",
     },
+    Edition.PUBLIC_SERVERS: {CONTAINERD: "fairlead/containerd:2.4.3"},
 }
 """The images that an edition replaced. Older revisions keep them, so that a controller upgrade changes no image."""
 

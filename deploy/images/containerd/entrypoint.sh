@@ -5,6 +5,7 @@ set -eu
 home=/opt/fairlead-containerd
 cgroups=/proc/1/root/sys/fs/cgroup
 cgroup=fairlead-containerd
+open_files=1048576
 
 # A rename leaves running shims their old program.
 install_programs() {
@@ -27,14 +28,21 @@ leave_container_cgroup() {
     done
 }
 
+# Pods inherit this limit. Docker's default is 1024 or a billion, depending on its version.
+# A server that is itself a container may not be allowed to raise the hard limit.
+# shellcheck disable=SC3045 # dash has these options
+set_open_files_limit() { ulimit -n "$open_files" 2>/dev/null || ulimit -n "$(ulimit -Hn)"; }
+
+# The image service starts containerd.
 run_daemon() {
+    set_open_files_limit
     leave_container_cgroup
     if [ -e "$home/environment" ]; then
         while IFS= read -r variable; do export "${variable?}"; done <"$home/environment"
     fi
     # The first entry takes precedence over the programs of Docker's containerd. Flatcar's users install to the last.
     export PATH="$home/bin:$PATH:/opt/bin"
-    exec setpriv --pdeathsig KILL nsenter --target=1 --mount --uts --ipc -- "$home/bin/containerd" "$@"
+    exec setpriv --pdeathsig KILL nsenter --target=1 --mount --uts --ipc -- "$home/bin/image-service" "$@"
 }
 
 # containerd reads these files from the agent only at startup.

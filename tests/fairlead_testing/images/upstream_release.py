@@ -7,14 +7,17 @@ import json
 import shutil
 import subprocess
 import tarfile
+from collections.abc import Iterator
+from contextlib import contextmanager
 from pathlib import Path
 
 from fairlead_cli.builder import layers
 from fairlead_cli.builder.builder import BuiltImage, ImageBuilder
 from fairlead_cli.builder.recipe import Download
+from fairlead_cli.builder.upstream.download import ARCHIVE_SUFFIXES
 from fairlead_cli.images import archive
 from fairlead_cli.shipped_files import ROOT
-from fairlead_testing.images.upstream_server import UpstreamServer, read_blob
+from fairlead_testing.images.upstream_server import UpstreamServer, read_blob, run_upstream_server
 
 GO_RUNNER = {"Entrypoint": ["/go-runner"], "Cmd": None, "User": "0"}
 UPSTREAM_CONFIGS = {
@@ -45,8 +48,15 @@ int main(int argc, char **argv, char **envp) {
 """
 
 
+@contextmanager
+def serve_release(directory: Path) -> Iterator[tuple[UpstreamServer, Path]]:
+    """Serve the default release, and yield the server with a copy of this checkout that pins what it serves."""
+    with run_upstream_server(directory / "served") as upstream:
+        yield upstream, copy_checkout(directory / "clone", publish_release(upstream))
+
+
 def publish_release(upstream: UpstreamServer) -> dict[str, str]:
-    """Serve every upstream image and released file of the default release, and return the digests by reference."""
+    """Serve every upstream image and released file of the default release, and return their digests."""
     builder = ImageBuilder(source="source")
     names = [name for name, recipe in builder.recipes.recipes.items() if recipe.upstream and not recipe.on_demand]
     digests = {
@@ -57,12 +67,14 @@ def publish_release(upstream: UpstreamServer) -> dict[str, str]:
     }
     for download in builder.recipes.downloads:
         url = download.url.format(release=builder.recipes.release, architecture=builder.architecture)
-        upstream.publish_file(url, _package_programs(download, builder, upstream.directory), download.checksums)
+        digests[url] = upstream.publish_file(
+            url, _package_programs(download, builder, upstream.directory), download.checksums
+        )
     return digests
 
 
 def copy_checkout(target: Path, digests: dict[str, str] | None = None) -> Path:
-    """Copy the files of this checkout that Git does not ignore. `digests` replace the pins of upstream's images."""
+    """Copy the files of this checkout that Git does not ignore. `digests` replace the upstream pins."""
     command = ["git", "ls-files", "-z", "--cached", "--others", "--exclude-standard"]
     listed = subprocess.run(command, cwd=ROOT, capture_output=True, text=True, check=True, timeout=60).stdout
     for name in listed.split("\0"):
@@ -70,9 +82,11 @@ def copy_checkout(target: Path, digests: dict[str, str] | None = None) -> Path:
             (target / name).parent.mkdir(parents=True, exist_ok=True)
             shutil.copy(ROOT / name, target / name)
     if digests:
-        pinned = ImageBuilder().recipes.digests
-        lines = [f'"{reference}" = "{digest}"' for reference, digest in digests.items() if reference in pinned]
-        (target / "deploy/images/upstream-digests.toml").write_text("\n".join(["[digests]", *lines]), encoding="utf-8")
+        recipes = ImageBuilder().recipes
+        lines = []
+        for table, pinned in (("digests", recipes.digests), ("checksums", recipes.checksums)):
+            lines += [f"[{table}]", *(f'"{name}" = "{digest}"' for name, digest in digests.items() if name in pinned)]
+        (target / "deploy/images/upstream-digests.toml").write_text("\n".join(lines), encoding="utf-8")
     return target
 
 
@@ -92,18 +106,21 @@ def _reshape_image(built: BuiltImage, scratch: Path) -> archive.Image:
 
 
 def _package_programs(download: Download, builder: ImageBuilder, scratch: Path) -> bytes:
-    """Return the content of a released file: a .tgz archive, or one program."""
+    """Return the content of a released file: an archive, or one program."""
     programs = {name: builder.build_binary(name) for name in download.programs}
-    if download.url.endswith(".tgz"):
-        buffer = io.BytesIO()
-        with tarfile.open(fileobj=buffer, mode="w:gz", compresslevel=1) as tar:
-            for name, path in programs.items():
-                tar.add(path, f"./{name}")
-        return buffer.getvalue()
-    [path] = programs.values()
-    if not download.needs_glibc:
-        return path.read_bytes()
+    if download.needs_glibc:
+        programs = {name: _link_against_glibc(path, scratch) for name, path in programs.items()}
+    if not download.url.endswith(ARCHIVE_SUFFIXES):
+        return programs[download.programs[0]].read_bytes()
+    buffer = io.BytesIO()
+    with tarfile.open(fileobj=buffer, mode="w:gz", compresslevel=1) as tar:
+        for name, path in programs.items():
+            tar.add(path, (download.prefix or "./") + name)
+    return buffer.getvalue()
+
+
+def _link_against_glibc(path: Path, scratch: Path) -> Path:
     shutil.copy(path, scratch / "program")
-    command = ["gcc", "-x", "c", "-o", "launcher", "-"]
+    command = ["gcc", "-x", "c", "-o", path.name, "-"]
     subprocess.run(command, input=DYNAMIC_LAUNCHER, text=True, cwd=scratch, check=True, timeout=300)
-    return (scratch / "launcher").read_bytes()
+    return scratch / path.name

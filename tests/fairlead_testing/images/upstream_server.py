@@ -2,12 +2,16 @@
 
 from __future__ import annotations
 
+import ctypes
 import gzip
 import hashlib
 import http.server
 import shutil
+import socket
+import subprocess
 import threading
 from collections.abc import Iterator, Mapping
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -29,12 +33,16 @@ c3RhbmQtaW4=
 
 @dataclass
 class UpstreamServer:
-    """The content of the stand-in. `statuses` overrides the response to paths that start with a prefix."""
+    """The content of the stand-in. `statuses` overrides the response to paths that start with a prefix.
+
+    `outages` has the number of requests for a path that fail before one succeeds.
+    """
 
     directory: Path
     url: str = ""
     files: dict[str, tuple[Path, str]] = field(default_factory=dict)
     statuses: dict[str, int] = field(default_factory=dict)
+    outages: dict[str, int] = field(default_factory=dict)
     requests: list[str] = field(default_factory=list)
 
     @property
@@ -42,18 +50,16 @@ class UpstreamServer:
         """The variables that direct the image builder to this server."""
         return {REGISTRY_MIRROR_VARIABLE: self.url, DOWNLOAD_MIRROR_VARIABLE: self.url}
 
-    def publish_file(self, url: str, content: bytes, checksums: str = "") -> str:
-        """Serve a released file and its checksum, and return its digest. `checksums` names a list like runc's."""
-        blob = self.serve(url.partition(":/")[2], content)
-        if checksums:
-            parent, _, name = url.partition(":/")[2].rpartition("/")
-            lines = f"{'0' * 64}  {name}le\n{blob.digest}  {name}\n{'1' * 64}  source.tar.xz"
-            self.serve(f"{parent}/{checksums}", CLEARSIGNED.format(lines).encode())
-            return f"sha256:{blob.digest}"
-        # Kubernetes publishes only the digest, and the CNI project publishes the output of `sha256sum`.
-        checksum = f"{blob.digest}  {url.rpartition('/')[2]}\n" if url.endswith(".tgz") else blob.digest
-        self.serve(f"{url.partition(':/')[2]}.sha256", checksum.encode())
-        return f"sha256:{blob.digest}"
+    def publish_file(self, url: str, content: bytes, checksums: str = "{file}.sha256") -> str:
+        """Serve a released file and its checksum, and return its digest. `checksums` is as in `Download`."""
+        parent, _, name = url.partition(":/")[2].rpartition("/")
+        digest = self.serve(f"{parent}/{name}", content).digest
+        # Kubernetes publishes only the digest, runc a signed list, and the others the output of `sha256sum`.
+        text = digest if parent.startswith("/dl.k8s.io/") else f"{digest}  {name}\n"
+        if "{file}" not in checksums:
+            text = CLEARSIGNED.format(f"{'0' * 64}  {name}le\n{text}{'1' * 64}  source.tar.xz")
+        self.serve(f"{parent}/{checksums.format(file=name)}", text.encode())
+        return f"sha256:{digest}"
 
     def publish_image(self, reference: str, images: Mapping[str, archive.Image]) -> str:
         """Serve images by architecture as one multi-platform index with gzip layers, and return its digest."""
@@ -102,6 +108,30 @@ def run_upstream_server(directory: Path) -> Iterator[UpstreamServer]:
     upstream = UpstreamServer(directory)
     upstream.serve("/v2/", b"{}", "application/json")
 
+    with _serve(upstream, socket.create_server(("127.0.0.1", 0))) as port:
+        upstream.url = f"http://127.0.0.1:{port}"
+        yield upstream
+
+
+@contextmanager
+def forward_into(upstream: UpstreamServer, container: str) -> Iterator[None]:
+    """Also serve at the same URL on a lab server's loopback interface, until that server restarts. Requires root."""
+    command = ["docker", "inspect", "--format", "{{.State.Pid}}", container]
+    pid = int(subprocess.run(command, capture_output=True, check=True, timeout=60).stdout)
+
+    def listen() -> socket.socket:
+        with Path(f"/proc/{pid}/ns/net").open("rb") as namespace:
+            assert ctypes.CDLL(None).setns(namespace.fileno(), 0) == 0, f"cannot enter the network of {container}"
+        return socket.create_server(("127.0.0.1", int(upstream.url.rpartition(":")[2])))
+
+    with ThreadPoolExecutor(1) as pool:  # only this thread changes its namespace
+        listener = pool.submit(listen).result()
+    with _serve(upstream, listener):
+        yield
+
+
+@contextmanager
+def _serve(upstream: UpstreamServer, listener: socket.socket) -> Iterator[int]:
     class Handler(http.server.BaseHTTPRequestHandler):
         def do_GET(self) -> None:
             if path := self.do_HEAD():
@@ -111,6 +141,8 @@ def run_upstream_server(directory: Path) -> Iterator[UpstreamServer]:
         def do_HEAD(self) -> Path | None:
             upstream.requests.append(self.path)
             status = next((code for prefix, code in upstream.statuses.items() if self.path.startswith(prefix)), None)
+            if upstream.requests.count(self.path) <= upstream.outages.get(self.path, 0):
+                status = 503
             if status or self.path not in upstream.files:
                 self.send_error(status or 404)
                 return None
@@ -125,12 +157,13 @@ def run_upstream_server(directory: Path) -> Iterator[UpstreamServer]:
         def log_message(self, format: str, *args: object) -> None:
             """Suppress request logging."""
 
-    with http.server.ThreadingHTTPServer(("127.0.0.1", 0), Handler) as server:
-        upstream.url = f"http://127.0.0.1:{server.server_port}"
+    with http.server.ThreadingHTTPServer(listener.getsockname(), Handler, bind_and_activate=False) as server:
+        server.socket.close()
+        server.socket = listener
         thread = threading.Thread(target=server.serve_forever, args=(0.01,))
         thread.start()
         try:
-            yield upstream
+            yield listener.getsockname()[1]
         finally:
             server.shutdown()
             thread.join()

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import zipfile
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
@@ -11,6 +12,7 @@ from fairlead_cli.builder import host_tools
 from fairlead_cli.builder.builder import ImageBuilder
 from fairlead_cli.builder.cache import BuildCache
 from fairlead_cli.builder.go import build, toolchain
+from fairlead_cli.builder.go.toolchain import compute_module_checksum
 from fairlead_cli.builder.variant import detect_architecture, require_linux
 from fairlead_cli.images import archive
 from fairlead_cli.images.engine import EngineImages
@@ -174,14 +176,27 @@ def test_unknown_architecture_is_rejected() -> None:
         detect_architecture("riscv64")
 
 
-def test_module_files_are_copied_and_missing_ones_reported(checkout: Path, tmp_path: Path) -> None:
+def test_module_files_are_copied_and_missing_ones_reported(
+    checkout: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def publish(name: str) -> None:
+        with zipfile.ZipFile(versions / "v1.0.0.zip", "w") as module:
+            module.writestr(f"example.com/tool@v1.0.0/{name}", "kind: A")
+            checksum = compute_module_checksum(module)
+        (checkout / "deploy/images/go/tool/go.sum").write_text(f"example.com/tool v1.0.0 {checksum}\n")
+
+    versions = tmp_path / "proxy/example.com/tool/@v"
+    versions.mkdir(parents=True)
+    monkeypatch.setenv("GOPROXY", (tmp_path / "proxy").as_uri())
+    (checkout / "deploy/images/go/tool/go.mod").write_text("require example.com/tool v1.0.0\n")
+    publish("a.json")
     module_files = (
         '[[module_files]]\nmodule = "tool"\npackage = "example.com/tool"\nsource = "*.yaml"\npath = "/kinds"\n'
     )
     (checkout / "deploy/images/thing/recipe.toml").write_text(RECIPE + module_files, encoding="utf-8")
     with pytest.raises(ImageError, match=r"example\.com/tool .*\*\.yaml"):
         make_builder(checkout).build()
-    (checkout / "deploy/images/go/tool/a.yaml").write_bytes(b"kind: A")
+    publish("a.yaml")
     [image] = archive.read_images_in_place(make_builder(checkout).build()["thing"].archive)
     assert archive.extract_file(image, "kinds/a.yaml", tmp_path / "taken")
     assert (tmp_path / "taken").read_bytes() == b"kind: A"

@@ -51,9 +51,11 @@ def test_missing_excluded_path_is_reported(place: Path) -> None:
         )
 
 
-def stage_with_substitution(place: Path, source: str, file: str = "main.go") -> str:
+def stage_with_substitution(place: Path, source: str, file: str = "main.go", until: str = "") -> str:
     (place / "theirs/main.go").write_text(source, encoding="utf-8")
-    trimmed = TrimmedModule(package="example.com/tool", substitutions=(Substitution(file=file, old="old", new="new"),))
+    trimmed = TrimmedModule(
+        package="example.com/tool", substitutions=(Substitution(file=file, old="old", until=until, new="new"),)
+    )
     module = GoModule(cgo=False, binaries={"tool": "example.com/tool"}, trimmed={"tool": trimmed})
     overrides.stage_trimmed_module(module, place / "ours", lambda _: place / "theirs", place / "out")
     return (place / "out/_instead/tool/main.go").read_text(encoding="utf-8")
@@ -68,6 +70,15 @@ def test_substitution_changes_only_the_copy(place: Path) -> None:
 def test_substitution_must_match_exactly_once(place: Path, source: str, file: str) -> None:
     with pytest.raises(ImageError, match=file):
         stage_with_substitution(place, source, file)
+
+
+def test_substitution_extends_to_the_next_occurrence_of_its_end(place: Path) -> None:
+    assert stage_with_substitution(place, "a; old b; c;", until=";") == "a; new c;"
+
+
+def test_end_of_a_substitution_must_follow_its_start(place: Path) -> None:
+    with pytest.raises(ImageError, match="does not follow"):
+        stage_with_substitution(place, "a; old b", until=";")
 
 
 def test_changed_override_changes_module_key(place: Path) -> None:

@@ -57,6 +57,19 @@ def test_a_client_has_the_versions_and_flags_of_kubernetes(name: str) -> None:
     assert (CATALOG.modules[name].cgo, CATALOG.modules[name].flags) == (False, ())
 
 
+@pytest.mark.parametrize("name", ["etcd", "image-service", "registry"])
+def test_other_programs_share_the_libraries_of_kubernetes(name: str) -> None:
+    assert go_pins.get_shared_versions(CATALOG, name)
+    test_a_client_has_the_versions_and_flags_of_kubernetes(name)
+
+
+@pytest.mark.parametrize("name", ["image-service", "network-policies", "registry"])
+def test_programs_that_every_installation_compiles_have_no_large_libraries(name: str) -> None:
+    # client-go's generated clients require gnostic-models.
+    large = {"google.golang.org/grpc", "github.com/google/gnostic-models", "github.com/redis/go-redis/v9"}
+    assert large.isdisjoint(go_pins.read_requirements(CATALOG.get_module_dir(name)))
+
+
 def test_only_required_modules_count_as_drift(tmp_path: Path) -> None:
     pins = "require a v2\n\nrequire (\n\tb v1 // indirect\n\tc v3\n\town v1\n)\n\nexclude (\n\tb v2\n)\n"
     (tmp_path / "go.mod").write_text(pins, encoding="utf-8")

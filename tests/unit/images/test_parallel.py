@@ -35,10 +35,12 @@ def test_first_failure_stops_running_tools_and_is_raised() -> None:
     assert finished == []
 
 
-def test_estimate_uses_typical_speed_first_and_measured_speed_later() -> None:
-    work = RemainingWork({"compile": 900.0, "image": 100.0}, cpus=2)
-    assert work.estimate_seconds() == 500
+@pytest.mark.parametrize("slowdown", [0.5, 1, 2, 4])
+def test_estimate_starts_with_the_typical_speed_and_soon_approaches_the_machines(slowdown: float) -> None:
+    work = RemainingWork({"compile": 1900.0, "image": 100.0}, cpus=2)
+    assert work.estimate_seconds() == 1000
     work.record_progress(BuildProgress("image", "built", finished=True))
-    assert work.estimate_seconds(200) == 450
-    work.record_progress(BuildProgress("compile", "", done=4, total=9))
-    assert work.estimate_seconds(1000) == pytest.approx(1000)
+    work.record_progress(BuildProgress("compile", "", done=2, total=19))
+    assert work.estimate_seconds(150 * slowdown) == pytest.approx(850 * slowdown, rel=0.35)
+    work.record_progress(BuildProgress("compile", "", done=9, total=19))
+    assert work.estimate_seconds(500 * slowdown) == pytest.approx(500 * slowdown, rel=0.15)

@@ -2,9 +2,12 @@
 
 from __future__ import annotations
 
+import hashlib
 import io
 import json
 import tarfile
+import zipfile
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
@@ -12,12 +15,20 @@ import pytest
 from fairlead_cli.builder import layers
 from fairlead_cli.builder.builder import ImageBuilder
 from fairlead_cli.builder.cache import BuildCache
+from fairlead_cli.builder.go.module_files import fetch_module_files
+from fairlead_cli.builder.go.toolchain import compute_module_checksum
 from fairlead_cli.builder.provenance import Provenance, Source
+from fairlead_cli.builder.recipe import ModuleFiles, load_recipes
 from fairlead_cli.builder.upstream.locations import REGISTRY_MIRROR_VARIABLE, is_registry_reachable, read_locations
-from fairlead_cli.builder.variant import detect_architecture
+from fairlead_cli.builder.upstream.unverified import list_unverified
+from fairlead_cli.builder.variant import BuildVariant, detect_architecture
+from fairlead_cli.bundle.release import STANDARD_IMAGES
 from fairlead_cli.images import archive
 from fairlead_cli.images.engine import EngineImages
 from fairlead_cli.images.errors import ImageError
+from fairlead_cli.images.progress import StepReporter, ignore_progress
+from fairlead_cli.shipped_files import ROOT
+from fairlead_controller.plan.catalog import DEFAULT_VERSION
 from fairlead_testing.images.upstream_server import run_upstream_server
 from fairlead_wire.errors import Invalid
 
@@ -28,6 +39,7 @@ NGINX, ETCD = "docker.io/library/nginx:latest", "registry.k8s.io/etcd:3.7.3-0"
 
 @pytest.fixture
 def upstream(tmp_path, monkeypatch):
+    monkeypatch.setattr("fairlead_cli.builder.upstream.locations.PROBE_DELAYS_SECONDS", (0, 0, 0))
     with run_upstream_server(tmp_path / "upstream") as server:
         for name, value in server.environment.items():
             monkeypatch.setenv(name, value)
@@ -35,7 +47,17 @@ def upstream(tmp_path, monkeypatch):
 
 
 @pytest.fixture
-def make_builder(tmp_path, upstream):
+def pins():
+    """The pinned checksums by URL. The real ones do not match the stand-in's files."""
+    return {}
+
+
+@pytest.fixture
+def make_builder(tmp_path, upstream, pins, monkeypatch):
+    monkeypatch.setattr(
+        "fairlead_cli.builder.builder.load_recipes", lambda *args: replace(load_recipes(*args), checksums=pins)
+    )
+    monkeypatch.setattr("fairlead_cli.builder.retries.DELAYS_SECONDS", (0, 0, 0))
     return lambda **options: ImageBuilder(cache=BuildCache(tmp_path / "cache"), **options)
 
 
@@ -70,7 +92,7 @@ def test_released_binary_is_verified_recorded_and_cached(upstream, make_builder)
     ("path", "content", "cause"),
     [
         (KUBECTL_PATH, b"tampered", "Checksum mismatch"),
-        (f"{KUBECTL_PATH}.sha256", b"<html>Sign in</html>", "not a SHA-256 checksum"),
+        (f"{KUBECTL_PATH}.sha256", b"<html>Sign in</html>", "no SHA-256 checksum"),
         (f"{KUBECTL_PATH}.sha256", b"0" * 5000, "larger than"),
         (f"{KUBECTL_PATH}.sha256", None, "404"),
         (KUBECTL_PATH, None, "404"),
@@ -147,7 +169,7 @@ def test_cached_source_build_hides_upstream_only_if_preferred(make_builder):
     assert make_builder(prefer_cached=False).choose_source(["etcd"]) == "upstream"
 
 
-def test_registry_on_closed_port_is_unreachable():
+def test_registry_on_closed_port_is_unreachable(upstream):
     assert not is_registry_reachable("http://127.0.0.1:1")
 
 
@@ -207,3 +229,105 @@ def test_each_patch_has_its_own_cache_keys(make_builder, source, name):
     builders = {patch: make_builder(source=source, kubernetes=patch) for patch in ("v1.37.3", "v1.37.8", "v1.37.9")}
     assert len({builder.get_cache_key(f"{name}@{patch}") for patch, builder in builders.items()}) == 3
     assert len({builder.get_cache_key(name) for builder in builders.values()}) == 1
+
+
+@pytest.mark.parametrize("architecture", ["amd64", "arm64"])
+def test_every_default_image_and_every_download_except_containerd_is_pinned(architecture):
+    variant = BuildVariant(load_recipes(ROOT), "upstream", architecture)
+    assert variant.recipes.release == DEFAULT_VERSION
+    [unverified] = list_unverified(variant, STANDARD_IMAGES, ["kubectl"])
+    assert f"/containerd-static-2.4.3-linux-{architecture}.tar.gz " in unverified
+    assert list_unverified(replace(variant, source="source"), STANDARD_IMAGES, ["kubectl"]) == []
+
+
+def test_unpinned_base_images_and_patches_are_listed():
+    variant = BuildVariant(replace(load_recipes(ROOT, "v1.37.9"), digests={}), "upstream", detect_architecture())
+    assert [line.split()[0] for line in list_unverified(variant, ["agent"], ["kubectl"], "v1.37.9")] == [
+        "docker.io/library/debian:trixie-slim",
+        KUBECTL.replace("v1.37.2", "v1.37.9"),
+    ]
+    assert len(list_unverified(replace(variant, source="source"), ["kubelet@v1.37.9", "kube-proxy@v1.37.9"])) == 1
+
+
+@pytest.mark.parametrize("algorithm", ["sha256", "sha512"])
+def test_pin_overrides_the_published_checksum_and_an_earlier_download(upstream, make_builder, pins, algorithm):
+    upstream.publish_file(KUBECTL, b"changed")
+    make_builder().build_binary("kubectl")
+    pins[KUBECTL] = f"{algorithm}:{hashlib.new(algorithm, b'released').hexdigest()}"
+    with pytest.raises(ImageError, match="Checksum mismatch"):
+        make_builder().build_binary("kubectl")
+    upstream.serve(KUBECTL_PATH, b"released")
+    assert make_builder().build_binary("kubectl").read_bytes() == b"released"
+
+
+def test_refresh_rebuilds_the_images_on_the_pinned_debian_image_with_its_updates(make_builder):
+    builder = make_builder(source="upstream")
+    keys = {name: builder.get_cache_key(name) for name in ("agent", "api-proxy", "etcd")}
+    refreshed = make_builder(source="upstream", refresh=True)
+    assert [name for name, key in keys.items() if refreshed.get_cache_key(name) != key] == ["agent", "api-proxy"]
+    for name, recipe in builder.recipes.recipes.items():
+        if recipe.base == "debian" and not recipe.upstream and not name.startswith("lab-"):
+            assert b"apt-get upgrade" in (builder.recipes.get_recipe_dir(name) / "Dockerfile").read_bytes()
+
+
+def test_containerd_comes_from_the_static_release(upstream, make_builder):
+    [download] = [download for download in make_builder().recipes.downloads if download.module == "containerd"]
+    content = make_tgz({"ctr": b"other"} | {f"bin/{name}": name.encode() for name in download.programs})
+    upstream.publish_file(download.url.format(architecture=detect_architecture()), content, "{file}.sha256sum")
+    assert make_builder().build_binary("ctr").read_bytes() == b"ctr"
+
+
+def test_short_outage_neither_fails_a_download_nor_selects_a_source_build(upstream, make_builder):
+    upstream.publish_file(KUBECTL, b"released")
+    upstream.outages = {"/v2/": 2, KUBECTL_PATH: 3, f"{KUBECTL_PATH}.sha256": 1}
+    builder = make_builder()
+    assert builder.choose_source(["etcd"]) == "upstream"
+    assert builder.build_binary("kubectl").read_bytes() == b"released"
+
+
+@pytest.mark.parametrize(("status", "attempts"), [(503, 4), (429, 4), (404, 1), (403, 1)])
+def test_only_temporary_failures_are_retried(upstream, make_builder, status, attempts):
+    upstream.statuses[KUBECTL_PATH] = status
+    with pytest.raises(ImageError, match=str(status)):
+        make_builder(source="upstream").build_binary("kubectl")
+    assert len(upstream.requests) == attempts
+
+
+def test_fallback_to_source_is_reported(upstream, make_builder):
+    upstream.statuses["/v2/"] = 503
+    updates = []
+    assert make_builder(report=updates.append).choose_source(["etcd"]) == "source"
+    assert upstream.url in updates[0].detail
+
+
+@pytest.mark.engine
+def test_pull_is_retried(upstream, make_builder, tmp_path):
+    upstream.publish_image(NGINX, {detect_architecture(): make_image(tmp_path, detect_architecture())})
+    upstream.statuses["/v2/docker.io/"] = 503
+
+    def end_outage(update):
+        if update.detail.startswith("retrying"):
+            upstream.statuses.clear()
+
+    assert make_builder(report=end_outage).build(["nginx"])["nginx"].origin == "pull"
+
+
+def test_module_files_are_verified_and_need_no_toolchain(upstream, make_builder, tmp_path, monkeypatch):
+    def publish(content):
+        with zipfile.ZipFile(tmp_path / "module.zip", "w") as module:
+            module.writestr("example.com/API@v1.0.0/crd/a.yaml", content)
+            checksum = compute_module_checksum(module)
+        upstream.serve(path, (tmp_path / "module.zip").read_bytes())
+        return checksum
+
+    path = "/example.com/!a!p!i/@v/v1.0.0.zip"
+    upstream.outages[path] = 1
+    monkeypatch.setenv("GOPROXY", upstream.url)
+    (tmp_path / "go.mod").write_text("go 1.99\nrequire example.com/API v1.0.0\n")
+    (tmp_path / "go.sum").write_text(f"example.com/API v1.0.0 {publish('released')}\n")
+    files = ModuleFiles(module="app", package="example.com/API", source="crd/*.yaml", path="/out")
+    step = StepReporter("", ignore_progress, float)
+    assert fetch_module_files(files, tmp_path, tmp_path, step)["/out/a.yaml"].read_text() == "released"
+    publish("changed")
+    with pytest.raises(ImageError, match="checksum"):
+        fetch_module_files(files, tmp_path, tmp_path, step)

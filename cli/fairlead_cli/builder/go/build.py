@@ -16,9 +16,9 @@ from fairlead_cli.builder.go import overrides, release_pins
 from fairlead_cli.builder.go.memory import plan_local_memory
 from fairlead_cli.builder.go.toolchain import GoToolchain, build_go_environment
 from fairlead_cli.builder.locks import lock_entry
-from fairlead_cli.builder.recipe import GoModule, ModuleFiles
+from fairlead_cli.builder.recipe import GoModule
+from fairlead_cli.builder.retries import retry_transfer
 from fairlead_cli.builder.variant import detect_architecture
-from fairlead_cli.images.errors import ImageError
 from fairlead_cli.images.process import run_tool
 from fairlead_cli.images.progress import StepReporter
 
@@ -180,7 +180,8 @@ def fetch_module_source(package: str, module_dir: Path, toolchain: GoToolchain, 
     step.update(f"downloading {package}")
     go = toolchain.program
     for arguments in ([go, "mod", "download", package], [go, "list", "-m", "-f", "{{.Dir}}", package]):
-        output = run_tool(
+        run_go = partial(
+            run_tool,
             arguments,
             timeout=LIST_TIMEOUT_SECONDS,
             advice=ADVICE,
@@ -188,20 +189,8 @@ def fetch_module_source(package: str, module_dir: Path, toolchain: GoToolchain, 
             env=build_go_environment(),
             on_tick=step.tick,
         )
+        output = retry_transfer(run_go, step)
     return Path(output.splitlines()[-1])
-
-
-def fetch_module_files(
-    file_set: ModuleFiles, module_dir: Path, toolchain: GoToolchain, step: StepReporter
-) -> dict[str, Path]:
-    """Return the matching files of a pinned module by their paths in the image. Raises ImageError if none match."""
-    matches = sorted(fetch_module_source(file_set.package, module_dir, toolchain, step).glob(file_set.source))
-    if not matches:
-        raise ImageError(
-            f"No files in Go module {file_set.package} match {file_set.source}.",
-            "Fix `module_files` in the image's recipe.toml.",
-        )
-    return {f"{file_set.path}/{path.name}": path for path in matches}
 
 
 def _compile_packages(
@@ -260,7 +249,8 @@ def _list_stale_packages(
     module: GoModule, module_dir: Path, packages: Iterable[str], toolchain: GoToolchain, step: StepReporter
 ) -> list[str]:
     """Return the libraries that a build needs and that are not in Go's build cache, each after its dependencies."""
-    output = run_tool(
+    run_go = partial(
+        run_tool,
         [toolchain.program, "list", *SHARED_FLAGS, *module.flags, "-deps", "-f", STALE_TEMPLATE, *packages],
         timeout=LIST_TIMEOUT_SECONDS,
         advice=ADVICE,
@@ -269,7 +259,7 @@ def _list_stale_packages(
         on_line=lambda line: step.update(line.removeprefix("go: ")) if line.startswith("go: ") else None,
         on_tick=step.tick,
     )
-    return list(filter(is_package_line, output.splitlines()))
+    return list(filter(is_package_line, retry_transfer(run_go, step).splitlines()))
 
 
 def _move_to_cache(missing: Mapping[str, str], scratch: Path, paths: Mapping[str, Path], cache: BuildCache) -> None:

@@ -40,7 +40,15 @@ def _apply_substitution(substitution: Substitution, package: str, directory: Pat
             f"Cannot change {substitution.file} in Go module {package}: `{substitution.old}` occurs {count} times.",
             "Fix the `substitutions` in module.toml, so that the old text occurs once.",
         )
-    path.write_text(text.replace(substitution.old, substitution.new), encoding="utf-8")
+    before, _, after = text.partition(substitution.old)
+    if substitution.until not in after:
+        raise ImageError(
+            f"Cannot change {substitution.file} in Go module {package}: `{substitution.until}` does not follow "
+            f"`{substitution.old}`.",
+            "Fix `until` in the `substitutions` in module.toml.",
+        )
+    end = after.index(substitution.until) + len(substitution.until)
+    path.write_text(before + substitution.new + after[end:], encoding="utf-8")
 
 
 def _copy_trimmed_sources(source: Path, without: Sequence[str], out: Path) -> None:

@@ -29,7 +29,7 @@ from fairlead_cli.shipped_files import ROOT
 
 STAGING_VERSION = "v0.0.0"  # the placeholder that Kubernetes requires for its staging modules
 MAX_ROUNDS = 10
-INDEPENDENT_MODULES = frozenset({"containerd", "cri-dockerd", "etcd", "registry"})
+INDEPENDENT_MODULES = frozenset({"containerd", "cri-dockerd"})
 """These keep their own library versions."""
 
 

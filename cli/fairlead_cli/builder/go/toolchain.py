@@ -19,6 +19,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from fairlead_cli.builder.cache import BuildCache, compute_key, get_default_cache_root
+from fairlead_cli.builder.retries import retry_transfer
 from fairlead_cli.images.errors import ImageError
 from fairlead_cli.images.process import run_tool
 from fairlead_cli.images.progress import StepReporter
@@ -127,6 +128,15 @@ def compute_module_checksum(archive: zipfile.ZipFile) -> str:
     return "h1:" + base64.b64encode(hashlib.sha256("".join(lines).encode()).digest()).decode()
 
 
+def download_module(module: str, version: str, checksum: str, archive: Path, step: StepReporter) -> Path:
+    """Download a module to `archive`, verify it, and return the directory next to it that has the unpacked files."""
+    path = re.sub("[A-Z]", lambda letter: f"!{letter[0].lower()}", f"{module}/@v/{version}.zip")
+    retry_transfer(lambda: _download_from_proxies(path, archive, step), step)
+    step.update(f"unpacking {archive.stem}")
+    _unpack_verified(archive, checksum, archive.parent)
+    return archive.parent / f"{module}@{version}"
+
+
 def _get_install_dir(cache: BuildCache, version: str) -> Path:
     """Return the cache directory of a downloaded toolchain."""
     return cache.get_directory("toolchain", f"{version}-{platform.machine()}")
@@ -145,10 +155,7 @@ def _install_toolchain(cache: BuildCache, version: str, step: StepReporter) -> G
     directory = _get_install_dir(cache, version)
     with cache.write_atomically(directory) as temporary:
         archive = temporary.with_name(f"{version}.zip")
-        _download_from_proxies(f"{MODULE}/@v/{module_version}.zip", archive, step)
-        step.update(f"unpacking {version}")
-        _unpack_verified(archive, checksum, temporary.parent)
-        (temporary.parent / f"{MODULE}@{module_version}").rename(temporary)
+        download_module(MODULE, module_version, checksum, archive, step).rename(temporary)
         for program in [*temporary.glob("bin/*"), *temporary.glob("pkg/tool/*/*")]:
             program.chmod(0o755)
         for renamed in temporary.rglob("_go.mod"):  # a module cannot contain the go.mod files of other modules
@@ -174,13 +181,16 @@ def _download_from_proxies(path: str, out: Path, step: StepReporter) -> None:
                 while chunk := response.read(MEGABYTE):
                     file.write(chunk)
                     step.update(f"downloading {out.stem}", done=file.tell() // MEGABYTE, total=total)
+                if getattr(response, "length", 0):
+                    raise ConnectionError("the connection closed before the end of the file")
         except (OSError, http.client.HTTPException) as error:
             if isinstance(error, urllib.error.HTTPError):
                 error.close()
             failures.append(f"{request.full_url}: {error}")
         else:
             return
-    raise ImageError(f"Cannot download {out.stem}: {'; '.join(failures) or 'GOPROXY lists no proxy'}.", ADVICE)
+    advice = ADVICE if path.startswith(MODULE) else "Set GOPROXY to a reachable Go module proxy."
+    raise ImageError(f"Cannot download {out.stem}: {'; '.join(failures) or 'GOPROXY lists no proxy'}.", advice)
 
 
 def _build_request(url: str) -> urllib.request.Request:

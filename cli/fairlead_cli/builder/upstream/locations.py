@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import http.client
+import time
 import urllib.error
 import urllib.request
 from collections.abc import Mapping
@@ -14,8 +15,12 @@ from fairlead_wire.images.references import normalize_reference
 
 REGISTRY_MIRROR_VARIABLE = "FAIRLEAD_REGISTRY_MIRROR"
 DOWNLOAD_MIRROR_VARIABLE = "FAIRLEAD_DOWNLOAD_MIRROR"
+DEBIAN_MIRROR_VARIABLE = "FAIRLEAD_DEBIAN_MIRROR"
+MIRROR_VARIABLES = (REGISTRY_MIRROR_VARIABLE, DOWNLOAD_MIRROR_VARIABLE, DEBIAN_MIRROR_VARIABLE, "GOPROXY")
+"""The settings that a build on another machine also needs."""
 KUBERNETES_REGISTRY = "https://registry.k8s.io"
 PROBE_TIMEOUT_SECONDS = 10.0
+PROBE_DELAYS_SECONDS = (0.0, 0.5, 1.5)
 
 
 @dataclass(frozen=True)
@@ -67,6 +72,15 @@ def _read_mirror(environment: Mapping[str, str], variable: str) -> str:
 
 
 def is_registry_reachable(registry_url: str) -> bool:
+    """Return whether a registry responds to any of several requests."""
+    for delay in PROBE_DELAYS_SECONDS:
+        time.sleep(delay)
+        if _probe_registry(registry_url):
+            return True
+    return False
+
+
+def _probe_registry(registry_url: str) -> bool:
     """Request a registry's API root and return whether a registry responds."""
     try:
         with urllib.request.urlopen(f"{registry_url}/v2/", timeout=PROBE_TIMEOUT_SECONDS) as reply:  # noqa: S310

@@ -8,13 +8,14 @@ from functools import partial
 from fairlead_cli.builder.cache import BuildCache
 from fairlead_cli.builder.job import BuildJob
 from fairlead_cli.builder.provenance import Provenance, Source
-from fairlead_cli.builder.upstream.locations import UpstreamLocations
+from fairlead_cli.builder.retries import retry_transfer
+from fairlead_cli.builder.upstream.locations import REGISTRY_MIRROR_VARIABLE, UpstreamLocations
 from fairlead_cli.images import archive
 from fairlead_cli.images.engine import EngineImages
 from fairlead_cli.images.errors import ImageError
 from fairlead_wire.images.references import normalize_reference
 
-ADVICE = "Try again, or add `--from source` to build all images instead."
+ADVICE = f"Try again, set {REGISTRY_MIRROR_VARIABLE} to a mirror, or add `--from source` to build all images instead."
 
 
 def pull_image(
@@ -32,7 +33,7 @@ def pull_image(
     job.step.update("pulling")
     previous_id = engine.get_image_id(name)
     try:
-        digest = engine.pull(name, f"linux/{job.architecture}", job.step.tick)
+        digest = retry_transfer(partial(engine.pull, name, f"linux/{job.architecture}", job.step.tick), job.step)
     except ImageError as error:
         raise ImageError(f"Cannot pull {reference}: {error.message}", ADVICE) from error
     try:

@@ -3,11 +3,11 @@ module fairlead.invalid/images/containerd
 go 1.26.3
 
 require (
-	github.com/containerd/containerd/v2 v2.4.3
-	github.com/distribution/reference v0.6.0
-	golang.org/x/sync v0.24.0
-	google.golang.org/grpc v1.85.0
-	k8s.io/cri-api v0.37.0
+	github.com/containerd/containerd/v2 v2.4.3 // indirect
+	github.com/distribution/reference v0.6.0 // indirect
+	golang.org/x/sync v0.24.0 // indirect
+	google.golang.org/grpc v1.85.0 // indirect
+	k8s.io/cri-api v0.37.0 // indirect
 )
 
 require (
@@ -29,7 +29,7 @@ require (
 	github.com/containerd/console v1.0.5 // indirect
 	github.com/containerd/containerd/api v1.12.0 // indirect
 	github.com/containerd/continuity v0.5.0 // indirect
-	github.com/containerd/errdefs v1.0.0
+	github.com/containerd/errdefs v1.0.0 // indirect
 	github.com/containerd/errdefs/pkg v0.3.0 // indirect
 	github.com/containerd/fifo v1.1.0 // indirect
 	github.com/containerd/go-cni v1.1.14 // indirect
@@ -143,4 +143,8 @@ require (
 	tags.cncf.io/container-device-interface/specs-go v1.1.1 // indirect
 )
 
-tool github.com/containerd/containerd/v2/cmd/containerd-shim-runc-v2
+tool (
+	github.com/containerd/containerd/v2/cmd/containerd
+	github.com/containerd/containerd/v2/cmd/containerd-shim-runc-v2
+	github.com/containerd/containerd/v2/cmd/ctr
+)

@@ -1,23 +1,19 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"net/netip"
 	"slices"
-	"time"
 
 	core "k8s.io/api/core/v1"
 	networking "k8s.io/api/networking/v1"
 	meta "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/labels"
-	"k8s.io/client-go/informers"
-	"k8s.io/client-go/kubernetes"
 	corelisters "k8s.io/client-go/listers/core/v1"
 	networkinglisters "k8s.io/client-go/listers/networking/v1"
 	"k8s.io/client-go/tools/cache"
-	"k8s.io/client-go/tools/clientcmd"
 	"sigs.k8s.io/kube-network-policies/pkg/api"
 	"sigs.k8s.io/kube-network-policies/pkg/networkpolicy"
 	"sigs.k8s.io/kube-network-policies/pkg/podinfo"
@@ -36,13 +32,18 @@ type cluster struct {
 
 // watchCluster starts the informers and returns once they have synced. Until then it passes errors to `report`.
 func watchCluster(ctx context.Context, kubeconfig string, localNode node, sandboxIndex *sandboxes, report func(error)) (*cluster, error) {
-	client, err := connect(ctx, kubeconfig, report)
-	if err != nil {
+	coreClient, coreErr := newClient(kubeconfig, "/api", core.SchemeGroupVersion)
+	policyClient, policyErr := newClient(kubeconfig, "/apis", networking.SchemeGroupVersion)
+	if err := cmp.Or(coreErr, policyErr); err != nil {
 		return nil, err
 	}
-	factory := informers.NewSharedInformerFactoryWithOptions(client, 0, informers.WithTransform(trimPod))
-	pods, namespaces := factory.Core().V1().Pods(), factory.Core().V1().Namespaces()
-	policies := factory.Networking().V1().NetworkPolicies()
+	waitForAccess(ctx, policyClient, report)
+	pods := newInformer(coreClient, "pods", &core.Pod{}, corelisters.NewPodLister)
+	namespaces := newInformer(coreClient, "namespaces", &core.Namespace{}, corelisters.NewNamespaceLister)
+	policies := newInformer(policyClient, "networkpolicies", &networking.NetworkPolicy{}, networkinglisters.NewNetworkPolicyLister)
+	if err := pods.Informer().SetTransform(trimPod); err != nil {
+		return nil, err
+	}
 	published, err := podinfo.NewInformerResolver(pods.Informer())
 	watched := &cluster{
 		node:         localNode,
@@ -59,31 +60,11 @@ func watchCluster(ctx context.Context, kubeconfig string, localNode node, sandbo
 	}
 	_, podsErr := pods.Informer().AddEventHandler(handler)
 	_, policiesErr := policies.Informer().AddEventHandler(handler)
-	factory.Start(ctx.Done())
-	factory.WaitForCacheSync(ctx.Done())
+	go pods.Informer().RunWithContext(ctx)
+	go namespaces.Informer().RunWithContext(ctx)
+	go policies.Informer().RunWithContext(ctx)
+	cache.WaitForCacheSync(ctx.Done(), pods.Informer().HasSynced, namespaces.Informer().HasSynced, policies.Informer().HasSynced)
 	return watched, errors.Join(err, podsErr, policiesErr)
-}
-
-// connect waits until the API server accepts a request. Informers also retry, but back off for up to 30 seconds.
-func connect(ctx context.Context, kubeconfig string, report func(error)) (kubernetes.Interface, error) {
-	config, err := clientcmd.BuildConfigFromFlags("", kubeconfig)
-	if err != nil {
-		return nil, err
-	}
-	client, err := kubernetes.NewForConfig(config)
-	if err != nil {
-		return nil, err
-	}
-	for {
-		bounded, cancel := context.WithTimeout(ctx, 2*time.Second)
-		_, err := client.NetworkingV1().NetworkPolicies("").List(bounded, meta.ListOptions{Limit: 1})
-		cancel()
-		if err == nil {
-			return client, nil
-		}
-		report(fmt.Errorf("cannot read the NetworkPolicies: %w", err))
-		time.Sleep(300 * time.Millisecond)
-	}
 }
 
 // trimPod keeps only the fields that policies use, because every node caches all pods of the cluster.

@@ -10,24 +10,24 @@ import (
 	"net"
 	"net/http"
 	"os"
+	"path"
 	"path/filepath"
+	"runtime"
 	"strings"
 	"time"
 
-	"github.com/containerd/containerd/v2/client"
-	"github.com/containerd/errdefs"
 	"github.com/distribution/reference"
 	"golang.org/x/sync/singleflight"
-	cri "k8s.io/cri-api/pkg/apis/runtime/v1"
 )
 
 const (
 	inspectTimeout = 10 * time.Second
 	copyTimeout    = time.Hour
-	indexTimeout   = time.Minute
 )
 
 const supersededPrefix = "superseded "
+
+var compatibleArchitectures = map[string]string{"amd64": "386", "arm64": "arm"}
 
 var dockerClient = http.Client{Transport: &http.Transport{
 	DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
@@ -40,14 +40,13 @@ var dockerClient = http.Client{Transport: &http.Transport{
 // The directory `records` stores Docker's last known image ID for each tag. A rebuilt image therefore replaces
 // containerd's, but Docker's unchanged image does not replace one that containerd has pulled since.
 type dockerImages struct {
-	containerd *client.Client
-	cri        cri.ImageServiceClient
+	containerd containerd
 	records    string
 	copies     singleflight.Group
 }
 
 func (d *dockerImages) copyIfChanged(ctx context.Context, image string) error {
-	name, dockerID := findInDocker(ctx, image)
+	name, dockerID, platform := findInDocker(ctx, image)
 	if dockerID == "" {
 		return nil
 	}
@@ -55,14 +54,14 @@ func (d *dockerImages) copyIfChanged(ctx context.Context, image string) error {
 	done := d.copies.DoChan(name+dockerID, func() (any, error) {
 		ctx, cancel := context.WithTimeout(context.Background(), copyTimeout)
 		defer cancel()
-		currentID, err := d.findInContainerd(ctx, name)
+		exists, err := d.containerd.hasImage(ctx, name)
 		recordedID, _ := os.ReadFile(d.locateRecord(name))
-		if err != nil || string(recordedID) == supersededPrefix+dockerID || (currentID != "" && string(recordedID) == dockerID) {
+		if err != nil || string(recordedID) == supersededPrefix+dockerID || (exists && string(recordedID) == dockerID) {
 			return nil, err
 		}
-		if err := d.copy(ctx, name); err != nil {
+		if err := d.copy(ctx, name, platform, exists); err != nil {
 			// The tag now names an incomplete image or an outdated one.
-			_ = d.containerd.ImageService().Delete(ctx, name)
+			_ = d.containerd.removeTag(ctx, name)
 			return nil, fmt.Errorf("cannot copy image %s from Docker to containerd: %w", name, err)
 		}
 		return nil, d.record(name, dockerID)
@@ -77,47 +76,24 @@ func (d *dockerImages) copyIfChanged(ctx context.Context, image string) error {
 
 // supersede records that containerd's image is newer than the one that Docker has now.
 func (d *dockerImages) supersede(ctx context.Context, image string) error {
-	if name, dockerID := findInDocker(ctx, image); dockerID != "" {
+	if name, dockerID, _ := findInDocker(ctx, image); dockerID != "" {
 		return d.record(name, supersededPrefix+dockerID)
 	}
 	return nil
 }
 
-func (d *dockerImages) copy(ctx context.Context, name string) error {
+func (d *dockerImages) copy(ctx context.Context, name, platform string, replace bool) error {
 	archive, err := requestFromDocker(ctx, "/images/"+name+"/get")
 	if err != nil {
 		return err
 	}
 	defer archive.Close()
-	if _, err := d.containerd.Import(ctx, archive, client.WithSkipMissing()); err != nil {
-		return err
-	}
-	image, err := d.containerd.GetImage(ctx, name)
-	if err != nil {
-		return err
-	}
-	config, err := image.Config(ctx)
-	if err != nil {
-		return err
-	}
-	// This also finds missing layers. Without overlayfs, the image is unpacked for the first container.
-	if err := image.Unpack(ctx, ""); err != nil && !errdefs.IsInvalidArgument(err) {
-		return err
-	}
-	// The CRI plugin learns about the image from an event.
-	ctx, cancel := context.WithTimeout(ctx, indexTimeout)
-	defer cancel()
-	for {
-		if id, err := d.findInContainerd(ctx, name); err != nil || id == config.Digest.String() {
+	if replace { // Otherwise, the kubelet could still get the old image just after the import.
+		if err := d.containerd.removeTag(ctx, name); err != nil {
 			return err
 		}
-		time.Sleep(20 * time.Millisecond)
 	}
-}
-
-func (d *dockerImages) findInContainerd(ctx context.Context, name string) (string, error) {
-	status, err := d.cri.ImageStatus(ctx, &cri.ImageStatusRequest{Image: &cri.ImageSpec{Image: name}})
-	return status.GetImage().GetId(), err
+	return d.containerd.importImage(ctx, name, platform, archive)
 }
 
 func (d *dockerImages) locateRecord(name string) string {
@@ -128,23 +104,27 @@ func (d *dockerImages) record(name, dockerID string) error {
 	return errors.Join(os.MkdirAll(d.records, 0o700), os.WriteFile(d.locateRecord(name), []byte(dockerID), 0o600))
 }
 
-// findInDocker returns a tag's full name and Docker's image ID. The ID is empty if Docker is down or has no such tag.
+// findInDocker returns a tag's full name, and the ID and platform of Docker's image. The ID is empty if Docker is down
+// or has no such image for this CPU.
 // References with a digest are skipped, because Docker's export does not keep the digest.
-func findInDocker(ctx context.Context, image string) (name, id string) {
+func findInDocker(ctx context.Context, image string) (name, id, platform string) {
 	named, err := reference.ParseDockerRef(image)
 	if err != nil || strings.Contains(image, "@") || strings.HasPrefix(image, "sha256:") {
-		return "", ""
+		return "", "", ""
 	}
 	ctx, cancel := context.WithTimeout(ctx, inspectTimeout)
 	defer cancel()
 	body, err := requestFromDocker(ctx, "/images/"+named.String()+"/json")
 	if err != nil {
-		return "", ""
+		return "", "", ""
 	}
 	defer body.Close()
-	var inspected struct{ ID string }
+	var inspected struct{ ID, Os, Architecture, Variant string }
 	_ = json.NewDecoder(body).Decode(&inspected)
-	return named.String(), inspected.ID
+	if inspected.Architecture != runtime.GOARCH && inspected.Architecture != compatibleArchitectures[runtime.GOARCH] {
+		return "", "", ""
+	}
+	return named.String(), inspected.ID, path.Join(inspected.Os, inspected.Architecture, inspected.Variant)
 }
 
 func requestFromDocker(ctx context.Context, path string) (io.ReadCloser, error) {

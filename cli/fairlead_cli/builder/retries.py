@@ -1,0 +1,37 @@
+"""Repeats a download or pull that failed for a reason that may be temporary."""
+
+from __future__ import annotations
+
+import re
+import time
+from collections.abc import Callable
+from typing import TypeVar
+
+from fairlead_cli.images.errors import ImageError
+from fairlead_cli.images.progress import StepReporter
+
+T = TypeVar("T")
+
+DELAYS_SECONDS = (1, 4, 15)
+PERMANENT_FAILURE = re.compile(
+    "not found|manifest unknown|no matching manifest|unknown revision|410:? gone|denied|forbidden|unauthorized"
+    "|certificate|checksum mismatch|larger than|no space left|no such file|not installed|lists no proxy",
+    re.IGNORECASE,
+)
+"""Docker and Go report the cause only as text. An unknown cause is retried."""
+
+
+def retry_transfer(transfer: Callable[[], T], step: StepReporter) -> T:
+    """Return the result of the first attempt that succeeds, or raise the ImageError of the last one."""
+    for attempt, delay in enumerate(DELAYS_SECONDS, start=1):
+        try:
+            return transfer()
+        except ImageError as error:
+            if PERMANENT_FAILURE.search(error.message):
+                raise
+            cause = error.message.strip().splitlines()[-1].strip()
+            step.update(f"retrying ({attempt} of {len(DELAYS_SECONDS)}) after an error: {cause}")
+        for _ in range(delay):
+            time.sleep(1)
+            step.tick()  # stops a canceled build
+    return transfer()

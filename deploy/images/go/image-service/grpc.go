@@ -1,0 +1,118 @@
+package main
+
+// This file forwards gRPC calls without decoding them, as specified in doc/PROTOCOL-HTTP2.md of grpc/grpc.
+
+import (
+	"bytes"
+	"context"
+	"encoding/binary"
+	"io"
+	"maps"
+	"net"
+	"net/http"
+	"net/url"
+	"time"
+
+	"google.golang.org/protobuf/encoding/protowire"
+)
+
+const (
+	contentType       = "application/grpc"
+	statusOK          = "0"
+	statusUnavailable = "14"
+	frameHeaderBytes  = 5 // the compression flag and the message's length
+	connectTimeout    = 3 * time.Minute
+)
+
+// reply is a complete gRPC response. `message` is the percent-encoded error text.
+type reply struct {
+	body            []byte
+	status, message string
+}
+
+func replyWithError(err error) reply {
+	return reply{status: statusUnavailable, message: url.PathEscape(err.Error())}
+}
+
+func (r reply) write(w http.ResponseWriter) {
+	w.Header().Set("Content-Type", contentType)
+	w.Header().Set(http.TrailerPrefix+"Grpc-Status", r.status)
+	w.Header().Set(http.TrailerPrefix+"Grpc-Message", r.message)
+	_ = http.NewResponseController(w).Flush()
+	_, _ = w.Write(r.body)
+}
+
+func unencryptedHTTP2() *http.Protocols {
+	protocols := new(http.Protocols)
+	protocols.SetUnencryptedHTTP2(true)
+	return protocols
+}
+
+type grpcClient struct{ transport *http.Transport }
+
+// newGRPCClient returns a client whose calls wait for the server to start.
+func newGRPCClient(socket string) grpcClient {
+	dial := func(ctx context.Context, _, _ string) (net.Conn, error) {
+		ctx, cancel := context.WithTimeout(ctx, connectTimeout)
+		defer cancel()
+		for {
+			if connection, err := new(net.Dialer).DialContext(ctx, "unix", socket); err == nil || ctx.Err() != nil {
+				return connection, err
+			}
+			time.Sleep(50 * time.Millisecond)
+		}
+	}
+	return grpcClient{&http.Transport{DialContext: dial, Protocols: unencryptedHTTP2(), DisableCompression: true}}
+}
+
+func (c grpcClient) call(ctx context.Context, method string, body []byte) reply {
+	request, err := http.NewRequestWithContext(ctx, http.MethodPost, "http://localhost"+method, bytes.NewReader(body))
+	if err != nil {
+		return replyWithError(err)
+	}
+	request.Header = http.Header{"Content-Type": {contentType}, "Te": {"trailers"}}
+	response, err := c.transport.RoundTrip(request)
+	if err != nil {
+		return replyWithError(err)
+	}
+	defer response.Body.Close()
+	content, err := io.ReadAll(response.Body)
+	if err != nil {
+		return replyWithError(err)
+	}
+	maps.Copy(response.Header, response.Trailer) // A response without a body has its status in the headers.
+	return reply{content, response.Header.Get("Grpc-Status"), response.Header.Get("Grpc-Message")}
+}
+
+// encodeImage returns the body of an ImageStatusRequest.
+func encodeImage(name string) []byte {
+	message := wrapInFirstField(wrapInFirstField([]byte(name)))
+	return append(binary.BigEndian.AppendUint32([]byte{0}, uint32(len(message))), message...)
+}
+
+// decodeImage returns `image.image` of an ImageStatusRequest or a PullImageRequest, or `image.id` of an
+// ImageStatusResponse. All these fields have the number 1.
+func decodeImage(body []byte) string {
+	if len(body) < frameHeaderBytes {
+		return ""
+	}
+	return string(readFirstField(readFirstField(body[frameHeaderBytes:])))
+}
+
+func wrapInFirstField(value []byte) []byte {
+	return protowire.AppendBytes(protowire.AppendTag(nil, 1, protowire.BytesType), value)
+}
+
+func readFirstField(message []byte) []byte {
+	for {
+		number, kind, length := protowire.ConsumeField(message)
+		if length < 0 {
+			return nil
+		}
+		if number == 1 && kind == protowire.BytesType {
+			value, _ := protowire.ConsumeBytes(message[protowire.SizeTag(number):])
+			return value
+		}
+		message = message[length:]
+	}
+}

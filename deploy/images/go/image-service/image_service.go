@@ -1,0 +1,79 @@
+package main
+
+import (
+	"context"
+	"io"
+	"log"
+	"net"
+	"net/http"
+	"os"
+	"path/filepath"
+	"time"
+)
+
+const (
+	servicePath       = "/runtime.v1.ImageService/"
+	imageStatusMethod = servicePath + "ImageStatus"
+	pullImageMethod   = servicePath + "PullImage"
+	maxRequestBytes   = 4 << 20
+)
+
+// imageService forwards the kubelet's calls to containerd. It copies an image from Docker when a pod first needs it.
+type imageService struct {
+	next   grpcClient
+	docker *dockerImages
+}
+
+func serveImages(address, containerdAddress, records, pauseImage string) error {
+	if err := os.MkdirAll(filepath.Dir(address), 0o711); err != nil {
+		return err
+	}
+	_ = os.Remove(address)
+	listener, err := net.Listen("unix", address)
+	if err != nil {
+		return err
+	}
+	if err := os.Chmod(address, 0o600); err != nil {
+		return err
+	}
+	next := newGRPCClient(containerdAddress)
+	docker := &dockerImages{containerd: containerd{containerdAddress, next}, records: records}
+	go keepImage(docker, pauseImage)
+	http.Handle(servicePath, imageService{next, docker})
+	server := http.Server{Protocols: unencryptedHTTP2()}
+	return server.Serve(listener)
+}
+
+// keepImage provides the sandbox image, which containerd looks up without calling the image service.
+func keepImage(docker *dockerImages, name string) {
+	for delay := 200 * time.Millisecond; ; delay = min(2*delay, time.Minute) {
+		if err := docker.copyIfChanged(context.Background(), name); err != nil {
+			log.Print(err)
+		}
+		time.Sleep(delay)
+	}
+}
+
+func (s imageService) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	body, err := io.ReadAll(http.MaxBytesReader(w, r.Body, maxRequestBytes))
+	if err != nil {
+		replyWithError(err).write(w)
+		return
+	}
+	s.forward(r.Context(), r.URL.Path, body).write(w)
+}
+
+func (s imageService) forward(ctx context.Context, method string, body []byte) reply {
+	if method == imageStatusMethod {
+		if err := s.docker.copyIfChanged(ctx, decodeImage(body)); err != nil {
+			log.Print(err) // The kubelet can still pull the image.
+		}
+	}
+	response := s.next.call(ctx, method, body)
+	if method == pullImageMethod && response.status == statusOK {
+		if err := s.docker.supersede(ctx, decodeImage(body)); err != nil {
+			return replyWithError(err)
+		}
+	}
+	return response
+}
