@@ -1,7 +1,7 @@
 """`fairlead install` without hosts, on a Debian 13 virtual machine without Docker.
 
 The virtual machine may be emulated, so /var/lib/docker already has the unpacked images. test_install_over_ssh.py covers
-their transfer.
+their transfer. An emulated machine also has a slower clock, so the cluster keeps its default timeouts.
 """
 
 import json
@@ -16,17 +16,24 @@ from fairlead_cli.builder.builder import ImageBuilder
 from fairlead_cli.lab import bringup, down, network, product_cli
 from fairlead_cli.lab.names import Lab
 from fairlead_testing.images.upstream_release import copy_checkout
-from fairlead_testing.lab.control_plane_machine import RECIPES, RELAXED_LEADER_ELECTION
+from fairlead_testing.lab.control_plane_machine import RECIPES
 from fairlead_testing.lab.data_disks import ensure_image_disk
 from fairlead_testing.lab.debian_disk import WITHOUT_DOCKER, write_file_system
 from fairlead_testing.lab.dns_server import start_dns_server
-from fairlead_testing.lab.virtual_machine import get_machine_address, prepare_server_boot, run_virtual_machine
+from fairlead_testing.lab.virtual_machine import (
+    EMULATED_CLOCK_SLOWDOWN,
+    build_deployment,
+    get_machine_address,
+    prepare_server_boot,
+    run_virtual_machine,
+    slow_clock_if_emulated,
+)
 from fairlead_testing.lab.workstation import run_as_root
 
 LAB = Lab("single", 1)
 IMAGES = (*RECIPES, "containerd", "controller")
 INSTALL = "fairlead install --bundle fairlead.tar --skip-check etcd-disk"
-INSTALL_TIMEOUT_SECONDS = 3000
+INSTALL_TIMEOUT_SECONDS = 1200  # Like all timeouts here, it is measured by the guest's clock.
 IN_HOME = f'{ENVIRONMENT}unset KUBECONFIG; cd; kubectl() {{ command kubectl --kubeconfig static.kubeconfig "$@"; }}\n'
 SETUP_SCRIPT = """
 echo single > /etc/hostname; hostname single
@@ -51,9 +58,6 @@ def write_installation(root):
         "runtime": "containerd",
         "controlPlane": {"count": 1},
         "addons": {"localStorage": False, "metricsServer": False, "networkPolicies": False},
-        "components": {
-            f"kube-{name}": {"args": RELAXED_LEADER_ELECTION} for name in ("controller-manager", "scheduler")
-        },
     }
     document = {"apiVersion": "fairlead/v1", "kind": "Cluster", "metadata": {"name": "main"}, "spec": spec}
     (home / "cluster.yaml").write_text(json.dumps(document))
@@ -72,7 +76,7 @@ def server(tmp_path):
         bringup.create_network(LAB)
         address, gateway = get_machine_address(LAB), network.require_addresses(LAB).host
         start_dns_server(LAB, address.ip + 1, {})
-        boot = prepare_server_boot(WITHOUT_DOCKER, ensure_image_disk(IMAGES), disk)
+        boot = slow_clock_if_emulated(prepare_server_boot(WITHOUT_DOCKER, ensure_image_disk(IMAGES), disk))
         with run_virtual_machine(tmp_path, LAB.bridge, replace(boot, memory="4G")) as machine:
             machine.wait_for_guest_agent()  # Without a network, the boot would wait for two minutes.
             script = SETUP_SCRIPT.format(address=address, gateway=gateway, dns=address.ip + 1)
@@ -84,7 +88,7 @@ def server(tmp_path):
         down.remove_lab(LAB)
 
 
-@pytest.mark.timeout(5400)
+@pytest.mark.timeout(2100 * EMULATED_CLOCK_SLOWDOWN)
 def test_single_server_gets_docker_and_survives_a_reboot(server):
     def run(script, timeout=STEP_TIMEOUT_SECONDS):
         return server.shell(IN_HOME + script, timeout).strip()
@@ -93,16 +97,17 @@ def test_single_server_gets_docker_and_survives_a_reboot(server):
         wait_until(
             lambda: server.attempt(IN_HOME + script, STEP_TIMEOUT_SECONDS)[0] == 0,
             description=f"`{script}` succeeds",
-            timeout=STEP_TIMEOUT_SECONDS,
+            timeout=STEP_TIMEOUT_SECONDS * server.clock_slowdown,
             advice=lambda: run(f"set +e; exec 2>&1; {script}; fairlead status; docker ps --all; true"),
             period=15,  # kubectl takes CPU time from the cluster
         )
 
     def wait_for_pod(name):
-        retry(f"kubectl exec {name} -- getent hosts kubernetes")
+        retry(f"kubectl exec deployment/{name} -- getent hosts kubernetes")
 
     def start_pod(name):
-        retry(f"kubectl run {name} --image=nginx --image-pull-policy=Never || kubectl get pod {name}")
+        pod = {"containers": [{"name": name, "image": "nginx", "imagePullPolicy": "Never"}]}
+        run(f"echo '{json.dumps(build_deployment(name, pod))}' | kubectl create --validate=false -f -")
         wait_for_pod(name)
 
     assert run("command -v docker || command -v dockerd || true") == ""

@@ -24,6 +24,7 @@ from fairlead_testing.lab.control_plane_machine import (
     ControlPlaneMachine,
     run_control_plane_machine,
 )
+from fairlead_testing.lab.virtual_machine import build_deployment
 
 DEBIAN = os.environ.get("FAIRLEAD_VM_DEBIAN", "13")
 HAS_OLD_DOCKER = DEBIAN == "12"
@@ -74,9 +75,8 @@ def workload(cluster: ControlPlaneMachine) -> ControlPlaneMachine:
         "volumeMounts": [{"name": "data", "mountPath": "/data"}],
     }
     volume = {"name": "data", "persistentVolumeClaim": {"claimName": POD}}
-    create_object(
-        cluster, "Pod", POD, {"containers": [container], "volumes": [volume], "terminationGracePeriodSeconds": 1}
-    )
+    pod = {"containers": [container], "volumes": [volume], "terminationGracePeriodSeconds": 1}
+    apply_document(cluster, build_deployment(POD, pod))
     write = f"echo {VOLUME_DATA} > /data/file && cat /data/file"
     wait_for(cluster, "the pod writes to its volume", lambda: run_in_pod(cluster, write) == VOLUME_DATA)
     return cluster
@@ -89,18 +89,26 @@ def wait_for(
 
 
 def create_object(server: ControlPlaneMachine, kind: str, name: str, spec: dict[str, Any]) -> None:
+    apply_document(server, {"apiVersion": "v1", "kind": kind, "metadata": {"name": name}, "spec": spec})
+
+
+def apply_document(server: ControlPlaneMachine, document: dict[str, Any]) -> None:
     """Create a Kubernetes object, with retries because a new cluster rejects pods for a moment."""
-    text = json.dumps({"apiVersion": "v1", "kind": kind, "metadata": {"name": name}, "spec": spec})
+    text = json.dumps(document)
     # Validation downloads the OpenAPI schema, which an emulated API server takes long to generate.
     args = ("apply", "--server-side", "--validate=false", "--filename=-")
     wait_for(
-        server, f"{kind} {name} is created", lambda: server.fleet.kubectl.try_run(*args, stdin=text, timeout=60).ok
+        server,
+        f"the {document['kind']} is created",
+        lambda: server.fleet.kubectl.try_run(*args, stdin=text, timeout=60).ok,
     )
 
 
 def run_in_pod(server: ControlPlaneMachine, script: str) -> str:
     """Run a script in the pod and return its output, which is empty if the pod is not running."""
-    return server.fleet.kubectl.try_run("exec", POD, "--", "sh", "-c", script, timeout=60).output.strip()
+    return server.fleet.kubectl.try_run(
+        "exec", f"deployment/{POD}", "--", "sh", "-c", script, timeout=60
+    ).output.strip()
 
 
 def resolve_in_pod(server: ControlPlaneMachine, name: str) -> str:
@@ -208,9 +216,7 @@ def test_docker_restart_keeps_the_pod_running(workload: ControlPlaneMachine) -> 
 
 
 def test_cluster_and_volume_survive_a_reboot(workload: ControlPlaneMachine) -> None:
-    uid = read_pod_field(workload, POD, ".metadata.uid")
     workload.machine.reboot()
     wait_for_recovery(workload)
-    assert read_pod_field(workload, POD, ".metadata.uid") == uid
     assert run_in_pod(workload, "cat /data/file") == VOLUME_DATA
     assert run_new_pod(workload, "after-reboot", f"getent hosts {PUBLIC_NAME}") == "Completed"

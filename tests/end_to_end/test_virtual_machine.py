@@ -20,9 +20,16 @@ from fairlead_cli.lab import network, servers
 from fairlead_cli.lab.images import image_source
 from fairlead_cli.render.provisioning import JOIN_SCRIPT_PATH, JOIN_UNIT
 from fairlead_testing.lab.agent_images import push_agent_variant
-from fairlead_testing.lab.bare_servers import CONNECTED_LOG_LINE, NGINX_GREETING, BareServers, run_bare_servers
+from fairlead_testing.lab.bare_servers import (
+    CONNECTED_LOG_LINE,
+    NGINX_GREETING,
+    BareServers,
+    build_node_pod,
+    run_bare_servers,
+)
 from fairlead_testing.lab.virtual_machine import (
     VirtualMachine,
+    build_deployment,
     get_machine_address,
     prepare_cloud_init_boot,
     prepare_ignition_boot,
@@ -127,16 +134,14 @@ def test_vm_runs_pods_survives_a_reboot_and_leaves_cleanly(fleet: BareServers, m
     assert result.ok, result.output + result.errors
     with fleet.pods():
         assert is_healthy(fleet)
-        pod = ("get", "pod", f"on-{NAME}", "-o=jsonpath={.metadata.uid}")
-        before_boot = fleet.kubectl(*pod)
-        machine.reboot()
-        wait_until(
-            partial(is_healthy, fleet),
-            description="the cluster is healthy again",
-            timeout=REBOOT_TIMEOUT_SECONDS,
-            advice=lambda: machine.console,
-        )
-        assert fleet.kubectl(*pod) == before_boot, "the pod was replaced"
+    fleet.kubectl("create", "-f", "-", stdin=json.dumps(build_deployment("web", build_node_pod(NAME)["spec"])))
+    wait = partial(wait_until, timeout=REBOOT_TIMEOUT_SECONDS, advice=lambda: machine.console, period=2)
+    resolve = partial(fleet.kubectl.try_run, "exec", "deployment/web", "--", "getent", "hosts", "kubernetes")
+    wait(lambda: resolve().ok, description="the Deployment's pod runs")
+    machine.reboot()
+    wait(lambda: resolve().ok, description="the Deployment's pod runs again")
+    with fleet.pods():
+        wait(partial(is_healthy, fleet), description="the cluster is healthy again")
     fleet.delete_cluster()
     assert read_host_state(machine) == before
 

@@ -8,12 +8,13 @@ from __future__ import annotations
 
 import base64
 import json
+import re
 import secrets
 import socket
 import subprocess
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager, suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from ipaddress import IPv4Interface
 from pathlib import Path
 from typing import Any
@@ -33,12 +34,19 @@ ADDRESS_INDEX = 100  # In the lab's subnet, after all servers.
 FAST_KERNEL_OPTIONS = "mitigations=off norandmaps init_on_alloc=0 nowatchdog no_timer_check tsc=reliable"
 # Westmere has AES instructions but not AVX, whose emulation is slower than the code that programs use without it.
 EMULATION_ARGS = ("-accel", "tcg,thread=multi,tb-size=1536", "-cpu", "Westmere")
+# Emulation is about 25 times slower than this machine. At the real rate, the periodic work of an idle cluster fills the
+# CPUs, and deadlines expire. A slower clock divides that work and extends every deadline in the guest.
+EMULATED_CLOCK_SLOWDOWN = 8
 
 
 class VirtualMachine:
-    """A running virtual machine. `directory` contains its console log and sockets."""
+    """A running virtual machine. `directory` contains its console log and sockets.
 
-    def __init__(self, directory: Path) -> None:
+    Timeouts are in seconds of the guest's clock, each of which lasts `clock_slowdown` real seconds.
+    """
+
+    def __init__(self, directory: Path, clock_slowdown: int = 1) -> None:
+        self.clock_slowdown = clock_slowdown
         self._directory = directory
 
     @property
@@ -64,9 +72,9 @@ class VirtualMachine:
         result = wait_until(
             get_exit_status,
             description=f"`{script[:60]}` exits",
-            timeout=timeout,
+            timeout=timeout * self.clock_slowdown,
             advice=lambda: self.console,
-            period=1,  # the guest logs every request
+            period=self.clock_slowdown,  # the guest logs every request
         )
         return result.get("exitcode", -1), _decode_output(result, "out-data"), _decode_output(result, "err-data")
 
@@ -89,7 +97,7 @@ class VirtualMachine:
         wait_until(
             is_responding,
             description="the guest agent responds",
-            timeout=BOOT_TIMEOUT_SECONDS,
+            timeout=BOOT_TIMEOUT_SECONDS * self.clock_slowdown,
             advice=lambda: self.console,
             period=1,
         )
@@ -110,7 +118,7 @@ class VirtualMachine:
         return wait_until(
             get_new_boot_id,
             description="the machine boots",
-            timeout=BOOT_TIMEOUT_SECONDS,
+            timeout=BOOT_TIMEOUT_SECONDS * self.clock_slowdown,
             advice=lambda: self.console,
             period=1,
         )
@@ -119,7 +127,7 @@ class VirtualMachine:
         """Send one command to the guest agent. Raises OSError if the guest agent is not running."""
         sync_id = secrets.randbelow(2**31)  # responses before this ID belong to earlier commands
         with socket.socket(socket.AF_UNIX) as connection:
-            connection.settimeout(GUEST_AGENT_TIMEOUT_SECONDS)
+            connection.settimeout(GUEST_AGENT_TIMEOUT_SECONDS * self.clock_slowdown)
             connection.connect(str(self._directory / "agent.sock"))
             for name, parameters in (("guest-sync", {"id": sync_id}), (command, arguments)):
                 connection.sendall(json.dumps({"execute": name, "arguments": parameters}).encode() + b"\n")
@@ -141,6 +149,22 @@ class BootConfig:
     kernel: str = ""
     cpus: int = 2
     memory: str = "3G"
+    clock_slowdown: int = 1
+
+
+def slow_clock_if_emulated(boot_config: BootConfig) -> BootConfig:
+    """Slow the clock of an emulated guest, by overstating the frequency of its time stamp counter (TSC).
+
+    The guest's time of day falls behind, so its controller must run in the guest too.
+    """
+    if _select_accelerator() != EMULATION_ARGS:
+        return boot_config
+    # QEMU passes this machine's TSC to the guest. Unlike "cpu MHz", BogoMIPS is always twice its frequency.
+    bogomips = re.findall(r"^bogomips\s*: (\S+)", Path("/proc/cpuinfo").read_text(encoding="ascii"), re.MULTILINE)[0]
+    khz = round(float(bogomips) / 2 * 1000 * EMULATED_CLOCK_SLOWDOWN)
+    # The timer devices keep their real rate. Without a periodic tick, each timer would fire early dozens of times.
+    kernel = f"{boot_config.kernel} tsc_early_khz={khz} nohz=off highres=off"
+    return replace(boot_config, kernel=kernel, clock_slowdown=EMULATED_CLOCK_SLOWDOWN)
 
 
 def prepare_cloud_init_boot(directory: Path, seed: Mapping[str, str]) -> BootConfig:
@@ -180,6 +204,13 @@ def prepare_server_boot(system: GuestSystem, *disks: Path) -> BootConfig:
     return BootConfig(system, tuple(args))
 
 
+def build_deployment(name: str, pod_spec: object) -> dict[str, Any]:
+    """Build a Deployment whose pod returns after a reboot. A graceful node shutdown terminates a bare pod."""
+    labels = {"app": name}
+    spec = {"selector": {"matchLabels": labels}, "template": {"metadata": {"labels": labels}, "spec": pod_spec}}
+    return {"apiVersion": "apps/v1", "kind": "Deployment", "metadata": {"name": name}, "spec": spec}
+
+
 def get_machine_address(lab: Lab) -> IPv4Interface:
     """Return the IP address and prefix length of a virtual machine on a lab's network."""
     subnet = network.require_addresses(lab).subnet
@@ -195,7 +226,7 @@ def run_virtual_machine(directory: Path, bridge: str, boot_config: BootConfig) -
             _build_qemu_command(directory, disk, boot_config), stdin=subprocess.DEVNULL, stdout=log, stderr=log
         )
         try:
-            yield VirtualMachine(directory)
+            yield VirtualMachine(directory, boot_config.clock_slowdown)
         finally:
             process.kill()
             process.wait(timeout=30)
@@ -237,7 +268,7 @@ def _format_drive(disk: Path) -> str:
 
 
 def _select_accelerator() -> tuple[str, ...]:
-    """Return QEMU's arguments for KVM if it is usable, or else emulation, which is ten times slower.
+    """Return QEMU's arguments for KVM if it is usable, or else emulation, which is much slower.
 
     /dev/kvm alone is not enough: PVM runs only kernels that were built for it.
     """
