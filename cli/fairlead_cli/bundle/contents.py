@@ -62,7 +62,7 @@ class BundleContents:
 
     @property
     def length(self) -> int:
-        """The size of the bundle's file in bytes."""
+        """The size of the uncompressed bundle in bytes."""
         return tarball.compute_tar_size({name: get_content_size(content) for name, content in self.members.items()})
 
 
@@ -201,8 +201,7 @@ def _hash_file_as_blob(path: Path) -> Blob:
 
 def _read_blob(blob: Blob) -> bytes:
     """Return the content of a blob from its byte range in a file."""
-    with blob.path.open("rb") as stream:
-        stream.seek(blob.offset)
+    with blob.open() as stream:
         return stream.read(blob.size)
 
 

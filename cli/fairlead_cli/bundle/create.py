@@ -4,11 +4,10 @@ from __future__ import annotations
 
 import hashlib
 import re
-from collections.abc import Iterable, Mapping
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from dataclasses import dataclass
 from importlib.metadata import version
 from pathlib import Path
-from typing import IO
 
 from fairlead_cli.builder.builder import BuiltImage, ImageBuilder
 from fairlead_cli.builder.locks import use_cache
@@ -27,13 +26,14 @@ from fairlead_cli.bundle.document import BundleDocument, UpstreamSource
 from fairlead_cli.bundle.layout import parse_blob_digest
 from fairlead_cli.bundle.licenses import go_table
 from fairlead_cli.bundle.licenses.parts import LicenseScanner
-from fairlead_cli.images import archive
+from fairlead_cli.images import archive, block_gzip
 from fairlead_cli.images.archive import Image
 from fairlead_cli.images.errors import ImageError
 from fairlead_cli.images.progress import StepReporter
 from fairlead_wire.errors import Invalid
 
 MEGABYTE = 1_000_000
+EXPECTED_COMPRESSION_RATIO = 3
 URL_CREDENTIALS = re.compile(r"(?<=://)[^/]*@")
 
 
@@ -47,7 +47,14 @@ class CreatedBundle:
 
 
 def create_bundle(
-    builders: Mapping[str, ImageBuilder], kubernetes: str, out: Path, step: StepReporter, *, for_lab: bool = False
+    builders: Mapping[str, ImageBuilder],
+    kubernetes: str,
+    out: Path,
+    step: StepReporter,
+    *,
+    for_lab: bool = False,
+    only: Collection[str] = (),
+    compress: bool = True,
 ) -> CreatedBundle:
     """Build the images of a Kubernetes release with one builder for each platform, and write a bundle to `out`.
 
@@ -58,20 +65,20 @@ def create_bundle(
     programs: list[InputProgram] = []
     cache = next(iter(builders.values())).cache
     for builder in builders.values():  # before the first platform's long build
-        builder.check_cross_build(release.list_release_recipes(kubernetes, builder.recipes, for_lab=for_lab))
+        builder.check_cross_build(release.list_release_recipes(kubernetes, builder.recipes, for_lab=for_lab, only=only))
     with use_cache(cache), cache.create_scratch_dir() as scratch:
         for platform, builder in builders.items():
-            built = builder.build(release.list_release_recipes(kubernetes, builder.recipes, for_lab=for_lab))
+            built = builder.build(release.list_release_recipes(kubernetes, builder.recipes, for_lab=for_lab, only=only))
             inputs += [_require_platform(image, platform) for image in read_input_images(built.values(), scratch)]
-            for name in release.PROGRAMS:
+            for name in release.list_programs(only):
                 path = builder.build_binary(name, kubernetes)
                 provenance = builder.get_program_provenance(name, kubernetes)
                 programs.append(InputProgram(name, platform, path, provenance.origin, _list_sources(provenance)))
         bundle_contents = assemble_bundle(
             kubernetes, version("fairlead"), inputs, programs, LicenseScanner(go_table.load_license_table()), step
         )
-        write_bundle(bundle_contents, out, step)
-    return CreatedBundle(bundle_contents.document, bundle_contents.digest, bundle_contents.length)
+        write_bundle(bundle_contents, out, step, compress=compress)
+    return CreatedBundle(bundle_contents.document, bundle_contents.digest, out.stat().st_size)
 
 
 def read_input_images(built: Iterable[BuiltImage], scratch: Path) -> Iterable[InputImage]:
@@ -109,29 +116,39 @@ def _require_platform(image: InputImage, platform: str) -> InputImage:
     return image
 
 
-def write_bundle(bundle_contents: BundleContents, out: Path, step: StepReporter) -> None:
+def write_bundle(bundle_contents: BundleContents, out: Path, step: StepReporter, *, compress: bool = True) -> None:
     """Write a bundle's file atomically. Raises Invalid if a blob no longer matches its digest."""
-    total = bundle_contents.length
+    size = bundle_contents.length
+    step.update(f"writing {out.name}", done=0, total=size // MEGABYTE)
+    chunks = _iter_tar_chunks(bundle_contents, lambda done: step.update(f"writing {out.name}", done // MEGABYTE))
+    if compress:
+        chunks = block_gzip.compress(chunks)
+        size //= EXPECTED_COMPRESSION_RATIO
+    with atomic_output.open_atomically(out, size) as stream:
+        stream.writelines(chunks)
+
+
+def _iter_tar_chunks(bundle_contents: BundleContents, on_progress: Callable[[int], None]) -> Iterator[bytes]:
     done = 0
-    with atomic_output.open_atomically(out, total) as stream:
-        for name, content in bundle_contents.members.items():
-            step.update(f"writing {out.name}", done=done // MEGABYTE, total=total // MEGABYTE)
-            stream.write(tarball.encode_header(name, get_content_size(content)))
-            _write_member_content(stream, name, content)
-            stream.write(bytes(tarball.compute_padding(get_content_size(content))))
-            done += get_content_size(content)
-        stream.write(tarball.END_OF_ARCHIVE)
+    for name, content in bundle_contents.members.items():
+        size = get_content_size(content)
+        yield tarball.encode_header(name, size)
+        yield from _iter_member_chunks(name, content)
+        yield bytes(tarball.compute_padding(size))
+        done += size
+        on_progress(done)
+    yield tarball.END_OF_ARCHIVE
 
 
-def _write_member_content(stream: IO[bytes], name: str, content: MemberContent) -> None:
-    """Write a member's content to the stream, and verify the digest if the content is a blob."""
+def _iter_member_chunks(name: str, content: MemberContent) -> Iterator[bytes]:
+    """Yield a member's content, and verify the digest if the content is a blob."""
     if isinstance(content, bytes):
-        stream.write(content)
+        yield content
         return
     digest = hashlib.sha256()
     for chunk in content.read_chunks():
         digest.update(chunk)
-        stream.write(chunk)
+        yield chunk
     if f"sha256:{digest.hexdigest()}" != parse_blob_digest(name):
         raise Invalid(
             f"{content.path} is corrupted: the content of {name} does not match its digest.",

@@ -14,7 +14,7 @@ from pydantic import ValidationError
 
 from fairlead_cli.bundle import layout, selection, tarball
 from fairlead_cli.bundle.document import BUNDLE_TYPE, BUNDLE_TYPE_PREFIX, BUNDLE_TYPE_V1, BundleDocument, ImageEntry
-from fairlead_cli.images import archive
+from fairlead_cli.images import archive, block_gzip
 from fairlead_wire.errors import Invalid, Missing
 
 MAX_DOCUMENT_BYTES = 64 << 20  # many times the size of a real document, and safe to hold in memory
@@ -27,7 +27,7 @@ class UnreadableDocument(ValueError):
 
 
 class Bundle:
-    """Reads a bundle, the tar file with the images and programs for an air-gapped installation.
+    """Reads a bundle, the plain or compressed tar file with the images and programs for an installation.
 
     `read_error` explains why the file could not be read to its end, and is empty otherwise. `duplicates` lists the
     member names that occur more than once.
@@ -38,13 +38,18 @@ class Bundle:
         self.read_error = ""
         self.members: dict[str, tarball.TarMember] = {}
         self.duplicates: list[str] = []
+        self._index: block_gzip.BlockIndex | None = None
         try:
-            with path.open("rb") as stream:
-                for member in tarball.walk_members(stream, path.stat().st_size):
+            self._index = block_gzip.read_index(path)
+            size = self._index.size if self._index else path.stat().st_size
+            with block_gzip.open_content(path, self._index) as stream:
+                for member in tarball.walk_members(stream, size):
                     self.duplicates += [member.name] if member.name in self.members else []
                     self.members[member.name] = member
         except tarball.MalformedTar as error:
             self.read_error = str(error)
+        except block_gzip.MalformedGzip as error:
+            self.read_error = error.message
 
     def read_member(self, name: str, max_bytes: int = MAX_DOCUMENT_BYTES) -> bytes:
         """Return the content of a small member, verifying its digest if it is a blob. Raises UnreadableDocument."""
@@ -53,9 +58,12 @@ class Bundle:
         member = self.members[name]
         if member.size > max_bytes:
             raise UnreadableDocument(f"{name} is too large for a metadata file ({member.size} bytes).")
-        with self.path.open("rb") as stream:
-            stream.seek(member.offset)
-            member_bytes = stream.read(member.size)
+        try:
+            with block_gzip.open_content(self.path, self._index) as stream:
+                stream.seek(member.offset)
+                member_bytes = stream.read(member.size)
+        except block_gzip.MalformedGzip as error:
+            raise UnreadableDocument(error.message) from error
         expected_digest = layout.parse_blob_digest(name)
         if expected_digest and expected_digest != f"sha256:{hashlib.sha256(member_bytes).hexdigest()}":
             raise UnreadableDocument(f"{name} is corrupted.")
@@ -124,7 +132,7 @@ class Bundle:
         member = self.members.get(layout.get_blob_path(digest))
         if member is None:
             raise UnreadableDocument(f"{layout.get_blob_path(digest)} is missing from the bundle.")
-        return archive.Blob(digest.removeprefix("sha256:"), self.path, member.size, member.offset)
+        return archive.Blob(digest.removeprefix("sha256:"), self.path, member.size, member.offset, self._index)
 
     def read_program(self, name: str, platform: str) -> bytes:
         """Return a program such as kubectl, or nothing if the bundle does not have it. Raises Invalid."""

@@ -15,6 +15,7 @@ from fairlead_cli.images.archive import EPOCH
 
 BLOCK_BYTES = tarfile.BLOCKSIZE
 END_OF_ARCHIVE = bytes(2 * BLOCK_BYTES)
+MAX_MEMBERS = 10_000
 ADVICE = "Copy the bundle again, or recreate it with `fairlead bundle create`."
 
 
@@ -59,7 +60,7 @@ def compute_tar_size(sizes: dict[str, int]) -> int:
 def walk_members(stream: IO[bytes], file_size: int) -> Iterator[TarMember]:
     """Yield the members of a tar without reading their content. Raises MalformedTar at the first non-canonical one."""
     position = 0
-    while True:
+    for _ in range(MAX_MEMBERS + 1):
         stream.seek(position)
         block = stream.read(BLOCK_BYTES)
         if block == END_OF_ARCHIVE[:BLOCK_BYTES]:
@@ -70,6 +71,7 @@ def walk_members(stream: IO[bytes], file_size: int) -> Iterator[TarMember]:
         if any(stream.read(compute_padding(member.size))):
             raise MalformedTar(f"Unexpected data in the tar padding after {member.name}.")
         position = member.end
+    raise MalformedTar(f"The bundle has more than {MAX_MEMBERS} files.")
 
 
 def _parse_header(block: bytes, position: int, file_size: int) -> TarMember:

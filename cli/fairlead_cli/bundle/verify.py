@@ -15,6 +15,7 @@ from fairlead_cli.bundle.document import ImageEntry
 from fairlead_cli.bundle.oci_documents import EMPTY_DIGEST, compute_digest
 from fairlead_cli.bundle.reader import Bundle, ManifestDescriptors, UnreadableDocument
 from fairlead_cli.images.archive import CONFIG_TYPE, LAYER_TYPE, Blob
+from fairlead_cli.images.block_gzip import MalformedGzip
 from fairlead_cli.images.progress import StepReporter
 
 MEGABYTE = 1_000_000
@@ -28,7 +29,10 @@ def find_problems(path: Path, step: StepReporter) -> list[str]:
     bundle = Bundle(path)
     messages = [bundle.read_error] if bundle.read_error else []
     messages += [f"{name} appears more than once in the bundle." for name in bundle.duplicates]
-    messages += _find_corrupted_blobs(bundle, step)
+    try:
+        messages += _find_corrupted_blobs(bundle, step)
+    except MalformedGzip as error:
+        messages.append(error.message)
     is_intact = not messages
     messages += _ReferenceChecker(bundle, is_intact).find_problems()
     return list(dict.fromkeys(messages))
@@ -69,8 +73,8 @@ class _ReferenceChecker:
 
     def find_problems(self) -> list[str]:
         """Run all checks and return the problems."""
-        self._check_layout_file()
         try:
+            self._check_layout_file()
             self._check_references()
         except UnreadableDocument as error:
             self._problems.append(str(error))

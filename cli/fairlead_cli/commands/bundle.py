@@ -13,6 +13,7 @@ import typer
 
 from fairlead_cli.builder.builder import ImageBuilder
 from fairlead_cli.builder.recipe import load_recipes
+from fairlead_cli.builder.variant import BuildVariant
 from fairlead_cli.bundle import atomic_output, release, render, selection
 from fairlead_cli.bundle import create as bundle_create
 from fairlead_cli.bundle import load as bundle_load
@@ -30,6 +31,7 @@ from fairlead_cli.render.plain_values import to_plain
 from fairlead_cli.render.rich_console import EscapingConsole
 from fairlead_cli.shipped_files import ROOT
 from fairlead_wire.errors import Invalid
+from fairlead_wire.images.platforms import get_architecture
 
 if TYPE_CHECKING:
     from fairlead_cli.bundle.upload import ImportResult
@@ -58,10 +60,10 @@ PlatformFilter = Annotated[
 
 @app.command(
     epilog=format_examples(
-        "fairlead bundle create --kubernetes v1.37.2 --out fairlead-v1.37.2.tar",
-        "fairlead bundle create --platform amd64,arm64 --out mixed.tar",
-        "fairlead bundle create --refresh --out patched.tar  # with current security updates",
-        "fairlead bundle create --kubernetes v1.37.2 --for-lab --out lab.tar  # for `fairlead lab up --bundle`",
+        "fairlead bundle create --out fairlead.tar.gz",
+        "fairlead bundle create --platform amd64,arm64 --out mixed.tar.gz",
+        "fairlead bundle create --refresh --out patched.tar.gz  # with current security updates",
+        "fairlead bundle create --for-lab --out lab.tar.gz  # for `fairlead lab up --bundle`",
     )
 )
 def create(
@@ -70,7 +72,7 @@ def create(
         typer.Option(
             "--kubernetes",
             metavar="VERSION",
-            help="Kubernetes version, such as v1.37.2. Default: the newest supported version.",
+            help="Kubernetes version. Default: v1.37.2.",
         ),
     ] = None,
     out: Annotated[
@@ -114,6 +116,15 @@ def create(
             help="Also include the images that `fairlead lab` needs: the lab server image and nginx.",
         ),
     ] = False,
+    only: Annotated[
+        list[str] | None,
+        typer.Option(
+            "--only",
+            metavar="IMAGE",
+            help="Include only this image, such as keepalived. Can be repeated. Default: all.",
+        ),
+    ] = None,
+    compress: Annotated[bool, typer.Option("--compress/--no-compress", help="Compress the file with gzip.")] = True,
     output: Annotated[
         OutputFormat, typer.Option("--output", help="Output format. Short form: -o.")
     ] = OutputFormat.TABLE,
@@ -124,7 +135,7 @@ def create(
     Use the bundle to install a cluster offline (air-gapped). The bundle records the origin and upstream digest of each
     image, and includes a software bill of materials (SBOM).
 
-    Bundles are reproducible: the same images produce an identical file on any machine. The command prints the bundle's
+    Bundles are reproducible: the same images produce the same digest on any machine. The command prints the
     digest. Publish it with the file so that users can verify their copy.
     """
     for value in short_values or ():  # -o was released as the short form of --out
@@ -135,11 +146,11 @@ def create(
     if out is None:
         raise Invalid("The path of the bundle is missing.", "Add `--out FILE`.")
     start_time, catalog = time.monotonic(), load_recipes(ROOT, kubernetes or "")
-    kubernetes = catalog.releases[-1] if kubernetes is None else kubernetes
+    kubernetes = catalog.release if kubernetes is None else kubernetes
     targets = selection.parse_platforms(platforms or [selection.get_local_platform()])
     # A foreign platform comes first, so that missing emulation is reported before a long build.
     targets.sort(key=lambda platform: platform == selection.get_local_platform())
-    recipes = release.list_release_recipes(kubernetes, catalog, for_lab=for_lab)
+    recipes = release.list_release_recipes(kubernetes, catalog, for_lab=for_lab, only=only or ())
     atomic_output.check_destination(out)
     # One decision for all platforms, so that they cannot get their images from different sources.
     probe = ImageBuilder(
@@ -147,8 +158,12 @@ def create(
     )
     chosen = probe.choose_source(recipes)
     print_err(render.format_source_choice(source, chosen))
-    if caveat := release.describe_verification(kubernetes, catalog, chosen):
-        print_err(caveat)
+    variants = [BuildVariant(catalog, chosen, get_architecture(platform)) for platform in targets]
+    caveats = (
+        line for item in variants for line in release.list_caveats(kubernetes, item, only or (), for_lab=for_lab)
+    )
+    for line in dict.fromkeys(caveats):
+        print_err(line)
     with show_progress_on_stderr() as report:
         builders = {
             platform: ImageBuilder(
@@ -161,7 +176,9 @@ def create(
             for platform in targets
         }
         step = StepReporter("bundle", report, time.monotonic)
-        created = bundle_create.create_bundle(builders, kubernetes, out, step, for_lab=for_lab)
+        created = bundle_create.create_bundle(
+            builders, kubernetes, out, step, for_lab=for_lab, only=only or (), compress=compress
+        )
         step.finish("written")
     document = created.document
     if output is OutputFormat.TABLE:

@@ -19,6 +19,7 @@ from datetime import UTC, datetime
 from pathlib import Path
 from typing import IO, Any
 
+from fairlead_cli.images.block_gzip import BlockIndex, open_content
 from fairlead_cli.images.errors import ImageError
 from fairlead_wire.images.references import normalize_reference
 
@@ -36,12 +37,22 @@ CHUNK_BYTES = 1 << 20
 
 @dataclass(frozen=True)
 class Blob:
-    """Content that is identified by its digest and stored in `size` bytes of a file, starting at `offset`."""
+    """Content that is identified by its digest and stored in `size` bytes of a file, starting at `offset`.
+
+    A compressed file has an `index`. The size and offset then refer to its uncompressed content.
+    """
 
     digest: str  # hexadecimal SHA-256
     path: Path
     size: int
     offset: int = 0
+    index: BlockIndex | None = None
+
+    def open(self) -> IO[bytes]:
+        """Open the file's content at the start of the blob."""
+        stream = open_content(self.path, self.index)
+        stream.seek(self.offset)
+        return stream
 
     def to_descriptor(self, media_type: str) -> dict[str, Any]:
         """Return the OCI descriptor that refers to this blob."""
@@ -49,8 +60,7 @@ class Blob:
 
     def read_chunks(self, chunk_bytes: int = CHUNK_BYTES) -> Iterator[bytes]:
         """Yield the blob's content in chunks. A truncated file yields fewer than `size` bytes."""
-        with self.path.open("rb") as stream:
-            stream.seek(self.offset)
+        with self.open() as stream:
             remaining = self.size
             while remaining and (chunk := stream.read(min(remaining, chunk_bytes))):
                 yield chunk
@@ -236,14 +246,12 @@ def extract_file(image: Image, path: str, out: Path) -> bool:
     The image's layers must be uncompressed.
     """
     for layer in reversed(image.layers):
-        with layer.path.open("rb") as stream:
-            stream.seek(layer.offset)
-            with tarfile.open(fileobj=stream, mode="r:") as tar:
-                member = next((entry for entry in tar if entry.isreg() and entry.name.removeprefix("./") == path), None)
-                if member is not None:
-                    with out.open("wb") as target:
-                        shutil.copyfileobj(_open_member(tar, member), target, CHUNK_BYTES)
-                    return True
+        with layer.open() as stream, tarfile.open(fileobj=stream, mode="r:") as tar:
+            member = next((entry for entry in tar if entry.isreg() and entry.name.removeprefix("./") == path), None)
+            if member is not None:
+                with out.open("wb") as target:
+                    shutil.copyfileobj(_open_member(tar, member), target, CHUNK_BYTES)
+                return True
     return False
 
 
@@ -326,6 +334,5 @@ def _add_member(tar: tarfile.TarFile, name: str, content: Blob | bytes) -> None:
         tar.addfile(entry, io.BytesIO(content))
         return
     entry.size = content.size
-    with content.path.open("rb") as stream:
-        stream.seek(content.offset)
+    with content.open() as stream:
         tar.addfile(entry, stream)

@@ -11,6 +11,8 @@ from dataclasses import dataclass
 from functools import partial
 from typing import Any, TypeVar
 
+import grpc
+
 from fairlead.api.v1 import images_pb2
 from fairlead.client.duplex import Duplex
 from fairlead_cli.client import PATIENCE_SECONDS, Client
@@ -29,6 +31,10 @@ SEND_TIMEOUT_SECONDS = 60.0
 # The controller flushes the whole blob to disk before it responds.
 FLUSH_TIMEOUT_SECONDS = 300.0
 MEGABYTE = 1_000_000
+# gRPC compresses on one CPU, which is slower than a local network.
+SLOW_BYTES_PER_SECOND = 10 * MEGABYTE
+# The upload time of a smaller blob is mostly latency.
+MIN_SAMPLE_BYTES = 4 * MEGABYTE
 
 
 @dataclass(frozen=True)
@@ -110,7 +116,10 @@ async def _put_manifest(client: Client, image: ImageUpload) -> images_pb2.FleetI
 
 
 class _BlobUploader:
-    """Uploads blobs one at a time, because parallel uploads are no faster on one connection."""
+    """Uploads blobs one at a time, because parallel uploads are no faster on one connection.
+
+    Blobs are compressed after two uploads in a row have shown that the connection is slow.
+    """
 
     def __init__(self, client: Client, step: StepReporter, blobs: Sequence[Blob]) -> None:
         self._client = client
@@ -118,6 +127,7 @@ class _BlobUploader:
         self._blobs = blobs
         self._total_bytes = sum(blob.size for blob in blobs)
         self._sent_bytes = 0
+        self._slow_uploads = 0
 
     async def upload_all(self) -> None:
         """Upload every blob, retrying while the controller is unreachable."""
@@ -132,7 +142,9 @@ class _BlobUploader:
 
     async def _upload_blob(self, blob: Blob, label: str) -> None:
         """Stream one image blob to the fleet's registry and wait until the controller ends the call."""
-        stream = Duplex(self._client, self._client.upload_blob())
+        start_seconds = self._step.seconds
+        compression = grpc.Compression.Gzip if self._slow_uploads >= 2 else None
+        stream = Duplex(self._client, self._client.upload_blob(compression=compression))
         try:
             await self._write_chunks(stream, blob, label)
             async with asyncio.timeout(FLUSH_TIMEOUT_SECONDS):
@@ -145,6 +157,9 @@ class _BlobUploader:
             ) from None
         finally:
             stream.cancel()
+        if compression is None and blob.size >= MIN_SAMPLE_BYTES:
+            is_slow = self._step.seconds - start_seconds > blob.size / SLOW_BYTES_PER_SECOND
+            self._slow_uploads = self._slow_uploads + 1 if is_slow else 0
 
     async def _write_chunks(self, stream: Duplex, blob: Blob, label: str) -> None:
         """Write a blob to the upload stream, stopping early if the controller ends the call."""

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import gzip
 import json
 import os
 import signal
@@ -70,7 +71,7 @@ def test_import_skips_blobs_that_were_already_sent(fairlead: Run, images: Stored
 
 @pytest.mark.parametrize("harm", ["changed", "cut", "another"])
 def test_invalid_bundle_imports_nothing(fairlead: Run, images: StoredImages, file: Path, harm: str) -> None:
-    content = bytearray(file.read_bytes())
+    content = bytearray(gzip.decompress(file.read_bytes()))
     content[-5000] ^= 1
     if harm == "another":
         result = fairlead("bundle", "import", str(file), "--digest", "sha256:" + "0" * 64)

@@ -29,7 +29,7 @@ def test_verify_accepts_valid_bundle(tmp_path: Path, capsys: pytest.CaptureFixtu
 
 def test_invalid_bundle_exits_1_and_lists_each_problem(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     path = small_bundle.write_bundle(tmp_path)
-    path.write_bytes(path.read_bytes()[:-3000])
+    path.write_bytes(path.read_bytes()[:-300])
     assert main.main(["bundle", "verify", str(path)]) == 1
     stderr = capsys.readouterr().err
     assert "truncated" in stderr
@@ -85,14 +85,14 @@ def test_create_rejects_unsupported_release(tmp_path: Path, capsys: pytest.Captu
 
 
 @pytest.mark.parametrize("options", ["-o b.tar", "--out b.tar -o json"])
-def test_create_defaults_to_the_newest_release(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, options: str) -> None:
+def test_create_defaults_to_the_default_release(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, options: str) -> None:
     monkeypatch.chdir(tmp_path)
     monkeypatch.setattr(
         "fairlead_cli.commands.bundle.ImageBuilder", Mock(return_value=Mock(choose_source=lambda _: "source"))
     )
     monkeypatch.setattr("fairlead_cli.bundle.create.create_bundle", create := Mock(side_effect=KeyboardInterrupt))
     main.main(["bundle", "create", *options.split()])
-    assert create.call_args.args[1:3] == (load_recipes(ROOT).releases[-1], Path("b.tar"))
+    assert create.call_args.args[1:3] == (load_recipes(ROOT).release, Path("b.tar"))
 
 
 def test_each_command_has_help_with_examples(capsys: pytest.CaptureFixture[str]) -> None:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import errno
+import gzip
 import json
 import shutil
 import tarfile
@@ -41,7 +42,7 @@ def test_bundle_is_identical_in_different_directories(tmp_path: Path) -> None:
     create.write_bundle(second, second_dir / "y.tar", small_bundle.build_silent_step())
     assert (first_dir / "x.tar").read_bytes() == (second_dir / "y.tar").read_bytes()
     assert first.digest == second.digest
-    assert (first_dir / "x.tar").stat().st_size == first.length
+    assert len(gzip.decompress((first_dir / "x.tar").read_bytes())) == first.length
 
 
 def test_changed_image_changes_bundle_digest(tmp_path: Path) -> None:

@@ -152,3 +152,11 @@ def test_unsupported_platform_is_refused(value: str) -> None:
 def test_any_patch_can_be_bundled(tmp_path: Path) -> None:
     assert run_create(tmp_path / "b.tar", "--kubernetes", "v1.37.9") == 0
     assert open_bundle(tmp_path / "b.tar").document.release == "v1.37.9"
+
+
+@pytest.mark.usefixtures("builders")
+def test_only_selects_images(tmp_path: Path) -> None:
+    assert run_create(tmp_path / "b.tar", "--only", "unknown") == 1
+    assert run_create(tmp_path / "b.tar", "--only", "etcd", "--no-compress") == 0
+    assert [entry.name for entry in open_bundle(tmp_path / "b.tar").document.entries] == ["etcd"]
+    assert (tmp_path / "b.tar").read_bytes().startswith(b"oci-layout")

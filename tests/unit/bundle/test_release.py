@@ -5,6 +5,7 @@ from __future__ import annotations
 import pytest
 
 from fairlead_cli.builder.recipe import load_recipes
+from fairlead_cli.builder.variant import BuildVariant
 from fairlead_cli.bundle import release
 from fairlead_cli.bundle.projects import PROJECTS
 from fairlead_cli.lab.images import image_source as lab
@@ -22,7 +23,9 @@ def test_every_supported_release_can_be_bundled() -> None:
 @pytest.mark.parametrize("version", [*catalog.RELEASES, "v1.36.80", "v1.37.21"])
 def test_every_catalog_image_is_in_bundle(version: str) -> None:
     recipes = load_recipes(ROOT, version)
-    assert bool(release.describe_verification(version, recipes, "upstream")) == (version not in catalog.RELEASES)
+    assert bool(release.list_caveats(version, BuildVariant(recipes, "source", "amd64"))) == (
+        version not in catalog.RELEASES
+    )
     names = release.list_release_recipes(version, recipes)
     tags = {image for name in names for image in recipes.recipes[name].images}
     assert set(catalog.get_release(version).images.values()) <= tags

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import gzip
 import json
 from dataclasses import replace
 from pathlib import Path
@@ -80,7 +81,7 @@ def test_out_dir_gets_the_files_that_the_bundle_digest_covers(path: Path, tmp_pa
 
 
 def test_changed_sbom_is_not_printed(path: Path, capsys: pytest.CaptureFixture[str]) -> None:
-    path.write_bytes(path.read_bytes().replace(b"pkg:apk/alpine/libssl3", b"pkg:apk/alpine/libssl4"))
+    path.write_bytes(gzip.decompress(path.read_bytes()).replace(b"pkg:apk/alpine/libssl3", b"pkg:apk/alpine/libssl4"))
     assert main.main(["bundle", "sbom", str(path), "two", "--platform", "arm64"]) == 1
     assert capsys.readouterr().out == ""
     assert main.main(["bundle", "verify", str(path)]) == 1

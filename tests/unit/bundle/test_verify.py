@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import gzip
 import json
 import re
 import tempfile
@@ -30,9 +31,9 @@ ARCHITECTURES = ("amd64", "arm64")
 
 @cache
 def build_valid_bundle() -> bytes:
-    """Return the bytes of a valid bundle."""
+    """Return the uncompressed bytes of a valid bundle."""
     with tempfile.TemporaryDirectory() as directory:
-        return small_bundle.write_bundle(Path(directory), architectures=ARCHITECTURES).read_bytes()
+        return gzip.decompress(small_bundle.write_bundle(Path(directory), architectures=ARCHITECTURES).read_bytes())
 
 
 def find_problems_in_bytes(content: bytes) -> list[str]:

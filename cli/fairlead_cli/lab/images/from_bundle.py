@@ -133,8 +133,7 @@ class BundleImageSource(image_source.ImageSource):
         pulled.
         """
         config = self._bundle.get_image(self._get_entry(name)).config
-        with config.path.open("rb") as source:
-            source.seek(config.offset)
+        with config.open() as source:
             labels = json.loads(source.read(config.size)).get("config", {}).get("Labels") or {}
         return str(labels.get(archive.KEY_LABEL, ""))
 
@@ -175,10 +174,6 @@ def _is_archive_of(path: Path, entry: ImageEntry) -> bool:
 
 def _extract_executable(blob: archive.Blob, out: Path) -> None:
     """Copy a program's blob out of the bundle's file to `out` and make it executable."""
-    with blob.path.open("rb") as source, out.open("wb") as target:
-        source.seek(blob.offset)
-        remaining = blob.size
-        while remaining and (chunk := source.read(min(remaining, archive.CHUNK_BYTES))):
-            target.write(chunk)
-            remaining -= len(chunk)
+    with out.open("wb") as target:
+        target.writelines(blob.read_chunks())
     out.chmod(0o755)
