@@ -10,13 +10,22 @@ receive_source() {
   tar -xzC "$build_dir/source" --no-same-owner
 }
 
+# Arguments: any mirror settings as NAME=VALUE, then `--`, then options for `bundle create`.
+# The settings can contain credentials, so only the shell's builtins get them as arguments.
 build_bundle() {
+  while [ "$1" != -- ]; do export "${1?}"; shift; done
+  shift
   export FAIRLEAD_CACHE="$build_dir/cache" XDG_CACHE_HOME="$build_dir/cache" GOPATH="$build_dir/go" LC_ALL=C.UTF-8
   export NEEDRESTART_SUSPEND=1 # Ubuntu would restart the user's services
   keep_controller_image
+  run_apt update || true # waits for the updates of a first boot. An unrelated repository may be broken.
   cd "$build_dir/source"
   sh deploy/environment.sh .venv
-  run_cli bundle create --kubernetes "$1" --out "$build_dir/bundle.tar"
+  run_cli bundle create "$@" --no-compress --out "$build_dir/bundle.tar"
+}
+
+load_built_controller() {
+  export LC_ALL=C.UTF-8
   run_cli bundle load "$build_dir/bundle.tar" controller
 }
 

@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 import json
+import time
 from collections import Counter
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager, suppress
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated
+from typing import TYPE_CHECKING, Annotated, Literal
 
 import typer
 
@@ -21,6 +22,7 @@ from fairlead_wire.errors import Invalid
 from fairlead_wire.util.text_files import read_text
 
 if TYPE_CHECKING:  # `fairlead node ls` imports this module, and must stay fast
+    from fairlead_cli.install.bundle_source import BundleSource
     from fairlead_cli.install.facts import Server
     from fairlead_cli.install.plans import Plan
 
@@ -46,19 +48,25 @@ PasswordOption = Annotated[
     ),
 ]
 BundleOption = Annotated[
-    Path | None,
+    str | None,
     typer.Option(
         "--bundle",
-        metavar="FILE",
-        help="Image bundle on this machine. Default: the controller's server builds the images.",
+        metavar="FILE|URL",
+        help="Image bundle: a file, or https://HOST/FILE#sha256=CHECKSUM. Default: the release's bundle. Without one, "
+        "as in a clone, the controller's server builds the images.",
     ),
 ]
+SOURCE_HELP = (
+    "Build the images on the controller's server, from upstream's images and programs or from source code. "
+    "Default: `upstream` if there is no bundle."
+)
+SourceOption = Annotated[Literal["upstream", "source"] | None, typer.Option("--from", help=SOURCE_HELP)]
 ReleaseOption = Annotated[
     str,
     typer.Option(
         "--kubernetes",
         metavar="VERSION",
-        help="Kubernetes version. Default: that of the spec or the bundle, or else the newest.",
+        help="Kubernetes version. Default: that of the spec or the bundle, or else v1.37.2.",
     ),
 ]
 PolicyOption = Annotated[
@@ -86,6 +94,7 @@ NODE_ADD_EXAMPLES = format_examples(
         "fairlead install admin@web-1 admin@web-2 admin@web-3",
         "fairlead install                              # on this server",
         "fairlead install web-1 --bundle fairlead.tar  # without a build on the server",
+        "fairlead install web-1 --images-only          # add the images that an edited cluster.yaml needs",
         "fairlead install web-1 --upgrade              # upgrade the controller and all agents",
     )
 )
@@ -94,6 +103,7 @@ def install(
     hosts: HostsArgument = None,
     *,
     bundle: BundleOption = None,
+    source: SourceOption = None,
     kubernetes: ReleaseOption = "",
     cluster: Annotated[
         str, typer.Option("--cluster", metavar="NAME", help="Name of the cluster. Default: the spec's, or `main`.")
@@ -131,6 +141,13 @@ def install(
             help="Upgrade the controller and the agents to this version. List the controller's server.",
         ),
     ] = False,
+    images_only: Annotated[
+        bool,
+        typer.Option(
+            "--images-only",
+            help="Only add the spec's missing images to the fleet's registry. List the controller's server.",
+        ),
+    ] = False,
     node_policy: PolicyOption = None,
     skip_checks: SkipCheckOption = None,
     ssh_config: SshConfigOption = None,
@@ -148,12 +165,15 @@ def install(
     After an error or Ctrl-C, run the same command to resume. Exits with code 2 if it skips nodes or steps.
     """
     from fairlead_cli.install.access import FleetAccess
+    from fairlead_cli.install.image_needs import plan_missing_images
     from fairlead_cli.install.images import choose_images
     from fairlead_cli.install.installation import Installation, put_controller_first
     from fairlead_cli.install.nodes import JoinOptions
     from fairlead_cli.install.spec import read_name_and_release
     from fairlead_cli.install.upgrade import plan_upgrade
 
+    if images_only and (upgrade or web_port):
+        raise Invalid("--images-only cannot be used with --upgrade or --web-port.", "Use separate runs.")
     if upgrade and web_port:
         raise Invalid(
             "--upgrade keeps the controller's options, including its web port.", "Set --web-port in a separate run."
@@ -167,12 +187,13 @@ def install(
     with _open_servers(hosts or (), ssh_config, password_file) as listed:
         _require_selected_fleet(context, listed)
         servers = put_controller_first(listed)
-        images = choose_images(servers[0], bundle, kubernetes)
-        plan = (
-            plan_upgrade(images, access)
-            if upgrade
-            else Installation(servers, images, access, Path(file), address, join, web_port).build_plan()
-        )
+        images = choose_images(servers[0], _open_bundle(bundle, kubernetes, source), kubernetes, source)
+        if upgrade:
+            plan = plan_upgrade(images, access)
+        elif images_only:
+            plan = plan_missing_images(images, access, Path(file))
+        else:
+            plan = Installation(servers, images, access, Path(file), address, join, web_port).build_plan()
         _run_plan(context, plan, dry_run, yes, output)
 
 
@@ -306,6 +327,7 @@ def controller(
         ),
     ] = "",
     bundle: BundleOption = None,
+    source: Annotated[Literal["upstream", "source"] | None, typer.Option("--images-from", help=SOURCE_HELP)] = None,
     kubernetes: ReleaseOption = "",
     skip_checks: SkipCheckOption = None,
     ssh_config: SshConfigOption = None,
@@ -333,9 +355,26 @@ def controller(
             with suppress(Invalid, OSError):  # an unrelated file must not block a recovery
                 _, release = read_name_and_release(Path("cluster.yaml"), "", "")
                 kubernetes = release and choose_images(server, None, release).release
-        _run_plan(
-            context, plan_command(command, choose_images(server, bundle, kubernetes), access), dry_run, yes, output
-        )
+        images = choose_images(server, _open_bundle(bundle, kubernetes, source), kubernetes, source)
+        _run_plan(context, plan_command(command, images, access), dry_run, yes, output)
+
+
+def _open_bundle(value: str | None, release: str, source: str | None) -> BundleSource | None:
+    """Open --bundle. A URL is downloaded before the prompt, because the plan depends on the bundle's content."""
+    from fairlead_cli.commands.bundle import show_progress_on_stderr
+    from fairlead_cli.images.progress import StepReporter
+    from fairlead_cli.install.bundle_source import open_bundle_option
+
+    if value is None:
+        return None
+    if source:
+        raise Invalid(f"The images cannot come from both {source} and --bundle.", "Omit one of the options.")
+    with show_progress_on_stderr() as report:
+        step = StepReporter("bundle", report, time.monotonic)
+        bundle = open_bundle_option(value, release, step)
+        if step.has_reported:
+            step.finish("downloaded")
+    return bundle
 
 
 @contextmanager

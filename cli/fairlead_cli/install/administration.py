@@ -17,10 +17,11 @@ from fairlead_cli.bringup.steps import ReportStatus
 from fairlead_cli.install import checks
 from fairlead_cli.install.access import FleetAccess, wait_for_controller
 from fairlead_cli.install.facts import inspect_servers
+from fairlead_cli.install.image_needs import add_other_release_steps
 from fairlead_cli.install.images import ImageSupply
 from fairlead_cli.install.nodes import add_docker_step
 from fairlead_cli.install.plans import Plan
-from fairlead_cli.lookup import list_clusters, list_nodes
+from fairlead_cli.lookup import list_nodes
 from fairlead_wire.errors import Exists, FairleadError, Invalid, Missing
 from fairlead_wire.images.platforms import normalize_platform
 from fairlead_wire.util.atomic_files import write_private
@@ -105,9 +106,8 @@ def plan_command(command: ControllerCommand, images: ImageSupply, access: FleetA
             f"Imported the images of {images.release}, and switched to context {name}. "
             "If a cluster lost all servers, run `fairlead cluster rebuild`."
         )
-        releases = {cluster.kubernetes_version for cluster in access.run(list_clusters)} - {images.release}
         platforms = {normalize_platform(node.architecture) for node in access.run(list_nodes)} - {"", *images.platforms}
-        if missing := sorted(releases | platforms):
+        if missing := sorted(platforms):
             plan.notes.append(f"The fleet also needs images for {', '.join(missing)}. Run `fairlead bundle import`.")
         return images.import_into_fleet(access, report)
 
@@ -125,10 +125,11 @@ def plan_command(command: ControllerCommand, images: ImageSupply, access: FleetA
         on=host.name,
         change=change,
     )
-    if verb == "restore" and command.stops_controller and (is_new or images.bundle or server.facts.has_build):
+    if verb == "restore" and command.stops_controller and (is_new or images.has_fixed_bundle or server.facts.has_build):
         change = "import the images, and make this controller the CLI's current context"
         plan.add("Fleet registry", import_images, *plan.titles, on=host.name, change=change)
-        if not images.bundle:
+        add_other_release_steps(plan, images, access, {})
+        if not images.has_fixed_bundle:
             plan.add("Build cache", images.remove_build, *plan.titles)
     return plan
 

@@ -3,31 +3,41 @@
 from __future__ import annotations
 
 import base64
+import gzip
 import json
+import os
 import tarfile
 import time
 from collections.abc import Sequence
 from dataclasses import asdict, dataclass, replace
 from importlib.metadata import version
 from pathlib import Path
-from typing import IO
+from typing import IO, cast
 
 from fairlead.client.proxy import host_and_port
 from fairlead_cli import shipped_files
 from fairlead_cli.bringup.steps import ReportStatus
 from fairlead_cli.builder.python_files import list_package_files
 from fairlead_cli.builder.recipe import load_recipes
+from fairlead_cli.builder.upstream.locations import MIRROR_VARIABLES, read_locations
+from fairlead_cli.builder.variant import BuildVariant, ImageSource
 from fairlead_cli.bundle.docker_archive import stream_images
+from fairlead_cli.bundle.download import find_released_bundle
 from fairlead_cli.bundle.open_verified import open_verified_bundle
-from fairlead_cli.bundle.reader import Bundle, open_bundle
-from fairlead_cli.bundle.release import list_release_recipes
+from fairlead_cli.bundle.reader import Bundle
+from fairlead_cli.bundle.release import STANDARD_IMAGES, list_caveats, list_release_recipes
 from fairlead_cli.bundle.selection import filter_images
 from fairlead_cli.bundle.upload import import_images
 from fairlead_cli.images.progress import StepReporter
 from fairlead_cli.install.access import FleetAccess
+from fairlead_cli.install.bundle_source import BundleSource
 from fairlead_cli.install.facts import Server
+from fairlead_cli.render.missing_images import format_image_count
 from fairlead_wire.errors import Invalid
+from fairlead_wire.images.platforms import get_architecture
+from fairlead_wire.images.references import normalize_reference
 
+_ORIGINS = {"upstream": "upstream's images and programs", "source": "source code, which is slow"}
 _SOURCE_FILES = (
     *(f"deploy/{name}" for name in ("environment.sh", "wheel_files.py", "images", "lab")),
     "nginx-test-pod.yaml",
@@ -40,56 +50,120 @@ _SOURCE_FILES = (
 
 @dataclass(frozen=True)
 class ImageSupply:
-    """The images for the controller on `server` and its fleet. Without a `bundle`, the server builds them."""
+    """The images `names` for the controller on `server` and its fleet. Without a `bundle`, the server builds them.
+
+    `source` is the value of --from. `is_default_release` is set if no option, spec or bundle has chosen `release`.
+    """
 
     server: Server
-    bundle: Bundle | None
+    bundle: BundleSource | None
     release: str
+    source: ImageSource | None = None
+    is_default_release: bool = False
+    names: frozenset[str] = frozenset(STANDARD_IMAGES)
 
     @property
     def platforms(self) -> Sequence[str]:
         """The platforms for which there are images."""
-        return self.bundle.document.platforms if self.bundle else [self.server.facts.platform]
+        return self._opened.document.platforms if self._opened else [self.server.facts.platform]
 
     @property
     def controller_image(self) -> str:
         """The reference of the controller's image."""
         return f"fairlead/controller:{version('fairlead')}"
 
+    @property
+    def has_fixed_bundle(self) -> bool:
+        """Whether the user has specified a bundle. The servers may then have no internet access."""
+        return self.bundle is not None and not self.bundle.is_released
+
+    @property
+    def _opened(self) -> Bundle | None:
+        return self.bundle.opened if self.bundle else None
+
+    def switch_release(self, release: str) -> ImageSupply | None:
+        """Return the supply of another Kubernetes version, or None if that version is not available."""
+        try:
+            return None if self.has_fixed_bundle else choose_images(self.server, None, release, self.source)
+        except Invalid:
+            return None
+
+    def list_references(self) -> dict[str, str]:
+        """Return the full reference of each image, by name."""
+        recipes = load_recipes(shipped_files.ROOT, self.release)
+        return {
+            name: normalize_reference(recipes.recipes[recipes.resolve_for_release(name, self.release)].images[0])
+            for name in self.names
+        }
+
     def describe(self) -> str:
-        """Return where the images come from, as a line of the plan."""
+        """Return where the images come from and what cannot be verified, as an item of the plan."""
+        images = f"{format_image_count(len(self.names))} for Kubernetes {self.release}"
         if self.bundle:
-            return f"load the images from {self.bundle.path}"
-        return f"install build tools with apt, and build the images for Kubernetes {self.release} (15 to 60 minutes)"
+            lines = [f"load {images} from {self.bundle.location}", self.bundle.describe_verification()]
+        else:
+            source = self.source or "upstream"
+            recipes = load_recipes(shipped_files.ROOT, self.release)
+            variant = BuildVariant(recipes, source, get_architecture(self.server.facts.platform))
+            lines = [f"install build tools with apt, and build {images} from {_ORIGINS[source]}"]
+            if mirrors := _read_mirror_settings():
+                lines.append(f"The server uses this machine's {', '.join(mirrors)}.")
+            lines += list_caveats(self.release, variant, self.names)
+        return "\n    ".join(lines)
 
     def verify(self) -> None:
-        """Raise `Invalid` if the bundle is damaged."""
+        """Raise an error if the bundle is damaged or is missing an image. A download has its own checksum."""
+        if self.bundle and self._opened:
+            if missing := self.names - {entry.name for entry in self._opened.document.images}:
+                raise Invalid(
+                    f"{self.bundle.location} is missing required images: {', '.join(sorted(missing))}.",
+                    f"Run `fairlead bundle create --kubernetes {self.release} --out FILE`.",
+                )
+            if isinstance(self.bundle.location, Path):
+                open_verified_bundle(self.bundle.location, "", create_reporter(lambda _: None))
+
+    def obtain(self, report: ReportStatus) -> None:
+        """Download the bundle, or build the images on the server."""
         if self.bundle:
-            open_verified_bundle(self.bundle.path, "", create_reporter(lambda _: None))
+            self.bundle.open(create_reporter(report))
+            return
+        report("sending the source")
+        self.server.host.change(report, "receive_source", write_input=write_source)
+        settings = [f"{name}={value}" for name, value in _read_mirror_settings().items()]
+        options = [f"--kubernetes={self.release}", f"--from={self.source or 'upstream'}"]
+        options += [f"--only={name}" for name in sorted(self.names)]
+        self.server.host.change(report, "run_job", "build_bundle", *settings, "--", *options)
 
     def provide_controller(self, report: ReportStatus) -> str:
-        """Load the controller's image into the server's Docker."""
-        host, bundle = self.server.host, self.bundle
+        """Obtain the images, and load the controller's image into the server's Docker if it is one of them."""
+        self.obtain(report)
+        if "controller" in self.names:
+            self._load_controller(report)
+        return "loaded" if self.bundle else "built"
+
+    def _load_controller(self, report: ReportStatus) -> None:
+        host, bundle = self.server.host, self._opened
         if bundle is None:
-            report("sending the source")
-            host.change(report, "receive_source", write_input=write_source)
-            host.change(report, "run_job", "build_bundle", self.release)
-            return "built"
+            host.change(report, "run_job", "load_built_controller")
+            return
         [entry] = filter_images(bundle.document, ["controller"], [self.server.facts.platform])
+
+        def report_progress(sent: int) -> None:
+            report(f"{sent // 10**6} of {entry.size // 10**6} MB")
+
+        def write_image(stream: IO[bytes]) -> None:
+            with gzip.GzipFile("", "wb", compresslevel=1, fileobj=stream) as compressed:
+                stream_images(bundle, [entry], cast(IO[bytes], compressed), report_progress)
+
         if host.read("read_image_id", self.controller_image) not in (entry.id, entry.manifest):
-
-            def write_image(stream: IO[bytes]) -> None:
-                stream_images(
-                    bundle, [entry], stream, lambda sent: report(f"{sent // 10**6} of {entry.size // 10**6} MB")
-                )
-
             host.change(report, "load_controller_image", write_input=write_image)
-        return "loaded"
 
     def import_into_fleet(self, access: FleetAccess, report: ReportStatus) -> str:
         """Upload the images to the fleet's registry, which verifies every blob."""
-        if bundle := self.bundle:
-            access.run(lambda client: import_images(client, bundle, bundle.document.images, create_reporter(report)))
+        if self.bundle:
+            bundle = self.bundle.open(create_reporter(report))
+            entries = [entry for entry in bundle.document.images if entry.name in self.names]
+            access.run(lambda client: import_images(client, bundle, entries, create_reporter(report)))
         else:
             endpoint = f"127.0.0.1:{host_and_port(access.fleet_endpoint)[1]}"
             context = replace(access.get_context(), endpoint=endpoint, endpoints=())
@@ -98,8 +172,8 @@ class ImageSupply:
 
     def read_kubectl(self, platform: str) -> bytes:
         """Return kubectl for a platform, or nothing if the bundle does not have it."""
-        if self.bundle:
-            return self.bundle.read_program("kubectl", platform)
+        if self._opened:
+            return self._opened.read_program("kubectl", platform)
         return base64.b64decode(self.server.host.read("read_kubectl", platform))
 
     def remove_build(self, report: ReportStatus) -> str:
@@ -108,22 +182,24 @@ class ImageSupply:
         return "deleted"
 
 
-def choose_images(server: Server, path: Path | None, release: str) -> ImageSupply:
-    """Return the images that --bundle and --kubernetes select. Raises `Invalid` if they do not match."""
-    if path is None:
-        recipes = load_recipes(shipped_files.ROOT, release)
-        release = release or recipes.releases[-1]
-        list_release_recipes(release, recipes)  # raises for an unsupported version
-        return ImageSupply(server, None, release)
-    bundle = open_bundle(path)
-    document = bundle.document
-    if document.fairlead != version("fairlead") or release not in ("", document.release):
-        raise Invalid(
-            f"{path} contains Fairlead {document.fairlead} and Kubernetes {document.release}, but Fairlead "
-            f"{version('fairlead')} and Kubernetes {release or document.release} are required.",
-            f"Run `fairlead bundle create --kubernetes {release or document.release} --out FILE`.",
-        )
-    return ImageSupply(server, bundle, document.release)
+def choose_images(
+    server: Server, bundle: BundleSource | None, release: str, source: ImageSource | None = None
+) -> ImageSupply:
+    """Return the images that --bundle, --kubernetes and --from select. Raises `Invalid` for an unsupported version."""
+    if bundle and bundle.opened:
+        return ImageSupply(server, bundle, bundle.opened.document.release)
+    recipes = load_recipes(shipped_files.ROOT, release)
+    chosen = release or recipes.release
+    list_release_recipes(chosen, recipes)  # raises for an unsupported version
+    released = None if source else find_released_bundle(chosen, server.facts.platform)
+    bundle = BundleSource(released, is_released=True) if released else None
+    return ImageSupply(server, bundle, chosen, source, is_default_release=not release)
+
+
+def _read_mirror_settings() -> dict[str, str]:
+    """Return this machine's mirror variables. Their values can contain credentials. Raises `Invalid`."""
+    read_locations(os.environ)
+    return {name: os.environ[name] for name in MIRROR_VARIABLES if os.environ.get(name)}
 
 
 def create_reporter(report: ReportStatus) -> StepReporter:

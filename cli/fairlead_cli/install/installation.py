@@ -3,22 +3,27 @@
 from __future__ import annotations
 
 import os
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass, field, replace
 from functools import partial
 from pathlib import Path
 
-from fairlead.api.v1 import operations_pb2
+from fairlead.api.v1 import clusters_pb2, operations_pb2
 from fairlead.client.proxy import host_and_port
 from fairlead.client.source import read_source
 from fairlead_cli.bringup.fleet import find_unfinished_operation, finish_operation, submit_spec
 from fairlead_cli.bringup.kubectl import find_kubectl
 from fairlead_cli.bringup.steps import ReportStatus
-from fairlead_cli.images.upload import list_fleet_images
 from fairlead_cli.install import checks
 from fairlead_cli.install.access import FleetAccess, Route, choose_unused_name
 from fairlead_cli.install.connections import check_connections
 from fairlead_cli.install.facts import Server
+from fairlead_cli.install.image_needs import (
+    adopt_fleet_release,
+    check_controller_version,
+    read_fleet_needs,
+    select_missing,
+)
 from fairlead_cli.install.images import ImageSupply
 from fairlead_cli.install.nodes import (
     JoinOptions,
@@ -43,9 +48,8 @@ from fairlead_cli.install.workstation import (
 from fairlead_cli.kubeconfig_file import get_default_path
 from fairlead_cli.lookup import get_cluster, list_clusters
 from fairlead_wire.display.formatting import get_short_name
-from fairlead_wire.errors import Invalid, Refused
+from fairlead_wire.errors import FairleadError, Invalid, Refused
 from fairlead_wire.images.platforms import SUPPORTED_PLATFORMS
-from fairlead_wire.images.references import normalize_reference
 from fairlead_wire.util.atomic_files import replace_file
 from fairlead_wire.util.text_files import read_text
 
@@ -108,21 +112,25 @@ class Installation:
             checks.require_no_failures(checks.check_container(self.first))
         self.address = self.address or self.first.address
         has_cluster = self._choose_cluster()
-        needs_images = not has_cluster and not self._has_images()
+        self.images = adopt_fleet_release(self.images, read_fleet_needs(access))
+        self.images = select_missing(self.images, self._read_spec(), access)
+        needs_images = not has_cluster and bool(self.images.names)
         checks.require_no_failures([*failures, *self._check_servers(has_cluster, needs_images)], access.skipped_checks)
         if is_used_by_other_fleet(access.cluster, facts.fleet_id):
             raise Refused(
                 f"kubectl's context fairlead-{access.cluster} belongs to another fleet. Nothing was changed.",
                 "Choose a new spec with --file and another name with --cluster, or set KUBECONFIG to another file.",
             )
-        checks.require_no_failures(self._check_connections())
+        checks.require_no_failures(
+            check_connections(self.servers, access, self.address, self._read_spec(), self.web_port)
+        )
         if needs_images:
             self.images.verify()
         dockers = [add_docker_step(plan, server) for server in self.servers]
         controller = self._add_controller_steps(needs_images, dockers[0])
         for server, docker in zip(self.servers, dockers, strict=True):
             add_agent_step(plan, server, access, self.join, controller, docker)
-        self._add_cluster_steps(has_cluster)
+        self._add_cluster_step(has_cluster)
         if (
             not has_cluster
             or not get_emergency_path(access).exists()
@@ -136,6 +144,9 @@ class Installation:
                 on=WORKSTATION,
                 change=change,
             )
+        rollout = plan.add("Components and add-ons", partial(self._finish_cluster, has_cluster), *plan.titles)
+        for server in self.servers:
+            plan.add(f"Node {server.facts.hostname}", partial(wait_for_node, server, access), rollout)
         plan.add("kubectl get nodes", partial(verify_access, plan, self.first, access), *plan.titles)
         return plan
 
@@ -152,19 +163,16 @@ class Installation:
         )
         if needs_images and not images.bundle:
             yield from checks.check_build(self.first)
-        if needs_images and self.first.facts.controller_image not in ("", images.controller_image):
-            yield checks.Failure(
-                self.first, "version", "The controller has another version. Run the command with --upgrade first."
-            )
+        if needs_images:
+            yield from check_controller_version(images)
         if not has_cluster and not self.spec_file.exists() and not os.access(self.spec_file.parent, os.W_OK):
             raise Invalid(f"Cannot write {self.spec_file.absolute()}.", "Choose another file with --file.")
 
-    def _check_connections(self) -> list[checks.Failure]:
+    def _read_spec(self) -> str:
+        """Return the user's spec, or else the one that will be generated."""
         if self.spec_file.exists():
-            spec_yaml = read_text(self.spec_file, "#")
-        else:
-            spec_yaml = render_spec(self.access.cluster, self.images.release, self.servers)
-        return check_connections(self.servers, self.access, self.address, spec_yaml, self.web_port)
+            return read_text(self.spec_file, "#")
+        return render_spec(self.access.cluster, self.images.release, self.servers)
 
     def _choose_cluster(self) -> bool:
         """Set the cluster's name, and return whether it exists."""
@@ -177,21 +185,6 @@ class Installation:
                 "Select one with --cluster and --file. For another, use `fairlead node add` and `fairlead apply`.",
             )
         return bool(names)
-
-    def _has_images(self) -> bool:
-        if self.access.context is None:
-            return False
-        stored = {(image.reference, image.platform) for image in self.access.run(list_fleet_images).images}
-        if bundle := self.images.bundle:
-            return all(
-                (normalize_reference(name), entry.platform) in stored
-                for entry in bundle.document.images
-                for name in entry.references
-            )
-        # The build is deleted only after a complete import.
-        return not self.first.facts.has_build and any(
-            name.endswith(f"/kubelet:{self.images.release}") for name, _ in stored
-        )
 
     def _add_controller_steps(self, needs_images: bool, docker: str) -> str:
         """Add the steps up to a controller that has all images, and return the last one's title."""
@@ -211,8 +204,8 @@ class Installation:
             plan.add("kubectl", partial(provide_kubectl, plan, images), last, on=WORKSTATION, change="install kubectl")
         if needs_images:
             last = plan.add("Fleet registry", partial(images.import_into_fleet, self.access), last)
-            if facts.has_build or not images.bundle:
-                plan.add("Build cache", images.remove_build, *plan.titles)
+        if facts.has_build or (needs_images and not images.bundle):
+            plan.add("Build cache", images.remove_build, *plan.titles)
         return last
 
     def _start_controller(self, report: ReportStatus) -> str:
@@ -234,7 +227,7 @@ class Installation:
         set_web_port(self.first, self.web_port, report)
         return f"web port {self.web_port}"
 
-    def _add_cluster_steps(self, has_cluster: bool) -> None:
+    def _add_cluster_step(self, has_cluster: bool) -> None:
         plan, name = self.plan, self.access.cluster
         change = f"create cluster {name} from the existing {self.spec_file}"
         if not self.spec_file.exists():
@@ -248,41 +241,50 @@ class Installation:
                 f"write {self.spec_file}, and create cluster {name}: Kubernetes {self.images.release}, "
                 f"control plane on {members}, {ingress}"
             )
-        cluster = plan.add(
-            "Cluster", self._ensure_cluster, *plan.titles, on=WORKSTATION, change="" if has_cluster else change
-        )
-        for server in self.servers:
-            plan.add(f"Node {server.facts.hostname}", partial(wait_for_node, server, self.access), cluster)
+        action = partial(self._start_cluster, has_cluster)
+        plan.add("Cluster", action, *plan.titles, on=WORKSTATION, change="" if has_cluster else change)
 
-    def _ensure_cluster(self, report: ReportStatus) -> str:
-        """Create the cluster, or resume its creation. Later changes need the preview of `fairlead apply`."""
-        access, target, path = self.access, self.access.target, self.spec_file
-        cluster = next(
-            (item for item in access.run(list_clusters) if get_short_name(item.name) == access.cluster), None
-        )
-        if cluster is None:
-            if not path.exists():
-                members = (
-                    self.servers[: count_control_planes(self.servers)]
-                    if access.find_route(self.first) is Route.PUBLIC
-                    else ()
-                )
-                text = render_spec(
-                    access.cluster,
-                    self.images.release,
-                    self.servers,
-                    [item.host.find_public_name() for item in members],
-                )
-                replace_file(path, text.encode(), 0o644)
+    def _start_cluster(self, has_cluster: bool, report: ReportStatus) -> str:
+        """Create the cluster, and wait only for an API server. The user needs kubectl to examine any later failure."""
+        if not has_cluster:
+            if not self.spec_file.exists():
+                self._write_spec()
             report("running preflight checks")
-            finish_operation(target, submit_spec(target, path), path, report)
-            return "ready"
-        cluster = access.run(lambda client: get_cluster(client, access.cluster))
-        is_applied = path.exists() and read_source(str(path)).spec_yaml == cluster.spec_yaml
-        if path.exists() and not is_applied:
+            submit_spec(self.access.target, self.spec_file)
+        if not _has_api_server(self._get_cluster().components):
+            try:
+                self._follow_creation(report, lambda operation: _has_api_server(operation.steps))
+            except FairleadError:
+                if not _has_api_server(self._get_cluster().components):
+                    raise
+        return "exists" if has_cluster else "the API server responds"
+
+    def _finish_cluster(self, has_cluster: bool, report: ReportStatus) -> str:
+        path = self.spec_file
+        if path.exists() and not self._is_applied(self._get_cluster()):
             self.plan.notes.append(
                 f"{path} differs from the cluster's spec. To apply it, run `fairlead apply -f {path}`."
             )
+        was_unfinished = self._follow_creation(report, lambda _: False)
+        return "ready" if was_unfinished or not has_cluster else "unchanged"
+
+    def _write_spec(self) -> None:
+        is_behind_nat = self.access.find_route(self.first) is Route.PUBLIC
+        members = self.servers[: count_control_planes(self.servers)] if is_behind_nat else ()
+        public_names = [server.host.find_public_name() for server in members]
+        text = render_spec(self.access.cluster, self.images.release, self.servers, public_names)
+        replace_file(self.spec_file, text.encode(), 0o644)
+
+    def _get_cluster(self) -> clusters_pb2.Cluster:
+        return self.access.run(lambda client: get_cluster(client, self.access.cluster))
+
+    def _is_applied(self, cluster: clusters_pb2.Cluster) -> bool:
+        return self.spec_file.exists() and read_source(str(self.spec_file)).spec_yaml == cluster.spec_yaml
+
+    def _follow_creation(self, report: ReportStatus, can_stop: Callable[[operations_pb2.Operation], bool]) -> bool:
+        """Follow or resume the creation, and return whether it was unfinished. Later changes need `fairlead apply`."""
+        access, target, path = self.access, self.access.target, self.spec_file
+        cluster = self._get_cluster()
         operation = find_unfinished_operation(target)
         if (
             cluster.revision > 1
@@ -290,8 +292,13 @@ class Installation:
             or operation.kind != operations_pb2.OPERATION_KIND_APPLY
             or operation.HasField("rolling")
         ):
-            return "exists"
+            return False
+        is_applied = self._is_applied(cluster)
         if not is_applied:
             target = replace(target, retry_command=f"fairlead --context {access.get_context().name} apply -f {path}")
-        finish_operation(target, operation, path if is_applied else None, report)
-        return "ready"
+        finish_operation(target, operation, path if is_applied else None, report, can_stop)
+        return True
+
+
+def _has_api_server(components: Iterable[clusters_pb2.ComponentStatus | operations_pb2.Step]) -> bool:
+    return any(item.component == "kube-apiserver" and item.state == "healthy" for item in components)

@@ -14,6 +14,7 @@ from fairlead_cli.bringup.wait import wait_until
 from fairlead_cli.install import checks
 from fairlead_cli.install.access import FleetAccess
 from fairlead_cli.install.hosts import CHANGE_TIMEOUT_SECONDS
+from fairlead_cli.install.image_needs import add_other_release_steps, read_fleet_needs, select_for_upgrade
 from fairlead_cli.install.images import ImageSupply
 from fairlead_cli.install.plans import Plan
 from fairlead_cli.install.replacement import upgrade_controller
@@ -43,16 +44,19 @@ def plan_upgrade(images: ImageSupply, access: FleetAccess) -> Plan:
     if host_and_port(facts.controller_fleet)[1] in facts.ports:
         access.connect(server, facts.controller_fleet)
         access.require_confirmed_fleet()
+    needs = read_fleet_needs(access)
+    images = select_for_upgrade(images, needs)
     images.verify()
     last = plan.add("Images", images.provide_controller, on=name, change=images.describe())
     change = f"back up the database, and replace {facts.controller_image} with {images.controller_image}"
     if facts.controller_image == images.controller_image:
         change = f"if {images.controller_image} is a new build, back up the database and replace the controller"
     last = plan.add("Controller", partial(_upgrade_controller, plan, images, access), last, on=name, change=change)
-    last = plan.add("Fleet registry", partial(images.import_into_fleet, access), last)
+    plan.add("Fleet registry", partial(images.import_into_fleet, access), last)
+    add_other_release_steps(plan, images, access, needs)
     change = "upgrade the agents in waves, without restarting components or pods"
-    last = plan.add("Agents", partial(_upgrade_agents, plan, access), last, on="All nodes", change=change)
-    if not images.bundle:
+    last = plan.add("Agents", partial(_upgrade_agents, plan, access), *plan.titles, on="All nodes", change=change)
+    if not images.has_fixed_bundle:
         plan.add(
             "Build cache",
             lambda report: "kept for the skipped nodes" if plan.exit_code else images.remove_build(report),

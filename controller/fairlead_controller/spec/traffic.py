@@ -6,15 +6,13 @@
 from __future__ import annotations
 
 from collections.abc import Collection, Mapping
-from contextlib import suppress
-
-import yaml
 
 from fairlead_controller.model.addons import DEFAULT_ADDONS, read_addon_switches
-from fairlead_controller.model.cluster_spec import ClusterConfig, ControlPlane
+from fairlead_controller.model.cluster_spec import ControlPlane
 from fairlead_controller.model.node import NodeRole
 from fairlead_controller.plan.validation.preflight.firewall import list_required_packets
 from fairlead_controller.plan.validation.preflight.indexes import ClusterPeer
+from fairlead_controller.spec.sections import read_sections
 from fairlead_wire.protocol.inspection import Packet
 
 _RELEVANT_KEYS = ("kubernetes", "network", "controlPlane", "addons", "monitoring")
@@ -28,7 +26,7 @@ def list_new_traffic(
     `addresses` has the IPv4 addresses of all nodes by name. `control_planes` names the current control plane nodes.
     An invalid spec requires no traffic, because `apply` refuses it.
     """
-    spec = _read_config(spec_yaml)
+    spec = read_sections(spec_yaml, _RELEVANT_KEYS)
     if spec is None:
         return {}
     switches = dict.fromkeys(DEFAULT_ADDONS, True) | read_addon_switches(spec)
@@ -46,14 +44,6 @@ def list_new_traffic(
                 peer = ClusterPeer(address=addresses[other], role=roles[other])
                 packets.extend(packet for packet in list_packets(name, peer) if packet.source == peer.address)
     return traffic
-
-
-def _read_config(spec_yaml: str) -> ClusterConfig | None:
-    """Parse the sections that affect the traffic. Other sections can refer to files."""
-    with suppress(yaml.YAMLError, AttributeError, KeyError, TypeError, ValueError, RecursionError):
-        spec = yaml.safe_load(spec_yaml)["spec"]
-        return ClusterConfig.model_validate({key: spec[key] for key in _RELEVANT_KEYS if spec.get(key)})
-    return None
 
 
 def _list_control_plane_candidates(selection: ControlPlane, new: Collection[str], current: Collection[str]) -> set[str]:

@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+import hashlib
 import json
 import os
 import shutil
 import subprocess
 import sys
+from importlib.metadata import version
 from pathlib import Path
 
 import pytest
@@ -103,3 +105,21 @@ def test_installed_commands_find_packaged_files(installed: Path, tmp_path: Path)
     assert "image: nginx" in run_fairlead("files", "nginx-test-pod.yaml")
     [spec] = [line.split()[-1] for line in run_fairlead("files").splitlines() if line.startswith("cluster.yaml")]
     assert "cluster lab" in run_fairlead("cluster", "validate", "-f", spec)
+
+
+def test_release_wheel_knows_its_bundle(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    name = f"fairlead-{version('fairlead')}-kubernetes-v1.37.2-amd64.tar.gz"
+    (tmp_path / name).write_bytes(b"bundle")
+    monkeypatch.setenv("FAIRLEAD_RELEASE_URL", "https://example.com/v1")
+    run_command(
+        sys.executable, "-m", "hatchling", "build", "--target", "wheel", "--directory", tmp_path, directory=ROOT
+    )
+    [wheel_path] = set(tmp_path.iterdir()) - {tmp_path / name}
+    shutil.unpack_archive(wheel_path, tmp_path / "site", "zip")
+    script = (
+        "from fairlead_cli.bundle.download import find_released_bundle\n"
+        "bundle = find_released_bundle('v1.37.2', 'linux/amd64')\n"
+        "print(bundle.url, bundle.sha256)"
+    )
+    output = run_command(sys.executable, "-c", script, directory=tmp_path, python_path=tmp_path / "site")
+    assert output.split() == [f"https://example.com/v1/{name}", hashlib.sha256(b"bundle").hexdigest()]

@@ -1,0 +1,147 @@
+"""Determines which images a spec or a fleet needs, and plans how an existing fleet gets them."""
+
+from __future__ import annotations
+
+import shlex
+from collections.abc import Mapping
+from dataclasses import replace
+from functools import partial
+from pathlib import Path
+
+from fairlead_cli.bringup.steps import ReportStatus
+from fairlead_cli.bundle.release import FLEET_IMAGES, STANDARD_IMAGES
+from fairlead_cli.images.upload import list_fleet_images
+from fairlead_cli.install import checks
+from fairlead_cli.install.access import FleetAccess
+from fairlead_cli.install.images import ImageSupply
+from fairlead_cli.install.plans import Plan
+from fairlead_cli.lookup import get_cluster, list_clusters
+from fairlead_controller.spec.images import list_spec_images
+from fairlead_wire.display.formatting import get_short_name
+from fairlead_wire.errors import Invalid
+from fairlead_wire.protocol.facts import parse_version
+from fairlead_wire.util.text_files import read_text
+
+ImageNeeds = Mapping[str, frozenset[str]]
+"""The names of the images that clusters need, by Kubernetes version."""
+CLUSTER_IMAGES = frozenset(STANDARD_IMAGES) - FLEET_IMAGES
+
+
+def read_fleet_needs(access: FleetAccess) -> ImageNeeds:
+    """Return the needs of all clusters. Without a cluster, the registry shows the version of an interrupted run."""
+    if access.context is None:
+        return {}
+    needs: dict[str, frozenset[str]] = {}
+    for item in access.run(list_clusters):
+        cluster = access.run(partial(get_cluster, name=get_short_name(item.name)))
+        release = cluster.kubernetes_version
+        needs[release] = list_spec_images(cluster.spec_yaml).union(needs.get(release, ()))
+    if needs:
+        return needs
+    references = (image.reference.rpartition(":") for image in access.run(list_fleet_images).images)
+    releases = [tag for name, _, tag in references if name == "docker.io/fairlead/kubelet"]
+    return {max(releases, key=parse_version): CLUSTER_IMAGES} if releases else {}
+
+
+def adopt_fleet_release(images: ImageSupply, needs: ImageNeeds) -> ImageSupply:
+    """Switch from the default Kubernetes version to the fleet's newest. A version that the user chose stays."""
+    if images.is_default_release:
+        for release in sorted(needs, key=parse_version, reverse=True):
+            if supply := images.switch_release(release):
+                return supply
+    return images
+
+
+def select_missing(images: ImageSupply, spec_yaml: str, access: FleetAccess) -> ImageSupply:
+    """Select the images that a spec needs and the fleet does not have. No stored build is replaced."""
+    listing = access.run(list_fleet_images).images if access.context else ()
+    stored = {(image.reference, image.platform) for image in listing}
+    needed = replace(images, names=list_spec_images(spec_yaml) | FLEET_IMAGES)
+    missing = (
+        name
+        for name, reference in needed.list_references().items()
+        if any((reference, platform) not in stored for platform in images.platforms)
+    )
+    return replace(images, names=frozenset(missing))
+
+
+def select_for_upgrade(images: ImageSupply, needs: ImageNeeds) -> ImageSupply:
+    """Select the fleet's own images and those of all clusters, or every image if the clusters are unknown."""
+    return replace(adopt_fleet_release(images, needs), names=FLEET_IMAGES.union(*needs.values())) if needs else images
+
+
+def add_other_release_steps(plan: Plan, images: ImageSupply, access: FleetAccess, needs: ImageNeeds) -> None:
+    """Add steps for the clusters that do not run `images.release`. `needs` is empty while the controller is stopped."""
+    host = images.server.host.name
+
+    def provide_discovered(report: ReportStatus) -> str:
+        supplies = _list_other_supplies(plan, images, read_fleet_needs(access))
+        for supply in supplies:
+            _provide(supply, access, report)
+        return ", ".join(supply.release for supply in supplies) or "none imported"
+
+    if not needs:
+        change = "" if images.has_fixed_bundle else "do the same for any other Kubernetes version that a cluster runs"
+        plan.add("Other versions", provide_discovered, *plan.titles, on=host, change=change)
+    for supply in _list_other_supplies(plan, images, needs):
+        _check_supply(supply, access)
+        action = partial(_provide, supply, access)
+        plan.add(f"Images of {supply.release}", action, *plan.titles, on=host, change=supply.describe())
+
+
+def plan_missing_images(images: ImageSupply, access: FleetAccess, spec_file: Path) -> Plan:
+    """Plan `fairlead install --images-only`."""
+    server = images.server
+    if not spec_file.exists():
+        raise Invalid(f"--images-only requires a spec, but {spec_file} does not exist.", "Select a spec with --file.")
+    if not server.facts.controller_state:
+        advice = "The server has no controller. Specify the controller's server."
+        checks.require_no_failures([checks.Failure(server, "controller", advice)])
+    checks.require_no_failures([*checks.check_existing_controller(server), *check_controller_version(images)])
+    access.connect(server, server.facts.controller_fleet)
+    images = select_missing(images, read_text(spec_file, "#"), access)
+    plan = Plan()
+    if images.names:
+        _check_supply(images, access)
+        images.verify()
+        plan.add("Images", partial(_provide, images, access), on=server.host.name, change=images.describe())
+    if server.facts.has_build or (images.names and not images.bundle):
+        plan.add("Build cache", images.remove_build, *plan.titles)
+    plan.result["images"] = sorted(images.names)
+    plan.notes.append(f"The fleet has all images. Next, run `fairlead apply -f {shlex.quote(str(spec_file))}`.")
+    return plan
+
+
+def check_controller_version(images: ImageSupply) -> list[checks.Failure]:
+    """Check that an existing controller uses the images of this version of Fairlead."""
+    server = images.server
+    if server.facts.controller_image in ("", images.controller_image):
+        return []
+    command = " ".join(filter(None, ("fairlead install", server.host.target, "--upgrade")))
+    return [checks.Failure(server, "version", f"The controller has another version. Run `{command}` first.")]
+
+
+def _list_other_supplies(plan: Plan, images: ImageSupply, needs: ImageNeeds) -> list[ImageSupply]:
+    """Return a supply for each other version, and add a note for each version that is not available."""
+    supplies = []
+    for release in sorted(needs.keys() - {images.release}):
+        if supply := images.switch_release(release):
+            supplies.append(replace(supply, names=needs[release]))
+        else:
+            change = f"skip the images of Kubernetes {release}, which the fleet uses, because they need another bundle"
+            plan.changes.setdefault(images.server.host.name, []).append(change)
+            plan.notes.append(
+                f"The images of Kubernetes {release}, which the fleet uses, were not imported. Run `fairlead bundle "
+                f"create --kubernetes {release} --out FILE` and `fairlead bundle import FILE`."
+            )
+    return supplies
+
+
+def _check_supply(images: ImageSupply, access: FleetAccess) -> None:
+    if not images.bundle:
+        checks.require_no_failures(checks.check_build(images.server), access.skipped_checks)
+
+
+def _provide(images: ImageSupply, access: FleetAccess, report: ReportStatus) -> str:
+    images.obtain(report)
+    return images.import_into_fleet(access, report)

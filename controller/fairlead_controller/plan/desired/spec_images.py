@@ -1,0 +1,24 @@
+"""Lists the images that a spec needs, whichever nodes the cluster has now or gets later."""
+
+from __future__ import annotations
+
+from collections.abc import Collection
+
+from fairlead_controller.model.addons import NETWORK_POLICIES
+from fairlead_controller.model.cluster_spec import ClusterConfig
+from fairlead_controller.model.pools import list_runtimes
+from fairlead_controller.plan import catalog
+from fairlead_controller.plan.desired.addons.registry import list_addon_image_names
+from fairlead_controller.plan.pod_runtimes import RUNTIMES
+
+
+def list_image_names(spec: ClusterConfig, addons: Collection[str]) -> frozenset[str]:
+    """Return the catalog names of the images for a spec and its enabled add-ons."""
+    names = {*catalog.CONTROL_PLANE, catalog.PAUSE, *list_addon_image_names(addons)}
+    for runtime in list_runtimes(spec):
+        names.update(RUNTIMES[runtime].node_components)
+    if spec.control_plane.address is not None:
+        names.update(catalog.VIP_COMPONENTS)
+    if NETWORK_POLICIES in addons:
+        names.add(catalog.NETWORK_POLICIES)
+    return frozenset(names.difference(catalog.list_omitted_components(spec.network)))
