@@ -117,6 +117,15 @@ remove_pod_cgroups() {
   find "$@" -depth -type d -exec rmdir {} + 2>/dev/null || true
 }
 
+# iptables creates a table with its first chain, and keeps the table after the agent has deleted the components' chains.
+remove_empty_tables() {
+  for family in ip ip6; do
+    for table in filter mangle nat raw; do
+      if [ "$(nft list table $family $table 2>/dev/null | grep -c .)" = 2 ]; then nft delete table $family $table; fi
+    done
+  done
+}
+
 # The argument is "destroy" to also delete the cluster data.
 remove_agent() {
   ! has_components || fail "the server still runs Kubernetes components"
@@ -124,6 +133,7 @@ remove_agent() {
     list_data | sed -n 's/^own //p' >"$kept_list.new"
     mv "$kept_list.new" "$kept_list"
     remove_pod_cgroups
+    remove_empty_tables
   fi
   wait_for_cleanup
   remove_units fairlead-join fairlead-agent

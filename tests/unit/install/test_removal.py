@@ -157,3 +157,15 @@ def test_pod_cgroups_are_removed_unless_they_are_in_use(host, processes):
     uninstall(host, destroy_data=False)
     assert host.locate("stopped").exists() == (not processes)
     assert host.locate("/sys/fs/cgroup/cpuset/kubepods.slice").exists() == bool(processes)
+
+
+def test_only_nftables_tables_without_chains_are_deleted(host):
+    nft = r"""case $* in
+      'list table ip6 mangle') printf 'table ip6 mangle {\n}\n' ;;
+      'list table ip filter') printf 'table ip filter {\n\tchain own {\n\t}\n}\n' ;;
+      delete*) echo "$*" >>deleted ;;
+      *) exit 1 ;;
+    esac"""
+    write_programs(host.locate("/bin"), stubs={"nft": nft})
+    uninstall(host, destroy_data=False)
+    assert host.locate("deleted").read_text() == "delete table ip6 mangle\n"
