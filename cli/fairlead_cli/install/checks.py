@@ -38,6 +38,11 @@ class Failure(NamedTuple):
     check: str
     message: str
 
+    @property
+    def problem(self) -> Problem:
+        """The failure as a line of an error."""
+        return Problem(f"{self.server.host.name} ({self.check})", self.message)
+
 
 def require_no_failures(failures: Iterable[Failure], skipped: Collection[str] = ()) -> None:
     """Raise `Refused` with all failures that are not skipped."""
@@ -46,7 +51,7 @@ def require_no_failures(failures: Iterable[Failure], skipped: Collection[str] = 
         raise Refused(
             "The servers failed these checks. Nothing was changed.",
             f"Fix the problems, and run the command again.{options and f' To accept a risk, add `{options}`.'}",
-            [Problem(f"{item.server.host.name} ({item.check})", item.message) for item in failed],
+            [item.problem for item in failed],
             Reason.CHECKS_FAILED,
         )
 

@@ -11,7 +11,7 @@ import socket
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 
 from fairlead.api.v1 import fleet_pb2, nodes_pb2
 from fairlead.client.proxy import host_and_port
@@ -26,6 +26,7 @@ from fairlead_cli.lookup import get_cluster, list_clusters, list_nodes
 from fairlead_cli.render.console import print_err
 from fairlead_controller.spec.traffic import list_new_traffic
 from fairlead_wire.display.formatting import get_short_name
+from fairlead_wire.errors import Problem
 from fairlead_wire.protocol.inspection import Packet
 
 CHECK = "firewall"
@@ -85,6 +86,22 @@ def check_connections(
     return find_blocked_traffic(
         servers, Topology(host, spec_yaml, ports, [fleet_port, *web_ports], members), controller
     )
+
+
+def check_workstation_access(server: Server) -> Iterator[Failure]:
+    """Check that a server's firewall lets this workstation reach a controller that is about to be restored there."""
+    machine = _inspect_network(server, server.address)
+    machine.user_ports.append(FLEET_PORT)
+    firewall = machine.firewall
+    if firewall and (missing := [item for item in _list_user_packets(machine) if not firewall.is_allowed(item)]):
+        problem = f"{firewall.name} blocks this machine's connections to the controller. Run on that server:"
+        yield Failure(server, CHECK, "\n    ".join((problem, *_format_commands(machine, firewall, missing))))
+
+
+def explain_disconnection(server: Server, access: FleetAccess) -> list[Problem]:
+    """Return the advice for a node whose connections to the controller are blocked, as if it were about to join."""
+    joining = Server(server.host, server.facts.model_copy(update={"has_components": False}))
+    return [failure.problem for failure in check_connections([joining], replace(access, cluster=""))]
 
 
 def find_blocked_traffic(servers: Sequence[Server], topology: Topology, controller: Server | None) -> list[Failure]:

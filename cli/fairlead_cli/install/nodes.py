@@ -16,11 +16,11 @@ from fairlead_cli.bringup.wait import STALL_TIMEOUT_SECONDS, wait_until
 from fairlead_cli.images.upload import list_fleet_images
 from fairlead_cli.install import checks
 from fairlead_cli.install.access import FleetAccess
-from fairlead_cli.install.connections import check_connections
+from fairlead_cli.install.connections import check_connections, explain_disconnection
 from fairlead_cli.install.facts import Server
 from fairlead_cli.install.hosts import Host
 from fairlead_cli.install.plans import Plan
-from fairlead_cli.install.replacement import set_agent_controller
+from fairlead_cli.install.replacement import RolledBack, set_agent_controller
 from fairlead_cli.lookup import get_cluster, list_clusters, list_nodes
 from fairlead_wire.display.formatting import get_short_name
 from fairlead_wire.errors import Invalid
@@ -162,7 +162,11 @@ def plan_reconnect(servers: Sequence[Server], access: FleetAccess) -> Plan:
 
     def reconnect(server: Server, report: ReportStatus) -> str:
         if states.get(server.facts.node_id) == nodes_pb2.NODE_STATE_UNREACHABLE:
-            set_agent_controller(server.host, endpoint, partial(_is_connected, server, access), report)
+            try:
+                set_agent_controller(server.host, endpoint, partial(_is_connected, server, access), report)
+            except RolledBack as error:
+                error.problems = tuple(explain_disconnection(server, access))
+                raise
             return "connected"
         set_agent_controller(server.host, endpoint, lambda: True, report)  # the controller will refuse this agent
         plan.exit_code = NODES_NOT_ENROLLED
