@@ -108,10 +108,10 @@ RELEASES = sorted(
 each_release = pytest.mark.parametrize("release", RELEASES, ids=str)
 
 
-def each_release_with(name: str) -> pytest.MarkDecorator:
+def each_release_with(pattern: str) -> pytest.MarkDecorator:
     """Parametrize a test over the releases that have a fixture. Older releases lack some features."""
-    releases = [release for release in RELEASES if (release.directory / name).exists()]
-    assert releases, f"No release has {name}."
+    releases = [release for release in RELEASES if any(release.directory.glob(pattern))]
+    assert releases, f"No release has {pattern}."
     return pytest.mark.parametrize("release", releases, ids=str)
 
 

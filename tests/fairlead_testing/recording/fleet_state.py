@@ -6,6 +6,7 @@ Released fixtures have this format. If the simulation changes, adapt the loading
 from __future__ import annotations
 
 import asyncio
+import shutil
 from dataclasses import asdict, replace
 from itertools import count
 from typing import Any
@@ -24,6 +25,8 @@ from fairlead_testing.simulation.restore.etcd_model import ClusterId, Content, E
 from fairlead_testing.simulation.restore.fleet import RestoreFleet
 from fairlead_testing.simulation.restore.node import EtcdNode
 from fairlead_testing.simulation.upgrade.fleet import UpgradeFleet
+from fairlead_testing.simulation.volumes.fleet import VolumeFleet
+from fairlead_testing.simulation.volumes.kubernetes import FakeKubernetes
 from fairlead_wire.protocol.codec import from_message, to_message
 from fairlead_wire.protocol.etcd_members import Member
 from fairlead_wire.protocol.task import TaskSpec
@@ -45,6 +48,8 @@ def dump_fleet(fleet: RestoreFleet) -> Json:
     }
     if isinstance(fleet, UpgradeFleet):
         state |= {"cordoned": fleet.objects.cordoned, "drained": sorted(fleet.objects.drained)}
+    if isinstance(fleet, VolumeFleet):
+        state["volume"] = _dump_volume(fleet)
     return state
 
 
@@ -60,6 +65,8 @@ def resume_fleet(fleet: RestoreFleet, state: Json, store: TransactionalStorage) 
     storage.records = {record.name: record for record in records if record.name in storage.contents}
     if isinstance(fleet, UpgradeFleet):
         fleet.objects.cordoned, fleet.objects.drained = state["cordoned"], set(state["drained"])
+    if isinstance(fleet, VolumeFleet):
+        _load_volume(fleet, state["volume"])
     for node, server in zip(fleet.nodes, state["servers"], strict=True):
         _load_server(node, server)
     asyncio.get_running_loop().moment = state["time"]
@@ -79,6 +86,24 @@ def _initialize_invariants(fleet: RestoreFleet) -> None:
     fleet.database._ended_operations = {item.id for item in operations if item.state is not OperationState.RUNNING}
     fleet.database._report_changes()
     fleet._track_phase()
+
+
+def _dump_volume(fleet: VolumeFleet) -> Json:
+    """Return the state of the volume, except its directories, which are among the servers' `etcd_files`."""
+    return {
+        "objects": fleet.kubernetes.objects,
+        "last_uid": fleet.kubernetes._uid,
+        "rows": fleet.newest.decode(_BYTES),
+        "bucket": {name: content.decode(_BYTES) for name, content in fleet.controller.bucket.s3.files.items()},
+    }
+
+
+def _load_volume(fleet: VolumeFleet, state: Json) -> None:
+    for file in fleet.list_files():  # a new fleet has an empty volume
+        shutil.rmtree(file.parent)
+    fleet.kubernetes = FakeKubernetes(state["objects"], _uid=state["last_uid"])
+    fleet.newest = state["rows"].encode(_BYTES)
+    fleet.controller.bucket.s3.files = {name: text.encode(_BYTES) for name, text in state["bucket"].items()}
 
 
 def _dump_server(node: EtcdNode) -> Json:

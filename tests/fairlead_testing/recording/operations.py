@@ -15,9 +15,11 @@ import tempfile
 from collections.abc import Awaitable, Callable
 from contextlib import closing
 from dataclasses import replace
+from functools import partial
 from pathlib import Path
 from typing import Any
 
+from fairlead_controller.model.backups.volumes import VolumePhase
 from fairlead_controller.model.security.keys import KeyName
 from fairlead_controller.plan.catalog import APISERVER
 from fairlead_controller.store import migrate
@@ -29,6 +31,7 @@ from fairlead_testing.simulation.restore.scenario import RestoreScenario, run_sc
 from fairlead_testing.simulation.rotation.scenario import RotationScenario
 from fairlead_testing.simulation.upgrade.scenario import NEW, OLD, WITH_APPROVAL, UpgradeScenario
 from fairlead_testing.simulation.user import Intent
+from fairlead_testing.simulation.volumes.scenario import VolumeScenario
 from fairlead_testing.virtual_time import run_virtual
 from fairlead_wire.protocol.facts import Capability
 
@@ -67,11 +70,20 @@ async def _restore_until_confirmation(scenario: RestoreScenario) -> Json:
     return {"previous_writes": previous.content.writes}
 
 
+async def _move_until(phase: VolumePhase, scenario: VolumeScenario) -> Json:
+    """A volume moves from lab-2 to lab-1. Its pod is stopped, and the phase is about to start."""
+    await scenario.start_volume_move()
+    await scenario.reach(phase)
+    return {}
+
+
 RECORDINGS: dict[str, tuple[Callable[[Path], RestoreScenario], Callable[[Any], Awaitable[Json]]]] = {
     "upgrade-apiservers": (lambda root: UpgradeScenario(root, 3, 3, seed=1), _upgrade_until_second_apiserver),
     "upgrade-nodes": (lambda root: UpgradeScenario(root, 2, 1, seed=1), _upgrade_until_drain),
     "rotation": (lambda root: RotationScenario(root, 2, 1, seed=1), _rotate_until_approval),
     "restore": (lambda root: RestoreScenario(root, 2, 1, has_workers=True, seed=1), _restore_until_confirmation),
+    "move-copy-changes": (lambda root: VolumeScenario(root, 2, 1, 1), partial(_move_until, VolumePhase.COPY_CHANGES)),
+    "move-install": (lambda root: VolumeScenario(root, 2, 1, 1), partial(_move_until, VolumePhase.INSTALL)),
 }
 """The fleet of each recording, and the steps that lead to its state. The steps return values for the tests."""
 

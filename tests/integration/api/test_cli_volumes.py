@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import io
 import json
 import re
 import time
@@ -13,65 +12,18 @@ from typing import Any, NoReturn
 import pytest
 
 from fairlead_cli.commands import volume_changes
-from fairlead_controller.backups.storages import FleetBucket, FleetSnapshotStorages
-from fairlead_controller.model.backups.s3_settings import S3Settings
 from fairlead_controller.model.backups.volumes import (
-    BackupMethod,
     Volume,
-    VolumeBackup,
-    VolumeOperation,
-    VolumeRepository,
 )
 from fairlead_controller.model.node_impact import NodeImpact, StrandedVolume
-from fairlead_controller.store.encryption import BackupKey
-from fairlead_controller.volumes.catalog import VolumeCatalog, derive_password
-from fairlead_controller.volumes.cluster_access import ClusterAccess
-from fairlead_controller.volumes.objects import VolumeUser
-from fairlead_controller.volumes.phases import PhaseRunner
+from fairlead_controller.volumes.catalog import derive_password
 from fairlead_testing.controller.api_server import ThreadedServer
 from fairlead_testing.controller.cli_runner import Run
-from fairlead_testing.controller.restore_agent import SNAPSHOT, run_restorable_cluster
-from fairlead_wire.errors import FairleadError, Refused, Unreachable
+from fairlead_testing.controller.restore_agent import SNAPSHOT
+from fairlead_testing.controller.volume_world import BACKUP, CACHE, DATA, World, resolve
+from fairlead_wire.errors import Refused, Unreachable
 
-DATA = Volume("shop/data", "pv-1", "lab-2", f"/volumes/pvc-{'0' * 36}_shop_data", "1Gi")
-CACHE = Volume("shop/cache", "pv-2", "lab-2", "/volumes/cache", mode="false")
-BACKUP = VolumeBackup("a" * 64, time.time() - 7200, BackupMethod.FREEZE, 5 << 20, verified_at=1.0)
 RESTORE_ALL = ("snapshot", "restore", SNAPSHOT, "--volumes", "-y")
-
-
-class World:
-    """The volumes of `lab`. `errors` has the error of a phase, and `outages` those of the next listings."""
-
-    def __init__(self, beside: ThreadedServer, patch: pytest.MonkeyPatch, directory: Path) -> None:
-        self.lab = beside.do(beside.keep(run_restorable_cluster(beside.server, 3)))
-        self.volumes, self.backups, self.nodes_with_data = [CACHE, DATA], [BACKUP], {"lab-2"}
-        self.errors, self.outages = dict[str, FairleadError](), list[FairleadError]()
-        storages = FleetSnapshotStorages(beside.server.store, directory, "fleet", BackupKey("", b"key", b""))
-        self.bucket: FleetBucket | None = storages.build_bucket(
-            S3Settings("b", "", "", "https://s3.invalid", prefix="p")
-        )
-        for owner, name in ((beside.server.deps, "get_bucket"), (beside.server.deps.volumes, "_get_bucket")):
-            patch.setitem(vars(owner), name, lambda: resolve(self.bucket))
-        patch.setattr(VolumeCatalog, "scan", lambda *_: resolve(None))
-        patch.setattr(VolumeCatalog, "list_cached", lambda *_: (VolumeRepository("repo", DATA, tuple(self.backups)),))
-        patch.setattr(
-            ClusterAccess, "list_volumes", lambda _: resolve(self.outages.pop() if self.outages else self.volumes)
-        )
-        patch.setattr(ClusterAccess, "list_users", lambda *_: resolve([VolumeUser("db-0", "uid", "lab-2")]))
-        patch.setattr(ClusterAccess, "has_directory", lambda _, node, *__: resolve(node in self.nodes_with_data))
-        patch.setattr(
-            PhaseRunner, "run", lambda runner: resolve(self.errors.get(runner.operation.phase, runner.operation))
-        )
-        patch.setattr("sys.stdin", io.StringIO())
-
-    def list_operations(self) -> list[VolumeOperation]:
-        return list(self.lab.server.store.now(lambda stored: stored.volume_operations.all("lab")))
-
-
-async def resolve(value: object) -> object:
-    if isinstance(value, Exception):
-        raise value
-    return value
 
 
 def interrupt(*_: object) -> NoReturn:

@@ -15,6 +15,7 @@ from fairlead_cli.main import main
 from fairlead_testing.controller.api_server import ThreadedServer
 from fairlead_testing.controller.cli_runner import CliResult, Run
 from fairlead_testing.controller.snapshot_agent import run_snapshot_agent
+from fairlead_testing.controller.volume_world import World
 from fairlead_testing.docker_cli.scripted_agent import Answer, add_docker_agent
 from fairlead_testing.docker_cli.scripted_responses import (
     NO_SUCH_CONTAINER,
@@ -26,11 +27,13 @@ from fairlead_testing.docker_cli.scripted_responses import (
 )
 from fairlead_testing.images.small_bundle import write_bundle
 from fairlead_testing.planner.preflight import build_inspection
-from fairlead_testing.released import Release, each_release
+from fairlead_testing.released import RELEASES, Release
 from fairlead_wire.errors import Invalid
 
 pytestmark = pytest.mark.slow
 
+FIRST_VERSIONS = {"fleet": (0, 1, 0), "control_plane": (0, 1, 0), "volumes": (0, 3, 0)}
+"""The first release that recorded each scenario. A scenario is named after its fixture."""
 ID = "57b15d62ea132046c944f5e41dd2b26d04d5569dae72387b7ea5735e958afdd4"
 EVENT = {"Type": "container", "Action": "die", "Actor": {"ID": ID, "Attributes": {"name": "shop"}}, "time": 1767225600}
 DOCKER_RESPONSES: dict[str, Answer] = {
@@ -101,6 +104,12 @@ def control_plane(beside: ThreadedServer, call: Run, spec: Path) -> None:
     beside.do(beside.keep(run_snapshot_agent(agent)))
 
 
+@pytest.fixture
+def volumes(beside: ThreadedServer, monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
+    """Create a cluster with the volume shop/data and its backup."""
+    World(beside, monkeypatch, tmp_path)
+
+
 def list_keys(value: Any, path: str = "") -> Iterator[str]:
     """Yield "PATH: TYPE" for each key in a JSON value."""
     if isinstance(value, dict):
@@ -136,8 +145,11 @@ def find_breaking_changes(released: dict[str, Any], current: dict[str, Any]) -> 
     yield from (f"no longer has {key}" for key in released.get("keys", ()) if key not in keys)
 
 
-@each_release
-@pytest.mark.parametrize("scenario", ["fleet", "control_plane"])
+@pytest.mark.parametrize(
+    ("release", "scenario"),
+    [(release, name) for release in RELEASES for name, version in FIRST_VERSIONS.items() if release.version >= version],
+    ids=str,
+)
 def test_released_commands_keep_exit_codes_and_json_keys(
     release: Release, scenario: str, request: pytest.FixtureRequest, call: Run
 ) -> None:
