@@ -8,7 +8,7 @@ import os
 import sqlite3
 import subprocess
 import sys
-from contextlib import closing
+from contextlib import closing, nullcontext
 from dataclasses import replace
 from pathlib import Path
 
@@ -16,15 +16,23 @@ import pytest
 import pytest_asyncio
 
 from fairlead.agent.v1 import volumes_pb2, volumes_pb2_grpc
-from fairlead_agent.volumes import freezer
+from fairlead_agent.host.commands import run_checked
+from fairlead_agent.volumes import directories, freezer
 from fairlead_controller.backups.objects.store import read_bytes, write_bytes
-from fairlead_controller.volumes.catalog import VolumeCatalog, derive_password
+from fairlead_controller.backups.storages import FleetSnapshotStorages
+from fairlead_controller.model.backups.volumes import VolumeAction, VolumeOperation, VolumePhase
+from fairlead_controller.store.sqlite_store import SqliteStore
+from fairlead_controller.volumes.catalog import VolumeCatalog, derive_password, get_repository_path
 from fairlead_controller.volumes.consistency import FREEZE_ADVICE, Freeze
+from fairlead_controller.volumes.phases import PhaseRunner
 from fairlead_controller.volumes.rest_server import Grant
 from fairlead_testing.controller.fleet_server import open_test_channel
 from fairlead_testing.controller.tcp_proxy import TcpProxy
+from fairlead_testing.released import each_release_with
 from fairlead_testing.volume_data_path import KEY, NODE, run_data_path
 from fairlead_wire.errors import Refused
+from fairlead_wire.protocol.facts import Capability
+from fairlead_wire.protocol.volumes import get_copy_path
 from fairlead_wire.reasons import Reason
 
 pytestmark = [pytest.mark.engine, pytest.mark.root, pytest.mark.timeout(300), pytest.mark.asyncio(loop_scope="module")]
@@ -32,6 +40,8 @@ pytestmark = [pytest.mark.engine, pytest.mark.root, pytest.mark.timeout(300), py
 MIB = 1024**2
 SHORT_FREEZE_SECONDS = 6
 """Docker must start the watchdog within this time, also on a busy machine."""
+CREATE_LINKED_FILE = "head -c 9M /dev/urandom >linked; mkdir other; ln linked other/name"
+"""The file has several chunks, because restic's chunks have at most 8 MiB."""
 SQLITE_WRITER = """
 import random, sqlite3, time
 db = sqlite3.connect("db")
@@ -145,6 +155,55 @@ async def test_fairlead_and_plain_restic_restore_all_metadata_and_follow_no_link
     assert [*bench.root.glob("jobs/*"), *bench.root.glob("cache/*"), *bench.grants] == []
 
 
+async def start_move(bench, repository, volume, script):
+    """Run a shell script in the volume, and the first phase of a move. Return the operation."""
+    await run_checked(("sh", "-ec", f"cd {volume.path}; {script}"))
+    operation = VolumeOperation("1", "prod", VolumeAction.MOVE, VolumePhase.STAGE, volume, NODE, source=volume)
+    return await PhaseRunner(bench, operation, lambda: nullcontext(repository)).run()
+
+
+async def copy_changes(bench, repository, operation, script):
+    """Change the volume with a script, and copy the changes. Check that the copy is identical, and return it."""
+    volume = operation.target
+    await run_checked(("sh", "-ec", f"cd {volume.path}; {script}"))
+    await bench.run_step(NODE, volume, rename_to=operation.previous_copy)
+    await PhaseRunner(bench, replace(operation, phase=VolumePhase.COPY_CHANGES), lambda: nullcontext(repository)).run()
+    copy = Path(get_copy_path(volume.path, operation.incoming_copy))
+    assert describe_tree(copy) == describe_tree(Path(get_copy_path(volume.path, operation.previous_copy)))
+    return copy
+
+
+@pytest.mark.parametrize("agent", ["current", "0.3.0"])
+async def test_move_keeps_changed_hard_links_and_sparse_files(bench, repository, volume, monkeypatch, agent):
+    if agent == "0.3.0":
+        facts = replace(bench.node.facts, capabilities=(Capability.VOLUMES,))
+        monkeypatch.setattr(bench, "node", replace(bench.node, facts=facts))
+        monkeypatch.setattr(directories, "_remove_unsafe_entries", lambda _: None)
+    script = f"{CREATE_LINKED_FILE}; truncate -s 16M sparse; echo same >one; ln one two; mkfifo pipe"
+    operation = await start_move(bench, repository, volume, script)
+
+    copy = Path(get_copy_path(volume.path, operation.incoming_copy))
+    with (copy / "linked").open("rb") as staged:
+        script = "date 1<>linked; date 1<>sparse; rm two pipe; cp -p one two; date >pipe"
+        await copy_changes(bench, repository, operation, script)
+        is_reused = os.path.samestat(os.fstat(staged.fileno()), (copy / "linked").stat())
+
+    assert is_reused == (agent == "current")
+    assert (copy / "sparse").stat().st_blocks * 512 < 4 * MIB
+
+
+async def test_move_keeps_the_holes_of_a_file_that_became_sparse(bench, repository, volume):
+    operation = await start_move(bench, repository, volume, "date >file")
+    copy = await copy_changes(bench, repository, operation, "truncate -s 32M file")
+    assert (copy / "file").stat().st_blocks * 512 < 4 * MIB
+
+
+async def test_move_detects_wrong_contents_and_copies_everything_again(bench, repository, volume, monkeypatch):
+    monkeypatch.setattr(directories, "_remove_unsafe_entries", lambda _: None)  # restic now damages the linked file
+    operation = await start_move(bench, repository, volume, CREATE_LINKED_FILE)
+    await copy_changes(bench, repository, operation, "date 1<>linked")
+
+
 async def test_final_pass_sees_a_write_to_a_dirty_mapped_page(bench, repository, volume, directory, monkeypatch):
     await repository.prepare(NODE, volume)
     (directory / "mapped").write_bytes(b"0")
@@ -252,6 +311,31 @@ async def test_damaged_pack_is_found_and_can_be_repaired(bench, repository, volu
     record = await repository.verify(NODE, volume)
     assert {backup.id, damaged.id} & {item.id for item in record.backups} == {backup.id}
     assert not record.is_suspect
+
+
+@each_release_with("s3/*/volumes")
+async def test_released_repository_is_restored_and_continued(bench, release, volume, directory, tmp_path):
+    [fleet] = release.copy_files("s3", tmp_path / "bucket").iterdir()
+    store = SqliteStore.open_exclusive(tmp_path, release.write_database(tmp_path))
+    storages = FleetSnapshotStorages(store, tmp_path, fleet.name, await store.read_backup_key())
+    await store.close()
+    catalog = VolumeCatalog(storages.build_bucket(bench.s3.settings))
+    with closing(catalog.bucket.s3) as s3:
+        for path in filter(Path.is_file, (fleet / "volumes").rglob("*")):
+            await write_bytes(s3, str(path.relative_to(fleet)), path.read_bytes())
+        await catalog.scan("released", 0.0)
+        [record] = catalog.list_cached("released")
+        assert record.path == get_repository_path("released", record.volume, "")
+        assert [item.method for item in record.backups if item.verified_at] == ["freeze", "idle"]
+        repository = replace(bench.open_repository(""), catalog=catalog, path=record.path)
+
+        (await bench.restore(repository, volume, record.backups[0])).replace(directory)
+        assert [(directory / name).read_text() for name in ("rows", "hard", "soft")] == ["second\n"] * 3
+        assert (directory / "hard").samefile(directory / "rows")
+        assert (directory / "rows").stat().st_uid == 999
+
+        await repository.back_up(NODE, volume, 15)
+        assert (await repository.verify(NODE, volume)).backups[1:] == record.backups
 
 
 NAME = hashlib.sha256(b"original").hexdigest()

@@ -12,7 +12,7 @@ import sys
 import tempfile
 from collections.abc import AsyncIterator, Iterator
 from contextlib import AsyncExitStack, asynccontextmanager, closing, contextmanager
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Any, cast
 from unittest.mock import AsyncMock, Mock, patch
@@ -20,6 +20,7 @@ from uuid import uuid4
 
 from fairlead.agent.v1 import volumes_pb2, volumes_pb2_grpc
 from fairlead_agent.effects import HostFailure
+from fairlead_agent.host.facts import CAPABILITIES
 from fairlead_agent.host.paths import HostPaths
 from fairlead_agent.runtime.docker_engine import DockerEngine
 from fairlead_agent.runtime.user_engine import DockerUserEngine
@@ -67,8 +68,8 @@ class DataPath:
     async def list_users(self, volume: Volume) -> list[VolumeUser]:
         return self.pods
 
-    async def has_directory(self, node: str, volume: Volume) -> bool:
-        return (await self.run_step(node, volume)).exists
+    async def has_directory(self, node: str, volume: Volume, copy: str = "") -> bool:
+        return (await self.run_step(node, volume, copy=copy)).exists
 
     async def run_step(self, node: str, volume: Volume, seconds: float = 0, **fields: Any) -> volumes_pb2.VolumeResult:
         command = volumes_pb2.VolumeCommand(path=volume.path, image=RESTIC_IMAGE, **fields)
@@ -149,6 +150,7 @@ async def run_data_path() -> AsyncIterator[DataPath]:
         s3 = enter(run_s3_server(directory=root))
         server = await stack.enter_async_context(run_fleet_server(extra=add_service))
         node, credentials = server.node(NODE)
+        node = replace(node, facts=replace(node.facts, capabilities=CAPABILITIES))
         channel = await stack.enter_async_context(open_channel(server.fleet_endpoint, credentials, bulk=True))
         docker, runtime = enter(closing(DockerUserEngine(url))), enter(closing(DockerEngine(url)))
         tunnel = volumes_pb2_grpc.VolumeRepositoryServiceStub(channel).TunnelRepository

@@ -24,7 +24,7 @@ from fairlead_agent.host.paths import HostPaths
 from fairlead_agent.host.removal import remove_own_tree
 from fairlead_agent.runtime.port import RuntimeFailure
 from fairlead_agent.volumes.containers import JOB_LABEL, remove_container
-from fairlead_agent.volumes.directories import create_copy, discard_copy, locate_directory, rename_directory
+from fairlead_agent.volumes.directories import discard_copy, locate_directory, prepare_copy, rename_directory
 from fairlead_agent.volumes.freezer import PodFreezer
 from fairlead_agent.volumes.restic import CACHE_DIRECTORY, JOBS_DIRECTORY, ResticRunner
 from fairlead_wire.protocol.assignment import Assignment
@@ -101,7 +101,8 @@ class VolumeCommands:
         request = command.run_restic
         await self.fetch_image(command.image)
         if request.args[0] == "restore":
-            await asyncio.to_thread(create_copy, directory, request.required_bytes)
+            await remove_container(self.restic.docker, name)
+            await run_shielded(asyncio.to_thread(prepare_copy, directory, request.required_bytes))
         mounted = str(directory).removeprefix(self.paths.root) if request.args[0] in ("backup", "restore") else ""
         return await self.restic.run(name, command.image, request, mounted)
 

@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+import os
 import re
 import shutil
+import stat
 from pathlib import Path
 
 from fairlead.agent.v1 import volumes_pb2
@@ -31,14 +33,42 @@ def locate_directory(paths: HostPaths, command: volumes_pb2.VolumeCommand, copy:
     return directory
 
 
-def create_copy(directory: Path, required_bytes: int) -> None:
-    """Create the target of a restore, unless an earlier attempt has."""
+def prepare_copy(directory: Path, required_bytes: int) -> None:
+    """Create the target of a restore, or prepare the result of an earlier restore for an update."""
+    if directory.parent.name != COPIES_DIRECTORY:
+        raise HostFailure("refusing to restore into the directory of a volume")
     if directory.exists():
+        _remove_unsafe_entries(directory)
         return
     directory.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
     if (missing := required_bytes + RESERVED_BYTES - shutil.disk_usage(directory.parent).free) > 0:
         raise HostFailure(f"the disk needs {missing // 1024**2 + 1} MiB more free space for the volume")
     directory.mkdir()
+
+
+def _remove_unsafe_entries(directory: Path) -> None:
+    """Delete the entries of a copy that restic cannot update in place. The restore creates them again.
+
+    restic zeroes the unchanged parts of a file with several hard links, and keeps a link that the backup does not have.
+    It also fills the holes of a sparse file, and blocks on a FIFO that has become a regular file.
+
+    The search runs in the reverse of restic's order. A linked file thus keeps the name whose data restic reuses.
+    """
+    pending = [directory]
+    while pending:
+        path = pending.pop()
+        status = path.lstat()
+        if stat.S_ISDIR(status.st_mode):
+            pending += sorted(path.iterdir(), key=os.fsencode)
+        elif not stat.S_ISREG(status.st_mode) or status.st_nlink > 1 or _is_sparse(path, status):
+            path.unlink()
+
+
+def _is_sparse(path: Path, status: os.stat_result) -> bool:
+    if status.st_blocks * 512 >= status.st_size:
+        return False
+    with path.open("rb") as file:  # a compressed file also has fewer blocks
+        return os.lseek(file.fileno(), 0, os.SEEK_HOLE) < status.st_size
 
 
 def rename_directory(source: Path, target: Path) -> bool:

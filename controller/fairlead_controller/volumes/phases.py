@@ -14,18 +14,18 @@ from fairlead_controller.model.backups.volumes import (
 )
 from fairlead_controller.model.cluster_spec import VolumeBackupSettings
 from fairlead_controller.plan.operations.restore.volumes import Object, get_volume_node
-from fairlead_controller.plan.operations.volumes import get_volume_schedule, list_expired_backups
+from fairlead_controller.plan.operations.volumes import get_volume_schedule, has_new_holes, list_expired_backups
 from fairlead_controller.volumes.cluster_access import VOLUMES_PATH, ClusterAccess, get_claim_path
 from fairlead_controller.volumes.consistency import list_writers
 from fairlead_controller.volumes.objects import VolumeUser, build_claim, build_volume, parse_volumes
-from fairlead_controller.volumes.repository import ResticRepository
+from fairlead_controller.volumes.repository import DISCARD_TIMEOUT_SECONDS, ResticRepository
 from fairlead_wire.errors import FairleadError, Missing, Refused, Unreachable
 from fairlead_wire.kubernetes.object_fields import get_field
 from fairlead_wire.protocol.volumes import get_copy_path
 from fairlead_wire.reasons import Reason
 
 POLL_SECONDS = 0.5
-STOP_TIMEOUT_SECONDS, BIND_TIMEOUT_SECONDS, DISCARD_TIMEOUT_SECONDS = 600.0, 60.0, 3600.0
+STOP_TIMEOUT_SECONDS, BIND_TIMEOUT_SECONDS = 600.0, 60.0
 
 
 def check_pods_return(volume: Volume, users: Iterable[VolumeUser]) -> None:
@@ -104,7 +104,7 @@ class PhaseRunner:
                 )
             await repository.restore(operation.node, operation.target, operation.incoming_copy, backup)
             repository.keep_snapshot(backup.id)
-        return replace(operation, backup=backup)
+        return replace(operation, backup=backup, verified_backup_id=backup.id)
 
     async def _stop_pods(self, operation: VolumeOperation) -> VolumeOperation:
         access, source, node = self.access, operation.source, operation.source_node
@@ -149,8 +149,11 @@ class PhaseRunner:
                 operation.source_node, operation.source, operation.previous_copy, operation.backup
             )
             await repository.delete_snapshot(operation.backup.id)
-            await repository.restore(operation.node, operation.target, operation.incoming_copy, backup)
-        return replace(operation, backup=backup)
+            may_reuse = not has_new_holes(operation.backup, backup)
+            await repository.restore(
+                operation.node, operation.target, operation.incoming_copy, backup, may_reuse=may_reuse
+            )
+        return replace(operation, backup=backup, verified_backup_id=backup.id)
 
     async def _bind(self, operation: VolumeOperation) -> None:
         access, target, path = self.access, operation.target, get_claim_path(operation.claim)
@@ -172,6 +175,7 @@ class PhaseRunner:
 
     async def _install(self, operation: VolumeOperation) -> None:
         access, node = self.access, operation.node
+        await self._ensure_copy_is_verified(operation)
         if (
             node not in access.members
             or not (await access.run_step(node, operation.target, copy=operation.incoming_copy, rename_to="")).exists
@@ -180,6 +184,23 @@ class PhaseRunner:
                 f"The new contents of the volume are no longer available on {node}.", "Run the command again."
             )
         await self._point_claim_to(operation.target)  # a restore of etcd can have reverted the binding
+
+    async def _ensure_copy_is_verified(self, operation: VolumeOperation) -> None:
+        """Restore a copy again if version 0.3.0 staged it. Raises `Missing`, which rolls back, if that fails."""
+        backup = operation.backup
+        if backup is None or backup.id == operation.verified_backup_id:
+            return
+        if not await self.access.has_directory(operation.node, operation.target, operation.incoming_copy):
+            return  # already installed, or lost
+        try:
+            async with self.open_repository() as repository:
+                await repository.restore(
+                    operation.node, operation.target, operation.incoming_copy, backup, may_reuse=False
+                )
+        except Unreachable:
+            raise
+        except FairleadError as error:
+            raise Missing(f"Cannot verify the new contents of the volume. {error.message}", error.next_step) from None
 
     async def _roll_back(self, operation: VolumeOperation) -> VolumeOperation:
         access, source, node = self.access, operation.source, operation.source_node

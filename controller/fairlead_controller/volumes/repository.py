@@ -9,6 +9,8 @@ from dataclasses import dataclass, field, replace
 from functools import partial
 from typing import Any
 
+import structlog
+
 from fairlead.agent.v1 import volumes_pb2
 from fairlead_controller.backups.objects.store import verify_chunks
 from fairlead_controller.model.backups.volumes import (
@@ -22,13 +24,16 @@ from fairlead_controller.volumes.cluster_access import ClusterAccess
 from fairlead_controller.volumes.consistency import Freeze, list_writers, run_commands
 from fairlead_controller.volumes.rest_server import Grant
 from fairlead_wire.errors import FairleadError, Missing, Refused
+from fairlead_wire.protocol.facts import Capability
 from fairlead_wire.reasons import Reason
 
 MAX_COMMAND_SECONDS = 48 * 3600.0
+DISCARD_TIMEOUT_SECONDS = 3600.0
 SOME_FILES_UNREADABLE = 3
 MAX_LIVE_PASSES = 3
 SAMPLE = "5%"
 """The share of all data that each verification decrypts, in addition to reading back the new data."""
+_log = structlog.get_logger(__name__)
 
 
 @dataclass
@@ -100,10 +105,24 @@ class ResticRepository:
         await self.catalog.write(record := VolumeRepository(self.path, volume))
         return record
 
-    async def restore(self, node: str, volume: Volume, copy: str, backup: VolumeBackup) -> None:
-        """Make a copy of a volume's directory identical to a backup."""
+    async def restore(
+        self, node: str, volume: Volume, copy: str, backup: VolumeBackup, *, may_reuse: bool = True
+    ) -> None:
+        """Make a copy of a volume's directory identical to a backup, and compare each file with the backup.
+
+        An existing copy is updated if the agent can prepare it. Otherwise, or if restic fails, the copy is replaced.
+        """
         # SELinux forbids removing a label, which restic would try for a backup from a node without SELinux.
-        arguments = (backup.id, "--target=/restore", "--sparse", "--delete", "--no-lock", "--exclude-xattr=*.selinux")
+        options = ("--target=/restore", "--sparse", "--delete", "--verify", "--no-lock", "--exclude-xattr=*.selinux")
+        arguments = (backup.id, *options)
+        if await self.access.has_directory(node, volume, copy):
+            if may_reuse and Capability.INCREMENTAL_RESTORE in self.access.require_node(node).facts.capabilities:
+                result = await self._run(node, volume, self._build_grant("restore"), arguments, copy)
+                if result.code == 0:
+                    return
+                error = _build_restic_error("restore", node, result)
+                _log.warning("restoring the whole volume again", claim=volume.claim, error=error.message)
+            await self.access.run_step(node, volume, DISCARD_TIMEOUT_SECONDS, copy=copy, discard=True)
         await self._run_checked(node, volume, "restore", *arguments, copy=copy, required_bytes=backup.disk_bytes)
 
     async def verify(self, node: str, volume: Volume) -> VolumeRepository:

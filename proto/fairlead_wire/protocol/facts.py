@@ -26,6 +26,8 @@ class Capability(StrEnum):
     """Stopped components, and the actions on etcd data."""
     FLEET_CA_ROTATION = "fleet-ca-rotation"
     """`FleetTrust` and `Hello.trusted_ca_ids`."""
+    INCREMENTAL_RESTORE = "incremental-restore"
+    """Prepares an existing copy of a volume, so that restic can update it safely."""
     RECONCILIATION = "reconciliation"
     """The action that adjusts restored objects, its preview, and volume directories in `ListObjects`."""
     REHEARSAL = "rehearsal"

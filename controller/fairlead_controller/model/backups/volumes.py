@@ -113,6 +113,7 @@ class VolumeOperation:
     - `has_previous`: the source's directory exists, and is kept until a user confirms.
     - `undoes`: the ID of the operation whose previous contents return.
     - `failures`: the number of backups of the volume that failed in a row before this one.
+    - `verified_backup_id`: the backup with which the staged copy was last compared.
     """
 
     id: str
@@ -133,6 +134,7 @@ class VolumeOperation:
     updated_at: float = 0.0
     principal: str = "fairlead"
     lineage: str = ""
+    verified_backup_id: str = ""
 
     @property
     def claim(self) -> str:

@@ -23,6 +23,7 @@ from fairlead_controller.model.cluster_state import Cluster, ClusterPhase
 
 RETRY_SECONDS = 60.0
 HISTORY_SECONDS = 3600.0
+MAX_FILLED_HOLE_BYTES = 16 * 1024**2
 _SWITCH = (VolumePhase.STOP_PODS, VolumePhase.BIND, VolumePhase.INSTALL)
 PHASES: Mapping[VolumeAction, tuple[VolumePhase, ...]] = {
     VolumeAction.BACKUP: (VolumePhase.BACK_UP, VolumePhase.VERIFY),
@@ -58,6 +59,13 @@ def abandon_operation(operation: VolumeOperation) -> VolumeOperation:
         f"If the pods cannot start, run `fairlead volume undo {operation.claim}`. Otherwise, confirm the operation."
     )
     return replace(operation, phase=VolumePhase.AWAIT_CONFIRMATION, error=f"{error} {advice}")
+
+
+def has_new_holes(staged: VolumeBackup, final: VolumeBackup) -> bool:
+    """Return whether files may have become sparse between two backups. An update in place would fill their holes."""
+    before = max(0, staged.size - staged.disk_bytes)
+    after = final.size - final.disk_bytes
+    return after - before > MAX_FILLED_HOLE_BYTES
 
 
 def get_volume_schedule(cluster: Cluster) -> VolumeBackupSettings | None:

@@ -96,7 +96,7 @@ class VolumeFleet(MixedFleet):
     def _create_server(self, number: int) -> SimulatedServer:
         server = super()._create_server(number)
         node, build_parts = self.nodes[-1], server.build_restore_parts
-        capabilities = (*server.facts.capabilities, Capability.VOLUMES.value)
+        capabilities = (*server.facts.capabilities, Capability.VOLUMES.value, Capability.INCREMENTAL_RESTORE.value)
         server.facts = server.host.host_facts = replace(server.facts, capabilities=capabilities)
         server.build_restore_parts = lambda *arguments: replace(
             build_parts(*arguments), lister=(agent := _VolumeAgent(self, node)), volumes=agent
