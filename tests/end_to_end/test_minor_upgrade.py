@@ -53,6 +53,7 @@ def assert_cluster_works(lab: UpgradeLab, version: str) -> None:
     """Check the version of every component, the stored objects, scheduling, `kubectl exec` and `kubectl logs`."""
     lab.wait_until_serving()
     assert lab.list_mismatches(version) == []
+    assert lab.kube.list_runtimes() == ["docker" if node == lab.workers[0] else "containerd" for node in lab.nodes]
     nodes = json.loads(lab.kube(*guide.read_command("kubectl get nodes", {}), "-o", "json"))["items"]
     assert [node["status"]["nodeInfo"]["kubeletVersion"] for node in nodes] == [version] * len(lab.nodes)
     assert [node["metadata"]["name"] for node in nodes if node["spec"].get("unschedulable")] == []

@@ -13,6 +13,7 @@ import pytest
 
 from fairlead_cli.builder.builder import ImageBuilder
 from fairlead_cli.lab.host import docker
+from fairlead_cli.lab.names import PodRuntime
 from fairlead_controller.model.edition import Edition, list_edition_changes
 from fairlead_testing.lab.fault_lab import COMPONENTS, get_container_ids
 from fairlead_testing.lab.released_lab import (
@@ -121,9 +122,11 @@ def test_an_upgrade_keeps_containers_and_the_objects_of_manifests(lab: MixedLab,
     user("get", "validatingadmissionpolicy", "fairlead-tenant-role-bindings")
 
 
-def test_upgrades_and_an_agent_rollback_replace_no_container(tmp_path: Path) -> None:
-    with run_released_fleet(NAME, install_release("8c76f9dc", tmp_path)) as lab:
-        lab.older_agent = "fairlead/agent:0.2.0"
+@pytest.mark.parametrize(("commit", "version"), [("8c76f9dc", "0.2.0"), ("57e7ee9e", "0.3.0")])
+def test_upgrades_and_an_agent_rollback_replace_no_container(commit: str, version: str, tmp_path: Path) -> None:
+    runtime = PodRuntime.DOCKER if version == "0.2.0" else PodRuntime.CONTAINERD
+    with run_released_fleet(NAME, install_release(commit, tmp_path), runtime=runtime) as lab:
+        lab.older_agent = f"fairlead/agent:{version}"
         containers, since = get_container_ids(lab.wait_for_health()), lab.server_time()
         lab.run_agent(lab.newer_agent)
         assert get_container_ids(lab.wait_for_health()) == containers

@@ -5,7 +5,6 @@ serves.
 from __future__ import annotations
 
 import json
-import re
 import threading
 from collections.abc import Iterator
 from dataclasses import dataclass, field
@@ -19,10 +18,11 @@ from fairlead_cli.builder.builder import ImageBuilder
 from fairlead_cli.builder.option_schemas import generate_release_schemas
 from fairlead_cli.lab.host import docker
 from fairlead_cli.lab.names import Lab
-from fairlead_cli.lab.spec import prepare_spec
 from fairlead_controller.plan import catalog
 from fairlead_controller.plan.validation.component_options import OptionSchema
 from fairlead_controller.spec.option_schemas import load_option_schemas
+from fairlead_testing.lab.pod_runtime import DOCKER_LABEL, DOCKER_POOLS
+from fairlead_testing.lab.workloads import write_spec
 
 from .conftest import RunningLab, lab_command, push_images
 
@@ -36,10 +36,13 @@ NEW_IMAGES = sorted(set(catalog.get_release(NEW).images.values()) - set(catalog.
 
 @pytest.fixture(scope="module")
 def fleet() -> Iterator[RunningLab]:
-    """A lab with one control plane node and two workers that runs the older release."""
+    """A lab with one control plane node and two workers at the older release. Only the last worker uses Docker."""
     running_lab = RunningLab(Lab("patches", 3))
-    result = lab_command("up", "--name", "patches", "--servers", "3", "--kubernetes", OLD)
+    result = lab_command("up", "--name", "patches", "--servers", "3", "--kubernetes", OLD, "--runtime", "containerd")
     assert result.returncode == 0, result.stdout + result.stderr
+    assert running_lab.fairlead("node", "label", running_lab.lab.nodes[-1], DOCKER_LABEL).ok
+    converted = apply_release(running_lab, OLD)
+    assert converted.ok, converted.errors
     yield running_lab
     lab_command("down", "--name", "patches")
     docker.try_run("rmi", *NEW_IMAGES)
@@ -51,10 +54,7 @@ def apply_release(lab: RunningLab, release: str) -> CommandResult:
 
 
 def write_release_spec(lab: RunningLab, release: str) -> Path:
-    text = re.sub(r"kubernetes: \S+", f"kubernetes: {release}", prepare_spec(lab.lab).read_text(encoding="utf-8"))
-    path = lab.lab.directory / "spec" / f"{release}.yaml"
-    path.write_text(text, encoding="utf-8")
-    return path
+    return write_spec(lab.lab, kubernetes=release, pools=DOCKER_POOLS)
 
 
 def get_kubelet_versions(lab: RunningLab) -> dict[str, str]:
@@ -64,12 +64,11 @@ def get_kubelet_versions(lab: RunningLab) -> dict[str, str]:
 
 
 def get_pod_start_times(lab: RunningLab) -> dict[str, str]:
-    """Return the start time of every pod container on all nodes, by container ID."""
-    containers = (container for node in lab.lab.nodes for container in lab.containers(node))
+    """Return the start time of every running pod container on all nodes, by container ID."""
+    pods = lab.get("pods", "--all-namespaces")["items"]
+    statuses = (status for pod in pods for status in pod["status"].get("containerStatuses", ()))
     return {
-        container["Id"]: container["State"]["StartedAt"]
-        for container in containers
-        if container["Name"].startswith("/k8s_")
+        item["containerID"]: item["state"]["running"]["startedAt"] for item in statuses if "running" in item["state"]
     }
 
 
@@ -119,13 +118,14 @@ class LoadClient:
 
 @pytest.fixture
 def address(fleet: RunningLab) -> Iterator[str]:
-    """The IP address of an nginx pod on a worker."""
-    worker = fleet.lab.nodes[1]
-    override = json.dumps({"spec": {"nodeName": worker}})
-    fleet.kubectl("run", "serves", "--image=nginx", f"--overrides={override}")
-    fleet.kubectl("wait", "--for=condition=Ready", "pod/serves", "--timeout=90s", timeout=100)
-    yield str(fleet.get("pod", "serves")["status"]["podIP"])
-    fleet.kubectl("delete", "pod", "serves", "--timeout=60s", timeout=70)
+    """The IP address of an nginx pod on the containerd worker. The Docker worker also gets a pod."""
+    workers = fleet.lab.nodes[1:]
+    for worker in workers:
+        override = json.dumps({"spec": {"nodeName": worker}})
+        fleet.kubectl("run", worker, "--image=nginx", f"--overrides={override}")
+    fleet.kubectl("wait", "--for=condition=Ready", "pod", *workers, "--timeout=90s", timeout=100)
+    yield str(fleet.get("pod", workers[0])["status"]["podIP"])
+    fleet.kubectl("delete", "pod", *workers, "--timeout=60s", timeout=70)
 
 
 @pytest.mark.parametrize("release", catalog.RELEASES)

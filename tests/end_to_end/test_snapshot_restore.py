@@ -17,6 +17,7 @@ from fairlead_cli.lab.controller import process
 from fairlead_cli.lab.host import docker
 from fairlead_testing.lab.backed_up_cluster import NAMESPACE, run_backed_up_cluster
 from fairlead_testing.lab.busy_cluster import apply_control_plane
+from fairlead_testing.lab.workloads import KubectlUser
 from fairlead_testing.s3_server import run_s3_server
 
 pytestmark = [pytest.mark.filterwarnings("ignore:subprocess .* is still running:ResourceWarning")]
@@ -28,6 +29,7 @@ OBJECTS = 50
 @pytest.fixture(scope="module")
 def cluster():
     with run_backed_up_cluster(NAME, 4, OBJECTS) as cluster:
+        assert KubectlUser(cluster.servers.lab, NAMESPACE).list_runtimes() == ["containerd"] * 3
         yield cluster
 
 

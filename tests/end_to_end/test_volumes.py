@@ -1,4 +1,4 @@
-"""Backups, restores and moves of volumes, with a busy PostgreSQL and one node on each runtime."""
+"""Backups, restores and moves of volumes, with a busy PostgreSQL on a containerd cluster with a Docker worker."""
 
 import subprocess
 
@@ -11,17 +11,17 @@ from fairlead_controller.volumes.objects import COMMAND_ANNOTATION, MODE_ANNOTAT
 from fairlead_testing.lab import postgres_image
 from fairlead_testing.lab.history_lab import build_stateful_set, retry, run_history_lab
 from fairlead_testing.lab.plain_control_plane import read_secret_from_export
+from fairlead_testing.lab.pod_runtime import DOCKER_LABEL, DOCKER_POOLS
 from fairlead_testing.lab.workloads import build_pod, build_pvc, eventually
 from fairlead_testing.s3_server import run_s3_server
 
 pytestmark = [pytest.mark.filterwarnings("ignore:subprocess .* is still running:ResourceWarning")]
 
 LAB = Lab("volumes", 2)
-DOCKER, CONTAINERD = LAB.nodes
+CONTAINERD, DOCKER = LAB.nodes
 SPEC = {
-    "runtime": "docker",
     "controlPlane": {"schedulable": True},
-    "pools": {"containerd": {"match": {"runtime": "containerd"}, "runtime": "containerd"}},
+    "pools": DOCKER_POOLS,
     "addons": {"sharedStorage": True},
 }
 POD, PVC, CLAIM = "db-0", "data-db-0", "default/data-db-0"
@@ -35,6 +35,10 @@ SERVE = f"""set -e
 psql -c 'select from pgbench_history limit 0' || {{ pgbench -i; psql -c 'alter table pgbench_history add id serial'; }}
 pgbench --no-vacuum --rate 100 --time 86400
 """
+CHANGE_LINKED_FILES = """set -e; cd /data
+[ -e b ] || { truncate -s 100M sparse; head -c 20M /dev/urandom >a; ln a b; }
+while sleep 1; do date 1<>a; date 1<>sparse; done
+"""
 AMCHECK = "pg_amcheck --install-missing --heapallindexed postgres >&2"
 IS_BALANCED = "select (select sum(abalance) from pgbench_accounts) = (select sum(delta) from pgbench_history)"
 
@@ -43,16 +47,16 @@ IS_BALANCED = "select (select sum(abalance) from pgbench_accounts) = (select sum
 def lab(tmp_path_factory):
     """A cluster with the database, and on each node a pod and a claim that are named after the node."""
     archive = postgres_image.ensure_image_archive()
-    ImageBuilder().build(["containerd", "restic"])  # a lab includes optional images only if they are cached
+    ImageBuilder().build(["restic"])  # a lab includes optional images only if they are cached
     with run_s3_server() as s3, run_history_lab(LAB) as lab:
         mount_shared_disk(lab, tmp_path_factory.mktemp("shared") / "disk")
         lab.join()
         for node in LAB.nodes:
             docker.load_archive(node, archive, timeout=300)
-        lab.run("node", "label", CONTAINERD, "runtime=containerd")
+        lab.run("node", "label", DOCKER, DOCKER_LABEL)
         lab.apply_file(lab.write_spec(**SPEC))
         lab.refresh_kubeconfig()
-        assert lab.kube.list_runtimes() == ["docker", "containerd"]
+        assert lab.kube.list_runtimes() == ["containerd", "docker"]
         options = ("--endpoint", s3.endpoint, "--credentials-file", str(s3.credentials_file))
         lab.run("backup", "set-s3", s3.build_url("fleet"), *options)
         lab.kube.apply_objects(
@@ -175,7 +179,22 @@ def test_database_moves_to_the_other_runtime_and_is_frozen_there(lab):
     lab.kube.run_in(POD, AMCHECK)
 
 
-@pytest.mark.parametrize("node", LAB.nodes, ids=["docker", "containerd"])
+def test_move_keeps_hard_linked_and_sparse_files_that_change(lab):
+    lab.kube.apply_objects(build_stateful_set("links", script=CHANGE_LINKED_FILES))
+    checksum = "tail -c +100 /data/b | sha256sum"
+    before = retry(lambda: lab.kube.run_in("links-0", f"test -e /data/b && {checksum}"))
+    claim = "default/data-links-0"
+    [target] = set(LAB.nodes) - {get_volume(lab, claim)["node"]}
+    change_volume(lab, "move", claim, "--to", target)
+
+    assert retry(lambda: lab.kube.run_in("links-0", checksum)) == before
+    assert lab.kube.run_in("links-0", "stat -c %h /data/a") == "2"
+    assert int(lab.kube.run_in("links-0", "du -m /data/sparse | cut -f 1")) < 5
+    change_volume(lab, "confirm", claim)
+    lab.kube("delete", "statefulset/links", "pvc/data-links-0", "--wait=false")
+
+
+@pytest.mark.parametrize("node", LAB.nodes, ids=["containerd", "docker"])
 def test_pre_backup_command_replaces_the_freeze_and_must_succeed(lab, node):
     lab.kube("annotate", "pod", node, f"{COMMAND_ANNOTATION}=cp /tmp/dump /data")
     assert not lab.fairlead("volume", "backup", f"default/{node}", "--yes", timeout=180).ok

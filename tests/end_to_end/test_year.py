@@ -1,6 +1,7 @@
 """One cluster lives through a year. After each step, no acknowledged record is missing and no removed access is back.
 
-The cluster has three control plane nodes, a worker and a virtual IP (VIP). Each test needs the previous ones.
+The cluster has three control plane nodes on containerd, a worker on Docker and a virtual IP (VIP).
+Each test needs the previous ones.
 The lab stores all state, so this command continues at the test that failed in its previous run:
 
     FAIRLEAD_KEEP_LABS=1 pytest tests/end_to_end/test_year.py -s --stepwise
@@ -27,6 +28,7 @@ from fairlead_cli.shipped_files import SPEC
 from fairlead_controller.plan import catalog, ports
 from fairlead_testing.lab.busy_cluster import list_voting_members, read_kubeconfig_credentials, wait_until_ready
 from fairlead_testing.lab.history_lab import HistoryLab, build_admin_binding, build_stateful_set, retry, run_history_lab
+from fairlead_testing.lab.pod_runtime import DOCKER_LABEL, DOCKER_POOLS
 from fairlead_testing.lab.rotation.credentials import Credential, Endpoint
 from fairlead_testing.lab.upgrade.upgrade_lab import NEW, OLD, UpgradeLab
 from fairlead_testing.lab.workloads import eventually
@@ -77,6 +79,7 @@ def write_spec(lab: HistoryLab, *manifests: dict[str, Any], hosts: Sequence[str]
         build_writer(),
         *manifests,
         controlPlane={"address": get_vip(lab)},
+        pools=DOCKER_POOLS,
         dns={"zones": {"example.internal": str(zone)}},
         security={"podSecurity": {"enforce": "privileged"}},
         upgrades={"pauseBeforeFinalize": True},
@@ -185,10 +188,12 @@ def lab(servers: HistoryLab, request: pytest.FixtureRequest) -> Iterator[History
 def test_cluster_starts_with_a_vip_and_an_app(lab: HistoryLab) -> None:
     lab.shell(WORKER, f"mkdir -p {RECEIPTS}; touch {RECEIPTS}/acknowledged")
     lab.join(*FIRST_NODES)
+    lab.run("node", "label", WORKER, DOCKER_LABEL)
     lab.apply_file(write_spec(lab, build_admin_binding(FORMER_ADMIN)))
     lab.refresh_kubeconfig()
     assert f"https://{get_vip(lab)}:" in lab.lab.kubeconfig.read_text()
     assert list_control_planes(lab) == [REPLACED, SECOND, THIRD]
+    assert lab.kube.list_runtimes() == ["containerd", "containerd", "containerd", "docker"]
     secret = {"apiVersion": "v1", "kind": "Secret", "metadata": {"name": "password"}}
     retry(lambda: lab.kube.apply_objects({**secret, "stringData": {"value": "example"}}))
     assert_no_data_is_missing(lab)

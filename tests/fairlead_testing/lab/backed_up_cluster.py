@@ -9,6 +9,7 @@ from dataclasses import dataclass
 from typing import Any
 
 from fairlead_cli.bringup.wait import wait_until
+from fairlead_cli.lab.names import PodRuntime
 from fairlead_testing.lab.bare_servers import APPLY_TIMEOUT_SECONDS, BareServers, run_bare_servers
 from fairlead_testing.lab.busy_cluster import apply_control_plane, list_voting_members, wait_until_ready
 
@@ -87,8 +88,8 @@ class BackedUpCluster:
 
 @contextmanager
 def run_backed_up_cluster(name: str, server_count: int, object_count: int) -> Iterator[BackedUpCluster]:
-    """Run a cluster with test objects on the first three servers. The other servers have not joined."""
-    with run_bare_servers(name, server_count) as servers:
+    """Run a containerd cluster with test objects on the first three servers. The other servers have not joined."""
+    with run_bare_servers(name, server_count, runtime=PodRuntime.CONTAINERD) as servers:
         servers.join(*servers.nodes[:3])
         apply_control_plane(servers, "{count: 3}")
         cluster = BackedUpCluster(servers)

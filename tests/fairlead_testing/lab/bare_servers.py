@@ -23,7 +23,7 @@ from fairlead_cli.bringup.wait import wait_until
 from fairlead_cli.lab import bringup, down, install, network, product_cli, servers, settings
 from fairlead_cli.lab.host import docker
 from fairlead_cli.lab.images.image_source import ImageSource
-from fairlead_cli.lab.names import AddonSet, DockerVersion, Lab
+from fairlead_cli.lab.names import AddonSet, DockerVersion, Lab, PodRuntime
 from fairlead_cli.lab.spec import prepare_spec
 from fairlead_cli.lab.walkthrough import Kubectl, wait_for_service_account
 from fairlead_testing.lab.workloads import extend_spec
@@ -268,7 +268,9 @@ def _create_missing_servers(lab: Lab) -> None:
 
 
 @contextmanager
-def run_bare_servers(name: str, count: int = 2, docker: DockerVersion | None = None) -> Iterator[BareServers]:
+def run_bare_servers(
+    name: str, count: int = 2, docker: DockerVersion | None = None, runtime: PodRuntime = PodRuntime.DOCKER
+) -> Iterator[BareServers]:
     """Run servers and a controller for the duration of the block.
 
     Without `docker`, the servers get the same Docker version as with `fairlead lab up`.
@@ -278,6 +280,7 @@ def run_bare_servers(name: str, count: int = 2, docker: DockerVersion | None = N
     )
     down.remove_lab(lab)
     settings.save_addons(lab, AddonSet.BASIC)
+    settings.save_runtime(lab, runtime)
     try:
         _create_missing_servers(lab)
         assert {str(servers.get_engine_version(node)).partition(".")[0] for node in lab.nodes} == {lab.docker}

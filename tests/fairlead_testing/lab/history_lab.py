@@ -16,7 +16,7 @@ import yaml
 from fairlead_cli.lab import down, product_cli, settings
 from fairlead_cli.lab.controller import process
 from fairlead_cli.lab.host import docker
-from fairlead_cli.lab.names import AddonSet, Lab
+from fairlead_cli.lab.names import AddonSet, Lab, PodRuntime
 from fairlead_testing.lab.bare_servers import BareServers
 from fairlead_testing.lab.workloads import KubectlUser, build_object, build_pod, build_pvc, write_spec
 
@@ -137,6 +137,8 @@ class HistoryLab(BareServers):
 def run_history_lab(lab: Lab, can_reuse: bool = False) -> Iterator[HistoryLab]:
     """Run a controller and servers that have not joined, and print diagnostics if the block fails.
 
+    The lab's spec selects containerd, like the spec of `fairlead install`.
+
     With FAIRLEAD_KEEP_LABS set, the lab is kept afterward. If `can_reuse` is also set, an existing lab continues.
     """
     servers, keep = HistoryLab(lab), bool(os.environ.get("FAIRLEAD_KEEP_LABS"))
@@ -144,6 +146,7 @@ def run_history_lab(lab: Lab, can_reuse: bool = False) -> Iterator[HistoryLab]:
         if not (keep and can_reuse and lab.kubeconfig.exists()):
             down.remove_lab(lab)
             settings.save_addons(lab, AddonSet.BASIC)
+            settings.save_runtime(lab, PodRuntime.CONTAINERD)
             servers.recreate_destroyed_servers()
         yield servers
     except Exception:

@@ -14,16 +14,17 @@ from fairlead_cli.lab import install, network, product_cli, settings
 from fairlead_cli.lab.controller import process
 from fairlead_cli.lab.host import docker
 from fairlead_cli.lab.images.image_source import ImageSource
-from fairlead_cli.lab.names import AddonSet, Lab
+from fairlead_cli.lab.names import AddonSet, Lab, PodRuntime
 from fairlead_cli.lab.spec import prepare_spec
 from fairlead_cli.shipped_files import ROOT
 from fairlead_controller.api.dependencies import get_agent_image
 from fairlead_testing.lab.bare_servers import run_bare_servers
 from fairlead_testing.lab.fault_lab import COMPONENTS, FaultLab, get_container_ids, run_lab_command
+from fairlead_testing.lab.pod_runtime import COMPONENTS_BY_RUNTIME
 from fairlead_testing.lab.workloads import eventually
 
 RELEASED_AGENT = "fairlead/agent:0.1.0"
-RELEASED_CRI_DOCKERD_TAGS = ("0.4.0", "0.4.0-1")
+RELEASED_RUNTIME_TAGS = {"cri-dockerd": ("0.4.0", "0.4.0-1"), "containerd": ("2.4.3",)}
 UP_TIMEOUT_SECONDS, DOWN_TIMEOUT_SECONDS, BUILD_TIMEOUT_SECONDS = 2400.0, 300.0, 900.0
 
 
@@ -92,20 +93,23 @@ def run_released_lab(name: str, programs: Path) -> Iterator[MixedLab]:
 
 
 @contextmanager
-def run_released_fleet(name: str, programs: Path, count: int = 1) -> Iterator[MixedLab]:
+def run_released_fleet(
+    name: str, programs: Path, count: int = 1, runtime: PodRuntime = PodRuntime.DOCKER
+) -> Iterator[MixedLab]:
     """Run a cluster without add-ons that a release's controller, agent and CLI create.
 
     The servers have the current component images, so nothing is compiled.
     """
-    with run_bare_servers(name, count) as servers:
+    with run_bare_servers(name, count, runtime=runtime) as servers:
         lab, host = servers.lab, network.require_addresses(servers.lab).host
         # Building the current agent deletes other agent images from the cache, so the release's is built afterward.
         [agent] = json.loads(_run_command(programs / "fairlead", "images", "build", "agent", "-o", "json"))
-        [cri_dockerd] = ImageSource().build(["cri-dockerd"], print)
+        component = COMPONENTS_BY_RUNTIME[runtime]
+        [built] = ImageSource().build([component], print)
         for node in lab.nodes:
             docker.load_archive(node, Path(agent["archive"]), BUILD_TIMEOUT_SECONDS)
-            for tag in RELEASED_CRI_DOCKERD_TAGS:
-                servers.shell(node, f"docker tag {cri_dockerd.images[0]} fairlead/cri-dockerd:{tag}")
+            for tag in RELEASED_RUNTIME_TAGS[component]:
+                servers.shell(node, f"docker tag {built.images[0]} fairlead/{component}:{tag}")
 
         process.stop_controller(lab)
         shutil.rmtree(lab.controller_data)
@@ -121,4 +125,6 @@ def run_released_fleet(name: str, programs: Path, count: int = 1) -> Iterator[Mi
         fairlead = (programs / "fairlead", "--context", name)
         _run_command(*fairlead, "apply", "-f", prepare_spec(lab))
         _run_command(*fairlead, "kubeconfig", name, "--out", lab.kubeconfig)
-        yield MixedLab(lab)
+        mixed = MixedLab(lab)
+        mixed.components = mixed.components.difference(COMPONENTS_BY_RUNTIME.values()) | {component}
+        yield mixed

@@ -16,12 +16,13 @@ from typing import Any
 from fairlead_cli.bringup.processes import CommandResult, run_checked
 from fairlead_cli.bringup.wait import wait_until
 from fairlead_cli.lab import down, product_cli
-from fairlead_cli.lab.names import Lab
+from fairlead_cli.lab.names import Lab, PodRuntime
 from fairlead_controller.plan import catalog, ports
 from fairlead_testing.images.engine_image import get_docker_socket
 from fairlead_testing.lab.bare_servers import BareServers
 from fairlead_testing.lab.busy_client import build_tls_context
 from fairlead_testing.lab.busy_cluster import read_kubeconfig_credentials, wait_until_ready
+from fairlead_testing.lab.pod_runtime import DOCKER_LABEL, DOCKER_POOLS
 from fairlead_testing.lab.upgrade import guide, load, objects
 from fairlead_testing.lab.workloads import KubectlUser, write_spec
 
@@ -60,13 +61,13 @@ class UpgradeLab(BareServers):
     def is_prepared(self) -> bool:
         return self._record.exists()
 
-    def create(self) -> None:
+    def create(self, runtime: PodRuntime = PodRuntime.DOCKER) -> None:
         """Create the lab, and make the images of both versions available."""
         program = str(product_cli.find_executable("fairlead"))
         size = ["--servers", str(self.lab.servers), "--control-planes", str(self.lab.control_planes)]
         size += ["--controllers", str(self.lab.controllers)]
         up = [program, "lab", "up", "--name", self.name, *size, "--kubernetes", OLD, "--addons", "none"]
-        run_checked(up, timeout=UP_TIMEOUT_SECONDS, advice="See the output above")
+        run_checked([*up, "--runtime", runtime], timeout=UP_TIMEOUT_SECONDS, advice="See the output above")
         self.push_new_images()
 
     def push_new_images(self) -> None:
@@ -78,12 +79,15 @@ class UpgradeLab(BareServers):
             self.run("images", "push", image)
 
     def prepare(self) -> None:
-        """Create the lab, and create and record the test objects."""
-        self.create()
+        """Create the lab on containerd with one Docker worker, and create and record the test objects."""
+        self.create(PodRuntime.CONTAINERD)
         control_planes = [node for node, ids in self.list_container_ids().items() if catalog.APISERVER in ids]
+        workers = [node for node in self.nodes if node not in control_planes]
+        self.run("node", "label", workers[0], DOCKER_LABEL)
+        self.run("apply", "-f", str(write_spec(self.lab, pools=DOCKER_POOLS)))
         for namespace in (objects.NAMESPACE, load.NAMESPACE):
             self.kube("create", "namespace", namespace)
-        self.kube.apply_objects(*objects.build_web_objects([node for node in self.nodes if node not in control_planes]))
+        self.kube.apply_objects(*objects.build_web_objects(workers))
         url = ports.format_url(self.address(control_planes[0]), ports.APISERVER)
         objects.create_stored_objects(url, self._build_tls_context(), OBJECT_COUNT)
         self.wait_until_serving()
@@ -105,6 +109,8 @@ class UpgradeLab(BareServers):
 
     def write_spec(self, **settings: Any) -> Path:
         """Write the lab's spec with the new version and further settings."""
+        if self.is_prepared:
+            settings["pools"] = DOCKER_POOLS
         return write_spec(self.lab, kubernetes=NEW, **settings)
 
     def follow_guide(self, command: str, *options: str, spec: Path | None = None, snapshot: str = "") -> CommandResult:
