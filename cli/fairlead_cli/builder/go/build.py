@@ -143,6 +143,8 @@ def build_environment(module: GoModule) -> dict[str, str]:
     """Return the environment variables to add when running `go` for a module."""
     memory = plan_local_memory()
     environment = build_go_environment() | {"GOGC": GC_PERCENT, "GOMEMLIMIT": f"{memory.limit_mib}MiB"}
+    if memory.collects_only_at_limit:
+        environment["GOGC"] = "off"
     environment["CGO_ENABLED"] = "1" if module.cgo else "0"
     environment["GOFLAGS"] += f" -p={memory.processes}"
     if module.pins != DEFAULT_PINS:
@@ -215,13 +217,15 @@ def _compile_packages(
             done = min(done + 1, total)
             step.update(f"{done} of {total} packages", done=done, total=total)
 
+    environment = _build_target_environment(module, toolchain.architecture)
+    environment["GOTMPDIR"] = str(out)  # /tmp is often a small file system in memory
+    environment["GOMAXPROCS"] = str(plan_local_memory().threads)  # set only now, because it also limits downloads
     run_go = partial(
         run_tool,
         timeout=BUILD_TIMEOUT_SECONDS,
         advice=ADVICE,
         cwd=module_dir,
-        # /tmp is often a small file system in memory.
-        env=_build_target_environment(module, toolchain.architecture) | {"GOTMPDIR": str(out)},
+        env=environment,
         on_line=report_line,
         on_tick=step.tick,
     )
