@@ -16,6 +16,7 @@ from fairlead_cli import contexts
 from fairlead_cli.bringup.steps import ReportStatus
 from fairlead_cli.install import checks
 from fairlead_cli.install.access import FleetAccess, wait_for_controller
+from fairlead_cli.install.connections import check_workstation_access
 from fairlead_cli.install.facts import inspect_servers
 from fairlead_cli.install.image_needs import add_other_release_steps
 from fairlead_cli.install.images import ImageSupply
@@ -97,6 +98,8 @@ def plan_command(command: ControllerCommand, images: ImageSupply, access: FleetA
         )
     elif is_new and not images.bundle:
         failures += checks.check_build(server)
+    if is_new and not failures:
+        failures += check_workstation_access(server)
     checks.require_no_failures(failures, access.skipped_checks)
 
     def import_images(report: ReportStatus) -> str:
