@@ -18,6 +18,7 @@ from collections.abc import Collection, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from pathlib import Path
+from typing import Any
 
 TESTS = Path(__file__).resolve().parent
 ROOT = TESTS.parent
@@ -41,6 +42,7 @@ class Part:
     stall_minutes: float = 60
     any_marker: Sequence[str] = ()
     no_marker: Sequence[str] = ()
+    except_tests: Sequence[str] = ()
     labs: Sequence[str] = ()
     shares_lab: bool = False
     extra_images: Sequence[str] = ()
@@ -60,7 +62,8 @@ class Part:
     def selects(self, test_id: str, markers: Collection[str]) -> bool:
         """Return whether this part runs a test. `test_id` is FILE::FUNCTION, relative to tests/."""
         return (
-            any(test_id == entry or test_id.startswith((f"{entry}/", f"{entry}::")) for entry in self.tests)
+            is_listed(test_id, self.tests)
+            and not is_listed(test_id, self.except_tests)
             and (not self.any_marker or any(marker in markers for marker in self.any_marker))
             and not any(marker in markers for marker in self.no_marker)
         )
@@ -87,6 +90,11 @@ class Suite:
         return sessions
 
 
+def is_listed(test_id: str, entries: Sequence[str]) -> bool:
+    """Return whether a list has a test, its file or one of its directories."""
+    return any(test_id == entry or test_id.startswith((f"{entry}/", f"{entry}::")) for entry in entries)
+
+
 def join_parts(first: Part, second: Part) -> Part:
     """Return a part that runs the tests of both parts, with the markers, arguments and environment of the first."""
     return replace(
@@ -103,9 +111,17 @@ def join_parts(first: Part, second: Part) -> Part:
 def load_suites() -> list[Suite]:
     """Read suites.toml and return the suites in the order of the file."""
     suites = []
-    for name, table in tomllib.loads((TESTS / "suites.toml").read_text(encoding="utf-8")).items():
+    document = tomllib.loads((TESTS / "suites.toml").read_text(encoding="utf-8"))
+
+    def build_part(name: str, except_part: str = "", **fields: Any) -> Part:
+        if except_part:
+            suite, part = except_part.split(".")
+            fields["except_tests"] = document[suite][part]["tests"]
+        return Part(name, **fields)
+
+    for name, table in document.items():
         tables = {name: table} if "tests" in table else table
-        parts = [Part(key, **fields) for key, fields in tables.items() if key != "description"]
+        parts = [build_part(key, **fields) for key, fields in tables.items() if key != "description"]
         suites.append(Suite(name, table["description"], parts))
     return suites
 
@@ -124,6 +140,7 @@ def build_pytest_command(part: Part, extra_args: Sequence[str] = ()) -> list[str
     return [
         *(sys.executable, "-m", "pytest", "-p", "suites", "--durations=10", "-m", part.marker_expression),
         *(f"--junitxml={REPORTS / part.name}.xml", "-o", f"junit_suite_name={part.name}"),
+        *(f"--ignore={TESTS / entry}" for entry in part.except_tests),
         *part.pytest_args,
         *extra_args,
         *(str(TESTS / entry) for entry in part.tests),

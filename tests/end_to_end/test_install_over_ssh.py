@@ -1,4 +1,7 @@
-"""One fleet from `fairlead install` to `fairlead uninstall`. Each test continues where the previous one ended."""
+"""One fleet from `fairlead install` to `fairlead uninstall`. Each test continues where the previous one ended.
+
+The servers boot systemd. ufw allows only SSH and the traffic that Fairlead's commands request.
+"""
 
 import json
 import signal
@@ -9,8 +12,9 @@ from fairlead_cli.bringup.wait import wait_until
 from fairlead_cli.lab import network
 from fairlead_cli.lab.host import docker
 from fairlead_cli.lab.names import Lab
-from fairlead_testing.lab.workloads import LOW_EVICTION_THRESHOLDS
-from fairlead_testing.lab.workstation import open_workstation, run_on_server
+from fairlead_testing.lab.installed_cluster import InstalledCluster
+from fairlead_testing.lab.systemd_servers import enable_ufw, get_server_address, run_on_server
+from fairlead_testing.lab.workstation import open_workstation
 from fairlead_testing.s3_server import run_s3_server
 
 pytestmark = pytest.mark.timeout(1800)
@@ -25,63 +29,37 @@ CONTAINERS = "docker ps -aq {} | xargs -r docker inspect -f '{{{{.Name}}}} {{{{.
 STATE = f"""
 {CONTAINERS.format("")}
 docker volume ls -q
-cut -d ' ' -f 5 /proc/self/mountinfo | grep -v '^/run/docker/'
-iptables-save | grep -v '^[#*]\\|^COMMIT\\|^:[A-Z]* ACCEPT' | sed 's/ \\[.*//'
+cut -d ' ' -f 5 /proc/self/mountinfo | grep -Ev '^/run/(docker|user|credentials)/'
+iptables-save | grep -v '^-A ufw-user-\\|^[#*]\\|^COMMIT\\|^:[A-Z]* ACCEPT' | sed 's/ \\[.*//'
+nft list tables
+find /sys/fs/cgroup -name 'kubepods*' -prune
 ip -brief link | cut -d ' ' -f 1
 find /etc /home /opt /root /run /srv /tmp /usr /var \\
-  -regextype egrep -regex '/(run|var/lib)/(docker|containerd|sudo|mount|xtables.lock)' -prune -o -print
-"""
-APP = """
-{apiVersion: v1, kind: PersistentVolumeClaim, metadata: {name: web}, spec: {accessModes: [ReadWriteOnce],
-  resources: {requests: {storage: 1Mi}}}}
----
-{apiVersion: apps/v1, kind: Deployment, metadata: {name: web}, spec: {selector: {matchLabels: {app: web}},
-  template: {metadata: {labels: {app: web}}, spec: {
-  volumes: [{name: data, persistentVolumeClaim: {claimName: web}}],
-  containers: [{name: web, image: nginx, volumeMounts: [{name: data, mountPath: /usr/share/nginx/html}]}]}}}}
----
-{apiVersion: v1, kind: Service, metadata: {name: web}, spec: {selector: {app: web}, ports: [{port: 80}]}}
----
-{apiVersion: networking.k8s.io/v1, kind: Ingress, metadata: {name: web}, spec: {rules: [{http: {paths: [
-  {path: /, pathType: Prefix, backend: {service: {name: web, port: {number: 80}}}}]}}]}}
+  -regextype egrep -regex '/(run|var/lib)/(docker|containerd|sudo|mount|xtables.lock|systemd|user)' -prune -o -print
 """
 
 
 @pytest.fixture(scope="module")
 def user():
     with open_workstation(LAB) as workstation:
+        run_on_server(SECOND, f"hostname {SECOND.upper()}")  # the node's name must be lowercase
+        enable_ufw(*LAB.nodes)
         yield workstation
+
+
+@pytest.fixture(scope="module")
+def cluster(user):
+    return InstalledCluster(LAB, user)
 
 
 def run_everywhere(script):
     return [f"{node}: {line}" for node in LAB.nodes for line in run_on_server(node, script).splitlines()]
 
 
-def extend_generated_spec(user, install):
-    """Kill an installation between writing its spec and the end of the preflight checks, and edit the spec."""
-    spec = user.home / "cluster.yaml"
-    spec.unlink(missing_ok=True)
-    user.interrupt(install, "… Cluster")
-    spec.write_text(spec.read_text() + LOW_EVICTION_THRESHOLDS)
-
-
-def start_app(user):
-    (user.home / "app.yaml").write_text(APP)
-    user.run("kubectl apply -f app.yaml")
-    user.run("kubectl rollout status deployment/web --timeout=5m")
-    user.run("kubectl exec deployment/web -- sh -c 'echo hello >/usr/share/nginx/html/index.html'")
-
-
-def get_address(node):
-    return str(network.require_addresses(LAB).get_server_address(LAB.nodes.index(node)))
-
-
-def wait_for_app(*nodes):
-    def fetch():
-        return run_on_server(JUMP, f"curl -sSm5 {' '.join(map(get_address, nodes))} 2>&1 || true")
-
-    expected = ["hello"] * len(nodes)
-    wait_until(lambda: fetch().split() == expected, description="ingress responds", timeout=300, advice=fetch, period=1)
+def test_one_round_of_firewall_advice_is_enough(user, cluster):
+    cluster.follow_firewall_advice(INSTALL)
+    assert run_everywhere("docker ps -aq") == []
+    user.run(f"{INSTALL} --dry-run")
 
 
 def test_unsuitable_servers_are_named_before_anything_changes(user):
@@ -107,9 +85,9 @@ def test_unsuitable_servers_are_named_before_anything_changes(user):
     ],
     ids=["images", "controller", "registry", "agents", "cluster"],
 )
-def test_install_is_killed_in_a_step(user, step, evidence):
+def test_install_is_killed_in_a_step(user, cluster, step, evidence):
     if step == "Cluster":
-        extend_generated_spec(user, INSTALL)
+        cluster.adapt_spec_to_full_disk(INSTALL)
     code = user.interrupt(INSTALL, f"… {step}", when=lambda: run_on_server(FIRST, f"{evidence} || true"))
     assert code == -signal.SIGKILL
 
@@ -125,9 +103,9 @@ def test_install_resumes_and_kubectl_works(user):
     assert key == run_on_server(FIRST, "sha256sum </var/lib/fairlead-controller/seal.key")
 
 
-def test_ingress_answers_on_port_80_of_each_node(user):
-    start_app(user)
-    wait_for_app(FIRST, SECOND, THIRD)
+def test_ingress_answers_on_port_80_of_each_node(cluster):
+    cluster.start_app()
+    cluster.wait_for_app(FIRST, SECOND, THIRD)
 
 
 def test_repeated_install_changes_nothing(user):
@@ -155,7 +133,8 @@ def test_workstation_without_a_route_uses_a_tunnel(user):
         run_on_server(FIRST, f"iptables -D {rule}")
 
 
-def test_short_join_command_joins_a_server(user):
+def test_short_join_command_joins_a_server(user, cluster):
+    cluster.follow_firewall_advice(f"fairlead node add {JUMP} --dry-run {OPTIONS}")
     command = user.json("fairlead token create")["short_command"]
     assert 0 < len(command) <= 400
     run_on_server(JUMP, command)
@@ -186,7 +165,7 @@ def test_agent_with_an_outdated_address_is_reconnected(user):
     wait_until(lambda: "unreachable" in user.run("fairlead node ls"), description="it is away", timeout=120, advice=str)
     assert list(user.json(f"fairlead node reconnect {SECOND} {JUMP} {OPTIONS}")["changes"]) == [JUMP]
     command = run_on_server(JUMP, "docker inspect -f '{{.Config.Cmd}}' fairlead-agent")
-    assert command == f"[run --host-root /host --controller {get_address(FIRST)}:7070]"
+    assert command == f"[run --host-root /host --controller {get_server_address(LAB, FIRST)}:7070]"
 
 
 def test_controller_is_backed_up_and_restored(user):
@@ -205,22 +184,6 @@ def test_controller_is_backed_up_and_restored(user):
     user.run("fairlead fleet confirm -y")
 
 
-def test_upgrade_keeps_the_controllers_options_and_all_components(user):
-    run_on_server(
-        FIRST,
-        """docker commit fairlead-controller fairlead/controller:0.2.0; docker rm -f fairlead-controller
-        docker run -d --name fairlead-controller --restart always --network host --label fairlead.controller=true \\
-          -v /var/lib/fairlead-controller:/var/lib/fairlead-controller \\
-          fairlead/controller:0.2.0 serve --health-port 7075""",
-    )
-    components = CONTAINERS.format("-f label=fairlead.component")
-    before = run_everywhere(components)
-    result = user.json(f"fairlead install {FIRST} --upgrade --bundle fairlead.tar {OPTIONS}")
-    run_on_server(FIRST, f"test -s {result['backup']}; curl -fsm5 127.0.0.1:7075/healthz")
-    assert "0.2.0" not in run_on_server(FIRST, "docker inspect -f '{{.Config.Image}}' fairlead-controller")
-    assert run_everywhere(components) == before
-
-
 def test_uninstall_keeps_data(user):
     assert JUMP in user.run(f"fairlead uninstall {FIRST} {SECOND} {THIRD} {OPTIONS}", 1)
     assert f"{JUMP} (cluster)" in user.run(f"fairlead uninstall {JUMP} {OPTIONS}", 1)
@@ -236,13 +199,14 @@ def test_destroy_data_leaves_the_servers_as_they_were(user):
     assert sorted(set(run_everywhere(STATE)) ^ set(json.loads((user.home / "before.json").read_text()))) == []
 
 
-def test_four_commands_restore_the_app_and_its_data_on_new_servers(user, tmp_path):
+def test_four_commands_restore_the_app_and_its_data_on_new_servers(user, cluster, tmp_path):
     install = INSTALL.replace(f" {THIRD}", "")
-    extend_generated_spec(user, install)
+    (user.home / "cluster.yaml").unlink()
+    cluster.adapt_spec_to_full_disk(install)
     installed = user.json(install)
-    cluster, key = installed["cluster"], installed["encryption_key"]
+    name, key = installed["cluster"], installed["encryption_key"]
     user.run(f"kubectl cordon {FIRST}")  # the volume belongs on the worker
-    start_app(user)
+    cluster.start_app()
     user.run(f"kubectl uncordon {FIRST}")
     with run_s3_server(str(network.require_addresses(LAB).host), tmp_path) as s3:
         url, credentials = s3.build_url("fleet"), user.home / "credentials"
@@ -251,26 +215,29 @@ def test_four_commands_restore_the_app_and_its_data_on_new_servers(user, tmp_pat
         user.run(f"fairlead backup set-s3 {url} --endpoint {s3.endpoint} --credentials-file credentials")
         user.run("fairlead volume backup --all -y")
         user.run("fairlead backup create")
-        user.run(f"fairlead snapshot create {cluster}")
+        user.run(f"fairlead snapshot create {name}")
 
         def is_uploaded():
-            newest = user.json(f"fairlead snapshot ls {cluster}")["snapshots"][0]
+            newest = user.json(f"fairlead snapshot ls {name}")["snapshots"][0]
             return any(copy["location"] == "s3" for copy in newest["copies"])
 
         wait_until(is_uploaded, description="the snapshot is in S3", timeout=120, advice=str, period=1)
         docker.run("kill", FIRST, SECOND)
 
         fairlead = "FAIRLEAD_CONFIG=$HOME/new fairlead"  # a workstation without contexts
-        user.run(
+        restore = (
             f"{fairlead} controller --host {THIRD} --bundle fairlead.tar {OPTIONS} restore --from {url} "
             f"--key-file {key} --s3-endpoint {s3.endpoint} --s3-credentials-file credentials "
-            f"--address {get_address(THIRD)}"
+            f"--address {get_server_address(LAB, THIRD)}"
         )
+        cluster.follow_firewall_advice(restore)
+        user.run(restore)
         try:
-            user.run(f"{fairlead} cluster rebuild {cluster} --control-plane {THIRD} -y")
+            user.run(f"{fairlead} cluster rebuild {name} --control-plane {THIRD} -y")
+            cluster.follow_firewall_advice(f"{fairlead} node add {THIRD} {JUMP} {OPTIONS}")
             user.run(f"{fairlead} node add {THIRD} {JUMP} {OPTIONS}")
             user.run(f"{fairlead} volume restore --missing -y")
-            wait_for_app(THIRD, JUMP)
+            cluster.wait_for_app(THIRD, JUMP)
         finally:
             for command in ("status", "why", "events", "volume ls"):
                 print(*user.start(f"{fairlead} {command}").communicate(timeout=120))

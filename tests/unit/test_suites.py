@@ -64,6 +64,16 @@ def test_markers_select_one_part_and_ci_skips_only_external_and_exhaustive_tests
             assert find_misplaced(test_ids, CI_PARTS, markers) == {}, markers
 
 
+def test_a_deferred_file_is_in_one_part_and_ci_runs_only_its_fast_tests() -> None:
+    [deferred] = TARGETS["deferred"].parts
+    for file in deferred.tests:
+        for markers in MARKER_SETS:
+            if "exhaustive" not in markers:
+                selected = [part.name for part in TIERS if part.selects(f"{file}::test_something", markers)]
+                assert selected == ["deferred" if markers else "fast"]
+        assert f"--ignore={TESTS / file}" in suites.build_pytest_command(*TARGETS["merge"].parts)
+
+
 def test_only_simulations_are_exhaustive() -> None:
     marked = [path for path in TESTS.rglob("*.py") if re.search(rb"mark\.exhaustive", path.read_bytes())]
     assert [path for path in marked if not path.is_relative_to(TESTS / "simulation")] == []
@@ -87,7 +97,9 @@ def test_a_test_in_two_parts_is_reported() -> None:
 
 def test_every_entry_of_a_part_matches_a_test(lab_test_ids: list[str]) -> None:
     known = {*DIRECTORIES_WITHOUT_LAB, *lab_test_ids, *(test_id.partition("::")[0] for test_id in lab_test_ids)}
-    assert {entry for part in PARTS for entry in part.tests} - known == set()
+    assert [
+        entry for part in PARTS for entry in part.tests if entry not in known and not (TESTS / entry).is_file()
+    ] == []
 
 
 def test_no_name_hides_another_suite_or_part() -> None:

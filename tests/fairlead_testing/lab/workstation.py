@@ -34,14 +34,14 @@ def run_as_root(*command):
 
 @dataclass(frozen=True)
 class Workstation:
-    """The user's home directory, which has `fairlead.tar`, `password`, the sample pod and the virtual environment."""
+    """The user's home directory, which has `password`, the sample pod, and `venv` with `fairlead.tar` or `clone`."""
 
     home: Path
 
     def start(self, line, **options):
         env = {
             "HOME": str(self.home),
-            "PATH": f"{self.home}/venv/bin:/usr/bin:/bin",
+            "PATH": f"{self.home}/venv/bin:{self.home}/clone/.venv/bin:/usr/bin:/bin",
             "LANG": "C.UTF-8",
             "FAIRLEAD_DEBUG": "1",
         }

@@ -1,0 +1,138 @@
+"""The default installation on a server with systemd, whose firewall is reloaded and which is shut down."""
+
+import json
+
+import pytest
+
+from fairlead_cli.bringup.wait import wait_until
+from fairlead_testing.lab.installed_cluster import GREETING
+from fairlead_testing.lab.systemd_servers import power_off, power_on, run_on_server
+from fairlead_wire.protocol.conditions import INGRESS_HOST_PORTS
+
+pytestmark = pytest.mark.timeout(1800)
+
+SHUTDOWN_LOG = "/var/lib/shutdown-test/log"
+# The client needs longer to stop than the 5 seconds that logind allows by default.
+WORKLOADS = """
+apiVersion: apps/v1
+kind: Deployment
+metadata: {name: client}
+spec:
+  selector: {matchLabels: {app: client}}
+  template:
+    metadata: {labels: {app: client}}
+    spec:
+      volumes: [{name: out, hostPath: {path: /var/lib/shutdown-test, type: DirectoryOrCreate}}]
+      containers:
+      - name: client
+        image: nginx
+        command: [sh, -c, "trap 'sleep 8; echo finished >>/out/log; exit' TERM; nginx; sleep infinity & wait"]
+        lifecycle: {preStop: {exec: {command: [sh, -c, "getent hosts kubernetes && echo hook >/out/log"]}}}
+        volumeMounts: [{name: out, mountPath: /out}]
+---
+{apiVersion: v1, kind: Service, metadata: {name: client}, spec: {selector: {app: client}, ports: [{port: 80}]}}
+---
+{apiVersion: networking.k8s.io/v1, kind: NetworkPolicy, metadata: {name: client},
+  spec: {podSelector: {matchLabels: {app: client}}, policyTypes: [Ingress]}}
+"""
+# A host beyond the node. It has no route to the pods, so only masqueraded connections work.
+OUTSIDE_HOST = """
+ip netns add outside
+ip link add outside up type veth peer name eth0 netns outside
+ip address add 198.51.100.1/30 dev outside
+ip -n outside address add 198.51.100.2/30 dev eth0
+ip -n outside link set eth0 up
+systemd-run --property NetworkNamespacePath=/run/netns/outside systemd-socket-activate --accept --listen 80 true
+"""
+
+
+@pytest.fixture(scope="module")
+def cluster(installed):
+    installed.start_app()
+    (installed.user.home / "client.yaml").write_text(WORKLOADS)
+    installed.user.run("kubectl apply -f client.yaml")
+    installed.user.run("kubectl rollout status deployment/client --timeout=5m")
+    run_on_server(installed.node, f"[ ! -e /run/netns/outside ] || exit 0{OUTSIDE_HOST}")
+    wait_for_traffic(installed)
+    return installed
+
+
+def can_connect(cluster, deployment, host):
+    script = f"timeout 3 bash -c ': </dev/tcp/{host}/80' 2>/dev/null && echo open || true"
+    return "open" in cluster.user.run(f'kubectl exec deployment/{deployment} -- sh -c "{script}"')
+
+
+def find_broken_traffic(cluster):
+    checks = {
+        "Ingress": lambda: cluster.fetch(cluster.node) == GREETING,
+        "DNS and Services": lambda: can_connect(cluster, "client", "web"),
+        "egress": lambda: can_connect(cluster, "client", "198.51.100.2"),
+        "NetworkPolicy": lambda: not can_connect(cluster, "web", "client"),
+    }
+    return next((name for name, check in checks.items() if not check()), "")
+
+
+def wait_for_traffic(cluster):
+    wait_until(
+        lambda: not find_broken_traffic(cluster),
+        description="all traffic works",
+        timeout=60,
+        advice=lambda: f"Broken: {find_broken_traffic(cluster)}\n{cluster.describe()}",
+        period=1,
+    )
+
+
+def list_container_ids(cluster):
+    return cluster.user.run("kubectl get pods -o jsonpath='{..containerStatuses[*].containerID}'")
+
+
+@pytest.mark.parametrize(
+    "damage",
+    [
+        pytest.param("systemctl restart nftables", id="firewall"),
+        pytest.param(
+            "sysctl -w net.ipv4.ip_forward=0; ip route flush root 10.244.0.0/16; ip link set flannel.1 down",
+            id="routing",
+        ),
+    ],
+)
+def test_traffic_returns_without_restarting_pods(cluster, damage):
+    containers = list_container_ids(cluster)
+    run_on_server(cluster.node, damage)
+    wait_for_traffic(cluster)
+    assert list_container_ids(cluster) == containers
+
+
+def test_status_reports_a_blocked_ingress_port(cluster):
+    def is_reported():
+        output = cluster.user.start("fairlead status -o json").communicate(timeout=60)[0]
+        return json.dumps(INGRESS_HOST_PORTS) in output
+
+    assert not is_reported()
+    rule = "OUTPUT -p tcp --dport 443 -m addrtype --dst-type LOCAL -j RETURN"
+    run_on_server(cluster.node, f"iptables -t nat -I {rule}")
+    try:
+        wait_until(is_reported, description="status reports the port", timeout=90, advice=cluster.describe, period=3)
+    finally:
+        run_on_server(cluster.node, f"iptables -t nat -D {rule}")
+
+
+def test_pods_stop_gracefully_and_return_with_enough_open_files(cluster):
+    node = cluster.node
+    run_on_server(
+        node,
+        f"""
+        rm -f {SHUTDOWN_LOG}
+        mkdir -p /usr/lib/systemd/logind.conf.d
+        printf '[Login]\\nInhibitDelayMaxSec=30\\n' >/usr/lib/systemd/logind.conf.d/unattended-upgrades.conf
+        mkdir -p /etc/systemd/system/containerd.service.d
+        printf '[Service]\\nLimitNOFILE=1024:%s\\n' "$(ulimit -Hn)" >/etc/systemd/system/containerd.service.d/zz.conf
+        """,
+    )
+    power_off(node)
+    power_on(node)
+    assert run_on_server(node, f"cat {SHUTDOWN_LOG}").split() == ["hook", "finished"]
+    cluster.wait_for_app()
+    assert "kubelet" in run_on_server(node, "systemd-inhibit --list")
+    # Since this boot, Docker has the soft limit of Docker 29.
+    assert int(cluster.user.run("kubectl exec deployment/web -- sh -c 'ulimit -n'")) > 1024
