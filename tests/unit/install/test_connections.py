@@ -47,7 +47,7 @@ def create_server(number, settings="", unreachable=()):
             return f"address=192.0.2.{number}\ninterface=eth0\n{settings}"
         return "\n".join(endpoint for endpoint in arguments if endpoint.startswith(unreachable))
 
-    host = Mock(read=read, client_address=WORKSTATION, has_jump_host=lambda: False)
+    host = Mock(read=read, local_address="", client_address=WORKSTATION, has_jump_host=lambda: False)
     host.name = f"web-{number}"
     return build_server(number, host)
 
