@@ -51,7 +51,7 @@ def write_installation(root):
     """Write a checkout with its virtual environment, and a home directory with a bundle and a spec."""
     builder, home = ImageBuilder(), root / "home"
     home.mkdir(parents=True)
-    options = ("--kubernetes", builder.recipes.release, "--from", builder.choose_source(IMAGES))
+    options = ("--kubernetes", builder.recipes.release, "--from", builder.choose_source(IMAGES), "--no-compress")
     run_as_root(product_cli.find_executable("fairlead"), "bundle", "create", *options, "--out", home / "fairlead.tar")
     spec = {
         "kubernetes": builder.recipes.release,

@@ -11,6 +11,7 @@ from fairlead_cli.bringup.processes import run_checked
 from fairlead_cli.builder import debian_base
 from fairlead_cli.builder.builder import ImageBuilder
 from fairlead_cli.builder.cache import compute_key
+from fairlead_cli.builder.upstream.locations import DEBIAN_MIRROR_VARIABLE
 from fairlead_cli.lab.host import engine
 
 SIZE = "12G"  # the file is sparse
@@ -21,7 +22,7 @@ PACKAGES = (
 )
 DOCKER_PACKAGES = {"bookworm": "docker.io", "trixie": "docker-cli,docker.io"}
 REQUIRED_PROGRAMS = {"mmdebstrap": "mmdebstrap", "qemu-system-x86_64": "qemu-system-x86"}
-ADVICE = f"Check access to the Debian package repositories, or set {debian_base.MIRROR_VARIABLE} to a mirror"
+ADVICE = f"Check access to the Debian package repositories, or set {DEBIAN_MIRROR_VARIABLE} to a mirror"
 
 
 @dataclass(frozen=True)
@@ -114,7 +115,7 @@ class DiskImage:
 
 def ensure_debian_disk(system: GuestSystem) -> DiskImage:
     """Return the cached disk for a system, building it if necessary."""
-    cache, mirror = ImageBuilder().cache, os.environ.get(debian_base.MIRROR_VARIABLE, "")
+    cache, mirror = ImageBuilder().cache, os.environ.get(DEBIAN_MIRROR_VARIABLE, "")
     key = compute_key(system.suite, SIZE, system.base_packages, system.packages, system.before, system.after, mirror)
     final = cache.get_directory("virtual-machine", key)
     install_programs()

@@ -12,7 +12,7 @@ from fairlead_cli.lab.names import Lab
 from fairlead_testing.install_servers import parse_firewall_advice
 from fairlead_testing.lab.systemd_servers import enable_ufw, get_server_address
 from fairlead_testing.lab.workloads import LOW_EVICTION_THRESHOLDS
-from fairlead_testing.lab.workstation import Workstation, open_workstation
+from fairlead_testing.lab.workstation import Workstation, open_workstation, provide_wheel_and_bundle
 
 # `etcd-disk` measures this machine's disk, which all servers share.
 INSTALL_OPTIONS = "--skip-check etcd-disk --sudo-password-file password -y"
@@ -126,7 +126,7 @@ class InstalledCluster:
 @contextmanager
 def install_from_bundle(lab):
     """Create servers and install Fairlead. FAIRLEAD_KEEP_LABS keeps the cluster, and reuses a complete one."""
-    with open_workstation(lab) as user:
+    with open_workstation(lab, lambda home: provide_wheel_and_bundle(home, ["--no-compress"])) as user:
         cluster = InstalledCluster(lab, user)
         marker = user.home / "installed"
         if not marker.exists():

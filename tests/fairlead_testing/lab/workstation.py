@@ -21,7 +21,6 @@ from fairlead_cli.lab.names import Lab
 from fairlead_cli.shipped_files import POD, ROOT
 from fairlead_testing.lab.systemd_servers import create_servers, run_on_server
 
-USER = "fairlead-test"
 PASSWORD = "it's a $ecret \\n"
 TIMEOUT_SECONDS = 1200
 
@@ -37,6 +36,7 @@ class Workstation:
     """The user's home directory, which has `password`, the sample pod, and `venv` with `fairlead.tar` or `clone`."""
 
     home: Path
+    name: str
 
     def start(self, line, **options):
         env = {
@@ -45,7 +45,7 @@ class Workstation:
             "LANG": "C.UTF-8",
             "FAIRLEAD_DEBUG": "1",
         }
-        account = {"user": USER, "group": USER, "extra_groups": []}
+        account = {"user": self.name, "group": self.name, "extra_groups": []}
         streams = {"stdin": subprocess.DEVNULL, "stdout": subprocess.PIPE, "stderr": subprocess.PIPE}
         return subprocess.Popen(
             ["sh", "-c", f"exec env --default-signal {line}"],
@@ -91,7 +91,7 @@ class Workstation:
 def install_wheel(home, source=ROOT, venv="venv"):
     """Install the wheel with the dependencies of this environment, whose interpreter the user may be unable to read."""
     python = Path(sys._base_executable).resolve()
-    if subprocess.call(["test", "-x", python], user=USER, group=USER, extra_groups=[]):
+    if subprocess.call(["test", "-x", python], user=home.owner(), group=home.group(), extra_groups=[]):
         python = Path(f"/usr/bin/python3.{sys.version_info.minor}")
     run_as_root(python, "-m", "venv", "--without-pip", home / venv)
     [packages] = home.glob(f"{venv}/lib/*/site-packages")
@@ -106,14 +106,14 @@ def install_wheel(home, source=ROOT, venv="venv"):
     run_as_root(*pip, "--python", home / venv / "bin/python", "install", "--no-deps", *home.glob(f"{venv}/*.whl"))
 
 
-def create_bundle(fairlead, out, release=""):
+def create_bundle(fairlead, out, release="", options=()):
     """Create a bundle from source with the `fairlead` executable of any version."""
     release = release or load_recipes(ROOT).release
-    run_as_root(fairlead, "bundle", "create", "--kubernetes", release, "--from", "source", "--out", out)
+    run_as_root(fairlead, "bundle", "create", "--kubernetes", release, "--from", "source", "--out", out, *options)
 
 
-def provide_wheel_and_bundle(home):
-    create_bundle(product_cli.find_executable("fairlead"), home / "fairlead.tar")
+def provide_wheel_and_bundle(home, bundle_options=()):
+    create_bundle(product_cli.find_executable("fairlead"), home / "fairlead.tar", options=bundle_options)
     install_wheel(home)
 
 
@@ -127,7 +127,7 @@ def _prepare(home, lab, provide_fairlead):
     (home / ".ssh/config").write_text(f"Host * !{lab.nodes[-1]}\n  ProxyJump {lab.nodes[-1]}\n{config}")
     (home / "password").write_text(f"{PASSWORD}\n")
     shutil.copy(POD, home)
-    run_as_root("chown", "-R", f"{USER}:", home)
+    run_as_root("chown", "-R", f"{_get_user_name(lab)}:", home)
     for node in lab.nodes:
         docker.run("exec", "-i", node, "chpasswd", stdin=f"admin:{PASSWORD}\n")
         run_on_server(node, "echo 'admin ALL=(ALL) ALL' >/etc/sudoers.d/admin; sed -i '1i echo Welcome' ~admin/.bashrc")
@@ -137,19 +137,27 @@ def _prepare(home, lab, provide_fairlead):
 def open_workstation(lab: Lab, provide_fairlead=provide_wheel_and_bundle):
     """Create the user and the servers. The last server is the jump host. FAIRLEAD_KEEP_LABS keeps and reuses both."""
     keep = bool(os.environ.get("FAIRLEAD_KEEP_LABS"))
-    home = Path(os.path.expanduser(f"~{USER}"))  # noqa: PTH111  # no error for an unknown user
+    name = _get_user_name(lab)
+    home = Path(os.path.expanduser(f"~{name}"))  # noqa: PTH111  # no error for an unknown user
     try:
         if not (keep and lab.directory.exists() and (home / "password").exists()):
             _remove(lab)
             home = Path(tempfile.mkdtemp(prefix="workstation-", dir="/var/tmp"))
-            run_as_root("useradd", "--user-group", "--no-create-home", "--shell=/bin/sh", f"--home-dir={home}", USER)
+            run_as_root("useradd", "--user-group", "--no-create-home", "--shell=/bin/sh", f"--home-dir={home}", name)
+            shutil.chown(home, name, name)
             _prepare(home, lab, provide_fairlead)
-        yield Workstation(home)
+        yield Workstation(home, name)
     finally:
         if not keep:
             _remove(lab)
 
 
+def _get_user_name(lab):
+    return f"fairlead-test-{lab.name}"
+
+
 def _remove(lab):
     down.remove_lab(lab)
-    subprocess.run(["userdel", "--force", "--remove", USER], capture_output=True, timeout=120, check=False)
+    subprocess.run(
+        ["userdel", "--force", "--remove", _get_user_name(lab)], capture_output=True, timeout=120, check=False
+    )
