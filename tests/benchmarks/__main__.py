@@ -20,6 +20,7 @@ from benchmarks import (
     dashboard,
     docker_calls,
     failover,
+    first_install,
     first_run,
     image_distribution,
     install,
@@ -55,12 +56,15 @@ STANDALONE: Mapping[str, Callable[[], list[Measurement]]] = {
     "secure-defaults": bring_up.measure_secure_defaults,
     "dual-stack": bring_up.measure_dual_stack,
     "install": install.measure,
+    "bundle": first_install.measure_bundle,
+    "first-install": first_install.measure_install,
     "runtimes": runtimes.measure,
 }
 OPT_IN: Mapping[str, Callable[[], list[Measurement]]] = {
     "kind": kind_comparison.measure,
     "first-run-upstream": first_run.measure_with_upstream,
     "first-run-source": first_run.measure_from_source,
+    "first-run-cpu": first_run.compare_cpu_time,
 }
 """Benchmarks that need uncommon tools or take long, so `make bench` omits them."""
 ON_SHARED_LAB: Mapping[str, Callable[[Lab], list[Measurement]]] = {
@@ -74,6 +78,7 @@ ON_SHARED_LAB: Mapping[str, Callable[[Lab], list[Measurement]]] = {
 TABLES: Mapping[str, Sequence[str]] = {
     "figures": ("planning", "distribution", "five", *ON_SHARED_LAB),
     "first-run": ("first-run-upstream", "first-run-source"),
+    "first-run-cpu": ("first-run-cpu",),
     "cached-lab": ("again",),
     "add-ons": ("cloud",),
     "agents": ("agents",),
@@ -86,6 +91,8 @@ TABLES: Mapping[str, Sequence[str]] = {
     "secure-defaults": ("secure-defaults",),
     "dual-stack": ("dual-stack",),
     "install": ("install",),
+    "bundle": ("bundle",),
+    "first-install": ("first-install",),
     "runtimes": ("runtimes",),
     "kind": ("kind",),
 }

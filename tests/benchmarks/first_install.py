@@ -1,0 +1,39 @@
+"""Measures what a new user waits for: the size of the bundle, and `./install.sh` without a bundle."""
+
+from __future__ import annotations
+
+import tempfile
+import time
+from pathlib import Path
+
+from fairlead_testing.lab.fresh_clone import open_fresh_clone
+
+from benchmarks.support.measurement import Measurement
+from fairlead_cli.lab import product_cli
+from fairlead_cli.lab.names import Lab
+from fairlead_testing.lab.installed_cluster import INSTALL_OPTIONS
+from fairlead_testing.lab.workstation import run_as_root
+
+LAB = Lab("bench-clone", 1)
+BUDGET_MEGABYTES = 650
+BUDGET_MINUTES = 6
+
+
+def measure_bundle() -> list[Measurement]:
+    """Measure the file that `fairlead bundle create` writes by default."""
+    with tempfile.TemporaryDirectory() as scratch:
+        path = Path(scratch, "fairlead.tar.gz")
+        run_as_root(product_cli.find_executable("fairlead"), "bundle", "create", "--from", "source", "--out", path)
+        return [Measurement("Bundle from source", "MB", BUDGET_MEGABYTES, (path.stat().st_size / 1e6,))]
+
+
+def measure_install() -> list[Measurement]:
+    """Time a fresh clone's installation on one server, with empty caches and local stand-ins for upstream."""
+    with tempfile.TemporaryDirectory() as scratch, open_fresh_clone(LAB, Path(scratch)) as (cluster, program):
+        command = f"{program} {cluster.node} {INSTALL_OPTIONS}"
+        start = time.perf_counter()
+        cluster.adapt_spec_to_full_disk(command)
+        cluster.user.run(command)
+        cluster.run_sample_pod()
+        minutes = (time.perf_counter() - start) / 60
+    return [Measurement("`./install.sh` on one server, until a pod runs", "min", BUDGET_MINUTES, (minutes,))]
