@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import hashlib
 from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Any
 
@@ -15,7 +16,7 @@ from fairlead_cli.bundle.document import ImageEntry
 from fairlead_cli.bundle.oci_documents import EMPTY_DIGEST, compute_digest
 from fairlead_cli.bundle.reader import Bundle, ManifestDescriptors, UnreadableDocument
 from fairlead_cli.images.archive import CONFIG_TYPE, LAYER_TYPE, Blob
-from fairlead_cli.images.block_gzip import MalformedGzip
+from fairlead_cli.images.block_gzip import MAX_THREADS, MalformedGzip
 from fairlead_cli.images.progress import StepReporter
 
 MEGABYTE = 1_000_000
@@ -50,14 +51,16 @@ def _find_corrupted_blobs(bundle: Bundle, step: StepReporter) -> Iterator[str]:
     """Yield a message for each blob in a bundle whose content does not match the digest in its path."""
     total = sum(member.size for member in bundle.members.values()) // MEGABYTE
     done = 0
-    for name, member in bundle.members.items():
-        expected = layout.parse_blob_digest(name)
-        if expected:
-            step.update(f"verifying {expected[7:19]}", done=done // MEGABYTE, total=total)
-            actual = compute_blob_digest(bundle.get_blob(expected))
-            if actual != expected:
-                yield f"{name} is corrupted: its actual digest is {actual}."
-        done += member.size
+    blobs = [bundle.get_blob(digest) for digest in map(layout.parse_blob_digest, bundle.members) if digest]
+    pool = ThreadPoolExecutor(MAX_THREADS)
+    try:
+        for blob, actual in zip(blobs, pool.map(compute_blob_digest, blobs), strict=True):
+            done += blob.size
+            step.update(f"verifying {blob.digest[:12]}", done=done // MEGABYTE, total=total)
+            if actual != f"sha256:{blob.digest}":
+                yield f"{layout.get_blob_path(blob.digest)} is corrupted: its actual digest is {actual}."
+    finally:
+        pool.shutdown(cancel_futures=True)
 
 
 class _ReferenceChecker:

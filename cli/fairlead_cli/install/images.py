@@ -32,6 +32,7 @@ from fairlead_cli.images.progress import StepReporter
 from fairlead_cli.install.access import FleetAccess
 from fairlead_cli.install.bundle_source import BundleSource
 from fairlead_cli.install.facts import Server
+from fairlead_cli.render.console import print_err
 from fairlead_cli.render.missing_images import format_image_count
 from fairlead_wire.errors import Invalid
 from fairlead_wire.images.platforms import get_architecture
@@ -120,6 +121,7 @@ class ImageSupply:
                     f"Run `fairlead bundle create --kubernetes {self.release} --out FILE`.",
                 )
             if isinstance(self.bundle.location, Path):
+                print_err(f"Verifying {self.bundle.location}…")
                 open_verified_bundle(self.bundle.location, "", create_reporter(lambda _: None))
 
     def obtain(self, report: ReportStatus) -> None:
