@@ -1,0 +1,16 @@
+# To change the cluster, edit this file and run `fairlead plan` and `fairlead apply` with it.
+apiVersion: fairlead/v1
+kind: Cluster
+metadata: {name: "main"}
+spec:
+  kubernetes: v1.37.2
+  runtime: containerd    # `docker` shows pods in `docker ps`, but supports fewer features
+  controlPlane:
+    nodes: ["from030-1"]
+    schedulable: true    # also run workloads on the control plane nodes
+  workers: {match: {}}   # all other servers, including those from `fairlead node add`
+  addons:
+    ingress: {hostPorts: true}   # serve Ingresses on ports 80 and 443 of each node
+  components:
+    kubelet:
+      config: {evictionHard: {nodefs.available: 1Gi, imagefs.available: 1Gi}, imageGCHighThresholdPercent: 100}
