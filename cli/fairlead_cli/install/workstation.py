@@ -13,10 +13,11 @@ from collections.abc import Sequence
 from pathlib import Path
 
 from fairlead.client.proxy import host_and_port
-from fairlead_cli import contexts
+from fairlead_cli import contexts, shipped_files
 from fairlead_cli.bringup.kubectl import find_kubectl, install_kubectl
 from fairlead_cli.bringup.processes import StepError, try_command
 from fairlead_cli.bringup.steps import ReportStatus
+from fairlead_cli.builder.recipe import Download, load_recipes
 from fairlead_cli.builder.upstream.download import download_programs
 from fairlead_cli.builder.upstream.locations import read_locations
 from fairlead_cli.bundle.selection import get_local_platform
@@ -69,10 +70,14 @@ def provide_kubectl(plan: Plan, images: ImageSupply, report: ReportStatus) -> st
     target = f"{platform.system().lower()}/{get_architecture(get_local_platform())}"
     if content := images.read_kubectl(target):
         return str(install_kubectl(content))
-    url = read_locations(os.environ).locate_file(KUBECTL_URL.format(release=images.release, platform=target))
+    download = Download(
+        module="kubernetes", programs=("kubectl",), url=KUBECTL_URL.format(release=images.release, platform=target)
+    )
+    url = read_locations(os.environ).locate_file(download.url)
+    pin = load_recipes(shipped_files.ROOT).checksums.get(download.url, "")
     with tempfile.TemporaryDirectory() as directory:
         try:
-            download_programs(url, ["kubectl"], Path(directory), create_reporter(report))
+            download_programs(download, url, pin, Path(directory), create_reporter(report))
         except ImageError as error:
             plan.notes.append(f"Install kubectl manually. {error.message}")
             return "not installed"
