@@ -6,7 +6,7 @@ root=$(CDPATH='' cd -- "$(dirname -- "$0")" && pwd -P)
     cd "$root"
     if ! deploy/environment.sh --check .venv || [ ! -e .venv/ready ] ||
         [ -n "$(find pyproject.toml constraints.txt -newer .venv/ready)" ]; then
-        deploy/environment.sh .venv >&2
+        UV_COMPILE_BYTECODE=0 deploy/environment.sh .venv >&2
         touch .venv/ready
     fi
 )

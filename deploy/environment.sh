@@ -104,7 +104,9 @@ install_with_uv() (
     # The URL can contain a password, so it is not an argument.
     [ -z "$index" ] || export UV_DEFAULT_INDEX="$index"
     [ -z "$certificate" ] || export SSL_CERT_FILE="$certificate"
-    "$venv/bin/uv" pip install --quiet --no-config --system-certs --python "$venv/bin/python" --compile-bytecode \
+    # An installation turns this off, because it imports few of the development dependencies.
+    export UV_COMPILE_BYTECODE="${UV_COMPILE_BYTECODE:-1}"
+    "$venv/bin/uv" pip install --quiet --no-config --system-certs --python "$venv/bin/python" \
         --require-hashes --no-deps -r constraints.txt
 )
 

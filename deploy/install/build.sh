@@ -20,7 +20,7 @@ build_bundle() {
   keep_controller_image
   run_apt update || true # waits for the updates of a first boot. An unrelated repository may be broken.
   cd "$build_dir/source"
-  sh deploy/environment.sh .venv
+  UV_COMPILE_BYTECODE=0 sh deploy/environment.sh .venv
   run_cli bundle create "$@" --no-compress --out "$build_dir/bundle.tar"
 }
 
