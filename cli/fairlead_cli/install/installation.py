@@ -205,7 +205,8 @@ class Installation:
         if needs_images:
             last = plan.add("Fleet registry", partial(images.import_into_fleet, self.access), last)
         if facts.has_build or (needs_images and not images.bundle):
-            plan.add("Build cache", images.remove_build, *plan.titles)
+            # The deletion locks the server, so an agent would only wait for it.
+            last = plan.add("Build cache", images.remove_build, *plan.titles)
         return last
 
     def _start_controller(self, report: ReportStatus) -> str:
