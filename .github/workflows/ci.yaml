@@ -77,8 +77,42 @@ jobs:
           persist-credentials: false
       - run: go run github.com/rhysd/actionlint/cmd/actionlint@v1.7.12
 
+  # The only job with Ubuntu's kernel, AppArmor and Docker under the cluster, and with upstream's real downloads.
+  install:
+    name: ./install.sh
+    needs: test
+    runs-on: ubuntu-24.04
+    timeout-minutes: 45
+    steps:
+      - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
+        with:
+          persist-credentials: false
+      - name: Free disk space, because the kubelet evicts pods below 15%
+        run: sudo rm -rf /usr/local/lib/android /usr/local/.ghcup /usr/share/dotnet /usr/share/swift
+      - run: ./install.sh -y
+      - name: Run a pod behind an Ingress
+        run: |
+          export PATH=$PWD/.venv/bin:$PATH
+          kubectl apply -f nginx-test-pod.yaml
+          kubectl wait pod/nginx-test --for=condition=Ready --timeout=5m
+          kubectl exec nginx-test -- getent hosts kubernetes
+          kubectl label pod nginx-test app=nginx-test
+          kubectl expose pod nginx-test
+          kubectl create ingress nginx-test --rule='/*=nginx-test:80'
+          address=$(kubectl get pod nginx-test -o 'jsonpath={.status.hostIP}')
+          curl -fsS --max-time 5 --retry 30 --retry-delay 2 --retry-all-errors "http://$address"
+      - name: Show the state after a failure
+        if: ${{ failure() }}
+        run: |
+          set +e
+          export PATH=$PWD/.venv/bin:$PATH
+          sudo tail -n 100 /var/lib/fairlead-install/log
+          docker logs --tail 100 fairlead-agent
+          fairlead status
+          kubectl get pods,events --all-namespaces --request-timeout=30s
+
   suites:
     needs: test
     uses: ./.github/workflows/suites.yaml
     with:
-      suites: '["merge", "privileged", "external", "e2e"]'
+      suites: '["merge", "privileged", "external", "e2e", "installed"]'

@@ -12,7 +12,7 @@ from fairlead_wire.protocol.conditions import INGRESS_HOST_PORTS
 pytestmark = pytest.mark.timeout(1800)
 
 SHUTDOWN_LOG = "/var/lib/shutdown-test/log"
-# The client needs longer to stop than the 5 seconds that logind allows by default.
+# The client needs longer to stop than the 5 seconds that logind allows by default. The image's stop signal is SIGQUIT.
 WORKLOADS = """
 apiVersion: apps/v1
 kind: Deployment
@@ -26,7 +26,7 @@ spec:
       containers:
       - name: client
         image: nginx
-        command: [sh, -c, "trap 'sleep 8; echo finished >>/out/log; exit' TERM; nginx; sleep infinity & wait"]
+        command: [sh, -c, "trap 'sleep 8; echo finished >>/out/log; exit' QUIT; nginx; sleep infinity & wait"]
         lifecycle: {preStop: {exec: {command: [sh, -c, "getent hosts kubernetes && echo hook >/out/log"]}}}
         volumeMounts: [{name: out, mountPath: /out}]
 ---
