@@ -118,10 +118,13 @@ remove_pod_cgroups() {
 }
 
 # iptables creates a table with its first chain, and keeps the table after the agent has deleted the components' chains.
+# Its built-in chains also remain. They have no effect if they have no rules and accept everything.
 remove_empty_tables() {
+  skeleton='^[[:space:]]*(table .*|chain (PREROUTING|INPUT|FORWARD|OUTPUT|POSTROUTING) [{]|type .* policy accept;|[}])?$'
   for family in ip ip6; do
     for table in filter mangle nat raw; do
-      if [ "$(nft list table $family $table 2>/dev/null | grep -c .)" = 2 ]; then nft delete table $family $table; fi
+      listing=$(nft list table $family $table 2>/dev/null) || continue
+      printf '%s\n' "$listing" | grep -Eqv "$skeleton" || nft delete table $family $table
     done
   done
 }
