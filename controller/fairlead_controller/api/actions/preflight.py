@@ -8,6 +8,7 @@ from dataclasses import dataclass, field, replace
 from itertools import chain
 
 from fairlead.api.v1 import nodes_pb2
+from fairlead_controller.api.actions.added_images import check_added_images
 from fairlead_controller.api.actions.image_checks import check_planned_images
 from fairlead_controller.api.actions.planning import Plan
 from fairlead_controller.api.dependencies import ApiDependencies
@@ -141,7 +142,9 @@ async def run_plan_preflight(deps: ApiDependencies, plan: Plan) -> tuple[Finding
     ]
     converting = await run_planner(plan.state, preview_conversion, plan.state)
     image_findings = check_planned_images(converting or plan.state, deps.images.inventory)
-    bundle_findings = () if plan.is_undo else check_bundle(plan.previous, plan.state.cluster)
+    bundle_findings: list[Finding] = []
+    if not plan.is_undo:
+        bundle_findings = await check_added_images(deps, plan) or [*check_bundle(plan.previous, plan.state.cluster)]
     return await run_planner(plan.state, sort_errors_first, chain(bundle_findings, image_findings, host_findings))
 
 

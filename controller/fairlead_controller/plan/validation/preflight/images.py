@@ -91,8 +91,9 @@ def run_image_checks(
 
 
 def check_bundle(previous: Cluster | None, candidate: Cluster) -> Iterator[Finding]:
-    """Check that the fleet's registry has the images if a cluster moves to an untested patch version.
+    """Check that the fleet's registry has the images that a spec adds, or those of an untested patch version.
 
+    This function covers the untested version, and `check_added_images` the rest.
     Only its bundle shows that such a version exists. The revision's pins count instead of the assignments, because a
     minor upgrade assigns the new images in later phases.
     """

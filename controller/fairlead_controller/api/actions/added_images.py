@@ -1,0 +1,69 @@
+"""Checks that the fleet has the images that a spec adds. `fairlead install` imports only those of its own spec."""
+
+from __future__ import annotations
+
+import asyncio
+import shlex
+from collections.abc import Collection
+
+from fairlead.agent.v1 import images_pb2, session_pb2
+from fairlead_controller.api.actions.missing_images import FIND_TIMEOUT_SECONDS, MAX_CONCURRENT_NODES
+from fairlead_controller.api.actions.planning import Plan
+from fairlead_controller.api.dependencies import ApiDependencies
+from fairlead_controller.model.addons import get_enabled_addons
+from fairlead_controller.model.cluster_state import Cluster
+from fairlead_controller.model.preflight import Finding, Severity
+from fairlead_controller.offload import run_planner
+from fairlead_controller.plan import catalog
+from fairlead_controller.plan.desired.spec_images import list_image_names
+from fairlead_controller.plan.formatting import join_names
+from fairlead_controller.plan.placement.nodes import place_nodes
+from fairlead_controller.plan.validation.preflight.images import BUNDLE
+from fairlead_wire.errors import FairleadError
+from fairlead_wire.images.references import normalize_reference, to_familiar_name
+
+_CONTROLLER_IMAGE = "docker.io/fairlead/controller:"
+"""The registry has this image if `fairlead install` or the import of a whole bundle has filled it."""
+
+
+async def check_added_images(deps: ApiDependencies, plan: Plan) -> list[Finding]:
+    """Return an error if a plan needs new images that neither the fleet's registry nor a node has.
+
+    A fleet whose users provide the images in another way is not checked.
+    """
+    if not deps.images.registry or not any(tag.startswith(_CONTROLLER_IMAGE) for tag in deps.images.inventory.tags):
+        return []
+    cluster = plan.state.cluster
+    added = _list_references(cluster) - _list_references(plan.previous)
+    missing = {normalize_reference(reference) for reference in added if reference not in cluster.image_pins}
+    if missing:
+        placement = await run_planner(plan.state, place_nodes, cluster, plan.state.fleet)
+        queries = (_find_loaded(deps, claim.node_id, missing) for claim in placement.claims[:MAX_CONCURRENT_NODES])
+        missing = missing.difference(*await asyncio.gather(*queries))
+    if not missing:
+        return []
+    names = join_names(sorted(map(to_familiar_name, missing)))
+    file = "FILE" if plan.source.file_name == "stdin" else shlex.quote(plan.source.file_name)
+    remedy = (
+        f"Run `fairlead install HOST --images-only -f {file}`, where HOST is the controller's server. "
+        "If you have a bundle, run `fairlead bundle import BUNDLE` instead."
+    )
+    return [Finding(BUNDLE, Severity.ERROR, "", f"The fleet's registry is missing {names}.", remedy)]
+
+
+def _list_references(cluster: Cluster | None) -> set[str]:
+    if cluster is None or not catalog.is_supported(cluster.spec.spec.kubernetes):
+        return set()
+    release = catalog.get_release(cluster.spec.spec.kubernetes, cluster.edition)
+    return set(map(release.get_image, list_image_names(cluster.spec.spec, get_enabled_addons(cluster))))
+
+
+async def _find_loaded(deps: ApiDependencies, node_id: str, references: Collection[str]) -> set[str]:
+    """Return the images that a node has, for example from `fairlead bundle load`."""
+    request = session_pb2.Instruction(find_images=images_pb2.FindImages(references=references))
+    try:
+        async with asyncio.timeout(FIND_TIMEOUT_SECONDS):
+            result = await deps.instructions.execute(node_id, request, FIND_TIMEOUT_SECONDS)
+    except (FairleadError, TimeoutError):
+        return set()
+    return set(result.images.references)

@@ -1,0 +1,143 @@
+"""`fairlead install` against a running controller: the images that it imports, and when it writes the kubeconfigs."""
+
+import json
+import re
+from contextlib import nullcontext
+from dataclasses import replace
+from pathlib import Path
+from unittest.mock import Mock
+
+import pytest
+
+from fairlead_cli import contexts
+from fairlead_cli.install.access import FleetAccess
+from fairlead_cli.install.image_needs import add_other_release_steps
+from fairlead_cli.install.images import ImageSupply, choose_images
+from fairlead_cli.install.plans import Plan
+from fairlead_testing.controller.fake_agent import report_all_healthy
+from fairlead_testing.images.bundle_site import write_release_bundle
+from fairlead_testing.install_servers import CONTROLLER, build_server
+from fairlead_wire.protocol.assignment import Subject
+from fairlead_wire.protocol.facts import Capability
+from fairlead_wire.protocol.task import TaskState
+
+pytestmark = pytest.mark.slow
+
+SPEC = """apiVersion: fairlead/v1
+kind: Cluster
+metadata: {name: main}
+spec:
+  kubernetes: v1.37.2
+  runtime: containerd
+  controlPlane: {schedulable: true}
+"""
+APPLY = ("apply", "-f", "cluster.yaml")
+ADD_IMAGES = ("install", "web-1", "--images-only", "--bundle", "b", "-y")
+
+
+@pytest.fixture(autouse=True)
+def server(beside, tmp_path, monkeypatch):
+    """The controller's server. Its SSH commands do nothing."""
+
+    async def enable_registry():
+        beside.server.images.set_registry_endpoint("192.0.2.10:7072")
+
+    def connect(access, *_):
+        access.context = contexts.find("test")
+
+    beside.do(enable_registry())
+    host = Mock(target="", local_address="", read=lambda *_: "")
+    host.name = "web-1"
+    server = build_server(host=host, node_id="id-web-1", node_fleet="ours", agent_state="running", **CONTROLLER)
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setenv("KUBECONFIG", str(tmp_path / "kubeconfig"))
+    monkeypatch.setattr(FleetAccess, "connect", connect)
+    monkeypatch.setattr("fairlead_cli.commands.install._open_servers", lambda *_: nullcontext([server]))
+    monkeypatch.setattr("fairlead_cli.install.installation.check_connections", lambda *_: [])
+    monkeypatch.setattr("fairlead_cli.install.installation.find_kubectl", lambda: Path("kubectl"))
+    write_release_bundle(Path("b"))
+    Path("cluster.yaml").write_text(SPEC)
+    return server
+
+
+def add_node(beside, **options):
+    beside.agent("web-1", **options)
+    node = beside.store(lambda stored: stored.nodes.get_by_name("web-1"))
+    capabilities = (Capability.CONTAINERD, Capability.NODE_POOLS, Capability.UPGRADE_REVIEW, Capability.REHEARSAL)
+    beside.store(lambda stored: stored.nodes.put(replace(node, facts=replace(node.facts, capabilities=capabilities))))
+
+
+def succeed(fairlead, *arguments):
+    result = fairlead(*arguments, "-o", "json")
+    assert result.code == 0, result.err
+    return json.loads(result.out)
+
+
+@pytest.mark.parametrize(
+    ("spec", "added"),
+    [
+        (SPEC + "  addons: {ingress: {hostPorts: true}}", ["gateway-api", "traefik"]),
+        (SPEC.replace("true", "true, address: 192.0.2.200"), ["keepalived"]),
+        (SPEC.replace("containerd", "docker"), ["cri-dockerd"]),
+        (SPEC + "  workers: {}\n  pools: {old: {match: {a: b}, runtime: docker}}", ["cri-dockerd"]),
+    ],
+    ids=["add-on", "vip", "runtime", "empty-pool"],
+)
+def test_apply_is_refused_until_its_advice_has_added_the_images(beside, fairlead, spec, added):
+    add_node(beside, images=set())
+    assert {"restic", "registry", "network-policies"} <= set(succeed(fairlead, *ADD_IMAGES)["images"])
+    succeed(fairlead, *APPLY)
+    Path("new.yaml").write_text(spec)
+    refusal = fairlead("apply", "-f", "new.yaml")
+    refusal.expect_error("[bundle]", *added)
+    assert fairlead("plan", "-f", "cluster.yaml").code == 0
+    before = dict(beside.server.images.all())
+    write_release_bundle(Path("rebuilt"))
+    advice = re.search("`fairlead (install [^`]*)`", refusal.err)[1].replace("HOST", "web-1")
+    assert succeed(fairlead, *advice.split(), "--bundle", "rebuilt", "-y")["images"] == added
+    assert all(beside.server.images.all()[name] == image for name, image in before.items())
+    succeed(fairlead, "apply", "-f", "new.yaml", "--no-wait")
+
+
+def test_images_that_a_node_has_are_not_required(beside, fairlead):
+    add_node(beside)
+    succeed(fairlead, "bundle", "import", "b", "controller")
+    succeed(fairlead, *APPLY)
+
+
+def test_upgrade_and_restore_get_the_version_of_the_cluster(beside, fairlead, server, monkeypatch):
+    add_node(beside)
+    Path("cluster.yaml").write_text(SPEC.replace("v1.37.2", "v1.37.3"))
+    succeed(fairlead, *APPLY)
+    Path("cluster.yaml").unlink()
+    for options, expected in (((), ["v1.37.3"]), (("--kubernetes", "v1.37.2"), ["v1.37.2", "v1.37.3"])):
+        changes = succeed(fairlead, "install", "web-1", "--upgrade", "--dry-run", *options)
+        assert re.findall(r"Kubernetes (v[\d.]+)", str(changes)) == expected
+
+    assert "v1.37.3" in str(succeed(fairlead, "install", "web-1", "--upgrade", "--dry-run", "--bundle", "b"))
+
+    imported, plan = [], Plan()
+    monkeypatch.setattr(ImageSupply, "import_into_fleet", lambda supply, *_: imported.append(supply.release))
+    add_other_release_steps(plan, choose_images(server, None, ""), FleetAccess("", context=contexts.find("test")), {})
+    plan.steps[0].action(print)
+    assert imported == ["v1.37.3"]
+
+
+def test_resumed_install_keeps_the_version_that_was_imported(beside, fairlead):
+    add_node(beside)
+    succeed(fairlead, "bundle", "import", str(write_release_bundle(Path("old"), "v1.37.3")))
+    Path("cluster.yaml").unlink()
+    assert re.findall(r"Kubernetes (v[\d.]+)", str(succeed(fairlead, "install", "web-1", "--dry-run"))) == ["v1.37.3"]
+
+
+def test_kubeconfigs_are_written_although_an_addon_fails(beside, fairlead, monkeypatch):
+    def report(assignment):
+        for item in report_all_healthy(assignment):
+            is_addon = item.subject is Subject.OBJECT and "metrics-server" in item.name
+            yield replace(item, state=TaskState.FAILED, message="rejected") if is_addon else item
+
+    monkeypatch.setattr("fairlead_cli.bringup.fleet.MAX_RETRIES", 0)
+    add_node(beside, report=report)
+    fairlead("install", "web-1", "--bundle", "b", "-y").expect_error("metricsServer")
+    for path in ("kubeconfig", f"config/recovery/{contexts.find('test').fleet_id}/main.kubeconfig"):
+        assert "fairlead-main" in Path(path).read_text()
