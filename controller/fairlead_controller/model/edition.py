@@ -69,6 +69,8 @@ EDITION_CHANGES: Mapping[Edition, Mapping[str, str]] = {
         "network-policies": "uses the image that also supports dual-stack clusters",
     },
     Edition.PUBLIC_SERVERS: {
+        "containerd": "sets the limit of open files of new pods to 1,048,576 instead of inheriting Docker's limit, and "
+        "runs the image service as a separate process",
         "coredns": "ignores queries from public IP addresses, except for the zones in `dns.zones` (a source build "
         "must be from Fairlead 0.4.0 or later)",
         "kubelet": "delays a shutdown or reboot by up to 90 seconds to terminate pods gracefully (a pod without a "
