@@ -6,11 +6,10 @@ import tempfile
 import time
 from pathlib import Path
 
-from fairlead_testing.lab.fresh_clone import open_fresh_clone
-
 from benchmarks.support.measurement import Measurement
 from fairlead_cli.lab import product_cli
 from fairlead_cli.lab.names import Lab
+from fairlead_testing.lab.fresh_clone import open_fresh_clone
 from fairlead_testing.lab.installed_cluster import INSTALL_OPTIONS
 from fairlead_testing.lab.workstation import run_as_root
 

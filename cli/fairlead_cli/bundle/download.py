@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-import fcntl
 import hashlib
 import http.client
 import json
 import os
 import re
 import shutil
+import sys
 import time
 import urllib.error
 import urllib.request
@@ -78,7 +78,10 @@ def download_bundle(remote: RemoteBundle, step: StepReporter) -> Path:
         return path
     with path.open("ab") as file:
         try:
-            fcntl.flock(file, fcntl.LOCK_EX | fcntl.LOCK_NB)
+            if sys.platform != "win32":  # there, only the checksum detects a concurrent download
+                import fcntl
+
+                fcntl.flock(file, fcntl.LOCK_EX | fcntl.LOCK_NB)
         except BlockingIOError:
             raise Refused(f"Another command is downloading {remote}.", "Try again when it has finished.") from None
         deadline = time.monotonic() + DOWNLOAD_TIMEOUT_SECONDS
