@@ -44,6 +44,7 @@ jobs:
           from fairlead_cli.builder import recipe
           from fairlead_cli.shipped_files import ROOT
           print(*recipe.load_recipes(ROOT).releases)')
+          mkdir -p dist
           for kubernetes in $kubernetes_versions; do
             bundle=dist/fairlead-$version-kubernetes-$kubernetes-amd64.tar.gz
             sudo --preserve-env=FAIRLEAD_CACHE .venv/bin/fairlead bundle create --kubernetes "$kubernetes" --from upstream --out "$bundle"
