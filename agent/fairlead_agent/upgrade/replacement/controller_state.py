@@ -63,7 +63,12 @@ class ControllerState(ProgramState):
         assert self._backup is not None
         database = self._backup.with_name("fairlead.db")
         if _has_same_result(_ACTIVITY_QUERY, database, self._backup):
-            _copy_database(self._backup, database)
+            try:
+                _copy_database(self._backup, database)
+            except OSError:
+                # A full disk must not keep the old controller stopped if it can still read the database.
+                if not _has_same_result(_SCHEMA_QUERY, database, self._backup):
+                    raise
         elif not _has_same_result(_SCHEMA_QUERY, database, self._backup):
             _run_command("fairlead-controller", "restore", "--from", self._backup)
         remove_file(self._prepared_marker)
