@@ -77,6 +77,7 @@ def add_other_release_steps(plan: Plan, images: ImageSupply, access: FleetAccess
     def provide_discovered(report: ReportStatus) -> str:
         supplies = _list_other_supplies(plan, images, read_fleet_needs(access))
         for supply in supplies:
+            check_supply(supply, access)
             _provide(supply, access, report)
         return ", ".join(supply.release for supply in supplies) or "none imported"
 
@@ -84,7 +85,7 @@ def add_other_release_steps(plan: Plan, images: ImageSupply, access: FleetAccess
         change = "" if images.has_fixed_bundle else "do the same for any other Kubernetes version that a cluster runs"
         plan.add("Other versions", provide_discovered, *plan.titles, on=host, change=change)
     for supply in _list_other_supplies(plan, images, needs):
-        _check_supply(supply, access)
+        check_supply(supply, access)
         action = partial(_provide, supply, access)
         plan.add(f"Images of {supply.release}", action, *plan.titles, on=host, change=supply.describe())
 
@@ -102,7 +103,7 @@ def plan_missing_images(images: ImageSupply, access: FleetAccess, spec_file: Pat
     images = select_missing(images, read_text(spec_file, "#"), access)
     plan = Plan()
     if images.names:
-        _check_supply(images, access)
+        check_supply(images, access)
         images.verify()
         plan.add("Images", partial(_provide, images, access), on=server.host.name, change=images.describe())
     if server.facts.has_build or (images.names and not images.bundle):
@@ -137,7 +138,8 @@ def _list_other_supplies(plan: Plan, images: ImageSupply, needs: ImageNeeds) -> 
     return supplies
 
 
-def _check_supply(images: ImageSupply, access: FleetAccess) -> None:
+def check_supply(images: ImageSupply, access: FleetAccess) -> None:
+    """Raise `Refused` if the images must be built on a server that is not suitable for that."""
     if not images.bundle:
         checks.require_no_failures(checks.check_build(images.server), access.skipped_checks)
 

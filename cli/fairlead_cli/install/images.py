@@ -109,6 +109,8 @@ class ImageSupply:
             lines = [f"install build tools with apt, and build {images} from {_ORIGINS[source]}"]
             if mirrors := _read_mirror_settings():
                 lines.append(f"The server uses this machine's {', '.join(mirrors)}.")
+            if "FAIRLEAD_DEBIAN_MIRROR" in mirrors and source != "source":
+                lines.append("FAIRLEAD_DEBIAN_MIRROR applies only to --from source. This build needs deb.debian.org.")
             lines += list_caveats(self.release, variant, self.names)
         return "\n    ".join(lines)
 

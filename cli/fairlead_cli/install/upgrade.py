@@ -14,7 +14,7 @@ from fairlead_cli.bringup.wait import wait_until
 from fairlead_cli.install import checks
 from fairlead_cli.install.access import FleetAccess
 from fairlead_cli.install.hosts import CHANGE_TIMEOUT_SECONDS
-from fairlead_cli.install.image_needs import add_other_release_steps, read_fleet_needs, select_for_upgrade
+from fairlead_cli.install.image_needs import add_other_release_steps, check_supply, read_fleet_needs, select_for_upgrade
 from fairlead_cli.install.images import ImageSupply
 from fairlead_cli.install.plans import Plan
 from fairlead_cli.install.replacement import upgrade_controller
@@ -46,6 +46,7 @@ def plan_upgrade(images: ImageSupply, access: FleetAccess) -> Plan:
         access.require_confirmed_fleet()
     needs = read_fleet_needs(access)
     images = select_for_upgrade(images, needs)
+    check_supply(images, access)  # the fleet's Kubernetes version may have no bundle
     images.verify()
     last = plan.add("Images", images.provide_controller, on=name, change=images.describe())
     change = f"back up the database, and replace {facts.controller_image} with {images.controller_image}"
