@@ -73,8 +73,8 @@ EDITION_CHANGES: Mapping[Edition, Mapping[str, str]] = {
         "runs the image service as a separate process",
         "coredns": "ignores queries from public IP addresses, except for the zones in `dns.zones` (a source build "
         "must be from Fairlead 0.4.0 or later)",
-        "kubelet": "delays a shutdown or reboot by up to 90 seconds to terminate pods gracefully (a reboot then deletes "
-        "their emptyDir data, and a pod without a Deployment or another controller does not return)",
+        "kubelet": "delays a shutdown or reboot by up to 90 seconds to terminate pods gracefully (a reboot then "
+        "deletes their emptyDir data, and a pod without a Deployment or another controller does not return)",
     },
 }
 """Descriptions for the plan of what each edition changes and why, by edition and component."""
