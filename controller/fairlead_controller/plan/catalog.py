@@ -7,6 +7,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 
 from fairlead_controller.model.cluster_spec import Network
+from fairlead_controller.model.cluster_state import Cluster
 from fairlead_controller.model.edition import LATEST_EDITION, Edition
 from fairlead_wire.protocol.pod_runtimes import RUNTIME_COMPONENTS
 
@@ -138,7 +139,10 @@ _IMAGES_BEFORE_EDITION: Mapping[Edition, Mapping[str, str]] = {
     },
     Edition.PUBLIC_SERVERS: {CONTAINERD: "fairlead/containerd:2.4.3"},
 }
-"""The images that an edition replaced. Older revisions keep them, so that a controller upgrade changes no image."""
+"""The images that an edition replaced. Older revisions keep them, so that a controller upgrade changes no image.
+
+A component's new image must accept the settings of older editions, because it can replace a lost image in a restore.
+"""
 
 
 def is_supported(version: str) -> bool:
@@ -162,6 +166,22 @@ def get_release(version: str, edition: Edition = LATEST_EDITION) -> Release:
         if edition < replaced_in:
             images |= _IMAGES_BEFORE_EDITION[replaced_in]
     return Release(version, images)
+
+
+def get_cluster_release(cluster: Cluster, version: str = "") -> Release:
+    """Return the images of a revision, for its own Kubernetes version or for `version`.
+
+    These are the images of its edition, unless a restore has pinned a later edition's image in place of a lost one.
+    """
+    release = get_release(version or cluster.spec.spec.kubernetes, cluster.edition)
+    images = dict(release.images)
+    for edition, replaced in _IMAGES_BEFORE_EDITION.items():
+        if edition > cluster.edition:
+            later = get_release(release.version, edition).images
+            for name in replaced:
+                if images[name] not in cluster.image_pins and later[name] in cluster.image_pins:
+                    images[name] = later[name]
+    return Release(release.version, images)
 
 
 def list_omitted_components(network: Network) -> tuple[str, ...]:

@@ -14,6 +14,7 @@ from fairlead.api.v1.fleet_pb2_grpc import FleetServiceStub
 from fairlead.api.v1.restores_pb2 import RestoreSnapshotRequest
 from fairlead.api.v1.restores_pb2_grpc import RestoreServiceStub
 from fairlead_controller.model.backups.snapshot import CopyLocation, SnapshotCopy
+from fairlead_controller.model.edition import Edition
 from fairlead_controller.model.fleet_image import ImageInventory
 from fairlead_controller.plan import catalog
 from fairlead_controller.plan.rollout.required_images import list_required_images
@@ -96,7 +97,10 @@ def test_cluster_returns_on_new_servers(beside, fairlead, monkeypatch, control_p
     assert fairlead("snapshot", "undo", "lab", "-y").code == 1  # the new servers would create an empty cluster
 
     lab.agents.clear()
-    hosts = [SimpleNamespace(name=name, target=name, read=lambda *_, name=name: f"id-{name}") for name in names]
+    hosts = [
+        SimpleNamespace(name=name, target=name, local_address="", read=lambda *_, name=name: f"id-{name}")
+        for name in names
+    ]
     servers = [build_server(number, host, hostname=host.name) for number, host in enumerate(hosts)]
     monkeypatch.setattr("fairlead_cli.commands.install._open_servers", lambda *_: nullcontext(servers))
     monkeypatch.setattr("fairlead_cli.install.nodes._start_agent", lambda host, *_: beside.do(lab.connect(host.name)))
@@ -206,6 +210,25 @@ def test_only_lost_builds_are_replaced_as_previewed_until_a_cancellation(beside,
     assert ["/etcd" in name for name, ids in read_pins(beside).items() if ids != pins[name]] == [True]
     assert fairlead("snapshot", "undo", "lab", "-y").code == 0
     assert read_pins(beside) == pins
+
+
+@pytest.mark.parametrize("is_lost", [True, False])
+@pytest.mark.parametrize("edition", [Edition.ACCESS_AND_ROTATION, Edition.POD_RUNTIMES])
+def test_current_images_replace_lost_images_of_an_earlier_release(beside, edition, is_lost):
+    lose_nodes(beside)
+    released, current = catalog.get_release("v1.37.2", edition), catalog.get_release("v1.37.2")
+    old_images = {reference: build_fleet_image(reference) for reference in released.images.values()}
+    pins = {reference: {image.platform: image.image_id} for reference, image in old_images.items()}
+    spec = beside.store(lambda stored: stored.clusters.get("lab")).spec
+    beside.store(lambda stored: stored.clusters.add_revision(spec, SPEC, {}, 0, "", pins, edition))
+    replace_images(beside, build_bundle(build="fresh") + ([] if is_lost else [*old_images.values()]))
+
+    restore(beside)
+
+    cluster = beside.store(lambda stored: stored.clusters.get("lab"))
+    expected = current if is_lost else released
+    assert (cluster.edition, set(cluster.image_pins)) == (edition, set(expected.images.values()))
+    assert catalog.get_cluster_release(cluster) == expected
 
 
 @pytest.mark.parametrize(("survivor", "unchanged"), [("lab-1", {"linux/amd64", "linux/arm64"}), ("lab-2", set())])

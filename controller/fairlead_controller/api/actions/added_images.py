@@ -54,7 +54,7 @@ async def check_added_images(deps: ApiDependencies, plan: Plan) -> list[Finding]
 def _list_references(cluster: Cluster | None) -> set[str]:
     if cluster is None or not catalog.is_supported(cluster.spec.spec.kubernetes):
         return set()
-    release = catalog.get_release(cluster.spec.spec.kubernetes, cluster.edition)
+    release = catalog.get_cluster_release(cluster)
     return set(map(release.get_image, list_image_names(cluster.spec.spec, get_enabled_addons(cluster))))
 
 

@@ -172,11 +172,11 @@ def build_cluster_context(
     # Workers in a tainted pool do not count, because ordinary pods would have no node left.
     config, workers = cluster.spec.spec, (nodes[claim.node_id] for claim in claims if claim.role is NodeRole.WORKER)
     has_workers = any(not is_dedicated_pool(config, find_pool_name(config, node)) for node in workers)
-    release = catalog.get_release(cluster.spec.spec.kubernetes, cluster.edition)
+    release = catalog.get_cluster_release(cluster)
     if upgrade := find_open_upgrade(cluster):
         upgraded = {name: release.images[name] for name in AWAIT_FINALIZE.replaces}
         release = replace(
-            release, images={**catalog.get_release(upgrade.from_version, cluster.edition).images, **upgraded}
+            release, images={**catalog.get_cluster_release(cluster, upgrade.from_version).images, **upgraded}
         )
         cluster = replace(cluster, image_pins={**cluster.image_pins, **upgrade.from_pins})
     platforms = {nodes[claim.node_id].platform for claim in claims}

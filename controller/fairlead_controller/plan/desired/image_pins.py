@@ -78,7 +78,7 @@ def _find_lost_platforms(cluster: Cluster, lookup: ImageLookup) -> frozenset[str
     Their pins are kept although nothing serves them. The nodes still have those builds, and could not pull the plain
     tags of Fairlead's own images from anywhere. The kubelet stands for the bundle, because every node needs it.
     """
-    kubelet = catalog.get_release(cluster.spec.spec.kubernetes, cluster.edition).get_image(catalog.KUBELET)
+    kubelet = catalog.get_cluster_release(cluster).get_image(catalog.KUBELET)
     return frozenset(
         platform
         for platform, image_id in cluster.image_pins.get(kubelet, {}).items()

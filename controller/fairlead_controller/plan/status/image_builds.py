@@ -32,7 +32,7 @@ def list_image_warnings(state: ClusterState, lookup: ImageLookup) -> Iterator[Co
     cluster = state.cluster
     if cluster.phase is ClusterPhase.DELETING or not catalog.is_supported(cluster.spec.spec.kubernetes):
         return
-    release, pins = catalog.get_release(cluster.spec.spec.kubernetes, cluster.edition), cluster.image_pins
+    release, pins = catalog.get_cluster_release(cluster), cluster.image_pins
     next_pins = choose_pins(release, cluster, lookup)
     unserved = {
         (name, platform)

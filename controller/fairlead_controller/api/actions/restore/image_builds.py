@@ -6,7 +6,7 @@ applied during a restore, so the restore itself must change the pins.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import replace
 
 from fairlead.agent.v1 import images_pb2, session_pb2
@@ -25,7 +25,7 @@ from fairlead_wire.reasons import Reason
 
 def replace_lost_builds(state: ClusterState, restored: Cluster, lookup: ImageLookup) -> tuple[Cluster, tuple[str, ...]]:
     """Return a revision with the fleet's builds in place of lost builds, and those images' names."""
-    release, pins = catalog.get_release(restored.spec.spec.kubernetes, restored.edition), restored.image_pins
+    release, pins = catalog.get_cluster_release(restored), restored.image_pins
     # Workers can still run a platform whose bundle is lost, so they need its pins, even while they are disconnected.
     claims = state.fleet.list_claims(restored.name)
     platforms = {state.fleet.get_node(claim.node_id).platform for claim in claims if claim.role is NodeRole.WORKER}
@@ -35,9 +35,29 @@ def replace_lost_builds(state: ClusterState, restored: Cluster, lookup: ImageLoo
         for reference, image_ids in choose_pins(release, replace(restored, image_pins=worker_pins), lookup).items()
         if image_ids != pins.get(reference) and _list_lost_platforms(restored, reference, lookup)
     }
-    if replacements:
-        restored = replace(restored, revision=state.cluster.revision + 1, image_pins={**pins, **replacements})
-    return restored, tuple(name for name, reference in release.images.items() if reference in replacements)
+    new_pins = {**pins, **replacements}
+    for lost, current in _list_superseded_images(restored, platforms, lookup):
+        del new_pins[lost]
+        new_pins[current] = {platform: image.image_id for platform, image in lookup(current).items()}
+    if new_pins != pins:
+        restored = replace(restored, revision=state.cluster.revision + 1, image_pins=new_pins)
+    return restored, tuple(name for name, tag in release.images.items() if new_pins.get(tag) != pins.get(tag))
+
+
+def _list_superseded_images(cluster: Cluster, platforms: set[str], lookup: ImageLookup) -> Iterator[tuple[str, str]]:
+    """Yield each lost component image that only an earlier Fairlead version can build, with its current tag.
+
+    All nodes use the same tag, so the fleet must have the current tag for the workers' `platforms`.
+    """
+    release = catalog.get_cluster_release(cluster)
+    latest = catalog.get_release(release.version)
+    for name, reference in release.images.items():
+        pinned = set(cluster.image_pins.get(reference, ()))
+        if catalog.is_addon_image(name) or not pinned or lookup(reference):
+            continue
+        available = set(lookup(latest.get_image(name)))
+        if available and platforms <= available and _list_lost_platforms(cluster, reference, lookup) == pinned:
+            yield reference, latest.get_image(name)
 
 
 def _list_lost_platforms(cluster: Cluster, reference: str, lookup: ImageLookup) -> set[str]:
@@ -50,7 +70,7 @@ async def check_required_builds(deps: ApiDependencies, planned: PlannedRestore) 
     """Raise `Refused` if the new servers cannot get a component. Images without a pin can come from elsewhere."""
     cluster, lookup = planned.restored, deps.images.get_platform_images
     config, pins = cluster.spec.spec, cluster.image_pins
-    release = catalog.get_release(config.kubernetes, cluster.edition)
+    release = catalog.get_cluster_release(cluster)
     components = {*catalog.CONTROL_PLANE, *RUNTIMES[config.runtime].node_components}
     images = sorted(map(release.get_image, components.difference(catalog.list_omitted_components(config.network))))
     lost = {name: _list_lost_platforms(cluster, name, lookup) for name in images if name in pins}
@@ -70,12 +90,13 @@ async def _list_unloaded_images(deps: ApiDependencies, node_id: str, builds: Map
 
 
 def _build_refusal(cluster: Cluster, release: catalog.Release, missing: list[str], platforms: Iterable[str]) -> Refused:
-    platform_args = " --platform ".join(sorted(platforms))
-    is_current = {*missing} <= {*catalog.get_release(release.version).images.values()}
-    program = "" if is_current else " with the Fairlead version that last applied the spec"
+    # A current image replaces a superseded one only if the fleet also has it for the workers' platforms.
+    superseded = set(missing) - set(catalog.get_release(release.version).images.values())
+    required = set(platforms).union(*(cluster.image_pins[name] for name in superseded))
+    platform_args = " --platform ".join(sorted(required))
     return Refused(
         f"Cannot restore cluster {cluster.name} on new servers: the fleet's registry is missing {join_names(missing)}.",
-        f"Run `fairlead bundle create --kubernetes {release.version} --platform {platform_args} --out bundle.tar`"
-        f"{program}, then `fairlead bundle import bundle.tar`, and try again.",
+        f"Run `fairlead bundle create --kubernetes {release.version} --platform {platform_args} --out bundle.tar`, "
+        "then `fairlead bundle import bundle.tar`, and try again.",
         reason=Reason.IMAGE_NOT_FOUND,
     )

@@ -130,7 +130,7 @@ def _describe_data_effects(planned: PlannedRestore) -> Iterator[str]:
     if planned.rebuilt_images:
         yield (
             f"The fleet has lost the cluster's image builds of {join_names(planned.rebuilt_images)}. Revision "
-            f"{planned.restored.revision} uses the fleet's builds of the same tags. Any surviving nodes switch to "
+            f"{planned.restored.revision} uses the fleet's current builds. Any surviving nodes switch to "
             "these builds in a rolling update."
         )
     keeps_spec = planned.restored.spec == cluster.spec

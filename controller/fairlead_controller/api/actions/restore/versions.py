@@ -49,7 +49,7 @@ def build_revision(
         return cluster, newest.spec_yaml
     spec = return_to_version(cluster.spec, source.spec, schemas)
     pins = {**cluster.image_pins, **source.image_pins}
-    images = catalog.get_release(spec.spec.kubernetes, cluster.edition).images.values()
+    images = catalog.get_cluster_release(cluster, spec.spec.kubernetes).images.values()
     pins = {image: pins[image] for image in images if image in pins}
     document = spec.model_dump(mode="json", by_alias=True, exclude_defaults=True)
     spec_yaml = old.spec_yaml if spec == source.spec else yaml.safe_dump(document, sort_keys=False)

@@ -191,7 +191,7 @@ def _check_snapshot(state: ClusterState, record: SnapshotRecord) -> None:
             f"Choose another snapshot from `fairlead snapshot ls`, or run `fairlead snapshot verify {record.name}`.",
             reason=Reason.SNAPSHOT_DAMAGED,
         )
-    release = catalog.get_release(state.cluster.spec.spec.kubernetes, state.cluster.edition)
+    release = catalog.get_cluster_release(state.cluster)
     versions = (
         ("Kubernetes", record.kubernetes_version, release.version),
         ("etcd", record.snapshot.etcd_version, release.get_image(catalog.ETCD).rpartition(":")[2]),
