@@ -29,7 +29,7 @@ disabled_plugins = ["io.containerd.internal.v1.opt"]
 """
 START = """mount -t tmpfs run /run && mount -t tmpfs etc /etc && ln -s "$PWD/docker.sock" /run/docker.sock &&
 exec image-service --config config.toml --root /run/root --address /run/containerd/containerd.sock \
-    --image-address "$PWD/images.sock"
+    --image-address "$PWD/images.sock" --pod-infra-container-image pause:1
 """
 
 
@@ -130,6 +130,15 @@ def test_removed_image_is_copied_again(node):
 def test_image_with_a_missing_layer_is_left_to_the_kubelet_to_pull(node):
     node.add_to_docker("docker.io/library/broken:1", b"broken", has_layer=False)
     assert node.call("ImageStatus", "broken:1") == b""
+
+
+def test_sandbox_image_keeps_its_tag_when_the_image_in_docker_changes(node):
+    name = "docker.io/library/pause:1"
+    image_id = node.add_to_docker(name, b"pause")
+    assert image_id in node.call("ImageStatus", name)
+    for has_layer in (False, True):
+        node.add_to_docker(name, b"rebuilt pause", has_layer=has_layer)
+        assert image_id in node.call("ImageStatus", name)
 
 
 def test_errors_keep_their_code_and_text(node):

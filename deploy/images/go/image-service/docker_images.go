@@ -39,9 +39,13 @@ var dockerClient = http.Client{Transport: &http.Transport{
 //
 // The directory `records` stores Docker's last known image ID for each tag. A rebuilt image therefore replaces
 // containerd's, but Docker's unchanged image does not replace one that containerd has pulled since.
+//
+// The sandbox image `pauseImage` is only copied if it is missing. A replacement removes the tag first, and containerd
+// would pull the image for a pod that starts at that moment.
 type dockerImages struct {
 	containerd containerd
 	records    string
+	pauseImage string
 	copies     singleflight.Group
 }
 
@@ -55,9 +59,12 @@ func (d *dockerImages) copyIfChanged(ctx context.Context, image string) error {
 		ctx, cancel := context.WithTimeout(context.Background(), copyTimeout)
 		defer cancel()
 		exists, err := d.containerd.hasImage(ctx, name)
-		recordedID, _ := os.ReadFile(d.locateRecord(name))
-		if err != nil || string(recordedID) == supersededPrefix+dockerID || (exists && string(recordedID) == dockerID) {
+		if err != nil || (exists && d.isPauseImage(name)) {
 			return nil, err
+		}
+		recordedID, _ := os.ReadFile(d.locateRecord(name))
+		if string(recordedID) == supersededPrefix+dockerID || (exists && string(recordedID) == dockerID) {
+			return nil, nil
 		}
 		if err := d.copy(ctx, name, platform, exists); err != nil {
 			// The tag now names an incomplete image or an outdated one.
@@ -72,6 +79,11 @@ func (d *dockerImages) copyIfChanged(ctx context.Context, image string) error {
 	case <-ctx.Done():
 		return ctx.Err()
 	}
+}
+
+func (d *dockerImages) isPauseImage(name string) bool {
+	named, err := reference.ParseDockerRef(d.pauseImage)
+	return err == nil && named.String() == name
 }
 
 // supersede records that containerd's image is newer than the one that Docker has now.

@@ -37,7 +37,7 @@ func serveImages(address, containerdAddress, records, pauseImage string) error {
 		return err
 	}
 	next := newGRPCClient(containerdAddress)
-	docker := &dockerImages{containerd: containerd{containerdAddress, next}, records: records}
+	docker := &dockerImages{containerd: containerd{containerdAddress, next}, records: records, pauseImage: pauseImage}
 	go keepImage(docker, pauseImage)
 	http.Handle(servicePath, imageService{next, docker})
 	server := http.Server{Protocols: unencryptedHTTP2()}
