@@ -17,6 +17,7 @@ from fairlead_cli.builder.parallel import BuildRun
 from fairlead_cli.builder.programs import ProgramProvider
 from fairlead_cli.builder.provenance import Provenance, read_provenance, write_provenance
 from fairlead_cli.builder.recipe import GoBinary
+from fairlead_cli.builder.releases import KUBERNETES
 from fairlead_cli.builder.upstream.locations import UpstreamLocations
 from fairlead_cli.builder.upstream.pull import pull_image
 from fairlead_cli.builder.variant import detect_architecture
@@ -113,7 +114,9 @@ class ImageAssembler:
         files: dict[str, Path] = {}
         for file_set in job.recipe.module_files:
             directory = self._recipes.get_module_dir(file_set.module)
-            files |= fetch_module_files(file_set, directory, job.scratch, job.step)
+            files |= fetch_module_files(
+                file_set, directory, job.scratch, job.step, lambda: self.programs.ensure_toolchain(KUBERNETES, run)
+            )
         ca_bundle = python_files.fetch_ca_bundle(self._root, self._cache, job.step) if job.recipe.authorities else None
         job.step.update("writing the archive")
         static_image.build_static_image(job, programs, ca_bundle, files)

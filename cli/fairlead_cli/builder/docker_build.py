@@ -12,12 +12,14 @@ from typing import Any
 
 from fairlead_cli.builder import layers
 from fairlead_cli.builder.job import BuildJob
+from fairlead_cli.builder.retries import retry_transfer
 from fairlead_cli.images import archive
 from fairlead_cli.images.engine import EngineImages
 from fairlead_wire.images.references import normalize_reference
 
 STEP_LINE = re.compile(r"Step (\d+)/(\d+) : (.*)")
 FROM_LINE = re.compile(r"^FROM +(\S+)", re.MULTILINE)
+APT_DOWNLOAD_FAILURE = re.compile(r"[EW]: Failed to fetch ")
 MACHINE_SETTINGS = ("Hostname", "Domainname", "Image")  # of the classic builder's temporary container
 # Older Docker versions write these values for unset fields, and Docker 29 omits them. Adding them gives the image the
 # same ID with every version.
@@ -55,14 +57,7 @@ def normalize_modes(directory: Path) -> None:
 
 def build_dockerfile_image(job: BuildJob, context: Path, base: Path, engine: EngineImages) -> None:
     """Build a staged context and write the image's archive. The Engine must already have loaded the archive `base`."""
-
-    def report_line(line: str) -> None:
-        step = parse_step_line(line)
-        if step:
-            job.step.update(step[2], done=step[0] - 1, total=step[1])
-
-    build_args = {"SOURCE_DATE_EPOCH": str(archive.EPOCH)}
-    image_id = engine.build(context, job.scratch / "id", job.labels, build_args, report_line, job.step.tick)
+    image_id = _build_with_retries(job, context, engine)
     try:
         job.step.update("writing the archive")
         saved = job.scratch / "saved.tar"
@@ -70,6 +65,27 @@ def build_dockerfile_image(job: BuildJob, context: Path, base: Path, engine: Eng
         normalize_image(saved, job, archive.read_layer_digests(base))
     finally:
         engine.remove_if_untagged(image_id)
+
+
+def _build_with_retries(job: BuildJob, context: Path, engine: EngineImages) -> str:
+    """Return the ID of the built image. A failed build is repeated if apt could not download a file.
+
+    The error's last lines may not show that cause, because `apt-get update` only warns about a missing index.
+    """
+    failed_downloads: list[str] = []
+
+    def report_line(line: str) -> None:
+        if step := parse_step_line(line):
+            job.step.update(step[2], done=step[0] - 1, total=step[1])
+        elif APT_DOWNLOAD_FAILURE.search(line):
+            failed_downloads.append(line)
+
+    def build() -> str:
+        failed_downloads.clear()
+        build_args = {"SOURCE_DATE_EPOCH": str(archive.EPOCH)}
+        return engine.build(context, job.scratch / "id", job.labels, build_args, report_line, job.step.tick)
+
+    return retry_transfer(build, job.step, lambda _: bool(failed_downloads))
 
 
 def parse_step_line(line: str) -> tuple[int, int, str] | None:

@@ -15,19 +15,27 @@ T = TypeVar("T")
 DELAYS_SECONDS = (1, 4, 15)
 PERMANENT_FAILURE = re.compile(
     "not found|manifest unknown|no matching manifest|unknown revision|410:? gone|denied|forbidden|unauthorized"
-    "|certificate|checksum mismatch|larger than|no space left|no such file|not installed|lists no proxy",
+    "|certificate|checksum mismatch|larger than|no space left|no such file|not installed|lists no proxy"
+    "|has the checksum|not a valid archive",
     re.IGNORECASE,
 )
 """Docker and Go report the cause only as text. An unknown cause is retried."""
 
 
-def retry_transfer(transfer: Callable[[], T], step: StepReporter) -> T:
+def may_be_temporary(message: str) -> bool:
+    """Return whether another attempt may succeed after an error with this message."""
+    return not PERMANENT_FAILURE.search(message)
+
+
+def retry_transfer(
+    transfer: Callable[[], T], step: StepReporter, should_retry: Callable[[str], bool] = may_be_temporary
+) -> T:
     """Return the result of the first attempt that succeeds, or raise the ImageError of the last one."""
     for attempt, delay in enumerate(DELAYS_SECONDS, start=1):
         try:
             return transfer()
         except ImageError as error:
-            if PERMANENT_FAILURE.search(error.message):
+            if not should_retry(error.message):
                 raise
             cause = error.message.strip().splitlines()[-1].strip()
             step.update(f"retrying ({attempt} of {len(DELAYS_SECONDS)}) after an error: {cause}")

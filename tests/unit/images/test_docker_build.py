@@ -2,11 +2,33 @@
 
 from __future__ import annotations
 
+from contextlib import nullcontext
 from pathlib import Path
 
 import pytest
 
-from fairlead_cli.builder import debian_base, docker_build
+from fairlead_cli.builder import debian_base, docker_build, retries
+from fairlead_cli.builder.job import BuildJob
+from fairlead_cli.builder.recipe import Recipe
+from fairlead_cli.images import archive
+from fairlead_cli.images.engine import EngineImages
+from fairlead_cli.images.errors import ImageError
+from fairlead_cli.images.progress import StepReporter, ignore_progress
+
+FAKE_DOCKER_SCRIPT = """#!/bin/sh
+cd "$(dirname "$0")"
+case $1 in
+build)
+    echo run >>builds
+    failure=failure-$(wc -l <builds)
+    [ -e "$failure" ] && { cat "$failure"; exit 100; }
+    echo sha256:1 >id ;;
+save) cp base.tar "$3" ;;
+esac
+"""
+MISSING_PACKAGE = "E: Unable to locate package socat\n"
+FAILED_PACKAGE = "\x1b[91mE: Failed to fetch http://mirror/socat.deb  404  Not Found\n"
+FAILED_INDEX = "W: Failed to fetch http://mirror/InRelease  Temporary failure resolving 'mirror'\n"
 
 
 @pytest.mark.parametrize(
@@ -40,3 +62,29 @@ def test_debian_comes_from_its_own_mirrors_unless_another_is_named() -> None:
         *default_command,
         "http://m/debian",
     ]
+
+
+@pytest.mark.parametrize(
+    ("failures", "builds"),
+    [
+        ([FAILED_PACKAGE], 2),
+        ([FAILED_INDEX + "Reading package lists...\n" * 20 + MISSING_PACKAGE], 2),
+        ([FAILED_PACKAGE] * 4, 4),
+        ([MISSING_PACKAGE], 1),
+        ([FAILED_PACKAGE, MISSING_PACKAGE], 2),
+    ],
+)
+def test_build_is_repeated_only_after_a_failed_apt_download(tmp_path, monkeypatch, failures, builds):
+    (tmp_path / "docker").write_text(FAKE_DOCKER_SCRIPT)
+    (tmp_path / "docker").chmod(0o755)
+    monkeypatch.setenv("PATH", str(tmp_path), prepend=":")
+    monkeypatch.setattr(retries, "DELAYS_SECONDS", (0, 0, 0))
+    for number, output in enumerate(failures, start=1):
+        (tmp_path / f"failure-{number}").write_text(output)
+    config = archive.add_blob(tmp_path, archive.encode_canonical_json(archive.build_image_config({}, [], "amd64", "")))
+    archive.write_archive([archive.Image(config, (), ("base:1",))], tmp_path / "base.tar")
+    recipe = Recipe(images=("tool:1",), kind="dockerfile", base="base")
+    job = BuildJob(recipe, tmp_path, "", "amd64", tmp_path / "out", tmp_path, StepReporter("", ignore_progress, float))
+    with nullcontext() if builds > len(failures) else pytest.raises(ImageError, match="socat"):
+        docker_build.build_dockerfile_image(job, tmp_path, tmp_path / "base.tar", EngineImages("unix:///nowhere"))
+    assert (tmp_path / "builds").read_text() == "run\n" * builds

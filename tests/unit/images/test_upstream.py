@@ -6,7 +6,6 @@ import hashlib
 import io
 import json
 import tarfile
-import zipfile
 from dataclasses import replace
 from pathlib import Path
 
@@ -15,10 +14,8 @@ import pytest
 from fairlead_cli.builder import layers
 from fairlead_cli.builder.builder import ImageBuilder
 from fairlead_cli.builder.cache import BuildCache
-from fairlead_cli.builder.go.module_files import fetch_module_files
-from fairlead_cli.builder.go.toolchain import compute_module_checksum
 from fairlead_cli.builder.provenance import Provenance, Source
-from fairlead_cli.builder.recipe import ModuleFiles, load_recipes
+from fairlead_cli.builder.recipe import load_recipes
 from fairlead_cli.builder.upstream.locations import REGISTRY_MIRROR_VARIABLE, is_registry_reachable, read_locations
 from fairlead_cli.builder.upstream.unverified import list_unverified
 from fairlead_cli.builder.variant import BuildVariant, detect_architecture
@@ -26,7 +23,6 @@ from fairlead_cli.bundle.release import STANDARD_IMAGES
 from fairlead_cli.images import archive
 from fairlead_cli.images.engine import EngineImages
 from fairlead_cli.images.errors import ImageError
-from fairlead_cli.images.progress import StepReporter, ignore_progress
 from fairlead_cli.shipped_files import ROOT
 from fairlead_controller.plan.catalog import DEFAULT_VERSION
 from fairlead_testing.images.upstream_server import run_upstream_server
@@ -310,24 +306,3 @@ def test_pull_is_retried(upstream, make_builder, tmp_path):
             upstream.statuses.clear()
 
     assert make_builder(report=end_outage).build(["nginx"])["nginx"].origin == "pull"
-
-
-def test_module_files_are_verified_and_need_no_toolchain(upstream, make_builder, tmp_path, monkeypatch):
-    def publish(content):
-        with zipfile.ZipFile(tmp_path / "module.zip", "w") as module:
-            module.writestr("example.com/API@v1.0.0/crd/a.yaml", content)
-            checksum = compute_module_checksum(module)
-        upstream.serve(path, (tmp_path / "module.zip").read_bytes())
-        return checksum
-
-    path = "/example.com/!a!p!i/@v/v1.0.0.zip"
-    upstream.outages[path] = 1
-    monkeypatch.setenv("GOPROXY", upstream.url)
-    (tmp_path / "go.mod").write_text("go 1.99\nrequire example.com/API v1.0.0\n")
-    (tmp_path / "go.sum").write_text(f"example.com/API v1.0.0 {publish('released')}\n")
-    files = ModuleFiles(module="app", package="example.com/API", source="crd/*.yaml", path="/out")
-    step = StepReporter("", ignore_progress, float)
-    assert fetch_module_files(files, tmp_path, tmp_path, step)["/out/a.yaml"].read_text() == "released"
-    publish("changed")
-    with pytest.raises(ImageError, match="checksum"):
-        fetch_module_files(files, tmp_path, tmp_path, step)

@@ -4,12 +4,10 @@ from __future__ import annotations
 
 import base64
 import hashlib
-import http.client
 import os
 import platform
 import re
 import shutil
-import urllib.error
 import urllib.parse
 import urllib.request
 import zipfile
@@ -18,8 +16,9 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
+from fairlead_cli.builder.bounded_download import DownloadFailed, read_url
 from fairlead_cli.builder.cache import BuildCache, compute_key, get_default_cache_root
-from fairlead_cli.builder.retries import retry_transfer
+from fairlead_cli.builder.retries import may_be_temporary, retry_transfer
 from fairlead_cli.images.errors import ImageError
 from fairlead_cli.images.process import run_tool
 from fairlead_cli.images.progress import StepReporter
@@ -41,6 +40,8 @@ MODULE = "golang.org/toolchain"
 DEFAULT_PROXY = "https://proxy.golang.org"
 QUICK_TIMEOUT_SECONDS = 60.0
 MEGABYTE = 1_000_000
+MAX_MODULE_BYTES = 500 << 20  # Go's own limit for an archive, and for its content
+PROXY_KEYWORDS = ("direct", "off")
 ENVIRONMENT = {"GOTOOLCHAIN": "local", "GOFLAGS": "-modcacherw", "GOWORK": "off", "GOROOT": ""}
 CACHE_DIRECTORIES = {"GOCACHE": "go-build", "GOMODCACHE": "go-modules"}
 DEFAULT_LOCATIONS = ("/usr/local/go/bin/go", "/usr/lib/go/bin/go")
@@ -108,18 +109,23 @@ def inspect_toolchain(program: str) -> GoToolchain | None:
     return GoToolchain(program, lines[0], lines[1]) if len(lines) == 2 else None
 
 
-def list_proxies(environment: Mapping[str, str], home: Path) -> list[str]:
-    """Return the URLs of the module proxies that Go would use, from GOPROXY or from the file of `go env -w`."""
+def read_proxy_setting(environment: Mapping[str, str], home: Path) -> list[str]:
+    """Return the entries of GOPROXY, which may be in the file of `go env -w`. A keyword ends the list, as in Go."""
     settings = Path(environment.get("GOENV") or Path(environment.get("XDG_CONFIG_HOME") or home / ".config", "go/env"))
     stored = re.findall(r"^GOPROXY=(.+)$", settings.read_text("utf-8"), re.MULTILINE) if settings.is_file() else []
-    proxies = []
+    proxies: list[str] = []
     for entry in re.split(r"[,|]", environment.get("GOPROXY") or (stored[-1] if stored else DEFAULT_PROXY)):
         url = entry.strip().rstrip("/")
-        if url in ("direct", "off"):  # the toolchain module has no source repository
-            break
+        if url in PROXY_KEYWORDS:
+            return [*proxies, url]
         if url:
             proxies.append(url if "://" in url else f"https://{url}")
     return proxies
+
+
+def list_proxies(environment: Mapping[str, str], home: Path) -> list[str]:
+    """Return the URLs of the module proxies that Go would use."""
+    return [entry for entry in read_proxy_setting(environment, home) if entry not in PROXY_KEYWORDS]
 
 
 def compute_module_checksum(archive: zipfile.ZipFile) -> str:
@@ -130,11 +136,28 @@ def compute_module_checksum(archive: zipfile.ZipFile) -> str:
 
 def download_module(module: str, version: str, checksum: str, archive: Path, step: StepReporter) -> Path:
     """Download a module to `archive`, verify it, and return the directory next to it that has the unpacked files."""
-    path = re.sub("[A-Z]", lambda letter: f"!{letter[0].lower()}", f"{module}/@v/{version}.zip")
-    retry_transfer(lambda: _download_from_proxies(path, archive, step), step)
-    step.update(f"unpacking {archive.stem}")
-    _unpack_verified(archive, checksum, archive.parent)
+    cached = locate_cached_archive(module, version)
+    urls = [f"{proxy}/{_format_archive_path(module, version)}" for proxy in list_proxies(os.environ, Path.home())]
+    if cached.is_file():
+        urls.insert(0, cached.as_uri())
+    advice = ADVICE if module == MODULE else "Set GOPROXY to a reachable Go module proxy."
+    retry_transfer(
+        lambda: _unpack_first_valid(urls, checksum, archive, advice, step),
+        step,
+        lambda message: any(map(may_be_temporary, message.splitlines())),
+    )
     return archive.parent / f"{module}@{version}"
+
+
+def locate_cached_archive(module: str, version: str) -> Path:
+    """Return the path of a module's archive in Go's module cache, which may not exist."""
+    cache = Path(build_go_environment()["GOMODCACHE"]).absolute()
+    return cache / "cache/download" / _format_archive_path(module, version)
+
+
+def _format_archive_path(module: str, version: str) -> str:
+    """Return the path of a module's archive on a proxy."""
+    return re.sub("[A-Z]", lambda letter: f"!{letter[0].lower()}", f"{module}/@v/{version}.zip")
 
 
 def _get_install_dir(cache: BuildCache, version: str) -> Path:
@@ -169,28 +192,22 @@ def _install_toolchain(cache: BuildCache, version: str, step: StepReporter) -> G
     return toolchain
 
 
-def _download_from_proxies(path: str, out: Path, step: StepReporter) -> None:
-    """Download a file from the first module proxy that serves it. Raises ImageError if none does."""
+def _unpack_first_valid(urls: Sequence[str], checksum: str, out: Path, advice: str, step: StepReporter) -> None:
+    """Download and unpack the first archive that has the checksum. Raises ImageError with one line for each URL."""
     failures = []
-    for proxy in list_proxies(os.environ, Path.home()):
-        request = _build_request(f"{proxy}/{path}")
+    for request in map(_build_request, urls):
         try:
-            response = urllib.request.urlopen(request, timeout=QUICK_TIMEOUT_SECONDS)  # noqa: S310
-            with response, out.open("wb") as file:
-                total = int(response.headers.get("Content-Length") or 0) // MEGABYTE
-                while chunk := response.read(MEGABYTE):
+            with out.open("wb") as file:
+                for chunk, total in read_url(request, MAX_MODULE_BYTES):
                     file.write(chunk)
-                    step.update(f"downloading {out.stem}", done=file.tell() // MEGABYTE, total=total)
-                if getattr(response, "length", 0):
-                    raise ConnectionError("the connection closed before the end of the file")
-        except (OSError, http.client.HTTPException) as error:
-            if isinstance(error, urllib.error.HTTPError):
-                error.close()
-            failures.append(f"{request.full_url}: {error}")
+                    step.update(f"downloading {out.stem}", done=file.tell() // MEGABYTE, total=total // MEGABYTE)
+            step.update(f"unpacking {out.stem}")
+            _unpack_verified(out, checksum, out.parent)
+        except (DownloadFailed, OSError) as error:
+            failures.append(f"Cannot download {out.stem} from {request.full_url}: {error}.")
         else:
             return
-    advice = ADVICE if path.startswith(MODULE) else "Set GOPROXY to a reachable Go module proxy."
-    raise ImageError(f"Cannot download {out.stem}: {'; '.join(failures) or 'GOPROXY lists no proxy'}.", advice)
+    raise ImageError("\n".join(failures) or f"Cannot download {out.stem}: GOPROXY lists no proxy.", advice)
 
 
 def _build_request(url: str) -> urllib.request.Request:
@@ -205,12 +222,13 @@ def _build_request(url: str) -> urllib.request.Request:
 
 
 def _unpack_verified(path: Path, checksum: str, out: Path) -> None:
-    """Unpack a module's archive into `out`. Raises ImageError, and unpacks nothing, if its checksum differs."""
-    advice = "Try again. If the error remains, set GOPROXY to another Go module proxy."
+    """Unpack a module's archive into `out`. Raises DownloadFailed, and unpacks nothing, if its checksum differs."""
     try:
         with zipfile.ZipFile(path) as archive:
+            if sum(member.file_size for member in archive.infolist()) > MAX_MODULE_BYTES:
+                raise DownloadFailed(f"the unpacked module is larger than {MAX_MODULE_BYTES} bytes")
             if (actual := compute_module_checksum(archive)) != checksum:
-                raise ImageError(f"The download of {path.stem} has the checksum {actual}, not {checksum}.", advice)
+                raise DownloadFailed(f"the module has the checksum {actual}, not {checksum}")
             archive.extractall(out)
     except (zipfile.BadZipFile, zlib.error) as error:
-        raise ImageError(f"The download of {path.stem} is not a valid archive: {error}.", advice) from error
+        raise DownloadFailed(f"the file is not a valid archive: {error}") from error

@@ -3,16 +3,13 @@
 from __future__ import annotations
 
 import hashlib
-import http.client
 import re
 import shutil
 import tarfile
-import time
-import urllib.error
-import urllib.request
 from collections.abc import Iterator
 from pathlib import Path
 
+from fairlead_cli.builder.bounded_download import DownloadFailed, read_url
 from fairlead_cli.builder.recipe import Download
 from fairlead_cli.builder.retries import retry_transfer
 from fairlead_cli.builder.upstream.locations import DOWNLOAD_MIRROR_VARIABLE
@@ -28,8 +25,6 @@ CHECKSUM = re.compile(rb"\s*([0-9a-fA-F]{64})(?:\s|$)")  # alone, or followed by
 MEGABYTE = 1_000_000
 MAX_CHECKSUM_BYTES = 4096
 MAX_FILE_BYTES = 1000 * MEGABYTE
-STALL_TIMEOUT_SECONDS = 60.0
-DOWNLOAD_TIMEOUT_SECONDS = 1800.0
 
 
 def download_programs(download: Download, url: str, pin: str, directory: Path, step: StepReporter) -> str:
@@ -86,25 +81,11 @@ def _fetch_checksum(file_url: str, checksums: str, step: StepReporter) -> str:
 
 
 def _read_chunks(url: str, max_bytes: int) -> Iterator[tuple[bytes, int]]:
-    """Yield each chunk of a URL's content, with the total size that the server announced or 0."""
-    deadline, received = time.monotonic() + DOWNLOAD_TIMEOUT_SECONDS, 0
+    """Yield the chunks of a released file as `read_url` does. Raises ImageError."""
     try:
-        with urllib.request.urlopen(url, timeout=STALL_TIMEOUT_SECONDS) as reply:  # noqa: S310
-            total = reply.length or 0
-            while chunk := reply.read1(CHUNK_BYTES):
-                received += len(chunk)
-                if max(received, total) > max_bytes:
-                    raise ImageError(f"Cannot download {url}: the file is larger than {max_bytes} bytes.", ADVICE)
-                if time.monotonic() > deadline:
-                    raise TimeoutError(f"timed out after {DOWNLOAD_TIMEOUT_SECONDS:.0f} s")
-                yield chunk, total
-            if received < total:
-                raise ConnectionError(f"the connection closed after {received} of {total} bytes")
-    except urllib.error.HTTPError as error:
-        error.close()
+        yield from read_url(url, max_bytes)
+    except DownloadFailed as error:
         raise ImageError(f"Cannot download {url}: {error}.", ADVICE) from error
-    except (OSError, ValueError, http.client.HTTPException) as error:
-        raise ImageError(f"Cannot download {url}: {getattr(error, 'reason', error)}.", ADVICE) from error
 
 
 def _extract_programs(path: Path, download: Download, directory: Path) -> None:
