@@ -37,7 +37,8 @@ def build_debian_image(job: BuildJob) -> None:
         on_tick=job.step.tick,
     )
     layer = job.scratch / "layer.tar"
-    layers.normalize_layer(rootfs, layer, HOST_SPECIFIC_FILES)
+    with rootfs.open("rb") as stream:
+        layers.normalize_layer(stream, layer, HOST_SPECIFIC_FILES)
     blob = archive.adopt_blob(job.scratch, layer)
     settings = {"Cmd": list(job.recipe.command), "Labels": job.labels}
     document = archive.build_image_config(settings, [blob], job.architecture, "mmdebstrap")

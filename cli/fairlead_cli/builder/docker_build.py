@@ -14,6 +14,7 @@ from fairlead_cli.builder import layers
 from fairlead_cli.builder.job import BuildJob
 from fairlead_cli.builder.retries import retry_transfer
 from fairlead_cli.images import archive
+from fairlead_cli.images.blob_reader import open_blob
 from fairlead_cli.images.engine import EngineImages
 from fairlead_wire.images.references import normalize_reference
 
@@ -101,7 +102,7 @@ def normalize_image(saved: Path, job: BuildJob, base_layers: set[str]) -> None:
     """
     blobs = job.scratch / "blobs"
     blobs.mkdir()
-    [image] = archive.unpack_images(saved, blobs)
+    [image] = archive.unpack_images(saved, blobs, in_place=True)
     new_layers = tuple(
         layer if layer.digest in base_layers else _normalize_layer_blob(layer, blobs) for layer in image.layers
     )
@@ -129,5 +130,6 @@ def normalize_config(document: Mapping[str, Any], new_layers: tuple[archive.Blob
 def _normalize_layer_blob(layer: archive.Blob, directory: Path) -> archive.Blob:
     """Rewrite a layer with fixed times and owners, and return it as a new blob in `directory`."""
     path = directory / "fixed"
-    layers.normalize_layer(layer.path, path)
+    with open_blob(layer) as stream:
+        layers.normalize_layer(stream, path)
     return archive.adopt_blob(directory, path)

@@ -7,6 +7,7 @@ import tarfile
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 from pathlib import Path, PurePosixPath
+from typing import IO
 
 from fairlead_cli.images.archive import EPOCH
 
@@ -47,12 +48,12 @@ def write_layer(entries: Mapping[str, LayerEntry], out: Path) -> None:
             _add_entry(tar, path, all_entries[path])
 
 
-def normalize_layer(source: Path, out: Path, exclude: frozenset[str] = frozenset()) -> None:
+def normalize_layer(source: IO[bytes], out: Path, exclude: frozenset[str] = frozenset()) -> None:
     """Rewrite a layer from Docker or mmdebstrap with numeric owners and whole-second times no later than `EPOCH`.
 
     The paths in `exclude` are dropped. The order stays the same, because both tools walk directories in sorted order.
     """
-    with tarfile.open(source) as old, tarfile.open(out, "w", format=tarfile.PAX_FORMAT) as new:
+    with tarfile.open(fileobj=source) as old, tarfile.open(out, "w", format=tarfile.PAX_FORMAT) as new:
         for member in old:
             if member.name.removeprefix("./") in exclude:
                 continue

@@ -33,6 +33,7 @@ CONFIG_TYPE = "application/vnd.oci.image.config.v1+json"
 MANIFEST_TYPE = "application/vnd.oci.image.manifest.v1+json"
 INDEX_TYPE = "application/vnd.oci.image.index.v1+json"
 CHUNK_BYTES = 1 << 20
+TAR_MAGIC_OFFSET = 257
 
 
 @dataclass(frozen=True)
@@ -194,11 +195,17 @@ def read_docker_manifest(archive: Path) -> list[dict[str, Any]]:
 
 
 def unpack_images(
-    archive: Path, directory: Path, find_layer: Callable[[str], Blob | None] = lambda digest: None
+    archive: Path,
+    directory: Path,
+    find_layer: Callable[[str], Blob | None] = lambda digest: None,
+    *,
+    in_place: bool = False,
 ) -> list[Image]:
     """Extract the images of an archive into a directory as blobs, decompressing their layers.
 
     `find_layer` provides a layer that `docker save` omitted, by its uncompressed digest. Raises ImageError otherwise.
+    With `in_place`, an uncompressed layer is neither copied nor hashed. Its blob points into the archive, and has the
+    digest from the image's configuration. Writing a bundle and loading an image both verify that digest.
     """
     images = []
     with tarfile.open(archive) as tar:
@@ -211,8 +218,12 @@ def unpack_images(
                 if name not in members:
                     layers.append(_find_omitted_layer(config, position, find_layer))
                     continue
+                member = members[name]
+                if in_place and _is_uncompressed_layer(tar, member):
+                    layers.append(Blob(_read_layer_digest(config, position), archive, member.size, member.offset_data))
+                    continue
                 path = directory / f"layer-{number}"
-                _copy_decompressed(_open_member(tar, members[name]), path)
+                _copy_decompressed(_open_member(tar, member), path)
                 layers.append(adopt_blob(directory, path))
             images.append(Image(config, tuple(layers), tuple(entry["RepoTags"] or ())))
     return images
@@ -255,14 +266,25 @@ def extract_file(image: Image, path: str, out: Path) -> bool:
     return False
 
 
+def _is_uncompressed_layer(tar: tarfile.TarFile, member: tarfile.TarInfo) -> bool:
+    """Return whether a member is itself a tar file. Docker's legacy format stores a repeated layer as a symlink."""
+    return member.isreg() and _open_member(tar, member).read(tarfile.BLOCKSIZE).startswith(b"ustar", TAR_MAGIC_OFFSET)
+
+
+def _read_layer_digest(config: Blob, position: int) -> str:
+    """Return the hexadecimal digest that an extracted image configuration specifies for an uncompressed layer."""
+    digest: str = json.loads(config.path.read_bytes())["rootfs"]["diff_ids"][position]
+    return digest.removeprefix("sha256:")
+
+
 def _find_omitted_layer(config: Blob, position: int, find_layer: Callable[[str], Blob | None]) -> Blob:
     """Return a layer that an archive lists but does not contain (moby/moby#49473)."""
-    digest = json.loads(config.path.read_bytes())["rootfs"]["diff_ids"][position]
-    if layer := find_layer(digest.removeprefix("sha256:")):
+    digest = _read_layer_digest(config, position)
+    if layer := find_layer(digest):
         return layer
     raise ImageError(
-        f"`docker save` omitted the layer {digest}. With the containerd image store, Docker before 29.9 does not "
-        "download a layer that another image has already unpacked.",
+        f"`docker save` omitted the layer sha256:{digest}. With the containerd image store, Docker before 29.9 does "
+        "not download a layer that another image has already unpacked.",
         "Upgrade Docker to 29.9 or newer, or remove the images that share this layer. Then pull or build again.",
     )
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import gzip
 import hashlib
 import io
 import json
@@ -121,6 +122,7 @@ def write_docker_save_archive(directory: Path, timestamp: float) -> Path:
         "architecture": "amd64",
         "created": str(timestamp),
         "container": "abc",
+        "rootfs": {"diff_ids": [f"sha256:{hashlib.sha256(layer.getvalue()).hexdigest()}"]},
         "config": {"Cmd": ["sh"], "Hostname": f"h{timestamp}", "Image": "sha256:1"},
         "history": [{"created": str(timestamp), "created_by": "RUN x", "empty_layer": True}],
     }
@@ -158,6 +160,17 @@ def test_docker_builds_at_different_times_normalize_identically(tmp_path: Path) 
     assert {name: value for name, value in settings.items() if value} == {"Cmd": ["sh"]}
 
 
+def test_base_layers_are_not_extracted(tmp_path: Path) -> None:
+    base = build_tool_image(tmp_path / "base", bytes(100_000))
+    scratch = tmp_path / "scratch"
+    scratch.mkdir()
+    job = BuildJob(RECIPE, tmp_path, "", "amd64", tmp_path / "out", scratch, StepReporter("", ignore_progress, float))
+    docker_build.normalize_image(base, job, archive.read_layer_digests(base))
+    [layer] = archive.read_docker_manifest(base)[0]["Layers"]
+    assert read_member(job.out, layer) == read_member(base, layer)
+    assert sum(path.stat().st_size for path in scratch.rglob("*")) < 100_000
+
+
 def test_omitted_default_fields_do_not_change_image_config() -> None:
     document = {"architecture": "amd64", "config": {"Cmd": ["sh"], "User": "", "Tty": False, "Volumes": None}}
     terse = {"architecture": "amd64", "config": {"Cmd": ["sh"]}}
@@ -176,7 +189,7 @@ def test_normalization_keeps_extended_attributes(tmp_path: Path) -> None:
 def test_files_of_the_building_machine_are_left_out(tmp_path: Path) -> None:
     source, out = tmp_path / "in.tar", tmp_path / "out.tar"
     layers.write_layer({"/etc/hostname": layers.LayerFile(b"vm"), "/etc/os-release": layers.LayerFile(b"x")}, source)
-    layers.normalize_layer(source, out, frozenset({"etc/hostname"}))
+    layers.normalize_layer(io.BytesIO(source.read_bytes()), out, frozenset({"etc/hostname"}))
     with tarfile.open(out) as tar:
         assert tar.getnames() == ["etc", "etc/os-release"]
 
@@ -202,3 +215,12 @@ def test_layer_that_docker_omitted_comes_from_the_cache_or_is_named(tmp_path):
     images = archive.unpack_images(tmp_path / "saved.tar", tmp_path, partial(find_cached_layer, cache))
     archive.write_archive(images, tmp_path / "complete.tar")
     assert (tmp_path / "complete.tar").read_bytes() == cache.get_image_path("debian", "key").read_bytes()
+
+
+def test_compressed_layer_is_not_read_in_place(tmp_path):
+    [image] = archive.read_images_in_place(build_tool_image(tmp_path))
+    content = b"".join(image.layers[0].read_chunks())
+    compressed = archive.add_blob(tmp_path, gzip.compress(content))
+    archive.write_archive([archive.Image(image.config, (compressed,), ())], tmp_path / "saved.tar")
+    [unpacked] = archive.unpack_images(tmp_path / "saved.tar", tmp_path, in_place=True)
+    assert b"".join(unpacked.layers[0].read_chunks()) == content

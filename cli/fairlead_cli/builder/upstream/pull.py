@@ -41,7 +41,7 @@ def pull_image(
         engine.save([name], saved)
     finally:
         engine.restore_name(name, previous_id)
-    [image, *_] = archive.unpack_images(saved, job.scratch, partial(find_cached_layer, cache))
+    [image, *_] = archive.unpack_images(saved, job.scratch, partial(find_cached_layer, cache), in_place=True)
     _check_image(image, reference, job.architecture)
     archive.write_archive([archive.Image(image.config, image.layers, job.recipe.images)], job.out)
     return Provenance("pulled", (Source(normalize_reference(reference), pinned_digest or digest),))

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import io
 import re
 import tarfile
 from collections.abc import Mapping
@@ -11,6 +10,7 @@ from typing import IO, TypeVar
 
 from fairlead_cli.bundle.licenses import go_info
 from fairlead_cli.images.archive import Blob
+from fairlead_cli.images.blob_reader import open_blob
 
 DPKG_STATUS = "var/lib/dpkg/status"
 DISTROLESS_STATUS = re.compile(r"var/lib/dpkg/status\.d/[^/]+(?<!\.md5sums)")  # one file for each package
@@ -56,44 +56,10 @@ class LayerScan:
         return any(path == whiteout or path.startswith(f"{whiteout}/") for whiteout in self.whiteouts)
 
 
-class BlobReader(io.RawIOBase):
-    """Presents the byte range of a blob as a seekable file."""
-
-    def __init__(self, blob: Blob, stream: IO[bytes]) -> None:
-        self._blob = blob
-        self._stream = stream
-        self._position = 0
-
-    def readable(self) -> bool:
-        return True
-
-    def seekable(self) -> bool:
-        return True
-
-    def seek(self, offset: int, whence: int = io.SEEK_SET) -> int:
-        """Move the read position within the blob and return it."""
-        base = {io.SEEK_SET: 0, io.SEEK_CUR: self._position, io.SEEK_END: self._blob.size}[whence]
-        self._position = max(0, base + offset)
-        return self._position
-
-    def tell(self) -> int:
-        return self._position
-
-    def readinto(self, buffer: object) -> int:
-        """Read the blob's next bytes into `buffer` and return their number."""
-        view = memoryview(buffer)  # type: ignore[arg-type]
-        self._stream.seek(self._blob.offset + self._position)
-        chunk = self._stream.read(min(len(view), max(0, self._blob.size - self._position)))
-        view[: len(chunk)] = chunk
-        self._position += len(chunk)
-        return len(chunk)
-
-
 def scan_layer(blob: Blob) -> LayerScan:
     """Scan an uncompressed layer for license sources. Scanning stops silently at data that is not a valid tar."""
     scan = LayerScan()
-    with blob.path.open("rb") as stream:
-        reader = io.BufferedReader(BlobReader(blob, stream), 1 << 16)
+    with open_blob(blob) as reader:
         try:
             with tarfile.open(fileobj=reader, mode="r:") as tar:
                 for member in tar:
