@@ -48,17 +48,17 @@ issue_context() {
 
 read_encryption_key() { [ ! -e "$controller_dir/seal.key" ] || base64 "$controller_dir/seal.key"; }
 
-# Run a command with the controller's image and mounts. Arguments: options for Docker, and then the command.
-run_beside_controller() {
-  options=$1; shift
-  docker run --rm --pull never --network host --security-opt label=disable --volumes-from "$controller" $options \
-    "$(inspect_container "$controller" '{{.Image}}')" "$@"
+# Run a command with a container's image and mounts. Arguments: the container, options for Docker, and then the command.
+run_beside() {
+  original=$1 options=$2; shift 2
+  docker run --rm --pull never --network host --security-opt label=disable --volumes-from "$original" $options \
+    "$(inspect_container "$original" '{{.Image}}')" "$@"
 }
 
 # Print the path of a new backup. The daily backups' retention does not apply to its name.
 back_up_controller() {
   backup=$controller_dir/before-$1-$(date -u +%Y%m%dT%H%M%SZ).db
-  run_beside_controller '' backup --out "$backup" >/dev/null
+  run_beside "$controller" '' backup --out "$backup" >/dev/null
   echo "$backup"
 }
 
@@ -89,9 +89,12 @@ require_unmoved_controller_tag() {
 # Arguments: "stop" if the controller must not run meanwhile, the image for a new server, and then the command.
 # Prints the exit code, and then the command's output and its output file as one line of base64 each.
 administer_controller() {
-  mode=$1 image=$2 code=0 was_running=$(inspect_container "$controller" '{{.State.Running}}' || true); shift 2
+  # While a rollback fails, the updater uses the database. It has the old controller's image and mounts.
+  owner=$controller
+  [ -z "$(read_rollback_error)" ] || owner=$controller-updater
+  mode=$1 image=$2 code=0 was_running=$(inspect_container "$owner" '{{.State.Running}}' || true); shift 2
   transfer=$(mktemp -dp /run)
-  trap 'rm -rf "$transfer"; [ "$was_running" != true ] || docker start "$controller" >/dev/null' EXIT
+  trap 'rm -rf "$transfer"; [ "$was_running" != true ] || docker start "$owner" >/dev/null' EXIT
   trap 'exit 1' PIPE HUP INT TERM
   tar -xC "$transfer"
   [ -e "$transfer/complete" ] || fail "the upload was interrupted"
@@ -103,15 +106,18 @@ administer_controller() {
     install -m 600 "$transfer/seal.key" "$controller_dir/seal.key"
     has_new_key=1
   fi
-  if has_container "$controller"; then
-    [ "$mode" != stop ] || docker stop -t 20 "$controller" >/dev/null
-    run_beside_controller "-v $transfer:/transfer" "$@" >"$transfer/log" 2>&1 || code=$?
+  if has_container "$owner"; then
+    [ "$mode" != stop ] || docker stop -t 20 "$owner" >/dev/null
+    run_beside "$owner" "-v $transfer:/transfer" "$@" >"$transfer/log" 2>&1 || code=$?
   else
     docker run --rm $controller_options -v "$transfer:/transfer" "$image" "$@" >"$transfer/log" 2>&1 || code=$?
   fi
   # A wrong key must not block the next attempt.
   if [ -n "$has_new_key" ] && [ ! -e "$controller_dir/fairlead.db" ]; then rm "$controller_dir/seal.key"; fi
-  if [ "$mode" = stop ] && [ "$code" = 0 ]; then start_controller "$image"; fi
+  if [ "$mode" = stop ] && [ "$code" = 0 ]; then
+    was_running=
+    if [ "$owner" = "$controller" ]; then start_controller "$image"; else finish_rollback; fi
+  fi
   echo "$code"
   for file in log out; do [ ! -e "$transfer/$file" ] || base64 -w 0 "$transfer/$file"; echo; done
 }

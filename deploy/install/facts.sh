@@ -13,7 +13,9 @@ print_facts() {
   set +e
   # A short change from an interrupted run finishes first. A long one is awaited by the next change.
   [ -e "$work_dir/log" ] || flock -w 60 /var/lib true 2>/dev/null
-  wait_for_updater controller 60
+  select_program controller
+  [ -n "$(read_rollback_error)" ] || wait_for_updater controller 60
+  printf 'rollback_error=%s\n' "$(read_rollback_error)"
   has_container "$controller-updater" && [ -e "$updater_dir/upgrade.json" ] && echo has_controller_updater=1
   echo "hostname=$(uname -n)"
   echo "system=$(uname -s)"

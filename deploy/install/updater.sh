@@ -1,5 +1,5 @@
 # Runs the agent's updater, which replaces a container and rolls back if the new one fails.
-# Docker restarts the updater after a reboot. The first argument of each function is "agent" or "controller".
+# Docker restarts the updater after a reboot. The first argument of a function, if any, is "agent" or "controller".
 
 select_program() {
   if [ "$1" = controller ]; then container=$controller; else container=fairlead-agent; fi
@@ -52,6 +52,22 @@ read_updater() {
   restarts=$(inspect_container "$updater" '{{.RestartCount}}') || restarts=removed
   echo "$restarts"
   cat "$updater_dir/upgrade.json" 2>/dev/null || true
+}
+
+# Print why the controller's updater cannot restore the database, or nothing. `docker exec` can fail on a full disk.
+read_rollback_error() {
+  pid=$(inspect_container "$controller-updater" '{{.State.Pid}}') || return 0
+  cat "/proc/$pid/root/dev/shm/fairlead-rollback-error" 2>/dev/null || true
+}
+
+# After a user has restored the database, the stopped updater only has to start the old controller.
+finish_rollback() {
+  select_program controller
+  rm -f "$updater_dir/prepared"
+  sync "$updater_dir"
+  docker start "$updater" >/dev/null
+  wait_for_updater controller 300 || fail "$updater has not finished. Check \`docker logs $updater\`"
+  remove_updater controller
 }
 
 read_updater_log() { select_program "$1"; read_log "$updater"; }

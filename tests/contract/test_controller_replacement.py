@@ -9,10 +9,13 @@ from pathlib import Path
 
 import pytest
 
+from fairlead_cli.bringup.processes import StepError
 from fairlead_cli.builder.builder import ImageBuilder
 from fairlead_cli.install import hosts
-from fairlead_cli.install.access import wait_for_controller
+from fairlead_cli.install.access import FleetAccess, wait_for_controller
+from fairlead_cli.install.administration import parse_command, plan_command
 from fairlead_cli.install.facts import inspect_servers
+from fairlead_cli.install.images import choose_images
 from fairlead_cli.install.replacement import RolledBack, set_web_port, upgrade_controller
 from fairlead_controller.store.migrate import HEAD_REVISION
 from fairlead_testing.install_servers import MIGRATION, render_failing_controller
@@ -88,6 +91,23 @@ def test_failed_upgrade_returns_to_the_old_container_and_schema(data, image, has
     assert (list_containers(), read_revision(data / "fairlead.db")) == (containers, HEAD_REVISION)
     is_restored = inspect_server().facts.controller_fleet != before.facts.controller_fleet
     assert is_restored == ("fairlead fleet confirm" in raised.value.next_step) == has_served
+
+
+def test_restore_completes_a_rollback_whose_backup_is_damaged(data, image):
+    before, containers = inspect_server(), list_containers()
+    run_docker(f"exec {NAME} fairlead-controller backup --out {DATA}/daily.db")
+    damage = f"for file in {DATA}/before-upgrade-*.db; do echo damaged >$file; done"
+    broken = build_image("damaging", f"FROM {image}\nENTRYPOINT {damage}")
+    with pytest.raises(StepError, match="before-upgrade-") as raised:
+        upgrade_controller(before, broken, print)
+    assert "fairlead controller restore" in raised.value.next_step
+    kept = set(data.glob("fairlead.db.replaced-*"))
+    command = parse_command(["restore", "--from", f"{DATA}/daily.db"])
+    [step] = plan_command(command, choose_images(inspect_server(), None, ""), FleetAccess("")).steps
+    step.action(print)
+    assert inspect_server().facts.controller_state == "running"
+    assert list_containers() == containers
+    assert set(data.glob("fairlead.db.replaced-*")) > kept
 
 
 def test_web_port_that_is_in_use_is_rolled_back(data):

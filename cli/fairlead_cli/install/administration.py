@@ -91,8 +91,17 @@ def plan_command(command: ControllerCommand, images: ImageSupply, access: FleetA
     """Plan a command. A restore on a new server also installs Docker, the controller and the images."""
     server, plan = images.server, Plan()
     host, is_new, verb = server.host, not server.facts.controller_state, command.arguments[0]
+    is_restore = verb == "restore" and command.stops_controller
+    title = f"fairlead-controller {verb}"
+    run_command = partial(_run_command, plan, command, images)
+    if server.facts.rollback_error and is_restore:
+        change = "replace the database with the backup, and complete the rollback to the old controller"
+        plan.add(title, run_command, on=host.name, change=change)
+        return plan
     failures = [*checks.check_controller(server), *checks.check_system(server, images.platforms)]
-    if is_new and not (command.stops_controller and verb == "restore"):
+    if server.facts.has_controller_updater:
+        checks.require_no_failures(failures)  # the controller's container is missing only temporarily
+    if is_new and not is_restore:
         failures.append(
             checks.Failure(server, "controller", "The server has no controller. Select its server with --host.")
         )
@@ -121,14 +130,8 @@ def plan_command(command: ControllerCommand, images: ImageSupply, access: FleetA
         )
     effect = "replace its database with the backup" if verb == "restore" else "change its address"
     change = f"stop the controller if it runs, {effect}, and start it" if command.stops_controller else ""
-    plan.add(
-        f"fairlead-controller {verb}",
-        partial(_run_command, plan, command, images),
-        *plan.titles,
-        on=host.name,
-        change=change,
-    )
-    if verb == "restore" and command.stops_controller and (is_new or images.has_fixed_bundle or server.facts.has_build):
+    plan.add(title, run_command, *plan.titles, on=host.name, change=change)
+    if is_restore and (is_new or images.has_fixed_bundle or server.facts.has_build):
         change = "import the images, and make this controller the CLI's current context"
         plan.add("Fleet registry", import_images, *plan.titles, on=host.name, change=change)
         add_other_release_steps(plan, images, access, {})

@@ -28,6 +28,12 @@ SKIPPABLE = frozenset({"memory", "processors", "disk-space", "ports", "machine-i
 _HOSTNAME_PATTERN = re.compile(
     r"(?=.{1,49}$)(?!localhost($|\.))[a-z0-9]([a-z0-9-]*[a-z0-9])?(\.[a-z0-9]([a-z0-9-]*[a-z0-9])?)*"
 )
+ROLLBACK_FAILURE = "is stopped, because the rollback of its upgrade cannot restore the database"
+ROLLBACK_ADVICE = (
+    "If the disk is full, free space outside /var/lib/fairlead-controller. The rollback then completes automatically. "
+    "If the backup is missing or damaged, run `fairlead controller restore --from FILE` with another backup. "
+    "Then check `fairlead fleet show`."
+)
 _RENAME = "Run `hostnamectl set-hostname NAME` on the server."
 
 
@@ -86,7 +92,9 @@ def check_docker_responds(server: Server) -> Iterator[Failure]:
 def check_controller(server: Server, image: str = "") -> Iterator[Failure]:
     """Check that a server has a standard controller that is not newer than `image`, or can get one."""
     facts, fail = server.facts, partial(Failure, server)
-    if facts.has_controller_updater:
+    if cause := facts.rollback_error.rstrip("."):
+        yield fail("controller", f"The controller {ROLLBACK_FAILURE}: {cause}. {ROLLBACK_ADVICE}")
+    elif facts.has_controller_updater:
         fix = "Run `docker start --attach fairlead-controller-updater` on the server, and wait until it exits."
         yield fail("controller", f"An earlier command is still replacing the controller. {fix}")
     elif facts.has_postgres or (facts.controller_state and not facts.has_standard_mount):

@@ -49,6 +49,8 @@ class ServerFacts(BaseModel, frozen=True):
     has_standard_mount: bool = False
     has_controller_unit: bool = False
     has_controller_updater: bool = False
+    rollback_error: str = ""
+    """Why the controller's updater cannot restore the database."""
     controller_command: str = ""
     controller_state: str = ""
     controller_image: str = ""

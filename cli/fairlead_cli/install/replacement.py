@@ -19,6 +19,7 @@ from fairlead_cli.bringup.processes import StepError
 from fairlead_cli.bringup.steps import ReportStatus
 from fairlead_cli.bringup.wait import wait_until
 from fairlead_cli.install.access import wait_for_controller
+from fairlead_cli.install.checks import ROLLBACK_ADVICE, ROLLBACK_FAILURE
 from fairlead_cli.install.facts import Server, inspect_servers
 from fairlead_cli.install.hosts import Host
 
@@ -124,6 +125,8 @@ def _replace_container(
         record: Mapping[str, str] = json.loads(text) if text else {"phase": "switch"}
         if record["phase"] not in _PHASE_STATUSES:
             return record if restarts == "removed" else None
+        if program == "controller" and (cause := host.read("read_rollback_error").rstrip(".")):
+            raise StepError(f"the controller on {host.name} {ROLLBACK_FAILURE}: {cause}", ROLLBACK_ADVICE)
         report(_PHASE_STATUSES[record["phase"]])
         if record["phase"] == "trial" and is_working and is_working():
             host.change(report, "pass_trial", program, record["id"])

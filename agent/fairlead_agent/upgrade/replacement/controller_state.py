@@ -5,6 +5,9 @@ The backup is created while no controller runs. A rollback then has three cases:
 - The new controller has served no agent or user. The backup is complete, and simply replaces the database.
 - It has served, but has not changed the schema. The old controller keeps the database.
 - Otherwise, agents can be ahead of the backup. `fairlead-controller restore` runs, and an admin must confirm it.
+
+If that fails, no controller runs, and the updater retries until the cause is fixed. `fairlead controller restore` can
+also end this state: it stops the updater, restores another backup, and deletes the marker file `prepared`.
 """
 
 from __future__ import annotations
@@ -24,6 +27,8 @@ from fairlead_wire.util.atomic_files import read_or_empty, remove_file, replace_
 STABLE_SECONDS = 10.0
 COMMAND_TIMEOUT_SECONDS = 600.0
 UNIT = Path("/etc/systemd/system/fairlead-controller.service")
+ROLLBACK_ERROR_FILE = Path("/dev/shm/fairlead-rollback-error")  # noqa: S108 (private to the updater's container)
+"""The installer reads this file. It is in memory, because a full disk accepts neither the record nor the log."""
 _SCHEMA_QUERY = "SELECT version_num FROM alembic_version"
 _ACTIVITY_QUERY = "SELECT (SELECT max(id) FROM event), (SELECT max(number) FROM audit)"
 """Each connection of an agent records an event, and each change by a user records an audit entry."""
@@ -60,6 +65,15 @@ class ControllerState(ProgramState):
         return self._prepared_marker.exists()
 
     def restore(self) -> None:
+        try:
+            self._restore_database()
+        except OSError as error:
+            cause = str(error).rpartition("Error: ")[2].partition("\n")[0]  # without the command's own next step
+            write_private(ROLLBACK_ERROR_FILE, (cause or repr(error)).encode())
+            raise
+        ROLLBACK_ERROR_FILE.unlink(missing_ok=True)
+
+    def _restore_database(self) -> None:
         assert self._backup is not None
         database = self._backup.with_name("fairlead.db")
         if _has_same_result(_ACTIVITY_QUERY, database, self._backup):
