@@ -145,7 +145,7 @@ def _choose_trial_step(record: UpgradeRecord, node: NodeState) -> Step:
     elif node.has_passed and agent.status is ContainerStatus.RUNNING:
         return Step(Action.ENTER_PHASE, Phase.COMMIT)
     elif node.phase_seconds > TRIAL_TIMEOUT_SECONDS:
-        failure = "had no stable connection to the controller" if record.program == "agent" else "did not listen"
+        failure = "had no stable connection to the controller" if record.program == "agent" else "did not respond"
         reason = f"{failure} within {TRIAL_TIMEOUT_SECONDS:.0f} s."
     else:
         return Step(Action.WAIT)

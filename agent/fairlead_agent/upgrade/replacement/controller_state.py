@@ -21,7 +21,8 @@ from contextlib import closing
 from pathlib import Path
 
 from fairlead_agent.upgrade.program_state import ProgramState
-from fairlead_agent.upgrade.record import UpgradeFiles, UpgradeRecord
+from fairlead_agent.upgrade.record import Phase, UpgradeFiles, UpgradeRecord
+from fairlead_agent.upgrade.replacement.controller_probe import is_responding
 from fairlead_wire.util.atomic_files import read_or_empty, remove_file, replace_file, write_private
 
 STABLE_SECONDS = 10.0
@@ -46,7 +47,7 @@ class ControllerState(ProgramState):
         self._ports = set(ports)
         self._backup = backup
         self._prepared_marker = directory / "prepared"
-        self._not_listening_at = time.monotonic()
+        self._unhealthy_at = time.monotonic()
 
     def prepare(self) -> None:
         if self._backup and not self._prepared_marker.exists():
@@ -55,11 +56,15 @@ class ControllerState(ProgramState):
             write_private(self._prepared_marker, b"")
 
     def has_passed(self, record: UpgradeRecord) -> bool:
-        """Return whether the ports have stayed open. The upgrade therefore completes without the installer."""
+        """Return whether the controller has kept responding. The upgrade therefore completes without the installer."""
+        if record.phase is Phase.TRIAL and self._is_listening() and is_responding(record.body.get("Cmd") or ()):
+            return time.monotonic() - self._unhealthy_at >= STABLE_SECONDS
+        self._unhealthy_at = time.monotonic()
+        return False
+
+    def _is_listening(self) -> bool:
         sockets = b"".join(read_or_empty(Path("/proc/net", name)) for name in ("tcp", "tcp6"))
-        if not self._ports <= {int(port, 16) for port in _LISTENING_PORT.findall(sockets)}:
-            self._not_listening_at = time.monotonic()
-        return time.monotonic() - self._not_listening_at >= STABLE_SECONDS
+        return self._ports <= {int(port, 16) for port in _LISTENING_PORT.findall(sockets)}
 
     def needs_restore(self) -> bool:
         return self._prepared_marker.exists()
