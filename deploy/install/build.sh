@@ -10,9 +10,10 @@ receive_source() {
   tar -xzC "$build_dir/source" --no-same-owner
 }
 
-# Arguments: any mirror settings as NAME=VALUE, then `--`, then options for `bundle create`.
-# The settings can contain credentials, so only the shell's builtins get them as arguments.
+# Arguments: the content of a netrc file or "", any mirror settings as NAME=VALUE, `--`, and options for `bundle create`.
+# Only the netrc file has credentials. It exists in memory, and only during the build.
 build_bundle() {
+  netrc_content=$1; shift
   while [ "$1" != -- ]; do export "${1?}"; shift; done
   shift
   export FAIRLEAD_CACHE="$build_dir/cache" XDG_CACHE_HOME="$build_dir/cache" GOPATH="$build_dir/go" LC_ALL=C.UTF-8
@@ -21,6 +22,12 @@ build_bundle() {
   run_apt update || true # waits for the updates of a first boot. An unrelated repository may be broken.
   cd "$build_dir/source"
   UV_COMPILE_BYTECODE=0 sh deploy/environment.sh .venv
+  if [ -n "$netrc_content" ]; then
+    NETRC=$(mktemp -p /run)
+    export NETRC
+    trap 'rm -f "$NETRC"' EXIT
+    printf '%s' "$netrc_content" >"$NETRC"
+  fi
   run_cli bundle create "$@" --no-compress --out "$build_dir/bundle.tar"
 }
 

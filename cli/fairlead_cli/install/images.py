@@ -19,7 +19,6 @@ from fairlead_cli import shipped_files
 from fairlead_cli.bringup.steps import ReportStatus
 from fairlead_cli.builder.python_files import list_package_files
 from fairlead_cli.builder.recipe import load_recipes
-from fairlead_cli.builder.upstream.locations import MIRROR_VARIABLES, read_locations
 from fairlead_cli.builder.variant import BuildVariant, ImageSource
 from fairlead_cli.bundle.docker_archive import stream_images
 from fairlead_cli.bundle.download import find_released_bundle
@@ -32,6 +31,7 @@ from fairlead_cli.images.progress import StepReporter
 from fairlead_cli.install.access import FleetAccess
 from fairlead_cli.install.bundle_source import BundleSource
 from fairlead_cli.install.facts import Server
+from fairlead_cli.install.mirrors import read_mirror_settings
 from fairlead_cli.render.console import print_err
 from fairlead_cli.render.missing_images import format_image_count
 from fairlead_wire.errors import Invalid
@@ -107,7 +107,7 @@ class ImageSupply:
             recipes = load_recipes(shipped_files.ROOT, self.release)
             variant = BuildVariant(recipes, source, get_architecture(self.server.facts.platform))
             lines = [f"install build tools with apt, and build {images} from {_ORIGINS[source]}"]
-            if mirrors := _read_mirror_settings():
+            if mirrors := read_mirror_settings(os.environ).variables:
                 lines.append(f"The server uses this machine's {', '.join(mirrors)}.")
             if "FAIRLEAD_DEBIAN_MIRROR" in mirrors and source != "source":
                 lines.append("FAIRLEAD_DEBIAN_MIRROR applies only to --from source. This build needs deb.debian.org.")
@@ -133,10 +133,11 @@ class ImageSupply:
             return
         report("sending the source")
         self.server.host.change(report, "receive_source", write_input=write_source)
-        settings = [f"{name}={value}" for name, value in _read_mirror_settings().items()]
+        mirrors = read_mirror_settings(os.environ)
+        settings = [f"{name}={value}" for name, value in mirrors.variables.items()]
         options = [f"--kubernetes={self.release}", f"--from={self.source or 'upstream'}"]
         options += [f"--only={name}" for name in sorted(self.names)]
-        self.server.host.change(report, "run_job", "build_bundle", *settings, "--", *options)
+        self.server.host.change(report, "run_job", "build_bundle", mirrors.netrc, *settings, "--", *options)
 
     def provide_controller(self, report: ReportStatus) -> str:
         """Obtain the images, and load the controller's image into the server's Docker if it is one of them."""
@@ -198,12 +199,6 @@ def choose_images(
     released = None if source else find_released_bundle(chosen, server.facts.platform)
     bundle = BundleSource(released, is_released=True) if released else None
     return ImageSupply(server, bundle, chosen, source, is_default_release=not release)
-
-
-def _read_mirror_settings() -> dict[str, str]:
-    """Return this machine's mirror variables. Their values can contain credentials. Raises `Invalid`."""
-    read_locations(os.environ)
-    return {name: os.environ[name] for name in MIRROR_VARIABLES if os.environ.get(name)}
 
 
 def create_reporter(report: ReportStatus) -> StepReporter:

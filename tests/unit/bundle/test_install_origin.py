@@ -2,21 +2,23 @@
 
 import json
 import re
+from base64 import b64decode
 from contextlib import nullcontext
 from pathlib import Path
 from unittest.mock import Mock
 
 import pytest
 
+from fairlead_cli.builder.go import toolchain
 from fairlead_cli.builder.recipe import load_recipes
 from fairlead_cli.install.images import choose_images
 from fairlead_cli.main import main
 from fairlead_cli.shipped_files import ROOT, SPEC
 from fairlead_controller.plan.catalog import DEFAULT_VERSION
 from fairlead_testing.images.bundle_site import serve_bundle, write_release_bundle
-from fairlead_testing.install_servers import DirectoryHost, build_server
+from fairlead_testing.install_servers import DirectoryHost, build_server, write_programs
 
-PROXY = "https://user:it's $ecret@proxy.example"
+PROXY = "https://user:it's%40$ecret@proxy.example:8443/go,direct"
 
 
 @pytest.fixture
@@ -80,7 +82,7 @@ def test_released_wheel_downloads_its_bundle_after_the_prompt(preview, site, tmp
     assert site.starts == [0]
 
 
-def test_mirrors_reach_the_build_but_no_argument_or_output(preview, tmp_path, monkeypatch):
+def test_mirrors_reach_the_build_but_credentials_reach_no_argument_variable_or_output(preview, tmp_path, monkeypatch):
     monkeypatch.setenv("GOPROXY", PROXY)
     assert "GOPROXY" in preview()
     assert "ecret" not in preview()
@@ -92,9 +94,38 @@ def test_mirrors_reach_the_build_but_no_argument_or_output(preview, tmp_path, mo
         "/var/lib/fairlead-install/build/source",
     )
     host.put(f"{source}/deploy/environment.sh")
-    host.put(f"{source}/.venv/bin/fairlead", '#!/bin/sh\necho "$GOPROXY"; echo "$*"')
+    write_programs(host.locate("/bin"), "cp mktemp")
+    host.locate("/run").mkdir()
+    script = 'echo "$GOPROXY"; echo "$*"; export -p; [ -z "$NETRC" ] || cp -p "$NETRC" netrc'
+    host.put(f"{source}/.venv/bin/fairlead", f"#!/bin/sh\n{script}")
     host.locate(f"{source}/.venv/bin/fairlead").chmod(0o755)
-    proxy, arguments = host.read(*call).splitlines()
-    assert proxy == PROXY
-    assert "--from=source" in arguments
-    assert "ecret" not in arguments
+    proxy, _, visible = host.read(*call).partition("\n")
+    assert proxy == "https://proxy.example:8443/go,direct"
+    assert "--from=source" in visible
+    assert "ecret" not in visible
+    assert list(host.locate("/run").iterdir()) == []
+
+    netrc = host.locate(f"{source}/netrc")
+    assert netrc.stat().st_mode & 0o077 == 0
+    monkeypatch.setenv("NETRC", str(netrc))
+    header = toolchain._build_request("https://proxy.example:8443/go/a.zip").get_header("Authorization")
+    assert b64decode(header.split()[1]) == b"user:it's@$ecret"
+    for other in ("https://other.example:8443/go", "http://proxy.example:8443/go"):
+        assert not toolchain._build_request(other).has_header("Authorization")
+
+
+@pytest.mark.parametrize(
+    ("name", "value"),
+    [
+        ("FAIRLEAD_DEBIAN_MIRROR", "https://user:secret@mirror.example"),
+        ("GOPROXY", "http://user:secret@proxy.example"),
+        ("GOPROXY", "https://secret@proxy.example"),
+        ("GOPROXY", "https://user:a%20secret@proxy.example"),
+        ("GOPROXY", "https://user:secret,a:b@proxy.example"),
+    ],
+)
+def test_credentials_that_cannot_stay_private_are_refused(preview, monkeypatch, name, value):
+    monkeypatch.setenv(name, value)
+    output = preview(code=1)
+    assert name in output
+    assert "secret" not in output

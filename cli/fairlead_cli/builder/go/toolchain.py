@@ -215,10 +215,21 @@ def _build_request(url: str) -> urllib.request.Request:
     parts = urllib.parse.urlsplit(url)
     credentials, _, host = parts.netloc.rpartition("@")
     request = urllib.request.Request(parts._replace(netloc=host).geturl())  # noqa: S310 (GOPROXY allows file URLs)
-    if credentials:
-        token = base64.b64encode(urllib.parse.unquote_to_bytes(credentials)).decode()
+    login = urllib.parse.unquote_to_bytes(credentials)
+    if not login and parts.scheme == "https":
+        login = _read_netrc_login(host)
+    if login:
+        token = base64.b64encode(login).decode()
         request.add_unredirected_header("Authorization", f"Basic {token}")
     return request
+
+
+def _read_netrc_login(host: str) -> bytes:
+    """Return a host's USER:PASSWORD from the file that NETRC names, or nothing. As in Go, quotes have no meaning."""
+    path = Path(os.environ.get("NETRC", ""))
+    pattern = rb"(?m)^machine\s+%b\s+login\s+(\S+)\s+password\s+(\S+)" % re.escape(host.encode())
+    match = re.search(pattern, path.read_bytes()) if path.is_file() else None
+    return b":".join(match.groups()) if match else b""
 
 
 def _unpack_verified(path: Path, checksum: str, out: Path) -> None:
