@@ -13,6 +13,8 @@ from fairlead_cli.install.connections import Topology, check_workstation_access,
 from fairlead_cli.install.firewalls import Firewalld, Ufw
 from fairlead_cli.install.spec import render_spec
 from fairlead_cli.render.errors import format_error
+from fairlead_controller.api.actions import preflight
+from fairlead_controller.model.addons import MONITORING
 from fairlead_testing.install_servers import build_server, parse_firewall_advice
 from fairlead_wire.errors import Refused
 from fairlead_wire.protocol.inspection import Packet
@@ -77,6 +79,19 @@ def test_advice_opens_only_the_ports_of_each_role():
         },
         "web-2": {f"udp {PODS} 53", f"tcp {PODS} 53,10250", "udp 192.0.2.1 8472", "tcp 192.0.2.1 10250"},
     }
+
+
+def test_advice_opens_the_metrics_ports_of_exposed_components():
+    servers = [create_server(number, UFW, "192.") for number in (1, 2)]
+    rules = list_ufw_rules(check_new_fleet(servers, "  monitoring: {exposeComponents: true}\n"))
+    assert f"tcp {PODS} 53,2381,6443,9153,10249,10250,10257,10259" in rules["web-1"]
+    assert {f"tcp {PODS} 53,9153,10249,10250", "tcp 192.0.2.1 9153,10249,10250"} <= rules["web-2"]
+
+
+def test_firewall_of_a_member_is_checked_when_components_are_exposed_later(monkeypatch):
+    monkeypatch.setattr(preflight, "needs_conversion", lambda *_: False)
+    plan = Mock(new_addons={MONITORING}, new_addresses=())
+    assert "firewall" in preflight._choose_checks(plan, Mock(claimed=True, kubelet_sees_image=False))
 
 
 def test_advice_covers_every_server_of_a_large_cluster():

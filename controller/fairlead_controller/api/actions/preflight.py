@@ -180,7 +180,7 @@ def _choose_checks(plan: Plan, target: PreflightTarget) -> tuple[str, ...]:
         *(NEW_RUNTIME_CHECKS if needs_conversion(plan.state, target.node, target.role) else ()),
         *(NEW_ADDON_CHECKS if plan.new_addons & {NETWORK_POLICIES, LOAD_BALANCER, METRICS_SERVER} else ()),
         *(NEW_HOST_PORT_CHECKS if has_ingress_host_ports(plan.source.spec.spec) and not had_host_ports else ()),
-        *(NEW_HOST_PORT_CHECKS if MONITORING in plan.new_addons else ()),
+        *((*NEW_HOST_PORT_CHECKS, "firewall") if MONITORING in plan.new_addons else ()),
         *(NEW_ADDRESS_CHECKS if plan.new_addresses and target.is_control_plane else ()),
     )
 

@@ -6,7 +6,7 @@ from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from ipaddress import IPv4Network, IPv6Network, ip_address, ip_network
 from itertools import islice
 
-from fairlead_controller.model.addons import LOAD_BALANCER, METRICS_SERVER
+from fairlead_controller.model.addons import LOAD_BALANCER, METRICS_SERVER, MONITORING
 from fairlead_controller.model.cluster_spec import Cidr, Network
 from fairlead_controller.model.node import NodeRole
 from fairlead_controller.plan import ports
@@ -31,6 +31,12 @@ TO_APISERVER: Ports = (("tcp", ports.APISERVER),)
 BETWEEN_CONTROL_PLANES: Ports = (("tcp", ports.ETCD_CLIENT), ("tcp", ports.ETCD_PEER))
 BETWEEN_VIP_NODES: Ports = ((VRRP, 0),)
 BETWEEN_SPEAKERS: Ports = (("tcp", ports.METALLB_MEMBERLIST), ("udp", ports.METALLB_MEMBERLIST))
+NODE_METRICS: Ports = (("tcp", ports.COREDNS_METRICS), ("tcp", ports.KUBE_PROXY_METRICS), ("tcp", ports.KUBELET))
+CONTROL_PLANE_METRICS: Ports = (
+    ("tcp", ports.ETCD_METRICS),
+    ("tcp", ports.CONTROLLER_MANAGER),
+    ("tcp", ports.SCHEDULER),
+)
 
 
 def list_required_packets(
@@ -47,18 +53,22 @@ def list_required_packets(
     """
     apiserver = TO_APISERVER if role is NodeRole.CONTROL_PLANE else ()
     metrics = (("tcp", ports.KUBELET),) if METRICS_SERVER in addons else ()
+    # A scraper's traffic to another node is masqueraded, so these ports must accept both pods and nodes.
+    exposed = NODE_METRICS if MONITORING in addons else ()
+    if exposed and role is NodeRole.CONTROL_PLANE:
+        exposed += CONTROL_PLANE_METRICS
     speakers = BETWEEN_SPEAKERS if LOAD_BALANCER in addons else ()
     control_plane_ports = (*BETWEEN_CONTROL_PLANES, *(BETWEEN_VIP_NODES if shares_address else ()))
     overlay = () if network.has_custom_cni else OVERLAY
     packets = [Packet(str(cidr)) for cidr in network.pod_cidrs]
-    packets += (Packet(str(network.ipv4_pods), *entry) for entry in (*FROM_PODS, *apiserver, *metrics))
+    packets += (Packet(str(network.ipv4_pods), *entry) for entry in (*FROM_PODS, *apiserver, *metrics, *exposed))
     for peer in islice(peers, MAX_TESTED_PEERS):
         both_control_plane = peer.role is role is NodeRole.CONTROL_PLANE
         peer_ports = (*FROM_NODES, *apiserver, *speakers, *(control_plane_ports if both_control_plane else ()))
-        packets += (Packet(peer.address, *entry) for entry in (*overlay, *peer_ports))
+        packets += (Packet(peer.address, *entry) for entry in (*overlay, *peer_ports, *exposed))
         if network.is_dual_stack and peer.ipv6_address:
             packets += (Packet(peer.ipv6_address, *entry) for entry in overlay)
-    return tuple(packets)
+    return tuple(dict.fromkeys(packets))
 
 
 def check_firewall(context: PreflightContext) -> Iterator[PreflightIssue]:
