@@ -3,8 +3,16 @@ build_dir=$work_dir/build
 
 run_cli() { "$build_dir/source/.venv/bin/fairlead" "$@"; }
 
+# The cache is deleted without the server's lock, and that deletion continues after a lost connection.
+lock_build() {
+  [ -d "$build_dir" ] || return 0
+  exec 8<"$build_dir"
+  wait_for_lock 8
+}
+
 # Standard input is a tar archive of Fairlead's source. A resumed build reuses the cache.
 receive_source() {
+  lock_build
   rm -rf "$build_dir/source"
   mkdir -p "$build_dir/source"
   tar -xzC "$build_dir/source" --no-same-owner
@@ -56,7 +64,16 @@ print(base64.b64encode(Bundle(pathlib.Path(sys.argv[1])).read_program("kubectl",
     "$build_dir/bundle.tar" "$1"
 }
 
+# A released bundle leaves no build on the server that would show an interrupted restore.
+mark_import_unfinished() { mkdir -p "$work_dir"; touch "$work_dir/import-unfinished"; }
+
+remove_build_cache() {
+  lock_build
+  remove_paths "$build_dir"
+  remove_if_empty "$work_dir"
+}
+
 remove_build() {
-  remove_paths "$build_dir" "$work_dir/log"
-  rmdir "$work_dir" 2>/dev/null || true
+  remove_paths "$work_dir/log" "$work_dir/import-unfinished"
+  remove_build_cache
 }

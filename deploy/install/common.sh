@@ -21,7 +21,14 @@ print_job_status() { printf 'status: %s\n' "$(tail -n 1 "$work_dir/log" 2>/dev/n
 # A function keeps running after a lost connection, so the next one must wait. Locking a directory leaves no file.
 lock_server() {
   exec 9</var/lib
-  until flock -n 9; do print_job_status "waiting for another Fairlead command"; sleep 1; done
+  wait_for_lock 9
+}
+
+# The argument is a file descriptor.
+wait_for_lock() {
+  if flock -n "$1"; then return; fi
+  until flock -n "$1"; do print_job_status "waiting for another Fairlead command"; sleep 1; done
+  echo "status: running"
 }
 
 # Run a long function. It writes to a file, so that a lost connection does not stop it.

@@ -35,6 +35,7 @@ print_facts() {
   has_systemd && ! is_docker_enabled && echo is_docker_disabled=1
   [ -e "$work_dir/docker-unfinished" ] && echo is_docker_unfinished=1
   [ -d "$work_dir/build" ] && echo has_build=1
+  [ -e "$work_dir/import-unfinished" ] && echo is_import_unfinished=1
   has_components && echo has_components=1
   [ -d /var/lib/etcd/data/member ] && echo has_etcd_data=1
   echo "node_id=$(read_identity node_id)"

@@ -351,7 +351,8 @@ def controller(
     command, access = parse_command(words), FleetAccess(format_command(context), skip_checks or ())
     with _open_servers([host] if host else [], ssh_config, password_file) as [server]:
         _require_selected_fleet(context, [server])
-        if not (bundle or kubernetes) and (server.facts.has_build or not server.facts.controller_state):
+        needs_images = server.facts.has_build or server.facts.is_import_unfinished or not server.facts.controller_state
+        if needs_images and not (bundle or kubernetes):
             with suppress(Invalid, OSError):  # an unrelated file must not block a recovery
                 _, release = read_name_and_release(Path("cluster.yaml"), "", "")
                 kubernetes = release and choose_images(server, None, release).release

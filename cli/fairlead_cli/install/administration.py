@@ -126,18 +126,29 @@ def plan_command(command: ControllerCommand, images: ImageSupply, access: FleetA
     if is_new:
         images.verify()
         plan.add(
-            "Images", images.provide_controller, add_docker_step(plan, server), on=host.name, change=images.describe()
+            "Images",
+            partial(_provide_controller, images),
+            add_docker_step(plan, server),
+            on=host.name,
+            change=images.describe(),
         )
     effect = "replace its database with the backup" if verb == "restore" else "change its address"
     change = f"stop the controller if it runs, {effect}, and start it" if command.stops_controller else ""
     plan.add(title, run_command, *plan.titles, on=host.name, change=change)
-    if is_restore and (is_new or images.has_fixed_bundle or server.facts.has_build):
+    is_resumed = server.facts.has_build or (server.facts.is_import_unfinished and images.bundle is not None)
+    if is_restore and (is_new or is_resumed or images.has_fixed_bundle):
         change = "import the images, and make this controller the CLI's current context"
         plan.add("Fleet registry", import_images, *plan.titles, on=host.name, change=change)
         add_other_release_steps(plan, images, access, {})
         if not images.has_fixed_bundle:
             plan.add("Build cache", images.remove_build, *plan.titles)
     return plan
+
+
+def _provide_controller(images: ImageSupply, report: ReportStatus) -> str:
+    if images.bundle and images.bundle.is_released:
+        images.server.host.change(report, "mark_import_unfinished")
+    return images.provide_controller(report)
 
 
 def _run_command(plan: Plan, command: ControllerCommand, images: ImageSupply, report: ReportStatus) -> str:

@@ -140,15 +140,15 @@ def check_container(server: Server) -> Iterator[Failure]:
         yield Failure(server, "controller", f"The server has a fleet's data, but no controller container. {fix}")
 
 
-def check_build(server: Server) -> Iterator[Failure]:
+def check_build(server: Server, disk_kib: int = BUILD_DISK_KIB) -> Iterator[Failure]:
     """Check that a server can build the images."""
     facts, fail, fix = server.facts, partial(Failure, server), "Create a bundle on another machine, and use --bundle."
     if "apt-get" not in facts.programs:
         yield fail("build", f"Building the images requires Debian or Ubuntu. {fix}")
     if facts.memory_kib < BUILD_MEMORY_KIB:
         yield fail("memory", f"Building the images requires {BUILD_MEMORY_KIB // MIB} MiB of memory. {fix}")
-    if facts.free_kib < BUILD_DISK_KIB and not facts.has_build:
-        yield fail("disk-space", f"Building the images requires {BUILD_DISK_KIB // GIB} GiB free in /var/lib. {fix}")
+    if facts.free_kib < disk_kib and not facts.has_build:
+        yield fail("disk-space", f"Building the images requires {disk_kib // GIB} GiB free in /var/lib. {fix}")
 
 
 def check_fleet(servers: Sequence[Server], fleet_id: str) -> Iterator[Failure]:

@@ -36,6 +36,7 @@ class ServerFacts(BaseModel, frozen=True):
     is_docker_disabled: bool = False
     is_docker_unfinished: bool = False
     has_build: bool = False
+    is_import_unfinished: bool = False
     has_components: bool = False
     has_etcd_data: bool = False
     node_id: str = ""

@@ -76,6 +76,10 @@ class Host:
         script = f"lock_server; echo {_MARKER}; {shlex.join(call)}"
         return self._run(script, CHANGE_TIMEOUT_SECONDS, report, write_input)
 
+    def change_unlocked(self, report: ReportStatus, *call: str) -> str:
+        """Run a function that has its own lock, concurrently with other changes. Raises StepError."""
+        return self._run(shlex.join(call), CHANGE_TIMEOUT_SECONDS, report)
+
     def wrap_command(self, *command: str) -> list[str]:
         """Return the local command that runs a command on the server. It fails if the shared connection is lost."""
         options = (*_SESSION_OPTIONS, "-oControlMaster=no", "-oProxyCommand=false")

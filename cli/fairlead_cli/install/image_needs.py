@@ -141,7 +141,7 @@ def _list_other_supplies(plan: Plan, images: ImageSupply, needs: ImageNeeds) -> 
 def check_supply(images: ImageSupply, access: FleetAccess) -> None:
     """Raise `Refused` if the images must be built on a server that is not suitable for that."""
     if not images.bundle:
-        checks.require_no_failures(checks.check_build(images.server), access.skipped_checks)
+        checks.require_no_failures(checks.check_build(images.server, images.estimate_disk_kib()), access.skipped_checks)
 
 
 def _provide(images: ImageSupply, access: FleetAccess, report: ReportStatus) -> str:

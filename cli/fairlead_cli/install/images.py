@@ -5,6 +5,7 @@ from __future__ import annotations
 import base64
 import gzip
 import json
+import math
 import os
 import tarfile
 import time
@@ -17,6 +18,8 @@ from typing import IO, cast
 from fairlead.client.proxy import host_and_port
 from fairlead_cli import shipped_files
 from fairlead_cli.bringup.steps import ReportStatus
+from fairlead_cli.builder.estimate import estimate_cost
+from fairlead_cli.builder.plan import list_needed_binaries, plan_builds
 from fairlead_cli.builder.python_files import list_package_files
 from fairlead_cli.builder.recipe import load_recipes
 from fairlead_cli.builder.variant import BuildVariant, ImageSource
@@ -30,6 +33,7 @@ from fairlead_cli.bundle.upload import import_images
 from fairlead_cli.images.progress import StepReporter
 from fairlead_cli.install.access import FleetAccess
 from fairlead_cli.install.bundle_source import BundleSource
+from fairlead_cli.install.checks import BUILD_DISK_KIB, GIB
 from fairlead_cli.install.facts import Server
 from fairlead_cli.install.mirrors import read_mirror_settings
 from fairlead_cli.render.console import print_err
@@ -38,6 +42,8 @@ from fairlead_wire.errors import Invalid
 from fairlead_wire.images.platforms import get_architecture
 from fairlead_wire.images.references import normalize_reference
 
+_BUILD_TOOLS_GIB = 3  # Python, Go and Debian packages
+_BUILD_COPIES = 3  # the cache, the bundle and the fleet's registry
 _ORIGINS = {"upstream": "upstream's images and programs", "source": "source code, which is slow"}
 _SOURCE_FILES = (
     *(f"deploy/{name}" for name in ("environment.sh", "wheel_files.py", "images", "lab")),
@@ -97,6 +103,22 @@ class ImageSupply:
             for name in self.names
         }
 
+    def _load_variant(self) -> BuildVariant:
+        recipes = load_recipes(shipped_files.ROOT, self.release)
+        return BuildVariant(recipes, self.source or "upstream", get_architecture(self.server.facts.platform))
+
+    def estimate_disk_kib(self) -> int:
+        """Return the free space that a build requires. Adding images requires less than an installation or upgrade."""
+        if "controller" in self.names:
+            return BUILD_DISK_KIB
+        variant = self._load_variant()
+        names = list_release_recipes(self.release, variant.recipes, only=self.names)
+        planned = plan_builds(variant, names, lambda _: False)
+        modules = {item.module for item in list_needed_binaries(variant, planned) if not variant.find_download(item)}
+        cost = estimate_cost(variant, planned, modules, cpus=1)
+        images_gib = math.ceil((_BUILD_COPIES * cost.cache_bytes + cost.docker_bytes) / 2**30)
+        return min((_BUILD_TOOLS_GIB + images_gib) * GIB, BUILD_DISK_KIB)
+
     def describe(self) -> str:
         """Return where the images come from and what cannot be verified, as an item of the plan."""
         images = f"{format_image_count(len(self.names))} for Kubernetes {self.release}"
@@ -104,14 +126,12 @@ class ImageSupply:
             lines = [f"load {images} from {self.bundle.location}", self.bundle.describe_verification()]
         else:
             source = self.source or "upstream"
-            recipes = load_recipes(shipped_files.ROOT, self.release)
-            variant = BuildVariant(recipes, source, get_architecture(self.server.facts.platform))
             lines = [f"install build tools with apt, and build {images} from {_ORIGINS[source]}"]
             if mirrors := read_mirror_settings(os.environ).variables:
                 lines.append(f"The server uses this machine's {', '.join(mirrors)}.")
             if "FAIRLEAD_DEBIAN_MIRROR" in mirrors and source != "source":
                 lines.append("FAIRLEAD_DEBIAN_MIRROR applies only to --from source. This build needs deb.debian.org.")
-            lines += list_caveats(self.release, variant, self.names)
+            lines += list_caveats(self.release, self._load_variant(), self.names)
         return "\n    ".join(lines)
 
     def verify(self) -> None:
@@ -184,6 +204,11 @@ class ImageSupply:
     def remove_build(self, report: ReportStatus) -> str:
         """Delete the build cache, which would count against the kubelet's disk threshold."""
         self.server.host.change(report, "remove_build")
+        return "deleted"
+
+    def remove_own_build(self, report: ReportStatus) -> str:
+        """Delete the cache of a build that this command has completed, while other steps change the server."""
+        self.server.host.change_unlocked(report, "remove_build_cache")
         return "deleted"
 
 

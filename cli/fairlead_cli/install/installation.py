@@ -162,7 +162,7 @@ class Installation:
             else checks.check_address(servers, self.address)
         )
         if needs_images and not images.bundle:
-            yield from checks.check_build(self.first)
+            yield from checks.check_build(self.first, images.estimate_disk_kib())
         if needs_images:
             yield from check_controller_version(images)
         if not has_cluster and not self.spec_file.exists() and not os.access(self.spec_file.parent, os.W_OK):
@@ -187,7 +187,7 @@ class Installation:
         return bool(names)
 
     def _add_controller_steps(self, needs_images: bool, docker: str) -> str:
-        """Add the steps up to a controller that has all images, and return the last one's title."""
+        """Add the steps up to a controller that has all images, and return the title that agents wait for."""
         plan, images, facts, name = self.plan, self.images, self.first.facts, self.first.host.name
         last = docker
         if needs_images:
@@ -204,8 +204,11 @@ class Installation:
             plan.add("kubectl", partial(provide_kubectl, plan, images), last, on=WORKSTATION, change="install kubectl")
         if needs_images:
             last = plan.add("Fleet registry", partial(images.import_into_fleet, self.access), last)
-        if facts.has_build or (needs_images and not images.bundle):
-            # The deletion locks the server, so an agent would only wait for it.
+        is_building = needs_images and not images.bundle
+        if is_building and facts.free_kib >= checks.BUILD_DISK_KIB:
+            # The agent's image fits in addition to the cache, so only the cluster waits for the deletion.
+            plan.add("Build cache", images.remove_own_build, *plan.titles)
+        elif is_building or facts.has_build:
             last = plan.add("Build cache", images.remove_build, *plan.titles)
         return last
 

@@ -59,6 +59,7 @@ def add_agent_step(plan: Plan, server: Server, access: FleetAccess, options: Joi
         if not has_joined:
             report("pulling the agent's image")
             _start_agent(host, access, options, report)
+            report("waiting for the agent to connect")
         return _wait_for_agent(server, access)
 
     change = "" if has_joined else f"start the agent, and join as node {facts.hostname}"
