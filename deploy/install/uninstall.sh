@@ -117,18 +117,6 @@ remove_pod_cgroups() {
   find "$@" -depth -type d -exec rmdir {} + 2>/dev/null || true
 }
 
-# iptables creates a table with its first chain, and keeps the table after the agent has deleted the components' chains.
-# Its built-in chains also remain. They have no effect if they have no rules and accept everything.
-remove_empty_tables() {
-  skeleton='^[[:space:]]*(table .*|chain (PREROUTING|INPUT|FORWARD|OUTPUT|POSTROUTING) [{]|type .* policy accept;|[}])?$'
-  for family in ip ip6; do
-    for table in filter mangle nat raw; do
-      listing=$(nft list table $family $table 2>/dev/null) || continue
-      printf '%s\n' "$listing" | grep -Eqv "$skeleton" || nft delete table $family $table
-    done
-  done
-}
-
 # The argument is "destroy" to also delete the cluster data.
 remove_agent() {
   ! has_components || fail "the server still runs Kubernetes components"
@@ -136,7 +124,6 @@ remove_agent() {
     list_data | sed -n 's/^own //p' >"$kept_list.new"
     mv "$kept_list.new" "$kept_list"
     remove_pod_cgroups
-    remove_empty_tables
   fi
   wait_for_cleanup
   remove_units fairlead-join fairlead-agent

@@ -31,7 +31,7 @@ STATE = f"""
 docker volume ls -q
 cut -d ' ' -f 5 /proc/self/mountinfo | grep -Ev '^/run/(docker|user|credentials)/'
 iptables-save | grep -v '^-A ufw-user-\\|^[#*]\\|^COMMIT\\|^:[A-Z]* ACCEPT' | sed 's/ \\[.*//'
-nft list tables
+nft list tables | sed -E '/^table ip6? (filter|mangle|nat|raw)$/d'  # iptables shares these, and lists their rules
 find /sys/fs/cgroup -name 'kubepods*' -prune
 ip -brief link | cut -d ' ' -f 1
 find /etc /home /opt /root /run /srv /tmp /usr /var \\

@@ -159,17 +159,7 @@ def test_pod_cgroups_are_removed_unless_they_are_in_use(host, processes):
     assert host.locate("/sys/fs/cgroup/cpuset/kubepods.slice").exists() == bool(processes)
 
 
-def test_only_nftables_tables_without_content_are_deleted(host):
-    nft = r"""chain='table ip t {\n\tchain INPUT {\n\t\ttype filter hook input priority 0; policy %s;\n%s\n\t}\n}\n'
-    case $* in
-      'list table ip mangle') printf "$chain" accept '' ;;
-      'list table ip nat') printf "$chain" accept 'tcp dport 22 accept' ;;
-      'list table ip6 filter') printf "$chain" drop '' ;;
-      'list table ip6 mangle') printf 'table ip6 mangle {\n}\n' ;;
-      'list table ip filter') printf 'table ip filter {\n\tchain own {\n\t}\n}\n' ;;
-      delete*) echo "$*" >>deleted ;;
-      *) exit 1 ;;
-    esac"""
-    write_programs(host.locate("/bin"), stubs={"nft": nft})
-    uninstall(host, destroy_data=False)
-    assert host.locate("deleted").read_text() == "delete table ip mangle\ndelete table ip6 mangle\n"
+def test_empty_nftables_tables_stay_because_their_creator_is_unknown(host):
+    write_programs(host.locate("/bin"), stubs={"nft": '[ "$1" = list ] || touch changed'})
+    uninstall(host, destroy_data=True)
+    assert not host.locate("changed").exists()
