@@ -8,14 +8,18 @@ find_controller() {
 }
 
 # Print the fleet's ID, generation with lineage, and endpoint, or nothing before `init`. The controller may be stopped.
+# After a change of the endpoints, the port on which the controller listens follows.
 read_fleet() {
   docker run --rm $controller_options --entrypoint "$python" "$1" -Sc "
-import sqlite3
+import json, sqlite3
 query = sqlite3.connect('file:$controller_dir/fairlead.db?mode=ro', uri=True).execute
 columns = [column[1] for column in query('PRAGMA table_info(fleet)')]
 generation = 'generation || lineage' if 'lineage' in columns else 'generation'
-if columns:
-    print(*query(f'SELECT id, {generation}, fleet_endpoint FROM fleet').fetchone() or ())"
+addresses = 'addresses_json' if 'addresses_json' in columns else 'NULL'
+row = columns and query(f'SELECT id, {generation}, fleet_endpoint, {addresses} FROM fleet').fetchone()
+if row:
+    listen_ports = json.loads(row[3] or '{}').get('listen_ports') or []
+    print(*row[:3], *listen_ports[1:])"
 }
 
 # Arguments: the image, the address of a new fleet, and any web port. The first admin's key is discarded with its container.

@@ -63,6 +63,7 @@ read_rollback_error() {
 # After a user has restored the database, the stopped updater only has to start the old controller.
 finish_rollback() {
   select_program controller
+  touch "$updater_dir/aborted"
   rm -f "$updater_dir/prepared"
   sync "$updater_dir"
   docker start "$updater" >/dev/null

@@ -1,14 +1,17 @@
 """The installer upgrades a real controller after a backup, and rolls back a failed one with its migration."""
 
+import json
 import secrets
 import socket
 import sqlite3
 import subprocess
 from contextlib import ExitStack, closing
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
 
+from fairlead_agent.upgrade.record import Phase, UpgradeFiles
 from fairlead_cli.bringup.processes import StepError
 from fairlead_cli.builder.builder import ImageBuilder
 from fairlead_cli.install import hosts
@@ -26,6 +29,8 @@ DATA = "/var/lib/fairlead-controller"
 NAME = f"test-controller-{secrets.token_hex(4)}"
 CONNECTION = """INSERT INTO event (at, kind, message, cluster, node, component, cause_id, principal)
 VALUES (0, 'node-connected', '', '', '', '', 0, '')"""
+MOVE_TO_LOAD_BALANCER = """UPDATE fleet SET enrolment_endpoint = '127.0.0.1:1', fleet_endpoint = '127.0.0.1:2',
+addresses_json = json_set(addresses_json, '$.listen_ports', json(?))"""
 
 
 def run_docker(line, stdin=None):
@@ -70,6 +75,8 @@ def data(image, tmp_path_factory):
             patch.setattr(hosts, "_read_functions", lambda: functions)
             init = f"init --address 127.0.0.1 --enroll-port {ports[0]} --fleet-port {ports[1]}"
             run_docker(f"run --rm {options} {old} {init} --context-file /dev/shm/admin.json")
+            with closing(sqlite3.connect(root / "data/fairlead.db")) as database, database:
+                database.execute(MOVE_TO_LOAD_BALANCER, [json.dumps(ports[:2])])
             serve = f"serve --listen 127.0.0.1 --registry-port {ports[2]}"
             run_docker(f"run --detach --name {NAME} --restart always --env SITE=north {options} {old} {serve}")
             wait_for_controller(hosts.Host(), ports[1])
@@ -101,6 +108,9 @@ def test_restore_completes_a_rollback_whose_backup_is_damaged(data, image):
     with pytest.raises(StepError, match="before-upgrade-") as raised:
         upgrade_controller(before, broken, print)
     assert "fairlead controller restore" in raised.value.next_step
+    # On a full disk, the updater cannot store the later phases.
+    files = UpgradeFiles(data.with_name("work") / "controller-updater")
+    files.save(replace(files.load(), phase=Phase.SWITCH))
     kept = set(data.glob("fairlead.db.replaced-*"))
     command = parse_command(["restore", "--from", f"{DATA}/daily.db"])
     [step] = plan_command(command, choose_images(inspect_server(), None, ""), FleetAccess("")).steps

@@ -23,7 +23,7 @@ from fairlead_cli.bringup.fleet import ClusterTarget, run_with_client
 from fairlead_cli.bringup.processes import StepError
 from fairlead_cli.bringup.wait import STALL_TIMEOUT_SECONDS, wait_until
 from fairlead_cli.client import Client
-from fairlead_cli.install.facts import Server
+from fairlead_cli.install.facts import Server, parse_fleet_port
 from fairlead_cli.install.hosts import Host
 from fairlead_cli.render.console import print_err
 from fairlead_cli.render.findings import format_findings
@@ -47,13 +47,13 @@ class Route(StrEnum):
 
 @dataclass
 class FleetAccess:
-    """The connection that the steps of one command share. `fleet_endpoint` is the address that the nodes use."""
+    """The connection that the steps of one command share. The controller listens on `fleet_port`."""
 
     retry_command: str
     skipped_checks: Sequence[str] = ()
     cluster: str = ""
     context: contexts.Context | None = None
-    fleet_endpoint: str = ""
+    fleet_port: int = 0
 
     @property
     def target(self) -> ClusterTarget:
@@ -92,8 +92,9 @@ class FleetAccess:
 
     def connect(self, server: Server, fleet: str) -> None:
         """Use a saved context of an admin, or else issue one in memory. `fleet` is as in `ServerFacts`."""
-        fleet_id, generation, self.fleet_endpoint = fleet.split()
-        host, port = server.host, host_and_port(self.fleet_endpoint)[1]
+        fleet_id, generation, fleet_endpoint = fleet.split()[:3]
+        self.fleet_port = parse_fleet_port(fleet)
+        host, port = server.host, self.fleet_port
         if port not in server.facts.ports:
             wait_for_controller(host, port)
         for saved in list_fleet_contexts(fleet_id):
@@ -107,14 +108,14 @@ class FleetAccess:
         self.context = contexts.Context(_choose_name(server), "", fleet_id, *credentials)
         tunnel = f"{TUNNEL_HOST}:{self.tunnel_ports[0]}"
         remote = (join_address(host.find_public_name(), port), tunnel) if host.target else (f"localhost:{port}",)
-        for endpoint in dict.fromkeys((self.fleet_endpoint, *remote)):
+        for endpoint in dict.fromkeys((fleet_endpoint, *remote)):
             if endpoint == tunnel:
                 host.forward_port(self.tunnel_ports[0], port)
             self.context = replace(self.context, endpoint=endpoint)
             if self._is_usable(generation):
                 return
         raise StepError(
-            f"cannot connect to the controller at {self.fleet_endpoint}, directly or through SSH",
+            f"cannot connect to the controller at {fleet_endpoint}, directly or through SSH",
             f"Check that the clocks of this machine and {host.name} agree, and allow TCP port {port} or SSH forwarding",
         )
 

@@ -11,7 +11,6 @@ from itertools import pairwise
 from pathlib import Path
 from typing import IO
 
-from fairlead.client.proxy import host_and_port
 from fairlead_cli import contexts
 from fairlead_cli.bringup.steps import ReportStatus
 from fairlead_cli.install import checks
@@ -167,6 +166,6 @@ def _run_command(plan: Plan, command: ControllerCommand, images: ImageSupply, re
     plan.notes.append(text)
     if command.stops_controller:
         [restarted] = inspect_servers([host])
-        wait_for_controller(host, host_and_port(restarted.facts.controller_fleet)[1])
+        wait_for_controller(host, restarted.facts.fleet_port)
         plan.notes.append("This command has already started the controller.")
     return "done"

@@ -79,6 +79,11 @@ class ServerFacts(BaseModel, frozen=True):
         """The ID of the fleet whose controller is on this server, or an empty string."""
         return self.controller_fleet.partition(" ")[0]
 
+    @property
+    def fleet_port(self) -> int:
+        """The port on which this server's controller listens. A load balancer's endpoint can have another port."""
+        return parse_fleet_port(self.controller_fleet)
+
 
 @dataclass(frozen=True)
 class Server:
@@ -92,6 +97,11 @@ class Server:
         """The server's IPv4 address on which SSH arrived, or else that of its default route."""
         address = self.host.local_address
         return address if address and ":" not in address and not address.startswith("127.") else self.facts.address
+
+
+def parse_fleet_port(fleet: str) -> int:
+    """Return the listening port from the output of `read_fleet`, which ends with that port or with the endpoint."""
+    return int(re.split("[ :]", fleet)[-1])
 
 
 def parse_facts(output: str) -> ServerFacts:

@@ -15,7 +15,6 @@ from importlib.metadata import version
 from pathlib import Path
 from typing import IO, cast
 
-from fairlead.client.proxy import host_and_port
 from fairlead_cli import shipped_files
 from fairlead_cli.bringup.steps import ReportStatus
 from fairlead_cli.builder.estimate import estimate_cost
@@ -190,7 +189,7 @@ class ImageSupply:
             entries = [entry for entry in bundle.document.images if entry.name in self.names]
             access.run(lambda client: import_images(client, bundle, entries, create_reporter(report)))
         else:
-            endpoint = f"127.0.0.1:{host_and_port(access.fleet_endpoint)[1]}"
+            endpoint = f"127.0.0.1:{access.fleet_port}"
             context = replace(access.get_context(), endpoint=endpoint, endpoints=())
             self.server.host.change(report, "run_job", "import_bundle", json.dumps(asdict(context)))
         return "imported"

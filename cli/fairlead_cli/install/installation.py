@@ -9,7 +9,6 @@ from functools import partial
 from pathlib import Path
 
 from fairlead.api.v1 import clusters_pb2, operations_pb2
-from fairlead.client.proxy import host_and_port
 from fairlead.client.source import read_source
 from fairlead_cli.bringup.fleet import find_unfinished_operation, finish_operation, submit_spec
 from fairlead_cli.bringup.kubectl import find_kubectl
@@ -86,16 +85,12 @@ class Installation:
     def _changes_web_port(self) -> bool:
         return bool(self.first.facts.controller_state) and self.web_port not in (None, self.first.facts.web_port)
 
-    @property
-    def _fleet_port(self) -> int:
-        return host_and_port(self.first.facts.controller_fleet.split()[-1])[1]
-
     def build_plan(self) -> Plan:
         """Check all servers, and return the missing steps. Raises `Refused` if a server is unsuitable."""
         plan, access, facts = self.plan, self.access, self.first.facts
         failures = [*checks.check_fleet(self.servers, facts.fleet_id)]
         failures += checks.check_web_port(self.first, self.web_port) if self.web_port else ()
-        if self._changes_web_port and facts.fleet_id and self._fleet_port not in facts.ports:
+        if self._changes_web_port and facts.fleet_id and facts.fleet_port not in facts.ports:
             # A controller exits if another program has its web port.
             checks.require_no_failures([*checks.check_controller(self.first), *failures])
             change = f"start the controller with web port {self.web_port}"

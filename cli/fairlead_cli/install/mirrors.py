@@ -33,17 +33,22 @@ def read_mirror_settings(environment: Mapping[str, str]) -> MirrorSettings:
             f"{DEBIAN_MIRROR_VARIABLE} must not contain credentials, because the server's process list shows the URL.",
             f"Use a mirror without credentials, or run `unset {DEBIAN_MIRROR_VARIABLE}`.",
         )
-    netrc = ""
+    logins: dict[str, str] = {}
     for entry in re.split(r"[,|]", variables.get("GOPROXY", "")):
         if "@" in entry:
-            url, line = _split_credentials(entry.strip())
+            url, host, login = _split_credentials(entry.strip())
             variables["GOPROXY"] = variables["GOPROXY"].replace(entry, url, 1)
-            netrc += line
+            if logins.setdefault(host, login) != login:
+                raise Invalid(
+                    f"GOPROXY has different credentials for {host}, but the build can use only one login per host.",
+                    "Use the same credentials in each entry for that host, or use --bundle.",
+                )
+    netrc = "".join(f"machine {host} {login}\n" for host, login in logins.items())
     return MirrorSettings(variables, netrc)
 
 
-def _split_credentials(url: str) -> tuple[str, str]:
-    """Return a proxy's URL without its credentials, and its line in a netrc file."""
+def _split_credentials(url: str) -> tuple[str, str, str]:
+    """Return a proxy's URL without its credentials, its host, and its login in the netrc format."""
     match = _PRIVATE_PROXY.fullmatch(url)
     if not match or re.search(r"\s", unquote(match[1] + match[2])):
         raise Invalid(
@@ -51,4 +56,4 @@ def _split_credentials(url: str) -> tuple[str, str]:
             "Use the form https://USER:PASSWORD@HOST, percent-encoded and without spaces, or use --bundle.",
         )
     user, password, host, path = match.groups("")
-    return f"https://{host}{path}", f"machine {host} login {unquote(user)} password {unquote(password)}\n"
+    return f"https://{host}{path}", host, f"login {unquote(user)} password {unquote(password)}"

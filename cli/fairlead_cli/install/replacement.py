@@ -13,7 +13,6 @@ from collections.abc import Callable, Mapping
 from datetime import UTC, datetime
 from functools import cache
 
-from fairlead.client.proxy import host_and_port
 from fairlead_cli import shipped_files
 from fairlead_cli.bringup.processes import StepError
 from fairlead_cli.bringup.steps import ReportStatus
@@ -44,7 +43,7 @@ class RolledBack(StepError):
 def upgrade_controller(server: Server, image: str, report: ReportStatus) -> str:
     """Give the controller another image, and return the backup's path, or "" if it already has that image."""
     if server.host.change(report, "start_controller_if_current", image):
-        wait_for_controller(server.host, _get_fleet_port(server))
+        wait_for_controller(server.host, server.facts.fleet_port)
         return ""
     backup = f"/var/lib/fairlead-controller/before-upgrade-{datetime.now(UTC):%Y%m%dT%H%M%SZ}.db"
     _replace_controller(server, {"image": image, "backup": backup}, server.facts.web_port, report)
@@ -75,14 +74,10 @@ def build_updater_archive() -> bytes:
     return content.getvalue()
 
 
-def _get_fleet_port(server: Server) -> int:
-    return host_and_port(server.facts.controller_fleet.split()[-1])[1]
-
-
 def _replace_controller(
     server: Server, change: Mapping[str, object], web_port: int | None, report: ReportStatus
 ) -> None:
-    fleet_port = _get_fleet_port(server)
+    fleet_port = server.facts.fleet_port
     ports = [fleet_port, web_port] if web_port else [fleet_port]
     try:
         _replace_container(server.host, "controller", {**change, "ports": ports}, report)

@@ -6,7 +6,6 @@ from contextlib import suppress
 from functools import partial
 
 from fairlead.api.v1 import agents_pb2, fleet_pb2
-from fairlead.client.proxy import host_and_port
 from fairlead_cli import request_id
 from fairlead_cli.bringup.processes import StepError
 from fairlead_cli.bringup.steps import ReportStatus
@@ -41,7 +40,7 @@ def plan_upgrade(images: ImageSupply, access: FleetAccess) -> Plan:
     checks.require_no_failures(
         [*failures, *(() if images.bundle else checks.check_build(server))], access.skipped_checks
     )
-    if host_and_port(facts.controller_fleet)[1] in facts.ports:
+    if facts.fleet_port in facts.ports:
         access.connect(server, facts.controller_fleet)
         access.require_confirmed_fleet()
     needs = read_fleet_needs(access)

@@ -12,7 +12,6 @@ import tempfile
 from collections.abc import Sequence
 from pathlib import Path
 
-from fairlead.client.proxy import host_and_port
 from fairlead_cli import contexts, shipped_files
 from fairlead_cli.bringup.kubectl import find_kubectl, install_kubectl
 from fairlead_cli.bringup.processes import StepError, try_command
@@ -148,7 +147,7 @@ def verify_access(plan: Plan, server: Server, access: FleetAccess, report: Repor
         f"Emergency kubeconfig: {emergency}\n  It works without the controller, and expires after a year."
     )
     if access.find_route(server) is Route.TUNNEL:
-        ports = zip(access.tunnel_ports, (host_and_port(access.fleet_endpoint)[1], API_SERVER_PORT), strict=True)
+        ports = zip(access.tunnel_ports, (access.fleet_port, API_SERVER_PORT), strict=True)
         plan.result["tunnel"] = tunnel = host.format_tunnel_command(dict(ports))
         plan.notes.append(
             f"This machine reaches the servers only through SSH. `fairlead` and kubectl need this tunnel:\n  {tunnel}"

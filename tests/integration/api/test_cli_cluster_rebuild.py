@@ -14,7 +14,7 @@ from fairlead.api.v1.fleet_pb2_grpc import FleetServiceStub
 from fairlead.api.v1.restores_pb2 import RestoreSnapshotRequest
 from fairlead.api.v1.restores_pb2_grpc import RestoreServiceStub
 from fairlead_controller.model.backups.snapshot import CopyLocation, SnapshotCopy
-from fairlead_controller.model.edition import Edition
+from fairlead_controller.model.edition import Edition, list_edition_changes
 from fairlead_controller.model.fleet_image import ImageInventory
 from fairlead_controller.plan import catalog
 from fairlead_controller.plan.rollout.required_images import list_required_images
@@ -223,6 +223,8 @@ def test_current_images_replace_lost_images_of_an_earlier_release(beside, editio
     beside.store(lambda stored: stored.clusters.add_revision(spec, SPEC, {}, 0, "", pins, edition))
     replace_images(beside, build_bundle(build="fresh") + ([] if is_lost else [*old_images.values()]))
 
+    [change] = list_edition_changes(catalog.CONTAINERD, edition, Edition.PUBLIC_SERVERS)
+    assert (change in " ".join(restore(beside, validate_only=True).preview.effects)) == is_lost
     restore(beside)
 
     cluster = beside.store(lambda stored: stored.clusters.get("lab"))

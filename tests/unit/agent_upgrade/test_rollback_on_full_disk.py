@@ -45,6 +45,19 @@ def test_old_controller_may_start_only_on_its_own_schema(tmp_path, monkeypatch, 
     assert not error_file.exists()
 
 
+@pytest.mark.parametrize("code", ["SQLITE_IOERR_SHMSIZE", "SQLITE_FULL", "SQLITE_BUSY"])
+def test_database_that_cannot_be_compared_yet_is_not_replaced(tmp_path, monkeypatch, code):
+    error = sqlite3.OperationalError(CAUSE)
+    error.sqlite_errorname = code
+    run_command = Mock()
+    monkeypatch.setattr(controller_state, "_open_database", Mock(side_effect=error))
+    monkeypatch.setattr(controller_state, "_run_command", run_command)
+    monkeypatch.setattr(controller_state, "ROLLBACK_ERROR_FILE", tmp_path / "error")
+    with pytest.raises(OSError, match=CAUSE):
+        controller_state.ControllerState(tmp_path, (), tmp_path / "backup.db").restore()
+    run_command.assert_not_called()
+
+
 def test_upgrade_reports_the_cause_and_leaves_the_updater_running(monkeypatch):
     monkeypatch.setattr(replacement, "REPLACEMENT_TIMEOUT_SECONDS", 0)
     # On a full disk, the record keeps its earlier phase, and the log is incomplete.

@@ -119,6 +119,7 @@ def test_mirrors_reach_the_build_but_credentials_reach_no_argument_variable_or_o
     [
         ("FAIRLEAD_DEBIAN_MIRROR", "https://user:secret@mirror.example"),
         ("GOPROXY", "http://user:secret@proxy.example"),
+        ("GOPROXY", "https://a:secret@proxy.example/a,https://b:secret@proxy.example/b"),
         ("GOPROXY", "https://secret@proxy.example"),
         ("GOPROXY", "https://user:a%20secret@proxy.example"),
         ("GOPROXY", "https://user:secret,a:b@proxy.example"),

@@ -7,7 +7,7 @@ The backup is created while no controller runs. A rollback then has three cases:
 - Otherwise, agents can be ahead of the backup. `fairlead-controller restore` runs, and an admin must confirm it.
 
 If that fails, no controller runs, and the updater retries until the cause is fixed. `fairlead controller restore` can
-also end this state: it stops the updater, restores another backup, and deletes the marker file `prepared`.
+end this state: it stops the updater, restores another backup, and replaces the marker file `prepared` with `aborted`.
 """
 
 from __future__ import annotations
@@ -113,7 +113,10 @@ def _has_same_result(query: str, database: Path, backup: Path) -> bool:
     try:
         with _open_database(database) as current, _open_database(backup) as earlier:
             return current.execute(query).fetchall() == earlier.execute(query).fetchall()
-    except sqlite3.Error:
+    except sqlite3.Error as error:
+        # Even a read needs disk space for the write-ahead log's index. Such an error proves no difference.
+        if getattr(error, "sqlite_errorname", "").startswith(("SQLITE_IOERR", "SQLITE_FULL", "SQLITE_BUSY")):
+            raise OSError(f"cannot compare {database} with {backup}: {error}") from None
         return False
 
 

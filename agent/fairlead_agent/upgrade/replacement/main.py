@@ -7,7 +7,7 @@ import json
 import uuid
 from collections.abc import Sequence
 from contextlib import closing
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 
 from fairlead_agent import logs
@@ -16,7 +16,7 @@ from fairlead_agent.runtime.user_engine import DockerUserEngine
 from fairlead_agent.upgrade.container_settings import copy_settings, set_option
 from fairlead_agent.upgrade.containers import AgentContainers
 from fairlead_agent.upgrade.program_state import ProgramState
-from fairlead_agent.upgrade.record import REPLACEMENT_LABEL, UpgradeFiles, UpgradeRecord
+from fairlead_agent.upgrade.record import REPLACEMENT_LABEL, Phase, UpgradeFiles, UpgradeRecord
 from fairlead_agent.upgrade.replacement.agent_state import AgentState
 from fairlead_agent.upgrade.replacement.controller_state import ControllerState
 from fairlead_agent.upgrade.updater import Updater
@@ -72,6 +72,9 @@ async def _replace(directory: Path, name: str, request: Request) -> None:
         if record is None:
             record = await build_record(containers, name, request)
             files.save(record)
+        # A user has restored the database. On a full disk, the record can have kept an earlier phase.
+        if (directory / "aborted").exists() and not record.is_finished:
+            record = replace(record, phase=Phase.ROLLBACK)
         await Updater(containers, files, record, state=_select_state(directory, request)).run()
 
 

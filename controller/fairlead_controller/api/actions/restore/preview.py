@@ -15,7 +15,9 @@ from fairlead_controller.api.views.phases import build_phase_messages, build_res
 from fairlead_controller.backups.secret_keys import SnapshotKeys
 from fairlead_controller.model.backups.snapshot import SnapshotRecord
 from fairlead_controller.model.cluster_state import Cluster, ClusterState
+from fairlead_controller.model.edition import list_edition_changes
 from fairlead_controller.model.phased_operation import PhasedOperation, RestoreSettings
+from fairlead_controller.plan import catalog
 from fairlead_controller.plan.formatting import choose_verb, join_names
 from fairlead_controller.plan.operations.restore import progress, restore_members
 from fairlead_wire.protocol.task import compute_digest, to_canonical_json
@@ -133,6 +135,7 @@ def _describe_data_effects(planned: PlannedRestore) -> Iterator[str]:
             f"{planned.restored.revision} uses the fleet's current builds. Any surviving nodes switch to "
             "these builds in a rolling update."
         )
+        yield from _describe_newer_images(planned)
     keeps_spec = planned.restored.spec == cluster.spec
     if record is not None and keeps_spec and record.spec_revision not in (0, cluster.revision):
         yield (
@@ -143,6 +146,16 @@ def _describe_data_effects(planned: PlannedRestore) -> Iterator[str]:
         yield "This operation supersedes the restore or recovery that is in progress."
     elif progress.awaits_confirmation(cluster):
         yield "This operation replaces the previous restore, which has not been confirmed. Its snapshots are kept."
+
+
+def _describe_newer_images(planned: PlannedRestore) -> Iterator[str]:
+    """Yield what can change because an image of this Fairlead version replaces a lost image of an earlier one."""
+    restored = planned.restored
+    original = catalog.get_release(restored.spec.spec.kubernetes, restored.edition).images
+    for name, image in catalog.get_cluster_release(restored).images.items():
+        if name in planned.rebuilt_images and image != original[name]:
+            changes = "; ".join(list_edition_changes(name, restored.edition))
+            yield f"On nodes that run {name}, {image} replaces {original[name]}. Possible changes: {changes}."
 
 
 def _describe_volume_effects(changes: restores_pb2.RestoreChanges) -> Iterator[str]:
