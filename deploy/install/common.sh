@@ -10,6 +10,8 @@ controller_dir=/var/lib/fairlead-controller
 work_dir=/var/lib/fairlead-install
 python=/opt/fairlead/bin/python
 unit_dir=/etc/systemd/system
+# The driver is named, because some default drivers, such as journald, reject these options.
+log_options="--log-driver json-file --log-opt max-size=10m --log-opt max-file=3"
 
 fail() { echo "$1" >&2; exit 1; }
 has_program() { command -v "$1" >/dev/null; }

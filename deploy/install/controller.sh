@@ -38,7 +38,7 @@ start_controller() {
   rm -f "$controller_dir/uninstalled"
   case $(find_controller) in
     '') docker create --name "$controller" --restart always --label fairlead.controller=true $controller_options \
-      "$1" serve ${2:+--web-port "$2"} >/dev/null ;;
+      $log_options "$1" serve ${2:+--web-port "$2"} >/dev/null ;;
     *-next) docker rename "$controller-next" "$controller" ;;
   esac
   docker start "$controller" >/dev/null

@@ -41,7 +41,7 @@ start_updater() {
     [ ! -L "$unit_dir/$container.service" ] || unit_options="$unit_options -v $unit:$unit:ro"
   fi
   docker run --detach --name "$updater" --restart always --pull never --network host --security-opt label=disable \
-    --label "fairlead.$1=true" --volumes-from "$container" -v /var/run/docker.sock:/var/run/docker.sock \
+    $log_options --label "fairlead.$1=true" --volumes-from "$container" -v /var/run/docker.sock:/var/run/docker.sock \
     -v "$updater_dir:/updater" $unit_options --entrypoint "$python" "$(inspect_container "$container" '{{.Image}}')" \
     /updater/code.zip /updater "$container" "$2" >/dev/null
 }
