@@ -44,6 +44,7 @@ from fairlead_agent.docker_calls.permission import OFF, DockerPermission
 from fairlead_agent.docker_calls.relay_call import DockerCallServer
 from fairlead_agent.effects import HostFailure, Policy
 from fairlead_agent.host import memory_trim
+from fairlead_agent.host.copy_store import CopyStore
 from fairlead_agent.host.docker_root import find_docker_root
 from fairlead_agent.host.facts import RESOLV_CONF, FactsReader
 from fairlead_agent.host.forwarding import ForwardingReconciler
@@ -353,6 +354,7 @@ async def _build_agent(config: AgentSettings, exit_stack: AsyncExitStack) -> _Ag
                 rebooter=rebooter,
                 upgrades=upgrades,
                 volumes=volumes,
+                copies=CopyStore(config.state),
             ),
             {RELAY_TARGET: calls},
             fetching,

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import logging
 from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import dataclass
@@ -12,6 +13,7 @@ from fairlead_agent.components.draining import NodeDrainer
 from fairlead_agent.components.etcd_snapshots import EtcdSnapshots
 from fairlead_agent.components.listing import ObjectLister
 from fairlead_agent.effects import HostFailure, Rebooter
+from fairlead_agent.host.copy_store import CopyStore
 from fairlead_agent.images.fetching import ImageFetcher
 from fairlead_agent.inspection.response import InspectionResponder
 from fairlead_agent.machine.view import PersistentState
@@ -56,6 +58,7 @@ class CommandHandlers:
         *,
         upgrades: UpgradeHandler | None = None,
         volumes: VolumeCommands | None = None,
+        copies: CopyStore | None = None,
     ) -> None:
         self._handlers: dict[str, Callable[[ControllerCommand], Awaitable[Result]]] = {
             "show_assignment": _show_assignment
@@ -70,6 +73,8 @@ class CommandHandlers:
             self._handlers |= _build_upgrade_handlers(upgrades)
         if volumes is not None:
             self._handlers["volume"] = partial(_run_volume_command, volumes)
+        if copies is not None:
+            self._handlers["copy"] = partial(_run_copy_command, copies)
         if drains is not None:
             self._handlers |= _build_drain_handlers(drains, report_cordons)
         if rebooter is not None:
@@ -83,7 +88,7 @@ class CommandHandlers:
         """Run a command and return its result. A failure is returned as a result with an error message."""
         kind = command.instruction.WhichOneof("instruction") or ""
         # The controller repeats these commands, which would hide the log lines that explain a rollback.
-        level = logging.DEBUG if kind in ("upgrade_agent", "list_objects") else logging.INFO
+        level = logging.DEBUG if kind in ("upgrade_agent", "list_objects", "copy") else logging.INFO
         _log.log(level, "received command %s from the controller", kind or "(unknown)")
         try:
             if kind not in self._handlers:
@@ -105,6 +110,10 @@ async def _show_assignment(command: ControllerCommand) -> Result:
 
 async def _run_volume_command(volumes: VolumeCommands, command: ControllerCommand) -> Result:
     return Result(volume=await volumes.execute(command.instruction.volume, command.persistent.assignment))
+
+
+async def _run_copy_command(copies: CopyStore, command: ControllerCommand) -> Result:
+    return Result(copy=await asyncio.to_thread(copies.execute, command.instruction.copy))
 
 
 def _build_inspection_handlers(

@@ -238,7 +238,11 @@ _RULES_BY_SERVICE: Mapping[str, Mapping[str, AccessRule]] = {
     # Only the enrollment listener serves these, to unauthenticated callers. They are always denied here.
     "fairlead.api.v1.InvitationService": {"AcceptInvitation": AccessRule(NO_ROLES)},
     "fairlead.api.v1.SsoLoginService": {"StartSsoLogin": AccessRule(NO_ROLES), "FinishSsoLogin": AccessRule(NO_ROLES)},
-    "fairlead.agent.v1.EnrollmentService": {"Enroll": AccessRule(NO_ROLES), "RenewExpired": AccessRule(NO_ROLES)},
+    "fairlead.agent.v1.EnrollmentService": {
+        "Enroll": AccessRule(NO_ROLES),
+        "GetTakeover": AccessRule(NO_ROLES),
+        "RenewExpired": AccessRule(NO_ROLES),
+    },
     "fairlead.agent.v1.SessionService": {"Session": AccessRule(AGENTS)},
     "fairlead.agent.v1.CertificateService": {
         "IssueCertificates": AccessRule(AGENTS),

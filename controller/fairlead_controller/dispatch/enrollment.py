@@ -65,6 +65,13 @@ class EnrollmentService(EnrollmentServiceServicer):
         # One transaction at a time is queued, so that users do not wait behind hundreds of joining servers.
         self._write_lock = asyncio.Lock()
 
+    async def GetTakeover(self, request: pb.GetTakeoverRequest, context: Any) -> pb.GetTakeoverResponse:
+        """Report whether this controller took over from a lost one."""
+        fleet = await self._store.read(lambda repositories: repositories.fleets.get())
+        if fleet is None or not fleet.addresses.takeover_host:
+            return pb.GetTakeoverResponse()
+        return pb.GetTakeoverResponse(generation=fleet.generation, takeover_host=fleet.addresses.takeover_host)
+
     async def Enroll(self, request: pb.EnrollRequest, context: Any) -> pb.EnrollResponse:
         """Enroll the calling server and return its node ID and certificate.
 

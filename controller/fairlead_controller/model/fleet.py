@@ -22,12 +22,14 @@ class FleetAddresses:
     - `former`: the endpoints that a move has removed, until all nodes use the current ones.
     - `listen_ports`: the enrollment and fleet ports that `init` stored, or None if the endpoints were never changed.
       An endpoint can have other ports, such as those of a load balancer.
+    - `takeover_host`: the address of the node on which this controller took over from a lost one, or "".
     """
 
     additional: tuple[Endpoint, ...] = ()
     advertised: tuple[Endpoint, ...] = ()
     former: tuple[Endpoint, ...] = ()
     listen_ports: tuple[int, int] | None = None
+    takeover_host: str = ""
 
 
 @dataclass(frozen=True)
@@ -97,7 +99,9 @@ class FleetRecord:
         previous = remove_duplicates((*self.addresses.former, *self.configured_endpoints))
         removed = tuple(endpoint for endpoint in previous if endpoint.fleet not in new_addresses)
         former = removed[:MAX_CONFIGURED_ENDPOINTS]
-        addresses = FleetAddresses(tuple(endpoints[1:]), self.addresses.advertised, former, self.listen_ports)
+        addresses = replace(
+            self.addresses, additional=tuple(endpoints[1:]), former=former, listen_ports=self.listen_ports
+        )
         return replace(
             self, fleet_endpoint=endpoints[0].fleet, enrolment_endpoint=endpoints[0].enrollment, addresses=addresses
         )

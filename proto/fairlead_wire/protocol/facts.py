@@ -18,6 +18,8 @@ class Capability(StrEnum):
     """`UpgradeAgent`."""
     CONTAINERD = "containerd"
     """The settings and the removal of containerd as the pod runtime."""
+    COPIES = "copies"
+    """`CopyCommand`, and following a takeover."""
     CUSTOM_NETWORK = "custom-network"
     """`network.plugin: none` and dual stack."""
     ENDPOINTS = "endpoints"

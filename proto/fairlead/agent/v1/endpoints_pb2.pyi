@@ -55,18 +55,24 @@ class ControllerEndpoints(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 
     ENDPOINTS_FIELD_NUMBER: _builtins.int
+    HOLDERS_FIELD_NUMBER: _builtins.int
     @_builtins.property
     def endpoints(self) -> _containers.RepeatedCompositeFieldContainer[Global___ControllerEndpoint]:
         """The addresses, in order of preference."""
+
+    @_builtins.property
+    def holders(self) -> _containers.RepeatedCompositeFieldContainer[Global___ControllerEndpoint]:
+        """The nodes that store the controller's backup. The agent looks for a takeover there if no other address responds."""
 
     def __init__(
         self,
         *,
         endpoints: _abc.Iterable[Global___ControllerEndpoint] | None = ...,
+        holders: _abc.Iterable[Global___ControllerEndpoint] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["endpoints", b"endpoints"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["endpoints", b"endpoints", "holders", b"holders"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -80,21 +86,27 @@ class EndpointReport(_message.Message):
 
     CONNECTED_FIELD_NUMBER: _builtins.int
     STORED_FIELD_NUMBER: _builtins.int
+    HOLDERS_FIELD_NUMBER: _builtins.int
     connected: _builtins.str
     """The fleet listener that the session is connected to, in the format `HOST:PORT`."""
     @_builtins.property
     def stored(self) -> _containers.RepeatedCompositeFieldContainer[Global___ControllerEndpoint]:
         """The list that the agent has saved to disk."""
 
+    @_builtins.property
+    def holders(self) -> _containers.RepeatedCompositeFieldContainer[Global___ControllerEndpoint]:
+        """The saved list of the nodes that store the controller's backup."""
+
     def __init__(
         self,
         *,
         connected: _builtins.str = ...,
         stored: _abc.Iterable[Global___ControllerEndpoint] | None = ...,
+        holders: _abc.Iterable[Global___ControllerEndpoint] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["connected", b"connected", "stored", b"stored"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["connected", b"connected", "holders", b"holders", "stored", b"stored"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

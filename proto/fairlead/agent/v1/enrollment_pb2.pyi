@@ -322,3 +322,46 @@ class RenewExpiredResponse(_message.Message):
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___RenewExpiredResponse: _TypeAlias = RenewExpiredResponse  # noqa: Y015
+
+@_typing.final
+class GetTakeoverRequest(_message.Message):
+    """Request message for `EnrollmentService.GetTakeover`."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    def __init__(
+        self,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___GetTakeoverRequest: _TypeAlias = GetTakeoverRequest  # noqa: Y015
+
+@_typing.final
+class GetTakeoverResponse(_message.Message):
+    """Response message for `EnrollmentService.GetTakeover`. Empty unless the controller took over from a lost one."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    GENERATION_FIELD_NUMBER: _builtins.int
+    TAKEOVER_HOST_FIELD_NUMBER: _builtins.int
+    generation: _builtins.int
+    """The generation of the controller's database."""
+    takeover_host: _builtins.str
+    """The address of the node on which the controller took over."""
+    def __init__(
+        self,
+        *,
+        generation: _builtins.int = ...,
+        takeover_host: _builtins.str = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["generation", b"generation", "takeover_host", b"takeover_host"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___GetTakeoverResponse: _TypeAlias = GetTakeoverResponse  # noqa: Y015

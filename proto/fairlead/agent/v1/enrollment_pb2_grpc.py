@@ -45,6 +45,11 @@ class EnrollmentServiceStub:
                 request_serializer=fairlead_dot_agent_dot_v1_dot_enrollment__pb2.RenewExpiredRequest.SerializeToString,
                 response_deserializer=fairlead_dot_agent_dot_v1_dot_enrollment__pb2.RenewExpiredResponse.FromString,
                 _registered_method=True)
+        self.GetTakeover = channel.unary_unary(
+                '/fairlead.agent.v1.EnrollmentService/GetTakeover',
+                request_serializer=fairlead_dot_agent_dot_v1_dot_enrollment__pb2.GetTakeoverRequest.SerializeToString,
+                response_deserializer=fairlead_dot_agent_dot_v1_dot_enrollment__pb2.GetTakeoverResponse.FromString,
+                _registered_method=True)
 
 
 class EnrollmentServiceServicer:
@@ -65,6 +70,13 @@ class EnrollmentServiceServicer:
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def GetTakeover(self, request, context):
+        """Reports whether this controller took over from another. A controller that returns after an outage calls it.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
 
 def add_EnrollmentServiceServicer_to_server(servicer, server):
     rpc_method_handlers = {
@@ -77,6 +89,11 @@ def add_EnrollmentServiceServicer_to_server(servicer, server):
                     servicer.RenewExpired,
                     request_deserializer=fairlead_dot_agent_dot_v1_dot_enrollment__pb2.RenewExpiredRequest.FromString,
                     response_serializer=fairlead_dot_agent_dot_v1_dot_enrollment__pb2.RenewExpiredResponse.SerializeToString,
+            ),
+            'GetTakeover': grpc.unary_unary_rpc_method_handler(
+                    servicer.GetTakeover,
+                    request_deserializer=fairlead_dot_agent_dot_v1_dot_enrollment__pb2.GetTakeoverRequest.FromString,
+                    response_serializer=fairlead_dot_agent_dot_v1_dot_enrollment__pb2.GetTakeoverResponse.SerializeToString,
             ),
     }
     generic_handler = grpc.method_handlers_generic_handler(
@@ -134,6 +151,33 @@ class EnrollmentService:
             '/fairlead.agent.v1.EnrollmentService/RenewExpired',
             fairlead_dot_agent_dot_v1_dot_enrollment__pb2.RenewExpiredRequest.SerializeToString,
             fairlead_dot_agent_dot_v1_dot_enrollment__pb2.RenewExpiredResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def GetTakeover(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/fairlead.agent.v1.EnrollmentService/GetTakeover',
+            fairlead_dot_agent_dot_v1_dot_enrollment__pb2.GetTakeoverRequest.SerializeToString,
+            fairlead_dot_agent_dot_v1_dot_enrollment__pb2.GetTakeoverResponse.FromString,
             options,
             channel_credentials,
             insecure,

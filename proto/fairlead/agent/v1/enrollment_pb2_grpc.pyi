@@ -37,6 +37,8 @@ class EnrollmentServiceStub:
     """Exchanges a join token for a node certificate. An agent can repeat the call with the same key and token."""
     RenewExpired: _grpc.UnaryUnaryMultiCallable[_enrollment_pb2.RenewExpiredRequest, _enrollment_pb2.RenewExpiredResponse]
     """Renews an expired node certificate. The agent must prove that it has the certificate's private key."""
+    GetTakeover: _grpc.UnaryUnaryMultiCallable[_enrollment_pb2.GetTakeoverRequest, _enrollment_pb2.GetTakeoverResponse]
+    """Reports whether this controller took over from another. A controller that returns after an outage calls it."""
 
 @_typing.type_check_only
 class EnrollmentServiceAsyncStub(EnrollmentServiceStub):
@@ -47,6 +49,8 @@ class EnrollmentServiceAsyncStub(EnrollmentServiceStub):
     """Exchanges a join token for a node certificate. An agent can repeat the call with the same key and token."""
     RenewExpired: _aio.UnaryUnaryMultiCallable[_enrollment_pb2.RenewExpiredRequest, _enrollment_pb2.RenewExpiredResponse]  # type: ignore[assignment]
     """Renews an expired node certificate. The agent must prove that it has the certificate's private key."""
+    GetTakeover: _aio.UnaryUnaryMultiCallable[_enrollment_pb2.GetTakeoverRequest, _enrollment_pb2.GetTakeoverResponse]  # type: ignore[assignment]
+    """Reports whether this controller took over from another. A controller that returns after an outage calls it."""
 
 class EnrollmentServiceServicer(metaclass=_abc_1.ABCMeta):
     """Issues node certificates to agents that have no valid certificate."""
@@ -66,5 +70,13 @@ class EnrollmentServiceServicer(metaclass=_abc_1.ABCMeta):
         context: _ServicerContext,
     ) -> _typing.Union[_enrollment_pb2.RenewExpiredResponse, _abc.Awaitable[_enrollment_pb2.RenewExpiredResponse]]:
         """Renews an expired node certificate. The agent must prove that it has the certificate's private key."""
+
+    @_abc_1.abstractmethod
+    def GetTakeover(
+        self,
+        request: _enrollment_pb2.GetTakeoverRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_enrollment_pb2.GetTakeoverResponse, _abc.Awaitable[_enrollment_pb2.GetTakeoverResponse]]:
+        """Reports whether this controller took over from another. A controller that returns after an outage calls it."""
 
 def add_EnrollmentServiceServicer_to_server(servicer: EnrollmentServiceServicer, server: _typing.Union[_grpc.Server, _aio.Server]) -> None: ...

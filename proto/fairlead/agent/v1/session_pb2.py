@@ -24,6 +24,7 @@ _sym_db = _symbol_database.Default()
 
 from fairlead.agent.v1 import actions_pb2 as fairlead_dot_agent_dot_v1_dot_actions__pb2
 from fairlead.agent.v1 import agent_upgrades_pb2 as fairlead_dot_agent_dot_v1_dot_agent__upgrades__pb2
+from fairlead.agent.v1 import copies_pb2 as fairlead_dot_agent_dot_v1_dot_copies__pb2
 from fairlead.agent.v1 import draining_pb2 as fairlead_dot_agent_dot_v1_dot_draining__pb2
 from fairlead.agent.v1 import endpoints_pb2 as fairlead_dot_agent_dot_v1_dot_endpoints__pb2
 from fairlead.agent.v1 import enrollment_pb2 as fairlead_dot_agent_dot_v1_dot_enrollment__pb2
@@ -39,77 +40,77 @@ from fairlead.agent.v1 import verification_pb2 as fairlead_dot_agent_dot_v1_dot_
 from fairlead.agent.v1 import volumes_pb2 as fairlead_dot_agent_dot_v1_dot_volumes__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1f\x66\x61irlead/agent/v1/session.proto\x12\x11\x66\x61irlead.agent.v1\x1a\x1f\x66\x61irlead/agent/v1/actions.proto\x1a&fairlead/agent/v1/agent_upgrades.proto\x1a fairlead/agent/v1/draining.proto\x1a!fairlead/agent/v1/endpoints.proto\x1a\"fairlead/agent/v1/enrollment.proto\x1a#fairlead/agent/v1/fleet_trust.proto\x1a\x1e\x66\x61irlead/agent/v1/images.proto\x1a\"fairlead/agent/v1/inspection.proto\x1a\x1f\x66\x61irlead/agent/v1/listing.proto\x1a\x1e\x66\x61irlead/agent/v1/reboot.proto\x1a!fairlead/agent/v1/rehearsal.proto\x1a!fairlead/agent/v1/snapshots.proto\x1a\x1c\x66\x61irlead/agent/v1/task.proto\x1a$fairlead/agent/v1/verification.proto\x1a\x1f\x66\x61irlead/agent/v1/volumes.proto\"\xc7\x02\n\x0bObservation\x12+\n\x07subject\x18\x01 \x01(\x0e\x32\x1a.fairlead.agent.v1.Subject\x12\x0c\n\x04name\x18\x02 \x01(\t\x12\x0c\n\x04hash\x18\x03 \x01(\t\x12+\n\x05state\x18\x04 \x01(\x0e\x32\x1c.fairlead.agent.v1.TaskState\x12\x0f\n\x07message\x18\x05 \x01(\t\x12\x10\n\x08restarts\x18\x06 \x01(\x05\x12\x10\n\x08sequence\x18\x07 \x01(\x03\x12\x13\n\x0bobserved_ms\x18\x08 \x01(\x03\x12\x34\n\x06reason\x18\t \x01(\x0e\x32$.fairlead.agent.v1.ObservationReason\x12.\n\tsnapshots\x18\n \x03(\x0b\x32\x1b.fairlead.agent.v1.Snapshot\x12\x12\n\nexpires_at\x18\x0b \x01(\x03\"\xcc\x01\n\x05Hello\x12\'\n\x05\x66\x61\x63ts\x18\x01 \x01(\x0b\x32\x18.fairlead.agent.v1.Facts\x12\x0f\n\x07\x62oot_id\x18\x02 \x01(\t\x12\x0f\n\x07\x63luster\x18\x03 \x01(\t\x12\x10\n\x08revision\x18\x04 \x01(\x03\x12\x12\n\ngeneration\x18\x05 \x01(\x03\x12\x16\n\x0etrusted_ca_ids\x18\x06 \x03(\t\x12:\n\x0f\x65ndpoint_report\x18\x14 \x01(\x0b\x32!.fairlead.agent.v1.EndpointReport\"E\n\tDiskUsage\x12\x0f\n\x07purpose\x18\x01 \x01(\t\x12\x12\n\nfree_bytes\x18\x02 \x01(\x03\x12\x13\n\x0btotal_bytes\x18\x03 \x01(\x03\"\x92\x01\n\x05Usage\x12\x14\n\x0c\x63pu_permille\x18\x01 \x01(\x05\x12\x14\n\x0cmemory_bytes\x18\x02 \x01(\x03\x12+\n\x05\x64isks\x18\x03 \x03(\x0b\x32\x1c.fairlead.agent.v1.DiskUsage\x12\x1a\n\x12\x61gent_memory_bytes\x18\x04 \x01(\x03\x12\x14\n\x0c\x61gent_cpu_ms\x18\x05 \x01(\x03\"4\n\tHeartbeat\x12\'\n\x05usage\x18\x01 \x01(\x0b\x32\x18.fairlead.agent.v1.Usage\"V\n\x0cObservations\x12\x10\n\x08revision\x18\x01 \x01(\x03\x12\x34\n\x0cobservations\x18\x02 \x03(\x0b\x32\x1e.fairlead.agent.v1.Observation\"R\n\tHappening\x12\x0c\n\x04kind\x18\x01 \x01(\t\x12\x11\n\tcomponent\x18\x02 \x01(\t\x12\x0f\n\x07message\x18\x03 \x01(\t\x12\x13\n\x0bhappened_ms\x18\x04 \x01(\x03\"\xd6\x05\n\x11InstructionResult\x12\n\n\x02id\x18\x01 \x01(\t\x12\r\n\x05\x65rror\x18\x02 \x01(\t\x12\x33\n\nassignment\x18\x03 \x01(\x0b\x32\x1d.fairlead.agent.v1.AssignmentH\x00\x12\x31\n\tsnapshots\x18\x04 \x01(\x0b\x32\x1c.fairlead.agent.v1.SnapshotsH\x00\x12\x39\n\ninspection\x18\x05 \x01(\x0b\x32#.fairlead.agent.v1.InspectionReportH\x00\x12\x30\n\x06images\x18\x06 \x01(\x0b\x32\x1e.fairlead.agent.v1.FoundImagesH\x00\x12\x39\n\ragent_upgrade\x18\x13 \x01(\x0b\x32 .fairlead.agent.v1.UpgradeReportH\x00\x12\x30\n\tpods_left\x18\x07 \x01(\x0b\x32\x1b.fairlead.agent.v1.PodsLeftH\x00\x12\x34\n\x0bobject_page\x18\x08 \x01(\x0b\x32\x1d.fairlead.agent.v1.ObjectPageH\x00\x12<\n\x0f\x64\x65precated_apis\x18\x1e \x01(\x0b\x32!.fairlead.agent.v1.DeprecatedApisH\x00\x12=\n\x0cverification\x18\t \x01(\x0b\x32%.fairlead.agent.v1.VerificationReportH\x00\x12\x37\n\trehearsal\x18\x14 \x01(\x0b\x32\".fairlead.agent.v1.RehearsalReportH\x00\x12;\n\ncomparison\x18\n \x01(\x0b\x32%.fairlead.agent.v1.SnapshotComparisonH\x00\x12\x31\n\x06volume\x18\x1f \x01(\x0b\x32\x1f.fairlead.agent.v1.VolumeResultH\x00\x42\x08\n\x06result\"\xc8\x03\n\x0eSessionRequest\x12)\n\x05hello\x18\x01 \x01(\x0b\x32\x18.fairlead.agent.v1.HelloH\x00\x12\x31\n\theartbeat\x18\x02 \x01(\x0b\x32\x1c.fairlead.agent.v1.HeartbeatH\x00\x12\x37\n\x0cobservations\x18\x03 \x01(\x0b\x32\x1f.fairlead.agent.v1.ObservationsH\x00\x12\x31\n\thappening\x18\x04 \x01(\x0b\x32\x1c.fairlead.agent.v1.HappeningH\x00\x12\x42\n\x12instruction_result\x18\x08 \x01(\x0b\x32$.fairlead.agent.v1.InstructionResultH\x00\x12\x34\n\x0bseed_report\x18\t \x01(\x0b\x32\x1d.fairlead.agent.v1.SeedReportH\x00\x12)\n\x05\x66\x61\x63ts\x18\n \x01(\x0b\x32\x18.fairlead.agent.v1.FactsH\x00\x12<\n\x0f\x65ndpoint_report\x18\x14 \x01(\x0b\x32!.fairlead.agent.v1.EndpointReportH\x00\x42\t\n\x07message\"x\n\x07Welcome\x12\r\n\x05\x65poch\x18\x01 \x01(\x03\x12\x12\n\ngeneration\x18\x02 \x01(\x03\x12\x14\n\x0cheartbeat_ms\x18\x03 \x01(\x05\x12\x0f\n\x07node_id\x18\x04 \x01(\t\x12\x11\n\tspread_ms\x18\x05 \x01(\x05\x12\x10\n\x08revision\x18\x06 \x01(\x03\"\xf2\x03\n\nAssignment\x12/\n\x04type\x18\x01 \x01(\x0e\x32!.fairlead.agent.v1.AssignmentType\x12\x0f\n\x07\x63luster\x18\x02 \x01(\t\x12\x0c\n\x04node\x18\x03 \x01(\t\x12\x12\n\napplies_to\x18\x04 \x01(\x03\x12\x12\n\nresults_in\x18\x05 \x01(\x03\x12*\n\x05tasks\x18\x06 \x03(\x0b\x32\x1b.fairlead.agent.v1.TaskSpec\x12*\n\x05\x66iles\x18\x07 \x03(\x0b\x32\x1b.fairlead.agent.v1.FileSpec\x12\x38\n\x0c\x63\x65rtificates\x18\x08 \x03(\x0b\x32\".fairlead.agent.v1.CertificateSpec\x12.\n\x07objects\x18\t \x03(\x0b\x32\x1d.fairlead.agent.v1.ObjectSpec\x12,\n\x08removals\x18\n \x03(\x0b\x32\x1a.fairlead.agent.v1.Removal\x12\x0f\n\x07\x64ropped\x18\x0b \x03(\t\x12.\n\tquestions\x18\x0c \x03(\x0b\x32\x1b.fairlead.agent.v1.Question\x12*\n\x07\x61\x63tions\x18\r \x03(\x0b\x32\x19.fairlead.agent.v1.Action\x12\x0f\n\x07stopped\x18\x0e \x03(\t\".\n\nRelayOffer\x12\x10\n\x08relay_id\x18\x01 \x01(\t\x12\x0e\n\x06target\x18\x02 \x01(\t\"\x1c\n\x08RelayEnd\x12\x10\n\x08relay_id\x18\x01 \x01(\t\"\x10\n\x0eShowAssignment\"\x8f\x08\n\x0bInstruction\x12\n\n\x02id\x18\x01 \x01(\t\x12<\n\x0fshow_assignment\x18\x02 \x01(\x0b\x32!.fairlead.agent.v1.ShowAssignmentH\x00\x12<\n\x0f\x63reate_snapshot\x18\x03 \x01(\x0b\x32!.fairlead.agent.v1.CreateSnapshotH\x00\x12:\n\x0elist_snapshots\x18\x04 \x01(\x0b\x32 .fairlead.agent.v1.ListSnapshotsH\x00\x12\x36\n\x0cinspect_host\x18\x05 \x01(\x0b\x32\x1e.fairlead.agent.v1.InspectHostH\x00\x12\x34\n\x0b\x66ind_images\x18\x06 \x01(\x0b\x32\x1d.fairlead.agent.v1.FindImagesH\x00\x12\x34\n\x0b\x66\x65tch_image\x18\x07 \x01(\x0b\x32\x1d.fairlead.agent.v1.FetchImageH\x00\x12\x38\n\rupgrade_agent\x18\x13 \x01(\x0b\x32\x1f.fairlead.agent.v1.UpgradeAgentH\x00\x12\x34\n\x0b\x63ordon_node\x18\x08 \x01(\x0b\x32\x1d.fairlead.agent.v1.CordonNodeH\x00\x12\x32\n\ndrain_node\x18\t \x01(\x0b\x32\x1c.fairlead.agent.v1.DrainNodeH\x00\x12\x34\n\x0breboot_host\x18\x19 \x01(\x0b\x32\x1d.fairlead.agent.v1.RebootHostH\x00\x12\x36\n\x0clist_objects\x18\n \x01(\x0b\x32\x1e.fairlead.agent.v1.ListObjectsH\x00\x12\x45\n\x14list_deprecated_apis\x18\x1e \x01(\x0b\x32%.fairlead.agent.v1.ListDeprecatedApisH\x00\x12<\n\x0f\x64\x65lete_snapshot\x18\x0b \x01(\x0b\x32!.fairlead.agent.v1.DeleteSnapshotH\x00\x12<\n\x0fverify_snapshot\x18\x0c \x01(\x0b\x32!.fairlead.agent.v1.VerifySnapshotH\x00\x12@\n\x11rehearse_snapshot\x18\x14 \x01(\x0b\x32#.fairlead.agent.v1.RehearseSnapshotH\x00\x12>\n\x10\x63ompare_snapshot\x18\r \x01(\x0b\x32\".fairlead.agent.v1.CompareSnapshotH\x00\x12\x32\n\x06volume\x18\x1f \x01(\x0b\x32 .fairlead.agent.v1.VolumeCommandH\x00\x42\r\n\x0binstruction\"\xdd\x03\n\x0fSessionResponse\x12-\n\x07welcome\x18\x01 \x01(\x0b\x32\x1a.fairlead.agent.v1.WelcomeH\x00\x12\x33\n\nassignment\x18\x02 \x01(\x0b\x32\x1d.fairlead.agent.v1.AssignmentH\x00\x12\x34\n\x0brelay_offer\x18\x03 \x01(\x0b\x32\x1d.fairlead.agent.v1.RelayOfferH\x00\x12\x35\n\x0binstruction\x18\x08 \x01(\x0b\x32\x1e.fairlead.agent.v1.InstructionH\x00\x12\x30\n\trelay_end\x18\t \x01(\x0b\x32\x1b.fairlead.agent.v1.RelayEndH\x00\x12\x38\n\rimage_sources\x18\n \x01(\x0b\x32\x1f.fairlead.agent.v1.ImageSourcesH\x00\x12\x34\n\x0b\x66leet_trust\x18\x0c \x01(\x0b\x32\x1d.fairlead.agent.v1.FleetTrustH\x00\x12;\n\tendpoints\x18\x14 \x01(\x0b\x32&.fairlead.agent.v1.ControllerEndpointsH\x00\x12\x0f\n\x07request\x18\x0b \x01(\tB\t\n\x07message\"/\n\x12\x43\x65rtificateRequest\x12\x0c\n\x04path\x18\x01 \x01(\t\x12\x0b\n\x03\x63sr\x18\x02 \x01(\x0c\"6\n\x11IssuedCertificate\x12\x0c\n\x04path\x18\x01 \x01(\t\x12\x13\n\x0b\x63\x65rtificate\x18\x02 \x01(\t\"d\n\x18IssueCertificatesRequest\x12\x0f\n\x07\x63luster\x18\x01 \x01(\t\x12\x37\n\x08requests\x18\x02 \x03(\x0b\x32%.fairlead.agent.v1.CertificateRequest\"W\n\x19IssueCertificatesResponse\x12:\n\x0c\x63\x65rtificates\x18\x01 \x03(\x0b\x32$.fairlead.agent.v1.IssuedCertificate\"\x1b\n\x0cRenewRequest\x12\x0b\n\x03\x63sr\x18\x01 \x01(\x0c\"*\n\x1bIssueSeedCertificateRequest\x12\x0b\n\x03\x63sr\x18\x01 \x01(\x0c\"9\n\x1cIssueSeedCertificateResponse\x12\x19\n\x11\x63\x65rtificate_chain\x18\x01 \x01(\t\"*\n\rRenewResponse\x12\x19\n\x11\x63\x65rtificate_chain\x18\x01 \x01(\t\"L\n\x0cRelayRequest\x12\x12\n\x08relay_id\x18\x01 \x01(\tH\x00\x12\x0e\n\x04\x64\x61ta\x18\x02 \x01(\x0cH\x00\x12\x0f\n\x05\x65rror\x18\x03 \x01(\tH\x00\x42\x07\n\x05\x66rame\"\x1d\n\rRelayResponse\x12\x0c\n\x04\x64\x61ta\x18\x01 \x01(\x0c*\xd9\x01\n\x07Subject\x12\x17\n\x13SUBJECT_UNSPECIFIED\x10\x00\x12\x10\n\x0cSUBJECT_TASK\x10\x01\x12\x12\n\x0eSUBJECT_OBJECT\x10\x02\x12\x13\n\x0fSUBJECT_REMOVAL\x10\x03\x12\x12\n\x0eSUBJECT_ORPHAN\x10\x04\x12\x10\n\x0cSUBJECT_FILE\x10\x05\x12\x14\n\x10SUBJECT_QUESTION\x10\x06\x12\x13\n\x0fSUBJECT_MEMBERS\x10\x07\x12\x15\n\x11SUBJECT_CONDITION\x10\x08\x12\x12\n\x0eSUBJECT_ACTION\x10\t*\xb6\x02\n\tTaskState\x12\x1a\n\x16TASK_STATE_UNSPECIFIED\x10\x00\x12\x16\n\x12TASK_STATE_PENDING\x10\n\x12\x17\n\x13TASK_STATE_FETCHING\x10\x14\x12\x18\n\x14TASK_STATE_PREPARING\x10\x1e\x12\x16\n\x12TASK_STATE_CREATED\x10(\x12\x17\n\x13TASK_STATE_STARTING\x10\x32\x12\x18\n\x14TASK_STATE_UNHEALTHY\x10\x37\x12\x16\n\x12TASK_STATE_HEALTHY\x10<\x12\x18\n\x14TASK_STATE_COMPLETED\x10\x46\x12\x16\n\x12TASK_STATE_STOPPED\x10K\x12\x15\n\x11TASK_STATE_FAILED\x10P\x12\x16\n\x12TASK_STATE_REMOVED\x10Z*\xd3\x01\n\x11ObservationReason\x12\"\n\x1eOBSERVATION_REASON_UNSPECIFIED\x10\x00\x12)\n%OBSERVATION_REASON_DOCKER_UNREACHABLE\x10\x01\x12\'\n#OBSERVATION_REASON_CONTAINER_EXITED\x10\x02\x12\"\n\x1eOBSERVATION_REASON_ROLLED_BACK\x10\x03\x12\"\n\x1eOBSERVATION_REASON_OBJECT_KEPT\x10\x04*p\n\x0e\x41ssignmentType\x12\x1f\n\x1b\x41SSIGNMENT_TYPE_UNSPECIFIED\x10\x00\x12\x1c\n\x18\x41SSIGNMENT_TYPE_COMPLETE\x10\x01\x12\x1f\n\x1b\x41SSIGNMENT_TYPE_INCREMENTAL\x10\x02\x32\x66\n\x0eSessionService\x12T\n\x07Session\x12!.fairlead.agent.v1.SessionRequest\x1a\".fairlead.agent.v1.SessionResponse(\x01\x30\x01\x32\xc9\x02\n\x12\x43\x65rtificateService\x12n\n\x11IssueCertificates\x12+.fairlead.agent.v1.IssueCertificatesRequest\x1a,.fairlead.agent.v1.IssueCertificatesResponse\x12J\n\x05Renew\x12\x1f.fairlead.agent.v1.RenewRequest\x1a .fairlead.agent.v1.RenewResponse\x12w\n\x14IssueSeedCertificate\x12..fairlead.agent.v1.IssueSeedCertificateRequest\x1a/.fairlead.agent.v1.IssueSeedCertificateResponse2^\n\x0cRelayService\x12N\n\x05Relay\x12\x1f.fairlead.agent.v1.RelayRequest\x1a .fairlead.agent.v1.RelayResponse(\x01\x30\x01\x62\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1f\x66\x61irlead/agent/v1/session.proto\x12\x11\x66\x61irlead.agent.v1\x1a\x1f\x66\x61irlead/agent/v1/actions.proto\x1a&fairlead/agent/v1/agent_upgrades.proto\x1a\x1e\x66\x61irlead/agent/v1/copies.proto\x1a fairlead/agent/v1/draining.proto\x1a!fairlead/agent/v1/endpoints.proto\x1a\"fairlead/agent/v1/enrollment.proto\x1a#fairlead/agent/v1/fleet_trust.proto\x1a\x1e\x66\x61irlead/agent/v1/images.proto\x1a\"fairlead/agent/v1/inspection.proto\x1a\x1f\x66\x61irlead/agent/v1/listing.proto\x1a\x1e\x66\x61irlead/agent/v1/reboot.proto\x1a!fairlead/agent/v1/rehearsal.proto\x1a!fairlead/agent/v1/snapshots.proto\x1a\x1c\x66\x61irlead/agent/v1/task.proto\x1a$fairlead/agent/v1/verification.proto\x1a\x1f\x66\x61irlead/agent/v1/volumes.proto\"\xc7\x02\n\x0bObservation\x12+\n\x07subject\x18\x01 \x01(\x0e\x32\x1a.fairlead.agent.v1.Subject\x12\x0c\n\x04name\x18\x02 \x01(\t\x12\x0c\n\x04hash\x18\x03 \x01(\t\x12+\n\x05state\x18\x04 \x01(\x0e\x32\x1c.fairlead.agent.v1.TaskState\x12\x0f\n\x07message\x18\x05 \x01(\t\x12\x10\n\x08restarts\x18\x06 \x01(\x05\x12\x10\n\x08sequence\x18\x07 \x01(\x03\x12\x13\n\x0bobserved_ms\x18\x08 \x01(\x03\x12\x34\n\x06reason\x18\t \x01(\x0e\x32$.fairlead.agent.v1.ObservationReason\x12.\n\tsnapshots\x18\n \x03(\x0b\x32\x1b.fairlead.agent.v1.Snapshot\x12\x12\n\nexpires_at\x18\x0b \x01(\x03\"\xcc\x01\n\x05Hello\x12\'\n\x05\x66\x61\x63ts\x18\x01 \x01(\x0b\x32\x18.fairlead.agent.v1.Facts\x12\x0f\n\x07\x62oot_id\x18\x02 \x01(\t\x12\x0f\n\x07\x63luster\x18\x03 \x01(\t\x12\x10\n\x08revision\x18\x04 \x01(\x03\x12\x12\n\ngeneration\x18\x05 \x01(\x03\x12\x16\n\x0etrusted_ca_ids\x18\x06 \x03(\t\x12:\n\x0f\x65ndpoint_report\x18\x14 \x01(\x0b\x32!.fairlead.agent.v1.EndpointReport\"E\n\tDiskUsage\x12\x0f\n\x07purpose\x18\x01 \x01(\t\x12\x12\n\nfree_bytes\x18\x02 \x01(\x03\x12\x13\n\x0btotal_bytes\x18\x03 \x01(\x03\"\x92\x01\n\x05Usage\x12\x14\n\x0c\x63pu_permille\x18\x01 \x01(\x05\x12\x14\n\x0cmemory_bytes\x18\x02 \x01(\x03\x12+\n\x05\x64isks\x18\x03 \x03(\x0b\x32\x1c.fairlead.agent.v1.DiskUsage\x12\x1a\n\x12\x61gent_memory_bytes\x18\x04 \x01(\x03\x12\x14\n\x0c\x61gent_cpu_ms\x18\x05 \x01(\x03\"4\n\tHeartbeat\x12\'\n\x05usage\x18\x01 \x01(\x0b\x32\x18.fairlead.agent.v1.Usage\"V\n\x0cObservations\x12\x10\n\x08revision\x18\x01 \x01(\x03\x12\x34\n\x0cobservations\x18\x02 \x03(\x0b\x32\x1e.fairlead.agent.v1.Observation\"R\n\tHappening\x12\x0c\n\x04kind\x18\x01 \x01(\t\x12\x11\n\tcomponent\x18\x02 \x01(\t\x12\x0f\n\x07message\x18\x03 \x01(\t\x12\x13\n\x0bhappened_ms\x18\x04 \x01(\x03\"\x85\x06\n\x11InstructionResult\x12\n\n\x02id\x18\x01 \x01(\t\x12\r\n\x05\x65rror\x18\x02 \x01(\t\x12\x33\n\nassignment\x18\x03 \x01(\x0b\x32\x1d.fairlead.agent.v1.AssignmentH\x00\x12\x31\n\tsnapshots\x18\x04 \x01(\x0b\x32\x1c.fairlead.agent.v1.SnapshotsH\x00\x12\x39\n\ninspection\x18\x05 \x01(\x0b\x32#.fairlead.agent.v1.InspectionReportH\x00\x12\x30\n\x06images\x18\x06 \x01(\x0b\x32\x1e.fairlead.agent.v1.FoundImagesH\x00\x12\x39\n\ragent_upgrade\x18\x13 \x01(\x0b\x32 .fairlead.agent.v1.UpgradeReportH\x00\x12\x30\n\tpods_left\x18\x07 \x01(\x0b\x32\x1b.fairlead.agent.v1.PodsLeftH\x00\x12\x34\n\x0bobject_page\x18\x08 \x01(\x0b\x32\x1d.fairlead.agent.v1.ObjectPageH\x00\x12<\n\x0f\x64\x65precated_apis\x18\x1e \x01(\x0b\x32!.fairlead.agent.v1.DeprecatedApisH\x00\x12=\n\x0cverification\x18\t \x01(\x0b\x32%.fairlead.agent.v1.VerificationReportH\x00\x12\x37\n\trehearsal\x18\x14 \x01(\x0b\x32\".fairlead.agent.v1.RehearsalReportH\x00\x12;\n\ncomparison\x18\n \x01(\x0b\x32%.fairlead.agent.v1.SnapshotComparisonH\x00\x12\x31\n\x06volume\x18\x1f \x01(\x0b\x32\x1f.fairlead.agent.v1.VolumeResultH\x00\x12-\n\x04\x63opy\x18( \x01(\x0b\x32\x1d.fairlead.agent.v1.CopyResultH\x00\x42\x08\n\x06result\"\xc8\x03\n\x0eSessionRequest\x12)\n\x05hello\x18\x01 \x01(\x0b\x32\x18.fairlead.agent.v1.HelloH\x00\x12\x31\n\theartbeat\x18\x02 \x01(\x0b\x32\x1c.fairlead.agent.v1.HeartbeatH\x00\x12\x37\n\x0cobservations\x18\x03 \x01(\x0b\x32\x1f.fairlead.agent.v1.ObservationsH\x00\x12\x31\n\thappening\x18\x04 \x01(\x0b\x32\x1c.fairlead.agent.v1.HappeningH\x00\x12\x42\n\x12instruction_result\x18\x08 \x01(\x0b\x32$.fairlead.agent.v1.InstructionResultH\x00\x12\x34\n\x0bseed_report\x18\t \x01(\x0b\x32\x1d.fairlead.agent.v1.SeedReportH\x00\x12)\n\x05\x66\x61\x63ts\x18\n \x01(\x0b\x32\x18.fairlead.agent.v1.FactsH\x00\x12<\n\x0f\x65ndpoint_report\x18\x14 \x01(\x0b\x32!.fairlead.agent.v1.EndpointReportH\x00\x42\t\n\x07message\"\x8f\x01\n\x07Welcome\x12\r\n\x05\x65poch\x18\x01 \x01(\x03\x12\x12\n\ngeneration\x18\x02 \x01(\x03\x12\x14\n\x0cheartbeat_ms\x18\x03 \x01(\x05\x12\x0f\n\x07node_id\x18\x04 \x01(\t\x12\x11\n\tspread_ms\x18\x05 \x01(\x05\x12\x10\n\x08revision\x18\x06 \x01(\x03\x12\x15\n\rtakeover_host\x18\n \x01(\t\"\xf2\x03\n\nAssignment\x12/\n\x04type\x18\x01 \x01(\x0e\x32!.fairlead.agent.v1.AssignmentType\x12\x0f\n\x07\x63luster\x18\x02 \x01(\t\x12\x0c\n\x04node\x18\x03 \x01(\t\x12\x12\n\napplies_to\x18\x04 \x01(\x03\x12\x12\n\nresults_in\x18\x05 \x01(\x03\x12*\n\x05tasks\x18\x06 \x03(\x0b\x32\x1b.fairlead.agent.v1.TaskSpec\x12*\n\x05\x66iles\x18\x07 \x03(\x0b\x32\x1b.fairlead.agent.v1.FileSpec\x12\x38\n\x0c\x63\x65rtificates\x18\x08 \x03(\x0b\x32\".fairlead.agent.v1.CertificateSpec\x12.\n\x07objects\x18\t \x03(\x0b\x32\x1d.fairlead.agent.v1.ObjectSpec\x12,\n\x08removals\x18\n \x03(\x0b\x32\x1a.fairlead.agent.v1.Removal\x12\x0f\n\x07\x64ropped\x18\x0b \x03(\t\x12.\n\tquestions\x18\x0c \x03(\x0b\x32\x1b.fairlead.agent.v1.Question\x12*\n\x07\x61\x63tions\x18\r \x03(\x0b\x32\x19.fairlead.agent.v1.Action\x12\x0f\n\x07stopped\x18\x0e \x03(\t\".\n\nRelayOffer\x12\x10\n\x08relay_id\x18\x01 \x01(\t\x12\x0e\n\x06target\x18\x02 \x01(\t\"\x1c\n\x08RelayEnd\x12\x10\n\x08relay_id\x18\x01 \x01(\t\"\x10\n\x0eShowAssignment\"\xbf\x08\n\x0bInstruction\x12\n\n\x02id\x18\x01 \x01(\t\x12<\n\x0fshow_assignment\x18\x02 \x01(\x0b\x32!.fairlead.agent.v1.ShowAssignmentH\x00\x12<\n\x0f\x63reate_snapshot\x18\x03 \x01(\x0b\x32!.fairlead.agent.v1.CreateSnapshotH\x00\x12:\n\x0elist_snapshots\x18\x04 \x01(\x0b\x32 .fairlead.agent.v1.ListSnapshotsH\x00\x12\x36\n\x0cinspect_host\x18\x05 \x01(\x0b\x32\x1e.fairlead.agent.v1.InspectHostH\x00\x12\x34\n\x0b\x66ind_images\x18\x06 \x01(\x0b\x32\x1d.fairlead.agent.v1.FindImagesH\x00\x12\x34\n\x0b\x66\x65tch_image\x18\x07 \x01(\x0b\x32\x1d.fairlead.agent.v1.FetchImageH\x00\x12\x38\n\rupgrade_agent\x18\x13 \x01(\x0b\x32\x1f.fairlead.agent.v1.UpgradeAgentH\x00\x12\x34\n\x0b\x63ordon_node\x18\x08 \x01(\x0b\x32\x1d.fairlead.agent.v1.CordonNodeH\x00\x12\x32\n\ndrain_node\x18\t \x01(\x0b\x32\x1c.fairlead.agent.v1.DrainNodeH\x00\x12\x34\n\x0breboot_host\x18\x19 \x01(\x0b\x32\x1d.fairlead.agent.v1.RebootHostH\x00\x12\x36\n\x0clist_objects\x18\n \x01(\x0b\x32\x1e.fairlead.agent.v1.ListObjectsH\x00\x12\x45\n\x14list_deprecated_apis\x18\x1e \x01(\x0b\x32%.fairlead.agent.v1.ListDeprecatedApisH\x00\x12<\n\x0f\x64\x65lete_snapshot\x18\x0b \x01(\x0b\x32!.fairlead.agent.v1.DeleteSnapshotH\x00\x12<\n\x0fverify_snapshot\x18\x0c \x01(\x0b\x32!.fairlead.agent.v1.VerifySnapshotH\x00\x12@\n\x11rehearse_snapshot\x18\x14 \x01(\x0b\x32#.fairlead.agent.v1.RehearseSnapshotH\x00\x12>\n\x10\x63ompare_snapshot\x18\r \x01(\x0b\x32\".fairlead.agent.v1.CompareSnapshotH\x00\x12\x32\n\x06volume\x18\x1f \x01(\x0b\x32 .fairlead.agent.v1.VolumeCommandH\x00\x12.\n\x04\x63opy\x18( \x01(\x0b\x32\x1e.fairlead.agent.v1.CopyCommandH\x00\x42\r\n\x0binstruction\"\xdd\x03\n\x0fSessionResponse\x12-\n\x07welcome\x18\x01 \x01(\x0b\x32\x1a.fairlead.agent.v1.WelcomeH\x00\x12\x33\n\nassignment\x18\x02 \x01(\x0b\x32\x1d.fairlead.agent.v1.AssignmentH\x00\x12\x34\n\x0brelay_offer\x18\x03 \x01(\x0b\x32\x1d.fairlead.agent.v1.RelayOfferH\x00\x12\x35\n\x0binstruction\x18\x08 \x01(\x0b\x32\x1e.fairlead.agent.v1.InstructionH\x00\x12\x30\n\trelay_end\x18\t \x01(\x0b\x32\x1b.fairlead.agent.v1.RelayEndH\x00\x12\x38\n\rimage_sources\x18\n \x01(\x0b\x32\x1f.fairlead.agent.v1.ImageSourcesH\x00\x12\x34\n\x0b\x66leet_trust\x18\x0c \x01(\x0b\x32\x1d.fairlead.agent.v1.FleetTrustH\x00\x12;\n\tendpoints\x18\x14 \x01(\x0b\x32&.fairlead.agent.v1.ControllerEndpointsH\x00\x12\x0f\n\x07request\x18\x0b \x01(\tB\t\n\x07message\"/\n\x12\x43\x65rtificateRequest\x12\x0c\n\x04path\x18\x01 \x01(\t\x12\x0b\n\x03\x63sr\x18\x02 \x01(\x0c\"6\n\x11IssuedCertificate\x12\x0c\n\x04path\x18\x01 \x01(\t\x12\x13\n\x0b\x63\x65rtificate\x18\x02 \x01(\t\"d\n\x18IssueCertificatesRequest\x12\x0f\n\x07\x63luster\x18\x01 \x01(\t\x12\x37\n\x08requests\x18\x02 \x03(\x0b\x32%.fairlead.agent.v1.CertificateRequest\"W\n\x19IssueCertificatesResponse\x12:\n\x0c\x63\x65rtificates\x18\x01 \x03(\x0b\x32$.fairlead.agent.v1.IssuedCertificate\"\x1b\n\x0cRenewRequest\x12\x0b\n\x03\x63sr\x18\x01 \x01(\x0c\"*\n\x1bIssueSeedCertificateRequest\x12\x0b\n\x03\x63sr\x18\x01 \x01(\x0c\"9\n\x1cIssueSeedCertificateResponse\x12\x19\n\x11\x63\x65rtificate_chain\x18\x01 \x01(\t\"*\n\rRenewResponse\x12\x19\n\x11\x63\x65rtificate_chain\x18\x01 \x01(\t\"L\n\x0cRelayRequest\x12\x12\n\x08relay_id\x18\x01 \x01(\tH\x00\x12\x0e\n\x04\x64\x61ta\x18\x02 \x01(\x0cH\x00\x12\x0f\n\x05\x65rror\x18\x03 \x01(\tH\x00\x42\x07\n\x05\x66rame\"\x1d\n\rRelayResponse\x12\x0c\n\x04\x64\x61ta\x18\x01 \x01(\x0c*\xd9\x01\n\x07Subject\x12\x17\n\x13SUBJECT_UNSPECIFIED\x10\x00\x12\x10\n\x0cSUBJECT_TASK\x10\x01\x12\x12\n\x0eSUBJECT_OBJECT\x10\x02\x12\x13\n\x0fSUBJECT_REMOVAL\x10\x03\x12\x12\n\x0eSUBJECT_ORPHAN\x10\x04\x12\x10\n\x0cSUBJECT_FILE\x10\x05\x12\x14\n\x10SUBJECT_QUESTION\x10\x06\x12\x13\n\x0fSUBJECT_MEMBERS\x10\x07\x12\x15\n\x11SUBJECT_CONDITION\x10\x08\x12\x12\n\x0eSUBJECT_ACTION\x10\t*\xb6\x02\n\tTaskState\x12\x1a\n\x16TASK_STATE_UNSPECIFIED\x10\x00\x12\x16\n\x12TASK_STATE_PENDING\x10\n\x12\x17\n\x13TASK_STATE_FETCHING\x10\x14\x12\x18\n\x14TASK_STATE_PREPARING\x10\x1e\x12\x16\n\x12TASK_STATE_CREATED\x10(\x12\x17\n\x13TASK_STATE_STARTING\x10\x32\x12\x18\n\x14TASK_STATE_UNHEALTHY\x10\x37\x12\x16\n\x12TASK_STATE_HEALTHY\x10<\x12\x18\n\x14TASK_STATE_COMPLETED\x10\x46\x12\x16\n\x12TASK_STATE_STOPPED\x10K\x12\x15\n\x11TASK_STATE_FAILED\x10P\x12\x16\n\x12TASK_STATE_REMOVED\x10Z*\xd3\x01\n\x11ObservationReason\x12\"\n\x1eOBSERVATION_REASON_UNSPECIFIED\x10\x00\x12)\n%OBSERVATION_REASON_DOCKER_UNREACHABLE\x10\x01\x12\'\n#OBSERVATION_REASON_CONTAINER_EXITED\x10\x02\x12\"\n\x1eOBSERVATION_REASON_ROLLED_BACK\x10\x03\x12\"\n\x1eOBSERVATION_REASON_OBJECT_KEPT\x10\x04*p\n\x0e\x41ssignmentType\x12\x1f\n\x1b\x41SSIGNMENT_TYPE_UNSPECIFIED\x10\x00\x12\x1c\n\x18\x41SSIGNMENT_TYPE_COMPLETE\x10\x01\x12\x1f\n\x1b\x41SSIGNMENT_TYPE_INCREMENTAL\x10\x02\x32\x66\n\x0eSessionService\x12T\n\x07Session\x12!.fairlead.agent.v1.SessionRequest\x1a\".fairlead.agent.v1.SessionResponse(\x01\x30\x01\x32\xc9\x02\n\x12\x43\x65rtificateService\x12n\n\x11IssueCertificates\x12+.fairlead.agent.v1.IssueCertificatesRequest\x1a,.fairlead.agent.v1.IssueCertificatesResponse\x12J\n\x05Renew\x12\x1f.fairlead.agent.v1.RenewRequest\x1a .fairlead.agent.v1.RenewResponse\x12w\n\x14IssueSeedCertificate\x12..fairlead.agent.v1.IssueSeedCertificateRequest\x1a/.fairlead.agent.v1.IssueSeedCertificateResponse2^\n\x0cRelayService\x12N\n\x05Relay\x12\x1f.fairlead.agent.v1.RelayRequest\x1a .fairlead.agent.v1.RelayResponse(\x01\x30\x01\x62\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
 _builder.BuildTopDescriptorsAndMessages(DESCRIPTOR, 'fairlead.agent.v1.session_pb2', _globals)
 if not _descriptor._USE_C_DESCRIPTORS:
   DESCRIPTOR._loaded_options = None
-  _globals['_SUBJECT']._serialized_start=5567
-  _globals['_SUBJECT']._serialized_end=5784
-  _globals['_TASKSTATE']._serialized_start=5787
-  _globals['_TASKSTATE']._serialized_end=6097
-  _globals['_OBSERVATIONREASON']._serialized_start=6100
-  _globals['_OBSERVATIONREASON']._serialized_end=6311
-  _globals['_ASSIGNMENTTYPE']._serialized_start=6313
-  _globals['_ASSIGNMENTTYPE']._serialized_end=6425
-  _globals['_OBSERVATION']._serialized_start=574
-  _globals['_OBSERVATION']._serialized_end=901
-  _globals['_HELLO']._serialized_start=904
-  _globals['_HELLO']._serialized_end=1108
-  _globals['_DISKUSAGE']._serialized_start=1110
-  _globals['_DISKUSAGE']._serialized_end=1179
-  _globals['_USAGE']._serialized_start=1182
-  _globals['_USAGE']._serialized_end=1328
-  _globals['_HEARTBEAT']._serialized_start=1330
-  _globals['_HEARTBEAT']._serialized_end=1382
-  _globals['_OBSERVATIONS']._serialized_start=1384
-  _globals['_OBSERVATIONS']._serialized_end=1470
-  _globals['_HAPPENING']._serialized_start=1472
-  _globals['_HAPPENING']._serialized_end=1554
-  _globals['_INSTRUCTIONRESULT']._serialized_start=1557
-  _globals['_INSTRUCTIONRESULT']._serialized_end=2283
-  _globals['_SESSIONREQUEST']._serialized_start=2286
-  _globals['_SESSIONREQUEST']._serialized_end=2742
-  _globals['_WELCOME']._serialized_start=2744
-  _globals['_WELCOME']._serialized_end=2864
-  _globals['_ASSIGNMENT']._serialized_start=2867
-  _globals['_ASSIGNMENT']._serialized_end=3365
-  _globals['_RELAYOFFER']._serialized_start=3367
-  _globals['_RELAYOFFER']._serialized_end=3413
-  _globals['_RELAYEND']._serialized_start=3415
-  _globals['_RELAYEND']._serialized_end=3443
-  _globals['_SHOWASSIGNMENT']._serialized_start=3445
-  _globals['_SHOWASSIGNMENT']._serialized_end=3461
-  _globals['_INSTRUCTION']._serialized_start=3464
-  _globals['_INSTRUCTION']._serialized_end=4503
-  _globals['_SESSIONRESPONSE']._serialized_start=4506
-  _globals['_SESSIONRESPONSE']._serialized_end=4983
-  _globals['_CERTIFICATEREQUEST']._serialized_start=4985
-  _globals['_CERTIFICATEREQUEST']._serialized_end=5032
-  _globals['_ISSUEDCERTIFICATE']._serialized_start=5034
-  _globals['_ISSUEDCERTIFICATE']._serialized_end=5088
-  _globals['_ISSUECERTIFICATESREQUEST']._serialized_start=5090
-  _globals['_ISSUECERTIFICATESREQUEST']._serialized_end=5190
-  _globals['_ISSUECERTIFICATESRESPONSE']._serialized_start=5192
-  _globals['_ISSUECERTIFICATESRESPONSE']._serialized_end=5279
-  _globals['_RENEWREQUEST']._serialized_start=5281
-  _globals['_RENEWREQUEST']._serialized_end=5308
-  _globals['_ISSUESEEDCERTIFICATEREQUEST']._serialized_start=5310
-  _globals['_ISSUESEEDCERTIFICATEREQUEST']._serialized_end=5352
-  _globals['_ISSUESEEDCERTIFICATERESPONSE']._serialized_start=5354
-  _globals['_ISSUESEEDCERTIFICATERESPONSE']._serialized_end=5411
-  _globals['_RENEWRESPONSE']._serialized_start=5413
-  _globals['_RENEWRESPONSE']._serialized_end=5455
-  _globals['_RELAYREQUEST']._serialized_start=5457
-  _globals['_RELAYREQUEST']._serialized_end=5533
-  _globals['_RELAYRESPONSE']._serialized_start=5535
-  _globals['_RELAYRESPONSE']._serialized_end=5564
-  _globals['_SESSIONSERVICE']._serialized_start=6427
-  _globals['_SESSIONSERVICE']._serialized_end=6529
-  _globals['_CERTIFICATESERVICE']._serialized_start=6532
-  _globals['_CERTIFICATESERVICE']._serialized_end=6861
-  _globals['_RELAYSERVICE']._serialized_start=6863
-  _globals['_RELAYSERVICE']._serialized_end=6957
+  _globals['_SUBJECT']._serialized_start=5718
+  _globals['_SUBJECT']._serialized_end=5935
+  _globals['_TASKSTATE']._serialized_start=5938
+  _globals['_TASKSTATE']._serialized_end=6248
+  _globals['_OBSERVATIONREASON']._serialized_start=6251
+  _globals['_OBSERVATIONREASON']._serialized_end=6462
+  _globals['_ASSIGNMENTTYPE']._serialized_start=6464
+  _globals['_ASSIGNMENTTYPE']._serialized_end=6576
+  _globals['_OBSERVATION']._serialized_start=606
+  _globals['_OBSERVATION']._serialized_end=933
+  _globals['_HELLO']._serialized_start=936
+  _globals['_HELLO']._serialized_end=1140
+  _globals['_DISKUSAGE']._serialized_start=1142
+  _globals['_DISKUSAGE']._serialized_end=1211
+  _globals['_USAGE']._serialized_start=1214
+  _globals['_USAGE']._serialized_end=1360
+  _globals['_HEARTBEAT']._serialized_start=1362
+  _globals['_HEARTBEAT']._serialized_end=1414
+  _globals['_OBSERVATIONS']._serialized_start=1416
+  _globals['_OBSERVATIONS']._serialized_end=1502
+  _globals['_HAPPENING']._serialized_start=1504
+  _globals['_HAPPENING']._serialized_end=1586
+  _globals['_INSTRUCTIONRESULT']._serialized_start=1589
+  _globals['_INSTRUCTIONRESULT']._serialized_end=2362
+  _globals['_SESSIONREQUEST']._serialized_start=2365
+  _globals['_SESSIONREQUEST']._serialized_end=2821
+  _globals['_WELCOME']._serialized_start=2824
+  _globals['_WELCOME']._serialized_end=2967
+  _globals['_ASSIGNMENT']._serialized_start=2970
+  _globals['_ASSIGNMENT']._serialized_end=3468
+  _globals['_RELAYOFFER']._serialized_start=3470
+  _globals['_RELAYOFFER']._serialized_end=3516
+  _globals['_RELAYEND']._serialized_start=3518
+  _globals['_RELAYEND']._serialized_end=3546
+  _globals['_SHOWASSIGNMENT']._serialized_start=3548
+  _globals['_SHOWASSIGNMENT']._serialized_end=3564
+  _globals['_INSTRUCTION']._serialized_start=3567
+  _globals['_INSTRUCTION']._serialized_end=4654
+  _globals['_SESSIONRESPONSE']._serialized_start=4657
+  _globals['_SESSIONRESPONSE']._serialized_end=5134
+  _globals['_CERTIFICATEREQUEST']._serialized_start=5136
+  _globals['_CERTIFICATEREQUEST']._serialized_end=5183
+  _globals['_ISSUEDCERTIFICATE']._serialized_start=5185
+  _globals['_ISSUEDCERTIFICATE']._serialized_end=5239
+  _globals['_ISSUECERTIFICATESREQUEST']._serialized_start=5241
+  _globals['_ISSUECERTIFICATESREQUEST']._serialized_end=5341
+  _globals['_ISSUECERTIFICATESRESPONSE']._serialized_start=5343
+  _globals['_ISSUECERTIFICATESRESPONSE']._serialized_end=5430
+  _globals['_RENEWREQUEST']._serialized_start=5432
+  _globals['_RENEWREQUEST']._serialized_end=5459
+  _globals['_ISSUESEEDCERTIFICATEREQUEST']._serialized_start=5461
+  _globals['_ISSUESEEDCERTIFICATEREQUEST']._serialized_end=5503
+  _globals['_ISSUESEEDCERTIFICATERESPONSE']._serialized_start=5505
+  _globals['_ISSUESEEDCERTIFICATERESPONSE']._serialized_end=5562
+  _globals['_RENEWRESPONSE']._serialized_start=5564
+  _globals['_RENEWRESPONSE']._serialized_end=5606
+  _globals['_RELAYREQUEST']._serialized_start=5608
+  _globals['_RELAYREQUEST']._serialized_end=5684
+  _globals['_RELAYRESPONSE']._serialized_start=5686
+  _globals['_RELAYRESPONSE']._serialized_end=5715
+  _globals['_SESSIONSERVICE']._serialized_start=6578
+  _globals['_SESSIONSERVICE']._serialized_end=6680
+  _globals['_CERTIFICATESERVICE']._serialized_start=6683
+  _globals['_CERTIFICATESERVICE']._serialized_end=7012
+  _globals['_RELAYSERVICE']._serialized_start=7014
+  _globals['_RELAYSERVICE']._serialized_end=7108
 # @@protoc_insertion_point(module_scope)

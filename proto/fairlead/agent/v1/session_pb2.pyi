@@ -6,6 +6,7 @@ Agent sessions, certificates and relays, served at the fleet endpoint. All metho
 from collections import abc as _abc
 from fairlead.agent.v1 import actions_pb2 as _actions_pb2
 from fairlead.agent.v1 import agent_upgrades_pb2 as _agent_upgrades_pb2
+from fairlead.agent.v1 import copies_pb2 as _copies_pb2
 from fairlead.agent.v1 import draining_pb2 as _draining_pb2
 from fairlead.agent.v1 import endpoints_pb2 as _endpoints_pb2
 from fairlead.agent.v1 import enrollment_pb2 as _enrollment_pb2
@@ -500,6 +501,7 @@ class InstructionResult(_message.Message):
     REHEARSAL_FIELD_NUMBER: _builtins.int
     COMPARISON_FIELD_NUMBER: _builtins.int
     VOLUME_FIELD_NUMBER: _builtins.int
+    COPY_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     """The ID of the instruction."""
     error: _builtins.str
@@ -552,6 +554,10 @@ class InstructionResult(_message.Message):
     def volume(self) -> _volumes_pb2.VolumeResult:
         """The result of `volume`."""
 
+    @_builtins.property
+    def copy(self) -> _copies_pb2.CopyResult:
+        """The result of `copy`."""
+
     def __init__(
         self,
         *,
@@ -569,12 +575,13 @@ class InstructionResult(_message.Message):
         rehearsal: _rehearsal_pb2.RehearsalReport | None = ...,
         comparison: _verification_pb2.SnapshotComparison | None = ...,
         volume: _volumes_pb2.VolumeResult | None = ...,
+        copy: _copies_pb2.CopyResult | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["agent_upgrade", b"agent_upgrade", "assignment", b"assignment", "comparison", b"comparison", "deprecated_apis", b"deprecated_apis", "images", b"images", "inspection", b"inspection", "object_page", b"object_page", "pods_left", b"pods_left", "rehearsal", b"rehearsal", "result", b"result", "snapshots", b"snapshots", "verification", b"verification", "volume", b"volume"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["agent_upgrade", b"agent_upgrade", "assignment", b"assignment", "comparison", b"comparison", "copy", b"copy", "deprecated_apis", b"deprecated_apis", "images", b"images", "inspection", b"inspection", "object_page", b"object_page", "pods_left", b"pods_left", "rehearsal", b"rehearsal", "result", b"result", "snapshots", b"snapshots", "verification", b"verification", "volume", b"volume"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["agent_upgrade", b"agent_upgrade", "assignment", b"assignment", "comparison", b"comparison", "deprecated_apis", b"deprecated_apis", "error", b"error", "id", b"id", "images", b"images", "inspection", b"inspection", "object_page", b"object_page", "pods_left", b"pods_left", "rehearsal", b"rehearsal", "result", b"result", "snapshots", b"snapshots", "verification", b"verification", "volume", b"volume"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["agent_upgrade", b"agent_upgrade", "assignment", b"assignment", "comparison", b"comparison", "copy", b"copy", "deprecated_apis", b"deprecated_apis", "error", b"error", "id", b"id", "images", b"images", "inspection", b"inspection", "object_page", b"object_page", "pods_left", b"pods_left", "rehearsal", b"rehearsal", "result", b"result", "snapshots", b"snapshots", "verification", b"verification", "volume", b"volume"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    _WhichOneofReturnType_result: _TypeAlias = _typing.Literal["assignment", "snapshots", "inspection", "images", "agent_upgrade", "pods_left", "object_page", "deprecated_apis", "verification", "rehearsal", "comparison", "volume"]  # noqa: Y015
+    _WhichOneofReturnType_result: _TypeAlias = _typing.Literal["assignment", "snapshots", "inspection", "images", "agent_upgrade", "pods_left", "object_page", "deprecated_apis", "verification", "rehearsal", "comparison", "volume", "copy"]  # noqa: Y015
     _WhichOneofArgType_result: _TypeAlias = _typing.Literal["result", b"result"]  # noqa: Y015
     def WhichOneof(self, oneof_group: _WhichOneofArgType_result) -> _WhichOneofReturnType_result | None: ...
 
@@ -660,6 +667,7 @@ class Welcome(_message.Message):
     NODE_ID_FIELD_NUMBER: _builtins.int
     SPREAD_MS_FIELD_NUMBER: _builtins.int
     REVISION_FIELD_NUMBER: _builtins.int
+    TAKEOVER_HOST_FIELD_NUMBER: _builtins.int
     epoch: _builtins.int
     """The session number, which increases with each session of the node."""
     generation: _builtins.int
@@ -674,6 +682,8 @@ class Welcome(_message.Message):
     """The revision of the node's latest assignment, which is sent next if the agent has an older revision. 0 if the
     controller cannot send an assignment.
     """
+    takeover_host: _builtins.str
+    """The address of the node on which this controller took over from a lost one. Empty without a takeover."""
     def __init__(
         self,
         *,
@@ -683,10 +693,11 @@ class Welcome(_message.Message):
         node_id: _builtins.str = ...,
         spread_ms: _builtins.int = ...,
         revision: _builtins.int = ...,
+        takeover_host: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["epoch", b"epoch", "generation", b"generation", "heartbeat_ms", b"heartbeat_ms", "node_id", b"node_id", "revision", b"revision", "spread_ms", b"spread_ms"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["epoch", b"epoch", "generation", b"generation", "heartbeat_ms", b"heartbeat_ms", "node_id", b"node_id", "revision", b"revision", "spread_ms", b"spread_ms", "takeover_host", b"takeover_host"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -879,6 +890,7 @@ class Instruction(_message.Message):
     REHEARSE_SNAPSHOT_FIELD_NUMBER: _builtins.int
     COMPARE_SNAPSHOT_FIELD_NUMBER: _builtins.int
     VOLUME_FIELD_NUMBER: _builtins.int
+    COPY_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     """The ID of the instruction, which is returned in `InstructionResult.id`."""
     @_builtins.property
@@ -949,6 +961,10 @@ class Instruction(_message.Message):
     def volume(self) -> _volumes_pb2.VolumeCommand:
         """Requires the capability `volumes`."""
 
+    @_builtins.property
+    def copy(self) -> _copies_pb2.CopyCommand:
+        """Requires the capability `copies`."""
+
     def __init__(
         self,
         *,
@@ -970,12 +986,13 @@ class Instruction(_message.Message):
         rehearse_snapshot: _rehearsal_pb2.RehearseSnapshot | None = ...,
         compare_snapshot: _verification_pb2.CompareSnapshot | None = ...,
         volume: _volumes_pb2.VolumeCommand | None = ...,
+        copy: _copies_pb2.CopyCommand | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["compare_snapshot", b"compare_snapshot", "cordon_node", b"cordon_node", "create_snapshot", b"create_snapshot", "delete_snapshot", b"delete_snapshot", "drain_node", b"drain_node", "fetch_image", b"fetch_image", "find_images", b"find_images", "inspect_host", b"inspect_host", "instruction", b"instruction", "list_deprecated_apis", b"list_deprecated_apis", "list_objects", b"list_objects", "list_snapshots", b"list_snapshots", "reboot_host", b"reboot_host", "rehearse_snapshot", b"rehearse_snapshot", "show_assignment", b"show_assignment", "upgrade_agent", b"upgrade_agent", "verify_snapshot", b"verify_snapshot", "volume", b"volume"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["compare_snapshot", b"compare_snapshot", "copy", b"copy", "cordon_node", b"cordon_node", "create_snapshot", b"create_snapshot", "delete_snapshot", b"delete_snapshot", "drain_node", b"drain_node", "fetch_image", b"fetch_image", "find_images", b"find_images", "inspect_host", b"inspect_host", "instruction", b"instruction", "list_deprecated_apis", b"list_deprecated_apis", "list_objects", b"list_objects", "list_snapshots", b"list_snapshots", "reboot_host", b"reboot_host", "rehearse_snapshot", b"rehearse_snapshot", "show_assignment", b"show_assignment", "upgrade_agent", b"upgrade_agent", "verify_snapshot", b"verify_snapshot", "volume", b"volume"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["compare_snapshot", b"compare_snapshot", "cordon_node", b"cordon_node", "create_snapshot", b"create_snapshot", "delete_snapshot", b"delete_snapshot", "drain_node", b"drain_node", "fetch_image", b"fetch_image", "find_images", b"find_images", "id", b"id", "inspect_host", b"inspect_host", "instruction", b"instruction", "list_deprecated_apis", b"list_deprecated_apis", "list_objects", b"list_objects", "list_snapshots", b"list_snapshots", "reboot_host", b"reboot_host", "rehearse_snapshot", b"rehearse_snapshot", "show_assignment", b"show_assignment", "upgrade_agent", b"upgrade_agent", "verify_snapshot", b"verify_snapshot", "volume", b"volume"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["compare_snapshot", b"compare_snapshot", "copy", b"copy", "cordon_node", b"cordon_node", "create_snapshot", b"create_snapshot", "delete_snapshot", b"delete_snapshot", "drain_node", b"drain_node", "fetch_image", b"fetch_image", "find_images", b"find_images", "id", b"id", "inspect_host", b"inspect_host", "instruction", b"instruction", "list_deprecated_apis", b"list_deprecated_apis", "list_objects", b"list_objects", "list_snapshots", b"list_snapshots", "reboot_host", b"reboot_host", "rehearse_snapshot", b"rehearse_snapshot", "show_assignment", b"show_assignment", "upgrade_agent", b"upgrade_agent", "verify_snapshot", b"verify_snapshot", "volume", b"volume"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    _WhichOneofReturnType_instruction: _TypeAlias = _typing.Literal["show_assignment", "create_snapshot", "list_snapshots", "inspect_host", "find_images", "fetch_image", "upgrade_agent", "cordon_node", "drain_node", "reboot_host", "list_objects", "list_deprecated_apis", "delete_snapshot", "verify_snapshot", "rehearse_snapshot", "compare_snapshot", "volume"]  # noqa: Y015
+    _WhichOneofReturnType_instruction: _TypeAlias = _typing.Literal["show_assignment", "create_snapshot", "list_snapshots", "inspect_host", "find_images", "fetch_image", "upgrade_agent", "cordon_node", "drain_node", "reboot_host", "list_objects", "list_deprecated_apis", "delete_snapshot", "verify_snapshot", "rehearse_snapshot", "compare_snapshot", "volume", "copy"]  # noqa: Y015
     _WhichOneofArgType_instruction: _TypeAlias = _typing.Literal["instruction", b"instruction"]  # noqa: Y015
     def WhichOneof(self, oneof_group: _WhichOneofArgType_instruction) -> _WhichOneofReturnType_instruction | None: ...
 

@@ -3,9 +3,11 @@
 isort:skip_file
 The fleet's S3-compatible storage for etcd snapshots, and the backups of the controller in that storage."""
 
+from collections import abc as _abc
 from google.protobuf import descriptor as _descriptor
 from google.protobuf import message as _message
 from google.protobuf import timestamp_pb2 as _timestamp_pb2
+from google.protobuf.internal import containers as _containers
 import builtins as _builtins
 import sys
 import typing as _typing
@@ -104,6 +106,42 @@ class ControllerBackup(_message.Message):
 Global___ControllerBackup: _TypeAlias = ControllerBackup  # noqa: Y015
 
 @_typing.final
+class NodeBackup(_message.Message):
+    """The newest backup of the controller's database on one node."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    NODE_FIELD_NUMBER: _builtins.int
+    FILE_FIELD_NUMBER: _builtins.int
+    CREATE_TIME_FIELD_NUMBER: _builtins.int
+    FAILURE_FIELD_NUMBER: _builtins.int
+    node: _builtins.str
+    """The name of the node, in the format `nodes/NAME`."""
+    file: _builtins.str
+    """The name of the encrypted file. Empty if the node has no backup."""
+    failure: _builtins.str
+    """The error of the last attempt to access the node's backups, with the next step. Empty if the attempt succeeded."""
+    @_builtins.property
+    def create_time(self) -> _timestamp_pb2.Timestamp:
+        """The time when the backup was created."""
+
+    def __init__(
+        self,
+        *,
+        node: _builtins.str = ...,
+        file: _builtins.str = ...,
+        create_time: _timestamp_pb2.Timestamp | None = ...,
+        failure: _builtins.str = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["create_time", b"create_time"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["create_time", b"create_time", "failure", b"failure", "file", b"file", "node", b"node"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___NodeBackup: _TypeAlias = NodeBackup  # noqa: Y015
+
+@_typing.final
 class BackupSettings(_message.Message):
     """The fleet's S3 storage and the state of the controller's backups."""
 
@@ -113,6 +151,7 @@ class BackupSettings(_message.Message):
     LATEST_BACKUP_FIELD_NUMBER: _builtins.int
     FAILURE_FIELD_NUMBER: _builtins.int
     FAILURE_TIME_FIELD_NUMBER: _builtins.int
+    NODE_BACKUPS_FIELD_NUMBER: _builtins.int
     failure: _builtins.str
     """The error of the last attempt to back up the controller, with the next step. Empty if the attempt succeeded."""
     @_builtins.property
@@ -127,6 +166,10 @@ class BackupSettings(_message.Message):
     def failure_time(self) -> _timestamp_pb2.Timestamp:
         """The time since which all attempts have failed. Unset if the last attempt succeeded."""
 
+    @_builtins.property
+    def node_backups(self) -> _containers.RepeatedCompositeFieldContainer[Global___NodeBackup]:
+        """The connected nodes that store a backup of the controller, or that should store one."""
+
     def __init__(
         self,
         *,
@@ -134,10 +177,11 @@ class BackupSettings(_message.Message):
         latest_backup: Global___ControllerBackup | None = ...,
         failure: _builtins.str = ...,
         failure_time: _timestamp_pb2.Timestamp | None = ...,
+        node_backups: _abc.Iterable[Global___NodeBackup] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["failure_time", b"failure_time", "latest_backup", b"latest_backup", "s3", b"s3"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["failure", b"failure", "failure_time", b"failure_time", "latest_backup", b"latest_backup", "s3", b"s3"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["failure", b"failure", "failure_time", b"failure_time", "latest_backup", b"latest_backup", "node_backups", b"node_backups", "s3", b"s3"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
