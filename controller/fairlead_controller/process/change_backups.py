@@ -1,4 +1,4 @@
-"""Backs up the database after nodes, their labels, their roles, a cluster's spec, or any CA or key have changed."""
+"""Backs up the database after nodes, their labels, their roles, a spec, a CA, a key or an activity have changed."""
 
 from __future__ import annotations
 
@@ -9,9 +9,9 @@ from pathlib import Path
 
 import structlog
 
+from fairlead_controller.activities import read_activities
 from fairlead_controller.model.cluster_state import Cluster
 from fairlead_controller.model.event import Event
-from fairlead_controller.plan.rolling_tables import can_undo
 from fairlead_controller.ports import Clock
 from fairlead_controller.store.port import Repositories, Store
 from fairlead_controller.store.sqlite import backup
@@ -51,7 +51,7 @@ async def back_up_changes(
 
 
 def read_fingerprint(repositories: Repositories) -> str:
-    """Return a digest of the nodes with their labels and roles, the spec revisions and the keys, or "" for no backup.
+    """Return a digest of the nodes, labels, roles, spec revisions, activities and keys, or "" for no backup.
 
     An unconfirmed restore is not backed up: it would look like the newest backup while a better one is being chosen.
     """
@@ -66,6 +66,7 @@ def read_fingerprint(repositories: Repositories) -> str:
             for claim in repositories.claims.all()
         ],
         [describe_cluster(cluster) for cluster in clusters],
+        [(item.id, item.checkpoint) for item in read_activities(repositories, clusters) if item.checkpoint],
         # Each step of a rotation renames, adds or removes a record.
         [
             (record.name, record.certificate)
@@ -75,19 +76,13 @@ def read_fingerprint(repositories: Repositories) -> str:
     )
     rotation = repositories.fleet_ca.get_rotation()
     # A backup without the current fleet CA would lock out every agent.
-    ca_state = () if rotation is None else (rotation.kept_id, rotation.phase.value)
+    ca_state = () if rotation is None else (rotation.kept_id,)
     return compute_digest(repr((*state, *ca_state)).encode())[:12]
 
 
 def describe_cluster(cluster: Cluster) -> tuple[object, ...]:
-    """Return the state of a cluster whose change needs a new backup.
-
-    It includes the phase of an etcd restore, so that the newest backup does not repeat a completed restore.
-    The same applies to the start, the point of no return and the end of a rolling operation.
-    """
-    phase = () if cluster.phased is None else (cluster.phased.operation_id, cluster.phased.phase)
-    rolling = (cluster.rolling.id, can_undo(cluster.rolling)) if cluster.rolling else ()
-    return (cluster.name, cluster.revision, cluster.phase.value, *phase, *rolling)
+    """Return the state of a cluster whose change needs a new backup."""
+    return (cluster.name, cluster.revision, cluster.phase.value)
 
 
 async def _report_failure(store: Store, error: FairleadError, now: float) -> None:

@@ -57,3 +57,13 @@ def test_volume_backup_triggers_no_controller_backup(beside, cluster):
     before = beside.store(read_fingerprint)
     beside.store(lambda stored: stored.volume_operations.put(RUNNING))
     assert beside.store(read_fingerprint) == before != ""
+
+
+def test_start_point_of_no_return_and_end_of_a_move_each_trigger_a_controller_backup(beside, cluster):
+    def enter(phase):
+        move = replace(RUNNING, action=model.VolumeAction.MOVE, phase=model.VolumePhase(phase))
+        beside.store(lambda stored: stored.volume_operations.put(move))
+        return beside.store(read_fingerprint)
+
+    assert enter("stage") == enter("bind")
+    assert len({*map(enter, ("stage", "install", "await-confirmation", "succeeded"))}) == 4

@@ -13,12 +13,12 @@ from fairlead_controller.operation_state import store_operations
 from fairlead_controller.pki.key_rings import read_rings, store_ring
 from fairlead_controller.plan import rolling_tables as tables
 from fairlead_controller.plan.operations import lifecycle
+from fairlead_controller.plan.operations.activities import describe_rolling
 from fairlead_controller.plan.operations.conflicts import Request, check_conflicts
 from fairlead_controller.plan.operations.rotation import find_lost_rotation
 from fairlead_controller.plan.rollout.node_diff import compute_cluster_diff
 from fairlead_controller.plan.rollout.versions import describe_downgrade
 from fairlead_controller.plan.validation.upgrade.options import return_to_version
-from fairlead_controller.process.change_backups import describe_cluster
 from fairlead_controller.spec.option_schemas import load_option_schemas
 from fairlead_testing.controller.memory_store import MemoryStore
 from fairlead_testing.planner.rolling_world import NEW_VERSION, OLD_VERSION
@@ -103,9 +103,11 @@ def test_pause_and_approval_are_independent(rolling):
 
 def test_point_of_no_return_and_end_of_an_upgrade_each_need_a_backup():
     phases = ("images", "final-snapshot", "finalize-apiservers", "nodes")
-    start, before, after, last = (describe_cluster(enter(build_upgrade(phase))) for phase in phases)
+    start, before, after, last = (
+        describe_rolling(build_cluster(), build_upgrade(phase)).checkpoint for phase in phases
+    )
     assert (start, after) == (before, last)
-    assert len({start, after, describe_cluster(enter(None))}) == 3
+    assert len({start, after, ""}) == 3
 
 
 @pytest.mark.parametrize(

@@ -162,6 +162,11 @@ class VolumeOperation:
         return (self.source and self.source.node) or self.node
 
     @property
+    def nodes(self) -> frozenset[str]:
+        """The names of the nodes whose directories the operation reads or writes."""
+        return frozenset({self.node, self.source_node})
+
+    @property
     def incoming_copy(self) -> str:
         return f"before-{self.undoes}" if self.undoes else f"staged-{self.id}"
 
