@@ -1,0 +1,61 @@
+"""The disk space that snapshots, database backups and images leave free, so that a kubelet evicts no pods."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+
+from fairlead_controller.copy_holders import find_own_node
+from fairlead_controller.model.node import Node
+from fairlead_controller.model.pools import find_pool_name
+from fairlead_controller.plan.desired.eviction import (
+    EvictionThresholds,
+    compute_threshold_bytes,
+    find_eviction_thresholds,
+)
+from fairlead_controller.plan.status.fleet_concerns import EVICTION_MARGIN_PERCENT
+from fairlead_controller.store.port import Repositories
+
+MIN_MARGIN_BYTES = 128 << 20
+MAX_MARGIN_BYTES = 2 << 30
+
+
+@dataclass(frozen=True)
+class DiskReserve:
+    """The reserve of one server. `thresholds` is None if the server runs no kubelet."""
+
+    thresholds: EvictionThresholds | None = None
+
+    def compute_threshold_bytes(self, total_bytes: int) -> int:
+        """Return the free space below which the kubelet evicts pods. Most servers have one disk for both signals."""
+        if self.thresholds is None:
+            return 0
+        signals = (self.thresholds.nodefs, self.thresholds.imagefs)
+        return max(compute_threshold_bytes(threshold, total_bytes) for threshold in signals)
+
+    def compute_bytes(self, total_bytes: int) -> int:
+        """Return the space to leave free on a disk: the threshold, and a margin for the database and the pods."""
+        if self.thresholds is None:
+            return MIN_MARGIN_BYTES
+        margin = total_bytes * EVICTION_MARGIN_PERCENT // 100
+        return self.compute_threshold_bytes(total_bytes) + min(max(margin, MIN_MARGIN_BYTES), MAX_MARGIN_BYTES)
+
+
+def read_controller_reserve(repositories: Repositories) -> DiskReserve:
+    """Return the reserve of the controller's server."""
+    node = find_own_node(repositories)
+    return read_node_reserve(repositories, node) if node else DiskReserve()
+
+
+def read_node_reserve(repositories: Repositories, node: Node) -> DiskReserve:
+    """Return the reserve of a node, according to its cluster's spec."""
+    claim = next((claim for claim in repositories.claims.all() if claim.node_id == node.id), None)
+    cluster = repositories.clusters.get(claim.cluster) if claim else None
+    if claim is None or cluster is None:
+        return DiskReserve()
+    config = cluster.spec.spec
+    return DiskReserve(find_eviction_thresholds(config, find_pool_name(config, node, claim.role)))
+
+
+async def get_default_reserve() -> DiskReserve:
+    """Return the reserve of a disk that no kubelet uses."""
+    return DiskReserve()
