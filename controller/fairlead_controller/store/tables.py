@@ -94,6 +94,16 @@ class NodeRow(Row, table=True):
     lost: bool = False
 
 
+class RemovedNodeRow(Row, table=True):
+    """A node that was removed from the fleet, and whose server may still return."""
+
+    __tablename__ = "removed_node"
+    id: str = Field(primary_key=True)
+    name: str
+    cluster: str
+    removed_at: float
+
+
 class PresenceRow(Row, table=True):
     """A node's session epoch and last-seen time, which change more often than the node itself."""
 
@@ -266,6 +276,14 @@ class RegistryRow(Row, table=True):
     ca_bundle: str = ""
 
 
+class ImageRecordRow(Row, table=True):
+    """The record of an image in the fleet registry."""
+
+    __tablename__ = "image_records"
+    reference: str = Field(primary_key=True)
+    record_json: str
+
+
 class ProxyRow(Row, table=True):
     """The single row with the fleet's HTTP proxy, if the fleet has one."""
 
@@ -310,6 +328,7 @@ class UserRow(Row, table=True):
     invitation: str
     invitation_ends_at: float
     sso_identity: str = ""
+    certificates_json: str = "[]"
 
 
 class WebSessionRow(Row, table=True):
@@ -343,6 +362,7 @@ class KubeconfigRow(Row, table=True):
     requester: str
     requester_epoch: int = Field(sa_type=BigInteger)
     fingerprint: str
+    emergency: bool = False
 
 
 class AuditRow(Row, table=True):

@@ -57,7 +57,7 @@ def _row_to_web_session(row: WebSessionRow) -> WebSession:
 
 def _row_to_fields(row: UserRow | WebSessionRow, row_type: type[UserRow | WebSessionRow]) -> dict[str, Any]:
     """Return the model fields of a user or web session row."""
-    columns = {name: getattr(row, name) for name in row_type.model_fields if name != "clusters_json"}
+    columns = {name: getattr(row, name) for name in row_type.model_fields if not name.endswith("_json")}
     return {**columns, "clusters": tuple(json.loads(row.clusters_json))}
 
 
