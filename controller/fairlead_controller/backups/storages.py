@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
+from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -13,6 +13,7 @@ from fairlead_controller.backups.objects.encrypted import EncryptedStore
 from fairlead_controller.backups.objects.leased import LeasedStore
 from fairlead_controller.backups.objects.s3 import ATTEMPTS, S3Store
 from fairlead_controller.backups.stored_snapshots import SNAPSHOTS_DIR, StoredSnapshots
+from fairlead_controller.disk_reserve import DiskReserve, get_default_reserve
 from fairlead_controller.model.backups.s3_settings import S3Settings
 from fairlead_controller.model.backups.snapshot import CopyLocation
 from fairlead_controller.ports import SnapshotStorage
@@ -44,10 +45,16 @@ class FleetSnapshotStorages:
     """
 
     def __init__(
-        self, store: Store, root: Path, fleet_id: str, key: BackupKey, check_lease: Callable[[], None] = lambda: None
+        self,
+        store: Store,
+        root: Path,
+        fleet_id: str,
+        key: BackupKey,
+        check_lease: Callable[[], None] = lambda: None,
+        read_reserve: Callable[[], Awaitable[DiskReserve]] = get_default_reserve,
     ) -> None:
         self._store, self._fleet_id, self._key, self._check_lease = store, fleet_id, key, check_lease
-        self._directory = DirectoryStore(root)
+        self._directory = DirectoryStore(root, read_reserve=read_reserve)
         self._local = StoredSnapshots(EncryptedStore(LeasedStore(self._directory, check_lease), key))
         self._bucket: FleetBucket | None = None
 

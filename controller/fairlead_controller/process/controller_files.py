@@ -6,10 +6,12 @@ import asyncio
 from collections.abc import Awaitable, Callable
 from contextlib import AsyncExitStack
 from dataclasses import dataclass
+from functools import partial
 from pathlib import Path
 
 from fairlead_controller.backups.objects.encrypted import Header
 from fairlead_controller.backups.storages import FleetSnapshotStorages
+from fairlead_controller.disk_reserve import DiskReserve, get_default_reserve, read_controller_reserve
 from fairlead_controller.images.fleet_images import StoredImages
 from fairlead_controller.model.disk_usage import ControllerDisk
 from fairlead_controller.ports import Clock
@@ -49,6 +51,7 @@ async def open_controller_files(
     owner_id, header = fleet.owner_id if fleet else fleet_id, Header(key.id, key.salt).encode()
     await asyncio.to_thread(take_over_shared_dir, data_dir, shared.path, owner_id, check_lease, header)
     stack.enter_context(lock_images(shared))
+    read_reserve = await asyncio.to_thread(_choose_reserve, store, data_dir, shared.path)
     images = StoredImages(
         shared.path / IMAGES_DIR,
         clock.now,
@@ -57,9 +60,16 @@ async def open_controller_files(
     )
     stack.push_async_callback(images.close)
     await images.open()
-    storages = FleetSnapshotStorages(store, shared.path, fleet_id, key, check_lease)
+    storages = FleetSnapshotStorages(store, shared.path, fleet_id, key, check_lease, read_reserve)
     stack.callback(storages.close)
     await storages.open()
     image_sync = ImageSync(images, check_lease, has_standbys=bool(shared.id))
     s3_backups = S3Backups(store, storages, images, data_dir, clock, image_sync)
     return ControllerFiles(images, storages, s3_backups, DiskUsageMonitor(data_dir, shared.path).read)
+
+
+def _choose_reserve(store: CopyableStore, data_dir: Path, shared_dir: Path) -> Callable[[], Awaitable[DiskReserve]]:
+    """Return the reader of the shared directory's reserve. A kubelet does not watch a network share."""
+    if shared_dir.stat().st_dev != data_dir.stat().st_dev:
+        return get_default_reserve
+    return partial(store.read, read_controller_reserve)

@@ -7,13 +7,14 @@ import errno
 import os
 import secrets
 import shutil
-from collections.abc import AsyncIterator, Callable, Iterator
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
 from contextlib import aclosing, contextmanager, suppress
 from functools import partial
 from pathlib import Path
 from typing import BinaryIO, TypeVar
 
 from fairlead_controller.backups.objects.store import Chunks, read_file
+from fairlead_controller.disk_reserve import DiskReserve, get_default_reserve
 from fairlead_wire.errors import Missing, Refused
 from fairlead_wire.reasons import Reason
 from fairlead_wire.util.atomic_files import remove_file, sync_directory
@@ -35,11 +36,18 @@ def compute_reserved_bytes(total_bytes: int) -> int:
 class DirectoryStore:
     """Stores each object as a file under `root`. Implements `store.ObjectStore`.
 
-    `compute_reserve(total_bytes)` returns the number of bytes to keep free on the disk.
+    `compute_reserve(total_bytes)` returns the number of bytes to keep free for the database. `read_reserve()` returns
+    the server's reserve. The larger one applies.
     """
 
-    def __init__(self, root: Path, compute_reserve: Callable[[int], int] = compute_reserved_bytes) -> None:
+    def __init__(
+        self,
+        root: Path,
+        compute_reserve: Callable[[int], int] = compute_reserved_bytes,
+        read_reserve: Callable[[], Awaitable[DiskReserve]] = get_default_reserve,
+    ) -> None:
         self._root, self._compute_reserve = root, compute_reserve
+        self._read_reserve = read_reserve
 
     def locate(self, name: str) -> str:
         return str(self._root / name)
@@ -47,12 +55,13 @@ class DirectoryStore:
     async def write(self, name: str, chunks: AsyncIterator[bytes], size: int) -> None:
         path = self._root / name
         partial_path = path.with_name(f".{path.name}.{secrets.token_hex(4)}{_PARTIAL_SUFFIX}")
-        await self._run(lambda: self._prepare(path.parent, size))
+        reserve = await self._read_reserve()
+        await self._run(lambda: self._prepare(path.parent, size, reserve))
         with self._translate_errors():
             file = os.fdopen(os.open(partial_path, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600), "wb")
         try:
             async for chunk in chunks:
-                await self._run(partial(self._append, file, path.parent, chunk))
+                await self._run(partial(self._append, file, path.parent, chunk, reserve))
             await self._run(lambda: _commit(file, partial_path, path))
         finally:
             await self._run(lambda: _discard(file, partial_path))
@@ -92,23 +101,42 @@ class DirectoryStore:
 
         await self._run(remove)
 
-    def _prepare(self, directory: Path, size: int) -> None:
+    async def measure(self, directory: str) -> tuple[int, dict[str, int]]:
+        """Return the free bytes above the reserve, which can be negative, and the sizes of a directory's files."""
+        reserve = await self._read_reserve()
+
+        def read_sizes() -> tuple[int, dict[str, int]]:
+            path = self._root / directory
+            sizes = {}
+            for file in path.glob("*"):
+                with suppress(FileNotFoundError):
+                    sizes[file.name] = file.stat().st_size
+            disk = shutil.disk_usage(path if path.is_dir() else self._root)
+            return disk.free - self._combine_reserves(reserve, disk.total), sizes
+
+        return await self._run(read_sizes)
+
+    def _combine_reserves(self, reserve: DiskReserve, total_bytes: int) -> int:
+        return max(self._compute_reserve(total_bytes), reserve.compute_bytes(total_bytes))
+
+    def _prepare(self, directory: Path, size: int, reserve: DiskReserve) -> None:
         """Create a directory durably, and check that it has space for `size` more bytes."""
         for missing in reversed([path for path in (directory, *directory.parents) if not path.is_dir()]):
             missing.mkdir(mode=0o700, exist_ok=True)
             sync_directory(missing.parent)
-        self._require_space(directory, size)
+        self._require_space(directory, size, reserve)
 
-    def _append(self, file: BinaryIO, directory: Path, chunk: bytes) -> None:
+    def _append(self, file: BinaryIO, directory: Path, chunk: bytes, reserve: DiskReserve) -> None:
         # Other writers share the disk, so the check before the first chunk is not enough.
-        self._require_space(directory, len(chunk))
+        self._require_space(directory, len(chunk), reserve)
         file.write(chunk)
 
-    def _require_space(self, directory: Path, size: int) -> None:
-        """Raise `Refused` if writing `size` bytes would use the space that is reserved for the database."""
+    def _require_space(self, directory: Path, size: int, reserve: DiskReserve) -> None:
+        """Raise `Refused` if writing `size` bytes would use the reserved space."""
         disk = shutil.disk_usage(directory)
-        if disk.free - size < (reserve := self._compute_reserve(disk.total)):
-            raise self._build_disk_full_error(f" (the last {reserve // MIB} MiB are reserved for the database)")
+        if disk.free - size < (reserved := self._combine_reserves(reserve, disk.total)):
+            purpose = "to prevent pod evictions" if reserve.thresholds else "for the database"
+            raise self._build_disk_full_error(f" (the last {reserved // MIB} MiB are reserved {purpose})")
 
     async def _run(self, work: Callable[[], T]) -> T:
         """Run a file operation in a thread. A canceled caller waits for it, so that no thread uses a closed file."""
