@@ -10,6 +10,7 @@ from collections.abc import AsyncIterator, Mapping, Sequence
 from typing import Protocol, runtime_checkable
 
 from fairlead_agent.machine.outcomes import ApplyResult as ApplyResult
+from fairlead_agent.machine.outcomes import LivenessResult
 from fairlead_agent.machine.outcomes import ProbeResult as ProbeResult
 from fairlead_agent.runtime.port import Runtime
 from fairlead_wire.protocol.actions import Action
@@ -112,6 +113,14 @@ class Prober(Protocol):
 
     async def probe(self, probe: Probe) -> ProbeResult:
         """Run one probe and return its result within 2 seconds. An unhealthy component does not raise."""
+        ...
+
+
+class LivenessProber(Protocol):
+    """Tests whether the components on this node hang."""
+
+    async def probe_liveness(self, component: str, probe: Probe) -> LivenessResult:
+        """Run one liveness probe, which can take 15 seconds."""
         ...
 
 

@@ -21,6 +21,7 @@ from fairlead_agent.components.etcd_maintenance import EtcdMaintainer
 from fairlead_agent.components.etcd_members import EtcdMembershipClient
 from fairlead_agent.components.etcd_snapshots import EtcdSnapshots
 from fairlead_agent.components.listing import ObjectLister
+from fairlead_agent.components.liveness_probes import HostLivenessProber
 from fairlead_agent.components.managed_objects import ObjectRouter
 from fairlead_agent.components.objects import KubernetesApplier
 from fairlead_agent.components.probes import HostProber
@@ -398,6 +399,7 @@ async def _build_agent(config: AgentSettings, exit_stack: AsyncExitStack) -> _Ag
         RestoredObjects(secrets.apiserver, lambda: loop.view.assignment.objects).perform,
         ownership=ownership,
         pod_runtime=containerd,
+        liveness=HostLivenessProber(paths),
     )
     loop = AgentLoop(worker, policy, persistent, save_state, reporter, event_queue, clock)
     if journal.warning:

@@ -23,6 +23,7 @@ from fairlead_agent.effects import (
     EtcdData,
     Host,
     HostFailure,
+    LivenessProber,
     ObjectApplier,
     PermanentFailure,
     PodRuntimeHooks,
@@ -53,6 +54,7 @@ from fairlead_agent.machine.instructions import (
     ResumeContainer,
     RetireContainer,
     RunChecks,
+    RunLivenessProbe,
     RunProbe,
     SignalContainer,
     StartContainer,
@@ -61,7 +63,7 @@ from fairlead_agent.machine.instructions import (
     UndoHost,
     WriteFile,
 )
-from fairlead_agent.machine.outcomes import Failed, FailureKind, Outcome, Succeeded
+from fairlead_agent.machine.outcomes import Failed, FailureKind, LivenessResult, Outcome, Succeeded
 from fairlead_agent.machine.restore.stopping import ETCD
 from fairlead_agent.runtime.port import (
     EngineUnavailable,
@@ -127,6 +129,7 @@ class Worker:
     reconcile_objects: Callable[[Action], Awaitable[None]] | None = None
     ownership: OwnershipReconciler | None = None
     pod_runtime: PodRuntimeHooks | None = None
+    liveness: LivenessProber | None = None
 
     async def perform(self, instruction: Instruction) -> Outcome:
         """Execute an action on Docker, the host or Kubernetes, log container changes, and return the outcome.
@@ -182,6 +185,7 @@ class Worker:
             AbortReplacement: self._read_log_tail,
             SignalContainer: self._signal_container,
             RunProbe: lambda instruction: self.prober.probe(instruction.probe),
+            RunLivenessProbe: self._probe_liveness,
             ReadLogs: self._read_log_tail,
             ApplyObject: lambda instruction: self.objects.apply(instruction.spec),
             JoinPodNetwork: lambda instruction: self.checker.set_pod_address(instruction.address),
@@ -195,6 +199,11 @@ class Worker:
         """Delete a Kubernetes object, with the safety checks of pruning if it was dropped from the manifests."""
         remove = self.objects.prune if instruction.removal.reason == REMOVED_FROM_MANIFESTS else self.objects.remove
         return await remove(instruction.removal.path)
+
+    async def _probe_liveness(self, instruction: RunLivenessProbe) -> LivenessResult:
+        if self.liveness is None:
+            raise PermanentFailure("this agent cannot run liveness probes")
+        return await self.liveness.probe_liveness(instruction.component, instruction.probe)
 
     async def _ensure_image(self, instruction: EnsureImage) -> None:
         await self.image_fetcher.ensure_image(instruction.reference)

@@ -17,6 +17,7 @@ from fairlead_agent.components.http_errors import extract_error_message, shorten
 from fairlead_agent.components.http_pools import Endpoint, HttpPools, MissingFile, describe_connection_error
 from fairlead_agent.effects import ProbeResult
 from fairlead_agent.host.paths import HostPaths
+from fairlead_agent.machine.liveness import KUBELET_HEALTH_PORT
 from fairlead_agent.machine.outcomes import NodeStatus
 from fairlead_wire.protocol.conditions import MISSING_CNI, NODE_CONDITIONS, TAINTS, join_items
 from fairlead_wire.protocol.task import Probe, ProbeKind
@@ -38,7 +39,8 @@ SOCKET_TIMEOUT_SECONDS = 1.8
 THREADS = 12
 """One thread per component, so that a component that hangs does not delay the others."""
 CRI_VERSION = "/runtime.v1.RuntimeService/Version"
-KUBELET_HEALTH = Endpoint("127.0.0.1", 10248, secure=False)
+CRI_CHANNEL_OPTIONS = (("grpc.use_local_subchannel_pool", 1), ("grpc.enable_http_proxy", 0))
+KUBELET_HEALTH = Endpoint("127.0.0.1", KUBELET_HEALTH_PORT, secure=False)
 """Probed before the Node object, which stays Ready for 50 s after its kubelet has died."""
 
 
@@ -96,8 +98,7 @@ class HostProber:
 
         Each probe uses a new channel, because a reused one would wait longer and longer before it reconnects.
         """
-        options = [("grpc.use_local_subchannel_pool", 1), ("grpc.enable_http_proxy", 0)]
-        async with grpc.aio.insecure_channel(f"unix:{self._paths.resolve(probe.path)}", options) as channel:
+        async with grpc.aio.insecure_channel(f"unix:{self._paths.resolve(probe.path)}", CRI_CHANNEL_OPTIONS) as channel:
             try:
                 version: Any = channel.unary_unary(CRI_VERSION)
                 await version(b"", timeout=SOCKET_TIMEOUT_SECONDS)

@@ -47,10 +47,13 @@ def record_listing(view: View, sequence: int, containers: Iterable[Container], n
     previous_by_id = {item.id: item for item in view.containers.values()}
     health = {item.id: _update_health(view, previous_by_id.get(item.id), item, now) for item in merged.values()}
     exit_reasons = {key: value for key, value in view.exit_reasons.items() if key in health}
+    restarts = {key: value for key, value in view.liveness_restarts.items() if key in health}
     signalled = {key: value for key, value in view.persistent.signalled.items() if key in health}
     view = replace(view, containers=merged, health=health, exit_reasons=exit_reasons, docker_up=True, listed=True)
     view = replace(
-        view, uncertain=frozenset(item for item in view.uncertain if _has_changed_since(view, item, sequence))
+        view,
+        liveness_restarts=restarts,
+        uncertain=frozenset(item for item in view.uncertain if _has_changed_since(view, item, sequence)),
     )
     return record_stale_containers(
         _expire_transient_failures(_record_finished_jobs(_store_fingerprints(view, signalled)), now)

@@ -10,7 +10,7 @@ from collections.abc import Iterator
 from dataclasses import replace
 from itertools import chain
 
-from fairlead_agent.machine import connectivity, health, inputs, next_step, removals, renewal, start_order
+from fairlead_agent.machine import connectivity, health, inputs, liveness, next_step, removals, renewal, start_order
 from fairlead_agent.machine.copies import copy_view
 from fairlead_agent.machine.instructions import ApplyObject, InspectFiles, Instruction, ListContainers, RunChecks
 from fairlead_agent.machine.restore import actions, stopping
@@ -35,6 +35,7 @@ def choose_instructions(view: View, now: Moment) -> tuple[Instruction, ...]:
         inputs.plan_inputs(view, now),
         actions.plan_actions(view, now),
         health.plan_probes(view, now),
+        liveness.plan_liveness_probes(view, now),
         health.plan_log_reads(view, now),
         removals.plan_object_applies(view, now),
         connectivity.plan_checks(view, now),

@@ -20,6 +20,7 @@ def detect_events(before: View, after: View, from_listing: bool) -> Iterator[Log
     """
     yield from _detect_docker_changes(before, after)
     yield from _detect_rollbacks(before, after)
+    yield from _detect_hangs(before, after)
     yield from _detect_file_drift(before, after)
     yield from _detect_node_deletion(before, after)
     yield from _detect_former_membership(before, after)
@@ -65,6 +66,17 @@ def _detect_rollbacks(before: View, after: View) -> Iterator[LogEntry]:
                 f"{failure.message}"
             )
             yield "replacement-undone", text, component
+
+
+def _detect_hangs(before: View, after: View) -> Iterator[LogEntry]:
+    """Yield an event for each container that the agent has just decided to restart because it hangs."""
+    if before.liveness_restarts is after.liveness_restarts:
+        return
+    for container in after.containers.values():
+        restarts = after.liveness_restarts.get(container.id)
+        if restarts is not None and restarts != before.liveness_restarts.get(container.id):
+            text = f"Container {container.name} keeps failing its liveness probe: {restarts.message}. Restarting it."
+            yield "container-hung", text, container.component
 
 
 def _detect_file_drift(before: View, after: View) -> Iterator[LogEntry]:

@@ -1,4 +1,4 @@
-"""Schedules health probes and interprets their results. A failed probe never restarts a container."""
+"""Schedules readiness probes and interprets their results. Only `liveness` restarts an unhealthy container."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from fairlead_agent.machine.inputs import list_pending_images
 from fairlead_agent.machine.instructions import Instruction, ReadLogs, RunProbe
 from fairlead_agent.machine.outcomes import ProbeResult
 from fairlead_agent.machine.task_phase import TaskPhase, get_task_phase
-from fairlead_agent.machine.view import ContainerHealth, Moment, View
+from fairlead_agent.machine.view import ContainerHealth, Liveness, Moment, View
 from fairlead_agent.runtime.port import Container, ContainerStatus
 from fairlead_wire.protocol.task import Probe, ProbeKind, TaskKind, TaskSpec
 
@@ -46,6 +46,8 @@ def reset_after_restart(health: ContainerHealth, now: Moment) -> ContainerHealth
         misses=0,
         node_uid="",
         needs_restart=False,
+        ready_at=-inf,
+        liveness=Liveness(),
     )
 
 
@@ -56,7 +58,17 @@ def apply_probe_result(health: ContainerHealth, result: ProbeResult, now: Moment
     """
     if result.healthy:
         due = now.compute_next_tick(HEALTHY_INTERVAL_SECONDS)
-        return replace(health, due=due, healthy=True, confirmed=True, probed=True, responded=True, misses=0, message="")
+        return replace(
+            health,
+            due=due,
+            healthy=True,
+            confirmed=True,
+            probed=True,
+            responded=True,
+            misses=0,
+            message="",
+            ready_at=now.monotonic,
+        )
     misses = health.misses + 1
     healthy = health.healthy and misses < FAILURE_THRESHOLD
     return replace(

@@ -227,6 +227,21 @@ class RunProbe(Instruction):
 
 
 @dataclass(frozen=True)
+class RunLivenessProbe(Instruction):
+    """Tests whether the process that started at `since` hangs, and returns an `outcomes.LivenessResult`."""
+
+    component: str
+    container_id: str
+    since: float
+    probe: Probe
+
+    @property
+    def lane(self) -> str:
+        """The key that allows only one liveness probe of this component at a time."""
+        return f"liveness/{self.component}"
+
+
+@dataclass(frozen=True)
 class ReadLogs(Instruction):
     """Returns the last log lines of a container. `restarts` is its restart count at that time."""
 

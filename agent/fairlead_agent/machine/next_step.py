@@ -103,7 +103,7 @@ def _handle_outdated(view: View, task: TaskSpec, now: Moment) -> Instruction | N
     if task.kind is TaskKind.JOB:
         return DiscardContainer(task.component, container.id, task.limits.stop_seconds) if view.online else None
     fallback = view.persistent.fallbacks.get(task.component)
-    if fallback is not None and fallback.hash == container.hash and _has_lost_state(view, container):
+    if fallback is not None and fallback.hash == container.hash and _needs_new_process(view, container):
         loaded_fingerprint = view.persistent.signalled.get(container.id, "")
         return RestartContainer(
             task.component, view.assignment.cluster, fallback.task, container.id, loaded_fingerprint
@@ -199,11 +199,11 @@ _HANDLERS: Mapping[TaskPhase, PhaseHandler] = {
 
 def _needs_restart(view: View, container: Container) -> bool:
     """Return whether the container must be restarted to reload its configuration or write its state again."""
-    return needs_config_restart(view, container) or _has_lost_state(view, container)
+    return needs_config_restart(view, container) or _needs_new_process(view, container)
 
 
-def _has_lost_state(view: View, container: Container) -> bool:
-    """Return whether something that the process writes only at startup is gone, in its Node or on the host."""
+def _needs_new_process(view: View, container: Container) -> bool:
+    """Return whether the process hangs, or something that it writes only at startup is gone."""
     return has_lost_registration(view, container) or is_restart_requested(view, container)
 
 

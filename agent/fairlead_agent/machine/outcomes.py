@@ -45,6 +45,28 @@ class ProbeResult:
     node: NodeStatus | None = field(default=None, compare=False)
 
 
+class LivenessVerdict(StrEnum):
+    """How a process reacted to a liveness probe."""
+
+    ALIVE = "alive"
+    SILENT = "silent"
+    """The probe reached the process's socket, and got no response."""
+    ERROR = "error"
+    """The process returned a server error, or does not listen on its port."""
+    UNKNOWN = "unknown"
+    """The probe proves nothing, for example because a firewall blocked it."""
+
+
+@dataclass(frozen=True)
+class LivenessResult:
+    """The result of one liveness probe, with the circumstances that can explain a failure."""
+
+    verdict: LivenessVerdict
+    message: str = ""
+    is_overloaded: bool = False
+    is_defragmenting: bool = False
+
+
 @dataclass(frozen=True)
 class ApplyResult:
     """The result of applying or deleting an object.

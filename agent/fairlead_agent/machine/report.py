@@ -20,6 +20,7 @@ from fairlead_agent.machine.inputs import (
     is_file_current,
 )
 from fairlead_agent.machine.instructions import get_certificate_lane
+from fairlead_agent.machine.liveness import count_restarts, describe_hang, describe_recent_restart, is_ready_but_hung
 from fairlead_agent.machine.removals import describe_removal_blocker, is_removal_done, list_containers_to_remove
 from fairlead_agent.machine.restore.actions import describe_data_blocker, observe_actions
 from fairlead_agent.machine.restore.stopping import APISERVER, ETCD, has_stopped
@@ -181,9 +182,13 @@ def _observe_container(view: View, task: TaskSpec, container: Container, now: Mo
         blocker = _describe_replacement_blocker(view, task)
         message = f"the old container keeps running until its replacement can start: {blocker}" if blocker else message
     reason = _derive_reason(view, container, now) if message and not state.is_settled else ObservationReason.UNSPECIFIED
+    if restart_note := describe_recent_restart(view, container, now):
+        if state is TaskState.HEALTHY and not message:
+            reason = ObservationReason.LIVENESS_RESTART
+        message = _join_clauses("; ", (message, restart_note))
     text = message[:_MAX_MESSAGE_LENGTH]
     return _build_observation(
-        Subject.TASK, task.component, container.hash, state, text, container.restarts, reason=reason
+        Subject.TASK, task.component, container.hash, state, text, count_restarts(view, container), reason=reason
     )
 
 
@@ -216,7 +221,7 @@ def _derive_task_state(view: View, task: TaskSpec, container: Container, now: Mo
     if probe.kind is ProbeKind.CRI and view.count_failures("containers") >= _LISTING_FAILURE_THRESHOLD:
         # the CRI responds, but no pod starts or stops without Docker
         return TaskState.UNHEALTHY, DOCKER_UNREACHABLE_MESSAGE
-    if is_healthy(view, probe, container, now):
+    if is_healthy(view, probe, container, now) and not is_ready_but_hung(view, container, now):
         return TaskState.HEALTHY, ""
     health, problem = view.health.get(container.id), _describe_problem(view, task, container, now)
     if health is not None and health.confirmed:
@@ -240,7 +245,7 @@ def _describe_problem(view: View, task: TaskSpec, container: Container, now: Mom
         reasons = [_append_reason(_describe_exit(container, health), line)]
     else:
         probe_message = health.message if health is not None and container.status is ContainerStatus.RUNNING else ""
-        reasons = [probe_message, f"logged error: {line}" if line else ""]
+        reasons = [probe_message, describe_hang(view, container, now), f"logged error: {line}" if line else ""]
     if container.status is ContainerStatus.PAUSED:
         reasons.append(f"the container is paused (run `docker unpause {container.name}` on the node)")
     if not view.docker_up and not any(DOCKER_UNREACHABLE_MESSAGE in reason for reason in reasons):

@@ -6,7 +6,7 @@ from collections.abc import Callable, Mapping
 from dataclasses import replace
 from typing import Any
 
-from fairlead_agent.machine import connectivity
+from fairlead_agent.machine import connectivity, liveness
 from fairlead_agent.machine import container_results as containers
 from fairlead_agent.machine import host_results as host
 from fairlead_agent.machine.copies import copy_view
@@ -31,6 +31,7 @@ from fairlead_agent.machine.instructions import (
     ResumeContainer,
     RetireContainer,
     RunChecks,
+    RunLivenessProbe,
     RunProbe,
     SignalContainer,
     StartContainer,
@@ -39,7 +40,15 @@ from fairlead_agent.machine.instructions import (
     UndoHost,
     WriteFile,
 )
-from fairlead_agent.machine.outcomes import Failed, FailureKind, Outcome, ProbeResult, Succeeded
+from fairlead_agent.machine.outcomes import (
+    Failed,
+    FailureKind,
+    LivenessResult,
+    LivenessVerdict,
+    Outcome,
+    ProbeResult,
+    Succeeded,
+)
 from fairlead_agent.machine.restore import actions, stopping
 from fairlead_agent.machine.view import Backoff, Moment, View
 from fairlead_wire.util.backoff import INITIAL_DELAY_SECONDS, MAX_DELAY_SECONDS
@@ -180,6 +189,12 @@ def _record_probe_error(view: View, instruction: RunProbe, outcome: Failed, now:
     return containers.record_probe(view, instruction, ProbeResult(False, outcome.message), now)
 
 
+def _record_liveness_error(view: View, instruction: RunLivenessProbe, outcome: Failed, now: Moment) -> View:
+    """Record a liveness probe that could not run as inconclusive, because the fault is not the component's."""
+    view = _clear_backoff(view, instruction.lane)
+    return liveness.record_liveness(view, instruction, LivenessResult(LivenessVerdict.UNKNOWN), now)
+
+
 def _record_check_error(view: View, instruction: RunChecks, outcome: Failed, now: Moment) -> View:
     """Treat connectivity checks that could not run as failed checks, without a backoff."""
     return connectivity.record_check_error(_clear_backoff(view, instruction.lane), instruction, outcome.message, now)
@@ -203,6 +218,7 @@ _SUCCESS_HANDLERS: Mapping[type[Instruction], SuccessHandler] = {
     AbortReplacement: _record_abort,
     SignalContainer: containers.record_signal,
     RunProbe: containers.record_probe,
+    RunLivenessProbe: liveness.record_liveness,
     ReadLogs: containers.record_exit_reason,
     ApplyObject: host.record_object_apply,
     JoinPodNetwork: connectivity.record_pod_address,
@@ -219,5 +235,6 @@ _FAILURE_HANDLERS: Mapping[type[Instruction], FailureHandler] = {
     ResumeContainer: _record_launch_failure,
     PerformAction: actions.record_action_failure,
     RunProbe: _record_probe_error,
+    RunLivenessProbe: _record_liveness_error,
     RunChecks: _record_check_error,
 }

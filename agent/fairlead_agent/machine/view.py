@@ -163,6 +163,38 @@ class RemovalState:
 
 
 @dataclass(frozen=True)
+class Liveness:
+    """The results of one process's liveness probes. Times are monotonic seconds.
+
+    - `has_passed`: a probe has succeeded since the process started.
+    - `failing_since`: the start of the current series of failures, if there is one.
+    - `was_overloaded`: the node was overloaded during that series.
+    - `overrides_readiness`: the readiness probe cannot detect this failure, so its success does not end the series.
+    - `excuse`: why the latest failure does not count.
+    """
+
+    checked_at: float = -inf
+    has_passed: bool = False
+    failing_since: float | None = None
+    was_overloaded: bool = False
+    overrides_readiness: bool = False
+    excuse: str = ""
+
+
+@dataclass(frozen=True)
+class LivenessRestarts:
+    """How often a container was restarted because it hung, and the monotonic time and cause of the latest restart.
+
+    `recent` counts the restarts since the backoff was reset.
+    """
+
+    total: int
+    recent: int
+    at: float
+    message: str
+
+
+@dataclass(frozen=True)
 class ContainerHealth:
     """The probe history and health of one container. Times are monotonic seconds.
 
@@ -177,6 +209,7 @@ class ContainerHealth:
     - `exit_code`: its last exit code, which Docker forgets once it runs again.
     - `node_uid`: the Node that its process has registered with.
     - `needs_restart`: another part of the agent has requested a restart of its process.
+    - `ready_at`: when a probe last succeeded.
     """
 
     since: float
@@ -192,6 +225,8 @@ class ContainerHealth:
     exit_code: int = 0
     node_uid: str = ""
     needs_restart: bool = False
+    ready_at: float = -inf
+    liveness: Liveness = Liveness()
 
 
 @dataclass(frozen=True)
@@ -265,6 +300,7 @@ class View:
     - `hold_until`: until when objects are not applied while the agent waits for a welcome.
     - `docker_up`: Docker responds.
     - `listed`: containers have been listed at least once.
+    - `health`, `exit_reasons`, `liveness_restarts`: by container ID.
     - `backoffs`: by lane, by `start/COMPONENT`, and by `again/COMPONENT` for replacements that Docker failed to start.
     - `settled`: the number of completed instructions.
     - `last_changed`: the value of `settled` when a component's containers were last changed, by component.
@@ -295,6 +331,7 @@ class View:
     removals: Mapping[str, RemovalState] = field(default_factory=dict)
     health: Mapping[str, ContainerHealth] = field(default_factory=dict)
     exit_reasons: Mapping[str, ExitReason] = field(default_factory=dict)
+    liveness_restarts: Mapping[str, LivenessRestarts] = field(default_factory=dict)
     backoffs: Mapping[str, Backoff] = field(default_factory=dict)
     in_flight: Mapping[str, Instruction] = field(default_factory=dict)
     settled: int = 0

@@ -276,6 +276,7 @@ class ObservationReason(IntEnum):
     CONTAINER_EXITED = 2
     ROLLED_BACK = 3
     OBJECT_KEPT = 4
+    LIVENESS_RESTART = 5
 
     @classmethod
     def _missing_(cls, value: object) -> ObservationReason:

@@ -14,6 +14,7 @@ from cryptography import x509
 from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
+from fairlead_agent.effects import LivenessProber
 from fairlead_agent.images.fetching import ImageFetcher
 from fairlead_agent.loop import AgentLoop, Clock
 from fairlead_agent.machine.instructions import Instruction
@@ -126,6 +127,7 @@ class AgentHarness:
     asker: FakeConnectivityChecker = field(default_factory=FakeConnectivityChecker)
     policy: FakePolicy = field(default_factory=FakePolicy)
     etcd_data: FakeEtcdData = field(default_factory=FakeEtcdData)
+    liveness: LivenessProber | None = None
     lag: Callable[[], float] | None = None
     random: Callable[[], float] = lambda: 0.5
     saved: PersistentState = field(default_factory=PersistentState)
@@ -159,7 +161,9 @@ class AgentHarness:
     def start(self) -> None:
         runtime: Any = LaggingRuntime(self.runtime, self.lag, self.doubles) if self.lag else self.runtime
         parts = runtime, self.host, self.prober, self.objects, self.issuer
-        worker = Worker(*parts, self.wall, self.steady, ImageFetcher(runtime), self.asker, self.etcd_data)
+        worker = Worker(
+            *parts, self.wall, self.steady, ImageFetcher(runtime), self.asker, self.etcd_data, liveness=self.liveness
+        )
         clock = Clock(self.steady, self.wall, self.random)
         self.reporter, self.happenings = Reporter(), EventQueue()
         self.loop = AgentLoop(

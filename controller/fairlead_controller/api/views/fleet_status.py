@@ -33,6 +33,7 @@ from fairlead_controller.plan.status.backup_concerns import list_lost_node_conce
 from fairlead_controller.plan.status.cordons import find_cordoned, list_cordon_warnings
 from fairlead_controller.plan.status.image_builds import list_image_warnings
 from fairlead_controller.plan.status.keys.expiry import CaExpiry, list_expiry_warnings
+from fairlead_controller.plan.status.liveness import list_liveness_warnings
 from fairlead_controller.plan.status.rolling_status import list_pause_warnings
 from fairlead_wire.display.fleet_summary import ExpirySummary, FleetSummary
 from fairlead_wire.protocol.usage import Usage
@@ -155,10 +156,15 @@ class FleetStatusCollector:
         return assessment.backups.snapshots if assessment else ()
 
     def _list_cluster_warnings(self, state: ClusterState) -> Iterable[Concern]:
-        """Return the concerns that leave a cluster ready: cordoned nodes, and new or missing image builds."""
+        """Return the concerns that leave a cluster ready, such as cordoned nodes and new image builds."""
         images = self._deps.images
         image_warnings = list_image_warnings(state, images.get_platform_images) if images.registry else ()
-        return (*list_pause_warnings(state.cluster), *list_cordon_warnings(state), *image_warnings)
+        return (
+            *list_pause_warnings(state.cluster),
+            *list_cordon_warnings(state),
+            *list_liveness_warnings(state),
+            *image_warnings,
+        )
 
     async def _list_fleet_concerns(
         self, unreachable: Sequence[Node], last_seen: Mapping[str, float]

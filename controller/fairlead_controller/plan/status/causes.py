@@ -37,6 +37,7 @@ _INCIDENTS = {
         "the {component} container was removed outside Fairlead",
         resolved_message="Fairlead recreated the {component} container after something else removed it",
     ),
+    "container-hung": _IncidentType("Fairlead restarted the {component} container after failed liveness probes"),
     "docker-away": _IncidentType(
         "Docker on {node} is not responding",
         "Run `systemctl status docker` on {node}.",

@@ -38,7 +38,7 @@ def explain_running_restore(
 
 
 def add_warnings(explanations: Sequence[Explanation], cluster: str, warnings: Sequence[Concern]) -> list[Explanation]:
-    """Append the warnings about a cluster's backups to its explanations. The cluster still counts as healthy."""
+    """Append a cluster's warnings to its explanations. The cluster still counts as healthy."""
     return [
         *(replace(item, remark="") if warnings and item.remark == HEALTHY_REMARK else item for item in explanations),
         *(replace(explain_concern(cluster, warning), well=True) for warning in warnings),

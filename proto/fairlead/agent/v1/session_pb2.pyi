@@ -167,6 +167,8 @@ class _ObservationReasonEnumTypeWrapper(_enum_type_wrapper._EnumTypeWrapper[_Obs
     """The new container failed, and the previous container was restored. The message describes the failure."""
     OBSERVATION_REASON_OBJECT_KEPT: _ObservationReason.ValueType  # 4
     """The removal is complete, but the Kubernetes object was kept because it is protected from pruning."""
+    OBSERVATION_REASON_LIVENESS_RESTART: _ObservationReason.ValueType  # 5
+    """The component is healthy, but the agent restarted it within the last hour because it hung."""
 
 class ObservationReason(_ObservationReason, metaclass=_ObservationReasonEnumTypeWrapper):
     """The machine-readable cause of an observation's state. The controller acts on this code, never on the message."""
@@ -181,6 +183,8 @@ OBSERVATION_REASON_ROLLED_BACK: ObservationReason.ValueType  # 3
 """The new container failed, and the previous container was restored. The message describes the failure."""
 OBSERVATION_REASON_OBJECT_KEPT: ObservationReason.ValueType  # 4
 """The removal is complete, but the Kubernetes object was kept because it is protected from pruning."""
+OBSERVATION_REASON_LIVENESS_RESTART: ObservationReason.ValueType  # 5
+"""The component is healthy, but the agent restarted it within the last hour because it hung."""
 Global___ObservationReason: _TypeAlias = ObservationReason  # noqa: Y015
 
 class _AssignmentType:
