@@ -1,4 +1,4 @@
-"""The `fairlead-controller` command line: init, serve, admin-cert, backup, restore, set-address and version.
+"""The `fairlead-controller` command line: init, serve, admin-cert, backup, restore, take-over and set-address.
 
 Each command imports its heavy dependencies itself, which keeps startup fast.
 """
@@ -427,6 +427,36 @@ def restore(
     )
     request = restore_command.RestoreRequest(data, source, s3_flags, key, address, database_url_file, drill)
     asyncio.run(restore_command.run_restore(request, create_system_clock(), typer.echo))
+
+
+@app.command("take-over", epilog="\b\nExamples:\n  fairlead-controller take-over --key-file seal.key")
+def take_over(
+    data: DataOption = DEFAULT_DATA_DIR,
+    agent_state: Annotated[
+        Path, typer.Option(metavar="DIR", help="State directory of this server's agent, which contains the backups.")
+    ] = Path("/var/lib/fairlead"),
+    address: Annotated[
+        str,
+        typer.Option(
+            metavar="HOST", help="Address at which nodes and users reach the controller. Default: the node's."
+        ),
+    ] = "",
+    key_file: KeyFileOption = None,
+    passphrase_file: PassphraseFileOption = None,
+    systemd_credential: CredentialOption = False,
+) -> None:
+    """Restore a lost controller from this node's backup.
+
+    Refuses while the old controller is serving. Start the controller afterward, and the agents connect to it. Then
+    review `fairlead fleet show` and run `fairlead fleet confirm`. `fairlead controller restore` does all this over SSH.
+    """
+    os.environ.setdefault("GRPC_VERBOSITY", "NONE")
+    os.umask(0o077)
+    from fairlead_controller.process import setup
+    from fairlead_controller.process.takeover import restore
+
+    key = setup.parse_key_options(key_file, passphrase_file, systemd_credential)
+    asyncio.run(restore.take_over(data, agent_state, key, address, create_system_clock(), typer.echo))
 
 
 @app.command("set-address", epilog="\b\nExamples:\n  fairlead-controller set-address controller.example.com")

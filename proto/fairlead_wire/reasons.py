@@ -78,6 +78,8 @@ class Reason(StrEnum):
     """Another node has the volume's directory, but its contents may be outdated."""
     VOLUME_IN_USE = auto()
     """A pod that uses the volume must stop, but no workload controller would recreate it."""
+    CONTROLLER_SERVING = auto()
+    """A takeover was refused, because the fleet's controller still responds."""
     BACKUP_AMBIGUOUS = auto()
     """Several copies of the controller wrote backups, so a restore needs the URL of one backup."""
     UPGRADE_BLOCKED = auto()

@@ -14,7 +14,7 @@ from fairlead_agent.host import disk_errors
 from fairlead_agent.identity.known_endpoints import KnownEndpoints
 from fairlead_agent.identity.store import Identity, IdentityStore
 from fairlead_wire.errors import Refused
-from fairlead_wire.protocol.endpoints import Endpoint, select_valid
+from fairlead_wire.protocol.endpoints import Endpoint, parse_saved_endpoints, select_valid
 from fairlead_wire.util.atomic_files import read_or_empty, write_private
 from fairlead_wire.util.hosts import join_address, split_address
 
@@ -37,6 +37,11 @@ class EndpointBook:
     def stored(self) -> tuple[Endpoint, ...]:
         """The controller's list as it is on disk."""
         return self._saved.listed if self._saved else ()
+
+    @property
+    def stored_holders(self) -> tuple[Endpoint, ...]:
+        """The nodes that store the controller's backup, as they are on disk."""
+        return self._saved.holders if self._saved else ()
 
     @property
     def is_saved(self) -> bool:
@@ -66,8 +71,9 @@ class EndpointBook:
         self.known = endpoints.set_connected(endpoints.find_by_enrollment(address).fleet)
         self.save()
 
-    def record_list(self, listed: Sequence[Endpoint]) -> None:
-        """Save a list that the controller has sent in a session."""
+    def record_list(self, listed: Sequence[Endpoint], holders: Sequence[Endpoint] = ()) -> None:
+        """Save the lists that the controller has sent. A controller that has just started sends no holders."""
+        self.known = replace(self.known, holders=select_valid(holders) or self.known.holders)
         previous, self.known = self.known, self.known.set_list(select_valid(listed))
         if previous.listed != self.known.listed:
             _log.info("the controller's addresses are %s", ", ".join(item.fleet for item in self.known.listed))
@@ -111,20 +117,14 @@ class EndpointBook:
             if document["fleet_id"] != fleet_id:
                 return None
             endpoints = KnownEndpoints(
-                _parse_endpoints(document["listed"]),
-                next(iter(_parse_endpoints([document["last"]] if document["last"] else [])), None),
+                parse_saved_endpoints(document["listed"]),
+                next(iter(parse_saved_endpoints([document["last"]] if document["last"] else [])), None),
                 tuple(map(str, document["arguments"])),
-                _parse_endpoints(document["spare"]),
+                parse_saved_endpoints(document["spare"]),
                 bool(document["is_overridden"]),
+                parse_saved_endpoints(document.get("holders", ())),
             )
         except (OSError, ValueError, KeyError, TypeError) as error:
             _log.warning("ignoring the unreadable file %s (%s)", self._store.endpoints_path, type(error).__name__)
             return None
         return endpoints if endpoints.listed else None
-
-
-def _parse_endpoints(items: list[dict[str, object]]) -> tuple[Endpoint, ...]:
-    """Parse saved endpoints, ignoring any keys that a newer agent has added."""
-    return select_valid(
-        Endpoint(str(item["fleet"]), str(item["enrollment"]), bool(item["advertised"])) for item in items
-    )

@@ -19,6 +19,7 @@ class KnownEndpoints:
     - `spare`: the endpoints for `arguments`, except those that the controller has since removed from its list.
     - `is_overridden`: whether a user has changed `--controller` since the fleet last moved. This ends once the agent
       has connected to the new address and that address is listed.
+    - `holders`: the nodes that store the controller's backup, on which a new controller can take over.
     """
 
     listed: tuple[Endpoint, ...] = ()
@@ -26,6 +27,7 @@ class KnownEndpoints:
     arguments: tuple[str, ...] = ()
     spare: tuple[Endpoint, ...] = ()
     is_overridden: bool = False
+    holders: tuple[Endpoint, ...] = ()
 
     @property
     def preferred(self) -> tuple[str, ...]:
@@ -68,6 +70,12 @@ class KnownEndpoints:
         last = next((endpoint for endpoint in endpoints if endpoint.fleet == address), self.last)
         is_listed = _contains(self.spare, address) and _contains(self.listed, self.spare[0].fleet)
         return replace(self, last=last, is_overridden=self.is_overridden and not is_listed)
+
+    def find_holder(self, address: str) -> Endpoint | None:
+        """Return the holder with this fleet listener, unless the address is already known as a controller's."""
+        if _contains(self.candidates, address):
+            return None
+        return next((endpoint for endpoint in self.holders if endpoint.fleet == address), None)
 
     def find_by_enrollment(self, address: str) -> Endpoint:
         """Return the endpoint of an enrollment listener. For an unlisted one, the fleet port is a guess."""

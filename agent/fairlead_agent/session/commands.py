@@ -103,6 +103,14 @@ class CommandHandlers:
         return result
 
 
+def is_read_only(instruction: session_pb2.Instruction) -> bool:
+    """Return whether a command only reports the state that an admin must review before confirming a restore."""
+    kind = instruction.WhichOneof("instruction")
+    if kind == "copy":
+        return instruction.copy.WhichOneof("action") in ("list", "read")
+    return kind in ("show_assignment", "list_snapshots", "list_objects", "find_images", "inspect_host")
+
+
 async def _show_assignment(command: ControllerCommand) -> Result:
     """Return the journaled assignment as a command result."""
     return Result(assignment=encode_assignment(command.persistent.assignment))

@@ -251,8 +251,8 @@ class ControllerConnection:
         address = await find_address(addresses, lambda address: self._dial(address, trust), self._welcome_timeout)
         return await self._renewer.renew_expired(identity, address)
 
-    def _on_welcome(self) -> None:
-        self._failover.on_welcome()
+    def _on_welcome(self, welcome: session_pb2.Welcome, generation: int) -> None:
+        self._failover.on_welcome(welcome, generation)
         self._membership.discard_unused_token()
 
     def _record_failure(self, error: Exception, session: Session | None) -> None:

@@ -9,7 +9,7 @@ from contextlib import suppress
 
 import grpc
 
-from fairlead.agent.v1 import endpoints_pb2
+from fairlead.agent.v1 import endpoints_pb2, session_pb2
 from fairlead_agent.identity.endpoint_book import EndpointBook
 from fairlead_agent.session.session import Session
 from fairlead_wire.errors import Unreachable
@@ -39,6 +39,8 @@ class ControllerFailover:
         """The addresses that accepted a connection but no session. They must not hide an address that works."""
         self._previous = self._target = ""
         self._paused_until = 0.0
+        self._has_failed = False
+        """Whether an attempt has started since the last welcome."""
         self.addresses: tuple[str, ...] = ()
         """The addresses of the current attempt. Once connected, only the address in use."""
 
@@ -49,7 +51,10 @@ class ControllerFailover:
 
     async def connect(self, open_channel: OpenChannel, timeout: float) -> grpc.aio.Channel:
         """Return the channel for the next session. Raises `Unreachable`."""
-        candidates = tuple(dict.fromkeys(endpoint.fleet for endpoint in self._book.known.candidates))
+        known = self._book.known
+        endpoints = (*known.candidates, *known.holders) if self._has_failed else known.candidates
+        candidates = tuple(dict.fromkeys(endpoint.fleet for endpoint in endpoints))
+        self._has_failed = True
         target, previous, self._target, self._previous = self._target, self._previous, "", ""
         skipped, self._skipped = self._skipped, set()
         self.addresses = candidates
@@ -73,15 +78,25 @@ class ControllerFailover:
         self.addresses, self._skipped = (address,), {address} | (set() if address in skipped else skipped)
         return channel
 
-    def on_welcome(self) -> None:
-        """Record that the address in use works."""
+    def on_welcome(self, welcome: session_pb2.Welcome, generation: int) -> None:
+        """Record that the address in use works. `generation` is the highest that the agent has seen.
+
+        A controller that took over on a holder replaces all addresses, so that the agent never returns to the old one.
+        Raises `Unreachable` for any other controller on a holder, such as a recovery drill.
+        """
+        if holder := self._book.known.find_holder(self.addresses[0]):
+            if welcome.takeover_host != holder.host or welcome.generation < generation:
+                raise Unreachable("The controller at this address has not taken over the fleet.")
+            self._book.record_list([holder])
+        self._has_failed = False
         self._previous, self._skipped = self.addresses[0], set()
         self._book.record_connection(self._previous)
 
     def build_report(self) -> endpoints_pb2.EndpointReport:
         """Return the address in use and the saved list, for the controller."""
         stored = [to_message(endpoint, endpoints_pb2.ControllerEndpoint) for endpoint in self._book.stored]
-        return endpoints_pb2.EndpointReport(connected=self.addresses[0], stored=stored)
+        holders = [to_message(endpoint, endpoints_pb2.ControllerEndpoint) for endpoint in self._book.stored_holders]
+        return endpoints_pb2.EndpointReport(connected=self.addresses[0], stored=stored, holders=holders)
 
     async def follow(self, session: Session, open_channel: OpenChannel) -> None:
         """Save each list that the controller sends, and return once the agent should switch to another address."""
@@ -105,7 +120,10 @@ class ControllerFailover:
                 self._book.save()
             else:
                 previous = self._book.known.listed
-                self._book.record_list([from_message(item, Endpoint) for item in message.endpoints])
+                self._book.record_list(
+                    [from_message(item, Endpoint) for item in message.endpoints],
+                    [from_message(item, Endpoint) for item in message.holders],
+                )
                 if self._book.known.listed != previous:
                     self._paused_until = 0.0
                     has_changed.set()

@@ -18,7 +18,7 @@ from fairlead_agent.effects import RelayTargets
 from fairlead_agent.images.sources import ImageSourcesReceiver
 from fairlead_agent.logs import bind_request_id
 from fairlead_agent.machine.view import PersistentState
-from fairlead_agent.session.commands import CommandHandlers, ControllerCommand
+from fairlead_agent.session.commands import CommandHandlers, ControllerCommand, is_read_only
 from fairlead_agent.session.event_queue import EventQueue
 from fairlead_agent.session.image_sources import ImageSourcesHandler, SeedManager
 from fairlead_agent.session.relay_frames import FrameHandlers
@@ -112,7 +112,7 @@ class Session:
         outbox: Outbox,
         services: SessionServices,
         welcome_timeout: float = WELCOME_TIMEOUT_SECONDS,
-        on_welcome: Callable[[], None] = lambda: None,
+        on_welcome: Callable[[session_pb2.Welcome, int], None] = lambda welcome, generation: None,
     ) -> None:
         self._agent_loop, self._outbox, self._commands = agent_loop, outbox, services.commands
         self._welcome_timeout, self._on_welcome = welcome_timeout, on_welcome
@@ -124,6 +124,7 @@ class Session:
         self._images = ImageSourcesHandler(
             services.images, services.seed, self._spawn, agent_loop.emit_event, self._send_seed_report
         )
+        self._is_trusted = False
         self._read_usage = services.usage
         self._usage: session_pb2.Usage | None = None
         self.welcome: session_pb2.Welcome | None = None
@@ -172,19 +173,20 @@ class Session:
             ) from None
         if response is grpc.aio.EOF or response.WhichOneof("message") != "welcome":
             raise _build_ended_error()
+        self._on_welcome(response.welcome, persistent.generation)
         self.welcome = response.welcome
-        self._on_welcome()
         _log.info("connected to the controller (session %d)", response.welcome.epoch)
+        self._is_trusted = self._check_generation(persistent)
         await self._agent_loop.on_session_start(
-            response.welcome.generation, self._check_generation(persistent), response.welcome.revision
+            response.welcome.generation, self._is_trusted, response.welcome.revision
         )
         self._outbox.reporter.begin_session()
 
     def _check_generation(self, persistent: PersistentState) -> bool:
         """Return whether the controller's database is recent enough to accept its assignments, or emit an event.
 
-        A fleet generation older than the agent's means that the database was restored. Such a controller receives
-        observations but cannot change anything.
+        A fleet generation older than the agent's means that the database was restored, or that another controller has
+        taken over. Such a controller receives observations but cannot change anything.
         """
         assert self.welcome is not None
         if self.welcome.generation >= persistent.generation:
@@ -227,6 +229,11 @@ class Session:
         """Dispatch the controller's messages until the stream ends."""
         while (message := await self._stream.read()) is not grpc.aio.EOF:
             match message.WhichOneof("message"):
+                case "instruction":
+                    with bind_request_id(message.request):
+                        self._spawn(self._run_command(message.instruction))
+                case _ if not self._is_trusted:
+                    pass
                 case "assignment":
                     self._assignments.put_nowait(message)
                 case "relay_offer":
@@ -234,9 +241,6 @@ class Session:
                         self._relays.open(message.relay_offer)
                 case "relay_end":
                     self._relays.cancel(message.relay_end.relay_id)
-                case "instruction":
-                    with bind_request_id(message.request):
-                        self._spawn(self._run_command(message.instruction))
                 case "image_sources":
                     self._images.apply(message.image_sources)
                 case "fleet_trust":
@@ -258,14 +262,11 @@ class Session:
                     await asyncio.sleep(JOURNAL_RETRY_SECONDS)
 
     async def _apply_assignment(self, message: session_pb2.Assignment, request: str) -> None:
-        """Pass the node's new desired state to the agent's loop, unless it is untrusted, unreadable or blank.
+        """Pass the node's new desired state to the agent's loop, unless it is unreadable or blank.
 
         A blank assignment has revision 0 and never replaces an existing one.
         """
         persistent = self._agent_loop.get_persistent_state()
-        assert self.welcome is not None
-        if self.welcome.generation < persistent.generation:
-            return
         try:
             assignment = apply_assignment(persistent.assignment, message)
         except Refused as error:
@@ -351,7 +352,12 @@ class Session:
 
     async def _run_command(self, instruction: session_pb2.Instruction) -> None:
         """Execute a one-off command from the controller and send its result."""
-        result = await self._commands.execute(ControllerCommand(instruction, self._agent_loop.get_persistent_state()))
+        if self._is_trusted or is_read_only(instruction):
+            command = ControllerCommand(instruction, self._agent_loop.get_persistent_state())
+            result = await self._commands.execute(command)
+        else:
+            error = "The agent refuses commands from this controller, because it has seen a newer database."
+            result = session_pb2.InstructionResult(id=instruction.id, error=error)
         await self._write_if_open(session_pb2.SessionRequest(instruction_result=result))
 
     async def _write_if_open(self, message: session_pb2.SessionRequest) -> None:

@@ -16,6 +16,7 @@ from fairlead_controller.backups.status import ScheduleHistory
 from fairlead_controller.backups.storages import FleetBucket
 from fairlead_controller.feed import ChangeFeed
 from fairlead_controller.loop_lag import LoopLagMonitor
+from fairlead_controller.model.backups.node_backups import NodeBackupStatus
 from fairlead_controller.model.controllers import HighAvailabilityStatus
 from fairlead_controller.model.disk_usage import ControllerDisk
 from fairlead_controller.model.operation import Operation, Step
@@ -83,6 +84,7 @@ class ApiDependencies:
     """Exits the process unless this controller is still the leader. None if the database allows no standbys."""
     loop_lag: LoopLagMonitor = field(default_factory=LoopLagMonitor)
     get_bucket: Callable[[], Awaitable[FleetBucket | None]] | None = None
+    get_node_backups: Callable[[], NodeBackupStatus] = NodeBackupStatus
 
     @cached_property
     def volumes(self) -> VolumeManager:

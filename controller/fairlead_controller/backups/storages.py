@@ -57,6 +57,8 @@ class FleetSnapshotStorages:
         self._directory = DirectoryStore(root, read_reserve=read_reserve)
         self._local = StoredSnapshots(EncryptedStore(LeasedStore(self._directory, check_lease), key))
         self._bucket: FleetBucket | None = None
+        self.guard_s3_deletion: Callable[[], Awaitable[None]] | None = None
+        """Raises if another controller may have taken over, and may need the backups in the bucket."""
 
     async def open(self) -> None:
         """Delete the partial copies of an earlier process. A failure is logged, because the controller still works."""
@@ -88,6 +90,12 @@ class FleetSnapshotStorages:
     def build_bucket(self, settings: S3Settings, attempts: int = ATTEMPTS) -> FleetBucket:
         """Return the fleet's directory in any bucket, without contacting the server."""
         s3 = S3Store(settings, self._fleet_id, attempts)
-        leased = LeasedStore(s3, self._check_lease)
+        leased = LeasedStore(s3, self._check_lease, self._guard_deletion)
         objects = EncryptedStore(leased, self._key)
         return FleetBucket(settings, s3, objects, StoredSnapshots(objects), self._key, leased)
+
+    async def _guard_deletion(self, name: str) -> None:
+        """Guard everything except test objects and restic's locks, which a recovery must be able to delete."""
+        is_temporary = name.startswith("checks/") or name.rpartition("/")[0].endswith("/locks")
+        if self.guard_s3_deletion is not None and not is_temporary:
+            await self.guard_s3_deletion()

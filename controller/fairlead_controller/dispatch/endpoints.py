@@ -54,7 +54,9 @@ class EndpointPublisher:
         if fleet is None or fleet == previous:
             return
         self._initial_host = self._initial_host or fleet.endpoints[0].host
-        self._message = pb.ControllerEndpoints(endpoints=encode_endpoints(fleet.endpoints))
+        self._message = pb.ControllerEndpoints(
+            endpoints=encode_endpoints(fleet.endpoints), holders=self._message.holders
+        )
         if previous is None or previous.endpoints != fleet.endpoints:
             for session in self._sessions.values():
                 self._push_list(session)
@@ -77,6 +79,14 @@ class EndpointPublisher:
             await self._store.write(partial(_store_advertised, advertised))
             await self.reload()
 
+    def set_holders(self, holders: Sequence[Endpoint]) -> None:
+        """Send the addresses of the nodes that store the controller's backup to the agents, if they have changed."""
+        encoded = encode_endpoints(select_valid(holders))
+        if encoded != list(self._message.holders):
+            self._message = pb.ControllerEndpoints(endpoints=self._message.endpoints, holders=encoded)
+            for session in self._sessions.values():
+                self._push_list(session)
+
     def attach(self, session: Session, report: pb.EndpointReport) -> None:
         """Track a new session, and send the list unless the agent has already saved it."""
         current = self._sessions.get(session.node_id)
@@ -85,7 +95,9 @@ class EndpointPublisher:
         self._sessions[session.node_id] = session
         session.on_endpoint_report = self._record_report
         self._record_report(session, report)
-        if self.fleet is not None and self._reports[session.node_id].stored != self.fleet.endpoints:
+        has_old_list = self.fleet is not None and self._reports[session.node_id].stored != self.fleet.endpoints
+        has_old_holders = bool(self._message.holders) and report.holders != self._message.holders
+        if has_old_list or has_old_holders:
             self._push_list(session)
 
     def detach(self, session: Session) -> None:

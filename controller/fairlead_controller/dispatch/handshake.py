@@ -79,6 +79,7 @@ class HandshakeResult:
     request: str = ""
     """The request ID of the running operation, if the agent has missed an assignment."""
     revision: int = 0
+    takeover_host: str = ""
 
 
 UNCONFIRMED_OBJECTION = "the database was restored, and no admin has confirmed the restore"
@@ -100,6 +101,9 @@ def choose_baseline(
         return SyncBaseline(objection=reason, ahead=True)
     if unconfirmed:
         return SyncBaseline(objection=UNCONFIRMED_OBJECTION)
+    if 0 < hello.generation < generation:
+        # The agent has missed a restore, after which its revision number may have been used for other content.
+        return SyncBaseline()
     return SyncBaseline(newest.version if 0 < hello.revision == newest.revision else None)
 
 
@@ -271,6 +275,7 @@ def _perform_handshake(
         fleet_size=batch.fleet_size,
         request=running.request_id if running else "",
         revision=0 if baseline.objection else newest.revision,
+        takeover_host=fleet.addresses.takeover_host if fleet else "",
     )
 
 

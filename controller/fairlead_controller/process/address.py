@@ -44,7 +44,10 @@ def store_address(repositories: Repositories, fleet: FleetRecord, host: str, now
         fleet,
         enrolment_endpoint=format_endpoint(host, enrollment_port),
         fleet_endpoint=format_endpoint(host, fleet_port),
-        addresses=FleetAddresses(listen_ports=fleet.listen_ports if fleet.has_endpoint_list else None),
+        addresses=FleetAddresses(
+            listen_ports=fleet.listen_ports if fleet.has_endpoint_list else None,
+            takeover_host=fleet.addresses.takeover_host,
+        ),
     )
     if moved != fleet:
         repositories.fleets.put(moved)

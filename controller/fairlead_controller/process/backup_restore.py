@@ -34,6 +34,7 @@ from fairlead_controller.process.setup import (
     read_fleet_and_ca,
 )
 from fairlead_controller.process.shared_dir import transfer_shared_dir
+from fairlead_controller.process.takeover.state import REPLACED_FILE
 from fairlead_controller.reconcile.recovery import mark_nodes_unseen
 from fairlead_controller.store.key_sources import KeySource
 from fairlead_controller.store.opening import DatabaseLocation, connect_postgres, locate_database
@@ -69,6 +70,14 @@ class RestoreResult:
 
 
 @dataclass(frozen=True)
+class Takeover:
+    """The node on which the controller is restored, and the highest fleet generation that its agent has seen."""
+
+    node_id: str
+    generation: int
+
+
+@dataclass(frozen=True)
 class _Restore:
     """The options of a restore, and the directory that contains a copy of the backup."""
 
@@ -79,6 +88,7 @@ class _Restore:
     address: str
     scratch_dir: Path
     is_drill: bool
+    takeover: Takeover | None
 
 
 @dataclass(frozen=True)
@@ -162,17 +172,19 @@ async def restore_with_lock_held(
     address: str,
     url_file: Path | None = None,
     is_drill: bool = False,
+    takeover: Takeover | None = None,
 ) -> RestoreResult:
     """Prepare a database backup in a scratch directory, and then replace the controller's database with it."""
     location = locate_database(data_dir, url_file)
     with sqlite_restore.use_scratch_dir(data_dir) as scratch_dir:
         await asyncio.to_thread(sqlite_restore.copy_backup, source, scratch_dir)
-        restore = _Restore(location, source, key, clock, address, scratch_dir, is_drill)
+        restore = _Restore(location, source, key, clock, address, scratch_dir, is_drill, takeover)
         if location.is_postgres:
             return await _restore_into_postgres(restore)
         result = await _prepare_backup(restore, [await _read_replaced_state(data_dir, restore)])
         timestamp = _format_timestamp(clock.now())
         replaced = await asyncio.to_thread(sqlite_restore.replace_database, data_dir, scratch_dir, timestamp)
+        (data_dir / REPLACED_FILE).unlink(missing_ok=True)
         return replace(result, replaced=replaced)
 
 
@@ -265,12 +277,32 @@ async def _change_backup(restore: _Restore, prepare: Callable[[Repositories], Re
     store = _open_backup(restore.scratch_dir, restore.location.data_dir, restore.key)
     try:
         result = await store.write(prepare)
+        if restore.takeover:
+            move = partial(_move_to_node, fleet=result.fleet, takeover=restore.takeover, restore=restore)
+            return replace(result, fleet=await store.write(move))
         if not restore.address:
             return result
-        move = partial(store_address, fleet=result.fleet, host=restore.address, now=restore.clock.now())
+        # A copy at another address, such as a drill, must not inherit the mark of a takeover.
+        unmarked = replace(result.fleet, addresses=replace(result.fleet.addresses, takeover_host=""))
+        move = partial(store_address, fleet=unmarked, host=restore.address, now=restore.clock.now())
         return replace(result, fleet=await store.write(move))
     finally:
         await store.close()
+
+
+def _move_to_node(repositories: Repositories, fleet: FleetRecord, takeover: Takeover, restore: _Restore) -> FleetRecord:
+    """Give the fleet the node's address, and the mark by which agents and the old controller recognize a takeover."""
+    node = repositories.nodes.get(takeover.node_id)
+    if node is None:
+        raise Refused("This server joined the fleet again after the backup.", "Run the command on another node.")
+    moved = store_address(repositories, fleet, restore.address or node.address, restore.clock.now())
+    marked = replace(
+        moved,
+        generation=max(moved.generation, takeover.generation + 1),
+        addresses=replace(moved.addresses, takeover_host=node.address),
+    )
+    repositories.fleets.put(marked)
+    return marked
 
 
 def _open_backup(scratch_dir: Path, data_dir: Path, key: KeySource | None) -> SqliteStore:

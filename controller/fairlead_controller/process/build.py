@@ -11,6 +11,7 @@ from fairlead_controller.backups.manager import SnapshotManager
 from fairlead_controller.backups.storages import FleetBucket
 from fairlead_controller.dispatch.server import Dispatch
 from fairlead_controller.feed import ChangeFeed
+from fairlead_controller.model.backups.node_backups import NodeBackupStatus
 from fairlead_controller.model.controllers import HighAvailabilityStatus
 from fairlead_controller.model.disk_usage import ControllerDisk
 from fairlead_controller.plan.validation.component_options import SchemaLookup
@@ -61,6 +62,7 @@ def build_subsystems(
     get_availability: Callable[[], HighAvailabilityStatus] = HighAvailabilityStatus,
     require_lease: Callable[[], None] | None = None,
     get_bucket: Callable[[], Awaitable[FleetBucket | None]] | None = None,
+    get_node_backups: Callable[[], NodeBackupStatus] = NodeBackupStatus,
 ) -> Subsystems:
     """Create and connect the agent dispatch, the reconciler, the backups, the API dependencies and the dashboard.
 
@@ -96,5 +98,6 @@ def build_subsystems(
         get_availability=get_availability,
         require_lease=require_lease,
         get_bucket=get_bucket,
+        get_node_backups=get_node_backups,
     )
     return Subsystems(dispatch, reconciler, deps, DashboardSite(deps))

@@ -159,11 +159,12 @@ async def _match_key(fleet: _FleetBackups, key: KeySource) -> BackupKey | None:
                 if error.reason == Reason.SNAPSHOT_INCOMPATIBLE:
                     raise
                 continue
-            return await asyncio.to_thread(_find_backup_key, key, header.salt, header.key_id)
+            return await asyncio.to_thread(find_backup_key, key, header.salt, header.key_id)
     return None
 
 
-def _find_backup_key(source: KeySource, salt: bytes, key_id: str) -> BackupKey | None:
+def find_backup_key(source: KeySource, salt: bytes, key_id: str) -> BackupKey | None:
+    """Return the backup key with this ID, or None if `source` provides another encryption key."""
     key = find_key(source, salt, lambda key: derive_backup_key(key, salt).id == key_id)
     return derive_backup_key(key, salt) if key else None
 

@@ -6,6 +6,7 @@ import asyncio
 import signal
 from collections.abc import AsyncIterator, Callable, Coroutine
 from contextlib import AsyncExitStack, ExitStack, asynccontextmanager
+from functools import partial
 from typing import Any
 
 import structlog
@@ -28,6 +29,8 @@ from fairlead_controller.process.leadership.directory import REPORT_INTERVAL_SEC
 from fairlead_controller.process.leadership.health import HealthChecks, serve_health
 from fairlead_controller.process.listeners import Listeners, open_listeners
 from fairlead_controller.process.setup import read_fleet_and_ca
+from fairlead_controller.process.takeover.fencing import ControllerFencing
+from fairlead_controller.process.takeover.node_backups import NodeBackups
 from fairlead_controller.spec.option_schemas import load_option_schemas
 from fairlead_controller.store.key_sources import KeySource
 from fairlead_controller.store.sqlite.filesystem_check import detect_network_filesystem
@@ -45,9 +48,21 @@ async def serve_until_signal(config: ServeConfig, key: KeySource | None, clock: 
 
     On PostgreSQL, the controller first waits as a standby, and the process exits with status 75 if it loses leadership.
     """
-    stop, serving = asyncio.Event(), asyncio.Event()
+    stop = asyncio.Event()
     for signal_number in (signal.SIGTERM, signal.SIGINT):
         asyncio.get_running_loop().add_signal_handler(signal_number, stop.set)
+    if replaced_by := await serve_until_stopped(config, key, clock, stop):
+        _log.warning(
+            f"the controller at {replaced_by} has taken over the fleet, so this controller stays idle",
+            next_step="Remove this container with `docker rm --force fairlead-controller`.",
+        )
+        await stop.wait()
+    _log.info("stopped")
+
+
+async def serve_until_stopped(config: ServeConfig, key: KeySource | None, clock: Clock, stop: asyncio.Event) -> str:
+    """Run the controller until `stop` is set or another controller has taken over. Return its address, or ""."""
+    serving = asyncio.Event()
     candidate, leadership = Candidate(config, key, clock), None
 
     def is_serving() -> bool:
@@ -58,15 +73,30 @@ async def serve_until_signal(config: ServeConfig, key: KeySource | None, clock: 
             if config.health_port:
                 checks = HealthChecks(is_serving, candidate.can_reach_database)
                 await stack.enter_async_context(serve_health(config.listen, config.health_port, checks))
-            if (leadership := await stack.enter_async_context(candidate.lead(stop))) is not None:
-                with leadership.limit_duration("The takeover", TAKEOVER_TIMEOUT_SECONDS):
-                    listeners = await stack.enter_async_context(_run_leader(config, leadership, clock))
-                serving.set()
-                _log_startup(config, leadership, listeners)
-                await stop.wait()
-                _log.info("stopping")
-                deadline.enter_context(leadership.limit_duration("The shutdown", SHUTDOWN_TIMEOUT_SECONDS))
-    _log.info("stopped")
+            if (leadership := await stack.enter_async_context(candidate.lead(stop))) is None:
+                return ""
+            fencing = ControllerFencing(leadership.store, config.data_dir)
+            if not leadership.has_standbys:
+                await fencing.check_holders()
+            if fencing.replaced_by:
+                return fencing.replaced_by
+            with leadership.limit_duration("The takeover", TAKEOVER_TIMEOUT_SECONDS):
+                listeners = await stack.enter_async_context(_run_leader(config, leadership, clock, fencing))
+            serving.set()
+            _log_startup(config, leadership, listeners)
+            await _wait_for_any(stop, fencing.replaced)
+            _log.info("stopping")
+            deadline.enter_context(leadership.limit_duration("The shutdown", SHUTDOWN_TIMEOUT_SECONDS))
+    return fencing.replaced_by
+
+
+async def _wait_for_any(*events: asyncio.Event) -> None:
+    waits = [asyncio.create_task(event.wait()) for event in events]
+    try:
+        await asyncio.wait(waits, return_when=asyncio.FIRST_COMPLETED)
+    finally:
+        for wait in waits:
+            wait.cancel()
 
 
 def _log_startup(config: ServeConfig, leadership: Leadership, listeners: Listeners) -> None:
@@ -88,12 +118,16 @@ async def run_controller(config: ServeConfig, key: KeySource | None, clock: Cloc
     """Become the leader, run the controller for the duration of the block, and yield its listeners."""
     async with Candidate(config, key, clock).lead(asyncio.Event()) as leadership:
         assert leadership is not None  # nothing stops the wait
-        async with _run_leader(config, leadership, clock) as listeners:
+        async with _run_leader(
+            config, leadership, clock, ControllerFencing(leadership.store, config.data_dir)
+        ) as listeners:
             yield listeners
 
 
 @asynccontextmanager
-async def _run_leader(config: ServeConfig, leadership: Leadership, clock: Clock) -> AsyncIterator[Listeners]:
+async def _run_leader(
+    config: ServeConfig, leadership: Leadership, clock: Clock, fencing: ControllerFencing
+) -> AsyncIterator[Listeners]:
     """Start the subsystems and the listeners for the duration of the block. Shutdown is in reverse order."""
     async with AsyncExitStack() as stack:
         store, require_lease = leadership.store, leadership.require_lease
@@ -113,7 +147,12 @@ async def _run_leader(config: ServeConfig, leadership: Leadership, clock: Clock)
             leadership.directory.get_status,
             require_lease,
             files.storages.get_bucket,
+            get_node_backups=lambda: node_backups.get_status(),
         )
+        sessions = subsystems.dispatch.sessions
+        node_backups: NodeBackups = NodeBackups(store, subsystems.dispatch, config, await store.read_backup_key())
+        if not leadership.has_standbys:
+            files.storages.guard_s3_deletion = partial(fencing.require_holder, sessions)
         stack.push_async_callback(subsystems.close)
         await subsystems.start()
         enroll_port, fleet_port = (
@@ -154,6 +193,9 @@ async def _run_leader(config: ServeConfig, leadership: Leadership, clock: Clock)
                 stack, "remember changes", _remember_changes_forever(leadership, subsystems.deps.feed)
             )
             _start_background_task(stack, "publish advertised addresses", advertised.publish_forever())
+        else:
+            _start_background_task(stack, "back up to nodes", node_backups.run())
+            _start_background_task(stack, "detect a takeover", fencing.watch_holders(sessions))
         if config.registry is not None:
             registry = build_registry_process(config, config.registry, images, trust, endpoints, clock)
             _start_background_task(stack, "registry", registry.run())

@@ -13,6 +13,7 @@ from typing import Any
 
 from fairlead_agent.components.etcd_snapshots import EtcdSnapshots
 from fairlead_agent.effects import RelayTargets
+from fairlead_agent.host.copy_store import CopyStore
 from fairlead_agent.identity.endpoint_book import EndpointBook
 from fairlead_agent.identity.enroll import Enroller
 from fairlead_agent.identity.renewer import IdentityRenewer
@@ -74,6 +75,8 @@ class ConnectedAgent:
     """Waits until the host's facts differ from the given facts."""
     usage: Callable[[], Awaitable[Usage | None]] | None = None
     """Reads the server's resource usage."""
+    stores_copies: bool = False
+    """Whether the agent stores backups. Other agents then connect to its address, so that must be a loopback one."""
     full: bool = False
     """Whether journal writes fail because the disk is full."""
     loop: AgentLoop = field(init=False)
@@ -107,7 +110,12 @@ class ConnectedAgent:
             Outbox(reporter, event_queue),
             SessionServices(
                 self.targets,
-                CommandHandlers(InspectionResponder(self.inspect, clock.wall), self.snapshots, fetching),
+                CommandHandlers(
+                    InspectionResponder(self.inspect, clock.wall),
+                    self.snapshots,
+                    fetching,
+                    copies=CopyStore(self.state) if self.stores_copies else None,
+                ),
                 self.conversations or {},
                 fetching,
                 self.seed,

@@ -196,12 +196,19 @@ async def test_agent_reconnects_after_a_controller_outage(tmp_path: Path) -> Non
             assert created == ["create fairlead-etcd"] * 2
 
 
-async def test_assignment_from_an_older_generation_is_not_applied(tmp_path: Path) -> None:
+async def test_controller_of_an_older_generation_changes_nothing(tmp_path: Path) -> None:
     controller = FakeController(assigned=build_assignment(ETCD), generation=5)
+    (tmp_path / "copies/fleet").mkdir(parents=True)
+    (tmp_path / "copies/fleet/backup").write_bytes(b"encrypted")
     async with (
         run_fake_controller(controller),
         run_connected_agent(
-            controller.enrollment_endpoint, tmp_path, "etcd:1", "kube-apiserver:1", token=controller.token()
+            controller.enrollment_endpoint,
+            tmp_path,
+            "etcd:1",
+            "kube-apiserver:1",
+            token=controller.token(),
+            stores_copies=True,
         ) as agent,
     ):
         await controller.until_state(Subject.TASK, "etcd", TaskState.HEALTHY)
@@ -211,6 +218,8 @@ async def test_assignment_from_an_older_generation_is_not_applied(tmp_path: Path
         controller.send_increment(build_assignment(API, revision=2))
         await controller.until(lambda: controller.session.happenings)
         assert controller.session.happenings[0].kind == "generation-older"
+        assert (await controller.instruct(copy={"name": "fleet/backup", "delete": {}})).error
+        assert (await controller.instruct(copy={"name": "fleet/backup", "read": {}})).copy.data == b"encrypted"
         await controller.until_state(Subject.TASK, "etcd", TaskState.HEALTHY)
         assert agent.loop.get_persistent_state().assignment.revision == 1
 

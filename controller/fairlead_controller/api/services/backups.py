@@ -7,8 +7,10 @@ from typing import Any
 from fairlead.api.v1 import backups_pb2, backups_pb2_grpc
 from fairlead_controller.api import mutations
 from fairlead_controller.api.dependencies import ApiDependencies
+from fairlead_controller.api.resource_names import NODES, format_resource_name
 from fairlead_controller.api.views.messages import to_timestamp
 from fairlead_controller.backups.s3_options import S3Options, format_s3_url, parse_s3_options
+from fairlead_controller.model.backups.node_backups import NodeBackup
 from fairlead_controller.model.backups.s3_settings import S3Settings
 from fairlead_controller.model.disk_usage import ControllerBackup, ControllerBackupStatus
 from fairlead_controller.ports import ControllerBackups
@@ -100,8 +102,14 @@ class BackupService(backups_pb2_grpc.BackupServiceServicer):
             self._deps.backups.wake(cluster.name)
 
     def _build_settings_message(self, settings: S3Settings | None) -> backups_pb2.BackupSettings:
-        if settings is None:
-            return backups_pb2.BackupSettings()
+        on_nodes = self._deps.get_node_backups()
+        message = self._build_s3_message(settings) if settings else backups_pb2.BackupSettings()
+        message.node_backups.extend(map(_build_node_backup_message, on_nodes.backups))
+        message.is_comparing = on_nodes.is_comparing
+        message.newer_file = str(on_nodes.newer_copy or "")
+        return message
+
+    def _build_s3_message(self, settings: S3Settings) -> backups_pb2.BackupSettings:
         backups = self._deps.controller_backups
         status = backups.get_status() if backups else ControllerBackupStatus()
         return backups_pb2.BackupSettings(
@@ -124,6 +132,15 @@ class BackupService(backups_pb2_grpc.BackupServiceServicer):
 
 def _describe_storage(settings: S3Settings) -> str:
     return f"{format_s3_url(settings)} at {settings.endpoint or 'Amazon S3'}"
+
+
+def _build_node_backup_message(backup: NodeBackup) -> backups_pb2.NodeBackup:
+    return backups_pb2.NodeBackup(
+        node=format_resource_name(NODES, backup.node),
+        file=str(backup.newest or ""),
+        create_time=to_timestamp(backup.newest.created_at if backup.newest else 0),
+        failure=backup.failure,
+    )
 
 
 def _build_backup_message(backup: ControllerBackup) -> backups_pb2.ControllerBackup:

@@ -18,6 +18,7 @@ from fairlead_controller.api.views.shared_cache import SharedCache
 from fairlead_controller.model.backups.snapshot import SnapshotRecord
 from fairlead_controller.model.cluster_state import ClusterState
 from fairlead_controller.model.concern import Concern
+from fairlead_controller.model.disk_usage import ControllerBackupStatus
 from fairlead_controller.model.node import Claim, Node
 from fairlead_controller.model.operation import Operation, OperationState
 from fairlead_controller.model.pools import find_claimed_pool
@@ -34,6 +35,7 @@ from fairlead_controller.plan.status.cordons import find_cordoned, list_cordon_w
 from fairlead_controller.plan.status.image_builds import list_image_warnings
 from fairlead_controller.plan.status.keys.expiry import CaExpiry, list_expiry_warnings
 from fairlead_controller.plan.status.liveness import list_liveness_warnings
+from fairlead_controller.plan.status.node_backup_concerns import list_node_backup_concerns
 from fairlead_controller.plan.status.rolling_status import list_pause_warnings
 from fairlead_wire.display.fleet_summary import ExpirySummary, FleetSummary
 from fairlead_wire.protocol.usage import Usage
@@ -171,8 +173,13 @@ class FleetStatusCollector:
     ) -> Iterable[Concern]:
         """Return the concerns that belong to no cluster: those of the controller, free nodes and waiting servers."""
         deps, backups = self._deps, self._deps.controller_backups
-        fleet, waiting = await deps.store.read(
-            lambda repositories: (repositories.fleets.get(), list_waiting_servers(repositories))
+        s3_status = backups.get_status() if backups else ControllerBackupStatus()
+        fleet, nodes, waiting = await deps.store.read(
+            lambda repositories: (
+                repositories.fleets.get(),
+                repositories.nodes.all(),
+                list_waiting_servers(repositories),
+            )
         )
         return (
             *(
@@ -180,7 +187,8 @@ class FleetStatusCollector:
                 if fleet
                 else ()
             ),
-            *(fleet_concerns.list_s3_backup_concerns(backups.get_status()) if backups else ()),
+            *fleet_concerns.list_s3_backup_concerns(s3_status),
+            *list_node_backup_concerns(deps.get_node_backups(), s3_status, nodes, deps.clock.now()),
             *await read_availability_concerns(deps),
             *fleet_concerns.list_unassigned_node_concerns(unreachable, last_seen),
             *fleet_concerns.list_waiting_server_concerns([server for server, _ in waiting]),

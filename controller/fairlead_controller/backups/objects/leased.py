@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Callable
+from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import aclosing
 
 from fairlead_controller.backups.objects.store import Chunks, ObjectStore
@@ -12,9 +12,16 @@ class LeasedStore:
     """Calls `check_lease()` before each change to another store. Implements `store.ObjectStore`.
 
     The database rejects the writes of a former leader, but a shared directory or a bucket does not.
+    `guard_deletion(name)` can also delay or refuse a deletion.
     """
 
-    def __init__(self, store: ObjectStore, check_lease: Callable[[], None]) -> None:
+    def __init__(
+        self,
+        store: ObjectStore,
+        check_lease: Callable[[], None],
+        guard_deletion: Callable[[str], Awaitable[None]] | None = None,
+    ) -> None:
+        self._guard_deletion = guard_deletion
         self._store, self._check_lease = store, check_lease
 
     def locate(self, name: str) -> str:
@@ -28,6 +35,8 @@ class LeasedStore:
         return self._store.read(name)
 
     async def delete(self, name: str) -> None:
+        if self._guard_deletion is not None:
+            await self._guard_deletion(name)
         self._check_lease()
         await self._store.delete(name)
 

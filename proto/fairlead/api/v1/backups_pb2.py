@@ -25,7 +25,7 @@ _sym_db = _symbol_database.Default()
 from google.protobuf import timestamp_pb2 as google_dot_protobuf_dot_timestamp__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1d\x66\x61irlead/api/v1/backups.proto\x12\x0f\x66\x61irlead.api.v1\x1a\x1fgoogle/protobuf/timestamp.proto\"\xc9\x01\n\tS3Storage\x12\x0b\n\x03url\x18\x01 \x01(\t\x12\x10\n\x08\x65ndpoint\x18\x02 \x01(\t\x12\x0e\n\x06region\x18\x03 \x01(\t\x12\x15\n\raccess_key_id\x18\x04 \x01(\t\x12\x16\n\x0einclude_images\x18\x05 \x01(\x08\x12\x16\n\x0ehas_private_ca\x18\x06 \x01(\x08\x12\x18\n\x10\x61\x64\x64ressing_style\x18\x07 \x01(\t\x12\x11\n\tuse_proxy\x18\x08 \x01(\x08\x12\x19\n\x11has_session_token\x18\t \x01(\x08\"d\n\x10\x43ontrollerBackup\x12\x0b\n\x03url\x18\x01 \x01(\t\x12/\n\x0b\x63reate_time\x18\x02 \x01(\x0b\x32\x1a.google.protobuf.Timestamp\x12\x12\n\nhas_images\x18\x03 \x01(\x08\"j\n\nNodeBackup\x12\x0c\n\x04node\x18\x01 \x01(\t\x12\x0c\n\x04\x66ile\x18\x02 \x01(\t\x12/\n\x0b\x63reate_time\x18\x03 \x01(\x0b\x32\x1a.google.protobuf.Timestamp\x12\x0f\n\x07\x66\x61ilure\x18\x04 \x01(\t\"\xe8\x01\n\x0e\x42\x61\x63kupSettings\x12&\n\x02s3\x18\x01 \x01(\x0b\x32\x1a.fairlead.api.v1.S3Storage\x12\x38\n\rlatest_backup\x18\x02 \x01(\x0b\x32!.fairlead.api.v1.ControllerBackup\x12\x0f\n\x07\x66\x61ilure\x18\x03 \x01(\t\x12\x30\n\x0c\x66\x61ilure_time\x18\x04 \x01(\x0b\x32\x1a.google.protobuf.Timestamp\x12\x31\n\x0cnode_backups\x18\x05 \x03(\x0b\x32\x1b.fairlead.api.v1.NodeBackup\"\x1a\n\x18GetBackupSettingsRequest\"N\n\x19GetBackupSettingsResponse\x12\x31\n\x08settings\x18\x01 \x01(\x0b\x32\x1f.fairlead.api.v1.BackupSettings\"\x80\x01\n\x13SetS3StorageRequest\x12&\n\x02s3\x18\x01 \x01(\x0b\x32\x1a.fairlead.api.v1.S3Storage\x12\x19\n\x11secret_access_key\x18\x02 \x01(\t\x12\x0f\n\x07\x63\x61_file\x18\x03 \x01(\x0c\x12\x15\n\rsession_token\x18\x04 \x01(\t\"I\n\x14SetS3StorageResponse\x12\x31\n\x08settings\x18\x01 \x01(\x0b\x32\x1f.fairlead.api.v1.BackupSettings\"\x18\n\x16\x44\x65leteS3StorageRequest\"*\n\x17\x44\x65leteS3StorageResponse\x12\x0f\n\x07\x64\x65leted\x18\x01 \x01(\x08\"\x1f\n\x1d\x43reateControllerBackupRequest\"S\n\x1e\x43reateControllerBackupResponse\x12\x31\n\x06\x62\x61\x63kup\x18\x01 \x01(\x0b\x32!.fairlead.api.v1.ControllerBackup2\xb9\x03\n\rBackupService\x12j\n\x11GetBackupSettings\x12).fairlead.api.v1.GetBackupSettingsRequest\x1a*.fairlead.api.v1.GetBackupSettingsResponse\x12[\n\x0cSetS3Storage\x12$.fairlead.api.v1.SetS3StorageRequest\x1a%.fairlead.api.v1.SetS3StorageResponse\x12\x64\n\x0f\x44\x65leteS3Storage\x12\'.fairlead.api.v1.DeleteS3StorageRequest\x1a(.fairlead.api.v1.DeleteS3StorageResponse\x12y\n\x16\x43reateControllerBackup\x12..fairlead.api.v1.CreateControllerBackupRequest\x1a/.fairlead.api.v1.CreateControllerBackupResponseb\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1d\x66\x61irlead/api/v1/backups.proto\x12\x0f\x66\x61irlead.api.v1\x1a\x1fgoogle/protobuf/timestamp.proto\"\xc9\x01\n\tS3Storage\x12\x0b\n\x03url\x18\x01 \x01(\t\x12\x10\n\x08\x65ndpoint\x18\x02 \x01(\t\x12\x0e\n\x06region\x18\x03 \x01(\t\x12\x15\n\raccess_key_id\x18\x04 \x01(\t\x12\x16\n\x0einclude_images\x18\x05 \x01(\x08\x12\x16\n\x0ehas_private_ca\x18\x06 \x01(\x08\x12\x18\n\x10\x61\x64\x64ressing_style\x18\x07 \x01(\t\x12\x11\n\tuse_proxy\x18\x08 \x01(\x08\x12\x19\n\x11has_session_token\x18\t \x01(\x08\"d\n\x10\x43ontrollerBackup\x12\x0b\n\x03url\x18\x01 \x01(\t\x12/\n\x0b\x63reate_time\x18\x02 \x01(\x0b\x32\x1a.google.protobuf.Timestamp\x12\x12\n\nhas_images\x18\x03 \x01(\x08\"j\n\nNodeBackup\x12\x0c\n\x04node\x18\x01 \x01(\t\x12\x0c\n\x04\x66ile\x18\x02 \x01(\t\x12/\n\x0b\x63reate_time\x18\x03 \x01(\x0b\x32\x1a.google.protobuf.Timestamp\x12\x0f\n\x07\x66\x61ilure\x18\x04 \x01(\t\"\x92\x02\n\x0e\x42\x61\x63kupSettings\x12&\n\x02s3\x18\x01 \x01(\x0b\x32\x1a.fairlead.api.v1.S3Storage\x12\x38\n\rlatest_backup\x18\x02 \x01(\x0b\x32!.fairlead.api.v1.ControllerBackup\x12\x0f\n\x07\x66\x61ilure\x18\x03 \x01(\t\x12\x30\n\x0c\x66\x61ilure_time\x18\x04 \x01(\x0b\x32\x1a.google.protobuf.Timestamp\x12\x31\n\x0cnode_backups\x18\x05 \x03(\x0b\x32\x1b.fairlead.api.v1.NodeBackup\x12\x14\n\x0cis_comparing\x18\x06 \x01(\x08\x12\x12\n\nnewer_file\x18\x07 \x01(\t\"\x1a\n\x18GetBackupSettingsRequest\"N\n\x19GetBackupSettingsResponse\x12\x31\n\x08settings\x18\x01 \x01(\x0b\x32\x1f.fairlead.api.v1.BackupSettings\"\x80\x01\n\x13SetS3StorageRequest\x12&\n\x02s3\x18\x01 \x01(\x0b\x32\x1a.fairlead.api.v1.S3Storage\x12\x19\n\x11secret_access_key\x18\x02 \x01(\t\x12\x0f\n\x07\x63\x61_file\x18\x03 \x01(\x0c\x12\x15\n\rsession_token\x18\x04 \x01(\t\"I\n\x14SetS3StorageResponse\x12\x31\n\x08settings\x18\x01 \x01(\x0b\x32\x1f.fairlead.api.v1.BackupSettings\"\x18\n\x16\x44\x65leteS3StorageRequest\"*\n\x17\x44\x65leteS3StorageResponse\x12\x0f\n\x07\x64\x65leted\x18\x01 \x01(\x08\"\x1f\n\x1d\x43reateControllerBackupRequest\"S\n\x1e\x43reateControllerBackupResponse\x12\x31\n\x06\x62\x61\x63kup\x18\x01 \x01(\x0b\x32!.fairlead.api.v1.ControllerBackup2\xb9\x03\n\rBackupService\x12j\n\x11GetBackupSettings\x12).fairlead.api.v1.GetBackupSettingsRequest\x1a*.fairlead.api.v1.GetBackupSettingsResponse\x12[\n\x0cSetS3Storage\x12$.fairlead.api.v1.SetS3StorageRequest\x1a%.fairlead.api.v1.SetS3StorageResponse\x12\x64\n\x0f\x44\x65leteS3Storage\x12\'.fairlead.api.v1.DeleteS3StorageRequest\x1a(.fairlead.api.v1.DeleteS3StorageResponse\x12y\n\x16\x43reateControllerBackup\x12..fairlead.api.v1.CreateControllerBackupRequest\x1a/.fairlead.api.v1.CreateControllerBackupResponseb\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -39,23 +39,23 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['_NODEBACKUP']._serialized_start=389
   _globals['_NODEBACKUP']._serialized_end=495
   _globals['_BACKUPSETTINGS']._serialized_start=498
-  _globals['_BACKUPSETTINGS']._serialized_end=730
-  _globals['_GETBACKUPSETTINGSREQUEST']._serialized_start=732
-  _globals['_GETBACKUPSETTINGSREQUEST']._serialized_end=758
-  _globals['_GETBACKUPSETTINGSRESPONSE']._serialized_start=760
-  _globals['_GETBACKUPSETTINGSRESPONSE']._serialized_end=838
-  _globals['_SETS3STORAGEREQUEST']._serialized_start=841
-  _globals['_SETS3STORAGEREQUEST']._serialized_end=969
-  _globals['_SETS3STORAGERESPONSE']._serialized_start=971
-  _globals['_SETS3STORAGERESPONSE']._serialized_end=1044
-  _globals['_DELETES3STORAGEREQUEST']._serialized_start=1046
-  _globals['_DELETES3STORAGEREQUEST']._serialized_end=1070
-  _globals['_DELETES3STORAGERESPONSE']._serialized_start=1072
-  _globals['_DELETES3STORAGERESPONSE']._serialized_end=1114
-  _globals['_CREATECONTROLLERBACKUPREQUEST']._serialized_start=1116
-  _globals['_CREATECONTROLLERBACKUPREQUEST']._serialized_end=1147
-  _globals['_CREATECONTROLLERBACKUPRESPONSE']._serialized_start=1149
-  _globals['_CREATECONTROLLERBACKUPRESPONSE']._serialized_end=1232
-  _globals['_BACKUPSERVICE']._serialized_start=1235
-  _globals['_BACKUPSERVICE']._serialized_end=1676
+  _globals['_BACKUPSETTINGS']._serialized_end=772
+  _globals['_GETBACKUPSETTINGSREQUEST']._serialized_start=774
+  _globals['_GETBACKUPSETTINGSREQUEST']._serialized_end=800
+  _globals['_GETBACKUPSETTINGSRESPONSE']._serialized_start=802
+  _globals['_GETBACKUPSETTINGSRESPONSE']._serialized_end=880
+  _globals['_SETS3STORAGEREQUEST']._serialized_start=883
+  _globals['_SETS3STORAGEREQUEST']._serialized_end=1011
+  _globals['_SETS3STORAGERESPONSE']._serialized_start=1013
+  _globals['_SETS3STORAGERESPONSE']._serialized_end=1086
+  _globals['_DELETES3STORAGEREQUEST']._serialized_start=1088
+  _globals['_DELETES3STORAGEREQUEST']._serialized_end=1112
+  _globals['_DELETES3STORAGERESPONSE']._serialized_start=1114
+  _globals['_DELETES3STORAGERESPONSE']._serialized_end=1156
+  _globals['_CREATECONTROLLERBACKUPREQUEST']._serialized_start=1158
+  _globals['_CREATECONTROLLERBACKUPREQUEST']._serialized_end=1189
+  _globals['_CREATECONTROLLERBACKUPRESPONSE']._serialized_start=1191
+  _globals['_CREATECONTROLLERBACKUPRESPONSE']._serialized_end=1274
+  _globals['_BACKUPSERVICE']._serialized_start=1277
+  _globals['_BACKUPSERVICE']._serialized_end=1718
 # @@protoc_insertion_point(module_scope)

@@ -152,8 +152,14 @@ class BackupSettings(_message.Message):
     FAILURE_FIELD_NUMBER: _builtins.int
     FAILURE_TIME_FIELD_NUMBER: _builtins.int
     NODE_BACKUPS_FIELD_NUMBER: _builtins.int
+    IS_COMPARING_FIELD_NUMBER: _builtins.int
+    NEWER_FILE_FIELD_NUMBER: _builtins.int
     failure: _builtins.str
     """The error of the last attempt to back up the controller, with the next step. Empty if the attempt succeeded."""
+    is_comparing: _builtins.bool
+    """After a takeover, whether the controller is still searching the connected nodes for a newer backup."""
+    newer_file: _builtins.str
+    """After a takeover, the file of a newer backup than the restored one. Repeat the takeover to restore that backup."""
     @_builtins.property
     def s3(self) -> Global___S3Storage:
         """The S3 storage. Unset if none is configured."""
@@ -178,10 +184,12 @@ class BackupSettings(_message.Message):
         failure: _builtins.str = ...,
         failure_time: _timestamp_pb2.Timestamp | None = ...,
         node_backups: _abc.Iterable[Global___NodeBackup] | None = ...,
+        is_comparing: _builtins.bool = ...,
+        newer_file: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["failure_time", b"failure_time", "latest_backup", b"latest_backup", "s3", b"s3"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["failure", b"failure", "failure_time", b"failure_time", "latest_backup", b"latest_backup", "node_backups", b"node_backups", "s3", b"s3"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["failure", b"failure", "failure_time", b"failure_time", "is_comparing", b"is_comparing", "latest_backup", b"latest_backup", "newer_file", b"newer_file", "node_backups", b"node_backups", "s3", b"s3"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -1,0 +1,112 @@
+"""Keeps a controller that returns after a takeover from commanding nodes and deleting backups.
+
+A takeover increases the fleet's generation, and agents that have seen it refuse the old controller. The agent on the
+old server has not seen it, and neither has a bucket. The old controller must therefore stop itself:
+
+1. It queries its holders for a newer controller before it starts anything, and again while a holder is disconnected.
+   The second case covers a network partition and a paused virtual machine.
+2. Once it finds one, it records that on disk, and stays idle with its ports closed. Its agent then finds the new
+   controller like any other agent. An exit would only make Docker start the process again.
+3. The new controller may be unreachable. A controller that has lost all holders therefore deletes nothing in S3.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Iterable
+from contextlib import suppress
+from pathlib import Path
+
+import grpc
+
+from fairlead.agent.v1 import enrollment_pb2
+from fairlead.agent.v1.enrollment_pb2_grpc import EnrollmentServiceStub
+from fairlead_controller.pki.fleet_trust import read_trust
+from fairlead_controller.ports import Sessions
+from fairlead_controller.process.takeover.state import REPLACED_FILE, read_state
+from fairlead_controller.store.port import Store
+from fairlead_wire.errors import Refused
+from fairlead_wire.protocol.endpoints import Endpoint
+from fairlead_wire.reasons import Reason
+from fairlead_wire.security.channels import Credentials, open_channel
+from fairlead_wire.util.atomic_files import read_or_empty, write_private
+
+PROBE_TIMEOUT_SECONDS = 5.0
+PROBE_INTERVAL_SECONDS = 3.0
+HOLDER_WAIT_SECONDS = 60.0
+"""Agents need this long to reconnect after the controller has started."""
+
+
+class ControllerFencing:
+    """Detects that another controller has taken over from the one with this data directory."""
+
+    def __init__(self, store: Store, data_dir: Path) -> None:
+        self._store = store
+        self._data_dir = data_dir
+        self.replaced_by = read_or_empty(data_dir / REPLACED_FILE).decode(errors="replace").strip()
+        self.replaced = asyncio.Event()
+        if self.replaced_by:
+            self.replaced.set()
+
+    async def check_holders(self, connected: frozenset[str] = frozenset()) -> None:
+        """Look for a newer controller on the holders, unless all of them are `connected` to this one."""
+        holders = read_state(self._data_dir).holders
+        if self.replaced_by or holders.keys() <= connected:
+            return
+        fleet, trust = await self._store.read(lambda stored: (stored.fleets.get(), read_trust(stored)))
+        assert fleet is not None
+        responses = await query_controllers(holders.values(), Credentials(fleet.id, trust.bundle))
+        # The address decides between two takeovers from the same backup, so that exactly one of them continues.
+        own_rank = (fleet.generation, fleet.addresses.takeover_host)
+        for endpoint, response in responses.items():
+            is_takeover = response.takeover_host == endpoint.host  # and not a drill that runs on a node
+            if is_takeover and (response.generation, response.takeover_host) > own_rank:
+                self.replaced_by = endpoint.host
+                self.replaced.set()
+                with suppress(OSError):  # the next start queries the holders again
+                    write_private(self._data_dir / REPLACED_FILE, f"{endpoint.host}\n".encode())
+
+    async def watch_holders(self, sessions: Sessions) -> None:
+        """Look for a newer controller until one is found."""
+        while not self.replaced_by:
+            await asyncio.sleep(PROBE_INTERVAL_SECONDS)
+            await self.check_holders(sessions.get_reachable_ids())
+
+    async def require_holder(self, sessions: Sessions) -> None:
+        """Wait until a holder accepts this controller's commands, if there are holders. Raises `Refused`."""
+        try:
+            async with asyncio.timeout(HOLDER_WAIT_SECONDS):
+                while self._is_isolated(sessions):  # noqa: ASYNC110
+                    await asyncio.sleep(1)
+        except TimeoutError:
+            raise Refused(
+                "The controller deletes no backup in S3 while the other nodes are disconnected, because another "
+                "controller may have taken over.",
+                "Reconnect a node, or run `fairlead node forget` for the nodes that are permanently lost.",
+                reason=Reason.STORAGE_FAILED,
+            ) from None
+
+    def _is_isolated(self, sessions: Sessions) -> bool:
+        holders = read_state(self._data_dir).holders
+        return bool(holders) and sessions.get_reachable_ids().isdisjoint(holders)
+
+
+async def query_controllers(
+    endpoints: Iterable[Endpoint], trust: Credentials
+) -> dict[Endpoint, enrollment_pb2.GetTakeoverResponse]:
+    """Return the response of each endpoint at which a controller of this fleet is serving."""
+    responses = {}
+
+    async def query(endpoint: Endpoint) -> None:
+        async with open_channel(endpoint.enrollment, trust) as channel:
+            request = enrollment_pb2.GetTakeoverRequest()
+            try:
+                response = await EnrollmentServiceStub(channel).GetTakeover(request, timeout=PROBE_TIMEOUT_SECONDS)
+            except grpc.aio.AioRpcError as error:
+                if error.code() is not grpc.StatusCode.UNIMPLEMENTED:
+                    return
+                response = enrollment_pb2.GetTakeoverResponse()  # from an older version
+            responses[endpoint] = response
+
+    await asyncio.gather(*map(query, set(endpoints)))
+    return responses
