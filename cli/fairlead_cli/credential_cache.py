@@ -24,7 +24,8 @@ class CacheEntry(NamedTuple):
     """An ExecCredential document (`output`) or a recent `error` message. Times are Unix times on the local clock.
 
     The entry is used without contacting the controller until `refresh_at`. If the controller is unreachable, it is
-    used until `expires_at`. `context_version` is from `read_file_version`.
+    used until `expires_at`. `context_version` is from `read_file_version`. An entry with the emergency certificate has
+    a `warning`, and its `created_at` is the start of the outage.
     """
 
     context_file: str
@@ -34,6 +35,7 @@ class CacheEntry(NamedTuple):
     expires_at: float
     output: str = ""
     error: str = ""
+    warning: str = ""
 
 
 def get_plugin_directory() -> Path:
@@ -70,6 +72,13 @@ def write_entry(path: Path, entry: CacheEntry) -> None:
         write_private(path, json.dumps(entry._asdict()).encode())
 
 
+def delete_fallback_entries() -> None:
+    """Delete the usable entries that have an emergency certificate. Raises `OSError`."""
+    for path in get_plugin_directory().glob("cache/*.json"):
+        if (entry := read_entry(path, time.time())) and entry.warning:
+            path.unlink(missing_ok=True)
+
+
 def replay_entry(arguments: Sequence[str]) -> int | None:
     """Print the cached result of a plugin command line and return its exit code, or None if a refresh is due."""
     now = time.time()
@@ -77,5 +86,5 @@ def replay_entry(arguments: Sequence[str]) -> int | None:
     if entry is None or now >= entry.refresh_at:
         return None
     sys.stdout.write(entry.output)
-    sys.stderr.write(entry.error)
+    sys.stderr.write(entry.warning + entry.error)
     return 1 if entry.error else 0

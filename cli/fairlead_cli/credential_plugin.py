@@ -7,11 +7,10 @@ import os
 import sys
 import time
 from pathlib import Path
-from typing import Any
 
 from fairlead.api.v1 import kubeconfigs_pb2
 from fairlead.client.lifetime import lifetime
-from fairlead_cli import contexts
+from fairlead_cli import contexts, emergency_kubeconfig
 from fairlead_cli.client import CALL_SECONDS, Client, run_with_client
 from fairlead_cli.contexts import Context
 from fairlead_cli.credential_cache import (
@@ -23,9 +22,11 @@ from fairlead_cli.credential_cache import (
     read_file_version,
     write_entry,
 )
+from fairlead_cli.credential_fallback import find_fallback, format_warning, is_outage
 from fairlead_cli.kubeconfig_file import Kubeconfig, assemble_kubeconfig
 from fairlead_cli.kubeconfig_issuing import list_node_servers
 from fairlead_cli.kubernetes_access import AccessRequest
+from fairlead_cli.recovery_files import claim_daily_check, is_user_refusal
 from fairlead_cli.render.console import print_err
 from fairlead_wire.errors import FairleadError, Invalid, Unreachable
 from fairlead_wire.security.identity import build_csr, encode_key_pem, generate_key
@@ -36,7 +37,9 @@ API_VERSION = "client.authentication.k8s.io/v1"
 USABLE_FRACTION = 0.95
 """The part of a certificate's lifetime in which clients use it. The rest allows for clock skew in the cluster."""
 REFRESH_TIMEOUT_SECONDS, RETRY_SECONDS = 3.0, 30.0
-"""How long and how often kubectl waits for an unreachable controller while the cached certificate is still valid."""
+"""How long and how often kubectl waits for an unreachable controller while another certificate is available."""
+MAX_RETRY_SECONDS = 300.0
+"""With the emergency certificate, the time between attempts doubles up to this limit."""
 ERROR_CACHE_SECONDS = 3.0
 """kubectl runs a failing plugin several times for one command. Only the first run contacts the controller."""
 _PEM_END = "-----END CERTIFICATE-----"
@@ -79,32 +82,75 @@ async def create_exec_kubeconfig(client: Client, access: AccessRequest) -> Kubec
 def load_credential(context_name: str, access: AccessRequest) -> str:
     """Return an ExecCredential document from the cache or the controller, and update the cluster's CA file.
 
-    If the controller is unreachable, a cached certificate is returned until it expires. Raises `FairleadError`.
+    If the controller is unreachable, the result has the emergency certificate, or else a cached certificate until it
+    expires. Raises `FairleadError`.
     """
     context, directory, now = contexts.find(context_name), get_plugin_directory(), time.time()
     path, version = get_entry_path(directory, _build_arguments(context, access)), read_file_version(context.file)
+    ca_path = _get_ca_path(directory, context, access)
     stored = read_entry(path, now)
-    cached = stored if stored and stored.output else None
-    if cached and now < cached.refresh_at:
-        return cached.output
-    timeout = REFRESH_TIMEOUT_SECONDS if cached else CALL_SECONDS
+    if stored and stored.output and now < stored.refresh_at:
+        sys.stderr.write(stored.warning)
+        return stored.output
+    cached = stored if stored and stored.output and not stored.warning else None
+    fallback = find_fallback(context, access, ca_path, now)
+    timeout = REFRESH_TIMEOUT_SECONDS if cached or fallback else CALL_SECONDS
     try:
-        entry, credential = run_with_client(context.name, lambda client: _request_entry(client, access, timeout))
+        entry = run_with_client(context.name, lambda client: _refresh_files(client, access, ca_path, timeout))
     except FairleadError as error:
         now = time.time()
-        if isinstance(error, Unreachable) and cached and now < cached.expires_at:
+        if fallback and is_outage(error):
+            started_at = stored.created_at if stored and stored.warning else now
+            retry_at = now + min(max(now - started_at, RETRY_SECONDS), MAX_RETRY_SECONDS)
+            expires_at = min(retry_at + MAX_RETRY_SECONDS, fallback.validity.ends)
+            output = _format_credential(fallback.certificate, fallback.key, expires_at)
+            warning = format_warning(error, access.cluster, fallback)
+            entry = CacheEntry(context.file, version, started_at, retry_at, expires_at, output, warning=warning)
+        elif isinstance(error, Unreachable) and cached and now < cached.expires_at:
             print_err(f"Warning: {error.message} Cluster access expires in {cached.expires_at - now:.0f} seconds.")
-            write_entry(path, cached._replace(refresh_at=now + RETRY_SECONDS))
-            return cached.output
-        if isinstance(error, Unreachable) and now < lifetime(context.certificate).ends:
-            error.next_step += " For emergency access without the controller, use a static kubeconfig."
-        error.message = f"Cannot get a credential for cluster {access.cluster}. {error.message}"
-        text, until = escape_controls(f"Error: {error.message}\n  → {error.next_step}\n"), now + ERROR_CACHE_SECONDS
-        write_entry(path, CacheEntry(context.file, version, now, until, until, error=text))
-        raise
-    _update_ca_file(_get_ca_path(directory, context, access), credential.authority, access.cluster)
+            entry = cached._replace(refresh_at=now + RETRY_SECONDS)
+        else:
+            text = _explain_failure(error, context, access, now)
+            until = now + ERROR_CACHE_SECONDS
+            write_entry(path, CacheEntry(context.file, version, now, until, until, error=text))
+            raise
     write_entry(path, entry)
+    sys.stderr.write(entry.warning)
     return entry.output
+
+
+def _explain_failure(error: FairleadError, context: Context, access: AccessRequest, now: float) -> str:
+    """Add the cluster and an alternative to an error, and return the text that the CLI prints for it."""
+    if isinstance(error, Unreachable) and now < lifetime(context.certificate).ends:
+        error.next_step += " For emergency access without the controller, use a static kubeconfig."
+    error.message = f"Cannot get a credential for cluster {access.cluster}. {error.message}"
+    return escape_controls(f"Error: {error.message}\n  → {error.next_step}\n")
+
+
+async def _refresh_files(client: Client, access: AccessRequest, ca_path: Path, timeout: float) -> CacheEntry:
+    """Request a certificate, and update the CA file and the emergency kubeconfig according to the response."""
+    try:
+        entry, credential = await _request_entry(client, access, timeout)
+    except FairleadError as error:
+        if is_user_refusal(error):
+            emergency_kubeconfig.record_refusal(client.context)
+        raise
+    emergency_kubeconfig.clear_refusal(client.context)
+    _update_ca_file(ca_path, credential.authority, access.cluster)
+    emergency = emergency_kubeconfig.find_own(client.context, access.cluster)
+    has_other_cas = emergency is not None and emergency.ca_bundle != credential.authority
+    if claim_daily_check(client.context, time.time()) or has_other_cas:
+        await emergency_kubeconfig.refresh_all(client)
+    return entry
+
+
+def _format_credential(certificate: str, key: str, expires_at: float) -> str:
+    status = {
+        "expirationTimestamp": time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime(expires_at)),
+        "clientCertificateData": certificate,
+        "clientKeyData": key,
+    }
+    return json.dumps({"apiVersion": API_VERSION, "kind": "ExecCredential", "status": status}) + "\n"
 
 
 async def _request_entry(
@@ -123,12 +169,7 @@ async def _request_entry(
     )
     response = await client.call(client.kubeconfigs.IssueCredential, request, timeout)
     expires_at = now + response.credential.ttl_seconds * USABLE_FRACTION
-    status: dict[str, Any] = {
-        "expirationTimestamp": time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime(expires_at)),
-        "clientCertificateData": response.credential.certificate,
-        "clientKeyData": encode_key_pem(key).decode(),
-    }
-    output = json.dumps({"apiVersion": API_VERSION, "kind": "ExecCredential", "status": status}) + "\n"
+    output = _format_credential(response.credential.certificate, encode_key_pem(key).decode(), expires_at)
     entry = CacheEntry(client.context.file, version, now, now + response.refresh_seconds, expires_at, output)
     return entry, response.credential
 
@@ -151,7 +192,7 @@ def _build_arguments(context: Context, access: AccessRequest) -> list[str]:
 
 
 def _get_ca_path(directory: Path, context: Context, access: AccessRequest) -> Path:
-    """Return the CA file of a cluster. Call this only after the controller has accepted the cluster's name."""
+    """Return the CA file of a cluster. Write it only after the controller has accepted the cluster's name."""
     return directory / "ca" / context.name / f"{access.cluster}.crt"
 
 

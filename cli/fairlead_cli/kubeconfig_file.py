@@ -71,6 +71,32 @@ def build_node_context_name(context: str, node: str) -> str:
     return f"{context}@{node}"
 
 
+def get_servers(config: Kubeconfig) -> dict[str, dict[str, Any]]:
+    """Return the `cluster` entries by name. Changing an entry changes the kubeconfig."""
+    entries = config.get("clusters") or ()
+    return {str(entry.get("name")): entry["cluster"] for entry in entries if isinstance(entry.get("cluster"), dict)}
+
+
+def keep_routes(config: Kubeconfig, previous: Kubeconfig) -> None:
+    """Copy the public and tunnel addresses, which only `fairlead install` knows, from a previous kubeconfig."""
+    servers = get_servers(config)
+    routes = {name: server for name, server in get_servers(previous).items() if "tls-server-name" in server}
+    removed = [server.get("server") for name, server in routes.items() if name not in servers]
+    kept = [name for name in servers if name in routes and routes[name].get("server") not in removed]
+    for name in kept:
+        servers[name] |= {key: routes[name].get(key) for key in ("server", "tls-server-name")}
+    if kept:
+        set_default_server(config, kept[0])
+
+
+def set_default_server(config: Kubeconfig, name: str) -> None:
+    """Point the current context of a cluster's kubeconfig at the API server of the context `name`."""
+    servers = get_servers(config)
+    selected = dict(servers[name])
+    servers[config["current-context"]].clear()
+    servers[config["current-context"]].update(selected)
+
+
 def merge_kubeconfigs(base: Kubeconfig, added: Kubeconfig) -> Kubeconfig:
     """Return `base` with the entries of `added`, which replace those of the same cluster and become current."""
     result = dict(base) or {"apiVersion": "v1", "kind": "Config"}

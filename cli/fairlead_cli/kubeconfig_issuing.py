@@ -12,7 +12,7 @@ from fairlead_cli.client import Client
 from fairlead_cli.kubeconfig_file import Kubeconfig, build_kubeconfig, dump_kubeconfig
 from fairlead_cli.kubernetes_access import AccessRequest
 from fairlead_wire.errors import Invalid, Refused
-from fairlead_wire.security.identity import build_csr, encode_key_pem, generate_key
+from fairlead_wire.security.identity import PrivateKey, build_csr, encode_key_pem, generate_key
 from fairlead_wire.util.atomic_files import write_private
 
 
@@ -21,13 +21,30 @@ async def issue_kubeconfig(client: Client, name: str) -> tuple[Kubeconfig, Times
     return await issue_static_kubeconfig(client, AccessRequest(name), 0)
 
 
+async def issue_emergency_kubeconfig(client: Client, cluster: str, replaced_serial: str) -> Kubeconfig:
+    """Request a static admin kubeconfig that the CLI renews. `replaced_serial` identifies the previous one, if any."""
+    key = generate_key()
+    request = clusters_pb2.IssueKubeconfigRequest(
+        name=f"clusters/{cluster}", csr=build_csr(key), emergency=True, replaced_serial=replaced_serial
+    )
+    return _embed_credential(AccessRequest(cluster), await client.call(client.clusters.IssueKubeconfig, request), key)
+
+
 async def issue_static_kubeconfig(
     client: Client, access: AccessRequest, ttl_seconds: int
 ) -> tuple[Kubeconfig, Timestamp]:
     """Request a self-contained kubeconfig and return it with its expiry time. The private key is generated locally."""
     key = generate_key()
     credential = await _request_certificate(client, access, build_csr(key), ttl_seconds)
-    kubeconfig = build_kubeconfig(
+    return _embed_credential(access, credential, key), credential.expire_time
+
+
+def _embed_credential(
+    access: AccessRequest,
+    credential: kubeconfigs_pb2.KubernetesCredential | clusters_pb2.IssueKubeconfigResponse,
+    key: PrivateKey,
+) -> Kubeconfig:
+    return build_kubeconfig(
         access.format_label(),
         credential.server,
         credential.authority.encode(),
@@ -36,7 +53,6 @@ async def issue_static_kubeconfig(
         list_node_servers(credential.control_planes),
         access.tenant,
     )
-    return kubeconfig, credential.expire_time
 
 
 async def _request_certificate(

@@ -89,7 +89,9 @@ SECTIONS = {
             "fairlead_cli.commands.access.kubeconfig_list:app", "List the static kubeconfigs that have not expired."
         ),
         "credential": LazyCommand(
-            "fairlead_cli.commands.access.credential:app", "Print a short-lived credential for kubectl (exec plugin)."
+            "fairlead_cli.commands.access.credential:app",
+            "Print a short-lived credential for kubectl (exec plugin).",
+            hidden=True,
         ),
         "audit": LazyCommand("fairlead_cli.commands.access.audit:app", "View, export and verify the audit log."),
     },

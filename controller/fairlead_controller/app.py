@@ -157,7 +157,12 @@ def admin_cert(
     context_name: Annotated[
         str, typer.Option(metavar="NAME", help="Name of the CLI context. Default: the name of the context file.")
     ] = "",
-    ttl: Annotated[str, typer.Option(metavar="TIME", help="Certificate lifetime in days, such as 90d.")] = "365d",
+    ttl: Annotated[
+        str | None,
+        typer.Option(
+            metavar="TIME", help="Fixed lifetime in days, such as 90d. Default: 1 year, renewed while in use."
+        ),
+    ] = None,
     days: Annotated[int | None, typer.Option(min=1, max=3650, hidden=True)] = None,
     database_url_file: DatabaseUrlOption = None,
     key_file: KeyFileOption = None,
@@ -170,14 +175,16 @@ def admin_cert(
     """
     from fairlead_controller.process import setup
 
-    if not (ttl.endswith("d") and ttl[:-1].isdecimal() and 1 <= int(ttl[:-1]) <= 3650):
-        raise typer.BadParameter("--ttl must be a number of days, from 1d to 3650d.")
-    days = days or int(ttl[:-1])
+    if ttl is not None:
+        if not (ttl.endswith("d") and ttl[:-1].isdecimal() and 1 <= int(ttl[:-1]) <= 3650):
+            raise typer.BadParameter("--ttl must be a number of days, from 1d to 3650d.")
+        days = days or int(ttl[:-1])
     context_path = context_file or get_default_context_path(context_name or name)
     request = setup.ContextRequest(setup.make_user_principal(name, role), context_path, context_name, days)
     key = setup.parse_key_options(key_file, passphrase_file, systemd_credential)
     fleet = asyncio.run(setup.issue_user_context(data, request, create_system_clock(), key, database_url_file))
-    typer.echo(f"Wrote {context_path}. It grants {name} the {role.value} role in fleet {fleet.id} for {days} days.")
+    duration = f"{days} days" if days else "1 year, and is renewed while in use"
+    typer.echo(f"Wrote {context_path}. It grants {name} the {role.value} role in fleet {fleet.id} for {duration}.")
 
 
 @app.command(

@@ -29,6 +29,7 @@ class LazyCommand:
 
     target: str
     help: str
+    hidden: bool = False
 
 
 @cache
@@ -89,7 +90,9 @@ def create_lazy_group(table: Mapping[str, LazyCommand]) -> type[TyperGroup]:
         def __init__(self, **attributes: Any) -> None:
             super().__init__(**attributes)
             # Placeholders with only a summary, which is enough for listing and suggestions.
-            self.commands = {name: TyperCommand(name, help=lazy.help) for name, lazy in table.items()}
+            self.commands = {
+                name: TyperCommand(name, help=lazy.help, hidden=lazy.hidden) for name, lazy in table.items()
+            }
 
         def resolve_command(self, ctx: Any, args: list[str]) -> Any:
             name, command, rest = super().resolve_command(ctx, args)

@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 import re
+import time
 from collections.abc import Callable, Coroutine, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass
 from enum import StrEnum
-from functools import cache
+from functools import cache, partial
 from typing import TYPE_CHECKING, Annotated, Any, TypeVar
 
 import typer
@@ -75,7 +76,26 @@ def run_with_client(context: typer.Context, work: Callable[[Client], Coroutine[A
     from fairlead_cli import client
 
     with add_global_options(context):
-        return client.run_with_client(get_global_options(context).context, work)
+        return client.run_with_client(get_global_options(context).context, partial(_run_work, work))
+
+
+async def _run_work(work: Callable[[Client], Coroutine[Any, Any, T]], client: Client) -> T:
+    """Run a command's calls, and maintain the emergency kubeconfigs. Their module is slow to import."""
+    from fairlead_cli.recovery_files import claim_daily_check, is_user_refusal
+
+    try:
+        result = await work(client)
+    except FairleadError as error:
+        if is_user_refusal(error):
+            from fairlead_cli.emergency_kubeconfig import record_refusal
+
+            record_refusal(client.context)
+        raise
+    if claim_daily_check(client.context, time.time()):
+        from fairlead_cli.emergency_kubeconfig import refresh_all
+
+        await refresh_all(client)
+    return result
 
 
 @contextmanager

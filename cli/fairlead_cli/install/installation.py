@@ -36,9 +36,9 @@ from fairlead_cli.install.plans import Plan
 from fairlead_cli.install.replacement import set_web_port
 from fairlead_cli.install.spec import can_serve_ingress, count_control_planes, render_spec
 from fairlead_cli.install.workstation import (
-    get_emergency_path,
     is_used_by_other_fleet,
     list_kubeconfig_clusters,
+    needs_kubeconfigs,
     provide_kubectl,
     save_encryption_key,
     verify_access,
@@ -126,11 +126,7 @@ class Installation:
         for server, docker in zip(self.servers, dockers, strict=True):
             add_agent_step(plan, server, access, self.join, controller, docker)
         self._add_cluster_step(has_cluster)
-        if (
-            not has_cluster
-            or not get_emergency_path(access).exists()
-            or access.cluster not in list_kubeconfig_clusters()
-        ):
+        if not has_cluster or needs_kubeconfigs(access):
             change = f"set context fairlead-{access.cluster} in {get_default_path()}, and switch to the cluster"
             plan.add(
                 "Kubeconfig",

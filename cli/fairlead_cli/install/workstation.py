@@ -9,10 +9,12 @@ import shlex
 import shutil
 import sys
 import tempfile
+import time
 from collections.abc import Sequence
 from pathlib import Path
 
 from fairlead_cli import contexts, shipped_files
+from fairlead_cli.api_server_probe import list_responding
 from fairlead_cli.bringup.kubectl import find_kubectl, install_kubectl
 from fairlead_cli.bringup.processes import StepError, try_command
 from fairlead_cli.bringup.steps import ReportStatus
@@ -21,6 +23,7 @@ from fairlead_cli.builder.upstream.download import download_programs
 from fairlead_cli.builder.upstream.locations import read_locations
 from fairlead_cli.bundle.selection import get_local_platform
 from fairlead_cli.credential_plugin import create_exec_kubeconfig
+from fairlead_cli.emergency_kubeconfig import get_ca_bundle, read_file
 from fairlead_cli.images.errors import ImageError
 from fairlead_cli.install.access import API_SERVER_PORT, TUNNEL_HOST, FleetAccess, Route, list_fleet_contexts
 from fairlead_cli.install.facts import Server
@@ -30,26 +33,22 @@ from fairlead_cli.kubeconfig_file import (
     Kubeconfig,
     build_node_context_name,
     get_default_path,
+    get_servers,
+    keep_routes,
     merge_kubeconfigs,
     read_kubeconfig,
     remove_plugin_entries,
+    set_default_server,
 )
-from fairlead_cli.kubeconfig_issuing import issue_kubeconfig, write_kubeconfig
+from fairlead_cli.kubeconfig_issuing import issue_emergency_kubeconfig, write_kubeconfig
 from fairlead_cli.kubernetes_access import AccessRequest
+from fairlead_cli.recovery_files import get_kubeconfig_path, get_recovery_directory
 from fairlead_wire.display.formatting import get_short_name
-from fairlead_wire.errors import Invalid
 from fairlead_wire.images.platforms import get_architecture
 from fairlead_wire.util.atomic_files import write_private
 from fairlead_wire.util.hosts import join_address
 
 KUBECTL_URL = "https://dl.k8s.io/release/{release}/bin/{platform}/kubectl"
-
-
-def get_recovery_directory(fleet_id: str) -> Path:
-    """Return the directory for the files that a user needs when the controller's server is lost."""
-    if not fleet_id.isalnum():
-        raise Invalid(f"The server reports an invalid fleet ID: {fleet_id!r}.", "Check the controller's database.")
-    return contexts.config_directory() / "recovery" / fleet_id
 
 
 def save_encryption_key(plan: Plan, server: Server, access: FleetAccess) -> None:
@@ -100,34 +99,59 @@ def is_used_by_other_fleet(cluster: str, fleet_id: str) -> bool:
 
 def get_emergency_path(access: FleetAccess) -> Path:
     """Return the path of the static kubeconfig, which works without the controller."""
-    return get_recovery_directory(access.get_context().fleet_id) / f"{access.cluster}.kubeconfig"
+    return get_kubeconfig_path(access.get_context(), access.cluster)
+
+
+def needs_kubeconfigs(access: FleetAccess) -> bool:
+    """Return whether a kubeconfig of an existing cluster is missing or old, or depends on a replaced context."""
+    emergency = read_file(get_emergency_path(access))
+    if emergency is None or emergency.needs_renewal(time.time()):
+        return True
+    return not access.get_context().file or access.cluster not in list_kubeconfig_clusters()
 
 
 def write_kubeconfigs(servers: Sequence[Server], access: FleetAccess, report: ReportStatus) -> str:
-    """Select the fleet and the cluster in both tools, and save the emergency kubeconfig."""
+    """Write the merged and the emergency kubeconfig, and select the fleet and the cluster in both tools.
+
+    `servers` are the reachable servers, starting with the controller's. The context must be saved. The default context
+    of both files gets an API server that responds, because the controller notices a failed node only after a delay.
+    """
     name, path = f"fairlead-{access.cluster}", get_default_path()
-    route = access.find_route(servers[0])
-
-    def redirect(config: Kubeconfig) -> Kubeconfig:
-        """Replace the private addresses that have a known route. Each control plane node keeps its own context."""
-        clusters = {entry["name"]: entry["cluster"] for entry in config["clusters"]}
-        addresses = {name: join_address(TUNNEL_HOST, access.tunnel_ports[1])} if route is Route.TUNNEL else {}
-        if route is Route.PUBLIC:
-            hosts = {build_node_context_name(name, server.facts.hostname): server.host for server in servers}
-            hosts = {key: host for key, host in hosts.items() if key in clusters}
-            hosts[name] = next(iter(hosts.values()), servers[0].host)
-            addresses = {key: join_address(host.find_public_name(), API_SERVER_PORT) for key, host in hosts.items()}
-        for key, address in addresses.items():
-            clusters[key] |= {"server": f"https://{address}", "tls-server-name": "kubernetes"}
-        return config
-
+    previous = read_file(get_emergency_path(access))
+    serial = previous.serial if previous else ""
     contexts.use(access.get_context().name)
-    config = access.run(lambda client: create_exec_kubeconfig(client, AccessRequest(access.cluster)))
-    write_kubeconfig(path, merge_kubeconfigs(read_kubeconfig(path), redirect(config)))
+    merged = access.run(lambda client: create_exec_kubeconfig(client, AccessRequest(access.cluster)))
+    static = access.run(lambda client: issue_emergency_kubeconfig(client, access.cluster, serial))
+    route = access.find_route(servers[0])
+    for config in (merged, static):
+        if previous and route is Route.PUBLIC:
+            keep_routes(config, previous.config)
+        _redirect(config, route, servers, access)
+    candidates = {key: server for key, server in get_servers(static).items() if key in get_servers(merged)}
+    if len(candidates) > 1 and route is not Route.TUNNEL:
+        report("probing the API servers")
+        del candidates[name]
+        if responding := list_responding(candidates, get_ca_bundle(static)):
+            set_default_server(merged, responding[0])
+            set_default_server(static, responding[0])
+    write_kubeconfig(path, merge_kubeconfigs(read_kubeconfig(path), merged))
     # Last, because this file shows the next run that the step is complete.
-    static, _ = access.run(lambda client: issue_kubeconfig(client, access.cluster))
-    write_kubeconfig(get_emergency_path(access), redirect(static))
+    write_kubeconfig(get_emergency_path(access), static)
     return f"context {name} in {path}"
+
+
+def _redirect(config: Kubeconfig, route: Route, servers: Sequence[Server], access: FleetAccess) -> None:
+    """Replace the private addresses that have a known route. Each control plane node keeps its own context."""
+    name = config["current-context"]
+    clusters = get_servers(config)
+    addresses = {name: join_address(TUNNEL_HOST, access.tunnel_ports[1])} if route is Route.TUNNEL else {}
+    if route is Route.PUBLIC:
+        hosts = {build_node_context_name(name, server.facts.hostname): server.host for server in servers}
+        hosts = {key: host for key, host in hosts.items() if key in clusters}
+        hosts[name] = next(iter(hosts.values()), servers[0].host)
+        addresses = {key: join_address(host.find_public_name(), API_SERVER_PORT) for key, host in hosts.items()}
+    for key, address in addresses.items():
+        clusters[key] |= {"server": f"https://{address}", "tls-server-name": "kubernetes"}
 
 
 def verify_access(plan: Plan, server: Server, access: FleetAccess, report: ReportStatus) -> str:
@@ -144,7 +168,7 @@ def verify_access(plan: Plan, server: Server, access: FleetAccess, report: Repor
         "kubectl": str(kubectl or ""),
     }
     plan.notes.append(
-        f"Emergency kubeconfig: {emergency}\n  It works without the controller, and expires after a year."
+        f"Emergency kubeconfig: {emergency}\n  It works without the controller, and is renewed automatically."
     )
     if access.find_route(server) is Route.TUNNEL:
         ports = zip(access.tunnel_ports, (access.fleet_port, API_SERVER_PORT), strict=True)

@@ -8,7 +8,6 @@ from ipaddress import ip_address, ip_network
 from cryptography import x509
 from cryptography.exceptions import InvalidSignature
 from cryptography.hazmat.primitives.asymmetric import ec
-from cryptography.x509.oid import NameOID
 
 from fairlead_controller.model.fleet import FLEET, CaRecord
 from fairlead_controller.pki.csr import extract_public_key
@@ -21,7 +20,7 @@ from fairlead_controller.pki.signing import (
     sign_certificate,
 )
 from fairlead_wire.security.channels import build_server_name
-from fairlead_wire.security.identity import Principal, Role, build_seed_name, build_subject_attributes
+from fairlead_wire.security.identity import Principal, Role, build_seed_name, build_subject_attributes, parse_principal
 
 NODE_VALIDITY_DAYS = 30
 SERVER_VALIDITY_DAYS = 365
@@ -51,13 +50,11 @@ def issue_user_certificate(
 def reissue_client_certificate(
     ca: CaRecord, certificate: x509.Certificate, public_key: PublicKey, stamp: IssueStamp
 ) -> bytes:
-    """Sign a client certificate with the subject and the expiry of `certificate`, and return its PEM chain."""
-    subject, leading = certificate.subject, (NameOID.COMMON_NAME, NameOID.ORGANIZATION_NAME)
-    name, role = (str(subject.get_attributes_for_oid(oid)[0].value) for oid in leading)
-    attributes = tuple(x509.NameAttribute(item.oid, str(item.value)) for item in subject if item.oid not in leading)
+    """Sign a certificate with the user, renewal policy and expiry of `certificate`, and return its PEM chain."""
+    principal = parse_principal(certificate)
+    assert principal is not None  # the caller has authenticated with the certificate
     days = (certificate.not_valid_after_utc.timestamp() - int(stamp.now)) / 86_400
-    profile = CertificateProfile(name, role, client=True, days=days, attributes=attributes)
-    return issue_chain(ca, public_key, profile, stamp)
+    return issue_user_certificate(ca, principal, public_key, days, stamp)
 
 
 def issue_server_certificate(

@@ -20,9 +20,9 @@ from fairlead_controller.store.port import Repositories
 from fairlead_wire.errors import Denied, FairleadError, Invalid, Missing, Refused
 from fairlead_wire.security.audit_chain import OUTCOME_DONE, AuditLine
 from fairlead_wire.security.identity import Principal, Role, encode_key_pem, generate_key
+from fairlead_wire.security.renewal_policy import RENEWABLE_DAYS
 from fairlead_wire.util.atomic_files import write_private
 
-DEFAULT_VALIDITY_DAYS = 365
 FLEET_ID_BYTES = 6
 
 
@@ -42,7 +42,8 @@ class ContextRequest:
     principal: Principal
     context_file: Path
     context_name: str = ""
-    days: int = DEFAULT_VALIDITY_DAYS
+    days: int | None = None
+    """A fixed lifetime. By default, the certificate is renewed while it is in use."""
 
 
 def get_default_key_source(data_dir: Path) -> KeySource:
@@ -180,8 +181,9 @@ def _make_context(
     """
     fleet, ca = read_fleet_and_ca(repositories, data_dir)
     user, key = repositories.users.get(request.principal.name), generate_key()
-    principal = replace(request.principal, epoch=user.epoch if user else 0)
-    chain = certify_user(repositories, principal, key.public_key(), request.days, IssueStamp.generate(clock))
+    principal = replace(request.principal, epoch=user.epoch if user else 0, renewable=request.days is None)
+    days = request.days or RENEWABLE_DAYS
+    chain = certify_user(repositories, principal, key.public_key(), days, IssueStamp.generate(clock))
     repositories.audit.append(
         make_local_audit_line("admin-cert", f"people/{principal.name} role={principal.role}"), clock.now()
     )

@@ -33,6 +33,8 @@ class NoController(Unreachable):
     """Whether the request may have reached the controller before the failure."""
     was_dropped = False
     """Whether a server accepted the connection and closed it, as a load balancer without a healthy backend does."""
+    was_rejected = False
+    """Whether the TLS handshake failed because of the server's or the client's certificate."""
 
 
 class SlowController(Overdue):
@@ -81,12 +83,19 @@ def unreachable(context: Context, reason: str) -> NoController:
             f"Your certificate in context {context.name} expired {format_duration(expired_seconds)} ago.",
             _EXPIRED_CERTIFICATE_HINT,
         )
-    if is_tls_rejection(reason):
+    if (early_seconds := lifetime(context.certificate).begins - time.time()) > 0:
         return NoController(
+            f"Your certificate in context {context.name} is not valid for another {format_duration(early_seconds)}.",
+            f"Check the clock of this machine. If it is correct, the controller's clock was ahead. {NEW_CONTEXT}",
+        )
+    if is_tls_rejection(reason):
+        rejection = NoController(
             f"TLS handshake with {endpoint} failed: the server or client certificate was rejected.",
             "Run `fairlead context ls` and check that the endpoint is the address of the controller that issued "
             "your certificate. If the fleet CA was rotated, ask an admin for a new invitation.",
         )
+        rejection.was_rejected = "timed out" not in reason.lower()
+        return rejection
     if _DROPPED_PATTERN.search(reason.lower()):
         return NoController(
             f"Cannot connect to the controller at {endpoint}: the server closed the connection.",

@@ -11,8 +11,11 @@ from binascii import a2b_base64
 from datetime import datetime
 from typing import NamedTuple
 
+from fairlead_wire.security.renewal_policy import is_renewable
+
 _SEQUENCE, _UTC_TIME, _LONG_FORM = 0x30, 0x17, 0x80
 _INVITED_OID = bytes.fromhex("060355040c")  # the subject's title, as set by `fairlead_wire.security.identity`
+_POLICY_OID = bytes.fromhex("060355040d")  # the subject's description
 
 
 class Lifetime(NamedTuple):
@@ -36,9 +39,11 @@ def lifetime(chain: str) -> Lifetime:
             content for tag, content in _parse_der_elements(signed) if tag == _SEQUENCE
         )
         begins, ends = (_parse_der_time(*element) for element in _parse_der_elements(validity))
+        _, has_policy, rest = subject.partition(_POLICY_OID)
+        policy = _parse_der_elements(rest)[0][1].decode() if has_policy else ""
     except (ValueError, IndexError):
         return Lifetime(0.0, math.inf)
-    return Lifetime(begins, ends, _INVITED_OID in subject)
+    return Lifetime(begins, ends, _INVITED_OID in subject or is_renewable(policy, ends - begins))
 
 
 def _parse_der_elements(der: bytes) -> list[tuple[int, bytes]]:

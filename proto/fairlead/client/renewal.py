@@ -161,4 +161,6 @@ async def _request_certificate(connection: Connection, request_id: str) -> Conte
     response = await connection.call(method, people_pb2.RenewCertificateRequest(csr=build_csr(key)))
     if x509.load_pem_x509_certificate(response.certificate.encode()).public_key() != key.public_key():
         raise ValueError("the controller returned a certificate that does not match this context's private key")
+    if lifetime(response.certificate).begins > time.time():  # it would stop working when that clock is corrected
+        raise ValueError("the controller's clock is more than an hour ahead")
     return replace(connection.context, certificate=response.certificate, key=encode_key_pem(key).decode())

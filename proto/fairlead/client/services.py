@@ -460,8 +460,8 @@ class PeopleService(Service[Way]):
     renew_certificate = Call(
         "RenewCertificate", people_pb2.RenewCertificateRequest, people_pb2.RenewCertificateResponse
     )
-    """Issues a new client certificate to the caller. The previous certificate stays valid until it expires. Only
-    invited users can renew. A certificate from `fairlead-controller admin-cert` cannot be renewed."""
+    """Issues a new client certificate to the caller. The previous certificate stays valid until it expires. A
+    certificate from single sign-on or from `fairlead-controller admin-cert --ttl` cannot be renewed."""
 
 
 class RebootService(Service[Way]):

@@ -14,6 +14,8 @@ from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.x509.oid import NameOID
 
+from fairlead_wire.security.renewal_policy import FIXED, RENEWABLE, is_renewable
+
 PrivateKey = ec.EllipticCurvePrivateKey
 
 
@@ -32,7 +34,7 @@ class Principal:
 
     `clusters` limits the role to these clusters, and is empty for the whole fleet. `epoch` increases each time the name
     is revoked, which invalidates certificates with a lower epoch. `invited` marks a short-lived certificate that is
-    renewed while it is in use.
+    renewed while it is in use. `renewable` marks a one-year certificate that is renewed in the same way.
     """
 
     name: str
@@ -40,6 +42,7 @@ class Principal:
     clusters: tuple[str, ...] = ()
     epoch: int = 0
     invited: bool = False
+    renewable: bool = False
 
     def can_access(self, cluster: str) -> bool:
         """Return whether the role applies to this cluster. An empty name stands for resources outside any cluster."""
@@ -49,6 +52,7 @@ class Principal:
 USER_ROLES = (Role.VIEWER, Role.OPERATOR, Role.ADMIN)
 """The roles of users, from the lowest to the highest."""
 _CLUSTER_OID, _EPOCH_OID, _INVITED_OID = NameOID.ORGANIZATIONAL_UNIT_NAME, NameOID.GENERATION_QUALIFIER, NameOID.TITLE
+_POLICY_OID = x509.ObjectIdentifier("2.5.4.13")  # description
 
 
 def build_seed_name(node_id: str) -> str:
@@ -110,11 +114,18 @@ def parse_principal(certificate: x509.Certificate) -> Principal | None:
     if len(names) != 1 or len(roles) != 1 or roles[0] not in set(Role):
         return None
     epoch = max(map(int, read_attribute(_EPOCH_OID)), default=0)
-    return Principal(names[0], Role(roles[0]), read_attribute(_CLUSTER_OID), epoch, bool(read_attribute(_INVITED_OID)))
+    validity = certificate.not_valid_after_utc - certificate.not_valid_before_utc
+    invited = bool(read_attribute(_INVITED_OID))
+    renewable = not invited and is_renewable("".join(read_attribute(_POLICY_OID)), validity.total_seconds())
+    return Principal(names[0], Role(roles[0]), read_attribute(_CLUSTER_OID), epoch, invited, renewable)
 
 
 def build_subject_attributes(principal: Principal) -> tuple[x509.NameAttribute[str], ...]:
-    """Return the certificate subject attributes for a user's clusters, epoch and invitation flag."""
+    """Return the certificate subject attributes for a user's clusters, epoch and renewal policy."""
     attributes = [(_CLUSTER_OID, cluster) for cluster in principal.clusters]
-    attributes += [(_EPOCH_OID, str(principal.epoch or "")), (_INVITED_OID, "invited" * principal.invited)]
+    attributes.append((_EPOCH_OID, str(principal.epoch or "")))
+    if principal.invited:
+        attributes.append((_INVITED_OID, "invited"))
+    else:
+        attributes.append((_POLICY_OID, RENEWABLE if principal.renewable else FIXED))
     return tuple(x509.NameAttribute(attribute, text) for attribute, text in attributes if text)

@@ -8,23 +8,33 @@ import os
 import subprocess
 import sys
 import time
+from contextlib import nullcontext
 from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
 import pytest
+from cryptography import x509
 
 from fairlead import Client
 from fairlead.api.v1 import people_pb2
 from fairlead.client import contexts, renewal
 from fairlead.client.lifetime import lifetime
 from fairlead_cli.client import run_with_client
-from fairlead_controller.pki.fleet_ca import issue_user_certificate
+from fairlead_controller.pki.fleet_ca import issue_chain, issue_user_certificate, reissue_client_certificate
+from fairlead_controller.pki.signing import CertificateProfile
 from fairlead_testing.controller.api_server import ThreadedServer
 from fairlead_testing.controller.cli_runner import Run
 from fairlead_testing.controller.process import wait_until
 from fairlead_wire.errors import Refused
-from fairlead_wire.security.identity import Principal, Role, build_csr, encode_key_pem, generate_key
+from fairlead_wire.security.identity import (
+    Principal,
+    Role,
+    build_csr,
+    build_subject_attributes,
+    encode_key_pem,
+    generate_key,
+)
 
 DAY = 86_400
 COMMAND = """import sys; from fairlead_cli.main import main
@@ -98,6 +108,36 @@ def test_non_renewable_certificate_is_not_renewed(beside: ThreadedServer, fairle
     request = people_pb2.RenewCertificateRequest(csr=build_csr(generate_key()))
     with pytest.raises(Refused, match="cannot be renewed"):
         run_with_client("", lambda client: client.call(client.people.RenewCertificate, request))
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("renewable", "days", "is_renewed"),
+    [(True, 365, True), (False, 365, False), (None, 365, True), (None, 300, False)],
+    ids=["default", "--ttl", "default of 0.3.0", "--ttl of 0.3.0"],
+)
+@pytest.mark.parametrize("is_reissued", [False, True])
+def test_admin_cert_is_renewed_unless_its_lifetime_was_chosen(beside, renewable, days, is_renewed, is_reissued) -> None:
+    ca, key = beside.server.authority, generate_key()
+    stamp = replace(ca.stamp(), now=time.time() - 200 * DAY)
+    attributes = () if renewable is None else build_subject_attributes(Principal("", Role.ADMIN, renewable=renewable))
+    profile = CertificateProfile("anna", "admin", client=True, days=days, attributes=attributes)
+    chain = issue_chain(ca.record, key.public_key(), profile, stamp)
+    if is_reissued:  # as in a fleet CA rotation, which shortens the validity period
+        later = replace(stamp, now=stamp.now + 10 * DAY)
+        chain = reissue_client_certificate(ca.record, x509.load_pem_x509_certificate(chain), key.public_key(), later)
+    contexts.save(replace(contexts.find(), certificate=chain.decode(), key=encode_key_pem(key).decode()))
+    with Client() as client, nullcontext() if is_renewed else pytest.raises(Refused):
+        client.people.renew_certificate(csr=build_csr(generate_key()))
+    assert get_days_left() == (365 if is_renewed else days - 200)
+    assert lifetime(contexts.find().certificate).renewable == is_renewed
+
+
+def test_certificate_from_a_clock_that_is_ahead_is_not_saved(beside: ThreadedServer, fairlead: Run) -> None:
+    install_aged_certificate(beside, 11)
+    beside.server.ahead = 5 * DAY
+    assert can_run_command(fairlead)
+    assert (count_renewals(beside), get_days_left()) == (1, 19)
 
 
 def test_refused_renewal_is_retried_once_an_hour(beside: ThreadedServer, fairlead: Run, monkeypatch) -> None:

@@ -29,7 +29,7 @@ def test_summary_in_the_command_list_matches_the_commands_own_help(contexts):
         for context in contexts
         if context.parent is contexts[0]
     }
-    assert own == {name: command.help for name, command in COMMANDS.items()}
+    assert own == {name: command.help for name, command in COMMANDS.items() if not command.hidden}
 
 
 def test_every_command_accepts_the_context_option(contexts):

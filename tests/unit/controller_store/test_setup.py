@@ -39,7 +39,7 @@ def fleet(tmp_path: Path) -> Path:
 def test_init_makes_a_fleet_and_its_first_admin(fleet: Path, tmp_path: Path) -> None:
     context = read_context(tmp_path / "lab.json")
     assert (context["name"], context["endpoint"]) == ("lab", "10.0.0.1:7071")
-    assert parse_principal(read_certificate(tmp_path / "lab.json")) == Principal("admin", Role.ADMIN)
+    assert parse_principal(read_certificate(tmp_path / "lab.json")) == Principal("admin", Role.ADMIN, renewable=True)
     assert load_key(context["key"].encode()).public_key() == read_certificate(tmp_path / "lab.json").public_key()
     assert (tmp_path / "lab.json").stat().st_mode & 0o777 == 0o600
 

@@ -1,17 +1,20 @@
 """The current code uses the files and containers that a release's `fairlead install` created."""
 
 import json
+import time
 from base64 import b64decode
 from unittest.mock import Mock
 
 import pytest
 import yaml
 
+from fairlead.client.lifetime import lifetime
 from fairlead.client.source import read_source
 from fairlead_agent.identity.endpoint_book import EndpointBook
 from fairlead_agent.identity.store import IdentityStore
 from fairlead_agent.upgrade.container_settings import copy_settings, find_obstacle
-from fairlead_cli import contexts, credential_cache, credential_plugin
+from fairlead_cli import contexts, credential_cache, credential_fallback, credential_plugin, emergency_kubeconfig
+from fairlead_cli.client import NoController
 from fairlead_cli.install import workstation
 from fairlead_cli.install.access import FleetAccess, list_fleet_contexts
 from fairlead_cli.install.spec import read_name_and_release
@@ -65,6 +68,17 @@ def test_command_in_the_kubeconfig_prints_the_cached_credential(home, monkeypatc
     monkeypatch.setattr(credential_plugin, "run_with_client", Mock(side_effect=AssertionError("the cache is unused")))
     assert main(user["user"]["exec"]["args"]) == 0
     assert capsys.readouterr().out == cached["output"]
+
+
+def test_context_is_renewable_and_falls_back_to_the_emergency_certificate(home, monkeypatch, capsys):
+    [user] = yaml.safe_load((home / ".kube/config").read_text())["users"]
+    [emergency] = map(emergency_kubeconfig.read_file, home.glob(".config/fairlead/recovery/*/*.kubeconfig"))
+    monkeypatch.setattr(credential_plugin, "time", Mock(wraps=time, time=lambda: emergency.validity.begins + 86_400))
+    monkeypatch.setattr(credential_plugin, "run_with_client", Mock(side_effect=NoController("No response.")))
+    monkeypatch.setattr(credential_fallback, "list_responding", lambda *_: [])
+    assert main(user["user"]["exec"]["args"]) == 0
+    assert json.loads(capsys.readouterr().out)["status"]["clientCertificateData"] == emergency.certificate
+    assert lifetime(contexts.find().certificate).renewable
 
 
 def test_agent_keeps_its_controller_addresses(release, server):

@@ -10,6 +10,7 @@ from typing import Annotated
 import typer
 
 from fairlead.api.v1 import certificates_pb2
+from fairlead_cli import emergency_kubeconfig
 from fairlead_cli.client import Client
 from fairlead_cli.commands.keys.rotation import DryRunOption, PauseOption, Rotation, WaitOption
 from fairlead_cli.framework.operation import REQUEST_TIMEOUT_SECONDS, OperationRun
@@ -90,6 +91,8 @@ def rotate(
     if pause_before_drop and not keys:
         raise Invalid("--pause-before-drop requires --ca.", "Add `--ca NAME`, or remove `--pause-before-drop`.")
     Rotation(OperationRun(context, wait, output), name, keys, yes, pause_before_drop).run(dry_run)
+    if CaChoice.CLUSTER in keys and not dry_run:
+        run_with_client(context, emergency_kubeconfig.refresh_all)
 
 
 @app.command(epilog=format_examples("fairlead certs dependents prod", "fairlead certs dependents prod -o json"))

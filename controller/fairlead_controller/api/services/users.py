@@ -38,6 +38,7 @@ from fairlead_wire.security import identity
 from fairlead_wire.security.audit_chain import OUTCOME_DONE, AuditLine
 from fairlead_wire.security.identity import Principal, Role
 from fairlead_wire.security.join_token import create_token, hash_secret
+from fairlead_wire.security.renewal_policy import RENEWABLE_DAYS
 from fairlead_wire.security.sso import USER_PREFIX
 
 CERTIFICATE_DAYS = 30
@@ -130,17 +131,17 @@ class UserService(people_pb2_grpc.PeopleServiceServicer):
         return await mutations.commit_change(self._deps, revoke_access, cancel_running_calls)
 
     async def RenewCertificate(self, request: pb.RenewCertificateRequest, context: Any) -> pb.RenewCertificateResponse:
-        """Issue a new certificate to the caller, who must have joined by invitation."""
+        """Issue a new certificate with the same permissions to the caller, unless its lifetime is fixed."""
         caller, stamp = get_caller(), IssueStamp.generate(self._deps.clock)
-        if not caller.invited:
+        if not (caller.invited or caller.renewable):
             raise Refused(
-                "This certificate cannot be renewed because it was issued directly on the controller host, not "
-                "through an invitation.",
-                "Use an invitation from `fairlead user invite` to get a renewable certificate.",
+                "This certificate cannot be renewed because it was issued with a fixed lifetime.",
+                "Use an invitation from `fairlead user invite`, or run `fairlead-controller admin-cert` without --ttl.",
             )
+        days = CERTIFICATE_DAYS if caller.invited else RENEWABLE_DAYS
         key, issuer_id = extract_public_key(request.csr), get_peer_issuer_id(context)
         chain = await self._deps.store.write(
-            lambda repositories: certify_user(repositories, caller, key, CERTIFICATE_DAYS, stamp, issuer_id)
+            lambda repositories: certify_user(repositories, caller, key, days, stamp, issuer_id)
         )
         return pb.RenewCertificateResponse(certificate=chain.decode())
 

@@ -155,7 +155,7 @@ def _build_session(request: pb.CreateWebSessionRequest, session_id: str, secret:
             "Use --ttl together with --role viewer.",
         )
     expires_at = now + (request.days * 86_400 or SESSION_TTL_SECONDS)
-    if not caller.invited:  # A session must not outlive a certificate that cannot be renewed.
+    if not (caller.invited or caller.renewable):  # A session must not outlive a certificate that cannot be renewed.
         expires_at = min(expires_at, current_call.get().expires_at)
     code_expires_at = 0.0 if kind is SessionKind.METRICS else now + CODE_TTL_SECONDS
     return WebSession(

@@ -1166,6 +1166,8 @@ class IssueKubeconfigRequest(_message.Message):
     TENANT_FIELD_NUMBER: _builtins.int
     USER_FIELD_NUMBER: _builtins.int
     TTL_SECONDS_FIELD_NUMBER: _builtins.int
+    EMERGENCY_FIELD_NUMBER: _builtins.int
+    REPLACED_SERIAL_FIELD_NUMBER: _builtins.int
     name: _builtins.str
     """The resource name of the cluster, in the format `clusters/NAME`."""
     csr: _builtins.bytes
@@ -1178,6 +1180,10 @@ class IssueKubeconfigRequest(_message.Message):
     """The tenant admin to issue the certificate for. Used with `tenant`."""
     ttl_seconds: _builtins.int
     """The lifetime of the certificate, in seconds. Maximum: 1 year. Default: 1 year, or 1 day if `tenant` is set."""
+    emergency: _builtins.bool
+    """Whether this is an emergency kubeconfig, which the CLI renews. It does not end the expiry warning of other kubeconfigs."""
+    replaced_serial: _builtins.str
+    """With `emergency`, the serial number of the caller's previous emergency kubeconfig, in hexadecimal."""
     def __init__(
         self,
         *,
@@ -1186,10 +1192,12 @@ class IssueKubeconfigRequest(_message.Message):
         tenant: _builtins.str = ...,
         user: _builtins.str = ...,
         ttl_seconds: _builtins.int = ...,
+        emergency: _builtins.bool = ...,
+        replaced_serial: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["csr", b"csr", "name", b"name", "tenant", b"tenant", "ttl_seconds", b"ttl_seconds", "user", b"user"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["csr", b"csr", "emergency", b"emergency", "name", b"name", "replaced_serial", b"replaced_serial", "tenant", b"tenant", "ttl_seconds", b"ttl_seconds", "user", b"user"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -84,8 +84,8 @@ class PeopleServiceServicer:
         raise NotImplementedError('Method not implemented!')
 
     def RenewCertificate(self, request, context):
-        """Issues a new client certificate to the caller. The previous certificate stays valid until it expires. Only invited
-        users can renew. A certificate from `fairlead-controller admin-cert` cannot be renewed.
+        """Issues a new client certificate to the caller. The previous certificate stays valid until it expires. A certificate
+        from single sign-on or from `fairlead-controller admin-cert --ttl` cannot be renewed.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')

@@ -42,8 +42,8 @@ class PeopleServiceStub:
     calls.
     """
     RenewCertificate: _grpc.UnaryUnaryMultiCallable[_people_pb2.RenewCertificateRequest, _people_pb2.RenewCertificateResponse]
-    """Issues a new client certificate to the caller. The previous certificate stays valid until it expires. Only invited
-    users can renew. A certificate from `fairlead-controller admin-cert` cannot be renewed.
+    """Issues a new client certificate to the caller. The previous certificate stays valid until it expires. A certificate
+    from single sign-on or from `fairlead-controller admin-cert --ttl` cannot be renewed.
     """
 
 @_typing.type_check_only
@@ -60,8 +60,8 @@ class PeopleServiceAsyncStub(PeopleServiceStub):
     calls.
     """
     RenewCertificate: _aio.UnaryUnaryMultiCallable[_people_pb2.RenewCertificateRequest, _people_pb2.RenewCertificateResponse]  # type: ignore[assignment]
-    """Issues a new client certificate to the caller. The previous certificate stays valid until it expires. Only invited
-    users can renew. A certificate from `fairlead-controller admin-cert` cannot be renewed.
+    """Issues a new client certificate to the caller. The previous certificate stays valid until it expires. A certificate
+    from single sign-on or from `fairlead-controller admin-cert --ttl` cannot be renewed.
     """
 
 class PeopleServiceServicer(metaclass=_abc_1.ABCMeta):
@@ -99,8 +99,8 @@ class PeopleServiceServicer(metaclass=_abc_1.ABCMeta):
         request: _people_pb2.RenewCertificateRequest,
         context: _ServicerContext,
     ) -> _typing.Union[_people_pb2.RenewCertificateResponse, _abc.Awaitable[_people_pb2.RenewCertificateResponse]]:
-        """Issues a new client certificate to the caller. The previous certificate stays valid until it expires. Only invited
-        users can renew. A certificate from `fairlead-controller admin-cert` cannot be renewed.
+        """Issues a new client certificate to the caller. The previous certificate stays valid until it expires. A certificate
+        from single sign-on or from `fairlead-controller admin-cert --ttl` cannot be renewed.
         """
 
 def add_PeopleServiceServicer_to_server(servicer: PeopleServiceServicer, server: _typing.Union[_grpc.Server, _aio.Server]) -> None: ...

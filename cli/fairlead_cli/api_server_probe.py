@@ -1,0 +1,44 @@
+"""Finds out which API servers of a kubeconfig respond to this machine."""
+
+from __future__ import annotations
+
+import ssl
+from collections.abc import Mapping
+from concurrent.futures import ThreadPoolExecutor
+from http import HTTPStatus
+from http.client import HTTPException, HTTPResponse
+from socket import create_connection
+from typing import Any
+from urllib.parse import urlsplit
+
+PROBE_SECONDS = 1.5
+
+
+def list_responding(servers: Mapping[str, Mapping[str, Any]], ca_bundle: str) -> list[str]:
+    """Probe the `cluster` entries of a kubeconfig in parallel, and return the names of those that respond, in order."""
+    with ThreadPoolExecutor() as pool:
+        results = pool.map(lambda server: _is_responding(server, ca_bundle), servers.values())
+        return [name for name, is_responding in zip(servers, results, strict=True) if is_responding]
+
+
+def _is_responding(server: Mapping[str, Any], ca_bundle: str) -> bool:
+    """Return whether a server of this cluster responds, and does not report that it is not ready.
+
+    The request is anonymous, so a denial also counts as a response.
+    """
+    try:
+        url = urlsplit(str(server.get("server")))
+        if not url.hostname:
+            return False
+        tls = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+        tls.load_verify_locations(cadata=ca_bundle)
+        with (
+            create_connection((url.hostname, url.port or 443), PROBE_SECONDS) as plain,
+            tls.wrap_socket(plain, server_hostname=server.get("tls-server-name") or url.hostname) as connection,
+            HTTPResponse(connection) as response,
+        ):
+            connection.sendall(b"GET /readyz HTTP/1.0\r\n\r\n")
+            response.begin()
+            return response.status < HTTPStatus.INTERNAL_SERVER_ERROR
+    except (OSError, ValueError, HTTPException):
+        return False
