@@ -48,7 +48,7 @@ def _parse_and_match(spec: CertificateSpec, certificate_pem: bytes, key_pem: byt
 
 
 def matches_spec(certificate: x509.Certificate, spec: CertificateSpec) -> bool:
-    """Return whether a certificate's subject, alternative names, key usages, issuer and age match the spec."""
+    """Return whether a certificate's names, key usages, issuer, age and serial number match the spec."""
     return (
         _get_subject(certificate) == (spec.common_name, spec.organization)
         and _get_alternative_names(certificate)
@@ -56,6 +56,7 @@ def matches_spec(certificate: x509.Certificate, spec: CertificateSpec) -> bool:
         and _get_key_usages(certificate) == (spec.server, spec.client)
         and spec.issuer in ("", _get_issuer_key_id(certificate))
         and certificate.not_valid_before_utc.timestamp() >= spec.min_not_before
+        and f"{certificate.serial_number:x}".endswith(spec.serial_suffix)
     )
 
 

@@ -9,6 +9,7 @@ from typing import Protocol
 
 from fairlead_agent.components.certificates import check_certificate
 from fairlead_agent.effects import Host, HostFailure
+from fairlead_agent.machine import renewal
 from fairlead_agent.machine.instructions import InspectFiles, IssueCertificates
 from fairlead_agent.machine.view import CertificateState, FileState, Inspection
 from fairlead_wire.protocol.assignment import CertificateSpec
@@ -44,13 +45,14 @@ class HostFileWorker:
     async def issue_certificates(self, instruction: IssueCertificates) -> Inspection:
         """Create keys, have them signed in one call, write the results, and return the certificates' states.
 
-        A certificate that the controller did not sign stays unchanged and is requested again later.
+        A certificate that the controller did not sign stays unchanged and is requested again later. So does one
+        whose replacement comes from a wrong clock.
         """
         keys = {spec.path: generate_key() for spec in instruction.specs}
         requests = [(path, build_csr(key)) for path, key in keys.items()]
         signed = await self.issuer.issue(instruction.cluster, requests)
         signed_specs = [spec for spec in instruction.specs if spec.path in signed]
-        await asyncio.gather(
+        skews = await asyncio.gather(
             *(
                 self._write_certificate(spec, keys[spec.path], signed[spec.path], instruction.cluster)
                 for spec in signed_specs
@@ -58,14 +60,24 @@ class HostFileWorker:
         )
         states = {spec.path: await self._read_certificate_state(spec) for spec in instruction.specs}
         refused = [path for path, state in states.items() if not state.valid]
-        if refused:
+        clock_skew = next(filter(None, skews), "")
+        if refused and not clock_skew:
             raise HostFailure(f"the controller did not issue a valid certificate for {', '.join(refused)}")
-        return Inspection(certificates=states)
+        return Inspection(certificates=states, clock_skew=clock_skew)
 
-    async def _write_certificate(
-        self, spec: CertificateSpec, key: PrivateKey, certificate: bytes, cluster: str
-    ) -> None:
-        await self.host.write_key_and_certificate(spec, encode_key_pem(key), certificate, cluster)
+    async def _write_certificate(self, spec: CertificateSpec, key: PrivateKey, certificate: bytes, cluster: str) -> str:
+        """Write a new certificate unless the old one is more useful. Return the clock skew that it reveals, or ""."""
+        now = self.wall()
+        key_pem = encode_key_pem(key)
+        new = check_certificate(spec, certificate, key_pem, now, self.monotonic())
+        validity = (new.not_before, new.not_after)
+        if not new.present or not renewal.is_renewal_due(*validity, now):
+            await self.host.write_key_and_certificate(spec, key_pem, certificate, cluster)
+            return ""
+        old = await self._read_certificate_state(spec)
+        if not old.present or renewal.can_replace((old.not_before, old.not_after), validity, now):
+            await self.host.write_key_and_certificate(spec, key_pem, certificate, cluster)
+        return renewal.describe_clock_skew(*validity, now)
 
     async def _read_file_state(self, path: str) -> FileState:
         host = self.host

@@ -1,11 +1,14 @@
-"""Renews the agent's own certificate at a random 50-70 % of its lifetime, or by proof of its key after it expires."""
+"""Renews the agent's own certificate at a random 50-70 % of its lifetime.
+
+A certificate that has expired or is not yet valid cannot open a session. The agent then renews it by proof of its key.
+"""
 
 from __future__ import annotations
 
 import asyncio
 import logging
 from collections.abc import Callable
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 
 import grpc
 from cryptography.hazmat.primitives import hashes
@@ -16,7 +19,9 @@ from fairlead.agent.v1 import enrollment_pb2, fleet_trust_pb2, session_pb2
 from fairlead.agent.v1.enrollment_pb2_grpc import EnrollmentServiceStub
 from fairlead.agent.v1.session_pb2_grpc import CertificateServiceStub
 from fairlead_agent.host import disk_errors
+from fairlead_agent.identity.renewal_limit import DISRUPTIVE_RETRY_SECONDS, RenewalLimit
 from fairlead_agent.identity.store import Identity, IdentityStore
+from fairlead_agent.machine.renewal import CLOCK_RETRY_SECONDS
 from fairlead_wire.protocol.grpc_status import from_rpc_error
 from fairlead_wire.security.channels import Credentials, open_channel
 from fairlead_wire.security.fleet_trust import check_bundle
@@ -25,8 +30,8 @@ from fairlead_wire.security.identity import build_csr
 RENEW_TIMEOUT_SECONDS = 15.0
 # Fractions of the certificate's lifetime. The random point between them spreads out nodes that enrolled together.
 _MIN_FRACTION, _MAX_FRACTION = 0.5, 0.7
-# The wall clock may be adjusted, so a distant due time is rechecked.
-_MAX_SLEEP_SECONDS = 3600.0
+# The wall clock may be adjusted, and sends no notification.
+_CHECK_INTERVAL_SECONDS = 60.0
 _RETRY_SECONDS = 60.0
 _log = logging.getLogger(__name__)
 
@@ -43,12 +48,15 @@ class IdentityRenewer:
     store: IdentityStore
     wall: Callable[[], float]
     random: Callable[[], float]
+    limit: RenewalLimit = field(default_factory=RenewalLimit)
 
     async def renew_when_due(self, identity: Identity, channel: grpc.aio.Channel) -> Identity:
         """Wait until renewal is due, renew over the session's channel, and return the saved identity."""
-        due = pick_renewal_time(*identity.validity, self.random())
-        while (remaining := due - self.wall()) > 0:  # noqa: ASYNC110  # the wall clock sends no notification
-            await asyncio.sleep(min(remaining, _MAX_SLEEP_SECONDS))
+        not_before, not_after = identity.validity
+        due = pick_renewal_time(not_before, not_after, self.random())
+        while not_before <= self.wall() < due or not self.limit.has_waited(DISRUPTIVE_RETRY_SECONDS):
+            remaining = due - self.wall()
+            await asyncio.sleep(remaining if 0 < remaining < _CHECK_INTERVAL_SECONDS else _CHECK_INTERVAL_SECONDS)
         return await self._renew(identity, channel)
 
     async def apply_trust(
@@ -94,8 +102,13 @@ class IdentityRenewer:
         """Return whether the identity's certificate has expired."""
         return self.wall() >= identity.validity[1]
 
+    def needs_renewal_by_proof(self, identity: Identity) -> bool:
+        """Return whether the certificate has expired or is not yet valid, unless a recent renewal did not fix that."""
+        not_before, not_after = identity.validity
+        return not not_before <= self.wall() < not_after and self.limit.has_waited(CLOCK_RETRY_SECONDS)
+
     async def renew_expired(self, identity: Identity, endpoint: str) -> Identity:
-        """Renew an expired certificate at the enrollment listener by proving possession of its key.
+        """Renew an expired or not yet valid certificate at the enrollment listener by proving possession of its key.
 
         Raises `FairleadError` or `OSError`.
         """
@@ -124,4 +137,5 @@ class IdentityRenewer:
     def _save_identity(self, identity: Identity) -> Identity:
         self.store.complete_renewal(identity)
         _log.info("renewed the agent certificate")
+        self.limit.record_renewal(*identity.validity, self.wall())
         return identity

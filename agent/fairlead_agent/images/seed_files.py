@@ -5,12 +5,13 @@ from __future__ import annotations
 import asyncio
 import shutil
 from collections.abc import Awaitable, Callable, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from pathlib import Path
 
 from fairlead.agent.v1 import images_pb2
 from fairlead_agent.components.certificates import check_certificate
 from fairlead_agent.effects import HostFailure
+from fairlead_agent.identity.renewal_limit import DISRUPTIVE_RETRY_SECONDS, RenewalLimit
 from fairlead_agent.identity.store import Identity
 from fairlead_agent.images.seed_container import (
     CA_FILE,
@@ -44,6 +45,7 @@ class SeedFiles:
     identity: Callable[[], Identity | None]
     sign: Sign
     clock: Callable[[], float]
+    limit: RenewalLimit = field(default_factory=RenewalLimit)
 
     async def sync(self, request: images_pb2.Seeding) -> str:
         """Update the seed registry's certificates and configuration, and return the digest of its startup files.
@@ -73,7 +75,7 @@ class SeedFiles:
     async def _ensure_certificate(self, request: images_pb2.Seeding, identity: Identity) -> tuple[bytes, bytes]:
         """Return the seed's serving certificate and key.
 
-        Both are replaced if the certificate is invalid or past half of its lifetime.
+        Both are replaced if the certificate is invalid or due for renewal.
         """
         chain = await asyncio.to_thread(read_or_empty, self.directory / SERVER_CERTIFICATE_FILE)
         key = await asyncio.to_thread(read_or_empty, self.directory / SERVER_KEY_FILE)
@@ -84,14 +86,16 @@ class SeedFiles:
         state = check_certificate(spec, chain, key, self.clock(), 0.0)
         # The chain ends with its CA. During a fleet CA rotation, the identity trusts two CAs.
         is_from_fleet_ca = chain[max(0, chain.rfind(b"-----BEGIN")) :] in identity.authority.encode()
-        if (
-            state.valid
-            and is_from_fleet_ca
-            and not renewal.is_renewal_due(state.not_before, state.not_after, self.clock())
-        ):
+        is_due = renewal.is_renewal_due(state.not_before, state.not_after, self.clock())
+        needs_renewal = is_due and self.limit.has_waited(DISRUPTIVE_RETRY_SECONDS)
+        if state.valid and is_from_fleet_ca and not needs_renewal:
             return chain, key
         private_key = generate_key()
-        return (await self.sign(build_csr(private_key))).encode(), encode_key_pem(private_key)
+        chain = (await self.sign(build_csr(private_key))).encode()
+        key = encode_key_pem(private_key)
+        issued = check_certificate(spec, chain, key, self.clock(), 0.0)
+        self.limit.record_renewal(issued.not_before, issued.not_after, self.clock())
+        return chain, key
 
     def _write_changed_files(self, files: Mapping[str, bytes]) -> None:
         """Write the seed registry's changed files, keys first, so that a certificate never exists without its key."""

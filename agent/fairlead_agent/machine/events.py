@@ -15,7 +15,7 @@ from fairlead_wire.protocol.task import OnChange, TaskSpec
 
 _COALESCE_SECONDS = 0.05
 # Backoffs with these key prefixes are reset by a new assignment.
-_RESET_BACKOFF_PREFIXES = ("task/", "image/", "file/", "again/", "actions")
+_RESET_BACKOFF_PREFIXES = ("task/", "image/", "file/", "certificates/", "again/", "actions")
 
 STARTUP_HOLD_SECONDS = 15.0
 """How long the agent waits after its start for the controller to report that the journal is outdated."""

@@ -21,6 +21,7 @@ from fairlead_agent.machine.instructions import (
     WriteFile,
 )
 from fairlead_agent.machine.outcomes import ApplyResult
+from fairlead_agent.machine.renewal import CLOCK_RETRY_SECONDS
 from fairlead_agent.machine.restore.stopping import APISERVER
 from fairlead_agent.machine.stale_config import record_stale_containers
 from fairlead_agent.machine.view import (
@@ -80,6 +81,9 @@ def record_certificates(view: View, instruction: IssueCertificates, value: Inspe
         path: replace(state, observed_at=now.monotonic)
         for path, state in _keep_assigned_certificates(view, value.certificates).items()
     }
+    if value.clock_skew:
+        backoff = Backoff(1, now.monotonic + CLOCK_RETRY_SECONDS, value.clock_skew, is_clock_skew=True)
+        view = replace(view, backoffs={**view.backoffs, instruction.lane: backoff})
     return replace(view, certificates={**view.certificates, **states})
 
 

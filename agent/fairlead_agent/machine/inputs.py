@@ -91,9 +91,19 @@ def is_certificate_usable(view: View, spec: CertificateSpec) -> bool:
     While the controller is unreachable, any existing certificate is accepted.
     """
     state = view.certificates.get(spec.path)
-    if state is None:
-        return False
-    return (state.valid and _was_checked_against(state, spec)) or (state.present and not view.online)
+    return is_certificate_current(view, spec) or (state is not None and state.present and not view.online)
+
+
+def is_certificate_current(view: View, spec: CertificateSpec) -> bool:
+    """Return whether the certificate on the host is known to match its spec, and has not expired."""
+    state = view.certificates.get(spec.path)
+    return state is not None and state.valid and _was_checked_against(state, spec)
+
+
+def find_clock_skew(view: View, spec: CertificateSpec, now: Moment) -> str:
+    """Return the message about a wrong clock that prevents the renewal of a certificate, or ""."""
+    backoff = view.backoffs.get(get_certificate_lane(spec))
+    return backoff.message if backoff and backoff.is_clock_skew and _needs_issuing(view, spec, now) else ""
 
 
 def _was_checked_against(state: CertificateState, spec: CertificateSpec) -> bool:

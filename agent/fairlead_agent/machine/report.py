@@ -14,9 +14,10 @@ from fairlead_agent.machine.health import is_failing, is_healthy, is_overdue, is
 from fairlead_agent.machine.inputs import (
     PULL_FAILURE_THRESHOLD,
     describe_missing_input,
+    find_clock_skew,
     get_desired_certificates,
     get_desired_files,
-    is_certificate_usable,
+    is_certificate_current,
     is_file_current,
 )
 from fairlead_agent.machine.instructions import get_certificate_lane
@@ -62,7 +63,7 @@ def collect_observations(view: View, now: Moment) -> tuple[Observation, ...]:
         *_observe_tasks(view, now),
         *(_observe_file(view, file) for file in get_desired_files(view).values() if file.path in view.files),
         *(
-            _observe_certificate(view, spec)
+            _observe_certificate(view, spec, now)
             for spec in get_desired_certificates(view)
             if spec.path in view.certificates
         ),
@@ -316,10 +317,17 @@ def _observe_file(view: View, file: FileSpec) -> Observation:
     return _build_observation(Subject.FILE, file.path, file.digest, state, refusal or _get_last_error(view, file.key))
 
 
-def _observe_certificate(view: View, spec: CertificateSpec) -> Observation:
+def _observe_certificate(view: View, spec: CertificateSpec, now: Moment) -> Observation:
     """Return the observation of a certificate: healthy, being issued, or forbidden by the node policy."""
     expires_at = int(view.certificates[spec.path].not_after)
-    if is_certificate_usable(view, spec):
+    is_current = is_certificate_current(view, spec)
+    if skew := find_clock_skew(view, spec, now):
+        state = TaskState.HEALTHY if is_current else TaskState.PREPARING
+        reason = ObservationReason.CLOCK_SKEW
+        return _build_observation(
+            Subject.FILE, spec.path, spec.digest, state, skew, reason=reason, expires_at=expires_at
+        )
+    if is_current:
         return _build_observation(Subject.FILE, spec.path, spec.digest, TaskState.HEALTHY, expires_at=expires_at)
     refusal = view.refusals.get(spec.key, "")
     if refusal:

@@ -122,10 +122,14 @@ class CertificateState:
 
 @dataclass(frozen=True)
 class Inspection:
-    """The states of files and certificates that were read from the host, by path."""
+    """The states of files and certificates that were read from the host, by path.
+
+    `clock_skew` is a message if the controller has just issued a certificate that is already due for renewal.
+    """
 
     files: Mapping[str, FileState] = field(default_factory=dict)
     certificates: Mapping[str, CertificateState] = field(default_factory=dict)
+    clock_skew: str = ""
 
 
 @dataclass(frozen=True)
@@ -276,6 +280,7 @@ class Backoff:
     failures: int
     not_before: float
     message: str = ""
+    is_clock_skew: bool = False
 
 
 @dataclass(frozen=True)

@@ -44,6 +44,7 @@ from fairlead_wire.util.cancellation import is_cancelled
 
 ISSUE_TIMEOUT_SECONDS = 15.0
 _MIN_RECONNECT_SECONDS = 0.05
+_VALIDITY_ERRORS = ("certificate is not yet valid", "certificate has expired")  # BoringSSL's wording
 _log = logging.getLogger(__name__)
 
 
@@ -172,7 +173,7 @@ class ControllerConnection:
         """
         session: Session | None = None
         try:
-            if self._renewer.has_expired(identity):
+            if self._renewer.needs_renewal_by_proof(identity):
                 identity = await self._renew_expired(identity)
             credentials, timeout = identity.credentials, self._welcome_timeout + self._backoff.extra_timeout
             async with AsyncExitStack() as stack:
@@ -245,11 +246,16 @@ class ControllerConnection:
             _log.warning("cannot remove Docker's registry certificates and proxy settings: %s", failure)
 
     async def _renew_expired(self, identity: Identity) -> Identity:
-        """Renew an expired certificate at whichever enrollment listener responds."""
+        """Renew an expired or not yet valid certificate at whichever enrollment listener responds."""
         trust = Credentials(identity.fleet_id, identity.authority.encode())
         addresses = self._enroller.list_addresses()
-        address = await find_address(addresses, lambda address: self._dial(address, trust), self._welcome_timeout)
-        return await self._renewer.renew_expired(identity, address)
+        try:
+            address = await find_address(addresses, lambda address: self._dial(address, trust), self._welcome_timeout)
+            return await self._renewer.renew_expired(identity, address)
+        except Unreachable:
+            if self._renewer.has_expired(identity):
+                raise
+            return identity  # if only this node's clock is behind, the controller accepts the certificate
 
     def _on_welcome(self, welcome: session_pb2.Welcome, generation: int) -> None:
         self._failover.on_welcome(welcome, generation)
@@ -273,6 +279,16 @@ def describe_session_error(error: Exception, endpoint: str, was_open: bool) -> s
     """Return the log message for a session that ended or could not be opened."""
     if was_open:
         return f"Disconnected from the controller: {error}"
+    if any(text in str(error) for text in _VALIDITY_ERRORS):
+        return (
+            f"Cannot connect to the controller at {endpoint}: its TLS certificate has expired or is not yet valid "
+            "according to this node's clock. Synchronize the clocks of the node and the controller with NTP."
+        )
+    if "Socket closed" in str(error):  # gRPC gives no other sign that the server rejected a client certificate
+        return (
+            f"Cannot connect to the controller at {endpoint}: {str(error).rstrip('.')}. If this continues, check that "
+            "the clocks of the node and the controller agree."
+        )
     if "CERTIFICATE_VERIFY_FAILED" in str(error) and " or " in endpoint:
         return (
             f"Cannot connect to the controller at {endpoint}: {error} A server whose certificate is not trusted "

@@ -18,6 +18,7 @@ from pathlib import Path
 import structlog
 
 from fairlead_controller.images import exit_with_parent, registry_log
+from fairlead_controller.pki.signing import BACKDATE_PERIOD
 from fairlead_wire.images.registry_config import OPEN_REPOSITORY_ENV, RegistryFiles, build_registry_config
 from fairlead_wire.security.channels import Credentials
 from fairlead_wire.util.backoff import generate_delays
@@ -34,6 +35,7 @@ HANDSHAKE_TIMEOUT_SECONDS = 5.0
 BACKOFF_RESET_SECONDS = 60.0
 # The registry's certificate is valid for a year (see `pki.fleet_ca`) and is renewed long before it expires.
 RENEW_AFTER_SECONDS = 90 * 24 * 3600.0
+CLOCK_CHECK_SECONDS = 30.0
 # The controller's environment is not inherited, because REGISTRY_* variables would change the configuration.
 ENVIRONMENT = {"OTEL_TRACES_EXPORTER": "none"}
 
@@ -100,13 +102,15 @@ class RegistryProcess:
     async def _run_once(self) -> str:
         """Run the registry until it exits or needs a new certificate, and return the reason."""
         self._restart_due.clear()
+        issued_at = time.time()
         credentials = self._config.credentials()
         async with self._start_process(credentials) as process:
             readiness_task = asyncio.create_task(self._announce_when_ready(credentials))
             exit_task = asyncio.create_task(process.wait())
-            waits = (exit_task, asyncio.create_task(self._restart_due.wait()))
+            renewal_task = asyncio.create_task(wait_for_renewal(issued_at, time.time))
+            waits = (exit_task, renewal_task, asyncio.create_task(self._restart_due.wait()))
             try:
-                await asyncio.wait(waits, timeout=RENEW_AFTER_SECONDS, return_when=asyncio.FIRST_COMPLETED)
+                await asyncio.wait(waits, return_when=asyncio.FIRST_COMPLETED)
                 return f"exit code {exit_task.result()}" if exit_task.done() else "certificate renewal"
             finally:
                 for task in (readiness_task, *waits):
@@ -173,6 +177,12 @@ class RegistryProcess:
             cwd="/",
             start_new_session=True,  # the controller handles Ctrl-C and stops the registry
         )
+
+
+async def wait_for_renewal(issued_at: float, now: Callable[[], float]) -> None:
+    """Wait until the registry's certificate is due, or is not yet valid because the clock was set back."""
+    while -BACKDATE_PERIOD.total_seconds() <= now() - issued_at < RENEW_AFTER_SECONDS:  # noqa: ASYNC110
+        await asyncio.sleep(CLOCK_CHECK_SECONDS)  # the wall clock sends no notification
 
 
 def _format_listen_address(config: RegistryProcessConfig) -> str:

@@ -58,7 +58,9 @@ def sign_planned_certificate(
     # During a rotation, an assignment can still name the previous version.
     version = next((version for version in ring.trusted if version.id == spec.issuer), ring.active)
     ca = CaRecord(cluster, spec.authority, version.public, version.secret)
-    return sign_certificate(ca, extract_public_key(csr), build_profile(spec), stamp)
+    return sign_certificate(
+        ca, extract_public_key(csr), build_profile(spec), stamp.with_serial_suffix(spec.serial_suffix)
+    )
 
 
 def build_profile(spec: CertificateSpec) -> CertificateProfile:

@@ -1,6 +1,6 @@
 """Builds and signs X.509 certificates.
 
-All generated keys are P-256. Every certificate is backdated by an hour to allow for clock skew. No certificate expires
+All generated keys are P-256. Leaf certificates are backdated by an hour to allow for clock skew. No certificate expires
 after its CA.
 """
 
@@ -23,6 +23,8 @@ from fairlead_wire.security.identity import encode_certificate_pem, encode_key_p
 
 BACKDATE_PERIOD = timedelta(hours=1)
 CA_VALIDITY_DAYS = 3650
+# A leaf certificate from a wrong clock is replaced automatically, but a CA is not. Its start is therefore fixed.
+CA_NOT_BEFORE = datetime(2020, 1, 1, tzinfo=UTC)
 SERIAL_BYTES = 20
 # ub-common-name and ub-organization-name of RFC 5280, appendix A.1.
 MAX_NAME_LENGTH = 64
@@ -44,6 +46,11 @@ class IssueStamp:
         RFC 5280 allows 20 octets and requires a positive number.
         """
         return IssueStamp(clock.now(), max(1, int.from_bytes(clock.random_bytes(SERIAL_BYTES)) >> 1))
+
+    def with_serial_suffix(self, suffix: str) -> IssueStamp:
+        """Return a stamp whose serial number ends with these hexadecimal digits. The other digits stay random."""
+        digits = f"{self.serial:x}"
+        return IssueStamp(self.now, int(digits[: len(digits) - len(suffix)] + suffix, 16))
 
 
 @dataclass(frozen=True)
@@ -70,9 +77,9 @@ def generate_ca(
     key = generate_key()
     public_key = key.public_key()
     subject = _build_subject(common_name, "")
-    builder = _create_builder(subject, subject, public_key, stamp).not_valid_after(
-        _compute_expiry(stamp, CA_VALIDITY_DAYS)
-    )
+    builder = _create_builder(subject, subject, public_key, stamp)
+    builder = builder.not_valid_before(min(CA_NOT_BEFORE, _get_issue_time(stamp) - BACKDATE_PERIOD))
+    builder = builder.not_valid_after(_compute_expiry(stamp, CA_VALIDITY_DAYS))
     builder = builder.add_extension(x509.BasicConstraints(ca=True, path_length=0), critical=True)
     builder = builder.add_extension(_build_key_usage(is_ca=True), critical=True)
     builder = builder.add_extension(x509.AuthorityKeyIdentifier.from_issuer_public_key(public_key), critical=False)
@@ -86,6 +93,7 @@ def sign_certificate(ca: CaRecord, public_key: PublicKey, profile: CertificatePr
     issuer = x509.load_pem_x509_certificate(ca.certificate)
     subject = x509.Name([*_build_subject(profile.common_name, profile.organization), *profile.attributes])
     builder = _create_builder(subject, issuer.subject, public_key, stamp)
+    builder = builder.not_valid_before(_get_issue_time(stamp) - BACKDATE_PERIOD)
     builder = builder.not_valid_after(min(_compute_expiry(stamp, profile.days), issuer.not_valid_after_utc))
     builder = builder.add_extension(x509.BasicConstraints(ca=False, path_length=None), critical=True)
     builder = builder.add_extension(_build_key_usage(is_rsa=isinstance(public_key, rsa.RSAPublicKey)), critical=True)
@@ -122,7 +130,6 @@ def _create_builder(
         .issuer_name(issuer)
         .public_key(public_key)
         .serial_number(stamp.serial)
-        .not_valid_before(_get_issue_time(stamp) - BACKDATE_PERIOD)
         .add_extension(x509.SubjectKeyIdentifier.from_public_key(public_key), critical=False)
     )
 

@@ -97,8 +97,8 @@ class CertificateSpec:
 
     `authority` names the CA. `issuer` is the CA's key identifier in hexadecimal, or empty to accept any. It is needed
     because every cluster has CAs with the same names, so a certificate from a deleted cluster would otherwise look
-    valid. A certificate whose `notBefore` field is earlier than `min_not_before` must be reissued. `owner` is
-    the numeric user and group ID of both files.
+    valid. A certificate whose `notBefore` field is earlier than `min_not_before` must be reissued. So must one whose
+    hexadecimal serial number does not end with `serial_suffix`. `owner` is the numeric user and group ID of both files.
     """
 
     path: str
@@ -113,6 +113,7 @@ class CertificateSpec:
     issuer: str = ""
     min_not_before: int = 0
     owner: int = 0
+    serial_suffix: str = ""
 
     @property
     def key_path(self) -> str:
@@ -277,6 +278,7 @@ class ObservationReason(IntEnum):
     ROLLED_BACK = 3
     OBJECT_KEPT = 4
     LIVENESS_RESTART = 5
+    CLOCK_SKEW = 6
 
     @classmethod
     def _missing_(cls, value: object) -> ObservationReason:

@@ -46,6 +46,8 @@ class Capability(StrEnum):
     """Removes the labels and taints that a Node patch no longer lists in its `MANAGED_KEYS` annotation."""
     ROTATION = "rotation"
     """`CertificateSpec.min_not_before`, and the actions of a key rotation."""
+    SERIAL_NUMBERS = "serial-numbers"
+    """`CertificateSpec.serial_suffix`, and the renewal of certificates that are not yet valid."""
     SECURE_DEFAULTS = "secure-defaults"
     """Containers that run as a non-root user, and snapshots with encrypted Secrets."""
     VOLUMES = "volumes"

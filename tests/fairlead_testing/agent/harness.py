@@ -96,7 +96,7 @@ class FakeIssuer:
             .subject_name(x509.Name(attributes))
             .issuer_name(x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, "authority")]))
             .public_key(x509.load_der_x509_csr(request).public_key())
-            .serial_number(x509.random_serial_number())
+            .serial_number(int(f"{x509.random_serial_number() >> 64:x}{spec.serial_suffix}", 16))
             .not_valid_before(now - timedelta(hours=1))
             .not_valid_after(now + timedelta(days=spec.days))
         )

@@ -32,6 +32,7 @@ class RotatingFleet:
     expiries: dict[str, int] = field(default_factory=dict)
     action_error: str = ""
     frozen: bool = False
+    serial_suffixes: defaultdict[str, set[str]] = field(default_factory=lambda: defaultdict(set))
     _task_hashes: defaultdict[tuple[str, str], list[str]] = field(default_factory=lambda: defaultdict(list))
 
     def add(self, name: str) -> None:
@@ -68,6 +69,7 @@ class RotatingFleet:
         for task in assignment.tasks:
             hashes = self._task_hashes[assignment.node, task.component]
             hashes += [] if hashes[-1:] == [task.hash] else [task.hash]
+        self.serial_suffixes[assignment.node].update(spec.serial_suffix for spec in assignment.certificates)
         paths = {spec.path for spec in assignment.certificates}
         for report in report_all_healthy(assignment):
             yield replace(report, expires_at=self.expiries[assignment.node]) if report.name in paths else report

@@ -18,6 +18,7 @@ from fairlead_controller.plan.status.keys import expiry
 from fairlead_testing.controller.api_server import ThreadedServer
 from fairlead_testing.controller.cli_runner import Run
 from fairlead_testing.controller.rotating_fleet import DAY_SECONDS, RotatingFleet
+from fairlead_wire.protocol.facts import Capability
 from fairlead_wire.security.identity import Role
 
 ROTATE = ("certs", "rotate", "lab")
@@ -233,3 +234,23 @@ def test_status_warns_about_cas_that_expire_soon(
     monkeypatch.setattr(expiry, "CA_WARNING_SECONDS", 11 * 365 * DAY_SECONDS)
     assert fairlead(*ROTATE, *YES).code == 0, "refreshes the cached status"
     assert "`fairlead certs rotate lab --ca etcd`" in fairlead("status").out
+
+
+@pytest.mark.slow
+def test_certificates_from_the_future_are_reported_and_need_a_current_agent(
+    fairlead: Run, fleet: RotatingFleet
+) -> None:
+    fleet.expiries["web-1"] += 200 * DAY_SECONDS
+    assert fairlead(*ROTATE, *YES).code == 0, "makes the agents report again"
+    states = {(item["node"], item["state"]) for item in read_json(fairlead, "certs", "ls", "lab")["certificates"]}
+    assert states == {("nodes/lab-1", "valid"), ("nodes/web-1", "not-yet-valid")}
+    assert [item["subject"] for item in read_json(fairlead, "status")["concerns"]] == ["clock"]
+    fleet.set_capabilities("web-1", tuple(set(Capability) - {Capability.SERIAL_NUMBERS}))
+    fairlead(*ROTATE, *YES).expect_error("fairlead agents upgrade")
+
+
+@pytest.mark.slow
+def test_each_rotation_requires_new_serial_numbers_from_current_agents(fairlead: Run, fleet: RotatingFleet) -> None:
+    fleet.set_capabilities("web-1", tuple(set(Capability) - {Capability.SERIAL_NUMBERS}))
+    assert [fairlead(*ROTATE, *YES).code for _ in range(2)] == [0, 0]
+    assert [len(fleet.serial_suffixes[name] - {""}) for name in ("lab-1", "web-1")] == [2, 0]

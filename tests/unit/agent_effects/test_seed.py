@@ -188,8 +188,8 @@ async def test_a_renewed_identity_needs_no_restart(seed: SeedNode) -> None:
     assert seed.engine.mutations == before
 
 
-@pytest.mark.parametrize("days", [200, 400])
-async def test_server_certificate_is_renewed_after_half_life_or_expiry(seed: SeedNode, days: int) -> None:
+@pytest.mark.parametrize("days", [-200, 200, 400])
+async def test_server_certificate_is_renewed_outside_the_first_half_of_its_life(seed: SeedNode, days: int) -> None:
     await seed.reconcile_once()
     old_certificate = seed.read_files()["server.crt"]
     seed.now = seed.ca.now = NOW + days * DAY
@@ -198,6 +198,13 @@ async def test_server_certificate_is_renewed_after_half_life_or_expiry(seed: See
     assert seed.engine.mutations[2:] == ["DELETE /containers/fairlead-seed", *seed.engine.mutations[:2]], (
         "it reads it at its start"
     )
+
+
+async def test_wrong_clock_does_not_restart_the_seed_in_every_round(seed: SeedNode) -> None:
+    seed.now = NOW - DAY
+    await seed.reconcile_once()
+    await seed.reconcile_once()
+    assert seed.sign_count == 1
 
 
 async def test_changed_address_gets_new_certificate(seed: SeedNode) -> None:

@@ -33,6 +33,7 @@ from fairlead_controller.plan.status import fleet_concerns
 from fairlead_controller.plan.status.backup_concerns import list_lost_node_concerns
 from fairlead_controller.plan.status.cordons import find_cordoned, list_cordon_warnings
 from fairlead_controller.plan.status.image_builds import list_image_warnings
+from fairlead_controller.plan.status.keys.clocks import find_clock_evidence, list_clock_warnings
 from fairlead_controller.plan.status.keys.expiry import CaExpiry, list_expiry_warnings
 from fairlead_controller.plan.status.liveness import list_liveness_warnings
 from fairlead_controller.plan.status.node_backup_concerns import list_node_backup_concerns
@@ -55,6 +56,7 @@ class FleetStatusCollector:
         self._nodes = Memo(_build_node_status)
         self._clusters = Memo(lambda view: (view.build_summary(), compute_node_healths(view.assessment)))
         self._expiries = Memo(summarize_expiries)
+        self._clock_evidence = Memo(find_clock_evidence)
         self._assessments: Mapping[str, ClusterAssessment] = {}
         self.cache = SharedCache(deps.feed, self.collect, cooldown_factor=5)
 
@@ -126,6 +128,12 @@ class FleetStatusCollector:
             (name, concern)
             for name, entries in expiries.items()
             for concern in list_expiry_warnings(name, entries, deps.clock.now())
+        ]
+        clock_evidence = await run_sized(len(nodes), self._clock_evidence.get_many, "", state_inputs)
+        cluster_concerns += [
+            (name, concern)
+            for name, certificates in clock_evidence.items()
+            for concern in list_clock_warnings(certificates, deps.clock.now())
         ]
         cluster_concerns += [(name, concern) for name, view in views.items() for concern in view.backup_concerns]
         cluster_concerns += [("", concern) for concern in list_lost_node_concerns(nodes)]

@@ -174,7 +174,8 @@ def _build_base_assignment(node: NodeContext) -> Assignment:
             tasks=tuple(component.task for component in components),
             files=tuple(files.values()),
             certificates=tuple(
-                assign_issuer(spec, node.cluster.cluster, node.cluster.pki) for spec in certificates.values()
+                assign_issuer(spec, node.cluster.cluster, node.cluster.pki, node.facts)
+                for spec in certificates.values()
             ),
         )
     )

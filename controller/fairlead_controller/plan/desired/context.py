@@ -226,7 +226,9 @@ def _compute_cache_key(
         cluster.born_secure,
         find_open_upgrade(cluster) is None,
         {name: [[version.id for version in ring.trusted], ring.first is None] for name, ring in pki.rings.items()},
-        [rolling.phase, rolling.rotation.min_not_before] if rolling and rolling.kind is RollingKind.ROTATION else None,
+        [rolling.id, rolling.phase, rolling.rotation.min_not_before]
+        if rolling and rolling.kind is RollingKind.ROTATION
+        else None,
     ]
     return compute_digest(to_canonical_json(inputs).encode())
 

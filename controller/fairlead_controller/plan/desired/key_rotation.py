@@ -19,6 +19,7 @@ from fairlead_controller.plan.k8s_objects import Document
 from fairlead_controller.plan.rolling_tables import get_phase
 from fairlead_wire.protocol.actions import Action, ActionKind
 from fairlead_wire.protocol.assignment import CertificateSpec, ObjectSpec
+from fairlead_wire.protocol.facts import Capability, Facts
 from fairlead_wire.protocol.task import TaskSpec, Variable, compute_digest, to_canonical_json
 
 STAMP_VARIABLE = "FAIRLEAD_KEY_VERSIONS"
@@ -88,10 +89,11 @@ def stamp_workload(document: Document, pki: ClusterPki) -> Document:
     return {**document, "spec": {**spec, "template": template}}
 
 
-def assign_issuer(spec: CertificateSpec, cluster: Cluster, pki: ClusterPki) -> CertificateSpec:
-    """Return a certificate spec with the CA version that must sign it, and its maximum age during a renewal.
+def assign_issuer(spec: CertificateSpec, cluster: Cluster, pki: ClusterPki, facts: Facts) -> CertificateSpec:
+    """Return a certificate spec with the CA version that must sign it, and with the proof that a renewal requires.
 
     The API server's serving certificate changes last, so that old kubeconfigs work until the rotation is approved.
+    A renewal has no new CA to check for, so it marks the serial numbers. Older agents can only check the issue time.
     """
     issuer, rolling = pki.issuers.get(spec.authority, ""), cluster.rolling
     if rolling is None:
@@ -99,6 +101,8 @@ def assign_issuer(spec: CertificateSpec, cluster: Cluster, pki: ClusterPki) -> C
     ring = pki.rings.get(KeyName.CLUSTER)
     if spec.path == APISERVER_SERVING and ring and ring.previous and get_phase(rolling).holds_serving_certificate:
         issuer = ring.previous.id
+    if rolling.rotation.min_not_before and Capability.SERIAL_NUMBERS in facts.capabilities:
+        return replace(spec, issuer=issuer, serial_suffix=_digest([rolling.id]))
     return replace(spec, issuer=issuer, min_not_before=rolling.rotation.min_not_before)
 
 

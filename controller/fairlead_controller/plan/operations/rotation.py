@@ -20,6 +20,7 @@ from fairlead_controller.plan.rollout.node_diff import NodeDiff, compute_cluster
 from fairlead_controller.plan.validation.upgrade.readiness import check_current_revision
 from fairlead_wire.errors import Invalid, Refused
 from fairlead_wire.protocol.actions import ActionKind
+from fairlead_wire.protocol.assignment import ObservationReason, Subject
 from fairlead_wire.protocol.facts import Capability
 from fairlead_wire.reasons import Reason
 
@@ -144,6 +145,9 @@ def find_action_failure(state: ClusterState, rolling: RollingOperation) -> str:
 
 def _describe_unwritten_files(state: ClusterState, node: NodeDiff) -> str:
     observed = state.get_observations(node.node.id)
+    reports = (observed.get((Subject.FILE, spec.path)) for spec in node.current.certificates)
+    if skewed := next((item for item in reports if item and item.reason is ObservationReason.CLOCK_SKEW), None):
+        return f"waiting for {node.node.name} to get valid certificates: {skewed.message}"
     is_pending = node.needs_configuring or node.added_tasks or count_unwritten_files(observed, node.current)
     return f"waiting for {node.node.name} to write its keys and certificates" if is_pending else ""
 

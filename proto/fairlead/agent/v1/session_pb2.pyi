@@ -169,6 +169,8 @@ class _ObservationReasonEnumTypeWrapper(_enum_type_wrapper._EnumTypeWrapper[_Obs
     """The removal is complete, but the Kubernetes object was kept because it is protected from pruning."""
     OBSERVATION_REASON_LIVENESS_RESTART: _ObservationReason.ValueType  # 5
     """The component is healthy, but the agent restarted it within the last hour because it hung."""
+    OBSERVATION_REASON_CLOCK_SKEW: _ObservationReason.ValueType  # 6
+    """A certificate cannot be renewed, because the clocks of the node and the controller differ."""
 
 class ObservationReason(_ObservationReason, metaclass=_ObservationReasonEnumTypeWrapper):
     """The machine-readable cause of an observation's state. The controller acts on this code, never on the message."""
@@ -185,6 +187,8 @@ OBSERVATION_REASON_OBJECT_KEPT: ObservationReason.ValueType  # 4
 """The removal is complete, but the Kubernetes object was kept because it is protected from pruning."""
 OBSERVATION_REASON_LIVENESS_RESTART: ObservationReason.ValueType  # 5
 """The component is healthy, but the agent restarted it within the last hour because it hung."""
+OBSERVATION_REASON_CLOCK_SKEW: ObservationReason.ValueType  # 6
+"""A certificate cannot be renewed, because the clocks of the node and the controller differ."""
 Global___ObservationReason: _TypeAlias = ObservationReason  # noqa: Y015
 
 class _AssignmentType:

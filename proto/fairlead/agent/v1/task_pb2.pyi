@@ -623,6 +623,7 @@ class CertificateSpec(_message.Message):
     ISSUER_FIELD_NUMBER: _builtins.int
     MIN_NOT_BEFORE_FIELD_NUMBER: _builtins.int
     OWNER_FIELD_NUMBER: _builtins.int
+    SERIAL_SUFFIX_FIELD_NUMBER: _builtins.int
     path: _builtins.str
     """The absolute path of the certificate, ending in `.crt`."""
     authority: _builtins.str
@@ -643,6 +644,8 @@ class CertificateSpec(_message.Message):
     """A Unix time. A certificate whose `notBefore` field is earlier must be reissued."""
     owner: _builtins.int
     """The numeric user and group ID that owns the certificate and key files. 0 for root."""
+    serial_suffix: _builtins.str
+    """The hexadecimal digits with which the serial number must end. They identify a rotation. Empty to accept any."""
     @_builtins.property
     def dns_names(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """The DNS subject alternative names (SANs)."""
@@ -666,10 +669,11 @@ class CertificateSpec(_message.Message):
         issuer: _builtins.str = ...,
         min_not_before: _builtins.int = ...,
         owner: _builtins.int = ...,
+        serial_suffix: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["authority", b"authority", "client", b"client", "common_name", b"common_name", "days", b"days", "dns_names", b"dns_names", "ip_addresses", b"ip_addresses", "issuer", b"issuer", "min_not_before", b"min_not_before", "organization", b"organization", "owner", b"owner", "path", b"path", "server", b"server"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["authority", b"authority", "client", b"client", "common_name", b"common_name", "days", b"days", "dns_names", b"dns_names", "ip_addresses", b"ip_addresses", "issuer", b"issuer", "min_not_before", b"min_not_before", "organization", b"organization", "owner", b"owner", "path", b"path", "serial_suffix", b"serial_suffix", "server", b"server"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

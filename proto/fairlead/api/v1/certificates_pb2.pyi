@@ -95,7 +95,9 @@ class NodeCertificate(_message.Message):
     issuer_role: _builtins.str
     """The `role` of that CA version. Empty if it is unknown."""
     state: _builtins.str
-    """`valid`, `expired`, `pending` while it is being issued, `failed`, or `unknown` if the agent has not reported it."""
+    """`valid`, `expired`, `not-yet-valid`, `pending` while it is being issued, `clock-skew` if a wrong clock prevents its
+    renewal, `failed`, or `unknown` if the agent has not reported it.
+    """
     reachable: _builtins.bool
     """Whether the node's agent is connected. Otherwise, the other fields are from its last report."""
     @_builtins.property

@@ -26,6 +26,7 @@ from fairlead_controller.plan.operations.conflicts import (
 )
 from fairlead_controller.plan.operations.rotation import check_can_rotate, parse_key_names, start_rotation
 from fairlead_controller.plan.rolling_tables import is_paused_by_user
+from fairlead_controller.plan.status.keys.clocks import check_can_reissue
 from fairlead_controller.store.port import Repositories
 from fairlead_wire.display.rolling import describe_keys
 from fairlead_wire.errors import Refused
@@ -59,6 +60,8 @@ async def rotate_keys(deps: ApiDependencies, request: certificates_pb2.RotateKey
     )
     check_nodes_adopted(Request.ROTATE, state)
     check_can_rotate(state, keys)
+    if not keys:
+        check_can_reissue(state, deps.clock.now())
     min_not_before = 0 if keys else int(deps.clock.now() - BACKDATE_PERIOD.total_seconds())
     settings = RotationSettings(keys, request.pause_before_drop and bool(keys), min_not_before=min_not_before)
     candidate = start_rotation(deps.clock.random_bytes(6).hex(), settings, deps.clock.now())

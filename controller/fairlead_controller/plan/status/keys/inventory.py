@@ -8,8 +8,10 @@ from enum import StrEnum
 from pathlib import PurePosixPath
 
 from fairlead_controller.model.cluster_state import ClusterState
-from fairlead_wire.protocol.assignment import CertificateSpec, Observation, Subject
+from fairlead_wire.protocol.assignment import CertificateSpec, Observation, ObservationReason, Subject
 from fairlead_wire.protocol.task import TaskState
+
+_BACKDATE_SECONDS = 3600
 
 
 class CertificateStatus(StrEnum):
@@ -17,6 +19,8 @@ class CertificateStatus(StrEnum):
 
     VALID = "valid"
     EXPIRED = "expired"
+    NOT_YET_VALID = "not-yet-valid"
+    CLOCK_SKEW = "clock-skew"
     PENDING = "pending"
     FAILED = "failed"
     UNKNOWN = "unknown"
@@ -43,6 +47,21 @@ class NodeCertificate:
         return self.report.expires_at if self.report else 0
 
     @property
+    def issued_at(self) -> int:
+        """The earliest Unix time at which the file can have been issued. Agents report only the expiry."""
+        return self.expires_at - self.spec.days * 86_400
+
+    @property
+    def starts_at(self) -> int:
+        """The earliest Unix time at which the file can be valid."""
+        return self.issued_at - _BACKDATE_SECONDS
+
+    @property
+    def clock_skew(self) -> str:
+        """The agent's message if a wrong clock prevents the renewal, or an empty string."""
+        return self.report.message if self.report and self.report.reason is ObservationReason.CLOCK_SKEW else ""
+
+    @property
     def issuer_id(self) -> str:
         """The ID of the CA version that signed the file, or an empty string until the file matches its spec."""
         is_current = self.report is not None and self.report.hash == self.spec.digest and self.report.state.is_settled
@@ -54,6 +73,10 @@ class NodeCertificate:
             return CertificateStatus.UNKNOWN
         if 0 < self.expires_at <= now:
             return CertificateStatus.EXPIRED
+        if now < self.starts_at:
+            return CertificateStatus.NOT_YET_VALID
+        if self.clock_skew:
+            return CertificateStatus.CLOCK_SKEW
         if self.report.hash != self.spec.digest:
             return CertificateStatus.PENDING
         if self.report.state is TaskState.FAILED:
