@@ -25,6 +25,7 @@ from fairlead_controller.store.repositories.transaction import SqlRepositories
 from fairlead_controller.store.sqlite import backup
 from fairlead_controller.store.sqlite.engine import READER_COUNT
 from fairlead_controller.store.sqlite.process_lock import DataDirLock
+from fairlead_controller.store.sqlite.rollback_copies import prune_rollback_copies
 from fairlead_controller.store.table_cache import TableCache, TableCacheView
 from fairlead_controller.store.write_priority import take_priority
 from fairlead_wire.errors import Refused
@@ -116,7 +117,11 @@ class SqlStore(ABC):
         """Write a consistent copy of the database, in SQLite's format, to an empty file. This call blocks."""
 
     async def backup_if_due(self, now: float) -> Path | None:
-        """Create today's backup and return its path, or return None if it exists. Raises `StorageFault`."""
+        """Expire old copies, and create today's backup. Return its path, or None if it exists.
+
+        Raises `StorageFault`.
+        """
+        await asyncio.to_thread(prune_rollback_copies, self._data_dir, now)
         return await asyncio.to_thread(backup.backup_if_due, self._data_dir, now, self.copy_to_file)
 
     async def read_backup_key(self) -> BackupKey:
