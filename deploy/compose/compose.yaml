@@ -9,10 +9,15 @@
 
 name: fairlead
 
+x-logging: &logging
+  driver: json-file
+  options: {max-size: 10m, max-file: "3"}
+
 x-controller: &controller
   image: fairlead/controller:0.4.0
   pull_policy: never  # load the image with `fairlead bundle load`
   restart: unless-stopped  # a controller that loses its leadership exits, and must restart as a standby
+  logging: *logging
   stop_grace_period: 20s
   security_opt: [label=disable]
   labels: {fairlead.controller: "true"}  # an agent on this host never removes these containers
@@ -25,6 +30,7 @@ x-controller: &controller
 x-postgres: &postgres
   image: postgres:17
   user: postgres
+  logging: *logging
   restart: unless-stopped
   security_opt: [label=disable]
   labels: {fairlead.controller: "true"}
@@ -74,6 +80,7 @@ services:
 
   load-balancer:
     image: haproxy:3.0
+    logging: *logging
     restart: unless-stopped
     security_opt: [label=disable]
     labels: {fairlead.controller: "true"}

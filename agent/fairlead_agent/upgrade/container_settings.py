@@ -36,6 +36,16 @@ def copy_settings(container: Body, image: Body) -> Body:
     }
 
 
+def limit_log_size(body: Body) -> Body:
+    """Return the settings with log rotation if the log is unlimited. Another driver or limit is the user's choice."""
+    log = body["HostConfig"].get("LogConfig") or {}
+    options = log.get("Config") or {}
+    if log.get("Type") != "json-file" or "max-size" in options:
+        return body
+    limited = {**log, "Config": {"max-size": "10m", "max-file": "3", **options}}
+    return {**body, "HostConfig": {**body["HostConfig"], "LogConfig": limited}}
+
+
 def set_option(command: Sequence[str], flag: str, value: str) -> list[str]:
     """Return a command in which a flag has only this value. The old values can be `FLAG VALUE` or `FLAG=VALUE`."""
     others = [word for before, word in pairwise(("", *command)) if before != flag and word.partition("=")[0] != flag]

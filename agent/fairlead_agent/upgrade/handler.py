@@ -130,6 +130,7 @@ class UpgradeHandler:
             if image_id not in request.image_ids:
                 raise HostFailure(f"{request.image} on the node is not the fleet's image. Remove it with `docker rmi`")
             body = settings.copy_settings(own, await self._containers.inspect_image(own["Image"]))
+            body = settings.limit_log_size(body)
             name = own["Name"].lstrip("/")
             record = UpgradeRecord(request.upgrade_id, request.image, image_id, own["Image"], name, body, boot_tags)
             self._preparation_report = _report_progress("Testing the image with a dry run.")

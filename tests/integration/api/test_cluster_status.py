@@ -6,6 +6,7 @@ import json
 import re
 from collections.abc import Iterable
 from contextlib import AsyncExitStack
+from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
@@ -21,7 +22,7 @@ from fairlead_testing.controller.browser import open_dashboard, run_web_command
 from fairlead_testing.controller.cli_runner import SPEC, Run
 from fairlead_testing.controller.fake_agent import report_all_healthy
 from fairlead_testing.controller.top_screen import wait_for_screen
-from fairlead_wire.protocol.assignment import Assignment, Observation
+from fairlead_wire.protocol.assignment import Assignment, Observation, ObservationReason, Subject
 from fairlead_wire.protocol.conditions import CORDONED_NODES, DISK_PRESSURE, observe_condition
 from fairlead_wire.protocol.usage import Disk, Usage
 
@@ -77,6 +78,22 @@ async def test_top_shows_role_and_cordon(cordoned_cluster: None) -> None:
 @pytest.fixture
 def cordoned_cluster(beside: ThreadedServer, fairlead: Run, spec: Path) -> None:
     create_cluster(beside, fairlead, spec, {CORDONED_NODES: "lab-2"})
+
+
+def test_a_liveness_restart_is_a_warning_everywhere(beside: ThreadedServer, fairlead: Run, spec: Path) -> None:
+    def report(assignment: Assignment) -> Iterable[Observation]:
+        for item in report_all_healthy(assignment):
+            has_hung = item.identity == (Subject.TASK, "etcd")
+            yield replace(item, reason=ObservationReason.LIVENESS_RESTART, message="restarted") if has_hung else item
+
+    beside.agent("lab-1", report=report, wanted_cluster="lab")
+    assert fairlead("apply", "-f", "cluster.yaml").code == 0
+    status = get_json(fairlead, "status")
+    assert status["clusters"][0]["state"] == "ready"
+    assert ("liveness", "warning") in [(entry["subject"], entry["severity"]) for entry in status["concerns"]]
+    for command in (("why",), ("node", "show", "lab-1")):
+        assert "fairlead-etcd" in str(get_json(fairlead, *command)), command
+    assert 'severity="warning",subject="liveness"} 1.0' in fairlead("metrics", "show").out
 
 
 def test_every_command_shows_role_and_cordon(fairlead: Run, cordoned_cluster: None) -> None:

@@ -5,6 +5,8 @@ from __future__ import annotations
 import asyncio
 from pathlib import Path
 
+import pytest
+
 from fairlead.agent.v1 import agent_upgrades_pb2 as pb
 from fairlead_agent.host.paths import HostPaths
 from fairlead_agent.upgrade.handler import AgentInstallation, UpgradeHandler
@@ -49,6 +51,22 @@ async def test_unit_of_an_earlier_release_has_its_tag_moved_too(tmp_path: Path) 
     unit.write_text("ExecStart=/usr/bin/docker run -d fairlead/agent:0.1.0 run --controller ${CONTROLLER}\n")
     await prepare(FakeAgentDocker(), tmp_path)
     assert UpgradeFiles(tmp_path).load().boot_tags == (BOOT_TAG, "fairlead/agent:0.1.0")
+
+
+@pytest.mark.parametrize(
+    ("driver", "before", "after"),
+    [
+        ("json-file", {"tag": "a"}, {"tag": "a", "max-size": "10m", "max-file": "3"}),
+        ("json-file", {"max-size": "1g"}, {"max-size": "1g"}),
+        ("journald", {}, {}),
+    ],
+)
+async def test_upgrade_limits_only_an_unlimited_log(tmp_path: Path, driver: str, before: dict, after: dict) -> None:
+    docker = FakeAgentDocker()
+    agent = docker.by_name[AGENT]
+    agent["HostConfig"] = {**agent["HostConfig"], "LogConfig": {"Type": driver, "Config": before}}
+    await prepare(docker, tmp_path)
+    assert UpgradeFiles(tmp_path).load().body["HostConfig"]["LogConfig"] == {"Type": driver, "Config": after}
 
 
 async def test_image_with_another_id_is_never_started(tmp_path: Path) -> None:

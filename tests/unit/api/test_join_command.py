@@ -84,7 +84,8 @@ def build_source(registry: str = "192.0.2.10:7072") -> AgentImageSource:
 def test_command_without_source_uses_local_image(paste: Paste) -> None:
     assert paste(build_join_command("FLT1-abc-def", "controller.example:7070", IMAGE), machine="aarch64") == [
         "run -d --name fairlead-agent --pull never --restart always --privileged --network host --pid host "
-        "--uts host --label fairlead.agent=true -v /var/run/docker.sock:/var/run/docker.sock -v /:/host:rslave "
+        "--uts host --log-driver json-file --log-opt max-size=10m --log-opt max-file=3 "
+        "--label fairlead.agent=true -v /var/run/docker.sock:/var/run/docker.sock -v /:/host:rslave "
         "-v /var/lib/fairlead:/var/lib/fairlead fairlead/agent:0.1.0 run --controller controller.example:7070"
     ]
 

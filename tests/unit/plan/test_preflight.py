@@ -121,6 +121,7 @@ FAULTS: list[FaultCase] = [
     ("image-store", WARNING, {"storage_driver": "vfs"}, "vfs", "overlay2"),
     ("logging-driver", ERROR, {"logging_driver": "journald"}, "journald", '"log-driver": "json-file"'),
     ("logging-driver", WARNING, {"unbounded_logs": True}, "container logs", '"log-opts": {"max-size": "50m"'),
+    ("logging-driver", WARNING, CONTAINERD | {"unbounded_logs": True}, "container logs", "max-size"),
     ("user-namespaces", ERROR, {"userns_remap": True}, "userns-remap", 'remove "userns-remap"'),
     ("user-namespaces", ERROR, {"rootless": True}, "rootless", "rootful"),
     ("live-restore", WARNING, {"live_restore": False}, "stops every pod", '"live-restore": true'),
@@ -347,6 +348,7 @@ def test_healthy_server_has_no_findings() -> None:
     assert run_checks(build_case(containerd_store=True, storage_driver="overlayfs")) == ()
     assert run_checks(build_case(selinux=True, libc="glibc", inherited_open_files=1048576)) == ()
     assert run_checks(build_case(selinux_enforcing=True)) == ()
+    assert run_checks(build_case(**CONTAINERD, logging_driver="journald", unbounded_logs=True)) == ()
     assert run_checks(build_case(resolvers=("fe80::1%2",), stub_resolvers=("127.0.0.53",))) == ()
 
 

@@ -72,7 +72,7 @@ def build_create_body(image: str, arguments: tuple[str, ...], host_directory: st
         "HostConfig": {
             "NetworkMode": "none",
             "SecurityOpt": ["label=disable", "no-new-privileges"],
-            "LogConfig": {"Type": "json-file"},
+            "LogConfig": {"Type": "json-file", "Config": {"max-size": "1m", "max-file": "2"}},
             "Mounts": [{"Type": "bind", "Source": host_directory, "Target": ETCD_DIRECTORY}],
         },
     }

@@ -13,7 +13,7 @@ from pathlib import Path
 from fairlead_agent import logs
 from fairlead_agent.runtime.docker_engine import DockerEngine
 from fairlead_agent.runtime.user_engine import DockerUserEngine
-from fairlead_agent.upgrade.container_settings import copy_settings, set_option
+from fairlead_agent.upgrade.container_settings import copy_settings, limit_log_size, set_option
 from fairlead_agent.upgrade.containers import AgentContainers
 from fairlead_agent.upgrade.program_state import ProgramState
 from fairlead_agent.upgrade.record import REPLACEMENT_LABEL, Phase, UpgradeFiles, UpgradeRecord
@@ -42,7 +42,7 @@ async def build_record(containers: AgentContainers, name: str, request: Request)
     old_image = old["Config"]["Image"]
     old_body = copy_settings(old, await containers.inspect_image(old["Image"]))
     replacement_id = str(uuid.uuid4())
-    body = {**old_body, "Labels": {**old_body["Labels"], REPLACEMENT_LABEL: replacement_id}}
+    body = {**limit_log_size(old_body), "Labels": {**old_body["Labels"], REPLACEMENT_LABEL: replacement_id}}
     if request.option:
         body["Cmd"] = set_option(body["Cmd"], *request.option)
     return UpgradeRecord(

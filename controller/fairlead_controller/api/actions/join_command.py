@@ -106,6 +106,7 @@ def build_join_command(token: str | None, endpoint: str, image: str, source: Age
     save_token = f"(umask 077; mkdir -p /var/lib/fairlead && echo {token_word} > /var/lib/fairlead/join)"
     options = (
         "--name fairlead-agent --pull never --restart always --privileged --network host --pid host --uts host "
+        "--log-driver json-file --log-opt max-size=10m --log-opt max-file=3 "
         "--label fairlead.agent=true -v /var/run/docker.sock:/var/run/docker.sock -v /:/host:rslave "
         "-v /var/lib/fairlead:/var/lib/fairlead"
     )

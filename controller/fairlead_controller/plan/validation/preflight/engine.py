@@ -75,17 +75,16 @@ def check_image_store(context: PreflightContext) -> Iterator[PreflightIssue]:
 
 def check_logging_driver(context: PreflightContext) -> Iterator[PreflightIssue]:
     """Check that Docker uses the json-file logging driver with a size limit."""
-    if not context.runs_pods_in_docker:
-        return
     driver = context.inspection.engine.logging_driver
-    if driver != "json-file":
+    if driver != "json-file" and context.runs_pods_in_docker:
         yield build_error(
             f"Docker's logging driver is {driver or 'not set'}, but `kubectl logs` requires json-file.",
             f'Set "log-driver": "json-file" {RESTART_HINT}.',
         )
-    elif context.inspection.unbounded_logs:
+    elif driver == "json-file" and context.inspection.unbounded_logs:
+        source = "a pod" if context.runs_pods_in_docker else "a Docker container without its own limit"
         yield build_warning(
-            "Docker does not limit the size of container logs, so a pod can fill the disk.",
+            f"Docker does not limit the size of container logs, so {source} can fill the disk.",
             f'Set "log-opts": {{"max-size": "50m", "max-file": "3"}} {RESTART_HINT}. The limit applies only to new '
             "containers.",
         )
