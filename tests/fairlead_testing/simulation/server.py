@@ -19,7 +19,7 @@ from fairlead_agent.identity.store import Identity, IdentityStore
 from fairlead_agent.images.fetching import FailedPull, ImageFetcher
 from fairlead_agent.journal import decode_journal, encode_journal
 from fairlead_agent.loop import AgentLoop, Clock
-from fairlead_agent.machine.instructions import Instruction, RunChecks, RunProbe
+from fairlead_agent.machine.instructions import Instruction, RunChecks, RunLivenessProbe, RunProbe
 from fairlead_agent.machine.view import View
 from fairlead_agent.runtime.port import Runtime
 from fairlead_agent.session.commands import CommandHandlers
@@ -267,7 +267,7 @@ class SimulatedServer:
             self._last_assignment = view.assignment
             self.on_assignment(view.assignment)
         for instruction in instructions:
-            if not isinstance(instruction, RunProbe | RunChecks):
+            if not isinstance(instruction, RunProbe | RunLivenessProbe | RunChecks):
                 self.instructions += 1
                 self.trace.add_line(self.name, f"{type(instruction).__name__} {instruction.lane}")
                 if self.instructions == self.kill_at:
