@@ -128,6 +128,13 @@ groups:
         annotations:
           summary: "The fleet CA expires in less than 180 days."
           description: "Run `fairlead fleet rotate-ca` to replace the CA."
+      - alert: FairleadCredentialExpiresSoon
+        expr: fairlead_credential_expiring{kind!="fleet-ca"} == 1
+        for: 1h
+        labels: {severity: warning}
+        annotations:
+          summary: "The {{ $labels.kind }} {{ $labels.name }} expires within 60 days, and has not been renewed."
+          description: "Run `fairlead status` to see the expiry and the fix."
       - alert: FairleadNoStandbyController
         expr: fairlead_controllers{role="standby"} == 0 and ignoring (role, kind) fairlead_database_info{kind="postgresql"}
         for: 10m

@@ -11,6 +11,7 @@ from prometheus_client import Metric
 
 from fairlead.api.v1.fleet_ca_pb2 import FleetCa
 from fairlead_controller.api.views import controller_metrics, metrics
+from fairlead_controller.api.views.credentials import collect_credential_metrics
 from fairlead_controller.loop_lag import LoopLagMonitor
 from fairlead_controller.model.controllers import HighAvailabilityStatus
 from fairlead_controller.model.disk_usage import ControllerBackupStatus, ControllerDisk
@@ -54,6 +55,7 @@ def render_metric_reference() -> str:
     controller = (
         *metrics.collect_controller_metrics(ControllerDisk(), {}, {}, ControllerBackupStatus(is_configured=True), None),
         *controller_metrics.collect_fleet_ca_metrics(FleetCa()),
+        *collect_credential_metrics((), 0),
         *controller_metrics.collect_availability_metrics(HighAvailabilityStatus(is_synchronous=True)),
         *controller_metrics.collect_loop_metrics(LoopLagMonitor()),
     )

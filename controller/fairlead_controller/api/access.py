@@ -11,6 +11,7 @@ from contextvars import ContextVar
 from dataclasses import dataclass
 from enum import Enum
 
+from fairlead_controller.model.security.credentials import HeldCertificate
 from fairlead_wire.errors import Denied
 from fairlead_wire.protocol.docker_calls import NEEDS_WRITE_ACCESS
 from fairlead_wire.reasons import Reason
@@ -280,6 +281,7 @@ class CallContext:
     request_id: str
     expires_at: float
     subject: str = ""
+    certificate: HeldCertificate | None = None
 
 
 current_call: ContextVar[CallContext] = ContextVar("visit")

@@ -16,6 +16,8 @@ from fairlead_controller.api.access import AccessRule, CallContext, ClusterScope
 from fairlead_controller.api.subjects import describe_subject, find_resource_cluster, list_resource_names, read_subject
 from fairlead_controller.feed import ChangeFeed
 from fairlead_controller.grpc_server.values import check_request
+from fairlead_controller.model.security.credentials import track_certificate
+from fairlead_controller.model.user import User
 from fairlead_controller.pki.users import record_certificate_holder
 from fairlead_controller.ports import Clock
 from fairlead_controller.store.port import Store
@@ -121,13 +123,11 @@ class Authorizer:
         user = await self._store.read(lambda repositories: repositories.users.get(caller.name))
         if user is not None and caller.epoch < user.epoch:
             raise _build_revoked_error(call)
-        if has_certificate and (
-            user is None or caller.epoch > user.epoch or abs(now - user.seen_at) > LAST_SEEN_INTERVAL_SECONDS
-        ):
+        if has_certificate and (user is None or _is_record_outdated(user, call, now)):
             with suppress(FairleadError):  # A user must be able to investigate a full disk.
                 await self._store.write_relaxed(
                     lambda repositories: record_certificate_holder(
-                        repositories, caller, call.expires_at, now, is_seen=True
+                        repositories, caller, call.expires_at, now, is_seen=True, certificate=call.certificate
                     )
                 )
 
@@ -189,6 +189,14 @@ class Authorizer:
             self._minute, self._denial_counts = minute, Counter()
         self._denial_counts[name] += 1
         return self._denial_counts[name] <= MAX_AUDITED_DENIALS_PER_MINUTE
+
+
+def _is_record_outdated(user: User, call: CallContext, now: float) -> bool:
+    """Return whether a call shows something that the user's record is missing."""
+    if call.principal.epoch > user.epoch or abs(now - user.seen_at) > LAST_SEEN_INTERVAL_SECONDS:
+        return True
+    known = user.certificates
+    return call.certificate is not None and track_certificate(known, call.certificate, now, is_used=True) != known
 
 
 async def _read_denied_request(call: CallContext, read_request: Callable[[], Awaitable[Any]]) -> None:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass, field
 from functools import cached_property
 from importlib.metadata import version
@@ -20,6 +20,7 @@ from fairlead_controller.model.backups.node_backups import NodeBackupStatus
 from fairlead_controller.model.controllers import HighAvailabilityStatus
 from fairlead_controller.model.disk_usage import ControllerDisk
 from fairlead_controller.model.operation import Operation, Step
+from fairlead_controller.model.security.credentials import Credential
 from fairlead_controller.pki.fleet_trust import FleetTrustCache
 from fairlead_controller.plan.operations.volumes import get_volume_schedule
 from fairlead_controller.plan.validation.component_options import SchemaLookup, get_no_schemas
@@ -82,6 +83,8 @@ class ApiDependencies:
     get_availability: Callable[[], HighAvailabilityStatus] = HighAvailabilityStatus
     require_lease: Callable[[], None] | None = None
     """Exits the process unless this controller is still the leader. None if the database allows no standbys."""
+    listener_credentials: list[Callable[[], Sequence[Credential]]] = field(default_factory=list)
+    """Functions that describe the listeners' certificates, which exist only in memory."""
     loop_lag: LoopLagMonitor = field(default_factory=LoopLagMonitor)
     get_bucket: Callable[[], Awaitable[FleetBucket | None]] | None = None
     get_node_backups: Callable[[], NodeBackupStatus] = NodeBackupStatus

@@ -21,6 +21,7 @@ from fairlead_controller.grpc_server.caller import (
     is_known_node,
 )
 from fairlead_controller.grpc_server.handlers import GuardedCall, wrap_with_guard
+from fairlead_controller.pki.users import describe_certificate
 from fairlead_wire.errors import Denied, Unidentified
 from fairlead_wire.security.identity import Principal, Role, parse_principal
 
@@ -53,9 +54,14 @@ class AccessInterceptor(grpc.aio.ServerInterceptor):
                 await self._authorize_agent(method, caller)
                 yield
                 return
-            expires_at = certificate.not_valid_after_utc.timestamp()
+            held = describe_certificate(caller, certificate)
             call_context = CallContext(
-                caller, method, get_peer_address(call.context), self._choose_request_id(call), expires_at
+                caller,
+                method,
+                get_peer_address(call.context),
+                self._choose_request_id(call),
+                held.expires_at,
+                certificate=held,
             )
             async with self._deps.authorizer.authorize_call(call_context, call.peek_request):
                 await self._ca_guard.track_user(caller.name, certificate, call.context)

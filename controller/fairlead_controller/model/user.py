@@ -6,6 +6,7 @@ import re
 from dataclasses import dataclass, replace
 from enum import StrEnum
 
+from fairlead_controller.model.security.credentials import HeldCertificate
 from fairlead_wire.errors import Invalid
 
 _NAME = re.compile(r"[A-Za-z0-9][A-Za-z0-9._@+-]{0,63}")
@@ -27,6 +28,7 @@ class User:
     The user's certificate determines the permissions, and `epoch` determines whether that certificate is still valid.
     `ends_at` is when the user's last certificate expires. `invitation` is the hash of an open invitation, or empty.
     `sso_identity` is the issuer and subject of the account that a single sign-on user's name is bound to.
+    `certificates` is the result of `track_certificate`, and is used only for expiry warnings.
     """
 
     name: str
@@ -40,6 +42,7 @@ class User:
     invitation: str = ""
     invitation_ends_at: float = 0.0
     sso_identity: str = ""
+    certificates: tuple[HeldCertificate, ...] = ()
 
     def get_state(self, now: float) -> str:
         """Return the user's status: "active", "invited", "revoked" or "ended"."""
@@ -58,7 +61,9 @@ class User:
 
         The new epoch comes from the clock, so it also exceeds any epoch that was lost in a database restore.
         """
-        return replace(self, epoch=max(self.epoch + 1, int(now)), revoked_at=now, ends_at=0.0, invitation="")
+        return replace(
+            self, epoch=max(self.epoch + 1, int(now)), revoked_at=now, ends_at=0.0, invitation="", certificates=()
+        )
 
 
 class SessionKind(StrEnum):

@@ -7,8 +7,9 @@ from threading import Lock
 import structlog
 
 from fairlead_controller.model.fleet import CaRecord
+from fairlead_controller.model.security.credentials import Credential, CredentialKind, Renewer
 from fairlead_controller.pki.fleet_ca import SERVER_VALIDITY_DAYS, issue_server_certificate
-from fairlead_controller.pki.signing import BACKDATE_PERIOD, IssueStamp
+from fairlead_controller.pki.signing import BACKDATE_PERIOD, IssueStamp, read_expiry
 from fairlead_controller.ports import Clock
 from fairlead_wire.security.channels import Credentials
 from fairlead_wire.security.identity import encode_key_pem, generate_key
@@ -38,6 +39,12 @@ class ControllerCertificate:
                 self._issued_at, self._credentials = now, self._issue_credentials()
                 _log.info("renewed the controller's TLS certificate")
             return self._credentials
+
+    def describe(self) -> list[Credential]:
+        """Return the certificate's entry for the list of credentials."""
+        return [
+            Credential(CredentialKind.CONTROLLER, "", read_expiry(self.get_credentials().chain), Renewer.CONTROLLER)
+        ]
 
     def set_cas(self, ca: CaRecord, bundle: bytes) -> None:
         """Serve new connections with a certificate from `ca`, and accept clients of the CAs in the PEM `bundle`."""

@@ -4,12 +4,15 @@ from __future__ import annotations
 
 from dataclasses import replace
 
+from cryptography import x509
+
 from fairlead_controller.model.fleet import FLEET, CaRecord, FleetRecord
+from fairlead_controller.model.security.credentials import HeldCertificate, track_certificate
 from fairlead_controller.model.security.fleet_ca import format_user_holder
 from fairlead_controller.model.user import User
 from fairlead_controller.pki.fleet_ca import issue_user_certificate
 from fairlead_controller.pki.fleet_trust import read_trust, record_issuance
-from fairlead_controller.pki.signing import IssueStamp, PublicKey, read_expiry
+from fairlead_controller.pki.signing import IssueStamp, PublicKey
 from fairlead_controller.store.port import Repositories
 from fairlead_wire.errors import Missing
 from fairlead_wire.security.identity import USER_ROLES, Principal, Role
@@ -38,12 +41,27 @@ def certify_user(
     ca = read_trust(repositories).get_ca(issuer_id)
     chain = issue_user_certificate(ca, principal, key, days, stamp)
     record_issuance(repositories, format_user_holder(principal.name), ca)
-    record_certificate_holder(repositories, principal, read_expiry(chain), stamp.now)
+    held = describe_certificate(principal, x509.load_pem_x509_certificate(chain))
+    record_certificate_holder(repositories, principal, held.expires_at, stamp.now, certificate=held)
     return chain
 
 
+def describe_certificate(principal: Principal, certificate: x509.Certificate) -> HeldCertificate:
+    """Return the validity period and the renewal policy of a user's certificate."""
+    return HeldCertificate(
+        certificate.not_valid_before_utc.timestamp(),
+        certificate.not_valid_after_utc.timestamp(),
+        principal.invited or principal.renewable,
+    )
+
+
 def record_certificate_holder(
-    repositories: Repositories, principal: Principal, expires_at: float, now: float, is_seen: bool = False
+    repositories: Repositories,
+    principal: Principal,
+    expires_at: float,
+    now: float,
+    is_seen: bool = False,
+    certificate: HeldCertificate | None = None,
 ) -> None:
     """Create or update a user's record with the role, clusters and expiry of a certificate that the user has.
 
@@ -59,6 +77,8 @@ def record_certificate_holder(
     # Cancel a pending invitation, which would grant unintended access with the new role or clusters.
     if (role, clusters) != (user.role, user.clusters):
         user = replace(user, role=role, clusters=clusters, invitation="")
+    if certificate:
+        user = replace(user, certificates=track_certificate(user.certificates, certificate, now, is_seen))
     seen_at = now if is_seen else user.seen_at
     repositories.users.put(
         replace(user, epoch=principal.epoch, ends_at=max(expires_at, user.ends_at), seen_at=seen_at, revoked_at=0.0)

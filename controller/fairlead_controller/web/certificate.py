@@ -6,12 +6,20 @@ import asyncio
 import ssl
 
 import structlog
+from cryptography import x509
 
 from fairlead_controller.config import WebConfig, format_endpoint
 from fairlead_controller.model.fleet import FLEET, CaRecord
+from fairlead_controller.model.security.credentials import (
+    WARNING_SECONDS,
+    Credential,
+    CredentialKind,
+    Renewer,
+    choose_warning_seconds,
+)
 from fairlead_controller.pki.fleet_ca import generate_web_ca, issue_web_certificate
 from fairlead_controller.pki.server_certificate import RENEW_AFTER_SECONDS
-from fairlead_controller.pki.signing import BACKDATE_PERIOD, IssueStamp
+from fairlead_controller.pki.signing import BACKDATE_PERIOD, IssueStamp, read_expiry
 from fairlead_controller.ports import Clock
 from fairlead_controller.store.port import Repositories, Store
 from fairlead_wire.errors import FairleadError, Invalid
@@ -35,6 +43,11 @@ class WebCertificate:
         self._port, self._store, self._clock = port, store, clock
         self.host, self.ca_certificate, self._issued_at = host.strip("[]").lower(), b"", 0.0
         self.context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+        self._credentials: list[Credential] = []
+
+    def describe(self) -> list[Credential]:
+        """Return the entries of the loaded certificate and its CA for the list of credentials."""
+        return self._credentials
 
     async def load(self) -> None:
         """Load the user-provided certificate, or issue a new certificate if one is due.
@@ -42,12 +55,17 @@ class WebCertificate:
         Raises `Invalid` if the files are not a certificate with its key.
         """
         if self._port.certificate is not None:
-            load_user_certificate(self._port, self.context)
+            self._credentials = [_describe_user_certificate(self.host, load_user_certificate(self._port, self.context))]
         elif not -BACKDATE_PERIOD.total_seconds() <= self._clock.now() - self._issued_at < RENEW_AFTER_SECONDS:
             ca, key, stamp = await self._store.write(self._ensure_ca), generate_key(), IssueStamp.generate(self._clock)
             pem = issue_web_certificate(ca, self.host, key.public_key(), stamp) + encode_key_pem(key)
             _install_certificate(pem, self.context)
             self.ca_certificate, self._issued_at = ca.certificate, stamp.now
+            ca_expiry = read_expiry(ca.certificate)
+            self._credentials = [
+                Credential(CredentialKind.DASHBOARD, self.host, read_expiry(pem), Renewer.CONTROLLER),
+                Credential(CredentialKind.DASHBOARD_CA, self.host, ca_expiry, warning_seconds=WARNING_SECONDS),
+            ]
 
     async def reload_periodically(self) -> None:
         """Reload the certificate in an endless loop. On failure, log the error and keep the previous certificate."""
@@ -71,11 +89,12 @@ class WebCertificate:
         return ca
 
 
-def load_user_certificate(config: WebConfig, context: ssl.SSLContext) -> None:
-    """Load the files of --web-certificate and --web-key into a TLS context. Raises `Invalid`."""
+def load_user_certificate(config: WebConfig, context: ssl.SSLContext) -> bytes:
+    """Load the files of --web-certificate and --web-key into a TLS context, and return them. Raises `Invalid`."""
     files = [path for path in (config.certificate, config.key) if path]
     try:
-        _install_certificate("\n".join(map(read_text, files)).encode(), context)
+        pem = "\n".join(map(read_text, files)).encode()
+        _install_certificate(pem, context)
     except OSError as error:
         cause = (
             "the certificate is not in PEM format, or the private key is missing, is encrypted or does not match"
@@ -86,6 +105,17 @@ def load_user_certificate(config: WebConfig, context: ssl.SSLContext) -> None:
             f"Cannot load the dashboard's TLS certificate from {' and '.join(map(str, files))}: {cause}.",
             "Pass the certificate chain with --web-certificate and its private key with --web-key.",
         ) from None
+    return pem
+
+
+def _describe_user_certificate(host: str, pem: bytes) -> Credential:
+    try:
+        certificate = x509.load_pem_x509_certificate(pem)
+    except (ValueError, x509.InvalidVersion):  # OpenSSL serves some certificates that this parser rejects.
+        return Credential(CredentialKind.DASHBOARD, host, 0)
+    expires_at = certificate.not_valid_after_utc.timestamp()
+    warning = choose_warning_seconds(certificate.not_valid_before_utc.timestamp(), expires_at)
+    return Credential(CredentialKind.DASHBOARD, host, expires_at, warning_seconds=warning)
 
 
 def _install_certificate(pem: bytes, target: ssl.SSLContext) -> None:

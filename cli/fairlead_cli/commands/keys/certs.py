@@ -24,6 +24,7 @@ from fairlead_wire.errors import Invalid
 PAGE_SIZE = 1000
 LS_EXAMPLES = format_examples(
     "fairlead certs ls prod",
+    "fairlead certs ls prod -o json | jq '.credentials[] | select(.renewed_by == \"none\")'",
     "fairlead certs ls prod -o json | jq '.certificates[] | select(.state != \"valid\")'",
 )
 ROTATE_EXAMPLES = format_examples(
@@ -48,13 +49,16 @@ class CaChoice(StrEnum):
 
 @app.command("ls", epilog=LS_EXAMPLES)
 def list_certificates(context: typer.Context, name: ClusterName, output: OutputOption = OutputFormat.TABLE) -> None:
-    """List certificates and CAs with their expiry.
+    """List certificates, CAs and tokens with their expiry.
 
     Shows the cluster's certificate authorities (CAs) and keys, and the certificates on each node. Agents renew their
     certificates at half of the lifetime. CAs are replaced only by `fairlead certs rotate --ca`.
+
+    The last table has the contexts, kubeconfigs, tokens and other certificates, with the program that renews each. A
+    client renews only while it is in use. Only fleet admins see the whole table.
     """
     listing = run_with_client(context, partial(_fetch_certificates, cluster=name))
-    document = {"keys": [*map(to_plain, listing.keys)], "certificates": [*map(to_plain, listing.certificates)]}
+    document = {field: [*map(to_plain, getattr(listing, field))] for field in ("keys", "certificates", "credentials")}
     print_result(output, document, lambda: format_certificates(listing, time.time()))
 
 
@@ -110,12 +114,14 @@ def dependents(context: typer.Context, name: ClusterName, output: OutputOption =
 
 
 async def _fetch_certificates(client: Client, cluster: str) -> certificates_pb2.ListCertificatesResponse:
-    """Return all pages as one response, with the keys of the last page."""
+    """Return all pages as one response, with the keys and credentials of the last page."""
     request = certificates_pb2.ListCertificatesRequest(cluster=f"clusters/{cluster}", page_size=PAGE_SIZE)
     certificates: list[certificates_pb2.NodeCertificate] = []
     while True:
         page = await client.call(client.certificates.ListCertificates, request)
         certificates += page.certificates
         if not page.next_page_token:
-            return certificates_pb2.ListCertificatesResponse(keys=page.keys, certificates=certificates)
+            return certificates_pb2.ListCertificatesResponse(
+                keys=page.keys, certificates=certificates, credentials=page.credentials
+            )
         request.page_token = page.next_page_token

@@ -12,17 +12,30 @@ SHORT_ID_LENGTH = 8
 
 
 def format_certificates(listing: certificates_pb2.ListCertificatesResponse, now: float) -> str:
-    """Format a cluster's CAs and keys, followed by the certificates of its nodes."""
+    """Format a cluster's CAs and keys, the certificates of its nodes, and the other credentials."""
     keys = [
         (key.name, key.role, key.id[:SHORT_ID_LENGTH], key.subject, *_format_expiry(key.expire_time, now, "never"))
         for key in listing.keys
     ]
     certificates = [_build_row(certificate, now) for certificate in listing.certificates]
+    credentials = [
+        (
+            item.kind,
+            item.name,
+            item.user,
+            *_format_expiry(item.expire_time, now, "unknown"),
+            item.renewed_by,
+            item.state,
+        )
+        for item in listing.credentials
+    ]
+    headers = ("CREDENTIAL", "NAME", "USER", "EXPIRES", "REMAINING", "RENEWED BY", "STATE")
     has_unknown = any(not certificate.HasField("expire_time") for certificate in listing.certificates)
     sections = (
         format_table(("CA OR KEY", "ROLE", "ID", "SUBJECT", "EXPIRES", "REMAINING"), keys),
         format_table(("NODE", "CERTIFICATE", "SUBJECT", "ISSUER", "EXPIRES", "REMAINING", "STATE"), certificates),
         "An expiry is unknown until the agent reports it. Older agents do not report it." if has_unknown else "",
+        format_table(headers, credentials) if credentials else "",
     )
     return "\n\n".join(filter(None, sections))
 

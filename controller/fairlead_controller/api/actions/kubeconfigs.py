@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from dataclasses import replace
 
 from cryptography import x509
 from cryptography.hazmat.primitives import hashes
@@ -39,7 +40,9 @@ async def issue_kubeconfig(
             "Specify both --tenant and --user, or neither.",
         )
     access = kubeconfigs_pb2.KubernetesAccess(tenant=request.tenant, user=request.user)
-    credential = await issue_static_credential(deps, cluster, access, request.csr, request.ttl_seconds)
+    credential = await issue_static_credential(
+        deps, cluster, access, request.csr, request.ttl_seconds, request.emergency, request.replaced_serial
+    )
     return clusters_pb2.IssueKubeconfigResponse(
         server=credential.server,
         control_planes=credential.control_planes,
@@ -51,7 +54,13 @@ async def issue_kubeconfig(
 
 
 async def issue_static_credential(
-    deps: ApiDependencies, cluster: Cluster, access: kubeconfigs_pb2.KubernetesAccess, csr: bytes, ttl_seconds: int
+    deps: ApiDependencies,
+    cluster: Cluster,
+    access: kubeconfigs_pb2.KubernetesAccess,
+    csr: bytes,
+    ttl_seconds: int,
+    emergency: bool = False,
+    replaced_serial: str = "",
 ) -> kubeconfigs_pb2.KubernetesCredential:
     """Sign and record the certificate of a static kubeconfig. A `ttl_seconds` of 0 selects the default."""
     endpoints = await require_endpoints(deps, cluster)
@@ -67,7 +76,10 @@ async def issue_static_credential(
 
     def sign_and_record(repositories: Repositories) -> kubeconfigs_pb2.KubernetesCredential:
         credential = sign_credential(repositories, cluster.name, identity, csr, lifetime, stamp)
-        repositories.kubeconfigs.add(_build_record(cluster.name, identity, credential, stamp))
+        record = replace(_build_record(cluster.name, identity, credential, stamp), emergency=emergency)
+        repositories.kubeconfigs.add(record)
+        if emergency:
+            _mark_replaced(repositories, record, replaced_serial)
         groups = f" in {', '.join(identity.groups)}" if identity.groups and not identity.is_admin else ""
         message = f"Issued a kubeconfig for cluster {cluster.name} to {identity.subject}{groups}."
         mutations.record_event(repositories, stamp.now, "kubeconfig-issued", message, cluster.name)
@@ -76,6 +88,13 @@ async def issue_static_credential(
     credential = await mutations.commit_change(deps, sign_and_record)
     add_endpoints(credential, endpoints)
     return credential
+
+
+def _mark_replaced(repositories: Repositories, record: IssuedKubeconfig, serial: str) -> None:
+    """Let an emergency kubeconfig supersede the one from version 0.3.0, which was recorded as an ordinary one."""
+    for previous in repositories.kubeconfigs.list_unexpired(record.issued_at, record.cluster):
+        if (previous.serial, previous.subject) == (serial, record.subject) and not previous.emergency:
+            repositories.kubeconfigs.add(replace(previous, emergency=True))
 
 
 def limit_to_sign_in(ttl_seconds: int, now: float) -> int:

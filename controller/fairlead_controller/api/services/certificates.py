@@ -14,6 +14,7 @@ from fairlead_controller.api.pagination import paginate
 from fairlead_controller.api.resource_names import CLUSTERS, OPERATIONS, parse_resource_name
 from fairlead_controller.api.services.operations import load_operation_message
 from fairlead_controller.api.views.certificates import build_certificate_message, build_key_messages
+from fairlead_controller.api.views.credentials import load_credential_messages
 from fairlead_controller.plan.status.keys.inventory import NodeCertificate, list_node_certificates
 
 
@@ -34,6 +35,7 @@ class CertificateService(certificates_pb2_grpc.CertificateServiceServicer):
             keys=build_key_messages(state.pki),
             certificates=[build_certificate_message(certificate, state.pki, now) for certificate in page],
             next_page_token=token,
+            credentials=() if token else await load_credential_messages(self._deps, state),
         )
 
     async def RotateKeys(self, request: pb.RotateKeysRequest, context: Any) -> pb.RotateKeysResponse:

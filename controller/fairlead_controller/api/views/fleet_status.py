@@ -11,6 +11,7 @@ from fairlead_controller.api.views.assessment import ClusterAssessment
 from fairlead_controller.api.views.certificates import summarize_expiries
 from fairlead_controller.api.views.cluster_status import compute_node_healths, load_cluster_view, resolve_node_health
 from fairlead_controller.api.views.controllers import read_availability_concerns
+from fairlead_controller.api.views.credentials import load_credentials
 from fairlead_controller.api.views.messages import build_concern_message, build_node_message, build_operation_message
 from fairlead_controller.api.views.pending_nodes import list_waiting_servers
 from fairlead_controller.api.views.phases import add_phases, add_rolling_phases
@@ -34,6 +35,7 @@ from fairlead_controller.plan.status.backup_concerns import list_lost_node_conce
 from fairlead_controller.plan.status.cordons import find_cordoned, list_cordon_warnings
 from fairlead_controller.plan.status.image_builds import list_image_warnings
 from fairlead_controller.plan.status.keys.clocks import find_clock_evidence, list_clock_warnings
+from fairlead_controller.plan.status.keys.credentials import list_credential_warnings
 from fairlead_controller.plan.status.keys.expiry import CaExpiry, list_expiry_warnings
 from fairlead_controller.plan.status.liveness import list_liveness_warnings
 from fairlead_controller.plan.status.node_backup_concerns import list_node_backup_concerns
@@ -138,6 +140,7 @@ class FleetStatusCollector:
         cluster_concerns += [(name, concern) for name, view in views.items() for concern in view.backup_concerns]
         cluster_concerns += [("", concern) for concern in list_lost_node_concerns(nodes)]
         cluster_concerns += [item for _, warnings in node_statuses.values() for item in warnings]
+        cluster_concerns += list_credential_warnings(await load_credentials(deps), deps.clock.now())
         unreachable_free = [
             node for node in nodes if node.id in unreachable and node.id not in claims_by_node and not node.lost
         ]

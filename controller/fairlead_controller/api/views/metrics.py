@@ -21,6 +21,7 @@ from fairlead_controller.api.views.controller_metrics import (
     collect_fleet_ca_metrics,
     collect_loop_metrics,
 )
+from fairlead_controller.api.views.credentials import collect_credential_metrics, load_credentials
 from fairlead_controller.api.views.fleet_ca import read_fleet_ca_summary
 from fairlead_controller.api.views.volume_status import load_volume_status
 from fairlead_controller.model.agent_upgrade import AgentUpgrade, NodeState
@@ -74,6 +75,7 @@ async def render_metrics(deps: ApiDependencies, full_survey: FleetSummary) -> st
         registry.register(_StaticCollector(collect_fleet_ca_metrics(ca)))
         registry.register(_StaticCollector(collect_availability_metrics(deps.get_availability())))
         registry.register(_StaticCollector(collect_loop_metrics(deps.loop_lag)))
+        registry.register(_StaticCollector(collect_credential_metrics(await load_credentials(deps), deps.clock.now())))
         ProcessCollector(registry=registry)
     return (await run_sized(len(survey.nodes), generate_latest, registry)).decode()
 

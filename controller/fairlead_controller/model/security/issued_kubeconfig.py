@@ -27,6 +27,7 @@ class IssuedKubeconfig:
     `serial` and `fingerprint` (SHA-256) are hexadecimal. `issuer` is the `KeyVersion.id` of the cluster CA that signed
     the certificate. `user` is the name that it was issued for. `subject` and `groups` are the identity in Kubernetes.
     `requester` is the Fairlead user who requested it, and `requester_epoch` was that user's `User.epoch`.
+    `emergency` marks the kubeconfig of `fairlead install`, which the CLI renews.
     """
 
     serial: str
@@ -40,6 +41,7 @@ class IssuedKubeconfig:
     requester: str
     requester_epoch: int = 0
     fingerprint: str = ""
+    emergency: bool = False
 
     def get_state(self, cluster_ca: KeyRing | None, now: float) -> KubeconfigState:
         """Return whether the certificate still works. `cluster_ca` is None if the cluster has been deleted."""

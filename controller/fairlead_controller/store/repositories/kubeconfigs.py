@@ -35,8 +35,6 @@ class SqlKubeconfigs(Repository):
         )
         rows = self._session.exec(query.where(KubeconfigRow.cluster == cluster) if cluster else query)
         return tuple(
-            IssuedKubeconfig(
-                **row.model_dump(exclude={"groups_json", "emergency"}), groups=tuple(json.loads(row.groups_json))
-            )
+            IssuedKubeconfig(**row.model_dump(exclude={"groups_json"}), groups=tuple(json.loads(row.groups_json)))
             for row in rows
         )

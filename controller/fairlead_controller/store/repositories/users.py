@@ -8,6 +8,7 @@ from typing import Any
 
 from sqlmodel import col, delete, select
 
+from fairlead_controller.model.security.credentials import HeldCertificate
 from fairlead_controller.model.user import SessionKind, User, WebSession
 from fairlead_controller.store.repositories.base import Repository
 from fairlead_controller.store.tables import UserRow, WebSessionRow
@@ -19,18 +20,19 @@ class SqlUsers(Repository):
 
     def get(self, name: str) -> User | None:
         row = self._read_row(UserRow, name=name)
-        return None if row is None else User(**_row_to_fields(row, UserRow))
+        return None if row is None else _row_to_user(row)
 
     def get_by_invitation(self, invitation: str) -> User | None:
         row = self._session.exec(select(UserRow).where(UserRow.invitation == invitation)).first()
-        return None if row is None else User(**_row_to_fields(row, UserRow))
+        return None if row is None else _row_to_user(row)
 
     def all(self) -> tuple[User, ...]:
         rows = self._session.exec(select(UserRow).order_by(col(UserRow.name)))
-        return tuple(User(**_row_to_fields(row, UserRow)) for row in rows)
+        return tuple(_row_to_user(row) for row in rows)
 
     def put(self, user: User) -> None:
-        self._put_row(UserRow(**_value_to_columns(user)))
+        certificates = to_canonical_json([vars(certificate) for certificate in user.certificates])
+        self._put_row(UserRow(**_value_to_columns(user), certificates_json=certificates))
 
 
 class SqlWebSessions(Repository):
@@ -51,6 +53,11 @@ class SqlWebSessions(Repository):
         self._session.exec(delete(WebSessionRow).where(col(WebSessionRow.id).in_([session.id for session in sessions])))
 
 
+def _row_to_user(row: UserRow) -> User:
+    certificates = tuple(HeldCertificate(**fields) for fields in json.loads(row.certificates_json))
+    return User(**_row_to_fields(row, UserRow), certificates=certificates)
+
+
 def _row_to_web_session(row: WebSessionRow) -> WebSession:
     return WebSession(**_row_to_fields(row, WebSessionRow) | {"kind": SessionKind(row.kind)})
 
@@ -63,5 +70,5 @@ def _row_to_fields(row: UserRow | WebSessionRow, row_type: type[UserRow | WebSes
 
 def _value_to_columns(value: User | WebSession) -> dict[str, Any]:
     """Return the table columns of a user or web session."""
-    columns = {name: field for name, field in vars(value).items() if name != "clusters"}
+    columns = {name: field for name, field in vars(value).items() if name not in ("clusters", "certificates")}
     return {**columns, "clusters_json": to_canonical_json(list(value.clusters))}

@@ -26,7 +26,7 @@ from fairlead.api.v1 import operations_pb2 as fairlead_dot_api_dot_v1_dot_operat
 from google.protobuf import timestamp_pb2 as google_dot_protobuf_dot_timestamp__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\"fairlead/api/v1/certificates.proto\x12\x0f\x66\x61irlead.api.v1\x1a fairlead/api/v1/operations.proto\x1a\x1fgoogle/protobuf/timestamp.proto\"v\n\nClusterKey\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\n\n\x02id\x18\x02 \x01(\t\x12\x0c\n\x04role\x18\x03 \x01(\t\x12\x0f\n\x07subject\x18\x04 \x01(\t\x12/\n\x0b\x65xpire_time\x18\x05 \x01(\x0b\x32\x1a.google.protobuf.Timestamp\"\xd7\x01\n\x0fNodeCertificate\x12\x0c\n\x04node\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\x12\x0c\n\x04path\x18\x03 \x01(\t\x12\x0f\n\x07subject\x18\x04 \x01(\t\x12\x0e\n\x06issuer\x18\x05 \x01(\t\x12\x11\n\tissuer_id\x18\x06 \x01(\t\x12\x13\n\x0bissuer_role\x18\x07 \x01(\t\x12/\n\x0b\x65xpire_time\x18\x08 \x01(\x0b\x32\x1a.google.protobuf.Timestamp\x12\r\n\x05state\x18\t \x01(\t\x12\x11\n\treachable\x18\n \x01(\x08\"Q\n\x17ListCertificatesRequest\x12\x0f\n\x07\x63luster\x18\x01 \x01(\t\x12\x11\n\tpage_size\x18\x02 \x01(\x05\x12\x12\n\npage_token\x18\x03 \x01(\t\"\x96\x01\n\x18ListCertificatesResponse\x12)\n\x04keys\x18\x01 \x03(\x0b\x32\x1b.fairlead.api.v1.ClusterKey\x12\x36\n\x0c\x63\x65rtificates\x18\x02 \x03(\x0b\x32 .fairlead.api.v1.NodeCertificate\x12\x17\n\x0fnext_page_token\x18\x03 \x01(\t\",\n\x0cKeyDependent\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x0e\n\x06\x64\x65tail\x18\x02 \x01(\t\"\x91\x01\n\x11KeyDependentGroup\x12\x0c\n\x04kind\x18\x01 \x01(\t\x12\r\n\x05title\x18\x02 \x01(\t\x12\r\n\x05\x63ount\x18\x03 \x01(\x05\x12\x31\n\ndependents\x18\x04 \x03(\x0b\x32\x1d.fairlead.api.v1.KeyDependent\x12\x0e\n\x06\x61\x64vice\x18\x05 \x01(\t\x12\r\n\x05\x65rror\x18\x06 \x01(\t\"t\n\rKeyDependents\x12\x0c\n\x04keys\x18\x01 \x03(\t\x12\x32\n\x06groups\x18\x02 \x03(\x0b\x32\".fairlead.api.v1.KeyDependentGroup\x12\x10\n\x08warnings\x18\x03 \x03(\t\x12\x0f\n\x07undoing\x18\x04 \x01(\x08\"C\n\x10\x43omponentRestart\x12\x11\n\tcomponent\x18\x01 \x01(\t\x12\r\n\x05nodes\x18\x02 \x01(\x05\x12\r\n\x05times\x18\x03 \x01(\x05\"\x8a\x02\n\x0fRotationPreview\x12\x0f\n\x07\x63luster\x18\x01 \x01(\t\x12\x0c\n\x04keys\x18\x02 \x03(\t\x12/\n\x06phases\x18\x03 \x03(\x0b\x32\x1f.fairlead.api.v1.OperationPhase\x12\x33\n\x08restarts\x18\x04 \x03(\x0b\x32!.fairlead.api.v1.ComponentRestart\x12\x14\n\x0c\x63\x65rtificates\x18\x05 \x01(\x05\x12\x0e\n\x06outage\x18\x06 \x01(\x08\x12\x32\n\ndependents\x18\x07 \x01(\x0b\x32\x1e.fairlead.api.v1.KeyDependents\x12\x18\n\x10restarted_addons\x18\x08 \x03(\t\"\x92\x01\n\x11RotateKeysRequest\x12\x0f\n\x07\x63luster\x18\x01 \x01(\t\x12\x0c\n\x04keys\x18\x02 \x03(\t\x12\x19\n\x11pause_before_drop\x18\x03 \x01(\x08\x12\x15\n\rvalidate_only\x18\x04 \x01(\x08\x12\x12\n\nrequest_id\x18\x05 \x01(\t\x12\x18\n\x10resume_operation\x18\x06 \x01(\t\"v\n\x12RotateKeysResponse\x12-\n\toperation\x18\x01 \x01(\x0b\x32\x1a.fairlead.api.v1.Operation\x12\x31\n\x07preview\x18\x02 \x01(\x0b\x32 .fairlead.api.v1.RotationPreview\"&\n\x16\x41pproveRotationRequest\x12\x0c\n\x04name\x18\x01 \x01(\t\"H\n\x17\x41pproveRotationResponse\x12-\n\toperation\x18\x01 \x01(\x0b\x32\x1a.fairlead.api.v1.Operation\"+\n\x18\x46indKeyDependentsRequest\x12\x0f\n\x07\x63luster\x18\x01 \x01(\t\"O\n\x19\x46indKeyDependentsResponse\x12\x32\n\ndependents\x18\x01 \x01(\x0b\x32\x1e.fairlead.api.v1.KeyDependents2\xa6\x03\n\x12\x43\x65rtificateService\x12g\n\x10ListCertificates\x12(.fairlead.api.v1.ListCertificatesRequest\x1a).fairlead.api.v1.ListCertificatesResponse\x12U\n\nRotateKeys\x12\".fairlead.api.v1.RotateKeysRequest\x1a#.fairlead.api.v1.RotateKeysResponse\x12\x64\n\x0f\x41pproveRotation\x12\'.fairlead.api.v1.ApproveRotationRequest\x1a(.fairlead.api.v1.ApproveRotationResponse\x12j\n\x11\x46indKeyDependents\x12).fairlead.api.v1.FindKeyDependentsRequest\x1a*.fairlead.api.v1.FindKeyDependentsResponseb\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\"fairlead/api/v1/certificates.proto\x12\x0f\x66\x61irlead.api.v1\x1a fairlead/api/v1/operations.proto\x1a\x1fgoogle/protobuf/timestamp.proto\"v\n\nClusterKey\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\n\n\x02id\x18\x02 \x01(\t\x12\x0c\n\x04role\x18\x03 \x01(\t\x12\x0f\n\x07subject\x18\x04 \x01(\t\x12/\n\x0b\x65xpire_time\x18\x05 \x01(\x0b\x32\x1a.google.protobuf.Timestamp\"\xd7\x01\n\x0fNodeCertificate\x12\x0c\n\x04node\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\x12\x0c\n\x04path\x18\x03 \x01(\t\x12\x0f\n\x07subject\x18\x04 \x01(\t\x12\x0e\n\x06issuer\x18\x05 \x01(\t\x12\x11\n\tissuer_id\x18\x06 \x01(\t\x12\x13\n\x0bissuer_role\x18\x07 \x01(\t\x12/\n\x0b\x65xpire_time\x18\x08 \x01(\x0b\x32\x1a.google.protobuf.Timestamp\x12\r\n\x05state\x18\t \x01(\t\x12\x11\n\treachable\x18\n \x01(\x08\"\x8a\x01\n\nCredential\x12\x0c\n\x04kind\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\x12\x0c\n\x04user\x18\x03 \x01(\t\x12/\n\x0b\x65xpire_time\x18\x04 \x01(\x0b\x32\x1a.google.protobuf.Timestamp\x12\x12\n\nrenewed_by\x18\x05 \x01(\t\x12\r\n\x05state\x18\x06 \x01(\t\"Q\n\x17ListCertificatesRequest\x12\x0f\n\x07\x63luster\x18\x01 \x01(\t\x12\x11\n\tpage_size\x18\x02 \x01(\x05\x12\x12\n\npage_token\x18\x03 \x01(\t\"\xc8\x01\n\x18ListCertificatesResponse\x12)\n\x04keys\x18\x01 \x03(\x0b\x32\x1b.fairlead.api.v1.ClusterKey\x12\x36\n\x0c\x63\x65rtificates\x18\x02 \x03(\x0b\x32 .fairlead.api.v1.NodeCertificate\x12\x17\n\x0fnext_page_token\x18\x03 \x01(\t\x12\x30\n\x0b\x63redentials\x18\x04 \x03(\x0b\x32\x1b.fairlead.api.v1.Credential\",\n\x0cKeyDependent\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x0e\n\x06\x64\x65tail\x18\x02 \x01(\t\"\x91\x01\n\x11KeyDependentGroup\x12\x0c\n\x04kind\x18\x01 \x01(\t\x12\r\n\x05title\x18\x02 \x01(\t\x12\r\n\x05\x63ount\x18\x03 \x01(\x05\x12\x31\n\ndependents\x18\x04 \x03(\x0b\x32\x1d.fairlead.api.v1.KeyDependent\x12\x0e\n\x06\x61\x64vice\x18\x05 \x01(\t\x12\r\n\x05\x65rror\x18\x06 \x01(\t\"t\n\rKeyDependents\x12\x0c\n\x04keys\x18\x01 \x03(\t\x12\x32\n\x06groups\x18\x02 \x03(\x0b\x32\".fairlead.api.v1.KeyDependentGroup\x12\x10\n\x08warnings\x18\x03 \x03(\t\x12\x0f\n\x07undoing\x18\x04 \x01(\x08\"C\n\x10\x43omponentRestart\x12\x11\n\tcomponent\x18\x01 \x01(\t\x12\r\n\x05nodes\x18\x02 \x01(\x05\x12\r\n\x05times\x18\x03 \x01(\x05\"\x8a\x02\n\x0fRotationPreview\x12\x0f\n\x07\x63luster\x18\x01 \x01(\t\x12\x0c\n\x04keys\x18\x02 \x03(\t\x12/\n\x06phases\x18\x03 \x03(\x0b\x32\x1f.fairlead.api.v1.OperationPhase\x12\x33\n\x08restarts\x18\x04 \x03(\x0b\x32!.fairlead.api.v1.ComponentRestart\x12\x14\n\x0c\x63\x65rtificates\x18\x05 \x01(\x05\x12\x0e\n\x06outage\x18\x06 \x01(\x08\x12\x32\n\ndependents\x18\x07 \x01(\x0b\x32\x1e.fairlead.api.v1.KeyDependents\x12\x18\n\x10restarted_addons\x18\x08 \x03(\t\"\x92\x01\n\x11RotateKeysRequest\x12\x0f\n\x07\x63luster\x18\x01 \x01(\t\x12\x0c\n\x04keys\x18\x02 \x03(\t\x12\x19\n\x11pause_before_drop\x18\x03 \x01(\x08\x12\x15\n\rvalidate_only\x18\x04 \x01(\x08\x12\x12\n\nrequest_id\x18\x05 \x01(\t\x12\x18\n\x10resume_operation\x18\x06 \x01(\t\"v\n\x12RotateKeysResponse\x12-\n\toperation\x18\x01 \x01(\x0b\x32\x1a.fairlead.api.v1.Operation\x12\x31\n\x07preview\x18\x02 \x01(\x0b\x32 .fairlead.api.v1.RotationPreview\"&\n\x16\x41pproveRotationRequest\x12\x0c\n\x04name\x18\x01 \x01(\t\"H\n\x17\x41pproveRotationResponse\x12-\n\toperation\x18\x01 \x01(\x0b\x32\x1a.fairlead.api.v1.Operation\"+\n\x18\x46indKeyDependentsRequest\x12\x0f\n\x07\x63luster\x18\x01 \x01(\t\"O\n\x19\x46indKeyDependentsResponse\x12\x32\n\ndependents\x18\x01 \x01(\x0b\x32\x1e.fairlead.api.v1.KeyDependents2\xa6\x03\n\x12\x43\x65rtificateService\x12g\n\x10ListCertificates\x12(.fairlead.api.v1.ListCertificatesRequest\x1a).fairlead.api.v1.ListCertificatesResponse\x12U\n\nRotateKeys\x12\".fairlead.api.v1.RotateKeysRequest\x1a#.fairlead.api.v1.RotateKeysResponse\x12\x64\n\x0f\x41pproveRotation\x12\'.fairlead.api.v1.ApproveRotationRequest\x1a(.fairlead.api.v1.ApproveRotationResponse\x12j\n\x11\x46indKeyDependents\x12).fairlead.api.v1.FindKeyDependentsRequest\x1a*.fairlead.api.v1.FindKeyDependentsResponseb\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -37,32 +37,34 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['_CLUSTERKEY']._serialized_end=240
   _globals['_NODECERTIFICATE']._serialized_start=243
   _globals['_NODECERTIFICATE']._serialized_end=458
-  _globals['_LISTCERTIFICATESREQUEST']._serialized_start=460
-  _globals['_LISTCERTIFICATESREQUEST']._serialized_end=541
-  _globals['_LISTCERTIFICATESRESPONSE']._serialized_start=544
-  _globals['_LISTCERTIFICATESRESPONSE']._serialized_end=694
-  _globals['_KEYDEPENDENT']._serialized_start=696
-  _globals['_KEYDEPENDENT']._serialized_end=740
-  _globals['_KEYDEPENDENTGROUP']._serialized_start=743
-  _globals['_KEYDEPENDENTGROUP']._serialized_end=888
-  _globals['_KEYDEPENDENTS']._serialized_start=890
-  _globals['_KEYDEPENDENTS']._serialized_end=1006
-  _globals['_COMPONENTRESTART']._serialized_start=1008
-  _globals['_COMPONENTRESTART']._serialized_end=1075
-  _globals['_ROTATIONPREVIEW']._serialized_start=1078
-  _globals['_ROTATIONPREVIEW']._serialized_end=1344
-  _globals['_ROTATEKEYSREQUEST']._serialized_start=1347
-  _globals['_ROTATEKEYSREQUEST']._serialized_end=1493
-  _globals['_ROTATEKEYSRESPONSE']._serialized_start=1495
-  _globals['_ROTATEKEYSRESPONSE']._serialized_end=1613
-  _globals['_APPROVEROTATIONREQUEST']._serialized_start=1615
-  _globals['_APPROVEROTATIONREQUEST']._serialized_end=1653
-  _globals['_APPROVEROTATIONRESPONSE']._serialized_start=1655
-  _globals['_APPROVEROTATIONRESPONSE']._serialized_end=1727
-  _globals['_FINDKEYDEPENDENTSREQUEST']._serialized_start=1729
-  _globals['_FINDKEYDEPENDENTSREQUEST']._serialized_end=1772
-  _globals['_FINDKEYDEPENDENTSRESPONSE']._serialized_start=1774
-  _globals['_FINDKEYDEPENDENTSRESPONSE']._serialized_end=1853
-  _globals['_CERTIFICATESERVICE']._serialized_start=1856
-  _globals['_CERTIFICATESERVICE']._serialized_end=2278
+  _globals['_CREDENTIAL']._serialized_start=461
+  _globals['_CREDENTIAL']._serialized_end=599
+  _globals['_LISTCERTIFICATESREQUEST']._serialized_start=601
+  _globals['_LISTCERTIFICATESREQUEST']._serialized_end=682
+  _globals['_LISTCERTIFICATESRESPONSE']._serialized_start=685
+  _globals['_LISTCERTIFICATESRESPONSE']._serialized_end=885
+  _globals['_KEYDEPENDENT']._serialized_start=887
+  _globals['_KEYDEPENDENT']._serialized_end=931
+  _globals['_KEYDEPENDENTGROUP']._serialized_start=934
+  _globals['_KEYDEPENDENTGROUP']._serialized_end=1079
+  _globals['_KEYDEPENDENTS']._serialized_start=1081
+  _globals['_KEYDEPENDENTS']._serialized_end=1197
+  _globals['_COMPONENTRESTART']._serialized_start=1199
+  _globals['_COMPONENTRESTART']._serialized_end=1266
+  _globals['_ROTATIONPREVIEW']._serialized_start=1269
+  _globals['_ROTATIONPREVIEW']._serialized_end=1535
+  _globals['_ROTATEKEYSREQUEST']._serialized_start=1538
+  _globals['_ROTATEKEYSREQUEST']._serialized_end=1684
+  _globals['_ROTATEKEYSRESPONSE']._serialized_start=1686
+  _globals['_ROTATEKEYSRESPONSE']._serialized_end=1804
+  _globals['_APPROVEROTATIONREQUEST']._serialized_start=1806
+  _globals['_APPROVEROTATIONREQUEST']._serialized_end=1844
+  _globals['_APPROVEROTATIONRESPONSE']._serialized_start=1846
+  _globals['_APPROVEROTATIONRESPONSE']._serialized_end=1918
+  _globals['_FINDKEYDEPENDENTSREQUEST']._serialized_start=1920
+  _globals['_FINDKEYDEPENDENTSREQUEST']._serialized_end=1963
+  _globals['_FINDKEYDEPENDENTSRESPONSE']._serialized_start=1965
+  _globals['_FINDKEYDEPENDENTSRESPONSE']._serialized_end=2044
+  _globals['_CERTIFICATESERVICE']._serialized_start=2047
+  _globals['_CERTIFICATESERVICE']._serialized_end=2469
 # @@protoc_insertion_point(module_scope)

@@ -127,6 +127,53 @@ class NodeCertificate(_message.Message):
 Global___NodeCertificate: _TypeAlias = NodeCertificate  # noqa: Y015
 
 @_typing.final
+class Credential(_message.Message):
+    """A certificate or token other than those of components. It contains nothing secret."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    KIND_FIELD_NUMBER: _builtins.int
+    NAME_FIELD_NUMBER: _builtins.int
+    USER_FIELD_NUMBER: _builtins.int
+    EXPIRE_TIME_FIELD_NUMBER: _builtins.int
+    RENEWED_BY_FIELD_NUMBER: _builtins.int
+    STATE_FIELD_NUMBER: _builtins.int
+    kind: _builtins.str
+    """`fleet-ca`, `controller`, `fleet-registry`, `agent`, `dashboard`, `dashboard-ca`, `context`, `old-context`,
+    `kubeconfig`, `emergency-kubeconfig`, `metrics-token`, `dashboard-session`, `join-token`, `invitation`,
+    `registry-ca`, `s3-ca` or `sso-ca`.
+    """
+    name: _builtins.str
+    """The node, host, user, ID or start of the serial number. Empty if the fleet has only one credential of the kind."""
+    user: _builtins.str
+    """The user to whom the credential belongs, if any."""
+    renewed_by: _builtins.str
+    """`controller`, `agent`, `client` (only while it is in use) or `none`."""
+    state: _builtins.str
+    """`valid`, `expiring` if it causes a warning, `expired`, or `superseded` if it is valid but has a replacement."""
+    @_builtins.property
+    def expire_time(self) -> _timestamp_pb2.Timestamp:
+        """The time when the credential expires. Unset if it is unknown."""
+
+    def __init__(
+        self,
+        *,
+        kind: _builtins.str = ...,
+        name: _builtins.str = ...,
+        user: _builtins.str = ...,
+        expire_time: _timestamp_pb2.Timestamp | None = ...,
+        renewed_by: _builtins.str = ...,
+        state: _builtins.str = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["expire_time", b"expire_time"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["expire_time", b"expire_time", "kind", b"kind", "name", b"name", "renewed_by", b"renewed_by", "state", b"state", "user", b"user"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___Credential: _TypeAlias = Credential  # noqa: Y015
+
+@_typing.final
 class ListCertificatesRequest(_message.Message):
     """Request message for `CertificateService.ListCertificates`."""
 
@@ -165,6 +212,7 @@ class ListCertificatesResponse(_message.Message):
     KEYS_FIELD_NUMBER: _builtins.int
     CERTIFICATES_FIELD_NUMBER: _builtins.int
     NEXT_PAGE_TOKEN_FIELD_NUMBER: _builtins.int
+    CREDENTIALS_FIELD_NUMBER: _builtins.int
     next_page_token: _builtins.str
     """The token to send as `page_token` to get the next page. Empty on the last page."""
     @_builtins.property
@@ -175,16 +223,23 @@ class ListCertificatesResponse(_message.Message):
     def certificates(self) -> _containers.RepeatedCompositeFieldContainer[Global___NodeCertificate]:
         """The certificates, sorted by node and path."""
 
+    @_builtins.property
+    def credentials(self) -> _containers.RepeatedCompositeFieldContainer[Global___Credential]:
+        """The other certificates and tokens of the cluster and the fleet. Only the last page has them. Callers other than
+        fleet admins receive only their own and those of the cluster's agents.
+        """
+
     def __init__(
         self,
         *,
         keys: _abc.Iterable[Global___ClusterKey] | None = ...,
         certificates: _abc.Iterable[Global___NodeCertificate] | None = ...,
         next_page_token: _builtins.str = ...,
+        credentials: _abc.Iterable[Global___Credential] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["certificates", b"certificates", "keys", b"keys", "next_page_token", b"next_page_token"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["certificates", b"certificates", "credentials", b"credentials", "keys", b"keys", "next_page_token", b"next_page_token"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
