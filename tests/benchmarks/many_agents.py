@@ -110,7 +110,7 @@ class FleetBenchmark:
     async def run_measurements(self) -> AsyncIterator[Measurement]:
         self.controller.start()
         await asyncio.to_thread(self.controller.wait_for_log, "serving")
-        size, baseline_kib, cpu_before = len(self.members), self._read_resident_kib(), self._read_cpu_seconds()
+        size, baseline_kib, cpu_before = len(self.members), self.read_resident_kib(), self._read_cpu_seconds()
         async with connect_swarm(self.members):
             yield Measurement(
                 "Controller CPU time to accept one agent",
@@ -136,7 +136,7 @@ class FleetBenchmark:
             await asyncio.sleep(UNREACHABLE_WAIT_SECONDS)
             yield self._measure_memory("Controller memory per agent after the restart", baseline_kib)
             broken = sum(member.sessions != 2 or not member.is_connected for member in self.members)
-            lost = await self._count_events("node-unreachable")
+            lost = await self.count_events("node-unreachable")
             yield Measurement(
                 "Nodes wrongly reported as unreachable", "", 0, (lost,), f"{broken} agents had an unexpected disconnect"
             )
@@ -195,7 +195,7 @@ class FleetBenchmark:
 
     async def _apply_and_wait(self, clusters: Sequence[str], zone: str) -> float:
         """Apply a DNS zone to clusters, wait until their operations succeed, and return the first request's time."""
-        expected = await self._count_events("operation-succeeded") + len(clusters)
+        expected = await self.count_events("operation-succeeded") + len(clusters)
         gc.freeze()  # A full garbage collection would pause all fake agents at once.
         async with self.controller.channel() as channel, asyncio.timeout(2 * TIMEOUT_SECONDS):
             await channel.channel_ready()
@@ -205,9 +205,9 @@ class FleetBenchmark:
                 await ClusterServiceStub(channel).ApplyCluster(clusters_pb2.ApplyClusterRequest(source=source))
             await until_all(self._list_members(clusters), lambda member: member.assigned_at > start, TIMEOUT_SECONDS)
             # A watch of the operations would add to the measured load.
-            while await self._count_events("operation-succeeded", "operation-failed") < expected:  # noqa: ASYNC110
+            while await self.count_events("operation-succeeded", "operation-failed") < expected:  # noqa: ASYNC110
                 await asyncio.sleep(0.5)
-        assert not await self._count_events("operation-failed")
+        assert not await self.count_events("operation-failed")
         return start
 
     def _list_members(self, clusters: Sequence[str]) -> list[SwarmAgent]:
@@ -241,7 +241,7 @@ class FleetBenchmark:
         yield latencies.measure("Slowest API response while agents reconnect", 0)
 
     def _measure_memory(self, name: str, baseline_kib: int) -> Measurement:
-        now = self._read_resident_kib()
+        now = self.read_resident_kib()
         return Measurement(
             name,
             "KiB",
@@ -254,11 +254,11 @@ class FleetBenchmark:
         fields = Path(f"/proc/{self.controller.pid}/stat").read_text().rpartition(")")[2].split()
         return (int(fields[11]) + int(fields[12])) / os.sysconf("SC_CLK_TCK")
 
-    def _read_resident_kib(self) -> int:
+    def read_resident_kib(self) -> int:
         pages = int(Path(f"/proc/{self.controller.pid}/statm").read_text().split()[1])
         return pages * os.sysconf("SC_PAGE_SIZE") // 1024
 
-    async def _count_events(self, *kinds: str) -> int:
+    async def count_events(self, *kinds: str) -> int:
         request, count = events_pb2.ListEventsRequest(kinds=kinds, page_size=1000), 0
         async with self.controller.channel() as channel:
             while True:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from dataclasses import dataclass
 from enum import StrEnum
 
@@ -87,3 +88,14 @@ class Operation:
         if self.node:
             return f"the removal of {self.node} from cluster {self.cluster}"
         return f"revision {self.revision} of cluster {self.cluster}"
+
+
+def find_last_successful_apply(operations: Iterable[Operation]) -> Operation | None:
+    """Return the apply that last succeeded on all nodes, from a cluster's operations with the newest first."""
+    for operation in operations:
+        if operation.kind is OperationKind.DELETE:  # Older operations belong to an earlier cluster with the same name.
+            break
+        # A node's removal can succeed while the revision is not applied on other nodes.
+        if operation.kind is OperationKind.APPLY and operation.state is OperationState.SUCCEEDED and not operation.node:
+            return operation
+    return None

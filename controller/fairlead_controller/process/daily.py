@@ -1,9 +1,11 @@
-"""Periodic maintenance: creates a daily backup and prunes old events and waiting servers."""
+"""Periodic maintenance: creates a daily backup, deletes expired history and shrinks the database."""
 
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Awaitable, Callable
+from collections.abc import AsyncIterator, Awaitable, Callable
+from contextlib import asynccontextmanager
+from functools import partial
 from pathlib import Path
 from typing import Protocol
 
@@ -11,13 +13,13 @@ import structlog
 
 from fairlead_controller.model.event import Event
 from fairlead_controller.ports import Clock
+from fairlead_controller.process.history_expiry import DAY_SECONDS, expire_cluster_history, expire_fleet_history
 from fairlead_controller.store.port import Repositories, Store
 from fairlead_wire.errors import FairleadError
 
 _log = structlog.get_logger(__name__)
 
 HOUR_SECONDS = 3600.0
-EVENT_RETENTION_DAYS = 90
 WAITING_RETENTION_DAYS = 7  # since its last request: the server is gone or uses another token
 
 
@@ -37,35 +39,58 @@ async def run_maintenance_forever(
 
 
 async def run_maintenance(store: Store, backups: DailyBackups, now: float) -> None:
-    """Create the daily backup if it is due, and prune old records. A failure is reported, not raised."""
+    """Create the daily backup if it is due, delete expired records and shrink the database.
+
+    A failed step is reported, and the other steps still run. If the disk is too full for a backup, they may free space.
+    """
+    report_failure = partial(_report_failure, store, now)
+    async with report_failure():
+        for name, number in await store.read(lambda repositories: repositories.clusters.list_unconverted_revisions()):
+            async with report_failure():
+                await store.write(partial(_convert_revision, name=name, number=number))
+    async with report_failure():
+        if backup_path := await backups.backup_if_due(now):
+            _log.info("created the daily backup", backup=str(backup_path))
+    async with report_failure():
+        for expire in await store.write(partial(_prepare_expiry, now=now)):
+            async with report_failure():
+                if count := await store.write(expire):
+                    _log.info("deleted expired history", records=count)
+    async with report_failure():
+        await store.compact()
+
+
+def _convert_revision(repositories: Repositories, name: str, number: int) -> None:
+    repositories.clusters.convert_revision(name, number)
+
+
+def _prepare_expiry(repositories: Repositories, now: float) -> list[Callable[[Repositories], int]]:
+    """Advance the expiry clock, and return the transactions that delete expired records."""
+    previous = repositories.expiry_clock.get()
+    clock = previous.advance_to(now)
+    repositories.expiry_clock.put(clock)
+    if not previous.checked_at:  # The system time cannot be compared with anything yet.
+        return []
+    now = min(now, clock.time)
+    repositories.waiting.prune(now - WAITING_RETENTION_DAYS * DAY_SECONDS)
+    if clock.hold_seconds:
+        return []
+    names = repositories.operations.list_cluster_names() | {cluster.name for cluster in repositories.clusters.all()}
+    return [
+        partial(expire_fleet_history, now=now),
+        *(partial(expire_cluster_history, name=name, now=now) for name in sorted(names)),
+    ]
+
+
+@asynccontextmanager
+async def _report_failure(store: Store, now: float) -> AsyncIterator[None]:
+    """Log a `FairleadError` in the block and record it as an event, instead of raising it."""
     try:
-        backup_path = await backups.backup_if_due(now)
-        pruned_count = await store.write(
-            lambda repositories: _prune_events(repositories, now - EVENT_RETENTION_DAYS * 24 * HOUR_SECONDS)
-        )
-        await store.write(
-            lambda repositories: repositories.waiting.prune(now - WAITING_RETENTION_DAYS * 24 * HOUR_SECONDS)
-        )
+        yield
     except FairleadError as error:
         _log.error("periodic maintenance failed", error=error.message, next_step=error.next_step)
-        await _record_failure_event(store, error, now)
-        return
-    if backup_path is not None or pruned_count:
-        _log.info("periodic maintenance finished", backup=str(backup_path or ""), old_events_removed=pruned_count)
-
-
-def _prune_events(repositories: Repositories, before: float) -> int:
-    """Delete the events from before that time, and return their number.
-
-    If all events are that old, none are deleted, because the clock is probably wrong.
-    """
-    newest = repositories.events.list_page(limit=1)
-    return repositories.events.prune(before) if newest and newest[-1].at >= before else 0
-
-
-async def _record_failure_event(store: Store, error: FairleadError, now: float) -> None:
-    """Record failed periodic maintenance in the event log, or log that the event cannot be written."""
-    try:
-        await store.write(lambda repositories: repositories.events.append(Event("upkeep-failed", str(error)), now))
-    except FairleadError:
-        _log.error("cannot write the failure to the event log")
+        event = Event("upkeep-failed", str(error))
+        try:
+            await store.write(lambda repositories: repositories.events.append(event, now))
+        except FairleadError:
+            _log.error("cannot write the failure to the event log")

@@ -21,6 +21,7 @@ from fairlead_wire.errors import Refused
 KEY_BYTES = 32
 NONCE_BYTES = 12
 KEY_ID_BYTES = 8
+FINGERPRINT_BYTES = 16
 _VERSION = b"\x01"
 _KEY_CHECK_OWNER = "seal-check"
 
@@ -90,7 +91,7 @@ class ValueCipher:
 
     def compute_fingerprint(self, content: bytes) -> str:
         """Return 32 hexadecimal digits that identify a value. Without the key, they reveal nothing about the value."""
-        return hmac.digest(self._fingerprint_key, content, "sha256")[:16].hex()
+        return hmac.digest(self._fingerprint_key, content, "sha256")[:FINGERPRINT_BYTES].hex()
 
     def derive_backup_key(self, salt: bytes) -> BackupKey:
         """Return the key for snapshots and backups that belongs to this cipher's key."""

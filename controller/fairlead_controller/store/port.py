@@ -18,6 +18,7 @@ from fairlead_controller.model.cluster_spec import ClusterSpec
 from fairlead_controller.model.cluster_state import Cluster, ClusterPhase, ImagePins
 from fairlead_controller.model.edition import LATEST_EDITION, Edition
 from fairlead_controller.model.event import ALL_EVENTS, Event, EventFilter
+from fairlead_controller.model.expiry_clock import ExpiryClock
 from fairlead_controller.model.fleet import CaRecord, FleetRecord, TokenRecord
 from fairlead_controller.model.move import Move
 from fairlead_controller.model.node import Claim, Node
@@ -33,6 +34,8 @@ from fairlead_wire.protocol.assignment import Assignment, Observation
 from fairlead_wire.security.audit_chain import AuditLine
 
 T = TypeVar("T")
+RECENT_OPERATIONS = 100
+"""Decisions read this many of a cluster's newest operations, which therefore never expire."""
 
 
 @dataclass(frozen=True)
@@ -46,6 +49,15 @@ class Revision:
     first_accepted_at: float
     files: Mapping[str, str] = field(default_factory=dict)
     principal: str = ""
+
+
+@dataclass(frozen=True)
+class RevisionSummary:
+    """The number, acceptance time and Kubernetes version of a stored revision."""
+
+    number: int
+    accepted_at: float
+    kubernetes: str
 
 
 @dataclass(slots=True)
@@ -125,6 +137,9 @@ class TokenRepository(Protocol):
         """Count one use of a join token by a node."""
 
     def revoke(self, token_id: str, at: float) -> None: ...
+    def prune(self, before: float) -> int:
+        """Delete the tokens that expired before that time and that no server refers to. Return their number."""
+        ...
 
 
 class WaitingServerRepository(Protocol):
@@ -143,7 +158,7 @@ class WaitingServerRepository(Protocol):
 
 
 class ClusterRepository(Protocol):
-    """Stores clusters and every accepted revision of their specs."""
+    """Stores clusters and the accepted revisions of their specs. Expiry leaves gaps in the revision numbers."""
 
     def get(self, name: str, revision: int = 0) -> Cluster | None:
         """Return the cluster at the given revision, or at its newest revision for 0."""
@@ -170,6 +185,20 @@ class ClusterRepository(Protocol):
         A new cluster starts at revision 1. `born_secure` is ignored for an existing cluster.
         """
         ...
+
+    def list_revisions(self, name: str) -> list[RevisionSummary]:
+        """Return the cluster's stored revisions, newest first, without reading their files."""
+        ...
+
+    def remove_revisions(self, name: str, numbers: Collection[int]) -> None:
+        """Delete earlier revisions, and the files that no other revision has."""
+
+    def list_unconverted_revisions(self) -> Sequence[tuple[str, int]]:
+        """Return the cluster and number of each revision that has its own copy of all files, as up to 0.3.0."""
+        ...
+
+    def convert_revision(self, name: str, number: int) -> None:
+        """Store a revision's files as shared parts, if the revision still exists."""
 
     def set_phase(self, name: str, phase: ClusterPhase, destroy_data: bool) -> None: ...
     def set_operations(self, cluster: Cluster) -> None: ...
@@ -246,7 +275,7 @@ class OperationRepository(Protocol):
     def all(
         self,
         cluster: str = "",
-        limit: int = 100,
+        limit: int = RECENT_OPERATIONS,
         before: float = 0.0,
         last: str = "",
         among: Sequence[str] = (),
@@ -259,6 +288,16 @@ class OperationRepository(Protocol):
         """
         ...
 
+    def list_cluster_names(self) -> set[str]:
+        """Return the names of the clusters that have operations, including deleted clusters."""
+        ...
+
+    def list_nodes_with_failed_replacement(self) -> set[str]:
+        """Return the names of the nodes that a failed operation was replacing with a node that still exists."""
+        ...
+
+    def remove_many(self, operation_ids: Iterable[str]) -> None: ...
+
 
 class MoveRepository(Protocol):
     """Stores the planned changes on nodes (moves) that each cluster operation started."""
@@ -267,6 +306,19 @@ class MoveRepository(Protocol):
         """Store the planned changes on nodes that an operation started at Unix time `at`."""
 
     def list_for_operation(self, operation_id: str) -> tuple[Move, ...]: ...
+    def prune(self, before: float, max_count: int) -> int:
+        """Delete the moves from before that time or beyond the newest `max_count`, and return their number.
+
+        The moves of running operations stay.
+        """
+        ...
+
+
+class ExpiryClockRepository(Protocol):
+    """Stores the clock by which history expires."""
+
+    def get(self) -> ExpiryClock: ...
+    def put(self, clock: ExpiryClock) -> None: ...
 
 
 class EventRepository(Protocol):
@@ -295,8 +347,12 @@ class EventRepository(Protocol):
 
     def get(self, event_id: int) -> Event | None: ...
     def get_newest_id(self) -> int: ...
-    def prune(self, before: float) -> int:
-        """Delete the events from before that time, and return their number."""
+    def list_newest_ids_of_nodes(self, kind: str) -> list[int]:
+        """Return the ID of each enrolled node's newest event of this kind."""
+        ...
+
+    def prune(self, before: float, max_count: int, kept_ids: Collection[int] = ()) -> int:
+        """Delete the events from before that time or beyond the newest `max_count`, and return their number."""
         ...
 
 
@@ -375,6 +431,17 @@ class AuditRepository(Protocol):
         """Return the number and hash of the last appended line, from their encrypted copy."""
         ...
 
+    def get_last_expired(self) -> AuditLine:
+        """Return the number and hash of the line after which the stored log starts, from their encrypted copy."""
+        ...
+
+    def prune(self, before: float, min_count: int) -> int:
+        """Delete one batch of the lines from before that time, and return their number.
+
+        The newest `min_count` lines stay, and so does a batch with a break in its hash chain.
+        """
+        ...
+
 
 class SnapshotRepository(Protocol):
     """Stores the records of etcd snapshots. Only `list_deleted` returns records that are marked as deleted."""
@@ -445,6 +512,7 @@ class Repositories(Protocol):
     tokens: TokenRepository
     waiting: WaitingServerRepository
     clusters: ClusterRepository
+    expiry_clock: ExpiryClockRepository
     claims: ClaimRepository
     assignments: AssignmentRepository
     observations: ObservationRepository
@@ -484,5 +552,8 @@ class Store(Protocol):
         Use this for data that agents report again anyway.
         """
         ...
+
+    async def compact(self) -> None:
+        """Return the space of deleted rows to the file system, if there is much of it. Writes wait for this."""
 
     async def close(self) -> None: ...

@@ -17,6 +17,7 @@ from fairlead_controller.store.key_sources import KeySource
 from fairlead_controller.store.location import DatabaseLocation, remember_location
 from fairlead_controller.store.port import Repositories
 from fairlead_controller.store.postgres import inspection
+from fairlead_controller.store.postgres.compaction import compact_if_sparse
 from fairlead_controller.store.postgres.errors import ConnectFailed, ConnectionLost, translate_postgres_errors
 from fairlead_controller.store.postgres_database import COMMAND_TIMEOUT_SECONDS, LOCK_POLL_SECONDS, PostgresDatabase
 from fairlead_controller.store.sql_store import (
@@ -58,6 +59,9 @@ class PostgresStore(SqlStore):
 
     def _translate_errors(self) -> AbstractContextManager[None]:
         return translate_postgres_errors()
+
+    def _compact_blocking(self) -> None:
+        compact_if_sparse(self._engines.durable)
 
     def _query_status(self, connection: Connection) -> DatabaseStatus:
         return DatabaseStatus("postgresql", *inspection.query_status(connection))

@@ -99,6 +99,10 @@ class SqlStore(ABC):
         """Run `work` in a cheaper write transaction that a power failure may lose."""
         return await _run_in_pool(self._write_pool, partial(self._run_write, self._engines.relaxed, work))
 
+    async def compact(self) -> None:
+        with self._translate_errors():
+            await _run_in_pool(self._write_pool, self._compact_blocking)
+
     def has_lease(self) -> bool:
         """Return whether this process may still act as the leader. This does no I/O, and False is final."""
         return True
@@ -141,6 +145,9 @@ class SqlStore(ABC):
 
     @abstractmethod
     def _query_status(self, connection: Connection) -> DatabaseStatus: ...
+
+    @abstractmethod
+    def _compact_blocking(self) -> None: ...
 
     def _disconnect(self) -> None:
         self._engines.dispose()

@@ -20,6 +20,7 @@ from fairlead_controller.store.sql_store import (
     require_current_schema,
 )
 from fairlead_controller.store.sqlite import backup
+from fairlead_controller.store.sqlite.compaction import compact_if_sparse
 from fairlead_controller.store.sqlite.engine import DATABASE_FILE, create_read_engine, create_write_engine
 from fairlead_controller.store.sqlite.errors import translate_database_errors
 from fairlead_controller.store.sqlite.process_lock import DataDirLock
@@ -82,6 +83,9 @@ class SqliteStore(SqlStore):
 
     def _translate_errors(self) -> AbstractContextManager[None]:
         return translate_database_errors(self._data_dir)
+
+    def _compact_blocking(self) -> None:
+        compact_if_sparse(self._engines.durable)
 
     def _query_status(self, connection: Connection) -> DatabaseStatus:
         query = "SELECT sqlite_version(), page_count * page_size FROM pragma_page_count, pragma_page_size"

@@ -13,6 +13,7 @@ import threading
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 from typing import Any, Generic, TypeVar
+from weakref import WeakValueDictionary
 
 from sqlalchemy import Connection
 from sqlmodel import Session
@@ -41,6 +42,8 @@ class TableCache:
 
     def __init__(self) -> None:
         self.versions: Mapping[int, _Tables] = {}
+        # A revision's files never change, so they need no stamp.
+        self.revision_files: WeakValueDictionary[tuple[str, bytes], Mapping[str, str]] = WeakValueDictionary()
         self._stamp = secrets.randbelow(STAMP_LIMIT)  # a random start avoids the stamps of other processes
         self._lock = threading.Lock()
 

@@ -163,7 +163,10 @@ class ClusterRow(Row, table=True):
 
 
 class RevisionRow(Row, table=True):
-    """One accepted revision of a cluster's spec."""
+    """One accepted revision of a cluster's spec.
+
+    `sealed_parts` lists the parts of its files. Releases up to 0.3.0 used `files_json` or `sealed_files` instead.
+    """
 
     __tablename__ = "revision"
     cluster: str = Field(primary_key=True, foreign_key="cluster.name")
@@ -176,6 +179,27 @@ class RevisionRow(Row, table=True):
     edition: int
     principal: str = ""
     image_pins_json: str = "{}"
+    sealed_parts: bytes | None = None
+
+
+class RevisionPartRow(Row, table=True):
+    """A part of the files of a cluster's revisions, encrypted."""
+
+    __tablename__ = "revision_part"
+    __table_args__ = (Index(None, "cluster", "id"),)
+    id: str = Field(primary_key=True)
+    cluster: str
+    sealed: bytes = Field(sa_type=LargeBinary)
+
+
+class ExpiryClockRow(Row, table=True):
+    """The clock by which history expires. The table has at most one row."""
+
+    __tablename__ = "expiry_clock"
+    id: int = Field(primary_key=True)
+    time: float
+    checked_at: float
+    hold_seconds: float
 
 
 class ClaimRow(Row, table=True):
@@ -383,7 +407,7 @@ class AuditRow(Row, table=True):
 
 
 class AuditEndRow(Row, table=True):
-    """The single row with the encrypted number and hash of the last audit line."""
+    """The encrypted number and hash of the last audit line (ID 1), or of the last expired line (ID 2)."""
 
     __tablename__ = "audit_end"
     id: int = Field(primary_key=True)

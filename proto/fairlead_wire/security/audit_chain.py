@@ -45,10 +45,13 @@ def link_line(line: AuditLine, previous: AuditLine) -> AuditLine:
 
 
 class ChainVerifier:
-    """Verifies an audit hash chain from its start, in batches, and records the first `MAX_BREAKS` breaks."""
+    """Verifies an audit hash chain in batches, and records the first `MAX_BREAKS` breaks.
 
-    def __init__(self) -> None:
-        self.last = AuditLine()
+    The chain starts after the line `last_expired`, or at line 1.
+    """
+
+    def __init__(self, last_expired: AuditLine | None = None) -> None:
+        self.last = last_expired or AuditLine()
         self.breaks: list[str] = []
 
     def verify_lines(self, lines: Iterable[AuditLine]) -> None:
@@ -64,7 +67,7 @@ class ChainVerifier:
         Only this check detects a chain whose hashes were all recomputed.
         """
         if self.last.number < end.number:
-            self.breaks.append(_describe_missing_lines(self.last.number + 1, end.number))
+            self.breaks.append(describe_missing_lines(self.last.number + 1, end.number))
         elif (self.last.number, self.last.hash) != (end.number, end.hash):
             self.breaks.append(
                 f"Line {self.last.number} does not match the hash that the controller recorded for it: this line or "
@@ -75,7 +78,7 @@ class ChainVerifier:
 def _find_breaks(previous: AuditLine, line: AuditLine) -> Iterator[str]:
     """Yield a message for each way in which an audit log line is altered or does not follow the previous line."""
     if line.number > previous.number + 1:
-        yield _describe_missing_lines(previous.number + 1, line.number - 1)
+        yield describe_missing_lines(previous.number + 1, line.number - 1)
     elif (line.number, line.previous) != (previous.number + 1, previous.hash):
         yield (
             f"The hash chain is broken between lines {previous.number} and {line.number}, so the audit log was "
@@ -85,6 +88,6 @@ def _find_breaks(previous: AuditLine, line: AuditLine) -> Iterator[str]:
         yield f"Line {line.number} was altered."
 
 
-def _describe_missing_lines(first: int, last: int) -> str:
+def describe_missing_lines(first: int, last: int) -> str:
     """Return the message that audit log lines `first` to `last` are missing."""
     return f"Line {first} is missing." if first == last else f"Lines {first} to {last} are missing."

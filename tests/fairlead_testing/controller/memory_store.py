@@ -117,5 +117,8 @@ class MemoryStore:
     async def write_relaxed(self, work: Callable[[Repositories], T]) -> T:
         return self.now(work)
 
+    async def compact(self) -> None:
+        """Do nothing, because the store has no file."""
+
     async def close(self) -> None:
         self._engine.dispose()

@@ -140,3 +140,28 @@ def test_audit_follow_prints_all_lines_after_the_given_one(fairlead, six):
         terminal.read_until(b"InvitePerson people/ben role=viewer")
         terminal.send_keys(b"\x03")
         assert terminal.wait_for_exit()[0] == 130
+
+
+def expire_lines(beside, kept_count):
+    return beside.store(lambda repositories: repositories.audit.prune(4e9, kept_count))
+
+
+def test_log_and_exports_verify_after_lines_have_expired(beside, fairlead, six, tmp_path):
+    def verify(entries):
+        (tmp_path / "copy").write_text("".join(f"{json.dumps(line)}\n" for line in entries))
+        return fairlead("audit", "verify", "--file", str(tmp_path / "copy")).code
+
+    assert verify(six[2:]) == 1
+    assert [expire_lines(beside, 5), expire_lines(beside, 4)] == [1, 1]
+    assert list_audit_lines(fairlead) == six[2:]
+    assert [verify(six), verify(six[2:]), verify(six[3:]), verify(six[:2])] == [0, 0, 1, 1]
+
+
+@pytest.mark.parametrize(
+    "statement", ["DELETE FROM audit WHERE number = 3", "UPDATE audit SET time = '1999' WHERE number = 3"]
+)
+def test_expiry_hides_no_break(beside, fairlead, six, statement):
+    expire_lines(beside, 4)
+    tamper_with_database(beside, statement)
+    assert expire_lines(beside, 1) == 0
+    assert fairlead("audit", "verify").code == 1

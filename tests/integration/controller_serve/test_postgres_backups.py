@@ -276,7 +276,7 @@ def test_event_ids_are_not_reused_after_a_round_trip(data: Path, tmp_path: Path,
     execute_sql(data / DATABASE_FILE, "UPDATE sqlite_sequence SET seq = ? WHERE name = 'event'", 2**40)
     migrate_fleet(data, url_file)
     assert run_transaction(data, append_event) == 2**40 + 2
-    run_transaction(data, lambda repositories: repositories.events.prune(4e9))
+    run_transaction(data, lambda repositories: repositories.events.prune(4e9, 0))
     content = read_content(back_up(data, "backup.db"))
     assert (content["event"], content["sqlite_sequence"]) == ([], [{"name": "event", "seq": 2**40 + 2}])
 

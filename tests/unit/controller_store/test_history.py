@@ -186,5 +186,5 @@ async def test_component_events_include_node_events(store: Store) -> None:
 
 async def test_pruned_event_ids_are_not_reused(store: Store) -> None:
     last = await store.write(lambda r: [r.events.append(Event("k", "m"), float(n)) for n in range(3)][-1])
-    assert await store.write(lambda r: r.events.prune(2.5)) == 3
+    assert await store.write(lambda r: r.events.prune(2.5, 100)) == 3
     assert (await store.write(lambda r: r.events.append(Event("k", "m"), 9.0))).id == last.id + 1

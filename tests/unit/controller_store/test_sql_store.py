@@ -153,9 +153,9 @@ async def test_status_reports_kind_and_size(location: DatabaseLocation, key: Key
 
 
 async def test_old_events_are_pruned_in_batches(store: Store, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("fairlead_controller.store.repositories.events.PRUNE_BATCH_ROWS", 2)
+    monkeypatch.setattr("fairlead_controller.store.repositories.base.PRUNE_BATCH_ROWS", 2)
     await store.write(lambda r: [r.events.append(Event("k", str(at)), at) for at in range(7)])
     with record_sql() as statements:
-        assert await store.write(lambda r: r.events.prune(5)) == 5
+        assert await store.write(lambda r: r.events.prune(5, 100)) == 5
     assert sum(statement.startswith("DELETE") for statement in statements) >= 3
     assert await read_messages(store) == ["5", "6"]

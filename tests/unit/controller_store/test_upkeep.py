@@ -5,10 +5,8 @@ from pathlib import Path
 import pytest
 from structlog.testing import capture_logs
 
-from fairlead_controller.model.event import Event
 from fairlead_controller.ports import Clock
 from fairlead_controller.process.daily import (
-    EVENT_RETENTION_DAYS,
     HOUR_SECONDS,
     run_maintenance,
     run_maintenance_forever,
@@ -32,21 +30,6 @@ class FakeBackups:
         if self.fault is not None:
             raise self.fault
         return None
-
-
-async def test_events_older_than_ninety_days_are_pruned() -> None:
-    store = MemoryStore()
-    store.now(lambda r: r.events.append(Event("old", "m"), NOW - EVENT_RETENTION_DAYS * 24 * HOUR_SECONDS - 1))
-    store.now(lambda r: r.events.append(Event("new", "m"), NOW - EVENT_RETENTION_DAYS * 24 * HOUR_SECONDS + 1))
-    await run_maintenance(store, FakeBackups(), NOW)
-    assert [event.kind for event in store.now(lambda r: r.events.list_page())] == ["new"]
-
-
-async def test_clock_far_ahead_prunes_no_events() -> None:
-    store = MemoryStore()
-    store.now(lambda r: r.events.append(Event("yesterday", "m"), NOW - 24 * HOUR_SECONDS))
-    await run_maintenance(store, FakeBackups(), NOW + 2 * EVENT_RETENTION_DAYS * 24 * HOUR_SECONDS)
-    assert [event.kind for event in store.now(lambda r: r.events.list_page())] == ["yesterday"]
 
 
 async def test_failed_backup_is_reported_and_retried() -> None:

@@ -6,6 +6,7 @@ import io
 import json
 from collections.abc import Iterable, Iterator
 from contextlib import aclosing
+from itertools import chain
 from pathlib import Path
 from typing import Annotated
 
@@ -24,6 +25,7 @@ from fairlead_wire.security.audit_chain import (
     OUTCOME_REQUESTED,
     AuditLine,
     ChainVerifier,
+    describe_missing_lines,
 )
 
 VERIFY_TIMEOUT_SECONDS = 3600.0
@@ -117,33 +119,54 @@ def verify(
     Use --file to compare the log with a copy that you keep elsewhere. This also detects whether the controller's
     database was replaced with an older backup.
     """
-    verifier = ChainVerifier()
-    if file is not None:
-        verifier.verify_lines(_read_lines(file))
-        if not verifier.last.number:
-            raise Invalid(
-                f"{file} contains no audit log entries.", "Export the audit log with `fairlead audit ls --all -o json`."
-            )
+    first_number, verifier = (1, ChainVerifier()) if file is None else _verify_export(file)
 
     async def work(client: Client) -> pb.VerifyAuditResponse:
         result: pb.VerifyAuditResponse = await client.call(
             client.audit.VerifyAudit, pb.VerifyAuditRequest(), VERIFY_TIMEOUT_SECONDS
         )
-        if file is not None and await _fetch_hash(client, verifier.last.number) != verifier.last.hash:
-            verifier.breaks.append(
-                f"Entry {verifier.last.number} of the exported copy is missing or different on the controller. "
-                "Either the copy or the controller's audit log was modified or rolled back."
-            )
+        if file is not None:
+            verifier.breaks += await _compare_export(client, first_number, verifier.last, result.expired_lines)
         result.breaks.extend(f"{file}: {message}" for message in verifier.breaks)
         return result
 
     result = run_with_client(context, work)
-    summary = f"The audit log is intact: {result.lines:,} entries, last hash {result.hash or '-'}."
+    summary = (
+        f"The audit log is intact: {result.lines - result.expired_lines:,} entries, last hash {result.hash or '-'}."
+    )
     print_result(output, to_plain(result), lambda: "\n".join(result.breaks) or summary)
     if result.breaks:
         raise typer.Exit(1)
     if file is not None:
-        print_err(f"{file} is an unmodified copy of entries 1 to {verifier.last.number:,}.")
+        print_err(f"{file} is an unmodified copy of entries {first_number:,} to {verifier.last.number:,}.")
+
+
+def _verify_export(file: Path) -> tuple[int, ChainVerifier]:
+    """Verify the hash chain of an export, and return its first line number and the result. Raises `Invalid`."""
+    lines = _read_lines(file)
+    first = next(lines, None)
+    if first is None or not first.number:
+        raise Invalid(
+            f"{file} contains no audit log entries.", "Export the audit log with `fairlead audit ls --all -o json`."
+        )
+    verifier = ChainVerifier(AuditLine(first.number - 1, hash=first.previous) if first.number > 1 else None)
+    verifier.verify_lines(chain([first], lines))
+    return first.number, verifier
+
+
+async def _compare_export(client: Client, first_number: int, last: AuditLine, expired_count: int) -> list[str]:
+    """Return the differences between the ends of an export and the controller's audit log."""
+    differences = []
+    if first_number > expired_count + 1:
+        differences.append(describe_missing_lines(expired_count + 1, first_number - 1))
+    if 0 < last.number <= expired_count:
+        differences.append("Cannot compare the copy, because all of its entries have expired. Use a newer export.")
+    elif await _fetch_hash(client, last.number) != last.hash:
+        differences.append(
+            f"Entry {last.number} of the exported copy is missing or different on the controller. "
+            "Either the copy or the controller's audit log was modified or rolled back."
+        )
+    return differences
 
 
 async def _fetch_hash(client: Client, number: int) -> str:

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
-from itertools import takewhile
 
 from fairlead_controller.api.actions.agent_support import (
     check_pool_support,
@@ -19,7 +18,7 @@ from fairlead_controller.model.cluster_spec import ClusterSpec
 from fairlead_controller.model.cluster_state import Cluster, ClusterState, ImagePins
 from fairlead_controller.model.edition import LATEST_EDITION, Edition
 from fairlead_controller.model.move import Move
-from fairlead_controller.model.operation import OperationKind, OperationState
+from fairlead_controller.model.operation import find_last_successful_apply
 from fairlead_controller.offload import run_planner
 from fairlead_controller.plan import catalog
 from fairlead_controller.plan.desired.addons.custom_resources import inherit_definitions
@@ -156,15 +155,7 @@ def _read_base_revisions(repositories: Repositories, name: str) -> tuple[Cluster
     rejected, and it must be possible to roll that back.
     """
     newest = repositories.clusters.get(name) and require_active_cluster(repositories, name, Request.APPLY)
-    # Stop at a deletion, because older operations belong to an earlier cluster with the same name.
-    operations = takewhile(
-        lambda operation: operation.kind is not OperationKind.DELETE, repositories.operations.all(name)
-    )
-    applies = (operation for operation in operations if operation.kind is OperationKind.APPLY)
-    # A node's removal can succeed while the revision is not applied on other nodes.
-    last_success = next(
-        (operation for operation in applies if operation.state is OperationState.SUCCEEDED and not operation.node), None
-    )
+    last_success = find_last_successful_apply(repositories.operations.all(name))
     return newest, (repositories.clusters.get(name, last_success.revision) if newest and last_success else newest)
 
 

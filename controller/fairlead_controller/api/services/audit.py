@@ -49,17 +49,21 @@ class AuditService(audit_pb2_grpc.AuditServiceServicer):
 
     async def VerifyAudit(self, request: pb.VerifyAuditRequest, context: Any) -> pb.VerifyAuditResponse:
         """Verify the hash chain of the whole audit log and report any breaks."""
-        verifier = ChainVerifier()
+        last_expired = await self._store.read(lambda repositories: repositories.audit.get_last_expired())
+        verifier = ChainVerifier(last_expired)
+        first = last_expired.number + 1
         before_first = await self._store.read(
-            lambda repositories: repositories.audit.list_page(limit=MAX_BREAKS, before=1)
+            lambda repositories: repositories.audit.list_page(limit=MAX_BREAKS, before=first)
         )
         verifier.breaks += [
-            f"Line {line.number} was inserted before line 1. A valid audit log starts at line 1."
+            f"Line {line.number} was inserted before line {first}. A valid audit log starts at line {first}."
             for line in before_first
         ]
 
         def verify_next_batch(repositories: Repositories) -> bool:
             """Verify one batch of entries and return whether there were any. Batches keep each database read short."""
+            # More entries may have expired since the previous batch.
+            verifier.last = max(verifier.last, repositories.audit.get_last_expired(), key=lambda line: line.number)
             lines = repositories.audit.list_after(verifier.last.number)
             verifier.verify_lines(lines)
             if not lines:
@@ -68,7 +72,12 @@ class AuditService(audit_pb2_grpc.AuditServiceServicer):
 
         while await self._store.read(verify_next_batch):
             pass
-        return pb.VerifyAuditResponse(lines=verifier.last.number, hash=verifier.last.hash, breaks=verifier.breaks)
+        return pb.VerifyAuditResponse(
+            lines=verifier.last.number,
+            hash=verifier.last.hash,
+            breaks=verifier.breaks,
+            expired_lines=last_expired.number,
+        )
 
 
 def _build_audit_messages(lines: Iterable[AuditLine]) -> list[pb.AuditLine]:

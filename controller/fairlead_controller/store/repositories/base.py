@@ -7,9 +7,10 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import asdict, fields
 from functools import cache
 from importlib import import_module
+from itertools import islice
 from typing import Any, TypeVar, cast
 
-from sqlalchemy import bindparam, select
+from sqlalchemy import ColumnElement, bindparam, delete, select
 from sqlmodel import Session
 
 from fairlead_controller.store.tables import Row
@@ -18,6 +19,8 @@ from fairlead_wire.protocol.task import to_canonical_json
 
 R = TypeVar("R", bound=Row)
 Pairs = tuple[tuple[str, str], ...]
+PRUNE_BATCH_ROWS = 5000
+"""Old rows are deleted in batches, because PostgreSQL cancels a statement of the leader after 5 seconds."""
 _FACT_NAMES = frozenset(field.name for field in fields(Facts))
 
 
@@ -44,6 +47,31 @@ class Repository:
         """Insert or replace a row, and flush immediately so that errors are raised here."""
         self._session.merge(row)
         self._session.flush()
+
+    def _delete_by_id(self, row_type: type[R], ids: Iterable[str]) -> None:
+        """Delete any number of rows by their `id` column."""
+        table = Row.metadata.tables[str(row_type.__tablename__)]
+        remaining = iter(ids)
+        while batch := list(islice(remaining, PRUNE_BATCH_ROWS)):
+            self._session.connection().execute(delete(table).where(table.c.id.in_(batch)))
+
+    def _delete_matching(self, row_type: type[R], *conditions: ColumnElement[bool]) -> int:
+        """Delete the rows that meet all conditions from a table with an `id` column, and return their number."""
+        table = Row.metadata.tables[str(row_type.__tablename__)]
+        batch = select(table.c.id).where(*conditions).limit(PRUNE_BATCH_ROWS)
+        total = 0
+        while count := self._session.connection().execute(delete(table).where(table.c.id.in_(batch))).rowcount:
+            total += count
+        return total
+
+    def _prune_log(self, row_type: type[R], before: float, max_count: int, can_expire: ColumnElement[bool]) -> int:
+        """Delete a log table's rows from before that time or beyond the newest `max_count`, and return their number."""
+        columns = Row.metadata.tables[str(row_type.__tablename__)].c
+        count = self._delete_matching(row_type, columns.at < before, can_expire)
+        newest_excess = select(columns.id).order_by(columns.id.desc()).offset(max_count).limit(1)
+        if excess_id := self._session.connection().execute(newest_excess).scalar():
+            count += self._delete_matching(row_type, columns.id <= excess_id, can_expire)
+        return count
 
     def _upsert_rows(
         self, row_type: type[R], rows: Iterable[Mapping[str, Any]], update_columns: tuple[str, ...]

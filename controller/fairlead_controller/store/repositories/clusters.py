@@ -1,9 +1,9 @@
-"""Stores clusters and every accepted revision of their specs, both as written and as parsed."""
+"""Stores clusters and the accepted revisions of their specs, both as written and as parsed."""
 
 from __future__ import annotations
 
 import json
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping, Sequence
 
 from pydantic import TypeAdapter
 from sqlmodel import Session, col, delete, select
@@ -14,9 +14,9 @@ from fairlead_controller.model.cluster_state import Cluster, ClusterPhase, Image
 from fairlead_controller.model.edition import LATEST_EDITION, Edition
 from fairlead_controller.model.phased_operation import PhasedOperation
 from fairlead_controller.model.rolling_operation import RollingOperation
-from fairlead_controller.store.encryption import ValueCipher
-from fairlead_controller.store.port import Revision
+from fairlead_controller.store.port import Revision, RevisionSummary
 from fairlead_controller.store.repositories.base import Repository
+from fairlead_controller.store.repositories.revision_files import RevisionFiles
 from fairlead_controller.store.tables import ClaimRow, ClusterRow, RevisionRow, VolumeOperationRow
 from fairlead_wire.errors import Missing, Refused
 from fairlead_wire.protocol.task import to_canonical_json
@@ -28,9 +28,9 @@ _ROLLING: TypeAdapter[RollingOperation | None] = TypeAdapter(RollingOperation | 
 class SqlClusters(Repository):
     """The SQL implementation of `port.ClusterRepository`."""
 
-    def __init__(self, session: Session, cipher: ValueCipher) -> None:
+    def __init__(self, session: Session, files: RevisionFiles) -> None:
         super().__init__(session)
-        self._cipher = cipher
+        self._files = files
 
     def get(self, name: str, revision: int = 0) -> Cluster | None:
         row = self._read_row(ClusterRow, name=name)
@@ -48,7 +48,7 @@ class SqlClusters(Repository):
         revision_row = None if row is None else self._read_revision(row, number)
         if row is None or revision_row is None:
             return None
-        files = self._decode_files(revision_row)
+        files = self._files.read(revision_row)
         return Revision(
             name,
             revision_row.number,
@@ -86,20 +86,33 @@ class SqlClusters(Repository):
             number=row.revision,
             spec_json=spec.model_dump_json(by_alias=True),
             spec_yaml=spec_yaml,
-            files_json=to_canonical_json(dict(files)),
+            files_json="{}",
             accepted_at=at,
             edition=edition,
             principal=principal,
             image_pins_json=to_canonical_json(image_pins or {}),
         )
-        # Manifests and the files of components may contain credentials.
-        if spec.spec.manifests or files.keys() - spec.spec.dns.zones.values():
-            revision_row.sealed_files, revision_row.files_json = (
-                self._cipher.encrypt(revision_row.files_json.encode(), _format_owner(revision_row)),
-                "{}",
-            )
-        self._put_row(revision_row)
+        self._files.write(revision_row, files)
         return self._rows_to_cluster(row, revision_row)
+
+    def list_revisions(self, name: str) -> list[RevisionSummary]:
+        query = select(RevisionRow.number, RevisionRow.accepted_at, RevisionRow.spec_json)
+        rows = self._session.exec(query.where(RevisionRow.cluster == name).order_by(col(RevisionRow.number).desc()))
+        return [RevisionSummary(number, at, json.loads(spec)["spec"]["kubernetes"]) for number, at, spec in rows]
+
+    def remove_revisions(self, name: str, numbers: Collection[int]) -> None:
+        for number in numbers:
+            self._session.exec(delete(RevisionRow).filter_by(cluster=name, number=number))
+        if numbers:
+            self._files.remove_unused_parts(name)
+
+    def list_unconverted_revisions(self) -> Sequence[tuple[str, int]]:
+        has_own_files = col(RevisionRow.sealed_files).is_not(None) | (col(RevisionRow.files_json) != "{}")
+        return self._session.exec(select(RevisionRow.cluster, RevisionRow.number).where(has_own_files)).all()
+
+    def convert_revision(self, name: str, number: int) -> None:
+        if row := self._session.get(RevisionRow, (name, number)):
+            self._files.write(row, self._files.read(row))
 
     def set_phase(self, name: str, phase: ClusterPhase, destroy_data: bool) -> None:
         """Set the cluster's phase and whether its deletion destroys data. Raises `Missing` for an unknown cluster."""
@@ -134,11 +147,12 @@ class SqlClusters(Repository):
             )
         self._session.exec(delete(VolumeOperationRow).where(col(VolumeOperationRow.cluster) == name))
         self._session.exec(delete(RevisionRow).where(col(RevisionRow.cluster) == name))
+        self._files.remove_unused_parts(name)
         self._session.exec(delete(ClusterRow).where(col(ClusterRow.name) == name))
 
     def _rows_to_cluster(self, row: ClusterRow, revision_row: RevisionRow) -> Cluster:
         spec = ClusterSpec.model_validate_json(revision_row.spec_json)
-        phase, files, edition = ClusterPhase(row.phase), self._decode_files(revision_row), Edition(revision_row.edition)
+        phase, files, edition = ClusterPhase(row.phase), self._files.read(revision_row), Edition(revision_row.edition)
         return Cluster(
             row.name,
             revision_row.number,
@@ -155,17 +169,3 @@ class SqlClusters(Repository):
             row.born_secure,
             is_changing_volumes=bool(self._read_rows(VolumeOperationRow, cluster=row.name, changes_volume=True)),
         )
-
-    def _decode_files(self, revision_row: RevisionRow) -> dict[str, str]:
-        """Return the files of a revision, decrypted if necessary."""
-        encrypted = revision_row.sealed_files
-        return dict(
-            json.loads(
-                self._cipher.decrypt(encrypted, _format_owner(revision_row)) if encrypted else revision_row.files_json
-            )
-        )
-
-
-def _format_owner(revision_row: RevisionRow) -> str:
-    """Return the row name to which the revision's encrypted files are bound."""
-    return f"revision/{revision_row.cluster}/{revision_row.number}"

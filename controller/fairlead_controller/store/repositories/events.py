@@ -2,21 +2,19 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Collection, Iterable
 from dataclasses import replace
 from typing import Any
 
-from sqlmodel import col, delete, func, select
+from sqlmodel import col, func, select
 
 from fairlead_controller.model.event import ALL_EVENTS, Event, EventFilter
 from fairlead_controller.store.bulk import BulkInsert
 from fairlead_controller.store.repositories.base import Repository
-from fairlead_controller.store.tables import EventRow
+from fairlead_controller.store.tables import EventRow, NodeRow
 from fairlead_wire.util.storable_text import clean_key, clean_text
 
 _INSERT = BulkInsert(EventRow, ("at", "kind", "message", "cluster", "node", "component", "cause_id", "principal"))
-PRUNE_BATCH_ROWS = 5000
-"""Old events are deleted in batches, because PostgreSQL cancels a statement of the leader after 5 seconds."""
 
 
 class SqlEvents(Repository):
@@ -55,12 +53,13 @@ class SqlEvents(Repository):
     def get_newest_id(self) -> int:
         return self._session.exec(select(func.max(EventRow.id))).first() or 0
 
-    def prune(self, before: float) -> int:
-        oldest = select(EventRow.id).where(col(EventRow.at) < before).order_by(col(EventRow.at)).limit(PRUNE_BATCH_ROWS)
-        statement, total = delete(EventRow).where(col(EventRow.id).in_(oldest)), 0
-        while count := self._session.connection().execute(statement).rowcount:
-            total += count
-        return total
+    def list_newest_ids_of_nodes(self, kind: str) -> list[int]:
+        is_match = (col(EventRow.kind) == kind) & col(EventRow.node).in_(select(NodeRow.name))
+        query = select(func.max(EventRow.id)).where(is_match).group_by(EventRow.node)
+        return list(self._session.connection().execute(query).scalars())
+
+    def prune(self, before: float, max_count: int, kept_ids: Collection[int] = ()) -> int:
+        return self._prune_log(EventRow, before, max_count, col(EventRow.id).not_in(kept_ids))
 
 
 def _select_events(cluster: str, node: str, only: EventFilter = ALL_EVENTS) -> Any:

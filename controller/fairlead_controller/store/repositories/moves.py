@@ -9,9 +9,10 @@ from typing import Any
 from sqlmodel import col, select
 
 from fairlead_controller.model.move import Move, MoveAction
+from fairlead_controller.model.operation import OperationState
 from fairlead_controller.store.bulk import BulkInsert
 from fairlead_controller.store.repositories.base import Repository
-from fairlead_controller.store.tables import MoveRow
+from fairlead_controller.store.tables import MoveRow, OperationRow
 from fairlead_wire.protocol.task import to_canonical_json
 
 _INSERT = BulkInsert(
@@ -32,6 +33,10 @@ class SqlMoves(Repository):
     def list_for_operation(self, operation_id: str) -> tuple[Move, ...]:
         query = select(MoveRow).where(MoveRow.operation_id == operation_id).order_by(col(MoveRow.id))
         return tuple(map(_row_to_move, self._session.exec(query)))
+
+    def prune(self, before: float, max_count: int) -> int:
+        running = select(OperationRow.id).where(OperationRow.state == OperationState.RUNNING.value)
+        return self._prune_log(MoveRow, before, max_count, col(MoveRow.operation_id).not_in(running))
 
 
 def _move_to_row(cluster: str, operation_id: str, move: Move, at: float) -> tuple[Any, ...]:

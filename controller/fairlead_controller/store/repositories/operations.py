@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 
 from sqlmodel import and_, col, or_, select
 
 from fairlead_controller.model.operation import Operation, OperationKind, OperationState
+from fairlead_controller.store.port import RECENT_OPERATIONS
 from fairlead_controller.store.repositories.base import Repository
-from fairlead_controller.store.tables import OperationRow
+from fairlead_controller.store.tables import NodeRow, OperationRow
 from fairlead_wire.util.storable_text import clean_text
 
 
@@ -45,7 +46,7 @@ class SqlOperations(Repository):
     def all(
         self,
         cluster: str = "",
-        limit: int = 100,
+        limit: int = RECENT_OPERATIONS,
         before: float = 0.0,
         last: str = "",
         among: Sequence[str] = (),
@@ -64,6 +65,16 @@ class SqlOperations(Repository):
             query = query.where(or_(earlier, same_time) if last else earlier)
         ordered = query.order_by(col(OperationRow.created_at).desc(), col(OperationRow.id)).limit(limit)
         return tuple(map(_row_to_operation, self._session.exec(ordered)))
+
+    def list_cluster_names(self) -> set[str]:
+        return set(self._session.exec(select(OperationRow.cluster).distinct()))
+
+    def list_nodes_with_failed_replacement(self) -> set[str]:
+        failed = select(OperationRow.node).where(OperationRow.state == OperationState.FAILED.value)
+        return set(self._session.exec(failed.where(col(OperationRow.successor).in_(select(NodeRow.name)))))
+
+    def remove_many(self, operation_ids: Iterable[str]) -> None:
+        self._delete_by_id(OperationRow, operation_ids)
 
 
 def _operation_to_row(operation: Operation) -> OperationRow:

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import json
 
-from sqlmodel import select
+from sqlmodel import col, select
 
 from fairlead_controller.model.fleet import TokenRecord
 from fairlead_controller.store.repositories.base import Repository, pairs_from_json, pairs_to_json
-from fairlead_controller.store.tables import TokenRow
+from fairlead_controller.store.tables import NodeRow, TokenRow, WaitingServerRow
 from fairlead_wire.errors import Missing, Refused
 from fairlead_wire.protocol.task import to_canonical_json
 
@@ -58,6 +58,14 @@ class SqlTokens(Repository):
         row.revoked_at = row.revoked_at or at
         self._session.add(row)
         self._session.flush()
+
+    def prune(self, before: float) -> int:
+        return self._delete_matching(
+            TokenRow,
+            col(TokenRow.expires_at) < before,
+            col(TokenRow.id).not_in(select(NodeRow.token_id)),
+            col(TokenRow.id).not_in(select(WaitingServerRow.token_id)),
+        )
 
     def _require_row(self, token_id: str) -> TokenRow:
         """Return the token's row. Raises `Missing` for an unknown token."""

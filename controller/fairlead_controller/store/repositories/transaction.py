@@ -13,6 +13,7 @@ from fairlead_controller.store.repositories.certificate_authorities import SqlCa
 from fairlead_controller.store.repositories.claims import SqlClaims
 from fairlead_controller.store.repositories.clusters import SqlClusters
 from fairlead_controller.store.repositories.events import SqlEvents
+from fairlead_controller.store.repositories.expiry_clock import SqlExpiryClock
 from fairlead_controller.store.repositories.fleet_ca import SqlFleetCa
 from fairlead_controller.store.repositories.fleets import SqlFleets
 from fairlead_controller.store.repositories.kubeconfigs import SqlKubeconfigs
@@ -22,6 +23,7 @@ from fairlead_controller.store.repositories.observations import SqlObservations
 from fairlead_controller.store.repositories.operations import SqlOperations
 from fairlead_controller.store.repositories.pending_nodes import SqlWaitingServers
 from fairlead_controller.store.repositories.registries import SqlRegistries
+from fairlead_controller.store.repositories.revision_files import RevisionFiles
 from fairlead_controller.store.repositories.s3_settings import SqlS3Settings
 from fairlead_controller.store.repositories.snapshots import SqlSnapshots
 from fairlead_controller.store.repositories.sso_settings import SqlSsoSettings
@@ -42,7 +44,9 @@ class SqlRepositories:
         self.nodes: port.NodeRepository = SqlNodes(session, cache_view)
         self.tokens: port.TokenRepository = SqlTokens(session)
         self.waiting: port.WaitingServerRepository = SqlWaitingServers(session)
-        self.clusters: port.ClusterRepository = SqlClusters(session, cipher)
+        revision_files = RevisionFiles(session, cipher, table_cache.revision_files)
+        self.clusters: port.ClusterRepository = SqlClusters(session, revision_files)
+        self.expiry_clock: port.ExpiryClockRepository = SqlExpiryClock(session)
         self.claims: port.ClaimRepository = SqlClaims(session, cache_view)
         self.assignments: port.AssignmentRepository = SqlAssignments(session, cipher, cache_view)
         self.observations: port.ObservationRepository = SqlObservations(session)

@@ -15,6 +15,8 @@ DATABASE_FILE = "fairlead.db"
 # Only `admin-cert` and backups compete with the single writer, and only for milliseconds.
 BUSY_TIMEOUT_SECONDS = 10
 READER_COUNT = 4
+WAL_LIMIT_BYTES = 4 * 1024**2
+"""The size at which SQLite starts a checkpoint. Without a limit, the WAL keeps the size of the largest transaction."""
 
 
 def create_write_engine(path: Path, synchronous: str) -> Engine:
@@ -22,9 +24,8 @@ def create_write_engine(path: Path, synchronous: str) -> Engine:
 
     With `synchronous` set to FULL, commits survive a power failure. With NORMAL, the newest commits may be lost.
     """
-    engine = _create_file_engine(
-        path, "BEGIN IMMEDIATE", {"journal_mode": "WAL", "synchronous": synchronous}, connections=1
-    )
+    pragmas = {"journal_mode": "WAL", "journal_size_limit": str(WAL_LIMIT_BYTES), "synchronous": synchronous}
+    engine = _create_file_engine(path, "BEGIN IMMEDIATE", pragmas, connections=1)
     install_write_lock(engine, path.parent, BUSY_TIMEOUT_SECONDS)
     return engine
 

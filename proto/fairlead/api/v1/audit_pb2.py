@@ -24,7 +24,7 @@ _sym_db = _symbol_database.Default()
 
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1b\x66\x61irlead/api/v1/audit.proto\x12\x0f\x66\x61irlead.api.v1\"\xbe\x01\n\tAuditLine\x12\x0e\n\x06number\x18\x01 \x01(\x03\x12\x0c\n\x04time\x18\x02 \x01(\t\x12\x11\n\tprincipal\x18\x03 \x01(\t\x12\x0c\n\x04role\x18\x04 \x01(\t\x12\x0f\n\x07\x61\x64\x64ress\x18\x05 \x01(\t\x12\x0f\n\x07request\x18\x06 \x01(\t\x12\x0e\n\x06method\x18\x07 \x01(\t\x12\x0f\n\x07subject\x18\x08 \x01(\t\x12\x0f\n\x07outcome\x18\t \x01(\t\x12\x10\n\x08previous\x18\n \x01(\t\x12\x0c\n\x04hash\x18\x0b \x01(\t\"L\n\x10ListAuditRequest\x12\x11\n\tprincipal\x18\x01 \x01(\t\x12\x11\n\tpage_size\x18\x02 \x01(\x05\x12\x12\n\npage_token\x18\x03 \x01(\t\"W\n\x11ListAuditResponse\x12)\n\x05lines\x18\x01 \x03(\x0b\x32\x1a.fairlead.api.v1.AuditLine\x12\x17\n\x0fnext_page_token\x18\x02 \x01(\t\"C\n\x11WatchAuditRequest\x12\r\n\x05\x61\x66ter\x18\x01 \x01(\x03\x12\x11\n\tprincipal\x18\x02 \x01(\t\x12\x0c\n\x04once\x18\x03 \x01(\x08\"?\n\x12WatchAuditResponse\x12)\n\x05lines\x18\x01 \x03(\x0b\x32\x1a.fairlead.api.v1.AuditLine\"\x14\n\x12VerifyAuditRequest\"B\n\x13VerifyAuditResponse\x12\r\n\x05lines\x18\x01 \x01(\x03\x12\x0c\n\x04hash\x18\x02 \x01(\t\x12\x0e\n\x06\x62reaks\x18\x03 \x03(\t2\x95\x02\n\x0c\x41uditService\x12R\n\tListAudit\x12!.fairlead.api.v1.ListAuditRequest\x1a\".fairlead.api.v1.ListAuditResponse\x12W\n\nWatchAudit\x12\".fairlead.api.v1.WatchAuditRequest\x1a#.fairlead.api.v1.WatchAuditResponse0\x01\x12X\n\x0bVerifyAudit\x12#.fairlead.api.v1.VerifyAuditRequest\x1a$.fairlead.api.v1.VerifyAuditResponseb\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1b\x66\x61irlead/api/v1/audit.proto\x12\x0f\x66\x61irlead.api.v1\"\xbe\x01\n\tAuditLine\x12\x0e\n\x06number\x18\x01 \x01(\x03\x12\x0c\n\x04time\x18\x02 \x01(\t\x12\x11\n\tprincipal\x18\x03 \x01(\t\x12\x0c\n\x04role\x18\x04 \x01(\t\x12\x0f\n\x07\x61\x64\x64ress\x18\x05 \x01(\t\x12\x0f\n\x07request\x18\x06 \x01(\t\x12\x0e\n\x06method\x18\x07 \x01(\t\x12\x0f\n\x07subject\x18\x08 \x01(\t\x12\x0f\n\x07outcome\x18\t \x01(\t\x12\x10\n\x08previous\x18\n \x01(\t\x12\x0c\n\x04hash\x18\x0b \x01(\t\"L\n\x10ListAuditRequest\x12\x11\n\tprincipal\x18\x01 \x01(\t\x12\x11\n\tpage_size\x18\x02 \x01(\x05\x12\x12\n\npage_token\x18\x03 \x01(\t\"W\n\x11ListAuditResponse\x12)\n\x05lines\x18\x01 \x03(\x0b\x32\x1a.fairlead.api.v1.AuditLine\x12\x17\n\x0fnext_page_token\x18\x02 \x01(\t\"C\n\x11WatchAuditRequest\x12\r\n\x05\x61\x66ter\x18\x01 \x01(\x03\x12\x11\n\tprincipal\x18\x02 \x01(\t\x12\x0c\n\x04once\x18\x03 \x01(\x08\"?\n\x12WatchAuditResponse\x12)\n\x05lines\x18\x01 \x03(\x0b\x32\x1a.fairlead.api.v1.AuditLine\"\x14\n\x12VerifyAuditRequest\"Y\n\x13VerifyAuditResponse\x12\r\n\x05lines\x18\x01 \x01(\x03\x12\x0c\n\x04hash\x18\x02 \x01(\t\x12\x0e\n\x06\x62reaks\x18\x03 \x03(\t\x12\x15\n\rexpired_lines\x18\x04 \x01(\x03\x32\x95\x02\n\x0c\x41uditService\x12R\n\tListAudit\x12!.fairlead.api.v1.ListAuditRequest\x1a\".fairlead.api.v1.ListAuditResponse\x12W\n\nWatchAudit\x12\".fairlead.api.v1.WatchAuditRequest\x1a#.fairlead.api.v1.WatchAuditResponse0\x01\x12X\n\x0bVerifyAudit\x12#.fairlead.api.v1.VerifyAuditRequest\x1a$.fairlead.api.v1.VerifyAuditResponseb\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -44,7 +44,7 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['_VERIFYAUDITREQUEST']._serialized_start=542
   _globals['_VERIFYAUDITREQUEST']._serialized_end=562
   _globals['_VERIFYAUDITRESPONSE']._serialized_start=564
-  _globals['_VERIFYAUDITRESPONSE']._serialized_end=630
-  _globals['_AUDITSERVICE']._serialized_start=633
-  _globals['_AUDITSERVICE']._serialized_end=910
+  _globals['_VERIFYAUDITRESPONSE']._serialized_end=653
+  _globals['_AUDITSERVICE']._serialized_start=656
+  _globals['_AUDITSERVICE']._serialized_end=933
 # @@protoc_insertion_point(module_scope)

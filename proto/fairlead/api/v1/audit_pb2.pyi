@@ -220,10 +220,13 @@ class VerifyAuditResponse(_message.Message):
     LINES_FIELD_NUMBER: _builtins.int
     HASH_FIELD_NUMBER: _builtins.int
     BREAKS_FIELD_NUMBER: _builtins.int
+    EXPIRED_LINES_FIELD_NUMBER: _builtins.int
     lines: _builtins.int
-    """The number of entries in the audit log."""
+    """The number of entries in the audit log, including expired entries."""
     hash: _builtins.str
     """The hash of the last entry."""
+    expired_lines: _builtins.int
+    """The number of oldest entries that have expired and are no longer stored."""
     @_builtins.property
     def breaks(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """Descriptions of the first 20 altered or missing entries, one sentence each. Empty if the audit log is intact."""
@@ -234,10 +237,11 @@ class VerifyAuditResponse(_message.Message):
         lines: _builtins.int = ...,
         hash: _builtins.str = ...,
         breaks: _abc.Iterable[_builtins.str] | None = ...,
+        expired_lines: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["breaks", b"breaks", "hash", b"hash", "lines", b"lines"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["breaks", b"breaks", "expired_lines", b"expired_lines", "hash", b"hash", "lines", b"lines"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

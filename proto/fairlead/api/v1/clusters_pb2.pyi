@@ -1395,6 +1395,7 @@ class Revision(_message.Message):
     KUBERNETES_VERSION_FIELD_NUMBER: _builtins.int
     RESULT_FIELD_NUMBER: _builtins.int
     FILES_FIELD_NUMBER: _builtins.int
+    PREVIOUS_NUMBER_FIELD_NUMBER: _builtins.int
     number: _builtins.int
     """The revision number, starting at 1."""
     principal: _builtins.str
@@ -1407,6 +1408,8 @@ class Revision(_message.Message):
     """The state of the last operation that applied the revision: `running`, `succeeded`, `failed` or `superseded`. Empty
     if no such operation is stored.
     """
+    previous_number: _builtins.int
+    """The number of the newest earlier revision that has not expired, or 0 if there is none."""
     @_builtins.property
     def create_time(self) -> _timestamp_pb2.Timestamp:
         """The time when the revision was accepted."""
@@ -1414,7 +1417,7 @@ class Revision(_message.Message):
     @_builtins.property
     def changes(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """The spec fields (as paths) and files that differ from the previous revision, and `images` if the revision pins
-        different image builds.
+        different image builds. Empty if the previous revision has expired.
         """
 
     @_builtins.property
@@ -1432,10 +1435,11 @@ class Revision(_message.Message):
         kubernetes_version: _builtins.str = ...,
         result: _builtins.str = ...,
         files: _abc.Iterable[_builtins.str] | None = ...,
+        previous_number: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["create_time", b"create_time"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["changes", b"changes", "create_time", b"create_time", "files", b"files", "kubernetes_version", b"kubernetes_version", "number", b"number", "principal", b"principal", "result", b"result", "spec_yaml", b"spec_yaml"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["changes", b"changes", "create_time", b"create_time", "files", b"files", "kubernetes_version", b"kubernetes_version", "number", b"number", "previous_number", b"previous_number", "principal", b"principal", "result", b"result", "spec_yaml", b"spec_yaml"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -1534,7 +1538,7 @@ class GetRevisionResponse(_message.Message):
     REVISION_FIELD_NUMBER: _builtins.int
     DIFFERENCE_FIELD_NUMBER: _builtins.int
     difference: _builtins.str
-    """A unified diff from the spec of the previous revision to the spec of this revision."""
+    """A unified diff from the spec of revision `previous_number` to the spec of this revision."""
     @_builtins.property
     def revision(self) -> Global___Revision:
         """The requested revision."""

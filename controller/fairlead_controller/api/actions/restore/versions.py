@@ -29,11 +29,11 @@ def read_source_revision(repositories: Repositories, cluster: Cluster, record: S
     """
     data = get_data_version(cluster)
     minor = get_minor_version(record.kubernetes_version or data.kubernetes)
-    for number in range(cluster.revision, 0, -1):
-        source = cluster if number == cluster.revision else repositories.clusters.get(cluster.name, number)
-        if source is not None and get_minor_version(source.spec.spec.kubernetes) == minor:
-            return source
-    return repositories.clusters.get(cluster.name, data.revision) or cluster
+    earlier = (item for item in repositories.clusters.list_revisions(cluster.name) if item.number <= cluster.revision)
+    number = next((item.number for item in earlier if get_minor_version(item.kubernetes) == minor), data.revision)
+    if number == cluster.revision:
+        return cluster
+    return repositories.clusters.get(cluster.name, number) or cluster
 
 
 def build_revision(

@@ -110,8 +110,11 @@ def _build_not_found_error(newest: Cluster, number: int) -> Missing:
             "To change the cluster, edit its spec and run `fairlead apply`.",
             reason=Reason.REVISION_NOT_FOUND,
         )
+    message = f"Cluster {newest.name} has no earlier revision {number}. Its current revision is {newest.revision}."
+    if 0 < number < newest.revision:
+        message = f"Revision {number} of cluster {newest.name} has expired."
     return Missing(
-        f"Cluster {newest.name} has no earlier revision {number}. Its current revision is {newest.revision}.",
+        message,
         f"Choose an earlier revision from `fairlead rollout history {newest.name}`.",
         reason=Reason.REVISION_NOT_FOUND,
     )
