@@ -200,6 +200,7 @@ def _to_document(persistent: PersistentState) -> dict[str, Any]:
             key: [asdict(snapshot) for snapshot in snapshots] for key, snapshots in persistent.completed_actions.items()
         },
         "former_member": persistent.former_member,
+        "removed": persistent.removed,
     }
 
 
@@ -226,6 +227,7 @@ def _from_document(document: dict[str, Any]) -> PersistentState:
             for key, items in document.get("completed_actions", {}).items()
         },
         former_member=document.get("former_member", ""),
+        removed=document.get("removed", ""),
     )
 
 

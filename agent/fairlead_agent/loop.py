@@ -142,8 +142,12 @@ class AgentLoop:
         self._submit(partial(record_restart_request, process=process))
 
     def report_former_member(self, evidence: str) -> None:
-        """Record that the cluster was restored without this node, which stops etcd, the API server and keepalived."""
+        """Record that this node's etcd member has left the cluster, which stops the control plane components."""
         self._submit(partial(stopping.record_former_member, evidence=evidence))
+
+    def report_removal(self, evidence: str) -> None:
+        """Record that this node has left its cluster without a cleanup, which stops its components and pods."""
+        self._submit(partial(stopping.record_removal, evidence=evidence))
 
     def emit_event(self, kind: str, message: str, component: str = "") -> None:
         """Queue an event for the controller's event log, and write it to the agent's log."""

@@ -198,7 +198,7 @@ async def _run_services(config: AgentSettings) -> None:
             tasks.create_task(supervise("component file cleanup", agent.file_cleaner.run))
             tasks.create_task(supervise("etcd maintenance", agent.etcd.run))
             tasks.create_task(supervise("node condition monitor", agent.conditions.run))
-            tasks.create_task(supervise("etcd cluster ID check", agent.former_member.run))
+            tasks.create_task(supervise("etcd membership check", agent.former_member.run))
             tasks.create_task(supervise("snapshot sandbox cleanup", agent.verifier.remove_leftovers_forever))
             tasks.create_task(supervise("file ownership", agent.ownership.run))
             tasks.create_task(supervise("pod firewall", agent.pod_firewall.run))
@@ -355,6 +355,7 @@ async def _build_agent(config: AgentSettings, exit_stack: AsyncExitStack) -> _Ag
                 rebooter=rebooter,
                 upgrades=upgrades,
                 volumes=volumes,
+                apiserver=apiserver,
                 copies=CopyStore(config.state),
             ),
             {RELAY_TARGET: calls},
@@ -414,7 +415,9 @@ async def _build_agent(config: AgentSettings, exit_stack: AsyncExitStack) -> _Ag
         return any(task.component == "kubelet" for task in loop.get_persistent_state().assignment.tasks)
 
     pod_logins = PodLoginReconciler(host, sources.get_pod_logins, has_kubelet)
-    former_member = FormerMemberMonitor(lambda: loop.view, partial(query_peer, paths), loop.report_former_member)
+    former_member = FormerMemberMonitor(
+        lambda: loop.view, partial(query_peer, paths), loop.report_former_member, loop.report_removal
+    )
 
     def list_controller_endpoints() -> tuple[str, ...]:
         """Return the controller's listeners as HOST:PORT. Its registry comes after the zone's seed."""

@@ -78,7 +78,7 @@ from fairlead_wire.errors import FairleadError, Unreachable
 from fairlead_wire.kubernetes.prune_rules import REMOVED_FROM_MANIFESTS
 from fairlead_wire.protocol.actions import Action, ActionKind
 from fairlead_wire.protocol.snapshots import Snapshot
-from fairlead_wire.protocol.task import TaskSpec
+from fairlead_wire.protocol.task import Footprint, TaskSpec
 from fairlead_wire.util.cancellation import is_cancelled
 
 # A usage text of more than a hundred lines may follow the line with the error.
@@ -227,6 +227,10 @@ class Worker:
             with suppress(NoSuchContainer):
                 await self.runtime.set_restart(container_id, RestartPolicy.NO)
                 await self.runtime.stop(container_id, instruction.stop_seconds)
+        for label in instruction.pod_labels:
+            await self.runtime.stop_labelled(label, instruction.stop_seconds)
+        if instruction.pod_labels and self.pod_runtime is not None:
+            await self.pod_runtime.remove_pods(Footprint(container_labels=instruction.pod_labels))  # deletes no files
 
     async def _resume_container(self, instruction: ResumeContainer) -> None:
         """Start a container that was stopped on request. Docker may restart it only once its data is ready."""

@@ -177,7 +177,7 @@ class Reason(StrEnum):
     LABELS_AMBIGUOUS = auto()
     """More than one cluster would select the node with its new labels."""
     NODE_REMOVED = auto()
-    """The node was deleted from the fleet. Only its agent receives this reason."""
+    """The node was deleted from the fleet. Only its agent receives this reason, and stops any remaining components."""
     NODE_AWAY = auto()
     """The node's agent is not connected. The request had no effect."""
     NODE_LOST = auto()

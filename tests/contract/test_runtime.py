@@ -242,6 +242,12 @@ async def test_a_crash_is_an_event_with_its_exit_code(bench: RuntimeHarness) -> 
     assert event.exit_code == 7
 
 
+async def test_stop_by_label_keeps_the_containers(bench: RuntimeHarness) -> None:
+    await bench.run_container("etcd")
+    await bench.runtime.stop_labelled(f"fairlead.cluster={bench.cluster}", 0)
+    assert [item.status for item in (await bench.list_own_containers()).values()] == [ContainerStatus.EXITED]
+
+
 async def test_remove_by_label_removes_only_matching_containers(bench: RuntimeHarness) -> None:
     await bench.run_container("etcd")
     await bench.create_container("scheduler")

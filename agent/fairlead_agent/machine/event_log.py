@@ -48,13 +48,19 @@ def _detect_node_deletion(before: View, after: View) -> Iterator[LogEntry]:
 
 
 def _detect_former_membership(before: View, after: View) -> Iterator[LogEntry]:
-    """Yield an event if the agent has just found that the cluster was restored without this node."""
+    """Yield an event if the agent has just found that this node or its etcd member has left the cluster."""
     if after.persistent.former_member and not before.persistent.former_member:
         message = (
-            f"{after.persistent.former_member} To prevent a second cluster (split brain), the agent keeps etcd, the "
-            "API server and keepalived stopped until it reconnects to the controller."
+            f"{after.persistent.former_member} To prevent a second cluster (split brain), the agent keeps the "
+            "control plane components stopped until it reconnects to the controller."
         )
         yield "former-etcd-member", message, "etcd"
+    if after.persistent.removed and not before.persistent.removed:
+        message = (
+            f"{after.persistent.removed} The agent keeps its components and pods stopped, and deletes no data. "
+            "Reinstall the server, or enroll it again with a token from `fairlead token create`."
+        )
+        yield "removed-node-stopped", message, ""
 
 
 def _detect_rollbacks(before: View, after: View) -> Iterator[LogEntry]:

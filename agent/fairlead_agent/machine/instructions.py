@@ -152,10 +152,14 @@ class ResumeContainer(StartContainer):
 
 @dataclass(frozen=True)
 class StopComponent(TaskInstruction):
-    """Stops a component's containers and sets their restart policy to `no`, so that Docker does not start them."""
+    """Stops a component's containers and sets their restart policy to `no`, so that Docker does not start them.
+
+    The containers of pods that have one of `pod_labels` are stopped afterward.
+    """
 
     container_ids: tuple[str, ...]
     stop_seconds: int
+    pod_labels: tuple[str, ...] = ()
 
 
 @dataclass(frozen=True)

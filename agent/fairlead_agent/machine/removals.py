@@ -10,6 +10,7 @@ from dataclasses import replace
 
 from fairlead_agent.machine.health import is_component_healthy
 from fairlead_agent.machine.instructions import ApplyObject, Instruction, RemoveObject, RemoveTask, UndoHost
+from fairlead_agent.machine.restore.stopping import ETCD
 from fairlead_agent.machine.view import Moment, View
 from fairlead_agent.runtime.port import Container
 from fairlead_wire.kubernetes.annotations import get_object_policy
@@ -29,6 +30,8 @@ def plan_object_applies(view: View, now: Moment) -> Iterator[Instruction]:
         return
     if view.assignment.revision < view.announced_revision or now.monotonic < view.hold_until:
         return  # other control plane nodes may have written newer versions
+    if not view.online and view.assignment.find_task(ETCD) and not is_component_healthy(view, ETCD, now):
+        return  # the node may have been replaced, and its API server still reaches the other etcd members
     if view.is_restoring:
         return  # a Job would be created before the restore has suspended it
     paths_being_removed = {

@@ -133,7 +133,8 @@ def _observe_task(view: View, task: TaskSpec, now: Moment) -> Observation | None
 def _observe_stopped_task(view: View, task: TaskSpec) -> Observation:
     """Return the status report of a component that must not run: stopped, or still being stopped."""
     if has_stopped(view, task.component):
-        return _build_task_observation(view, task, TaskState.STOPPED, view.persistent.former_member)
+        evidence = view.persistent.removed or view.persistent.former_member
+        return _build_task_observation(view, task, TaskState.STOPPED, evidence)
     error = _get_last_error(view, f"task/{task.component}") if view.docker_up else DOCKER_UNREACHABLE_MESSAGE
     return _build_task_observation(view, task, TaskState.PENDING, _append_reason("stopping the container", error))
 

@@ -14,8 +14,8 @@ from fairlead_wire.protocol.snapshots import Snapshot
 from fairlead_wire.protocol.task import TaskSpec, TaskState, get_container_name
 
 PREVIOUS_SUFFIX = "-previous"
-FORMER_MEMBER_COMPONENTS = ("etcd", "kube-apiserver", "keepalived")
-"""The components that must not run on a former etcd member that a restore has left out."""
+FORMER_MEMBER_COMPONENTS = ("etcd", "kube-apiserver", "kube-controller-manager", "kube-scheduler", "keepalived")
+"""The components that must not run on a former etcd member."""
 
 
 @dataclass(frozen=True)
@@ -69,7 +69,8 @@ class PersistentState:
     - `misled`: the start time (`Container.started_ms`) at which a container read an edited file, by container ID.
     - `halted`: the components that had to be stopped, and that the agent has not started since.
     - `completed_actions`: the result of each completed action, by the key from `restore.actions.get_action_key`.
-    - `former_member`: the evidence that the cluster was restored without this node, or "".
+    - `former_member`: the evidence that this node's etcd member no longer belongs to the cluster, or "".
+    - `removed`: the evidence that the whole node no longer belongs to the cluster, or "".
     """
 
     assignment: Assignment = field(default_factory=Assignment)
@@ -82,11 +83,18 @@ class PersistentState:
     halted: frozenset[str] = frozenset()
     completed_actions: Mapping[str, tuple[Snapshot, ...]] = field(default_factory=dict)
     former_member: str = ""
+    removed: str = ""
 
     @property
     def stopped(self) -> tuple[str, ...]:
         """The components that must not run now."""
-        return self.assignment.stopped + (FORMER_MEMBER_COMPONENTS if self.former_member else ())
+        stopped = self.assignment.stopped
+        if self.former_member:
+            stopped += FORMER_MEMBER_COMPONENTS
+        if self.removed:
+            # The cluster may need this member's vote to remove the member, so only `former_member` stops etcd.
+            stopped += tuple(task.component for task in self.assignment.tasks if task.component != "etcd")
+        return stopped
 
 
 @dataclass(frozen=True)

@@ -206,6 +206,10 @@ class DockerEngine:
         exec_state = await self._client.call(lambda client: client.exec_inspect(exec_instance["Id"]))
         return int(exec_state["ExitCode"]), bytes(output).decode(errors="replace")
 
+    async def stop_labelled(self, label: str, seconds: int) -> None:
+        container_ids = await self._list_container_ids(label, excluded_labels=PROTECTED_LABELS)
+        await asyncio.gather(*(self.stop(container_id, seconds) for container_id in container_ids))
+
     async def remove_labelled(self, label: str) -> int:
         container_ids = await self._list_container_ids(label, excluded_labels=PROTECTED_LABELS)
         await asyncio.gather(*(self.remove(container_id) for container_id in container_ids))

@@ -246,6 +246,10 @@ class Runtime(Protocol):
         """
         ...
 
+    async def stop_labelled(self, label: str, seconds: int) -> None:
+        """Stop the containers that `remove_labelled` would remove."""
+        ...
+
     async def remove_labelled(self, label: str) -> int:
         """Force-remove every container that has the label "key=value", and return the number removed.
 

@@ -11,7 +11,9 @@ from functools import partial
 from fairlead.agent.v1 import draining_pb2, images_pb2, rehearsal_pb2, session_pb2, snapshots_pb2, verification_pb2
 from fairlead_agent.components.draining import NodeDrainer
 from fairlead_agent.components.etcd_snapshots import EtcdSnapshots
+from fairlead_agent.components.http_calls import Client
 from fairlead_agent.components.listing import ObjectLister
+from fairlead_agent.components.returned_nodes import delete_returned_nodes
 from fairlead_agent.effects import HostFailure, Rebooter
 from fairlead_agent.host.copy_store import CopyStore
 from fairlead_agent.images.fetching import ImageFetcher
@@ -59,6 +61,7 @@ class CommandHandlers:
         upgrades: UpgradeHandler | None = None,
         volumes: VolumeCommands | None = None,
         copies: CopyStore | None = None,
+        apiserver: Client | None = None,
     ) -> None:
         self._handlers: dict[str, Callable[[ControllerCommand], Awaitable[Result]]] = {
             "show_assignment": _show_assignment
@@ -75,6 +78,8 @@ class CommandHandlers:
             self._handlers["volume"] = partial(_run_volume_command, volumes)
         if copies is not None:
             self._handlers["copy"] = partial(_run_copy_command, copies)
+        if apiserver is not None:
+            self._handlers["delete_returned_nodes"] = partial(_delete_returned_nodes, apiserver)
         if drains is not None:
             self._handlers |= _build_drain_handlers(drains, report_cordons)
         if rebooter is not None:
@@ -88,7 +93,11 @@ class CommandHandlers:
         """Run a command and return its result. A failure is returned as a result with an error message."""
         kind = command.instruction.WhichOneof("instruction") or ""
         # The controller repeats these commands, which would hide the log lines that explain a rollback.
-        level = logging.DEBUG if kind in ("upgrade_agent", "list_objects", "copy") else logging.INFO
+        level = (
+            logging.DEBUG
+            if kind in ("upgrade_agent", "list_objects", "delete_returned_nodes", "copy")
+            else logging.INFO
+        )
         _log.log(level, "received command %s from the controller", kind or "(unknown)")
         try:
             if kind not in self._handlers:
@@ -122,6 +131,12 @@ async def _run_volume_command(volumes: VolumeCommands, command: ControllerComman
 
 async def _run_copy_command(copies: CopyStore, command: ControllerCommand) -> Result:
     return Result(copy=await asyncio.to_thread(copies.execute, command.instruction.copy))
+
+
+async def _delete_returned_nodes(apiserver: Client, command: ControllerCommand) -> Result:
+    names = command.instruction.delete_returned_nodes.names
+    await delete_returned_nodes(apiserver, names, command.persistent.assignment)
+    return Result()
 
 
 def _build_inspection_handlers(

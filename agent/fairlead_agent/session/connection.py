@@ -188,12 +188,15 @@ class ControllerConnection:
                 session = Session(control, bulk, agent_loop, self._outbox, self._services, timeout, self._on_welcome)
                 self._bulk_channel = bulk
                 identity = await self._run_with_renewal(session, hello_info, identity, control)
-        except grpc.RpcError as error:
-            failure = from_rpc_error(error)
+        except (grpc.RpcError, FairleadError) as error:
+            failure = error if isinstance(error, FairleadError) else from_rpc_error(error)
             self._record_failure(failure, session)
             if failure.reason == Reason.NODE_REMOVED:
+                # Only a refusal proves that the node was forgotten. A restored database can end an open session too.
+                if session is None or session.welcome is None:
+                    agent_loop.report_removal(failure.message)
                 await self._remove_registry_settings()
-        except (FairleadError, RevisionGapError, HostFailure, RuntimeFailure, OSError) as error:
+        except (RevisionGapError, HostFailure, RuntimeFailure, OSError) as error:
             self._record_failure(error, session)
         except asyncio.CancelledError:
             if is_cancelled():

@@ -55,6 +55,9 @@ class AgentLoopPort(Protocol):
     def on_session_end(self) -> None:
         """Record that the session has closed."""
 
+    def report_removal(self, evidence: str) -> None:
+        """Record that the node was deleted from the fleet, which stops its components and pods."""
+
     def emit_event(self, kind: str, message: str, component: str = "") -> None:
         """Queue an event for the controller's event log."""
 

@@ -61,8 +61,9 @@ def rebuild(
     snapshot, names = _choose_snapshot(run, name, snapshot), [get_short_name(node.name) for node in nodes]
     result: dict[str, object] = {"snapshot": snapshot, "forgotten_nodes": names, "preview": None, "operation": None}
     warning = (
-        f"Nodes to forget permanently, with their volumes: {', '.join(names) or 'none'}. Fairlead cannot stop these "
-        "servers. Continue only if they are destroyed, or stay off until you reinstall them."
+        f"Nodes to forget permanently, with their volumes: {', '.join(names) or 'none'}. A server that cannot "
+        "reach this controller keeps running the old cluster. "
+        "Continue only if the servers are destroyed, or stay off until you reinstall them."
     )
 
     def confirm(summary: str, purpose: str) -> None:

@@ -15,14 +15,13 @@ from fairlead_controller.api.dependencies import ApiDependencies
 from fairlead_controller.api.fleet_ca_guard import FleetCaGuard
 from fairlead_controller.api.views.endpoints import announce_endpoints
 from fairlead_controller.grpc_server.caller import (
-    ENROLL_AGAIN_HINT,
     get_peer_address,
     get_peer_certificate,
-    is_known_node,
+    require_enrolled_node,
 )
 from fairlead_controller.grpc_server.handlers import GuardedCall, wrap_with_guard
 from fairlead_controller.pki.users import describe_certificate
-from fairlead_wire.errors import Denied, Unidentified
+from fairlead_wire.errors import Unidentified
 from fairlead_wire.security.identity import Principal, Role, parse_principal
 
 _REQUEST_ID_PATTERN = re.compile(r"[0-9A-Za-z-]{8,64}")
@@ -71,8 +70,7 @@ class AccessInterceptor(grpc.aio.ServerInterceptor):
     async def _authorize_agent(self, method: str, caller: Principal) -> None:
         """Raise `Denied` unless agents may call the method and the caller is an enrolled node."""
         authorize_method(method, caller)
-        if not await is_known_node(self._deps.store, caller.name):
-            raise Denied(f"Node {caller.name} is revoked or unknown.", ENROLL_AGAIN_HINT)
+        await require_enrolled_node(self._deps.store, caller.name)
 
     def _choose_request_id(self, call: GuardedCall) -> str:
         """Return the client's request ID if it is well formed, or else a random ID."""

@@ -17,7 +17,7 @@ from fairlead.agent.v1.enrollment_pb2_grpc import EnrollmentServiceServicer
 from fairlead_controller.dispatch.admission import REJOIN_HINT, Applicant, admit_applicant
 from fairlead_controller.dispatch.endpoints import encode_endpoints
 from fairlead_controller.feed import ChangeFeed
-from fairlead_controller.grpc_server.caller import get_peer_address
+from fairlead_controller.grpc_server.caller import check_not_forgotten, get_peer_address
 from fairlead_controller.model.event import Event
 from fairlead_controller.model.fleet import FLEET, CaRecord, FleetRecord
 from fairlead_controller.model.node import Node
@@ -175,6 +175,7 @@ def _renew_expired_certificate(
         raise Denied("Cannot renew the expired certificate: it was not issued by this fleet.", next_step)
     node = repositories.nodes.get(principal.name) if principal.role is Role.AGENT else None
     if node is None or node.revoked:
+        check_not_forgotten(repositories, principal.name)
         raise Denied("Cannot renew the expired certificate: its node is revoked or unknown.", REJOIN_HINT)
     # A match of the CSR's key means that this renewal already succeeded, but the agent never stored the response.
     if not isinstance(key, ec.EllipticCurvePublicKey) or node.key_digest not in (

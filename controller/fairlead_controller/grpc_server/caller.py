@@ -7,8 +7,9 @@ from typing import Any
 from cryptography import x509
 
 from fairlead_controller.model.node import Node
-from fairlead_controller.store.port import Store
+from fairlead_controller.store.port import Repositories, Store
 from fairlead_wire.errors import Denied, Unidentified
+from fairlead_wire.reasons import Reason
 from fairlead_wire.security.fleet_trust import read_issuer_id
 from fairlead_wire.security.identity import Principal, Role, hash_public_key, parse_principal
 
@@ -39,10 +40,22 @@ def get_peer_issuer_id(context: Any) -> str:
     return read_issuer_id(certificate) if certificate is not None else ""
 
 
-async def is_known_node(store: Store, node_id: str) -> bool:
-    """Return whether the node is enrolled and not revoked."""
+def check_not_forgotten(repositories: Repositories, node_id: str) -> None:
+    """Raise `Denied` with the reason that makes an agent stop its components if its node was forgotten.
+
+    A node that is merely unknown must keep running, because it may be newer than a restored database.
+    """
+    if repositories.nodes.is_forgotten(node_id):
+        raise Denied("This node was deleted from the fleet.", ENROLL_AGAIN_HINT, reason=Reason.NODE_REMOVED)
+
+
+async def require_enrolled_node(store: Store, node_id: str) -> Node:
+    """Return the node with this ID. Raises `Denied` if it is forgotten, unknown or revoked."""
     node = await store.get_node(node_id)
-    return node is not None and not node.revoked
+    if node is None or node.revoked:
+        await store.read(lambda repositories: check_not_forgotten(repositories, node_id))
+        raise Denied(f"Node {node_id} is revoked or unknown.", ENROLL_AGAIN_HINT)
+    return node
 
 
 async def authenticate_node(context: Any, store: Store) -> Node:
@@ -53,12 +66,7 @@ async def authenticate_node(context: Any, store: Store) -> Node:
     caller = get_peer_principal(context)
     if caller is None or caller.role is not Role.AGENT:
         raise Unidentified("This method requires an agent certificate.", ENROLL_AGAIN_HINT)
-    node = await store.get_node(caller.name)
-    if node is None:
-        raise Denied(f"Node {caller.name} is unknown to this controller.", ENROLL_AGAIN_HINT)
-    if node.revoked:
-        raise Denied(f"Node {node.name} has been revoked.", ENROLL_AGAIN_HINT)
-    return node
+    return await require_enrolled_node(store, caller.name)
 
 
 def get_peer_address(context: Any) -> str:

@@ -156,3 +156,16 @@ class Fleet:
     def _claims_by_cluster(self) -> dict[str, tuple[Claim, ...]]:
         """The cached results of `list_claims`."""
         return {}
+
+
+@dataclass(frozen=True)
+class ForgottenNode:
+    """A node that was deleted from the fleet without cleaning up its server, which may still return.
+
+    `cluster` is the cluster whose components the server has, or "".
+    """
+
+    id: str
+    name: str
+    cluster: str
+    forgotten_at: float

@@ -31,6 +31,7 @@ from fairlead_controller.process.listeners import Listeners, open_listeners
 from fairlead_controller.process.setup import read_fleet_and_ca
 from fairlead_controller.process.takeover.fencing import ControllerFencing
 from fairlead_controller.process.takeover.node_backups import NodeBackups
+from fairlead_controller.reconcile.returned_nodes import delete_returned_nodes_forever
 from fairlead_controller.spec.option_schemas import load_option_schemas
 from fairlead_controller.store.key_sources import KeySource
 from fairlead_controller.store.sqlite.filesystem_check import detect_network_filesystem
@@ -181,6 +182,8 @@ async def _run_leader(
             _log.info("dashboard", url=subsystems.site.url)
         rotator = FleetCaRotator(store, subsystems.deps.feed, clock, subsystems.dispatch.sessions, trust)
         _start_background_task(stack, "fleet CA rotation", rotator.run())
+        node_cleanup = delete_returned_nodes_forever(store, subsystems.deps.sessions, subsystems.deps.instructions)
+        _start_background_task(stack, "delete the Nodes of forgotten nodes", node_cleanup)
         _start_background_task(stack, "periodic maintenance", run_maintenance_forever(store, store, clock))
         _start_background_task(stack, "back up after changes", back_up_changes(store, config.data_dir, clock))
         _start_background_task(stack, "back up to S3", s3_backups.run())

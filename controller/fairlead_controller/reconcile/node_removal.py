@@ -8,6 +8,7 @@ from types import MappingProxyType
 
 from fairlead_controller.model.cluster_state import ClusterState
 from fairlead_controller.model.event import Event
+from fairlead_controller.model.node import ForgottenNode, Node
 from fairlead_controller.model.operation import Operation
 from fairlead_controller.plan.observations import get_removal_status
 from fairlead_controller.plan.placement.outages import Outage, find_nodes_to_forget
@@ -15,6 +16,7 @@ from fairlead_controller.plan.rollout.draining import PendingDrain
 from fairlead_controller.store.port import Repositories
 
 NO_START_TIMES: Mapping[str, float] = MappingProxyType({})
+RETURN_NOTE = "If the server returns, its agent stops its components and pods as soon as it reaches the controller."
 
 
 class ConditionTimers:
@@ -58,12 +60,10 @@ def forget_failed_leaving_nodes(
     nodes = (repositories.nodes.get(node.id) for node in find_nodes_to_forget(state, expired))
     leaving_nodes = [node for node in nodes if node is not None and node.leaves]
     for node in leaving_nodes:
-        repositories.claims.remove(node.id)
-        delete_node(repositories, node.id)
+        forget_node(repositories, node, at)
         message = (
             f"Node {node.name} (ID {node.id}) became unreachable during its removal and was deleted from the fleet. "
-            "Its server was not cleaned up. Keep the server powered off or reinstall it. Otherwise the server may "
-            "start its old pods again."
+            f"Its server was not cleaned up. {RETURN_NOTE}"
         )
         event = Event("node-forgotten", message, state.cluster.name, node.name, cause_id=cause_id)
         repositories.events.append(event, at)
@@ -90,6 +90,14 @@ def remove_leaving_nodes(
         )
         repositories.events.append(event, at)
     return frozenset(node.id for node in leaving_nodes)
+
+
+def forget_node(repositories: Repositories, node: Node, at: float) -> None:
+    """Delete a node whose server was not cleaned up, and store the record that stops the server if it returns."""
+    cluster = repositories.assignments.get(node.id).cluster
+    repositories.nodes.add_forgotten(ForgottenNode(node.id, node.name, cluster, at))
+    repositories.claims.remove(node.id)
+    delete_node(repositories, node.id)
 
 
 def delete_node(repositories: Repositories, node_id: str) -> None:

@@ -21,7 +21,7 @@ from fairlead_controller.model.event import ALL_EVENTS, Event, EventFilter
 from fairlead_controller.model.expiry_clock import ExpiryClock
 from fairlead_controller.model.fleet import CaRecord, FleetRecord, TokenRecord
 from fairlead_controller.model.move import Move
-from fairlead_controller.model.node import Claim, Node
+from fairlead_controller.model.node import Claim, ForgottenNode, Node
 from fairlead_controller.model.operation import Operation
 from fairlead_controller.model.pending_node import WaitingServer
 from fairlead_controller.model.registry import FleetProxy, UpstreamRegistry
@@ -114,6 +114,14 @@ class NodeRepository(Protocol):
     def put_many(self, nodes: Iterable[Node]) -> None: ...
     def remove(self, node_id: str) -> None:
         """Delete a node with its last-seen time and session epoch. The node must not have a claim."""
+        ...
+
+    def add_forgotten(self, node: ForgottenNode) -> None:
+        """Record that a node was forgotten. The oldest records beyond a limit are deleted."""
+
+    def is_forgotten(self, node_id: str) -> bool: ...
+    def list_forgotten(self) -> tuple[ForgottenNode, ...]:
+        """Return the forgotten nodes, newest first."""
         ...
 
     def get_last_seen(self) -> Mapping[str, float]: ...

@@ -34,6 +34,8 @@ class Capability(StrEnum):
     """The action that adjusts restored objects, its preview, and volume directories in `ListObjects`."""
     REHEARSAL = "rehearsal"
     """`RehearseSnapshot`."""
+    RETURNED_NODES = "returned-nodes"
+    """`DeleteReturnedNodes`."""
     UPGRADE_REVIEW = "upgrade-review"
     """`ListDeprecatedApis`, and PodDisruptionBudgets in `ListObjects`."""
     REBOOT = "reboot"

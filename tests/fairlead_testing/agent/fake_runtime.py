@@ -268,17 +268,25 @@ class FakeRuntime:
             raise RuntimeFailure(f"Container {container_id} is not running")
         return self.inside(container.component, argv)
 
+    async def stop_labelled(self, label: str, seconds: int) -> None:
+        self._begin_call(f"stop_labelled {label}")
+        for identity in self._list_labelled(label):
+            await self.stop(identity, seconds)
+
     async def remove_labelled(self, label: str) -> int:
         self._begin_call(f"remove_labelled {label}")
+        container_ids = self._list_labelled(label)
+        for identity in container_ids:
+            await self.remove(identity)
+        return len(container_ids)
+
+    def _list_labelled(self, label: str) -> list[str]:
         key, _, value = label.partition("=")
-        container_ids = [
+        return [
             container.id
             for container in self._containers.values()
             if container.labels.get(key) == value and not set(PROTECTED_LABELS) & set(container.labels)
         ]
-        for identity in container_ids:
-            await self.remove(identity)
-        return len(container_ids)
 
     def events(self) -> AsyncIterator[RuntimeEvent]:
         queue: asyncio.Queue[RuntimeEvent | None] = asyncio.Queue()

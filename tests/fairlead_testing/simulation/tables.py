@@ -13,7 +13,7 @@ from fairlead_controller.model.edition import LATEST_EDITION, Edition
 from fairlead_controller.model.event import ALL_EVENTS, Event, EventFilter
 from fairlead_controller.model.fleet import CaRecord, FleetRecord, TokenRecord
 from fairlead_controller.model.move import Move
-from fairlead_controller.model.node import Claim, Node
+from fairlead_controller.model.node import Claim, ForgottenNode, Node
 from fairlead_controller.model.operation import Operation, OperationState
 from fairlead_controller.model.registry import FleetProxy, UpstreamRegistry
 from fairlead_controller.model.user import User
@@ -34,6 +34,7 @@ class Tables:
     node_endpoints: dict[str, tuple[str, ...]] = field(default_factory=dict)
     authorities: dict[tuple[str, str], CaRecord] = field(default_factory=dict)
     nodes: dict[str, Node] = field(default_factory=dict)
+    forgotten_nodes: dict[str, ForgottenNode] = field(default_factory=dict)
     presence: dict[str, float] = field(default_factory=dict)
     epochs: dict[str, int] = field(default_factory=dict)
     clusters: dict[str, Cluster] = field(default_factory=dict)
@@ -129,6 +130,15 @@ class TableNodes:
         assert node_id not in self.tables.claims, "a node that has a claim"
         for table in (self.tables.nodes, self.tables.presence, self.tables.epochs):
             table.pop(node_id, None)
+
+    def add_forgotten(self, node: ForgottenNode) -> None:
+        self.tables.forgotten_nodes[node.id] = node
+
+    def is_forgotten(self, node_id: str) -> bool:
+        return node_id in self.tables.forgotten_nodes
+
+    def list_forgotten(self) -> tuple[ForgottenNode, ...]:
+        return tuple(reversed(self.tables.forgotten_nodes.values()))
 
     def get_last_seen(self) -> Mapping[str, float]:
         return dict(self.tables.presence)

@@ -12,7 +12,9 @@ from pathlib import Path
 import pytest
 
 from fairlead_agent.identity.store import ENROLLMENT_KEY_FILE, IDENTITY_FILE, RENEWAL_KEY_FILE, Identity, IdentityStore
+from fairlead_agent.runtime.port import ContainerStatus
 from fairlead_controller.grpc_server.caller import ENROLL_AGAIN_HINT
+from fairlead_controller.reconcile.node_removal import forget_node
 from fairlead_controller.store.port import Repositories
 from fairlead_testing.agent.connected_agent import run_connected_agent
 from fairlead_testing.agent.fake_controller import NODE_ID, FakeController, run_fake_controller
@@ -282,7 +284,7 @@ async def test_a_revoked_node_comes_back_with_a_new_token(tmp_path: Path) -> Non
         assert len(server.store.now(lambda repositories: repositories.nodes.all())) == 2
 
 
-async def test_forgotten_node_keeps_containers_and_logs_how_to_rejoin(
+async def test_unknown_node_keeps_containers_and_logs_how_to_rejoin(
     tmp_path: Path, caplog: pytest.LogCaptureFixture
 ) -> None:
     app = build_service("app")
@@ -309,6 +311,29 @@ async def test_forgotten_node_keeps_containers_and_logs_how_to_rejoin(
         (rejoined,) = server.store.now(lambda repositories: repositories.nodes.all())
         assert (rejoined.name, rejoined.id != node.id) == (node.name, True)
         assert await agent.runtime.containers() == (container,)
+
+
+async def test_forgotten_node_stops_until_it_is_enrolled_and_adopted_again(tmp_path: Path) -> None:
+    app = build_service("app")
+    async with (
+        fleet_running() as server,
+        run_connected_agent(server.enrollment_endpoint, tmp_path, app.image, token=server.token()) as agent,
+    ):
+        await server.event("node-connected")
+        (node,) = server.store.now(lambda repositories: repositories.nodes.all())
+        server.assign(node.id, build_assignment(app))
+        await server.event("task-healthy")
+        server.store.now(lambda repositories: forget_node(repositories, node, 1.0))
+        server.dispatch.sessions.forget(node.id)
+        await _wait_until(lambda: agent.runtime.get_container("fairlead-app").status is ContainerStatus.EXITED)
+
+        agent.write_token(server.token())
+        await _wait_until(lambda: agent.loop.view.online)
+        assert agent.loop.view.is_stopped("app")
+        (rejoined,) = server.store.now(lambda repositories: repositories.nodes.all())
+        server.assign(rejoined.id, agent.loop.view.assignment)
+        server.dispatch.sessions.restart_observed_only()
+        await _wait_until(lambda: agent.runtime.get_container("fairlead-app").status is ContainerStatus.RUNNING)
 
 
 async def test_rejected_token_does_not_affect_an_existing_identity(

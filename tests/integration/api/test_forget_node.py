@@ -167,6 +167,7 @@ async def test_forgotten_node_certificate_is_denied() -> None:
             await old.run_session(report_all_healthy)
         error = from_rpc_error(caught.value)
         assert isinstance(error, Denied)
+        assert error.reason == "NODE_REMOVED"
         assert "`fairlead token create`" in error.next_step
 
 

@@ -64,6 +64,7 @@ FULL_STATE = PersistentState(
     halted=frozenset({"etcd"}),
     completed_actions={"action/save": (Snapshot("lab-20260724-101500", "5" * 64, 1, 2, 3, 4, 5, "3.7.0"),)},
     former_member="The cluster was restored.",
+    removed="The node was deleted.",
 )
 
 

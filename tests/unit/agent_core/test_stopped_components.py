@@ -9,6 +9,7 @@ import pytest
 
 from fairlead_agent.components.restore.former_member import FormerMemberMonitor, PeerInfo
 from fairlead_agent.machine.instructions import AbortReplacement, RestoreContainer, StopComponent
+from fairlead_agent.machine.outcomes import NodeStatus
 from fairlead_agent.runtime.port import ContainerStatus, RestartPolicy
 from fairlead_testing.agent.harness import AgentHarness, run_agent
 from fairlead_testing.agent.tasks import build_assignment, build_service
@@ -186,12 +187,23 @@ async def check_peers(agent: AgentHarness, peer: PeerInfo | None) -> None:
         return PeerInfo("old", (LOCAL_URL, PEER_URL)) if url == LOCAL_URL else peer
 
     await agent.advance_time(0.1)
-    await FormerMemberMonitor(lambda: agent.view, query, agent.loop.report_former_member).check()
+    await FormerMemberMonitor(
+        lambda: agent.view, query, agent.loop.report_former_member, agent.loop.report_removal
+    ).check()
     await agent.advance_time(1)
 
 
-@pytest.mark.parametrize(("is_online", "peer"), [(True, PeerInfo("new")), (False, PeerInfo("old")), (False, None)])
-def test_member_keeps_running_without_evidence_of_a_restore(is_online: bool, peer: PeerInfo | None) -> None:
+@pytest.mark.parametrize(
+    ("is_online", "peer"),
+    [
+        (True, PeerInfo("new")),
+        (False, PeerInfo("old")),
+        (False, None),
+        pytest.param(False, PeerInfo("old", (PEER_URL,), (LOCAL_URL,)), id="learner"),
+        pytest.param(False, PeerInfo("old", (PEER_URL, "https://192.0.2.3:2380")), id="omitted by a minority"),
+    ],
+)
+def test_member_keeps_running_without_evidence(is_online: bool, peer: PeerInfo | None) -> None:
     async def scenario(agent: AgentHarness) -> None:
         if not is_online:
             agent.offline()
@@ -213,5 +225,50 @@ def test_former_member_stays_stopped_until_the_controller_confirms_its_assignmen
         await agent.online(revision=RUNNING.revision)
         await agent.until_healthy(*NAMES)
         assert list_states(agent) == {(ContainerStatus.RUNNING, RestartPolicy.ALWAYS)}
+
+    run_scenario(scenario)
+
+
+@pytest.mark.parametrize(
+    ("node", "is_removed"), [(None, False), (NodeStatus("uid", True), False), (NodeStatus("new uid"), True)]
+)
+def test_former_member_stops_the_whole_node_only_if_its_node_was_deleted(
+    node: NodeStatus | None, is_removed: bool
+) -> None:
+    async def scenario(agent: AgentHarness) -> None:
+        agent.offline()
+        await check_peers(agent, PeerInfo("old", (PEER_URL,)))
+        assert list_states(agent) == {(ContainerStatus.EXITED, RestartPolicy.NO)}
+        agent.loop.view = replace(agent.view, node=node)
+        await check_peers(agent, None)
+        assert bool(agent.saved.removed) is is_removed
+
+    run_scenario(scenario)
+
+
+def test_removed_node_stays_stopped_while_a_controller_only_observes_it() -> None:
+    async def scenario(agent: AgentHarness) -> None:
+        agent.offline()
+        agent.loop.report_removal("Deleted.")
+        await check_peers(agent, None)
+        await agent.online(revision=0)
+        await agent.advance_time(20)
+        assert list_states(agent) == {(ContainerStatus.EXITED, RestartPolicy.NO)}
+        await agent.online(revision=RUNNING.revision)
+        await agent.until_healthy(*NAMES)
+
+    run_scenario(scenario)
+
+
+def test_disconnected_node_applies_objects_only_while_its_etcd_member_is_healthy() -> None:
+    async def scenario(agent: AgentHarness) -> None:
+        await agent.stop()
+        agent.prober.unhealthy[2379] = "the member has been removed"
+        agent.objects.applied.clear()
+        agent.start()
+        await agent.advance_time(60)
+        assert agent.objects.applied == []
+        agent.prober.unhealthy.clear()
+        await agent.until(lambda: bool(agent.objects.applied))
 
     run_scenario(scenario)

@@ -1,16 +1,19 @@
-"""Detects that the cluster was restored without this node while the node could not reach the controller.
+"""Detects that this node's etcd member has left the cluster while the node has no session with the controller.
 
-The node's etcd member then belongs to the old etcd cluster, and could form a second cluster with other lost members.
-A connected agent learns this from the controller. A disconnected one compares cluster IDs with its etcd peers. Their
-peer ports report the ID without quorum, and their certificates prove that they belong to the same Kubernetes cluster.
+After a restore without the node, its member could form a second etcd cluster with other lost members. After a
+replacement, its API server could still use the other members. The evidence comes from the etcd peers. Their peer ports
+report the cluster ID and members without quorum, and their certificates prove that they belong to the same cluster.
+
+A former member may have become a worker, so only its control plane stops, unless its Node was deleted too.
 """
 
 from __future__ import annotations
 
 import asyncio
 import json
+import re
 import ssl
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Collection, Mapping
 from contextlib import closing
 from dataclasses import dataclass
 from itertools import chain, repeat
@@ -23,34 +26,40 @@ from fairlead_agent.config import ETCD_CA, ETCD_CERTIFICATE
 from fairlead_agent.host.paths import HostPaths
 from fairlead_agent.machine.restore.stopping import ETCD
 from fairlead_agent.machine.view import View
+from fairlead_wire.protocol.assignment import Assignment
 
-STARTUP_INTERVAL_SECONDS, STARTUP_CHECKS, INTERVAL_SECONDS = 2.0, 30, 15.0
+STARTUP_INTERVAL_SECONDS, STARTUP_CHECKS, INTERVAL_SECONDS = 1.0, 60, 15.0
 """Checks are frequent after the agent starts. The first interval is the time that the controller has to respond."""
 _TIMEOUT_SECONDS = 2.0
 _PEER_URL_FLAG = "--initial-advertise-peer-urls="
+_PROXY_CONFIG_SUFFIX = "/api-proxy/haproxy.cfg"
+_PROXY_SERVER = re.compile(r"^ +server \S+ (\S+):6443\b", re.MULTILINE)
 
 
 @dataclass(frozen=True)
 class PeerInfo:
-    """The cluster ID that an etcd member reports, and the peer URLs of the voting members in its member list."""
+    """The cluster ID that an etcd member reports, and the peer URLs in its member list."""
 
     cluster_id: str
     voters: tuple[str, ...] = ()
+    learners: tuple[str, ...] = ()
 
 
 class FormerMemberMonitor:
-    """Checks periodically, while the controller is unreachable, whether an etcd peer belongs to another etcd cluster.
+    """Checks periodically, while the agent has no session, whether this node still belongs to the control plane.
 
-    `query` returns what the member with a peer URL reports, or None. `report` receives the explanation of a finding.
+    `query` returns what the member with a peer URL reports, or None. The other callbacks receive the evidence.
     """
 
     def __init__(
         self,
         get_view: Callable[[], View],
         query: Callable[[str], Awaitable[PeerInfo | None]],
-        report: Callable[[str], None],
+        report_former_member: Callable[[str], None],
+        report_removal: Callable[[str], None],
     ) -> None:
-        self._get_view, self._query, self._report = get_view, query, report
+        self._get_view, self._query = get_view, query
+        self._report_former_member, self._report_removal = report_former_member, report_removal
 
     async def run(self) -> None:
         """Check until canceled."""
@@ -59,25 +68,68 @@ class FormerMemberMonitor:
             await self.check()
 
     async def check(self) -> None:
-        """Compare the cluster ID of this node's etcd member with that of each peer, and report a difference."""
+        """Report the evidence that this node's etcd member, or the whole node, has left the cluster."""
         view = self._get_view()
-        task = view.assignment.find_task(ETCD)
-        if view.online or task is None or view.is_stopped(ETCD):
+        local_url = _find_local_url(view.assignment)
+        if view.online or not local_url:
             return
-        local_url = next(
-            (flag.removeprefix(_PEER_URL_FLAG) for flag in task.args if flag.startswith(_PEER_URL_FLAG)), ""
+        # A Node's pod CIDR is immutable, so a Node without one was deleted, and perhaps registered again.
+        is_node_deleted = view.node is not None and not view.node.has_pod_cidr
+        if view.persistent.former_member and is_node_deleted and not view.persistent.removed:
+            self._report_removal("This node's etcd member and Node object were deleted from the cluster.")
+        if view.is_stopped(ETCD):
+            return
+        responses = await self._query_all({local_url, *_list_peer_urls(view.assignment, local_url)})
+        responses |= await self._query_all(
+            {url for peer in responses.values() if peer for url in peer.voters} - responses.keys()
         )
-        local = await self._query(local_url) if local_url else None
-        if local is None:
-            return
-        urls = [url for url in local.voters if url != local_url]
-        for url, peer in zip(urls, await asyncio.gather(*map(self._query, urls)), strict=True):
-            if peer is not None and peer.cluster_id != local.cluster_id:
-                self._report(
-                    f"The etcd member at {url} has cluster ID {peer.cluster_id}, but this node's member has "
-                    f"{local.cluster_id}, so the cluster was restored without this node."
-                )
-                return
+        local = responses.pop(local_url)
+        peers = {url: peer for url, peer in responses.items() if peer is not None}
+        evidence = _describe_restore(local, peers) or _describe_member_removal(local_url, peers)
+        if not evidence and not any(local_url in peer.voters for peer in peers.values()):
+            evidence = view.persistent.removed  # no peer needs the vote of a removed node
+        if evidence:
+            self._report_former_member(evidence)
+
+    async def _query_all(self, urls: Collection[str]) -> dict[str, PeerInfo | None]:
+        ordered = sorted(urls)
+        return dict(zip(ordered, await asyncio.gather(*map(self._query, ordered)), strict=True))
+
+
+def _find_local_url(assignment: Assignment) -> str:
+    """Return the peer URL of this node's etcd member, or "" if the node has no member."""
+    task = assignment.find_task(ETCD)
+    flags = task.args if task is not None else ()
+    return next((flag.removeprefix(_PEER_URL_FLAG) for flag in flags if flag.startswith(_PEER_URL_FLAG)), "")
+
+
+def _list_peer_urls(assignment: Assignment, local_url: str) -> list[str]:
+    """Return the etcd peer URLs of the control plane nodes in the API proxy's configuration.
+
+    A removed member exits instead of listing its peers, and `--initial-cluster` omits the members that joined later.
+    """
+    config = next((file.content for file in assignment.files if file.path.endswith(_PROXY_CONFIG_SUFFIX)), b"")
+    return [f"https://{host}:{urlsplit(local_url).port}" for host in _PROXY_SERVER.findall(config.decode())]
+
+
+def _describe_restore(local: PeerInfo | None, peers: Mapping[str, PeerInfo]) -> str:
+    """Return which of the local member's peers belongs to another etcd cluster, or ""."""
+    for url, peer in peers.items():
+        if local is not None and url in local.voters and peer.cluster_id != local.cluster_id:
+            return (
+                f"The etcd member at {url} has cluster ID {peer.cluster_id}, but this node's member has "
+                f"{local.cluster_id}, so the cluster was restored without this node."
+            )
+    return ""
+
+
+def _describe_member_removal(local_url: str, peers: Mapping[str, PeerInfo]) -> str:
+    """Return which peers have removed the local member, or "". Only a quorum counts, because one peer can be behind."""
+    for peer in peers.values():
+        agreeing = [url for url in peer.voters if peers.get(url) == peer]
+        if local_url not in (*peer.voters, *peer.learners) and len(agreeing) > len(peer.voters) // 2:
+            return f"This node is no longer in the etcd member list of {', '.join(agreeing)}."
+    return ""
 
 
 async def query_peer(paths: HostPaths, url: str) -> PeerInfo | None:
@@ -96,6 +148,7 @@ def _query_peer_blocking(paths: HostPaths, url: str) -> PeerInfo | None:
         if response.status != 200 or cluster_id in ("", "0"):
             return None
         members = json.loads(response.data)
-        return PeerInfo(cluster_id, tuple(item["peerURLs"][0] for item in members if not item.get("isLearner")))
+        voters = tuple(item["peerURLs"][0] for item in members if not item.get("isLearner"))
+        return PeerInfo(cluster_id, voters, tuple(item["peerURLs"][0] for item in members if item.get("isLearner")))
     except (MissingFile, urllib3.exceptions.HTTPError, ssl.SSLError, OSError, ValueError, LookupError, TypeError):
         return None

@@ -40,7 +40,7 @@ def get_action_key(action: Action) -> str:
 def plan_actions(view: View, now: Moment) -> Iterator[Instruction]:
     """Yield the instructions that pull the images of the pending actions, and that perform the first of them."""
     pending = [action for action in _list_pending(view) if not _find_refusal(view, action)]
-    if not pending or not view.docker_up or not view.listed:
+    if not pending or not view.docker_up or not view.listed or view.persistent.removed:
         return
     for action in pending:
         if _is_image_missing(view, action) and view.is_lane_free(f"image/{action.etcd.image}", now):

@@ -2,6 +2,9 @@
 
 A stopped container gets the restart policy `no`, because Docker would start it after a reboot otherwise. Docker does
 not list that policy, so the journal records a component as halted until the agent has restored the policy.
+
+The assignment lists components to stop. The agent adds others when it has evidence that its assignment is obsolete: the
+control plane on a former etcd member, and everything on a removed node. Only a controller clears that evidence.
 """
 
 from __future__ import annotations
@@ -11,10 +14,12 @@ from dataclasses import replace
 
 from fairlead_agent.machine.health import create_health
 from fairlead_agent.machine.instructions import Instruction, StopComponent
+from fairlead_agent.machine.registration import KUBELET
 from fairlead_agent.machine.view import Moment, PersistentState, View, is_up
 from fairlead_agent.runtime.port import Container, ContainerStatus
 from fairlead_wire.protocol.assignment import RemovalKind
 from fairlead_wire.protocol.conditions import ADMISSION
+from fairlead_wire.protocol.pod_runtimes import POD_CONTAINER_LABELS, RUNTIME_COMPONENTS
 
 ETCD, APISERVER = "etcd", "kube-apiserver"
 _STOP_SECONDS = {
@@ -36,7 +41,8 @@ def plan_stops(view: View, now: Moment) -> Iterator[Instruction]:
         containers = (item for item in _list_unstopped(view, component) if item.cluster == view.assignment.cluster)
         ids = tuple(container.id for container in containers)
         if ids and component not in view.uncertain and view.is_lane_free(f"task/{component}", now):
-            yield StopComponent(component, ids, _STOP_SECONDS.get(component, _DEFAULT_STOP_SECONDS))
+            seconds = _STOP_SECONDS.get(component, _DEFAULT_STOP_SECONDS)
+            yield StopComponent(component, ids, seconds, _list_pod_labels(view, component))
 
 
 def has_stopped(view: View, component: str) -> bool:
@@ -73,20 +79,44 @@ def record_stopped_set(view: View, before: PersistentState, now: Moment) -> View
 
 
 def record_former_member(view: View, now: Moment, evidence: str) -> View:
-    """Record the evidence that the cluster was restored without this node. A connected controller knows better."""
-    return view if view.online else _set_former_member(view, evidence, now)
+    """Record the evidence that this node's etcd member has left the cluster. A connected controller knows better."""
+    return view if view.online else _set_evidence(view, now, evidence, view.persistent.removed)
+
+
+def record_removal(view: View, now: Moment, evidence: str) -> View:
+    """Record the evidence that this node has left its cluster without a cleanup."""
+    if view.online or view.persistent.removed or not view.assignment.tasks:
+        return view
+    # Earlier stops are repeated, because they left the pods running.
+    return _set_evidence(replace(view, stopped_ids=frozenset()), now, view.persistent.former_member, evidence)
 
 
 def clear_former_member(view: View, now: Moment) -> View:
-    """Let the components of a suspected former member run again if the controller confirms the node's assignment."""
-    is_confirmed = view.online and view.assignment.revision >= view.announced_revision
-    return _set_former_member(view, "", now) if view.persistent.former_member and is_confirmed else view
+    """Let the components of a former member or removed node run again if the controller confirms its assignment.
+
+    A controller that only observes the node announces revision 0, and confirms nothing.
+    """
+    is_confirmed = view.online and view.assignment.revision >= view.announced_revision > 0
+    has_evidence = view.persistent.former_member or view.persistent.removed
+    return _set_evidence(view, now, "", "") if has_evidence and is_confirmed else view
 
 
-def _set_former_member(view: View, evidence: str, now: Moment) -> View:
-    """Store or clear the evidence, which stops or releases the components that serve the cluster's API."""
-    updated = replace(view, persistent=replace(view.persistent, former_member=evidence))
+def _set_evidence(view: View, now: Moment, former_member: str, removed: str) -> View:
+    """Store or clear the evidence, which stops or releases components."""
+    updated = replace(view, persistent=replace(view.persistent, former_member=former_member, removed=removed))
     return record_stopped_set(updated, view.persistent, now)
+
+
+def _list_pod_labels(view: View, component: str) -> tuple[str, ...]:
+    """Return the labels of the pod containers to stop with a component. Only a removed node stops its pods.
+
+    The kubelet and the pod runtime stop concurrently. Each stops the pods, so that the later one misses none.
+    """
+    kubelet = view.assignment.find_task(KUBELET)
+    if not view.persistent.removed or kubelet is None or component not in (KUBELET, *RUNTIME_COMPONENTS):
+        return ()
+    known = {label for labels in POD_CONTAINER_LABELS.values() for label in labels}
+    return tuple(label for label in kubelet.footprint.container_labels if label in known)
 
 
 def _list_unstopped(view: View, component: str) -> list[Container]:

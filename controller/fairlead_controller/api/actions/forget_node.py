@@ -18,6 +18,7 @@ from fairlead_controller.operation_state import store_operations
 from fairlead_controller.plan.operations import lifecycle
 from fairlead_controller.plan.operations.restore.restore_members import warn_of_rollback
 from fairlead_controller.plan.operations.restore.tables import WAIT_FOR_SERVER
+from fairlead_controller.reconcile.node_removal import RETURN_NOTE, forget_node
 from fairlead_controller.store.port import Repositories
 from fairlead_wire.errors import FairleadError, Refused
 from fairlead_wire.reasons import Reason
@@ -125,17 +126,11 @@ def describe_forget_effects(membership: NodeMembership) -> Iterator[str]:
         yield (
             f"{name} is deleted from Kubernetes cluster {cluster.name}, and its pods are rescheduled where possible."
         )
-        yield (
-            "Keep the server powered off or reinstall it. Otherwise the server would start its old pods from "
-            f"cluster {cluster.name} again."
-        )
+        yield RETURN_NOTE
     elif cluster is not None:
         yield f"The deletion of cluster {cluster.name} continues without {name}."
     elif membership.node.lost:
-        yield (
-            f"{name} still has the control plane and etcd data of its former cluster. Keep the server powered off or "
-            "reinstall it. Otherwise the server would start them again."
-        )
+        yield f"{name} still has the control plane and etcd data of its former cluster. {RETURN_NOTE}"
     yield (
         f"Fairlead does not clean up {name}. All containers and files remain on the "
         f"server{_format_etcd_data_note(membership)}."
@@ -179,7 +174,7 @@ class NodeForgetter:
 
         def delete_node(repositories: Repositories) -> ForgetResult:
             membership = check(repositories)
-            delete_node_records(repositories, membership.node.id)
+            forget_node(repositories, membership.node, now)
             if membership.is_needed_for_rollback and (restored := membership.cluster) and restored.phased:
                 # After a rollback without the previous members, new servers would create an empty cluster.
                 phased = replace(restored.phased, irreversible=True)
@@ -246,11 +241,3 @@ def read_membership(repositories: Repositories, name: str, node_id: str = "") ->
     peer_ids = frozenset(other.node_id for other in others if other.role is NodeRole.CONTROL_PLANE)
     has_etcd_peer = any(other.has_etcd_member for other in others)
     return NodeMembership(node, repositories.clusters.get(claim.cluster), claim.role, peer_ids, has_etcd_peer)
-
-
-def delete_node_records(repositories: Repositories, node_id: str) -> None:
-    """Delete a node and its claim, assignment and observations from the store."""
-    repositories.claims.remove(node_id)
-    repositories.assignments.remove(node_id)
-    repositories.observations.clear(node_id)
-    repositories.nodes.remove(node_id)

@@ -10,12 +10,13 @@ from fairlead_controller.api import mutations
 from fairlead_controller.api.actions.accept_changes import ChangeAcceptor
 from fairlead_controller.api.actions.cluster_lookup import check_node_change_allowed
 from fairlead_controller.api.actions.drain_node import resolve_drain_timeout
-from fairlead_controller.api.actions.forget_node import NodeMembership, delete_node_records, read_membership
+from fairlead_controller.api.actions.forget_node import NodeMembership, read_membership
 from fairlead_controller.api.actions.replace_node import FAILURE_NOTE, find_replacement
 from fairlead_controller.api.dependencies import ApiDependencies
 from fairlead_controller.model.node import NodeRole
 from fairlead_controller.model.operation import Operation
 from fairlead_controller.plan.operations.conflicts import Request, check_conflicts
+from fairlead_controller.reconcile.node_removal import delete_node
 from fairlead_controller.store.port import Repositories
 from fairlead_wire.errors import Refused
 from fairlead_wire.reasons import Reason
@@ -63,7 +64,7 @@ class NodeRemover:
                 repositories, at, "removal-accepted", message, cluster.name if cluster else "", name
             )
             if cluster is None:
-                delete_node_records(repositories, membership.node.id)
+                delete_node(repositories, membership.node.id)
                 return RemovalResult(membership)
             replacement = find_replacement(repositories, name)
             repositories.nodes.put(replace(membership.node, leaves=True, drain_seconds=drain_timeout))

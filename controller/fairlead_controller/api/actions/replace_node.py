@@ -13,7 +13,6 @@ from fairlead_controller.api.actions.forget_node import (
     NodeForgetter,
     NodeMembership,
     check_not_last_control_plane,
-    delete_node_records,
     read_membership,
 )
 from fairlead_controller.api.dependencies import ApiDependencies
@@ -25,6 +24,7 @@ from fairlead_controller.plan.operations.conflicts import Request, check_conflic
 from fairlead_controller.plan.placement.nodes import place_nodes
 from fairlead_controller.plan.placement.outages import GRACE_SECONDS
 from fairlead_controller.plan.status.quorum_loss import find_quorum_loss
+from fairlead_controller.reconcile.node_removal import RETURN_NOTE, forget_node
 from fairlead_controller.store.port import Repositories
 from fairlead_wire.errors import Refused
 from fairlead_wire.protocol.facts import Facts
@@ -85,7 +85,7 @@ class NodeReplacer:
                 repositories, self._deps.clock.now(), "replacement-accepted", message, cluster.name, name
             )
             if not result.is_repeated:
-                _transfer_role(repositories, result, cluster)
+                _transfer_role(repositories, result, cluster, self._deps.clock.now())
             superseded.extend(candidate.id for candidate in running if candidate.node == name)
             operation = acceptor.start_node_change(repositories, cluster, event, result.successor.name)
             return replace(result, operation=operation)
@@ -188,7 +188,7 @@ def _resume_replacement(
     return NodeReplacement(membership, successor.node, membership.node.id in connected, is_repeated=True)
 
 
-def _transfer_role(repositories: Repositories, result: NodeReplacement, cluster: Cluster) -> None:
+def _transfer_role(repositories: Repositories, result: NodeReplacement, cluster: Cluster, now: float) -> None:
     """Add a replacement node to the cluster in the role of the node that it replaces.
 
     Mark the old node as leaving, or forget it if it is unreachable.
@@ -197,7 +197,7 @@ def _transfer_role(repositories: Repositories, result: NodeReplacement, cluster:
     if result.is_connected:
         repositories.nodes.put(replace(result.membership.node, leaves=True, drain_seconds=DEFAULT_DRAIN_SECONDS))
     else:
-        delete_node_records(repositories, result.membership.node.id)
+        forget_node(repositories, result.membership.node, now)
 
 
 def _choose_successor(membership: NodeMembership, cluster: Cluster, fleet: Fleet, requested: str) -> Node:
@@ -281,7 +281,4 @@ def describe_replacement_effects(result: NodeReplacement) -> Iterator[str]:
         yield f"{old} is drained, cleaned up and deleted from the fleet. Its pods are rescheduled where possible."
         yield FAILURE_NOTE.format(node=old)
     else:
-        yield (
-            f"{old} is deleted from the fleet. Keep the server powered off or reinstall it. Otherwise the server "
-            "would start its old pods again."
-        )
+        yield f"{old} is deleted from the fleet. {RETURN_NOTE}"

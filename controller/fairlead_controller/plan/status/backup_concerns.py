@@ -96,8 +96,7 @@ def list_lost_node_concerns(nodes: Sequence[Node]) -> Iterator[Concern]:
             f"{join_names(names)} {choose_verb(names)} lost: an etcd restore or recovery continued without "
             f"{'it' if len(names) == 1 else 'them'}.",
             "A lost node keeps its old components and etcd data until its agent reconnects and makes it a free node.",
-            f"If a server is permanently lost, run `fairlead node forget {names[0]}`, and keep the server off until "
-            "you reinstall it.",
+            f"If a server is permanently lost, run `fairlead node forget {names[0]}`.",
             warning=True,
         )
 

@@ -1,4 +1,4 @@
-"""Stores nodes, with the last-seen time and the session count of each."""
+"""Stores nodes, with the last-seen time and the session count of each, and the records of forgotten nodes."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from typing import Any
 from sqlalchemy import bindparam
 from sqlmodel import Session, col, delete, select
 
-from fairlead_controller.model.node import Node, NodeRecovery
+from fairlead_controller.model.node import ForgottenNode, Node, NodeRecovery
 from fairlead_controller.store.bulk import BulkInsert
 from fairlead_controller.store.repositories.base import (
     Repository,
@@ -19,9 +19,10 @@ from fairlead_controller.store.repositories.base import (
     pairs_to_json,
 )
 from fairlead_controller.store.table_cache import CachedTable, TableCacheView
-from fairlead_controller.store.tables import NodeRow, PresenceRow
+from fairlead_controller.store.tables import NodeRow, PresenceRow, RemovedNodeRow
 from fairlead_wire.errors import Exists
 
+MAX_FORGOTTEN_NODES = 1000
 _UPDATE_COLUMNS = tuple(name for name in NodeRow.model_fields if name != "id")
 _UPSERT = BulkInsert(NodeRow, ("id", *_UPDATE_COLUMNS), _UPDATE_COLUMNS)
 _SET_LAST_SEEN = BulkInsert(PresenceRow, ("node_id", "epoch", "last_seen"), ("last_seen",))
@@ -75,6 +76,24 @@ class SqlNodes(Repository):
         self._session.exec(delete(PresenceRow).where(col(PresenceRow.node_id) == node_id))
         self._session.exec(delete(NodeRow).where(col(NodeRow.id) == node_id))
         nodes.pop(node_id, None)
+
+    def add_forgotten(self, node: ForgottenNode) -> None:
+        # Older records are deleted first, so that a wrong clock cannot displace the new one.
+        obsolete = [node.id, *(old.id for old in self.list_forgotten()[MAX_FORGOTTEN_NODES - 1 :])]
+        self._session.exec(delete(RemovedNodeRow).where(col(RemovedNodeRow.id).in_(obsolete)))
+        self._session.add(
+            RemovedNodeRow(id=node.id, name=node.name, cluster=node.cluster, removed_at=node.forgotten_at)
+        )
+        self._session.flush()
+
+    def is_forgotten(self, node_id: str) -> bool:
+        return self._read_row(RemovedNodeRow, id=node_id) is not None
+
+    def list_forgotten(self) -> tuple[ForgottenNode, ...]:
+        rows = self._session.connection().execute(
+            select(RemovedNodeRow).order_by(col(RemovedNodeRow.removed_at).desc())
+        )
+        return tuple(ForgottenNode(row.id, row.name, row.cluster, row.removed_at) for row in rows)
 
     def get_last_seen(self) -> Mapping[str, float]:
         query = select(PresenceRow.node_id, PresenceRow.last_seen).where(PresenceRow.last_seen > 0)

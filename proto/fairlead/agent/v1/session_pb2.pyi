@@ -899,6 +899,7 @@ class Instruction(_message.Message):
     COMPARE_SNAPSHOT_FIELD_NUMBER: _builtins.int
     VOLUME_FIELD_NUMBER: _builtins.int
     COPY_FIELD_NUMBER: _builtins.int
+    DELETE_RETURNED_NODES_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     """The ID of the instruction, which is returned in `InstructionResult.id`."""
     @_builtins.property
@@ -973,6 +974,10 @@ class Instruction(_message.Message):
     def copy(self) -> _copies_pb2.CopyCommand:
         """Requires the capability `copies`."""
 
+    @_builtins.property
+    def delete_returned_nodes(self) -> Global___DeleteReturnedNodes:
+        """Requires the capability `returned-nodes`."""
+
     def __init__(
         self,
         *,
@@ -995,16 +1000,41 @@ class Instruction(_message.Message):
         compare_snapshot: _verification_pb2.CompareSnapshot | None = ...,
         volume: _volumes_pb2.VolumeCommand | None = ...,
         copy: _copies_pb2.CopyCommand | None = ...,
+        delete_returned_nodes: Global___DeleteReturnedNodes | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["compare_snapshot", b"compare_snapshot", "copy", b"copy", "cordon_node", b"cordon_node", "create_snapshot", b"create_snapshot", "delete_snapshot", b"delete_snapshot", "drain_node", b"drain_node", "fetch_image", b"fetch_image", "find_images", b"find_images", "inspect_host", b"inspect_host", "instruction", b"instruction", "list_deprecated_apis", b"list_deprecated_apis", "list_objects", b"list_objects", "list_snapshots", b"list_snapshots", "reboot_host", b"reboot_host", "rehearse_snapshot", b"rehearse_snapshot", "show_assignment", b"show_assignment", "upgrade_agent", b"upgrade_agent", "verify_snapshot", b"verify_snapshot", "volume", b"volume"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["compare_snapshot", b"compare_snapshot", "copy", b"copy", "cordon_node", b"cordon_node", "create_snapshot", b"create_snapshot", "delete_returned_nodes", b"delete_returned_nodes", "delete_snapshot", b"delete_snapshot", "drain_node", b"drain_node", "fetch_image", b"fetch_image", "find_images", b"find_images", "inspect_host", b"inspect_host", "instruction", b"instruction", "list_deprecated_apis", b"list_deprecated_apis", "list_objects", b"list_objects", "list_snapshots", b"list_snapshots", "reboot_host", b"reboot_host", "rehearse_snapshot", b"rehearse_snapshot", "show_assignment", b"show_assignment", "upgrade_agent", b"upgrade_agent", "verify_snapshot", b"verify_snapshot", "volume", b"volume"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["compare_snapshot", b"compare_snapshot", "copy", b"copy", "cordon_node", b"cordon_node", "create_snapshot", b"create_snapshot", "delete_snapshot", b"delete_snapshot", "drain_node", b"drain_node", "fetch_image", b"fetch_image", "find_images", b"find_images", "id", b"id", "inspect_host", b"inspect_host", "instruction", b"instruction", "list_deprecated_apis", b"list_deprecated_apis", "list_objects", b"list_objects", "list_snapshots", b"list_snapshots", "reboot_host", b"reboot_host", "rehearse_snapshot", b"rehearse_snapshot", "show_assignment", b"show_assignment", "upgrade_agent", b"upgrade_agent", "verify_snapshot", b"verify_snapshot", "volume", b"volume"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["compare_snapshot", b"compare_snapshot", "copy", b"copy", "cordon_node", b"cordon_node", "create_snapshot", b"create_snapshot", "delete_returned_nodes", b"delete_returned_nodes", "delete_snapshot", b"delete_snapshot", "drain_node", b"drain_node", "fetch_image", b"fetch_image", "find_images", b"find_images", "id", b"id", "inspect_host", b"inspect_host", "instruction", b"instruction", "list_deprecated_apis", b"list_deprecated_apis", "list_objects", b"list_objects", "list_snapshots", b"list_snapshots", "reboot_host", b"reboot_host", "rehearse_snapshot", b"rehearse_snapshot", "show_assignment", b"show_assignment", "upgrade_agent", b"upgrade_agent", "verify_snapshot", b"verify_snapshot", "volume", b"volume"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    _WhichOneofReturnType_instruction: _TypeAlias = _typing.Literal["show_assignment", "create_snapshot", "list_snapshots", "inspect_host", "find_images", "fetch_image", "upgrade_agent", "cordon_node", "drain_node", "reboot_host", "list_objects", "list_deprecated_apis", "delete_snapshot", "verify_snapshot", "rehearse_snapshot", "compare_snapshot", "volume", "copy"]  # noqa: Y015
+    _WhichOneofReturnType_instruction: _TypeAlias = _typing.Literal["show_assignment", "create_snapshot", "list_snapshots", "inspect_host", "find_images", "fetch_image", "upgrade_agent", "cordon_node", "drain_node", "reboot_host", "list_objects", "list_deprecated_apis", "delete_snapshot", "verify_snapshot", "rehearse_snapshot", "compare_snapshot", "volume", "copy", "delete_returned_nodes"]  # noqa: Y015
     _WhichOneofArgType_instruction: _TypeAlias = _typing.Literal["instruction", b"instruction"]  # noqa: Y015
     def WhichOneof(self, oneof_group: _WhichOneofArgType_instruction) -> _WhichOneofReturnType_instruction | None: ...
 
 Global___Instruction: _TypeAlias = Instruction  # noqa: Y015
+
+@_typing.final
+class DeleteReturnedNodes(_message.Message):
+    """Deletes the Nodes that forgotten nodes have registered again. A Node with a pod CIDR is never deleted."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    NAMES_FIELD_NUMBER: _builtins.int
+    @_builtins.property
+    def names(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """The names of the forgotten nodes."""
+
+    def __init__(
+        self,
+        *,
+        names: _abc.Iterable[_builtins.str] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["names", b"names"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___DeleteReturnedNodes: _TypeAlias = DeleteReturnedNodes  # noqa: Y015
 
 @_typing.final
 class SessionResponse(_message.Message):

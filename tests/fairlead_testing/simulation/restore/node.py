@@ -162,11 +162,14 @@ class EtcdNode:
         return RestoreParts(snapshots, data, lister, self._monitor_peers)
 
     async def _monitor_peers(self, loop: AgentLoop) -> None:
-        await FormerMemberMonitor(lambda: loop.view, self._query_peer, loop.report_former_member).run()
+        await FormerMemberMonitor(
+            lambda: loop.view, self._query_peer, loop.report_former_member, loop.report_removal
+        ).run()
 
     async def _query_peer(self, url: str) -> PeerInfo | None:
         cluster = next((node.cluster for node in self.peers if node.peer == url and node.runs(ETCD)), None)
         if cluster is None:
             return None
         voters = (peer for peer, member in cluster.membership.members.items() if member.is_voter)
-        return PeerInfo(cluster.id.token, tuple(voters))
+        learners = (peer for peer, member in cluster.membership.members.items() if not member.is_voter)
+        return PeerInfo(cluster.id.token, tuple(voters), tuple(learners))
