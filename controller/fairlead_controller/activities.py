@@ -7,6 +7,8 @@ from collections.abc import Iterable
 from fairlead_controller.model.activity import Activity
 from fairlead_controller.model.cluster_state import Cluster
 from fairlead_controller.plan.operations.activities import list_cluster_activities, list_fleet_activities
+from fairlead_controller.plan.operations.conflicts import check_conflicts
+from fairlead_controller.plan.operations.effects import Effect
 from fairlead_controller.store.port import Repositories
 
 
@@ -23,3 +25,10 @@ def read_activities(repositories: Repositories, clusters: Iterable[Cluster]) -> 
         is_unconfirmed=fleet is not None and fleet.restored_at > 0,
     )
     return activities
+
+
+def check_effects(repositories: Repositories, cluster: Cluster | None, *effects: Effect) -> None:
+    """Raise `Refused` if an activity of the cluster or of the whole fleet conflicts with one of a change's effects."""
+    activities = read_activities(repositories, [cluster] if cluster else [])
+    for effect in effects:
+        check_conflicts(effect.request, activities, effect.action, effect.node)

@@ -1,4 +1,4 @@
-"""`fairlead rollout`: controls every long operation, and lists a cluster's revisions."""
+"""`fairlead rollout`: shows and controls long operations, and lists a cluster's revisions."""
 
 from __future__ import annotations
 
@@ -12,6 +12,7 @@ from fairlead_cli.commands import restore as restore_commands
 from fairlead_cli.commands.agents import cancel_upgrade, show_status
 from fairlead_cli.commands.fleet_ca.rotate import rotate_ca, show_rotation
 from fairlead_cli.commands.node.reboot import cancel_reboot
+from fairlead_cli.commands.rollout_activities import fetch_activities, follow_volume_changes, format_other_activities
 from fairlead_cli.commands.rollout_undo import undo_rollout
 from fairlead_cli.framework.cluster_argument import find_only_cluster
 from fairlead_cli.framework.operation import (
@@ -78,8 +79,9 @@ def status(
 ) -> None:
     """Show the current or latest operation.
 
-    With --wait, the command exits with code 1 if the operation fails. It never starts, resumes or approves anything.
-    The default target is the only cluster.
+    The output also lists volume operations, an agent upgrade and a fleet CA rotation. With --wait, the command follows
+    the operation and the cluster's volume restores and moves, and exits with code 1 if one fails. It never starts,
+    resumes or approves anything. The default target is the only cluster.
     """
     if not (name or agents or fleet_ca):
         name = find_only_cluster(context)
@@ -89,24 +91,36 @@ def status(
     elif fleet_ca:
         show_rotation(context, wait, output)
     else:
-        run = OperationRun(context, wait, output)
-        operation = _fetch_operation(run, name, latest=True)
-        restore = restore_commands.find_unconfirmed_restore(run, name)
-        if restore and operation.rolling.error:  # the controller suggests an undo, which the restore blocks
-            operation.rolling.next_step = (
-                f"First confirm the restore with `{run.program} rollout confirm {name} --restore`. Then run "
-                f"`{run.program} rollout status {name}` for the next step."
-            )
-            if wait:
-                raise Refused(format_rolling_summary(operation), operation.rolling.next_step)
-        if wait:
-            with handle_interrupt(run.format_watch_command(name)):
-                operation = run.follow(operation)
-        text = _format_status(run, operation)
-        if restore and restore.name != operation.name:
-            summary = f"{describe_change(restore)} is complete and awaits confirmation."
-            text = "\n".join((summary, *restore.restore.findings, f"  → {_advise_on_restore(run, name)}", "", text))
-        run.print_result(text, operation=operation, unconfirmed_restore=restore)
+        _show_cluster_status(OperationRun(context, wait, output), name)
+
+
+def _show_cluster_status(run: OperationRun, name: str) -> None:
+    operation = _fetch_operation(run, name, latest=True)
+    restore = restore_commands.find_unconfirmed_restore(run, name)
+    if restore and operation.rolling.error:  # the controller suggests an undo, which the restore blocks
+        operation.rolling.next_step = (
+            f"First confirm the restore with `{run.program} rollout confirm {name} --restore`. Then run "
+            f"`{run.program} rollout status {name}` for the next step."
+        )
+        if run.wait:
+            raise Refused(format_rolling_summary(operation), operation.rolling.next_step)
+    if run.wait:
+        with handle_interrupt(run.format_watch_command(name)):
+            follow_volume_changes(run, name)
+            operation = run.follow(operation)
+    text = _format_status(run, operation)
+    if restore and restore.name != operation.name:
+        summary = f"{describe_change(restore)} is complete and awaits confirmation."
+        text = "\n".join((summary, *restore.restore.findings, f"  → {_advise_on_restore(run, name)}", "", text))
+    activities = fetch_activities(run, name)
+    if others := format_other_activities(activities, operation):
+        text += f"\n\n{others}"
+    document = {
+        "operation": to_plain(operation),
+        "unconfirmed_restore": to_plain(restore) if restore else None,
+        "activities": [to_plain(activity) for activity in activities],
+    }
+    print_result(run.output, document, lambda: text)
 
 
 @app.command(epilog=format_examples("fairlead rollout pause lab", "fairlead rollout pause --fleet-ca"))

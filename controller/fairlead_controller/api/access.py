@@ -78,6 +78,7 @@ _RULES_BY_SERVICE: Mapping[str, Mapping[str, AccessRule]] = {
     "fairlead.api.v1.OperationService": {
         "GetOperation": AccessRule(VIEWERS, NAMED),
         "ListOperations": AccessRule(VIEWERS, FILTERED),
+        "GetActivities": AccessRule(VIEWERS, FILTERED),
         "WatchOperation": AccessRule(VIEWERS, NAMED),
     },
     # CheckNodes needs an operator because it briefly loads the disk. Adding or removing a server affects the whole

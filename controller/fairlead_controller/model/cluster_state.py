@@ -67,7 +67,8 @@ class Cluster:
     `born_with_addons` is set if the default add-ons apply to the cluster. `image_pins` has the builds
     that the fleet had when the revision was accepted. `phased` is the multi-phase operation that is running or awaits
     confirmation. `rolling` is the unfinished minor upgrade, reboot or rotation. `born_secure` is set if the secure
-    defaults apply to the cluster without a `security` section.
+    defaults apply to the cluster without a `security` section. `volume_nodes` names the nodes on which a volume is
+    being restored or moved.
     """
 
     name: str
@@ -83,7 +84,7 @@ class Cluster:
     phased: PhasedOperation | None = None
     rolling: RollingOperation | None = None
     born_secure: bool = False
-    is_changing_volumes: bool = False
+    volume_nodes: frozenset[str] = frozenset()
 
     @property
     def rotation(self) -> RollingOperation | None:

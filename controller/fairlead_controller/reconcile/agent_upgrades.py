@@ -10,10 +10,13 @@ import structlog
 
 from fairlead.agent.v1 import agent_upgrades_pb2 as pb
 from fairlead.agent.v1 import session_pb2
+from fairlead_controller.activities import read_activities
 from fairlead_controller.background import BackgroundTasks
 from fairlead_controller.feed import ChangeFeed
 from fairlead_controller.model.agent_upgrade import AgentBuild, AgentUpgrade, NodeState, NodeUpgrade, UpgradeState
 from fairlead_controller.model.event import Event
+from fairlead_controller.model.node import Fleet
+from fairlead_controller.plan.operations.conflicts import find_busy_agents
 from fairlead_controller.plan.rollout import agent_waves
 from fairlead_controller.ports import Clock, Instructions, Sessions
 from fairlead_controller.store.port import Repositories, Store
@@ -64,9 +67,9 @@ class AgentUpgrader:
 
     def read_fleet(self, repositories: Repositories, reachable: frozenset[str]) -> agent_waves.FleetView:
         """Return the fleet as the wave planner sees it."""
-        return agent_waves.build_fleet_view(
-            repositories.nodes.all(), repositories.claims.all(), repositories.clusters.all(), reachable
-        )
+        fleet = Fleet(repositories.nodes.all(), repositories.claims.all(), reachable)
+        activities = read_activities(repositories, repositories.clusters.all())
+        return agent_waves.build_fleet_view(fleet, find_busy_agents(fleet, activities))
 
     async def check_nodes(self, upgrade: AgentUpgrade) -> AgentUpgrade:
         """Query the pending nodes, and mark those that already run the image or cannot be upgraded."""

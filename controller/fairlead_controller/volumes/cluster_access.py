@@ -18,6 +18,7 @@ from fairlead_controller.model.cluster_state import ClusterState
 from fairlead_controller.model.node import Node
 from fairlead_controller.plan.catalog import RESTIC_IMAGE
 from fairlead_controller.plan.operations.restore.volumes import Object
+from fairlead_controller.plan.placement.nodes import list_placed_ids
 from fairlead_controller.reconcile.restored_objects import list_on_node
 from fairlead_controller.volumes.objects import VolumeUser, parse_users, parse_volumes
 from fairlead_wire.errors import FairleadError, Refused, Unreachable
@@ -54,6 +55,11 @@ class ClusterAccess:
             self.state.fleet.get_node(claim.node_id) for claim in self.state.fleet.list_claims(self.state.cluster.name)
         )
         return {node.name: node for node in nodes}
+
+    @cached_property
+    def placed_ids(self) -> frozenset[str]:
+        """The IDs of the nodes that no request, spec or label removes from the cluster."""
+        return list_placed_ids(self.state.cluster, self.state.fleet)
 
     def locate(self, volume: Volume, preferred: str = "") -> str:
         """Return a volume's node. For a shared volume, any member replaces a preferred node that has left."""

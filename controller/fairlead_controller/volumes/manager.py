@@ -14,6 +14,7 @@ from weakref import WeakValueDictionary
 
 import structlog
 
+from fairlead_controller.activities import check_effects
 from fairlead_controller.background import BackgroundTasks
 from fairlead_controller.backups.dependencies import BackupDependencies
 from fairlead_controller.backups.members import require_cluster
@@ -26,9 +27,12 @@ from fairlead_controller.model.backups.volumes import (
 )
 from fairlead_controller.model.cluster_state import Cluster, ClusterPhase, ClusterState
 from fairlead_controller.model.event import Event
+from fairlead_controller.model.node import Fleet
 from fairlead_controller.plan.operations import volumes as transitions
-from fairlead_controller.plan.operations.conflicts import Request, check_conflicts, check_nodes_adopted
+from fairlead_controller.plan.operations.conflicts import Request, check_nodes_adopted
+from fairlead_controller.plan.operations.effects import Effect
 from fairlead_controller.plan.operations.restore.progress import is_running as is_restoring
+from fairlead_controller.plan.placement.nodes import list_placed_ids
 from fairlead_controller.ports import SessionOver
 from fairlead_controller.store.port import Repositories
 from fairlead_controller.volumes.catalog import VolumeCatalog
@@ -49,6 +53,7 @@ MAX_OUTAGES = 5
 MAX_BACKUPS = 2
 """The number of concurrent backups in a cluster. All their data passes through the controller."""
 TOPIC = "volumes"
+_REQUESTS = {VolumeAction.BACKUP: Request.BACK_UP_VOLUME, VolumeAction.MOVE: Request.MOVE_VOLUME}
 _log = structlog.get_logger(__name__)
 
 
@@ -117,7 +122,9 @@ class VolumeManager:
             listing = replace(listing, bucket_error=str(error))
             errors += [error] if needs_bucket else []
         self._listings[cluster] = listing
-        check_conflicts(Request.CHANGE_VOLUME, access.state.cluster, "work on volumes")
+        await self._deps.store.read(
+            lambda stored: check_effects(stored, access.state.cluster, Effect(Request.LIST_VOLUMES))
+        )
         if errors:
             raise errors[0]
         return VolumePlanner(access, await self.get_inventory(cluster), await self._read_lineage(), listed_at)
@@ -141,15 +148,16 @@ class VolumeManager:
     ) -> VolumeOperation:
         """Store and start a planned operation. Any other kind cancels a running backup of its claim."""
         is_backup = operation.action is VolumeAction.BACKUP
-        request = Request.BACK_UP_VOLUME if is_backup else Request.CHANGE_VOLUME
+        request = _REQUESTS.get(operation.action, Request.RESTORE_VOLUME)
         check_nodes_adopted(request, state)
 
         def accept(stored: Repositories) -> list[VolumeOperation]:
-            check_conflicts(request, require_cluster(operation.cluster, stored.clusters.get(operation.cluster)))
+            cluster = require_cluster(operation.cluster, stored.clusters.get(operation.cluster))
+            check_effects(stored, cluster, Effect(request))
             others = [item for item in stored.volume_operations.all(operation.cluster) if item.claim == operation.claim]
             _check_not_changing(others)
             if not is_backup:
-                _check_plan_current(stored, operation, others, self._deps.clock.now())
+                _check_plan_current(stored, cluster, operation, others, self._deps.clock.now())
             backups = (
                 item for item in others if item.is_running and item.action is VolumeAction.BACKUP and not is_backup
             )
@@ -164,7 +172,7 @@ class VolumeManager:
     ) -> list[VolumeOperation]:
         """Start deleting the previous contents that a claim's operations keep, and return those operations."""
         access = await ClusterAccess.open(self._deps, cluster)
-        check_nodes_adopted(Request.CHANGE_VOLUME, access.state)
+        check_nodes_adopted(Request.RESTORE_VOLUME, access.state)
 
         def accept(stored: Repositories) -> list[VolumeOperation]:
             operations = [item for item in stored.volume_operations.all(cluster) if item.claim == claim]
@@ -209,6 +217,8 @@ class VolumeManager:
             changed = await self._deps.store.write(write)
             for operation in changed:
                 self._start_phase(operation.id)
+                if operation.action is not VolumeAction.BACKUP and not operation.changes_volume:
+                    self._deps.reconciler.wake(operation.cluster)  # A node may have been waiting to leave.
             self._deps.feed.publish(TOPIC)
             self._deps.feed.publish("events")
             return changed
@@ -372,14 +382,16 @@ def _check_not_changing(operations: Iterable[VolumeOperation]) -> None:
 
 
 def _check_plan_current(
-    stored: Repositories, operation: VolumeOperation, others: Iterable[VolumeOperation], now: float
+    stored: Repositories, cluster: Cluster, operation: VolumeOperation, others: Iterable[VolumeOperation], now: float
 ) -> None:
     """Raise `Refused` if the volume has changed since the plan's listing, or if its new node has started to leave."""
     node = stored.nodes.get_by_name(operation.node)
+    placed_ids = list_placed_ids(cluster, Fleet(stored.nodes.all(), stored.claims.all()))
+    is_leaving = node is not None and node.id not in placed_ids
     changes = (item for item in others if item.action is not VolumeAction.BACKUP)
     # The end of a discard changes nothing that a plan depends on.
     times = (item.updated_at for item in changes if not (item.has_previous and item.phase is VolumePhase.SUCCEEDED))
-    if (node and node.leaves) or any(operation.created_at < time <= now for time in times):
+    if is_leaving or any(operation.created_at < time <= now for time in times):
         raise Refused(
             f"Volume {operation.claim} or node {operation.node} has changed during the request.",
             "Run the command again.",

@@ -199,7 +199,7 @@ class VolumePlanner:
     async def _plan_switch(
         self, action: VolumeAction, source: Volume | None, volume: Volume, node: str
     ) -> VolumeOperation:
-        if self.access.require_node(node).leaves:
+        if self.access.require_node(node).id not in self.access.placed_ids:
             raise Refused(f"Node {node} is leaving the cluster.", "Choose another node.")
         operation = replace(self._build(action, replace(volume, node=volume.node and node), node), source=source)
         if (
@@ -240,7 +240,7 @@ class VolumePlanner:
 
         def rank(name: str) -> tuple[object, ...]:
             node = self.access.members[name]
-            is_usable = node.id in self.access.state.fleet.reachable and not node.leaves
+            is_usable = node.id in self.access.state.fleet.reachable and node.id in self.access.placed_ids
             is_tainted = any(taint["key"] != "node.kubernetes.io/not-ready" for taint in taints.get(name, ()))
             return not is_usable, is_tainted, name != preferred, load[name], name
 

@@ -12,16 +12,18 @@ from google.protobuf.message import Message
 from markupsafe import Markup
 from starlette.datastructures import QueryParams
 
-from fairlead.api.v1 import clusters_pb2, nodes_pb2
+from fairlead.api.v1 import clusters_pb2, nodes_pb2, operations_pb2
 from fairlead_controller.api.access import RULES, authorize_method, get_caller
 from fairlead_controller.api.dependencies import ApiDependencies
 from fairlead_controller.api.resource_names import CLUSTERS, NODES, build_not_found_error
 from fairlead_controller.api.views import revisions
+from fairlead_controller.api.views.activities import load_activity_messages
 from fairlead_controller.api.views.cluster_status import list_component_statuses
 from fairlead_controller.api.views.controllers import read_high_availability
 from fairlead_controller.api.views.fleet_ca import read_fleet_ca_summary
 from fairlead_controller.api.views.fleet_status import FleetStatusCollector
 from fairlead_controller.api.views.volume_status import load_volume_status
+from fairlead_controller.model.activity import ActivityKind
 from fairlead_controller.model.event import EventFilter
 from fairlead_controller.offload import run_sized
 from fairlead_controller.web.containers import render_containers
@@ -122,7 +124,7 @@ class Pages:
                 "troubles": _COMMON.troubles(survey.concerns),
                 "map": await run_sized(len(survey.nodes), fleet_map.render, survey),
                 "controllers": await self._render_controllers(view),
-                "changes": _COMMON.changes(survey.changes, 1),
+                "changes": _COMMON.changes(survey.changes, await self._list_other_activities(view), 1),
                 "events": _COMMON.events(await self._deps.store.read(event_query.read_groups), "", ""),
             }
 
@@ -135,6 +137,12 @@ class Pages:
         rows = [(controller, get_role_name(controller)) for controller in controllers]
         html: Markup = _FLEET.controllers(rows, describe_database(status))
         return html
+
+    async def _list_other_activities(self, view: PageRequest, cluster: str = "") -> list[operations_pb2.Activity]:
+        """Return the activities that are not cluster operations, which have their own progress bars."""
+        activities = await load_activity_messages(self._deps, cluster, view.clusters)
+        shown = (ActivityKind.RESTORE, ActivityKind.ROLLING, ActivityKind.CHANGE, ActivityKind.PAUSE)
+        return [activity for activity in activities if activity.kind not in shown]
 
     async def _describe_ca_rotation(self) -> str:
         """Return the state of a fleet CA rotation that is running or has left dependents behind, or ""."""
@@ -216,7 +224,7 @@ class Pages:
             return {
                 "head": _CLUSTER.head(cluster),
                 "troubles": _COMMON.troubles(survey.concerns),
-                "changes": _COMMON.changes(survey.changes, None),
+                "changes": _COMMON.changes(survey.changes, await self._list_other_activities(view, view.name), None),
                 "map": await run_sized(len(survey.nodes), fleet_map.render, survey),
                 "rolling": _CLUSTER.rolling(cluster),
                 "restore": _BACKUPS.restore(cluster),

@@ -280,7 +280,7 @@ class FleetCaService(Service[Way]):
     """Returns the fleet CA, its latest rotation, and the dependents of the CA that the rotation drops."""
     rotate_fleet_ca = Call("RotateFleetCa", fleet_ca_pb2.RotateFleetCaRequest, fleet_ca_pb2.RotateFleetCaResponse)
     """Creates a new CA and starts a rotation, which runs until the phase `AWAIT_DROP`. Fails with
-    `OPERATION_IN_PROGRESS` if another rotation is running."""
+    `OPERATION_IN_PROGRESS` if another rotation is running, or without `force` if it would interrupt an operation."""
     pause_fleet_ca_rotation = Call(
         "PauseFleetCaRotation", fleet_ca_pb2.PauseFleetCaRotationRequest, fleet_ca_pb2.PauseFleetCaRotationResponse
     )
@@ -441,6 +441,8 @@ class OperationService(Service[Way]):
         "WatchOperation", operations_pb2.WatchOperationRequest, operations_pb2.WatchOperationResponse
     )
     """Streams the current state of an operation, then an update after each change, until the operation finishes."""
+    get_activities = Call("GetActivities", operations_pb2.GetActivitiesRequest, operations_pb2.GetActivitiesResponse)
+    """Returns all unfinished work: cluster operations, volume operations, an agent upgrade and a fleet CA rotation."""
 
 
 class PeopleService(Service[Way]):

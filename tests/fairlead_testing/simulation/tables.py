@@ -513,8 +513,8 @@ class TableVolumeOperations:
 
     def put(self, operation: VolumeOperation) -> None:
         self.tables.volume_operations[operation.id], name = operation, operation.cluster
-        is_changing = any(item.changes_volume for item in self.all(name))
-        self.tables.clusters[name] = replace(self.tables.clusters[name], is_changing_volumes=is_changing)
+        nodes = frozenset(node for item in self.all(name) if item.changes_volume for node in item.nodes)
+        self.tables.clusters[name] = replace(self.tables.clusters[name], volume_nodes=nodes)
 
     def remove(self, operation_id: str) -> None:
         self.tables.volume_operations.pop(operation_id, None)

@@ -142,7 +142,7 @@ def test_upgrade_resumes_after_a_restart_and_cancel_stops_it_after_the_wave(
     canary, other, deps = add_agent(beside, "a"), add_agent(beside, "b"), beside.server.deps
     canary.gate.clear()
     assert fairlead("agents", "upgrade", "--yes", "--no-wait").code == 0
-    fairlead("agents", "upgrade", "--yes").expect_error("already running")
+    fairlead("agents", "upgrade", "--yes").expect_error("fairlead agents cancel")
     assert add_build_tag(AMD.reference, [AMD.image_id]) in beside.store(list_pinned_images)
     beside.do(deps.agent_upgrader.close())
     assert fairlead("agents", "cancel").code == 0

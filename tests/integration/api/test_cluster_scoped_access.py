@@ -9,6 +9,7 @@ from google.protobuf import descriptor_pool, message_factory
 from fairlead.api.v1 import clusters_pb2, events_pb2, fleet_pb2, nodes_pb2
 from fairlead.api.v1.events_pb2_grpc import EventServiceStub
 from fairlead_controller.api.access import RULES, ClusterScope
+from fairlead_controller.model.backups.volumes import Volume, VolumeAction, VolumeOperation, VolumePhase
 from fairlead_controller.model.pending_node import WaitingServer
 from fairlead_testing.controller.api_server import add_ready_node, open_user_channel, run_responsive_agent
 from fairlead_testing.controller.cluster_client import SPEC, AdminClient, build_source
@@ -105,6 +106,10 @@ async def test_each_call_is_authorized_as_documented(server, operations, role, a
 
 
 async def test_lists_contain_only_the_callers_cluster(server, admin, operations):
+    volume = Volume("shop/data", "pv", "", "/data")
+    for cluster in operations:
+        move = VolumeOperation(cluster, cluster, VolumeAction.MOVE, VolumePhase.AWAIT_CONFIRMATION, volume, "node")
+        server.store.now(lambda repositories, move=move: repositories.volume_operations.put(move))
     list_methods = [
         method
         for method in CALLS

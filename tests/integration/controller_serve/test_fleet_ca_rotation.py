@@ -219,7 +219,7 @@ async def test_undo_returns_to_the_old_ca_and_drops_the_new_one(fleet: Restartab
     started = await _rotate(fleet, "--no-drop")
     reissued = _get_credentials(fleet.load_context())
     assert _read_cas(reissued) == (started.rotation.kept_ca_id, (old.id, started.rotation.kept_ca_id))
-    (await fleet.cli(*ROTATE, "--yes")).expect_error("already in progress")
+    (await fleet.cli(*ROTATE, "--yes")).expect_error("rotate-ca --resume")
     await _rotate(fleet, "--undo", "--no-drop")
     await fleet.restart()
 

@@ -8,9 +8,11 @@ import pytest
 
 from fairlead_controller.model.agent_upgrade import AgentUpgrade, NodeState, NodeUpgrade, UpgradeState
 from fairlead_controller.model.cluster_state import Cluster
-from fairlead_controller.model.node import Claim, Node, NodeRole
+from fairlead_controller.model.node import Claim, Fleet, Node, NodeRole
 from fairlead_controller.model.operation import OperationKind
 from fairlead_controller.model.phased_operation import AWAITING_CONFIRMATION, PhasedOperation
+from fairlead_controller.plan.operations.activities import list_cluster_activities
+from fairlead_controller.plan.operations.conflicts import find_busy_agents
 from fairlead_controller.plan.rollout import agent_waves
 from fairlead_controller.plan.rollout.agent_waves import FleetView, advance_upgrade
 from fairlead_wire.protocol.facts import Facts
@@ -95,7 +97,8 @@ def test_nodes_of_a_running_restore_wait_while_others_continue() -> None:
     def build_view(phase: str) -> FleetView:
         cluster = Cluster("prod", 1, None, phased=PhasedOperation("id", OperationKind.RESTORE, phase, 0, 0))
         nodes = [Node(name, name, Facts(name)) for name in ("w1", "x1")]
-        return agent_waves.build_fleet_view(nodes, [Claim("w1", "prod", NodeRole.WORKER, 0)], [cluster], {"w1", "x1"})
+        fleet = Fleet(nodes, [Claim("w1", "prod", NodeRole.WORKER, 0)], {"w1", "x1"})
+        return agent_waves.build_fleet_view(fleet, find_busy_agents(fleet, [*list_cluster_activities(cluster, (), ())]))
 
     restoring = build_view("stage")
     upgrade, wave = run_wave(build("w1 x1")[0], restoring)

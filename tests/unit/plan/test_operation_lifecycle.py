@@ -1,12 +1,9 @@
-"""The conflict table, approvals, and the safeguards that all operations share."""
+"""Approvals, and the safeguards that all operations share."""
 
 from dataclasses import replace
-from unittest.mock import Mock
 
 import pytest
 
-from fairlead_controller.model.operation import OperationKind
-from fairlead_controller.model.phased_operation import AWAITING_CONFIRMATION, PhasedOperation
 from fairlead_controller.model.rolling_operation import RollingKind, RollingOperation, RotationSettings
 from fairlead_controller.model.security.keys import KeyName, KeyRing, KeyVersion
 from fairlead_controller.operation_state import store_operations
@@ -14,7 +11,6 @@ from fairlead_controller.pki.key_rings import read_rings, store_ring
 from fairlead_controller.plan import rolling_tables as tables
 from fairlead_controller.plan.operations import lifecycle
 from fairlead_controller.plan.operations.activities import describe_rolling
-from fairlead_controller.plan.operations.conflicts import Request, check_conflicts
 from fairlead_controller.plan.operations.rotation import find_lost_rotation
 from fairlead_controller.plan.rollout.node_diff import compute_cluster_diff
 from fairlead_controller.plan.rollout.versions import describe_downgrade
@@ -27,29 +23,6 @@ from fairlead_wire.errors import Refused
 from fairlead_wire.reasons import Reason
 
 OLD_KEY, NEW_KEY = KeyVersion("old", b"old", b"1"), KeyVersion("new", b"new", b"2")
-CODES = {
-    "OPERATION_IN_PROGRESS": "busy",
-    "RESTORE_UNCONFIRMED": "confirm",
-    "ROLLOUT_PAUSED": "paused",
-    "REFUSED": "refused",
-}
-# Programs rely on these codes. "restored" and "database" are unconfirmed restores of etcd and of the controller.
-CONFLICTS = """\
-request          idle  restoring  restored  apiservers  nodes  rotating  approval  applying  paused  database  volumes
-APPLY            -     busy       -         -           -      -         -         -         -       -         -
-CONTROL          -     busy       -         -           -      -         -         -         -       -         -
-UNDO_ROTATION    -     busy       -         -           -      -         -         -         -       confirm   -
-ROTATE           -     busy       confirm   busy        busy   busy      busy      busy      paused  confirm   busy
-REBOOT           -     busy       -         busy        busy   busy      busy      busy      busy    refused   busy
-RESTORE          -     -          -         -           -      -         -         -         -       refused   -
-REPAIR_NODE      -     busy       -         -           -      -         -         -         -       -         -
-REMOVE_NODE      -     busy       -         busy        -      -         -         -         -       -         busy
-MOVE_NODE        -     busy       -         busy        busy   busy      -         -         -       -         busy
-UPGRADE_AGENTS   -     -          -         -           -      -         -         -         -       refused   -
-ROTATE_FLEET_CA  -     -          -         -           -      -         -         -         -       confirm   -
-BACK_UP_VOLUME   -     busy       -         -           -      -         -         -         -       confirm   -
-CHANGE_VOLUME    -     busy       -         -           -      -         -         -         -       confirm   -
-"""
 
 
 def build_upgrade(phase):
@@ -63,31 +36,6 @@ def build_rotation(phase, operation_id="op-1"):
 
 def enter(rolling):
     return lifecycle.continue_with(build_cluster(), rolling)
-
-
-def test_each_conflict_has_its_reason_code():
-    idle, restore = build_cluster(), PhasedOperation("op-1", OperationKind.RESTORE, "reconcile-nodes", 0, 0)
-    clusters = {
-        "restoring": replace(idle, phased=restore),
-        "restored": replace(idle, phased=replace(restore, phase=AWAITING_CONFIRMATION)),
-        "apiservers": enter(build_upgrade("apiservers")),
-        "nodes": enter(build_upgrade("nodes")),
-        "rotating": enter(build_rotation("reissue")),
-        "approval": enter(build_upgrade("await-finalize")),
-        "paused": lifecycle.pause(idle),
-        "volumes": replace(idle, is_changing_volumes=True),
-    }
-
-    def find_code(request, state):
-        running = [Mock(subject="revision 2")] if state == "applying" else []
-        try:
-            check_conflicts(request, clusters.get(state, idle), running=running, is_unconfirmed=state == "database")
-        except Refused as error:
-            return CODES[error.reason]
-        return "-"
-
-    (_, *states), *rows = map(str.split, CONFLICTS.splitlines())
-    assert [[request.name, *(find_code(request, state) for state in states)] for request in Request] == rows
 
 
 @pytest.mark.parametrize("rolling", [build_upgrade("await-finalize"), build_rotation("await-drop")])

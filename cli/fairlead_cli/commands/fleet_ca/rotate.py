@@ -46,7 +46,10 @@ def rotate_ca(
         bool, typer.Option("--pause-before-drop", "--no-drop", help="Stop before the drop, with both CAs trusted.")
     ] = False,
     force: Annotated[
-        bool, typer.Option("--force", help="Drop the CA although it has dependents. They lose access.")
+        bool,
+        typer.Option(
+            "--force", help="Interrupt running operations, and drop the CA although its dependents lose access."
+        ),
     ] = False,
     yes: Annotated[bool, typer.Option("--yes", "-y", help="Do not prompt before the start and the drop.")] = False,
     output: OutputOption = OutputFormat.TABLE,
@@ -76,9 +79,9 @@ def rotate_ca(
         paused = run.send("PauseFleetCaRotation", pb.PauseFleetCaRotationRequest())
         run.print_status(paused, f"Run `{run.command} --resume` to continue, or `{run.command} --undo`.")
     elif resume:
-        run.finish(run.send("ResumeFleetCaRotation", pb.ResumeFleetCaRotationRequest()))
+        run.finish(run.send("ResumeFleetCaRotation", pb.ResumeFleetCaRotationRequest(force=force)))
     elif undo:
-        run.finish(run.send("UndoFleetCaRotation", pb.UndoFleetCaRotationRequest()))
+        run.finish(run.send("UndoFleetCaRotation", pb.UndoFleetCaRotationRequest(force=force)))
     else:
         run.finish(run.start())
 
@@ -125,9 +128,10 @@ class _RotationRun:
     def start(self) -> pb.FleetCa:
         """Start a rotation. Raises `Invalid` unless the user confirms its plan."""
         if not self.yes:
-            print_err(format_plan(self.send("RotateFleetCa", pb.RotateFleetCaRequest(validate_only=True))))
+            preview = pb.RotateFleetCaRequest(validate_only=True, force=self.force)
+            print_err(format_plan(self.send("RotateFleetCa", preview)))
             require_consent("Start the rotation?")
-        return self.send("RotateFleetCa", pb.RotateFleetCaRequest(request_id=str(uuid.uuid4())))
+        return self.send("RotateFleetCa", pb.RotateFleetCaRequest(request_id=str(uuid.uuid4()), force=self.force))
 
     def preview_continuation(self, undo: bool) -> None:
         """Print the state of the rotation and the effect of --resume or --undo, and exit. Raises `Refused`."""

@@ -6,11 +6,12 @@ from collections.abc import Callable
 from dataclasses import dataclass, field, replace
 from functools import partial
 
+from fairlead_controller.activities import read_activities
 from fairlead_controller.api import mutations
 from fairlead_controller.api.access import CallContext, current_call
 from fairlead_controller.api.actions.cluster_lookup import read_cluster, require_active_cluster
 from fairlead_controller.api.actions.encryption_changes import apply_encryption_setting
-from fairlead_controller.api.actions.planning import Plan
+from fairlead_controller.api.actions.planning import Plan, check_plan_effects
 from fairlead_controller.api.dependencies import ApiDependencies
 from fairlead_controller.api.views.assessment import find_current_operation, find_rolling_operation
 from fairlead_controller.model.cluster_state import Cluster, ClusterPhase
@@ -67,6 +68,7 @@ class ChangeAcceptor:
         if previous_result := self.find_previous_result(repositories):
             return previous_result
         _check_base_revision(repositories, plan)
+        check_plan_effects(repositories, plan)
         at, source, candidate = self.clock.now(), plan.source, plan.state.cluster
         if plan.previous is not None:
             # An upgrade may have passed its point of no return since the plan was computed.
@@ -95,7 +97,7 @@ class ChangeAcceptor:
     def accept_deletion(self, repositories: Repositories, name: str, destroy_data: bool) -> AcceptedChange | None:
         """Mark a cluster as being deleted and return the operation, or None if the cluster does not exist.
 
-        Raises `Refused` while a restore is running, unless the restore is stuck.
+        Raises `Refused` during a restore or a change of a volume, unless that is stuck.
         """
         if previous_result := self.find_previous_result(repositories):
             return previous_result
@@ -106,7 +108,7 @@ class ChangeAcceptor:
         if running and running.kind is OperationKind.DELETE and (cluster.destroy_data or not destroy_data):
             return AcceptedChange(running)
         at = self.clock.now()
-        check_deletion_allowed(cluster, at)
+        check_deletion_allowed(read_activities(repositories, [cluster]), at)
         store_operations(repositories, replace(cluster, phase=ClusterPhase.DELETING, phased=None, rolling=None))
         repositories.clusters.set_phase(name, ClusterPhase.DELETING, destroy_data)
         data_note = "etcd data will be deleted" if destroy_data else "etcd data will be kept"

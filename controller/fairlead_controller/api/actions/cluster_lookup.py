@@ -4,10 +4,12 @@ from __future__ import annotations
 
 from dataclasses import replace
 
+from fairlead_controller.activities import check_effects
 from fairlead_controller.api.resource_names import CLUSTERS, build_not_found_error
 from fairlead_controller.model.cluster_state import Cluster, ClusterPhase
 from fairlead_controller.model.node import Node, NodeRole
-from fairlead_controller.plan.operations.conflicts import Request, check_conflicts
+from fairlead_controller.plan.operations.conflicts import Request
+from fairlead_controller.plan.operations.effects import Effect
 from fairlead_controller.plan.operations.restore.tables import WAIT_FOR_SERVER
 from fairlead_controller.store.port import Repositories
 from fairlead_wire.errors import Refused
@@ -42,7 +44,7 @@ def require_active_cluster(repositories: Repositories, name: str, request: Reque
             reason=Reason.CLUSTER_DELETING,
         )
     if request is not None:
-        check_conflicts(request, cluster, running=repositories.operations.list_running(name))
+        check_effects(repositories, cluster, Effect(request))
     return cluster
 
 
@@ -60,4 +62,4 @@ def check_node_change_allowed(repositories: Repositories, node: Node, verb: str,
         if allow_lost and is_worker and cluster.phased.phase == WAIT_FOR_SERVER.name:
             continue
         if node.id in cluster.phased.restore.member_ids or (claim is not None and claim.cluster == cluster.name):
-            check_conflicts(Request.REPAIR_NODE, cluster, f"{verb} {node.name}")
+            check_effects(repositories, cluster, Effect(Request.REPAIR_NODE, f"{verb} {node.name}"))

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import replace
 
+from fairlead_controller.activities import check_effects, read_activities
 from fairlead_controller.api.access import get_caller
 from fairlead_controller.api.mutations import record_event
 from fairlead_controller.model.fleet import FLEET
@@ -14,6 +15,7 @@ from fairlead_controller.pki.fleet_trust import NEXT_CA, read_members, read_trus
 from fairlead_controller.pki.signing import IssueStamp, read_key_identifier
 from fairlead_controller.pki.users import read_issuer
 from fairlead_controller.plan.operations.conflicts import Request, check_conflicts
+from fairlead_controller.plan.operations.effects import Effect
 from fairlead_controller.plan.rollout.fleet_ca import (
     Dependency,
     Dependent,
@@ -30,9 +32,11 @@ _RESUME_HINT = "Run `fairlead fleet rotate-ca --resume` to continue it."
 _STATUS_HINT = "Run `fairlead fleet rotate-ca --status` to see the latest rotation."
 
 
-def preview_rotation(repositories: Repositories, connected: frozenset[str], now: float) -> list[Dependent]:
+def preview_rotation(
+    repositories: Repositories, connected: frozenset[str], now: float, force: bool = False
+) -> list[Dependent]:
     """Return the dependents of the current CA. Raises `Refused` if a rotation cannot start."""
-    _check_can_start(repositories)
+    _check_can_start(repositories, force)
     ca_id, members = (
         read_key_identifier(read_issuer(repositories)[1].certificate),
         read_members(repositories, connected),
@@ -41,12 +45,12 @@ def preview_rotation(repositories: Repositories, connected: frozenset[str], now:
     return list_dependents(rotation, replace(members, holders=track_all_holders(members, ca_id, now)), now)
 
 
-def start_rotation(repositories: Repositories, request_id: str, stamp: IssueStamp) -> None:
+def start_rotation(repositories: Repositories, request_id: str, stamp: IssueStamp, force: bool = False) -> None:
     """Create the new CA and start to track all certificates. Raises `Refused` if a rotation cannot start."""
     latest = repositories.fleet_ca.get_rotation()
     if request_id and latest is not None and latest.request_id == request_id:
         return
-    _check_can_start(repositories)
+    _check_can_start(repositories, force)
     fleet, old = read_issuer(repositories)
     new = replace(generate_fleet_ca(fleet.id, stamp), name=NEXT_CA)
     old_id, new_id, now = read_key_identifier(old.certificate), read_key_identifier(new.certificate), stamp.now
@@ -58,15 +62,17 @@ def start_rotation(repositories: Repositories, request_id: str, stamp: IssueStam
     record_event(repositories, now, "fleet-ca-rotation-started", f"Started to rotate fleet CA {old_id} to {new_id}.")
 
 
-def _check_can_start(repositories: Repositories) -> None:
-    rotation = repositories.fleet_ca.get_rotation()
-    if rotation is not None and rotation.phase is not FleetCaPhase.DONE:
-        raise Refused(
-            f"A fleet CA rotation is already in progress (phase {rotation.phase}).",
-            _RESUME_HINT,
-            reason=Reason.OPERATION_IN_PROGRESS,
-        )
-    check_conflicts(Request.ROTATE_FLEET_CA, None, is_unconfirmed=read_issuer(repositories)[0].restored_at > 0)
+def _check_can_start(repositories: Repositories, force: bool) -> None:
+    check_effects(repositories, None, Effect(Request.ROTATE_FLEET_CA))
+    _check_agents_may_reconnect(repositories, force)
+
+
+def _check_agents_may_reconnect(repositories: Repositories, force: bool) -> None:
+    """Raise `Refused` if the next phase would interrupt an activity. After a key compromise, `force` accepts that."""
+    if not force:
+        activities = read_activities(repositories, repositories.clusters.all())
+        note = " After a key compromise, add --force to `fairlead fleet rotate-ca` instead."
+        check_conflicts(Request.RECONNECT_AGENTS, activities, note=note)
 
 
 def pause_rotation(repositories: Repositories, now: float) -> None:
@@ -77,34 +83,37 @@ def pause_rotation(repositories: Repositories, now: float) -> None:
         record_event(repositories, now, "fleet-ca-rotation-paused", "Paused the fleet CA rotation.")
 
 
-def resume_rotation(repositories: Repositories, now: float) -> None:
+def resume_rotation(repositories: Repositories, now: float, force: bool = False) -> None:
     """Resume the rotation if it is paused. Raises `Refused` if none is running."""
     rotation = _require_running(repositories, "resume")
     if rotation.is_paused:
+        _check_agents_may_reconnect(repositories, force)
         repositories.fleet_ca.put_rotation(enter_phase(rotation, rotation.phase, now))
         record_event(repositories, now, "fleet-ca-rotation-resumed", "Resumed the fleet CA rotation.")
 
 
-def undo_rotation(repositories: Repositories, now: float) -> None:
+def undo_rotation(repositories: Repositories, now: float, force: bool = False) -> None:
     """Reverse the rotation, so that it keeps the old CA. Raises `Refused` if none is running or after the drop."""
     rotation = _require_reversible(repositories, "undo")
     if not rotation.is_undo:
+        _check_agents_may_reconnect(repositories, force)
         repositories.fleet_ca.put_rotation(enter_phase(replace(rotation, is_undo=True), FleetCaPhase.REISSUE, now))
         record_event(repositories, now, "fleet-ca-undo-started", "Started to undo the fleet CA rotation.")
     else:
-        resume_rotation(repositories, now)
+        resume_rotation(repositories, now, force)
 
 
 def drop_ca(repositories: Repositories, ca_id: str, caller_issuer_id: str, force: bool, now: float) -> None:
     """Delete the CA `ca_id` and its key, and cancel the join tokens and invitations that pin it.
 
-    Raises `Refused` if the caller would lose access, or if the CA has dependents and `force` is not set.
+    Raises `Refused` if the caller would lose access, and without `force` for dependents and conflicts.
     """
     trust = read_trust(repositories)
     if trust.rotation is not None and trust.rotation.is_dropped and trust.rotation.dropped_id == ca_id:
         return
     rotation = _require_reversible(repositories, "finish")
     _check_can_drop(rotation, ca_id, caller_issuer_id)
+    _check_agents_may_reconnect(repositories, force)
     dependents = list_dependents(rotation, read_members(repositories, frozenset()), now)
     if dependents and not force:
         raise Refused(

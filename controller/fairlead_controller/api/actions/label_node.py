@@ -7,6 +7,7 @@ from collections.abc import Iterator
 from dataclasses import dataclass, replace
 
 from fairlead.api.v1 import nodes_pb2
+from fairlead_controller.activities import check_effects
 from fairlead_controller.api import mutations
 from fairlead_controller.api.actions import preflight
 from fairlead_controller.api.actions.accept_changes import ChangeAcceptor
@@ -28,10 +29,8 @@ from fairlead_controller.offload import run_planner
 from fairlead_controller.plan.desired.pool_settings import merge_kubelet_options
 from fairlead_controller.plan.formatting import join_names
 from fairlead_controller.plan.impact import pools
-from fairlead_controller.plan.operations.conflicts import (
-    Request,
-    check_conflicts,
-)
+from fairlead_controller.plan.operations.conflicts import Request
+from fairlead_controller.plan.operations.effects import Effect, list_placement_effects
 from fairlead_controller.plan.operations.restore import progress
 from fairlead_controller.plan.placement.nodes import select_roles
 from fairlead_controller.plan.placement.relabeling import PlacementChange, Position, list_placement_changes
@@ -207,11 +206,11 @@ def _plan_change(
     changes = tuple(list_placement_changes(repositories.clusters.all(), fleet, result.node))
     if changes:
         check_node_change_allowed(repositories, membership.node, "move")
-        _check_changes(name, changes)
+        _check_changes(repositories, name, changes)
     return replace(result, changes=changes)
 
 
-def _check_changes(name: str, changes: tuple[PlacementChange, ...]) -> None:
+def _check_changes(repositories: Repositories, name: str, changes: tuple[PlacementChange, ...]) -> None:
     """Raise `Refused` if a cluster cannot make its change now, or if several clusters would compete for the node."""
     joined = [change.cluster.name for change in changes if change.old is None and change.node.name == name]
     if len(joined) > 1:
@@ -221,7 +220,8 @@ def _check_changes(name: str, changes: tuple[PlacementChange, ...]) -> None:
             reason=Reason.LABELS_AMBIGUOUS,
         )
     for change in changes:
-        check_conflicts(Request.MOVE_NODE, change.cluster, f"move {change.node.name}")
+        relabeling = Effect(Request.RELABEL_NODE, f"move {change.node.name}")
+        check_effects(repositories, change.cluster, relabeling, *list_placement_effects(change.cluster, [change]))
         if change.problems:
             raise Refused(
                 f"Cluster {change.cluster.name} cannot use {name} with the new labels. Nothing was changed.",

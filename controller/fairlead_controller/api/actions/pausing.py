@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from fairlead_controller.activities import check_effects
 from fairlead_controller.api import mutations
 from fairlead_controller.api.access import authorize_method
 from fairlead_controller.api.actions.accept_changes import ChangeAcceptor
@@ -11,7 +12,8 @@ from fairlead_controller.api.views.assessment import find_rolling_operation
 from fairlead_controller.model.operation import Operation, OperationState
 from fairlead_controller.operation_state import store_operations
 from fairlead_controller.plan.operations import lifecycle
-from fairlead_controller.plan.operations.conflicts import Request, check_conflicts
+from fairlead_controller.plan.operations.conflicts import Request
+from fairlead_controller.plan.operations.effects import Effect
 from fairlead_controller.plan.rolling_tables import awaits_approval, is_paused_by_user
 from fairlead_controller.store.port import Repositories
 
@@ -31,7 +33,8 @@ async def set_rollout_paused(
     def store_change(repositories: Repositories) -> tuple[int, Operation | None]:
         """Store the change and return the ID of its cause, or 0 if there is nothing to change."""
         cluster, now = read_cluster(repositories, name), deps.clock.now()
-        check_conflicts(Request.CONTROL, cluster, "pause the rollout" if paused else "resume the rollout")
+        request = Request.CONTINUE_ROLLING if cluster.rolling and not paused else Request.CONTROL
+        check_effects(repositories, cluster, Effect(request, "pause the rollout" if paused else "resume the rollout"))
         rolling, operation = cluster.rolling, find_rolling_operation(repositories, cluster)
         is_stopped = rolling is not None and (
             rolling.error != "" or operation is None or operation.state is not OperationState.RUNNING

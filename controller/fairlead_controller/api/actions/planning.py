@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
 
+from fairlead_controller.activities import check_effects
 from fairlead_controller.api.actions.agent_support import (
     check_pool_support,
     check_security_support,
@@ -28,6 +29,7 @@ from fairlead_controller.plan.impact.pools import list_pool_notes
 from fairlead_controller.plan.impact.security import list_security_notes
 from fairlead_controller.plan.operations import lifecycle
 from fairlead_controller.plan.operations.conflicts import Request
+from fairlead_controller.plan.operations.effects import Effect, list_revision_effects
 from fairlead_controller.plan.operations.volumes import get_volume_schedule
 from fairlead_controller.plan.placement import nodes
 from fairlead_controller.plan.rolling_tables import awaits_approval
@@ -66,6 +68,7 @@ class Plan:
     """The newest accepted revision."""
     is_undo: bool = False
     """Whether the plan returns to an earlier revision."""
+    effects: tuple[Effect, ...] = ()
 
     @property
     def cluster(self) -> str:
@@ -98,7 +101,19 @@ async def compute_plan(deps: ApiDependencies, source: SpecSource, undo_of: Clust
         source = replace(source, notes=(*source.notes, *await _list_volume_backup_notes(deps, state)))
     others = await deps.store.read(lambda repositories: repositories.clusters.all())
     draft = Plan(source, state, newest.revision if newest else 0, unchanged, (), "", previous=newest, is_undo=is_undo)
-    return await run_planner(state, _complete_plan, draft, last_applied, others)
+    plan = await run_planner(state, _complete_plan, draft, last_applied, others)
+    await deps.store.read(lambda repositories: check_plan_effects(repositories, plan))
+    return plan
+
+
+def check_plan_effects(repositories: Repositories, plan: Plan) -> None:
+    """Raise `Refused` if an effect of a plan conflicts with a running activity."""
+    if not plan.effects:
+        return
+    cluster = require_active_cluster(repositories, plan.cluster)
+    if cluster.upgrade and not plan.state.cluster.upgrade:  # An upgrade must not block its own rollback.
+        cluster = replace(cluster, rolling=None)
+    check_effects(repositories, cluster, *plan.effects)
 
 
 async def _list_volume_backup_notes(deps: ApiDependencies, state: ClusterState) -> list[str]:
@@ -141,6 +156,7 @@ def _complete_plan(draft: Plan, last_applied: Cluster | None, others: Sequence[C
         source=source,
         state=state,
         moves=moves,
+        effects=tuple(list_revision_effects(newest, state)) if newest else (),
         pin=pin.compute_pin(draft.base_revision, source.spec, source.files, moves, candidate.image_pins),
         base_edition=newest.edition if newest else LATEST_EDITION,
         new_addons=get_enabled_addons(candidate) - (get_enabled_addons(newest) if newest else frozenset()),

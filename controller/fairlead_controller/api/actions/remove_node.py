@@ -6,6 +6,7 @@ from collections.abc import Iterator
 from dataclasses import dataclass, replace
 
 from fairlead.api.v1 import nodes_pb2
+from fairlead_controller.activities import check_effects
 from fairlead_controller.api import mutations
 from fairlead_controller.api.actions.accept_changes import ChangeAcceptor
 from fairlead_controller.api.actions.cluster_lookup import check_node_change_allowed
@@ -15,7 +16,7 @@ from fairlead_controller.api.actions.replace_node import FAILURE_NOTE, find_repl
 from fairlead_controller.api.dependencies import ApiDependencies
 from fairlead_controller.model.node import NodeRole
 from fairlead_controller.model.operation import Operation
-from fairlead_controller.plan.operations.conflicts import Request, check_conflicts
+from fairlead_controller.plan.operations.effects import build_removal_effect
 from fairlead_controller.reconcile.node_removal import delete_node
 from fairlead_controller.store.port import Repositories
 from fairlead_wire.errors import Refused
@@ -90,7 +91,7 @@ def _require_removable(
     """
     membership = read_membership(repositories, name, request.id)
     check_node_change_allowed(repositories, membership.node, "remove")
-    check_conflicts(Request.REMOVE_NODE, membership.cluster, f"remove {membership.node.name}")
+    check_effects(repositories, membership.cluster, build_removal_effect(membership.node, connected))
     if membership.node.leaves:  # Accepted earlier, so this request only follows the removal.
         return membership
     if membership.node.id not in connected and not request.allow_unreachable:

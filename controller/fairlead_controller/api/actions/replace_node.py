@@ -6,6 +6,7 @@ from collections.abc import Iterator
 from dataclasses import dataclass, replace
 
 from fairlead.api.v1 import nodes_pb2
+from fairlead_controller.activities import check_effects
 from fairlead_controller.api import mutations
 from fairlead_controller.api.actions.accept_changes import ChangeAcceptor
 from fairlead_controller.api.actions.cluster_lookup import check_node_change_allowed
@@ -20,7 +21,7 @@ from fairlead_controller.model.cluster_state import Cluster
 from fairlead_controller.model.node import DEFAULT_DRAIN_SECONDS, Claim, Fleet, Node, NodeRole
 from fairlead_controller.model.operation import Operation, OperationState
 from fairlead_controller.plan import addresses
-from fairlead_controller.plan.operations.conflicts import Request, check_conflicts
+from fairlead_controller.plan.operations.effects import build_removal_effect
 from fairlead_controller.plan.placement.nodes import place_nodes
 from fairlead_controller.plan.placement.outages import GRACE_SECONDS
 from fairlead_controller.plan.status.quorum_loss import find_quorum_loss
@@ -103,11 +104,11 @@ class NodeReplacer:
             if repositories.nodes.get_by_name(name) is None:
                 return None
             membership = read_membership(repositories, name)
+            check_node_change_allowed(repositories, membership.node, "replace")
             is_member = membership.is_cluster_active and membership.role is NodeRole.CONTROL_PLANE
             return membership.cluster if is_member else None
 
         cluster = await self._deps.store.read(find_control_plane_cluster)
-        check_conflicts(Request.REPAIR_NODE, cluster, f"replace {name}")
         if cluster is not None and find_quorum_loss(await self._deps.reconciler.read_state(cluster)):
             raise Refused(
                 f"Cannot replace {name}: cluster {cluster.name} has lost etcd quorum, so its members cannot change.",
@@ -131,6 +132,7 @@ class NodeReplacer:
                 f"To remove it from the fleet, run `fairlead node {'remove' if is_connected else 'forget'} {name}`.",
                 reason=Reason.NODE_FREE,
             )
+        check_effects(repositories, cluster, build_removal_effect(membership.node, connected))
         if not is_connected:
             self._forgetter.check_unreachable(name, membership.node.id, len(repositories.nodes.all()))
             check_not_last_control_plane(membership, connected)

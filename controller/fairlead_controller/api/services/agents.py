@@ -7,6 +7,7 @@ from dataclasses import replace
 from typing import Any
 
 from fairlead.api.v1 import agents_pb2, agents_pb2_grpc
+from fairlead_controller.activities import check_effects
 from fairlead_controller.api.dependencies import ApiDependencies
 from fairlead_controller.api.mutations import commit_change, record_event
 from fairlead_controller.api.resource_names import (
@@ -18,7 +19,8 @@ from fairlead_controller.api.resource_names import (
 )
 from fairlead_controller.model.agent_upgrade import AgentBuild, AgentUpgrade, NodeState, UpgradeState
 from fairlead_controller.model.node import Node
-from fairlead_controller.plan.operations.conflicts import Request, check_conflicts
+from fairlead_controller.plan.operations.conflicts import Request
+from fairlead_controller.plan.operations.effects import Effect
 from fairlead_controller.plan.rollout import agent_waves
 from fairlead_controller.ports import FleetImages
 from fairlead_controller.store.port import Repositories
@@ -105,16 +107,10 @@ class AgentService(agents_pb2_grpc.AgentServiceServicer):
 
 def _find_repeated(repositories: Repositories, request: agents_pb2.UpgradeAgentsRequest) -> AgentUpgrade | None:
     """Return the upgrade that the same request has started. Raises `Refused` if no new upgrade can start."""
-    latest, fleet = repositories.agent_upgrades.get(), repositories.fleets.get()
+    latest = repositories.agent_upgrades.get()
     if latest is not None and request.request_id and latest.request_id == request.request_id:
         return latest
-    if latest is not None and latest.is_running:
-        raise Refused(
-            f"An agent upgrade to {latest.image} is already running.",
-            "Run `fairlead agents status --wait` to follow it, or `fairlead agents cancel` to stop it.",
-            reason=Reason.OPERATION_IN_PROGRESS,
-        )
-    check_conflicts(Request.UPGRADE_AGENTS, None, is_unconfirmed=fleet is not None and fleet.restored_at > 0)
+    check_effects(repositories, None, Effect(Request.UPGRADE_AGENTS))
     return None
 
 

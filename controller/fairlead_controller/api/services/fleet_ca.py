@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable
+from functools import partial
 from typing import Any
 
 from cryptography import x509
@@ -55,12 +56,14 @@ class FleetCaService(fleet_ca_pb2_grpc.FleetCaServiceServicer):
         stamp, connected = IssueStamp.generate(self._deps.clock), self._deps.sessions.get_connected_ids()
 
         def preview(repositories: Repositories) -> pb.FleetCa:
-            dependents = actions.preview_rotation(repositories, connected, stamp.now)
+            dependents = actions.preview_rotation(repositories, connected, stamp.now, request.force)
             return build_ca_message(read_trust(repositories).serving, dependents)
 
         if request.validate_only:
             return pb.RotateFleetCaResponse(ca=await self._deps.store.read(preview))
-        ca = await self._commit(lambda repositories, _: actions.start_rotation(repositories, request.request_id, stamp))
+        ca = await self._commit(
+            lambda repositories, _: actions.start_rotation(repositories, request.request_id, stamp, request.force)
+        )
         return pb.RotateFleetCaResponse(ca=ca)
 
     async def PauseFleetCaRotation(
@@ -73,13 +76,15 @@ class FleetCaService(fleet_ca_pb2_grpc.FleetCaServiceServicer):
         self, request: pb.ResumeFleetCaRotationRequest, context: Any
     ) -> pb.ResumeFleetCaRotationResponse:
         """Resume the rotation."""
-        return pb.ResumeFleetCaRotationResponse(ca=await self._commit(actions.resume_rotation))
+        ca = await self._commit(partial(actions.resume_rotation, force=request.force))
+        return pb.ResumeFleetCaRotationResponse(ca=ca)
 
     async def UndoFleetCaRotation(
         self, request: pb.UndoFleetCaRotationRequest, context: Any
     ) -> pb.UndoFleetCaRotationResponse:
         """Reverse the rotation."""
-        return pb.UndoFleetCaRotationResponse(ca=await self._commit(actions.undo_rotation))
+        ca = await self._commit(partial(actions.undo_rotation, force=request.force))
+        return pb.UndoFleetCaRotationResponse(ca=ca)
 
     async def DropFleetCa(self, request: pb.DropFleetCaRequest, context: Any) -> pb.DropFleetCaResponse:
         """Drop one of the two CAs."""

@@ -44,8 +44,9 @@ from fairlead_controller.plan.status.fleet_concerns import list_disk_concerns
 from fairlead_controller.plan.status.liveness import list_liveness_warnings
 from fairlead_controller.store.port import Repositories
 from fairlead_wire.display.fleet_summary import matches_query
-from fairlead_wire.errors import Invalid
+from fairlead_wire.errors import Invalid, Refused
 from fairlead_wire.protocol.assignment import Subject
+from fairlead_wire.reasons import Reason
 
 
 @dataclass(frozen=True)
@@ -154,9 +155,7 @@ class NodeService(nodes_pb2_grpc.NodeServiceServicer):
         """Delete an unreachable node from the fleet, or preview that with `validate_only`."""
         name = parse_resource_name(NODES, request.name)
         records = await self._deps.store.read(_read_node_records)
-        with suppress(TimeoutError):
-            async with asyncio.timeout(_compute_query_timeout(context, DETECTION_TIMEOUT_SECONDS)):
-                await self._forgetter.wait_if_unresponsive(name)
+        await self._wait_if_unresponsive(name, context)
         membership = await self._forgetter.preview(name, request.id)
         impact = await self._inspect_impact(membership.node, context)
         if not request.validate_only:
@@ -255,7 +254,14 @@ class NodeService(nodes_pb2_grpc.NodeServiceServicer):
         """Start replacing a node with another server, or preview that with `validate_only`."""
         name = parse_resource_name(NODES, request.name)
         records = await self._deps.store.read(_read_node_records)
-        replacement = await self._replacer.preview(name, request)
+        try:
+            replacement = await self._replacer.preview(name, request)
+        except Refused as error:
+            if error.reason != Reason.OPERATION_IN_PROGRESS:
+                raise
+            # A server that has just failed still counts as connected, and its repair has fewer conflicts.
+            await self._wait_if_unresponsive(name, context)
+            replacement = await self._replacer.preview(name, request)
         impact = await self._inspect_impact(replacement.membership.node, context, is_replaced=True)
         if not request.validate_only:
             request.id = replacement.membership.node.id
@@ -268,6 +274,12 @@ class NodeService(nodes_pb2_grpc.NodeServiceServicer):
             operation=operation,
             impact=impact,
         )
+
+    async def _wait_if_unresponsive(self, name: str, context: Any) -> None:
+        """Wait until a failed node counts as unreachable, within the call's deadline."""
+        with suppress(TimeoutError):
+            async with asyncio.timeout(_compute_query_timeout(context, DETECTION_TIMEOUT_SECONDS)):
+                await self._forgetter.wait_if_unresponsive(name)
 
     async def _inspect_impact(self, node: Node, context: Any, is_replaced: bool = False) -> nodes_pb2.NodeImpact:
         """Return the volumes, pods and snapshots that a leaving node strands, within the call's deadline."""

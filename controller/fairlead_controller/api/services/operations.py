@@ -15,6 +15,7 @@ from fairlead_controller.api.pagination import (
     resolve_page_size,
 )
 from fairlead_controller.api.resource_names import CLUSTERS, OPERATIONS, build_not_found_error, parse_resource_name
+from fairlead_controller.api.views.activities import load_activity_messages
 from fairlead_controller.api.views.assessment import find_rolling_operation
 from fairlead_controller.api.views.messages import build_operation_message
 from fairlead_controller.api.views.phases import add_phases, add_rolling_phases
@@ -77,6 +78,14 @@ class OperationService(operations_pb2_grpc.OperationServiceServicer):
                 return
             last_sent = message
             await feed.wait_for_change(topic, version)
+
+    async def GetActivities(
+        self, request: operations_pb2.GetActivitiesRequest, context: Any
+    ) -> operations_pb2.GetActivitiesResponse:
+        """Return the unfinished work of all drivers."""
+        cluster = parse_resource_name(CLUSTERS, request.cluster, "cluster") if request.cluster else ""
+        activities = await load_activity_messages(self._deps, cluster, get_caller().clusters)
+        return operations_pb2.GetActivitiesResponse(activities=activities)
 
     async def _require_operation(self, operation_id: str) -> Operation:
         """Return the stored operation with this ID. Raises `Missing`."""

@@ -41,6 +41,11 @@ def place_nodes(cluster: Cluster, fleet: Fleet) -> Placement:
     return _PLACEMENT_MEMO.get(cluster.name, *inputs, revision=cluster.revision)
 
 
+def list_placed_ids(cluster: Cluster, fleet: Fleet) -> frozenset[str]:
+    """Return the IDs of the nodes that join a cluster or stay in it."""
+    return frozenset(claim.node_id for claim in place_nodes(cluster, fleet).claims)
+
+
 def _needs_more_control_planes(cluster: Cluster, fleet: Fleet) -> bool:
     """Return whether a control plane node may have to be chosen. Only that choice prefers connected nodes."""
     claims = (claim for claim in fleet.list_claims(cluster.name) if claim.role is NodeRole.CONTROL_PLANE)

@@ -71,6 +71,8 @@ def find_nodes_to_forget(state: ClusterState, expired: Iterable[Outage]) -> Iter
     # These phases hold back the removal of the member, and would in turn wait for its node.
     holds_members = state.cluster.rolling is not None and not get_phase(state.cluster.rolling).configures
     for outage in expired:
+        if outage.node.name in state.cluster.volume_nodes and not is_deleting:
+            continue  # It may have the only current data of a volume, so only a user may give it up.
         is_member = outage.claim.has_etcd_member and not is_deleting and is_member_needed(state, outage.node)
         # After a restore, `leaves` may come from a removal that was canceled after the backup.
         is_leaving = outage.node.leaves and outage.node.recovery is NodeRecovery.NONE

@@ -1,4 +1,4 @@
-"""Predicts how new fleet labels change the cluster, role and pool of nodes."""
+"""Predicts how new fleet labels or a new revision change the cluster, role and pool of nodes."""
 
 from __future__ import annotations
 
@@ -55,6 +55,28 @@ def list_placement_changes(clusters: Sequence[Cluster], fleet: Fleet, relabeled:
         after = replace(after, claims=tuple(claim for claim in after.claims if claim.node_id != relabeled.id))
     others = (change for cluster in active if cluster.name != own for change in _compare(cluster, fleet, after))
     return [*changes, *others]
+
+
+def compare_revisions(before: Cluster, after: Cluster, fleet: Fleet) -> Iterator[PlacementChange]:
+    """Yield the old and the new position of each of a cluster's nodes that is not already leaving.
+
+    Equal positions are included, because a revision can change the settings of a pool.
+    """
+    old = _list_placed_positions(before, fleet)
+    new = _list_placed_positions(after, fleet)
+    for claim in fleet.list_claims(after.name):
+        if claim.node_id in old:
+            node = fleet.get_node(claim.node_id)
+            yield PlacementChange(after, node, old[node.id], new.get(node.id), fleet)
+
+
+def _list_placed_positions(cluster: Cluster, fleet: Fleet) -> dict[str, Position]:
+    return {
+        claim.node_id: Position(
+            claim.role, find_pool_name(cluster.spec.spec, fleet.get_node(claim.node_id), claim.role)
+        )
+        for claim in place_nodes(cluster, fleet).claims
+    }
 
 
 def _compare(cluster: Cluster, before: Fleet, after: Fleet) -> Iterator[PlacementChange]:

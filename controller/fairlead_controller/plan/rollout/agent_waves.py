@@ -10,8 +10,7 @@ from dataclasses import dataclass, field, replace
 from math import ceil
 
 from fairlead_controller.model.agent_upgrade import AgentBuild, AgentUpgrade, NodeState, NodeUpgrade, UpgradeState
-from fairlead_controller.model.cluster_state import Cluster
-from fairlead_controller.model.node import Claim, Node, NodeRole
+from fairlead_controller.model.node import Fleet, Node, NodeRole
 from fairlead_wire.protocol.facts import Capability
 from fairlead_wire.reasons import Reason
 
@@ -34,7 +33,7 @@ _LAST = _ORDER_BY_ROLE[NodeRole.CONTROL_PLANE]
 class FleetView:
     """The fleet as an agent upgrade sees it. All keys are node IDs.
 
-    `roles` has every node, with None for a free node. `busy` names the operation that a node's cluster is running.
+    `roles` has every node, with None for a free node. `busy` names the activity that a node's agent waits for.
     """
 
     roles: Mapping[str, NodeRole | None]
@@ -42,23 +41,10 @@ class FleetView:
     busy: Mapping[str, str] = field(default_factory=dict)
 
 
-def build_fleet_view(
-    nodes: Iterable[Node], claims: Sequence[Claim], clusters: Iterable[Cluster], reachable: Collection[str]
-) -> FleetView:
-    """Return the roles of the nodes, and the nodes whose agents a multi-phase operation depends on."""
-    operations = {cluster.name: _describe_operation(cluster) for cluster in clusters}
-    roles = {claim.node_id: claim.role for claim in claims}
-    return FleetView(
-        {node.id: roles.get(node.id) for node in nodes if not node.revoked},
-        reachable,
-        {claim.node_id: operation for claim in claims if (operation := operations.get(claim.cluster))},
-    )
-
-
-def _describe_operation(cluster: Cluster) -> str:
-    if cluster.phased is not None and cluster.phased.is_running:
-        return f"the {cluster.phased.noun} of cluster {cluster.name}"
-    return f"the {cluster.rolling.kind} of cluster {cluster.name}" if cluster.rolling is not None else ""
+def build_fleet_view(fleet: Fleet, busy: Mapping[str, str]) -> FleetView:
+    """Return the view of a fleet, without its revoked nodes."""
+    roles = {claim.node_id: claim.role for claim in fleet.claims}
+    return FleetView({node.id: roles.get(node.id) for node in fleet.nodes if not node.revoked}, fleet.reachable, busy)
 
 
 def select_node(node: Node, builds: Mapping[str, AgentBuild], reachable: Collection[str]) -> NodeUpgrade:

@@ -10,6 +10,7 @@ A message completes the sentence "COMPONENT on NODE is ...".
 - A node's replacements wait until it has all new images. An add-on waits until all nodes have its images.
 - Replacements run in waves, unless the rollout is paused.
 - Removals run one at a time per node, after the node is drained. Control plane nodes wait for all workers.
+- A node leaves only after the volume restores and moves that use it.
 """
 
 from __future__ import annotations
@@ -187,11 +188,22 @@ class MoveGate:
         """Return why a component cannot be removed from its node yet, such as an unfinished drain."""
         node_diff = self._get_node_diff(move)
         wait = (
-            self._wait_for_workers(node_diff)
+            self._wait_for_volumes(move)
+            or self._wait_for_workers(node_diff)
             or self._wait_for_pending_removal(node_diff)
             or self._wait_for_earlier_removal(move)
         )
         return wait or self._wait_for_drain(node_diff) or self._wait_for_member_removal(move, node_diff)
+
+    def _wait_for_volumes(self, move: Move) -> Wait:
+        """Keep a leaving node in its cluster while a volume operation uses it. It may have the only current data."""
+        cluster = self._state.cluster
+        is_held = move.node_id in self._leaving and move.node in cluster.volume_nodes
+        if not is_held or cluster.phase is ClusterPhase.DELETING:
+            return NO_WAIT
+        return Wait(
+            f"waiting for a volume restore or move on {move.node} (see `fairlead rollout status {cluster.name}`)"
+        )
 
     def _wait_for_member_removal(self, move: Move, node_diff: NodeDiff | NodeRemoval) -> Wait:
         """Keep etcd and its data on a node until the member has been removed from the etcd cluster."""
@@ -234,6 +246,8 @@ class MoveGate:
 
     def _check_release(self, move: Move) -> Wait:
         """Return what blocks releasing a node from its cluster."""
+        if wait := self._wait_for_volumes(move):
+            return wait
         node_diff = self._leaving[move.node_id]
         if node_diff.current.tasks or node_diff.needs_host_cleanup:
             first = self._first_removals.get(move.node_id, move)

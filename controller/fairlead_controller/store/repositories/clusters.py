@@ -17,6 +17,7 @@ from fairlead_controller.model.rolling_operation import RollingOperation
 from fairlead_controller.store.port import Revision, RevisionSummary
 from fairlead_controller.store.repositories.base import Repository
 from fairlead_controller.store.repositories.revision_files import RevisionFiles
+from fairlead_controller.store.repositories.volume_operations import SqlVolumeOperations
 from fairlead_controller.store.tables import ClaimRow, ClusterRow, RevisionRow, VolumeOperationRow
 from fairlead_wire.errors import Missing, Refused
 from fairlead_wire.protocol.task import to_canonical_json
@@ -167,5 +168,5 @@ class SqlClusters(Repository):
             _PHASED.validate_json(row.phased_json),
             _ROLLING.validate_json(row.rolling_json),
             row.born_secure,
-            is_changing_volumes=bool(self._read_rows(VolumeOperationRow, cluster=row.name, changes_volume=True)),
+            volume_nodes=SqlVolumeOperations(self._session).list_changing_nodes(row.name),
         )

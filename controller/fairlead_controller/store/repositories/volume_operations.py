@@ -27,6 +27,11 @@ class SqlVolumeOperations(Repository):
         )
         return tuple(sorted(operations, key=lambda operation: operation.created_at))
 
+    def list_changing_nodes(self, cluster: str) -> frozenset[str]:
+        """Return the names of the nodes on which a volume of the cluster is being restored or moved."""
+        rows = self._read_rows(VolumeOperationRow, cluster=cluster, changes_volume=True)
+        return frozenset(node for row in rows for node in _OPERATION.validate_json(row.operation_json).nodes)
+
     def put(self, operation: VolumeOperation) -> None:
         text = _OPERATION.dump_json(operation).decode()
         self._put_row(

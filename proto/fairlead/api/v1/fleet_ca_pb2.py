@@ -25,17 +25,17 @@ _sym_db = _symbol_database.Default()
 from google.protobuf import timestamp_pb2 as google_dot_protobuf_dot_timestamp__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1e\x66\x61irlead/api/v1/fleet_ca.proto\x12\x0f\x66\x61irlead.api.v1\x1a\x1fgoogle/protobuf/timestamp.proto\"k\n\x10\x46leetCaDependent\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x36\n\ndependency\x18\x02 \x01(\x0e\x32\".fairlead.api.v1.FleetCaDependency\x12\x11\n\tnext_step\x18\x03 \x01(\t\"\x93\x02\n\x0f\x46leetCaRotation\x12,\n\x05phase\x18\x01 \x01(\x0e\x32\x1d.fairlead.api.v1.FleetCaPhase\x12\x0c\n\x04undo\x18\x02 \x01(\x08\x12\x0e\n\x06paused\x18\x03 \x01(\x08\x12\x12\n\nkept_ca_id\x18\x04 \x01(\t\x12\x15\n\rdropped_ca_id\x18\x05 \x01(\t\x12\x0f\n\x07\x63reator\x18\x06 \x01(\t\x12/\n\x0b\x63reate_time\x18\x07 \x01(\x0b\x32\x1a.google.protobuf.Timestamp\x12.\n\nphase_time\x18\x08 \x01(\x0b\x32\x1a.google.protobuf.Timestamp\x12\x17\n\x0f\x64\x65pendent_count\x18\t \x01(\x05\"\xb1\x01\n\x07\x46leetCa\x12\n\n\x02id\x18\x01 \x01(\t\x12/\n\x0b\x65xpire_time\x18\x02 \x01(\x0b\x32\x1a.google.protobuf.Timestamp\x12\x32\n\x08rotation\x18\x03 \x01(\x0b\x32 .fairlead.api.v1.FleetCaRotation\x12\x35\n\ndependents\x18\x04 \x03(\x0b\x32!.fairlead.api.v1.FleetCaDependent\"\x13\n\x11GetFleetCaRequest\":\n\x12GetFleetCaResponse\x12$\n\x02\x63\x61\x18\x01 \x01(\x0b\x32\x18.fairlead.api.v1.FleetCa\"A\n\x14RotateFleetCaRequest\x12\x15\n\rvalidate_only\x18\x01 \x01(\x08\x12\x12\n\nrequest_id\x18\x02 \x01(\t\"=\n\x15RotateFleetCaResponse\x12$\n\x02\x63\x61\x18\x01 \x01(\x0b\x32\x18.fairlead.api.v1.FleetCa\"\x1d\n\x1bPauseFleetCaRotationRequest\"D\n\x1cPauseFleetCaRotationResponse\x12$\n\x02\x63\x61\x18\x01 \x01(\x0b\x32\x18.fairlead.api.v1.FleetCa\"\x1e\n\x1cResumeFleetCaRotationRequest\"E\n\x1dResumeFleetCaRotationResponse\x12$\n\x02\x63\x61\x18\x01 \x01(\x0b\x32\x18.fairlead.api.v1.FleetCa\"\x1c\n\x1aUndoFleetCaRotationRequest\"C\n\x1bUndoFleetCaRotationResponse\x12$\n\x02\x63\x61\x18\x01 \x01(\x0b\x32\x18.fairlead.api.v1.FleetCa\"2\n\x12\x44ropFleetCaRequest\x12\r\n\x05\x63\x61_id\x18\x01 \x01(\t\x12\r\n\x05\x66orce\x18\x02 \x01(\x08\";\n\x13\x44ropFleetCaResponse\x12$\n\x02\x63\x61\x18\x01 \x01(\x0b\x32\x18.fairlead.api.v1.FleetCa\"(\n\x18\x43reateRejoinTokenRequest\x12\x0c\n\x04node\x18\x01 \x01(\t\"|\n\x19\x43reateRejoinTokenResponse\x12\r\n\x05token\x18\x01 \x01(\t\x12\x0e\n\x06secret\x18\x02 \x01(\t\x12\x0f\n\x07\x63ommand\x18\x03 \x01(\t\x12/\n\x0b\x65xpire_time\x18\x04 \x01(\x0b\x32\x1a.google.protobuf.Timestamp\"\x14\n\x12GetCaBundleRequest\"=\n\x13GetCaBundleResponse\x12\x11\n\tca_bundle\x18\x01 \x01(\t\x12\x13\n\x0breissue_due\x18\x02 \x01(\x08\"(\n\x19ReissueCertificateRequest\x12\x0b\n\x03\x63sr\x18\x01 \x01(\x0c\"D\n\x1aReissueCertificateResponse\x12\x13\n\x0b\x63\x65rtificate\x18\x01 \x01(\t\x12\x11\n\tca_bundle\x18\x02 \x01(\t*\xb5\x01\n\x0c\x46leetCaPhase\x12\x1e\n\x1a\x46LEET_CA_PHASE_UNSPECIFIED\x10\x00\x12\x18\n\x14\x46LEET_CA_PHASE_TRUST\x10\x01\x12\x1a\n\x16\x46LEET_CA_PHASE_REISSUE\x10\x02\x12\x1d\n\x19\x46LEET_CA_PHASE_AWAIT_DROP\x10\x03\x12\x17\n\x13\x46LEET_CA_PHASE_DROP\x10\x04\x12\x17\n\x13\x46LEET_CA_PHASE_DONE\x10\x05*\xa3\x03\n\x11\x46leetCaDependency\x12#\n\x1f\x46LEET_CA_DEPENDENCY_UNSPECIFIED\x10\x00\x12$\n FLEET_CA_DEPENDENCY_NODE_PENDING\x10\x01\x12$\n FLEET_CA_DEPENDENCY_NODE_OFFLINE\x10\x02\x12%\n!FLEET_CA_DEPENDENCY_AGENT_TOO_OLD\x10\x03\x12(\n$FLEET_CA_DEPENDENCY_CONTEXT_OUTDATED\x10\x04\x12$\n FLEET_CA_DEPENDENCY_TOKEN_UNUSED\x10\x05\x12)\n%FLEET_CA_DEPENDENCY_INVITATION_UNUSED\x10\x06\x12\'\n#FLEET_CA_DEPENDENCY_NODE_LOCKED_OUT\x10\x07\x12\'\n#FLEET_CA_DEPENDENCY_USER_LOCKED_OUT\x10\x08\x12)\n%FLEET_CA_DEPENDENCY_NODE_STILL_TRUSTS\x10\t2\xb5\x07\n\x0e\x46leetCaService\x12U\n\nGetFleetCa\x12\".fairlead.api.v1.GetFleetCaRequest\x1a#.fairlead.api.v1.GetFleetCaResponse\x12^\n\rRotateFleetCa\x12%.fairlead.api.v1.RotateFleetCaRequest\x1a&.fairlead.api.v1.RotateFleetCaResponse\x12s\n\x14PauseFleetCaRotation\x12,.fairlead.api.v1.PauseFleetCaRotationRequest\x1a-.fairlead.api.v1.PauseFleetCaRotationResponse\x12v\n\x15ResumeFleetCaRotation\x12-.fairlead.api.v1.ResumeFleetCaRotationRequest\x1a..fairlead.api.v1.ResumeFleetCaRotationResponse\x12p\n\x13UndoFleetCaRotation\x12+.fairlead.api.v1.UndoFleetCaRotationRequest\x1a,.fairlead.api.v1.UndoFleetCaRotationResponse\x12X\n\x0b\x44ropFleetCa\x12#.fairlead.api.v1.DropFleetCaRequest\x1a$.fairlead.api.v1.DropFleetCaResponse\x12j\n\x11\x43reateRejoinToken\x12).fairlead.api.v1.CreateRejoinTokenRequest\x1a*.fairlead.api.v1.CreateRejoinTokenResponse\x12X\n\x0bGetCaBundle\x12#.fairlead.api.v1.GetCaBundleRequest\x1a$.fairlead.api.v1.GetCaBundleResponse\x12m\n\x12ReissueCertificate\x12*.fairlead.api.v1.ReissueCertificateRequest\x1a+.fairlead.api.v1.ReissueCertificateResponseb\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1e\x66\x61irlead/api/v1/fleet_ca.proto\x12\x0f\x66\x61irlead.api.v1\x1a\x1fgoogle/protobuf/timestamp.proto\"k\n\x10\x46leetCaDependent\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x36\n\ndependency\x18\x02 \x01(\x0e\x32\".fairlead.api.v1.FleetCaDependency\x12\x11\n\tnext_step\x18\x03 \x01(\t\"\x93\x02\n\x0f\x46leetCaRotation\x12,\n\x05phase\x18\x01 \x01(\x0e\x32\x1d.fairlead.api.v1.FleetCaPhase\x12\x0c\n\x04undo\x18\x02 \x01(\x08\x12\x0e\n\x06paused\x18\x03 \x01(\x08\x12\x12\n\nkept_ca_id\x18\x04 \x01(\t\x12\x15\n\rdropped_ca_id\x18\x05 \x01(\t\x12\x0f\n\x07\x63reator\x18\x06 \x01(\t\x12/\n\x0b\x63reate_time\x18\x07 \x01(\x0b\x32\x1a.google.protobuf.Timestamp\x12.\n\nphase_time\x18\x08 \x01(\x0b\x32\x1a.google.protobuf.Timestamp\x12\x17\n\x0f\x64\x65pendent_count\x18\t \x01(\x05\"\xb1\x01\n\x07\x46leetCa\x12\n\n\x02id\x18\x01 \x01(\t\x12/\n\x0b\x65xpire_time\x18\x02 \x01(\x0b\x32\x1a.google.protobuf.Timestamp\x12\x32\n\x08rotation\x18\x03 \x01(\x0b\x32 .fairlead.api.v1.FleetCaRotation\x12\x35\n\ndependents\x18\x04 \x03(\x0b\x32!.fairlead.api.v1.FleetCaDependent\"\x13\n\x11GetFleetCaRequest\":\n\x12GetFleetCaResponse\x12$\n\x02\x63\x61\x18\x01 \x01(\x0b\x32\x18.fairlead.api.v1.FleetCa\"P\n\x14RotateFleetCaRequest\x12\x15\n\rvalidate_only\x18\x01 \x01(\x08\x12\x12\n\nrequest_id\x18\x02 \x01(\t\x12\r\n\x05\x66orce\x18\x03 \x01(\x08\"=\n\x15RotateFleetCaResponse\x12$\n\x02\x63\x61\x18\x01 \x01(\x0b\x32\x18.fairlead.api.v1.FleetCa\"\x1d\n\x1bPauseFleetCaRotationRequest\"D\n\x1cPauseFleetCaRotationResponse\x12$\n\x02\x63\x61\x18\x01 \x01(\x0b\x32\x18.fairlead.api.v1.FleetCa\"-\n\x1cResumeFleetCaRotationRequest\x12\r\n\x05\x66orce\x18\x01 \x01(\x08\"E\n\x1dResumeFleetCaRotationResponse\x12$\n\x02\x63\x61\x18\x01 \x01(\x0b\x32\x18.fairlead.api.v1.FleetCa\"+\n\x1aUndoFleetCaRotationRequest\x12\r\n\x05\x66orce\x18\x01 \x01(\x08\"C\n\x1bUndoFleetCaRotationResponse\x12$\n\x02\x63\x61\x18\x01 \x01(\x0b\x32\x18.fairlead.api.v1.FleetCa\"2\n\x12\x44ropFleetCaRequest\x12\r\n\x05\x63\x61_id\x18\x01 \x01(\t\x12\r\n\x05\x66orce\x18\x02 \x01(\x08\";\n\x13\x44ropFleetCaResponse\x12$\n\x02\x63\x61\x18\x01 \x01(\x0b\x32\x18.fairlead.api.v1.FleetCa\"(\n\x18\x43reateRejoinTokenRequest\x12\x0c\n\x04node\x18\x01 \x01(\t\"|\n\x19\x43reateRejoinTokenResponse\x12\r\n\x05token\x18\x01 \x01(\t\x12\x0e\n\x06secret\x18\x02 \x01(\t\x12\x0f\n\x07\x63ommand\x18\x03 \x01(\t\x12/\n\x0b\x65xpire_time\x18\x04 \x01(\x0b\x32\x1a.google.protobuf.Timestamp\"\x14\n\x12GetCaBundleRequest\"=\n\x13GetCaBundleResponse\x12\x11\n\tca_bundle\x18\x01 \x01(\t\x12\x13\n\x0breissue_due\x18\x02 \x01(\x08\"(\n\x19ReissueCertificateRequest\x12\x0b\n\x03\x63sr\x18\x01 \x01(\x0c\"D\n\x1aReissueCertificateResponse\x12\x13\n\x0b\x63\x65rtificate\x18\x01 \x01(\t\x12\x11\n\tca_bundle\x18\x02 \x01(\t*\xb5\x01\n\x0c\x46leetCaPhase\x12\x1e\n\x1a\x46LEET_CA_PHASE_UNSPECIFIED\x10\x00\x12\x18\n\x14\x46LEET_CA_PHASE_TRUST\x10\x01\x12\x1a\n\x16\x46LEET_CA_PHASE_REISSUE\x10\x02\x12\x1d\n\x19\x46LEET_CA_PHASE_AWAIT_DROP\x10\x03\x12\x17\n\x13\x46LEET_CA_PHASE_DROP\x10\x04\x12\x17\n\x13\x46LEET_CA_PHASE_DONE\x10\x05*\xa3\x03\n\x11\x46leetCaDependency\x12#\n\x1f\x46LEET_CA_DEPENDENCY_UNSPECIFIED\x10\x00\x12$\n FLEET_CA_DEPENDENCY_NODE_PENDING\x10\x01\x12$\n FLEET_CA_DEPENDENCY_NODE_OFFLINE\x10\x02\x12%\n!FLEET_CA_DEPENDENCY_AGENT_TOO_OLD\x10\x03\x12(\n$FLEET_CA_DEPENDENCY_CONTEXT_OUTDATED\x10\x04\x12$\n FLEET_CA_DEPENDENCY_TOKEN_UNUSED\x10\x05\x12)\n%FLEET_CA_DEPENDENCY_INVITATION_UNUSED\x10\x06\x12\'\n#FLEET_CA_DEPENDENCY_NODE_LOCKED_OUT\x10\x07\x12\'\n#FLEET_CA_DEPENDENCY_USER_LOCKED_OUT\x10\x08\x12)\n%FLEET_CA_DEPENDENCY_NODE_STILL_TRUSTS\x10\t2\xb5\x07\n\x0e\x46leetCaService\x12U\n\nGetFleetCa\x12\".fairlead.api.v1.GetFleetCaRequest\x1a#.fairlead.api.v1.GetFleetCaResponse\x12^\n\rRotateFleetCa\x12%.fairlead.api.v1.RotateFleetCaRequest\x1a&.fairlead.api.v1.RotateFleetCaResponse\x12s\n\x14PauseFleetCaRotation\x12,.fairlead.api.v1.PauseFleetCaRotationRequest\x1a-.fairlead.api.v1.PauseFleetCaRotationResponse\x12v\n\x15ResumeFleetCaRotation\x12-.fairlead.api.v1.ResumeFleetCaRotationRequest\x1a..fairlead.api.v1.ResumeFleetCaRotationResponse\x12p\n\x13UndoFleetCaRotation\x12+.fairlead.api.v1.UndoFleetCaRotationRequest\x1a,.fairlead.api.v1.UndoFleetCaRotationResponse\x12X\n\x0b\x44ropFleetCa\x12#.fairlead.api.v1.DropFleetCaRequest\x1a$.fairlead.api.v1.DropFleetCaResponse\x12j\n\x11\x43reateRejoinToken\x12).fairlead.api.v1.CreateRejoinTokenRequest\x1a*.fairlead.api.v1.CreateRejoinTokenResponse\x12X\n\x0bGetCaBundle\x12#.fairlead.api.v1.GetCaBundleRequest\x1a$.fairlead.api.v1.GetCaBundleResponse\x12m\n\x12ReissueCertificate\x12*.fairlead.api.v1.ReissueCertificateRequest\x1a+.fairlead.api.v1.ReissueCertificateResponseb\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
 _builder.BuildTopDescriptorsAndMessages(DESCRIPTOR, 'fairlead.api.v1.fleet_ca_pb2', _globals)
 if not _descriptor._USE_C_DESCRIPTORS:
   DESCRIPTOR._loaded_options = None
-  _globals['_FLEETCAPHASE']._serialized_start=1644
-  _globals['_FLEETCAPHASE']._serialized_end=1825
-  _globals['_FLEETCADEPENDENCY']._serialized_start=1828
-  _globals['_FLEETCADEPENDENCY']._serialized_end=2247
+  _globals['_FLEETCAPHASE']._serialized_start=1689
+  _globals['_FLEETCAPHASE']._serialized_end=1870
+  _globals['_FLEETCADEPENDENCY']._serialized_start=1873
+  _globals['_FLEETCADEPENDENCY']._serialized_end=2292
   _globals['_FLEETCADEPENDENT']._serialized_start=84
   _globals['_FLEETCADEPENDENT']._serialized_end=191
   _globals['_FLEETCAROTATION']._serialized_start=194
@@ -47,37 +47,37 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['_GETFLEETCARESPONSE']._serialized_start=672
   _globals['_GETFLEETCARESPONSE']._serialized_end=730
   _globals['_ROTATEFLEETCAREQUEST']._serialized_start=732
-  _globals['_ROTATEFLEETCAREQUEST']._serialized_end=797
-  _globals['_ROTATEFLEETCARESPONSE']._serialized_start=799
-  _globals['_ROTATEFLEETCARESPONSE']._serialized_end=860
-  _globals['_PAUSEFLEETCAROTATIONREQUEST']._serialized_start=862
-  _globals['_PAUSEFLEETCAROTATIONREQUEST']._serialized_end=891
-  _globals['_PAUSEFLEETCAROTATIONRESPONSE']._serialized_start=893
-  _globals['_PAUSEFLEETCAROTATIONRESPONSE']._serialized_end=961
-  _globals['_RESUMEFLEETCAROTATIONREQUEST']._serialized_start=963
-  _globals['_RESUMEFLEETCAROTATIONREQUEST']._serialized_end=993
-  _globals['_RESUMEFLEETCAROTATIONRESPONSE']._serialized_start=995
-  _globals['_RESUMEFLEETCAROTATIONRESPONSE']._serialized_end=1064
-  _globals['_UNDOFLEETCAROTATIONREQUEST']._serialized_start=1066
-  _globals['_UNDOFLEETCAROTATIONREQUEST']._serialized_end=1094
-  _globals['_UNDOFLEETCAROTATIONRESPONSE']._serialized_start=1096
-  _globals['_UNDOFLEETCAROTATIONRESPONSE']._serialized_end=1163
-  _globals['_DROPFLEETCAREQUEST']._serialized_start=1165
-  _globals['_DROPFLEETCAREQUEST']._serialized_end=1215
-  _globals['_DROPFLEETCARESPONSE']._serialized_start=1217
-  _globals['_DROPFLEETCARESPONSE']._serialized_end=1276
-  _globals['_CREATEREJOINTOKENREQUEST']._serialized_start=1278
-  _globals['_CREATEREJOINTOKENREQUEST']._serialized_end=1318
-  _globals['_CREATEREJOINTOKENRESPONSE']._serialized_start=1320
-  _globals['_CREATEREJOINTOKENRESPONSE']._serialized_end=1444
-  _globals['_GETCABUNDLEREQUEST']._serialized_start=1446
-  _globals['_GETCABUNDLEREQUEST']._serialized_end=1466
-  _globals['_GETCABUNDLERESPONSE']._serialized_start=1468
-  _globals['_GETCABUNDLERESPONSE']._serialized_end=1529
-  _globals['_REISSUECERTIFICATEREQUEST']._serialized_start=1531
-  _globals['_REISSUECERTIFICATEREQUEST']._serialized_end=1571
-  _globals['_REISSUECERTIFICATERESPONSE']._serialized_start=1573
-  _globals['_REISSUECERTIFICATERESPONSE']._serialized_end=1641
-  _globals['_FLEETCASERVICE']._serialized_start=2250
-  _globals['_FLEETCASERVICE']._serialized_end=3199
+  _globals['_ROTATEFLEETCAREQUEST']._serialized_end=812
+  _globals['_ROTATEFLEETCARESPONSE']._serialized_start=814
+  _globals['_ROTATEFLEETCARESPONSE']._serialized_end=875
+  _globals['_PAUSEFLEETCAROTATIONREQUEST']._serialized_start=877
+  _globals['_PAUSEFLEETCAROTATIONREQUEST']._serialized_end=906
+  _globals['_PAUSEFLEETCAROTATIONRESPONSE']._serialized_start=908
+  _globals['_PAUSEFLEETCAROTATIONRESPONSE']._serialized_end=976
+  _globals['_RESUMEFLEETCAROTATIONREQUEST']._serialized_start=978
+  _globals['_RESUMEFLEETCAROTATIONREQUEST']._serialized_end=1023
+  _globals['_RESUMEFLEETCAROTATIONRESPONSE']._serialized_start=1025
+  _globals['_RESUMEFLEETCAROTATIONRESPONSE']._serialized_end=1094
+  _globals['_UNDOFLEETCAROTATIONREQUEST']._serialized_start=1096
+  _globals['_UNDOFLEETCAROTATIONREQUEST']._serialized_end=1139
+  _globals['_UNDOFLEETCAROTATIONRESPONSE']._serialized_start=1141
+  _globals['_UNDOFLEETCAROTATIONRESPONSE']._serialized_end=1208
+  _globals['_DROPFLEETCAREQUEST']._serialized_start=1210
+  _globals['_DROPFLEETCAREQUEST']._serialized_end=1260
+  _globals['_DROPFLEETCARESPONSE']._serialized_start=1262
+  _globals['_DROPFLEETCARESPONSE']._serialized_end=1321
+  _globals['_CREATEREJOINTOKENREQUEST']._serialized_start=1323
+  _globals['_CREATEREJOINTOKENREQUEST']._serialized_end=1363
+  _globals['_CREATEREJOINTOKENRESPONSE']._serialized_start=1365
+  _globals['_CREATEREJOINTOKENRESPONSE']._serialized_end=1489
+  _globals['_GETCABUNDLEREQUEST']._serialized_start=1491
+  _globals['_GETCABUNDLEREQUEST']._serialized_end=1511
+  _globals['_GETCABUNDLERESPONSE']._serialized_start=1513
+  _globals['_GETCABUNDLERESPONSE']._serialized_end=1574
+  _globals['_REISSUECERTIFICATEREQUEST']._serialized_start=1576
+  _globals['_REISSUECERTIFICATEREQUEST']._serialized_end=1616
+  _globals['_REISSUECERTIFICATERESPONSE']._serialized_start=1618
+  _globals['_REISSUECERTIFICATERESPONSE']._serialized_end=1686
+  _globals['_FLEETCASERVICE']._serialized_start=2295
+  _globals['_FLEETCASERVICE']._serialized_end=3244
 # @@protoc_insertion_point(module_scope)

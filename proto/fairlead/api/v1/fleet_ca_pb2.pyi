@@ -285,19 +285,23 @@ class RotateFleetCaRequest(_message.Message):
 
     VALIDATE_ONLY_FIELD_NUMBER: _builtins.int
     REQUEST_ID_FIELD_NUMBER: _builtins.int
+    FORCE_FIELD_NUMBER: _builtins.int
     validate_only: _builtins.bool
     """Whether to return the dependents of the current CA without starting a rotation."""
     request_id: _builtins.str
     """A unique ID that makes the request idempotent. A retry with the same ID returns the same rotation."""
+    force: _builtins.bool
+    """Whether to reconnect the agents although that interrupts a running operation."""
     def __init__(
         self,
         *,
         validate_only: _builtins.bool = ...,
         request_id: _builtins.str = ...,
+        force: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["request_id", b"request_id", "validate_only", b"validate_only"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["force", b"force", "request_id", b"request_id", "validate_only", b"validate_only"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -374,12 +378,17 @@ class ResumeFleetCaRotationRequest(_message.Message):
 
     DESCRIPTOR: _descriptor.Descriptor
 
+    FORCE_FIELD_NUMBER: _builtins.int
+    force: _builtins.bool
+    """Whether to reconnect the agents although that interrupts a running operation."""
     def __init__(
         self,
+        *,
+        force: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["force", b"force"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -415,12 +424,17 @@ class UndoFleetCaRotationRequest(_message.Message):
 
     DESCRIPTOR: _descriptor.Descriptor
 
+    FORCE_FIELD_NUMBER: _builtins.int
+    force: _builtins.bool
+    """Whether to reconnect the agents although that interrupts a running operation."""
     def __init__(
         self,
+        *,
+        force: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["force", b"force"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -461,7 +475,7 @@ class DropFleetCaRequest(_message.Message):
     ca_id: _builtins.str
     """The `dropped_ca_id` of the rotation. Repeating the request for a CA that was already dropped has no effect."""
     force: _builtins.bool
-    """Whether to drop the CA although it has dependents. They lose access to the controller."""
+    """Whether to drop the CA despite running operations and dependents. The dependents lose access to the controller."""
     def __init__(
         self,
         *,

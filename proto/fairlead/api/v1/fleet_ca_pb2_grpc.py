@@ -95,7 +95,7 @@ class FleetCaServiceServicer:
 
     def RotateFleetCa(self, request, context):
         """Creates a new CA and starts a rotation, which runs until the phase `AWAIT_DROP`. Fails with
-        `OPERATION_IN_PROGRESS` if another rotation is running.
+        `OPERATION_IN_PROGRESS` if another rotation is running, or without `force` if it would interrupt an operation.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')

@@ -37,7 +37,7 @@ class FleetCaServiceStub:
     """Returns the fleet CA, its latest rotation, and the dependents of the CA that the rotation drops."""
     RotateFleetCa: _grpc.UnaryUnaryMultiCallable[_fleet_ca_pb2.RotateFleetCaRequest, _fleet_ca_pb2.RotateFleetCaResponse]
     """Creates a new CA and starts a rotation, which runs until the phase `AWAIT_DROP`. Fails with
-    `OPERATION_IN_PROGRESS` if another rotation is running.
+    `OPERATION_IN_PROGRESS` if another rotation is running, or without `force` if it would interrupt an operation.
     """
     PauseFleetCaRotation: _grpc.UnaryUnaryMultiCallable[_fleet_ca_pb2.PauseFleetCaRotationRequest, _fleet_ca_pb2.PauseFleetCaRotationResponse]
     """Pauses the rotation. Both CAs stay trusted."""
@@ -67,7 +67,7 @@ class FleetCaServiceAsyncStub(FleetCaServiceStub):
     """Returns the fleet CA, its latest rotation, and the dependents of the CA that the rotation drops."""
     RotateFleetCa: _aio.UnaryUnaryMultiCallable[_fleet_ca_pb2.RotateFleetCaRequest, _fleet_ca_pb2.RotateFleetCaResponse]  # type: ignore[assignment]
     """Creates a new CA and starts a rotation, which runs until the phase `AWAIT_DROP`. Fails with
-    `OPERATION_IN_PROGRESS` if another rotation is running.
+    `OPERATION_IN_PROGRESS` if another rotation is running, or without `force` if it would interrupt an operation.
     """
     PauseFleetCaRotation: _aio.UnaryUnaryMultiCallable[_fleet_ca_pb2.PauseFleetCaRotationRequest, _fleet_ca_pb2.PauseFleetCaRotationResponse]  # type: ignore[assignment]
     """Pauses the rotation. Both CAs stay trusted."""
@@ -106,7 +106,7 @@ class FleetCaServiceServicer(metaclass=_abc_1.ABCMeta):
         context: _ServicerContext,
     ) -> _typing.Union[_fleet_ca_pb2.RotateFleetCaResponse, _abc.Awaitable[_fleet_ca_pb2.RotateFleetCaResponse]]:
         """Creates a new CA and starts a rotation, which runs until the phase `AWAIT_DROP`. Fails with
-        `OPERATION_IN_PROGRESS` if another rotation is running.
+        `OPERATION_IN_PROGRESS` if another rotation is running, or without `force` if it would interrupt an operation.
         """
 
     @_abc_1.abstractmethod

@@ -543,3 +543,103 @@ class WatchOperationResponse(_message.Message):
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___WatchOperationResponse: _TypeAlias = WatchOperationResponse  # noqa: Y015
+
+@_typing.final
+class Activity(_message.Message):
+    """Unfinished work in a cluster or in the whole fleet. Activities can conflict with other requests."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    KIND_FIELD_NUMBER: _builtins.int
+    ID_FIELD_NUMBER: _builtins.int
+    CLUSTER_FIELD_NUMBER: _builtins.int
+    PHASE_FIELD_NUMBER: _builtins.int
+    NEEDS_USER_FIELD_NUMBER: _builtins.int
+    NODES_FIELD_NUMBER: _builtins.int
+    MESSAGE_FIELD_NUMBER: _builtins.int
+    NEXT_STEP_FIELD_NUMBER: _builtins.int
+    kind: _builtins.str
+    """One of `restore`, `rolling`, `change`, `pause`, `volume-change`, `volume-backup`, `agent-upgrade`,
+    `fleet-ca-rotation` and `database-restore`. Later releases can add kinds.
+    """
+    id: _builtins.str
+    """Identifies the activity among those of its kind in its cluster. For a volume, the ID of the `VolumeOperation`."""
+    cluster: _builtins.str
+    """The resource name of the cluster, in the format `clusters/NAME`. Empty for an activity of the whole fleet."""
+    phase: _builtins.str
+    """The current phase. Empty if the activity has no phases."""
+    needs_user: _builtins.bool
+    """Whether the activity continues only after a user's command."""
+    message: _builtins.str
+    """A sentence that describes the activity and its state."""
+    next_step: _builtins.str
+    """The commands that follow, continue or stop the activity."""
+    @_builtins.property
+    def nodes(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """The names of the nodes that the activity uses. Empty if it can use all nodes."""
+
+    def __init__(
+        self,
+        *,
+        kind: _builtins.str = ...,
+        id: _builtins.str = ...,
+        cluster: _builtins.str = ...,
+        phase: _builtins.str = ...,
+        needs_user: _builtins.bool = ...,
+        nodes: _abc.Iterable[_builtins.str] | None = ...,
+        message: _builtins.str = ...,
+        next_step: _builtins.str = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["cluster", b"cluster", "id", b"id", "kind", b"kind", "message", b"message", "needs_user", b"needs_user", "next_step", b"next_step", "nodes", b"nodes", "phase", b"phase"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___Activity: _TypeAlias = Activity  # noqa: Y015
+
+@_typing.final
+class GetActivitiesRequest(_message.Message):
+    """Request message for `OperationService.GetActivities`."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    CLUSTER_FIELD_NUMBER: _builtins.int
+    cluster: _builtins.str
+    """Omits the activities of other clusters, in the format `clusters/NAME`. Empty for no filter."""
+    def __init__(
+        self,
+        *,
+        cluster: _builtins.str = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["cluster", b"cluster"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___GetActivitiesRequest: _TypeAlias = GetActivitiesRequest  # noqa: Y015
+
+@_typing.final
+class GetActivitiesResponse(_message.Message):
+    """Response message for `OperationService.GetActivities`."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    ACTIVITIES_FIELD_NUMBER: _builtins.int
+    @_builtins.property
+    def activities(self) -> _containers.RepeatedCompositeFieldContainer[Global___Activity]:
+        """The activities of the clusters, then those of the whole fleet. A user with a cluster-scoped role gets only the former."""
+
+    def __init__(
+        self,
+        *,
+        activities: _abc.Iterable[Global___Activity] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["activities", b"activities"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___GetActivitiesResponse: _TypeAlias = GetActivitiesResponse  # noqa: Y015

@@ -50,6 +50,11 @@ class OperationServiceStub:
                 request_serializer=fairlead_dot_api_dot_v1_dot_operations__pb2.WatchOperationRequest.SerializeToString,
                 response_deserializer=fairlead_dot_api_dot_v1_dot_operations__pb2.WatchOperationResponse.FromString,
                 _registered_method=True)
+        self.GetActivities = channel.unary_unary(
+                '/fairlead.api.v1.OperationService/GetActivities',
+                request_serializer=fairlead_dot_api_dot_v1_dot_operations__pb2.GetActivitiesRequest.SerializeToString,
+                response_deserializer=fairlead_dot_api_dot_v1_dot_operations__pb2.GetActivitiesResponse.FromString,
+                _registered_method=True)
 
 
 class OperationServiceServicer:
@@ -77,6 +82,13 @@ class OperationServiceServicer:
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def GetActivities(self, request, context):
+        """Returns all unfinished work: cluster operations, volume operations, an agent upgrade and a fleet CA rotation.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
 
 def add_OperationServiceServicer_to_server(servicer, server):
     rpc_method_handlers = {
@@ -94,6 +106,11 @@ def add_OperationServiceServicer_to_server(servicer, server):
                     servicer.WatchOperation,
                     request_deserializer=fairlead_dot_api_dot_v1_dot_operations__pb2.WatchOperationRequest.FromString,
                     response_serializer=fairlead_dot_api_dot_v1_dot_operations__pb2.WatchOperationResponse.SerializeToString,
+            ),
+            'GetActivities': grpc.unary_unary_rpc_method_handler(
+                    servicer.GetActivities,
+                    request_deserializer=fairlead_dot_api_dot_v1_dot_operations__pb2.GetActivitiesRequest.FromString,
+                    response_serializer=fairlead_dot_api_dot_v1_dot_operations__pb2.GetActivitiesResponse.SerializeToString,
             ),
     }
     generic_handler = grpc.method_handlers_generic_handler(
@@ -178,6 +195,33 @@ class OperationService:
             '/fairlead.api.v1.OperationService/WatchOperation',
             fairlead_dot_api_dot_v1_dot_operations__pb2.WatchOperationRequest.SerializeToString,
             fairlead_dot_api_dot_v1_dot_operations__pb2.WatchOperationResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def GetActivities(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/fairlead.api.v1.OperationService/GetActivities',
+            fairlead_dot_api_dot_v1_dot_operations__pb2.GetActivitiesRequest.SerializeToString,
+            fairlead_dot_api_dot_v1_dot_operations__pb2.GetActivitiesResponse.FromString,
             options,
             channel_credentials,
             insecure,

@@ -39,6 +39,8 @@ class OperationServiceStub:
     """Lists operations, newest first."""
     WatchOperation: _grpc.UnaryStreamMultiCallable[_operations_pb2.WatchOperationRequest, _operations_pb2.WatchOperationResponse]
     """Streams the current state of an operation, then an update after each change, until the operation finishes."""
+    GetActivities: _grpc.UnaryUnaryMultiCallable[_operations_pb2.GetActivitiesRequest, _operations_pb2.GetActivitiesResponse]
+    """Returns all unfinished work: cluster operations, volume operations, an agent upgrade and a fleet CA rotation."""
 
 @_typing.type_check_only
 class OperationServiceAsyncStub(OperationServiceStub):
@@ -51,6 +53,8 @@ class OperationServiceAsyncStub(OperationServiceStub):
     """Lists operations, newest first."""
     WatchOperation: _aio.UnaryStreamMultiCallable[_operations_pb2.WatchOperationRequest, _operations_pb2.WatchOperationResponse]  # type: ignore[assignment]
     """Streams the current state of an operation, then an update after each change, until the operation finishes."""
+    GetActivities: _aio.UnaryUnaryMultiCallable[_operations_pb2.GetActivitiesRequest, _operations_pb2.GetActivitiesResponse]  # type: ignore[assignment]
+    """Returns all unfinished work: cluster operations, volume operations, an agent upgrade and a fleet CA rotation."""
 
 class OperationServiceServicer(metaclass=_abc_1.ABCMeta):
     """Reports the progress of long-running operations."""
@@ -78,5 +82,13 @@ class OperationServiceServicer(metaclass=_abc_1.ABCMeta):
         context: _ServicerContext,
     ) -> _typing.Union[_abc.Iterator[_operations_pb2.WatchOperationResponse], _abc.AsyncIterator[_operations_pb2.WatchOperationResponse]]:
         """Streams the current state of an operation, then an update after each change, until the operation finishes."""
+
+    @_abc_1.abstractmethod
+    def GetActivities(
+        self,
+        request: _operations_pb2.GetActivitiesRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_operations_pb2.GetActivitiesResponse, _abc.Awaitable[_operations_pb2.GetActivitiesResponse]]:
+        """Returns all unfinished work: cluster operations, volume operations, an agent upgrade and a fleet CA rotation."""
 
 def add_OperationServiceServicer_to_server(servicer: OperationServiceServicer, server: _typing.Union[_grpc.Server, _aio.Server]) -> None: ...

@@ -6,6 +6,7 @@ from dataclasses import dataclass
 from functools import partial
 
 from fairlead.api.v1 import certificates_pb2
+from fairlead_controller.activities import check_effects
 from fairlead_controller.api.actions.accept_changes import AcceptedChange, ChangeAcceptor
 from fairlead_controller.api.actions.cluster_lookup import require_active_cluster
 from fairlead_controller.api.actions.rotation.preview import build_rotation_preview, find_dependents
@@ -19,11 +20,8 @@ from fairlead_controller.model.security.keys import KeyName, KeyStep
 from fairlead_controller.pki.signing import BACKDATE_PERIOD
 from fairlead_controller.plan import rolling_tables as tables
 from fairlead_controller.plan.operations import lifecycle
-from fairlead_controller.plan.operations.conflicts import (
-    Request,
-    check_conflicts,
-    check_nodes_adopted,
-)
+from fairlead_controller.plan.operations.conflicts import Request, check_nodes_adopted
+from fairlead_controller.plan.operations.effects import Effect
 from fairlead_controller.plan.operations.rotation import check_can_rotate, parse_key_names, start_rotation
 from fairlead_controller.plan.rolling_tables import is_paused_by_user
 from fairlead_controller.plan.status.keys.clocks import check_can_reissue
@@ -95,7 +93,7 @@ def continue_rotation(
     repositories: Repositories, acceptor: ChangeAcceptor, cluster: Cluster, rolling: RollingOperation
 ) -> AcceptedChange:
     """Resume a rotation or an undo that is paused or has stopped. The pause that awaits approval remains."""
-    check_conflicts(Request.CONTROL, cluster, "resume the rotation")
+    check_effects(repositories, cluster, Effect(Request.CONTINUE_ROLLING, "resume the rotation"))
     last = find_rolling_operation(repositories, cluster)
     if last is not None and last.state is OperationState.RUNNING and not (is_paused_by_user(cluster) or rolling.error):
         return AcceptedChange(last, changed=False)
@@ -142,7 +140,7 @@ def _store_approval(repositories: Repositories, acceptor: ChangeAcceptor, operat
     if _is_completed_rotation(repositories, operation):
         return AcceptedChange(operation, changed=False)
     cluster, rolling = _require_current_rotation(repositories, operation)
-    check_conflicts(Request.CONTROL, cluster, "approve the rotation")
+    check_effects(repositories, cluster, Effect(Request.CONTINUE_ROLLING, "approve the rotation"))
     is_awaiting = rolling.phase == tables.AWAIT_DROP.name
     if rolling.phase in (tables.SWITCH.name, tables.DROP.name) or (is_awaiting and not cluster.paused):
         return AcceptedChange(operation, changed=False)

@@ -11,6 +11,7 @@ from fairlead_controller.model.operation import OperationKind
 from fairlead_controller.model.phased_operation import DISCARDING, PhasedOperation, RestoreSettings
 from fairlead_controller.plan import catalog
 from fairlead_controller.plan.formatting import join_names
+from fairlead_controller.plan.operations.activities import DATABASE_RESTORE
 from fairlead_controller.plan.operations.conflicts import Request, check_conflicts
 from fairlead_controller.plan.operations.restore import progress, restore_members, tables
 from fairlead_controller.plan.operations.restore.advance import fail_phase
@@ -172,7 +173,8 @@ def _check_cluster(state: ClusterState, verb: str) -> None:
             "Wait until the deletion is complete, then create the cluster again with `fairlead apply`.",
             reason=Reason.CLUSTER_DELETING,
         )
-    check_conflicts(Request.RESTORE, state.cluster, is_unconfirmed=state.fleet.unconfirmed)
+    if state.fleet.unconfirmed:
+        check_conflicts(Request.RESTORE, [DATABASE_RESTORE])
     nodes = (node for node in restore_members.list_control_plane_nodes(state) if node.id in state.fleet.reachable)
     if outdated := [node.name for node in nodes if not restore_members.supports_restore(node)]:
         raise Refused(
