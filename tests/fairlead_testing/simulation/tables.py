@@ -225,6 +225,13 @@ class TableClusters:
         cluster = self.tables.clusters.get(name)
         return self.tables.revisions.get((name, number or cluster.revision)) if cluster else None
 
+    def list_revisions(self, name: str) -> list[port.RevisionSummary]:
+        return [
+            port.RevisionSummary(number, self.tables.revisions[cluster, number].accepted_at, spec.spec.kubernetes)
+            for (cluster, number), spec in sorted(self.tables.specs.items(), reverse=True)
+            if cluster == name and (cluster, number) in self.tables.revisions
+        ]
+
     def add_revision(
         self,
         spec: ClusterSpec,
