@@ -63,7 +63,7 @@ async def _measure_controller(controller: ControllerProcess) -> list[Measurement
     earlier = median(memory_mib[quarter : 2 * quarter])
     later = median(memory_mib[-quarter:])
     return [
-        Measurement("SQLite database file", "MB", 30, (database_mb,), f"The write-ahead log adds {log_mb:.1f} MB"),
+        Measurement("SQLite database with its write-ahead log", "MB", 30, (database_mb + log_mb,)),
         Measurement(
             "Controller memory in the last quarter, relative to the second",
             "",

@@ -23,6 +23,9 @@ GC_YOUNG_COLLECTIONS = 3
 GC_FULL_GROWTH = 1.5
 MAX_BLOCKS_PER_NODE = 1_000
 """A connected node in a cluster needs about 650 memory blocks."""
+MAX_SKIPPED_COLLECTIONS = 30
+"""With one check per sweep, this is an hour."""
+SMALL_FLEET_NODES = 500
 _NEVER = 2**30
 SWITCH_INTERVAL_SECONDS = 0.001
 """How long a thread waits for the GIL while another one computes. The event loop waits several times per message."""
@@ -45,15 +48,18 @@ def raise_process_limits() -> None:
 
 
 class FullCollector:
-    """Runs a full garbage collection only if memory has grown by more than the fleet's nodes can explain.
+    """Runs a full garbage collection if memory has grown by more than the fleet's nodes can explain.
 
     A full collection stops all threads while it scans every session and assignment, about a second for 5,000 nodes.
     Python would start one whenever a quarter of the objects is new, although reference counting frees nearly all.
+
+    A small fleet also gets a periodic collection, because a manifest of any size counts as one block.
     """
 
     def __init__(self, count_blocks: Callable[[], int] = sys.getallocatedblocks) -> None:
         self._count_blocks = count_blocks
         self._initial_blocks = self._surviving_blocks = count_blocks()
+        self._skipped_count = 0
 
     def collect_if_due(self, node_count: int) -> bool:
         """Collect all generations if there is probably much garbage, and return whether that was the case."""
@@ -61,8 +67,11 @@ class FullCollector:
             GC_FULL_GROWTH * self._surviving_blocks,
             GC_FULL_GROWTH * self._initial_blocks + MAX_BLOCKS_PER_NODE * node_count,
         )
-        if self._count_blocks() <= limit:
+        is_overdue = node_count <= SMALL_FLEET_NODES and self._skipped_count >= MAX_SKIPPED_COLLECTIONS
+        if self._count_blocks() <= limit and not is_overdue:
+            self._skipped_count += 1
             return False
+        self._skipped_count = 0
         gc.collect()
         self._surviving_blocks = self._count_blocks()
         return True

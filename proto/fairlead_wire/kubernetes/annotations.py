@@ -8,8 +8,8 @@ from __future__ import annotations
 import json
 from collections.abc import Mapping
 from dataclasses import dataclass
-from functools import lru_cache
 from typing import Any
+from weakref import WeakKeyDictionary
 
 from fairlead_wire.kubernetes.object_fields import get_annotations, get_field, get_list
 from fairlead_wire.kubernetes.prune_rules import PRUNE as PRUNE
@@ -51,14 +51,20 @@ class ObjectPolicy:
 
 
 _DEFAULT_POLICY = ObjectPolicy()
+_POLICIES: WeakKeyDictionary[ObjectSpec, ObjectPolicy] = WeakKeyDictionary()
 
 
 def get_object_policy(spec: ObjectSpec) -> ObjectPolicy:
     """Return a Kubernetes object's owning spec section and prune and wait settings, or defaults if it has no owner."""
-    return _parse_object_policy(spec.manifest) if OWNER in spec.manifest else _DEFAULT_POLICY
+    if OWNER not in spec.manifest:
+        return _DEFAULT_POLICY
+    policy = _POLICIES.get(spec)
+    if policy is None:
+        policy = _parse_object_policy(spec.manifest)
+        _POLICIES[spec] = policy
+    return policy
 
 
-@lru_cache(maxsize=8192)
 def _parse_object_policy(manifest: str) -> ObjectPolicy:
     """Read the owner and the prune and wait settings from the annotations in a Kubernetes object's JSON manifest."""
     document = json.loads(manifest)

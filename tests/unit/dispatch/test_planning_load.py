@@ -113,6 +113,12 @@ def test_full_collection_runs_only_for_growth_that_nodes_do_not_explain(monkeypa
     assert not collector.collect_if_due(10), "the same survivors are not scanned again"
 
 
+@pytest.mark.parametrize(("size", "count"), [(3, 3), (5000, 0)])
+def test_only_small_fleets_are_collected_periodically(size, count):
+    collector = FullCollector(lambda: 1000)
+    assert sum(collector.collect_if_due(size) for _ in range(100)) == count
+
+
 @pytest.mark.parametrize(("size", "is_changed", "start"), [(3, False, 0), (5000, False, 75), (5000, True, 1)])
 def test_first_round_waits_for_a_large_fleet_unless_a_user_changes_the_cluster(size, is_changed, start):
     async def main():

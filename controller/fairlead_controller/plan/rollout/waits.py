@@ -57,14 +57,6 @@ class MoveGate:
         self._bootstrap_wait = self._wait_for_initial_members()
         self._downgrade_wait = Wait(describe_downgrade(cluster_diff))
         self._image_waits = prefetch.describe_image_waits(state, cluster_diff)
-        self._rules: Mapping[MoveAction, Callable[[Move], Wait]] = {
-            MoveAction.CLAIM: self._check_place,
-            MoveAction.PLACE: self._check_place,
-            MoveAction.CONFIGURE: self._check_configure,
-            MoveAction.REPLACE: self._check_replace,
-            MoveAction.REMOVE: self._check_remove,
-            MoveAction.RELEASE: self._check_release,
-        }
 
     def find_blocker(self, move: Move) -> Wait:
         """Return the reason that a planned change to a node has to wait.
@@ -75,7 +67,19 @@ class MoveGate:
             self._wait_for_restore_confirmation() or self._wait_for_phased_operation() or self._downgrade_wait
         )
         phase_wait = Wait(find_phase_wait(self._state, move))
-        return cluster_wait or phase_wait or self._wait_for_agent(move) or self._rules[move.action](move)
+        return cluster_wait or phase_wait or self._wait_for_agent(move) or self._check_action(move)
+
+    def _check_action(self, move: Move) -> Wait:
+        # As an attribute, the bound methods would form a reference cycle that keeps the state's manifests in memory.
+        rules: Mapping[MoveAction, Callable[[Move], Wait]] = {
+            MoveAction.CLAIM: self._check_place,
+            MoveAction.PLACE: self._check_place,
+            MoveAction.CONFIGURE: self._check_configure,
+            MoveAction.REPLACE: self._check_replace,
+            MoveAction.REMOVE: self._check_remove,
+            MoveAction.RELEASE: self._check_release,
+        }
+        return rules[move.action](move)
 
     def _wait_for_phased_operation(self) -> Wait:
         """Block all moves while a multi-phase operation controls the nodes."""
