@@ -11,7 +11,7 @@ from fairlead_controller.model.move import Move, MoveAction
 from fairlead_controller.model.operation import Operation
 from fairlead_controller.plan.rollout.schedule import StateChanges
 from fairlead_controller.store.port import Repositories
-from fairlead_wire.protocol.assignment import Subject
+from fairlead_wire.protocol.assignment import RemovalKind, Subject
 from fairlead_wire.protocol.task import TaskState
 
 Identity = tuple[Subject, str]
@@ -57,14 +57,16 @@ def make_retry_moves(state: ClusterState, failures: Iterable[str]) -> tuple[Move
 def find_dropped_removals(repositories: Repositories, changes: StateChanges) -> dict[str, frozenset[Identity]]:
     """Return the cleanup requests that the nodes' new assignments no longer contain, by node ID.
 
-    Their observations must be discarded, so that the same removal runs again if it is requested again.
+    Their observations must be discarded, so that the same removal runs again if it is requested again. The
+    result includes the deleted Kubernetes objects, whose empty observations would otherwise accumulate.
     """
     dropped: dict[str, frozenset[Identity]] = {}
     for node_id, assignment in changes.assignments.items():
         new_names = {removal.name for removal in assignment.removals}
-        old_names = (removal.name for removal in repositories.assignments.get(node_id).removals)
-        if identities := frozenset((Subject.REMOVAL, name) for name in old_names if name not in new_names):
-            dropped[node_id] = identities
+        removals = [item for item in repositories.assignments.get(node_id).removals if item.name not in new_names]
+        if removals:
+            objects = ((Subject.OBJECT, item.name) for item in removals if item.kind is RemovalKind.OBJECT)
+            dropped[node_id] = frozenset((Subject.REMOVAL, item.name) for item in removals).union(objects)
     return dropped
 
 

@@ -15,11 +15,12 @@ from fairlead_controller.dispatch.observations import ObservationCache
 from fairlead_controller.events import CauseTracker
 from fairlead_controller.feed import ChangeFeed
 from fairlead_controller.model.node import Claim, Node, NodeRole
+from fairlead_controller.plan.rollout.schedule import StateChanges
 from fairlead_controller.ports import Clock
-from fairlead_controller.reconcile.retries import discard_observations
+from fairlead_controller.reconcile.retries import discard_observations, find_dropped_removals
 from fairlead_testing.controller.lab_cluster import accept_revision, build_lab_spec
 from fairlead_testing.controller.memory_store import MemoryStore, create_deterministic_random
-from fairlead_wire.protocol.assignment import Observation, Subject
+from fairlead_wire.protocol.assignment import Assignment, Observation, Removal, RemovalKind, Subject
 from fairlead_wire.protocol.facts import Facts
 from fairlead_wire.protocol.task import TaskState
 
@@ -186,6 +187,17 @@ async def test_retried_failure_is_discarded(store: FlakyStore) -> None:
     cache.forget_subjects("n1", frozenset({identity}))
     assert identity not in cache.get_for_node("n1")
     assert not store.now(lambda repositories: repositories.observations.list_for_node("n1"))
+
+
+async def test_pruned_object_leaves_no_report_unless_it_was_applied_again(store: FlakyStore) -> None:
+    removals = tuple(Removal(RemovalKind.OBJECT, name, "r1", "") for name in ("pruned", "returned"))
+    retracted = Observation(Subject.OBJECT, "pruned", "", TaskState.PENDING, sequence=1)
+    applied = Observation(Subject.OBJECT, "returned", "hash", TaskState.HEALTHY, sequence=2)
+    store.now(lambda r: r.assignments.put("n1", Assignment(revision=1, removals=removals)))
+    store.now(lambda r: r.observations.put("n1", [retracted, applied]))
+    changes = StateChanges(assignments={"n1": Assignment(revision=2)})
+    store.now(lambda r: discard_observations(r, find_dropped_removals(r, changes)))
+    assert store.now(lambda r: r.observations.list_for_node("n1")) == (applied,)
 
 
 def observe_files(count: int) -> list[Observation]:
