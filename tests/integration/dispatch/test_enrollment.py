@@ -12,6 +12,7 @@ from cryptography.hazmat.primitives.asymmetric import ec
 
 from fairlead.agent.v1 import enrollment_pb2
 from fairlead.agent.v1.enrollment_pb2_grpc import EnrollmentServiceStub
+from fairlead_controller.reconcile.node_removal import forget_node
 from fairlead_testing.certificates import FleetCa
 from fairlead_testing.controller.fake_agent import FakeAgent, enroll
 from fairlead_testing.controller.fleet_server import FleetServer, run_fleet_server
@@ -220,6 +221,16 @@ async def test_revoked_node_cannot_renew() -> None:
         with pytest.raises(grpc.RpcError) as caught:
             await renew_expired(server, agent.credentials.chain, key, key)
     assert "revoked" in from_rpc_error(caught.value).message
+
+
+async def test_forgotten_node_with_an_expired_certificate_learns_of_its_removal() -> None:
+    async with run_fleet_server() as server:
+        agent = await enroll_agent(server, server.token())
+        server.store.now(lambda repositories: forget_node(repositories, repositories.nodes.all()[0], 1.0))
+        key = load_key(agent.credentials.key)
+        with pytest.raises(grpc.RpcError) as caught:
+            await renew_expired(server, agent.credentials.chain, key, key)
+    assert from_rpc_error(caught.value).reason == "NODE_REMOVED"
 
 
 async def test_renewal_can_be_retried_only_with_the_same_new_key() -> None:
