@@ -115,8 +115,8 @@ def _list_pod_labels(view: View, component: str) -> tuple[str, ...]:
     kubelet = view.assignment.find_task(KUBELET)
     if not view.persistent.removed or kubelet is None or component not in (KUBELET, *RUNTIME_COMPONENTS):
         return ()
-    known = {label for labels in POD_CONTAINER_LABELS.values() for label in labels}
-    return tuple(label for label in kubelet.footprint.container_labels if label in known)
+    pod_labels = {label for labels in POD_CONTAINER_LABELS.values() for label in labels}
+    return tuple(label for label in kubelet.footprint.container_labels if label in pod_labels)
 
 
 def _list_unstopped(view: View, component: str) -> list[Container]:
