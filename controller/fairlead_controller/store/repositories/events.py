@@ -56,7 +56,7 @@ class SqlEvents(Repository):
     def list_newest_ids_of_nodes(self, kind: str) -> list[int]:
         is_match = (col(EventRow.kind) == kind) & col(EventRow.node).in_(select(NodeRow.name))
         query = select(func.max(EventRow.id)).where(is_match).group_by(EventRow.node)
-        return list(self._session.connection().execute(query).scalars())
+        return [event_id for event_id in self._session.exec(query) if event_id]
 
     def prune(self, before: float, max_count: int, kept_ids: Collection[int] = ()) -> int:
         return self._prune_log(EventRow, before, max_count, col(EventRow.id).not_in(kept_ids))
