@@ -1,0 +1,159 @@
+"""Real components outlive the certificates that they started with, without a restart.
+
+The tests run in order on three control plane nodes. The wait for the expiry also tests the restart of hung components,
+on the last node only.
+"""
+
+from __future__ import annotations
+
+import subprocess
+import time
+from collections.abc import Iterator
+from dataclasses import dataclass
+
+import pytest
+from cryptography import x509
+
+from fairlead_cli.lab import down
+from fairlead_cli.lab.names import Lab
+from fairlead_controller.plan import paths, ports
+from fairlead_controller.plan.desired.certificates import AGENT_CLIENT
+from fairlead_testing.lab import workloads
+from fairlead_testing.lab.bare_servers import BareServers
+from fairlead_testing.lab.busy_cluster import wait_until_ready
+from fairlead_testing.lab.fault_lab import run_lab_command
+from fairlead_testing.lab.hung_components import hang_components, wait_for_liveness_restarts
+from fairlead_testing.lab.rotation.credentials import Credential, Endpoint
+from fairlead_testing.lab.rotation.short_certificates import LIFETIME_SECONDS, write_startup_hook
+from fairlead_testing.lab.upgrade.server_network import get_process_directory
+from fairlead_testing.lab.workloads import KubectlUser, build_pod, eventually
+
+pytestmark = pytest.mark.timeout(900)
+
+LAB = Lab("expiry", 3, control_planes=3)
+UNTOUCHED_NODES = LAB.nodes[:-1]
+API_CLIENTS = {"kubelet", "kube-proxy", "flanneld", "coredns", "kube-scheduler", "kube-controller"}
+"""Process names, which the kernel truncates."""
+TLS_PORTS = (
+    ports.ETCD_CLIENT,
+    ports.ETCD_PEER,
+    ports.APISERVER,
+    ports.API_PROXY,
+    ports.KUBELET,
+    ports.CONTROLLER_MANAGER,
+    ports.SCHEDULER,
+    443,  # Services: the API server for pods, and metrics-server for the API server
+)
+LIST_COMPONENTS = "docker ps --quiet --filter label=fairlead.component"
+
+
+@dataclass(frozen=True)
+class FirstState:
+    """The expiry of the first certificates, a copy of one of them, and the containers that started with them."""
+
+    expires_at: float
+    credential: Credential
+    runs: list[set[str]]
+
+
+@pytest.fixture(scope="module")
+def servers(tmp_path_factory: pytest.TempPathFactory) -> Iterator[BareServers]:
+    directory = tmp_path_factory.mktemp("hook")
+    write_startup_hook(directory)
+    down.remove_lab(LAB)
+    try:
+        with pytest.MonkeyPatch.context() as patch:
+            patch.setenv("PYTHONPATH", str(directory), prepend=":")
+            result = run_lab_command("up", "--name", LAB.name, "--servers", "3", "--control-planes", "3", timeout=600)
+        assert result.returncode == 0, result.stdout + result.stderr
+        yield BareServers(LAB)
+    finally:
+        down.remove_lab(LAB)
+
+
+@pytest.fixture(scope="module", autouse=True)
+def first(servers: BareServers) -> FirstState:
+    [expires_at] = {certificate.not_valid_after_utc.timestamp() for certificate in read_certificates(servers)}
+    assert expires_at < time.time() + LIFETIME_SECONDS
+    credential = Credential(servers.shell(LAB.nodes[0], f"cat {AGENT_CLIENT} {paths.get_key_path(AGENT_CLIENT)}"))
+    assert credential.is_accepted_by(get_apiserver(servers))
+    wait_until_ready(servers)
+    return FirstState(expires_at, credential, list_runs(servers))
+
+
+def get_apiserver(servers: BareServers) -> Endpoint:
+    return Endpoint(LAB.nodes[0], servers.address(LAB.nodes[0]), ports.APISERVER, "/api/v1/nodes")
+
+
+def read_certificates(servers: BareServers) -> list[x509.Certificate]:
+    script = f"find {paths.ROOT} -name '*.crt' ! -name '*ca.crt' -exec cat {{}} +"
+    return x509.load_pem_x509_certificates("".join(servers.shell(node, script) for node in LAB.nodes).encode())
+
+
+def list_runs(servers: BareServers) -> list[set[str]]:
+    script = f"docker inspect --format '{{{{.Name}}}} {{{{.State.StartedAt}}}}' $({LIST_COMPONENTS})"
+    return [set(servers.shell(node, script).splitlines()) for node in UNTOUCHED_NODES]
+
+
+def run_ss(node: str, *options: str) -> str:
+    """Run `ss` on the TLS connections that the components of a lab server have opened."""
+    enter = ("nsenter", f"--net={get_process_directory(node)}/ns/net")
+    selector = " or ".join(f"dport = :{port}" for port in TLS_PORTS)
+    command = (*enter, "ss", "--tcp", "--numeric", "--no-header", *options, "state", "established", f"( {selector} )")
+    return subprocess.run(command, capture_output=True, text=True, check=True, timeout=60).stdout
+
+
+def has_reconnected(node: str) -> bool:
+    connections = run_ss(node, "--processes")
+    return all(f'"{name}"' in connections for name in API_CLIENTS)
+
+
+def assert_new_workload_works(name: str) -> None:
+    """Check a new Service and a new NetworkPolicy, which every component must learn about from an API server."""
+    kube = KubectlUser(LAB, name)
+    kube("create", "namespace", name)
+    client_node, web_node = UNTOUCHED_NODES
+    kube.apply_objects(build_pod("client", client_node), build_pod("web", web_node), workloads.build_service("web"))
+    workloads.wait_for_value(lambda: kube.connect("client", "web"), workloads.OPEN)
+    kube("logs", "web")
+    kube.apply_objects(workloads.build_network_policy("web", policyTypes=["Ingress"]))
+    workloads.wait_for_value(lambda: kube.connect("client", "web"), workloads.DROPPED)
+    eventually(lambda: kube.attempt("top", "pod", "web").ok, "metrics-server has scraped the new pod")
+
+
+def test_hung_components_are_restarted(servers: BareServers) -> None:
+    wait_for_liveness_restarts(servers, hang_components(servers, LAB.nodes[-1]))
+
+
+def test_components_work_on_open_connections_after_the_expiry(servers: BareServers, first: FirstState) -> None:
+    apiserver = get_apiserver(servers)
+    eventually(lambda: time.time() > first.expires_at + 1, "the first certificates expire", LIFETIME_SECONDS)
+    assert not first.credential.is_accepted_by(apiserver)
+    assert_new_workload_works("open")
+
+
+def test_components_work_on_new_connections_after_the_expiry(servers: BareServers, first: FirstState) -> None:
+    assert time.time() > first.expires_at
+    for node in LAB.nodes:
+        assert f":{ports.ETCD_PEER}" in run_ss(node, "--kill"), "the kernel needs CONFIG_INET_DIAG_DESTROY"
+    eventually(lambda: all(map(has_reconnected, LAB.nodes)), "the components reconnect")
+    wait_until_ready(servers)
+    assert_new_workload_works("new")
+    assert servers.fairlead("snapshot", "create", LAB.name, timeout=120).ok
+    assert list_runs(servers) == first.runs
+
+
+def test_no_component_has_presented_an_expired_certificate(servers: BareServers, first: FirstState) -> None:
+    """The logs also cover flannel and the standby scheduler, whose failure no workload would notice."""
+    script = f"for id in $({LIST_COMPONENTS}); do docker logs --since {first.expires_at} $id 2>&1; done"
+    lines = (line for node in LAB.nodes for line in servers.shell(node, script).splitlines())
+    own_serial = str(x509.load_pem_x509_certificate(first.credential.pem.encode()).serial_number)
+    assert [line for line in lines if "certificate has expired" in line and own_serial not in line] == []
+
+
+def test_rotation_changes_every_serial_number(servers: BareServers) -> None:
+    before = {certificate.serial_number for certificate in read_certificates(servers)}
+    result = servers.fairlead("certs", "rotate", LAB.name, "--yes", LAB.name, timeout=180)
+    assert result.ok, result.output + result.errors
+    after = {certificate.serial_number for certificate in read_certificates(servers)}
+    assert (len(after), after & before) == (len(before), set())
