@@ -18,7 +18,7 @@ from pathlib import Path
 import structlog
 
 from fairlead_controller.images import exit_with_parent, registry_log
-from fairlead_controller.pki.signing import BACKDATE_PERIOD
+from fairlead_controller.model.security.keys import BACKDATE_SECONDS
 from fairlead_wire.images.registry_config import OPEN_REPOSITORY_ENV, RegistryFiles, build_registry_config
 from fairlead_wire.security.channels import Credentials
 from fairlead_wire.util.backoff import generate_delays
@@ -181,7 +181,7 @@ class RegistryProcess:
 
 async def wait_for_renewal(issued_at: float, now: Callable[[], float]) -> None:
     """Wait until the registry's certificate is due, or is not yet valid because the clock was set back."""
-    while -BACKDATE_PERIOD.total_seconds() <= now() - issued_at < RENEW_AFTER_SECONDS:  # noqa: ASYNC110
+    while -BACKDATE_SECONDS <= now() - issued_at < RENEW_AFTER_SECONDS:  # noqa: ASYNC110
         await asyncio.sleep(CLOCK_CHECK_SECONDS)  # the wall clock sends no notification
 
 

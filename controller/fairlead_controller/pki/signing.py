@@ -17,11 +17,12 @@ from cryptography.hazmat.primitives.asymmetric import ec, rsa
 from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
 from fairlead_controller.model.fleet import CaRecord
+from fairlead_controller.model.security.keys import BACKDATE_SECONDS
 from fairlead_controller.ports import Clock
 from fairlead_wire.errors import Invalid
 from fairlead_wire.security.identity import encode_certificate_pem, encode_key_pem, generate_key, load_key
 
-BACKDATE_PERIOD = timedelta(hours=1)
+BACKDATE_PERIOD = timedelta(seconds=BACKDATE_SECONDS)
 CA_VALIDITY_DAYS = 3650
 # A leaf certificate from a wrong clock is replaced automatically, but a CA is not. Its start is therefore fixed.
 CA_NOT_BEFORE = datetime(2020, 1, 1, tzinfo=UTC)

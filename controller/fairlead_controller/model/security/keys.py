@@ -5,6 +5,9 @@ from __future__ import annotations
 from dataclasses import dataclass, field, replace
 from enum import StrEnum
 
+BACKDATE_SECONDS = 3600
+"""A leaf certificate is valid from this long before it was issued, to allow for clock skew."""
+
 
 class KeyName(StrEnum):
     """A CA or key of a cluster that can be rotated."""

@@ -8,10 +8,9 @@ from enum import StrEnum
 from pathlib import PurePosixPath
 
 from fairlead_controller.model.cluster_state import ClusterState
+from fairlead_controller.model.security.keys import BACKDATE_SECONDS
 from fairlead_wire.protocol.assignment import CertificateSpec, Observation, ObservationReason, Subject
 from fairlead_wire.protocol.task import TaskState
-
-_BACKDATE_SECONDS = 3600
 
 
 class CertificateStatus(StrEnum):
@@ -54,7 +53,7 @@ class NodeCertificate:
     @property
     def starts_at(self) -> int:
         """The earliest Unix time at which the file can be valid."""
-        return self.issued_at - _BACKDATE_SECONDS
+        return self.issued_at - BACKDATE_SECONDS
 
     @property
     def clock_skew(self) -> str:
