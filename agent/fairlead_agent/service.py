@@ -60,6 +60,7 @@ from fairlead_agent.identity.enroll import Enroller
 from fairlead_agent.identity.renewer import IdentityRenewer
 from fairlead_agent.identity.store import IdentityStore
 from fairlead_agent.images.addon_images import keep_addon_images
+from fairlead_agent.images.export import ImageExporter
 from fairlead_agent.images.fetching import ImageFetcher
 from fairlead_agent.images.garbage_collector import ImageGarbageCollector
 from fairlead_agent.images.local_backups import ImageBackups
@@ -68,6 +69,7 @@ from fairlead_agent.images.registry_trust import RegistryTrust
 from fairlead_agent.images.seed import SeedReconciler
 from fairlead_agent.images.seed_files import SeedFiles
 from fairlead_agent.images.sources import ImageSourcesCache
+from fairlead_agent.images.spare_images import SpareImageKeeper
 from fairlead_agent.inspection import disks
 from fairlead_agent.inspection.host_inspection import HostInspection
 from fairlead_agent.inspection.response import InspectionResponder
@@ -109,6 +111,7 @@ from fairlead_agent.volumes.freezer import PodFreezer
 from fairlead_agent.volumes.restic import ResticRunner
 from fairlead_agent.worker import Worker
 from fairlead_wire.errors import Refused
+from fairlead_wire.images.exports import IMAGES_RELAY_TARGET
 from fairlead_wire.protocol import draining, usage
 from fairlead_wire.protocol.docker_calls import RELAY_TARGET
 from fairlead_wire.protocol.facts import Facts
@@ -182,6 +185,7 @@ async def _run_services(config: AgentSettings) -> None:
             tasks.create_task(agent.loop.run())
             tasks.create_task(supervise("controller connection", lambda: agent.connection.run(agent.loop)))
             tasks.create_task(supervise("image garbage collector", agent.keeper.run))
+            tasks.create_task(supervise("spare image fetcher", agent.spare_images.run))
             tasks.create_task(
                 supervise(
                     "pause image fetcher",
@@ -227,6 +231,7 @@ class _Agent:
     loop: AgentLoop
     connection: ControllerConnection
     keeper: ImageGarbageCollector
+    spare_images: SpareImageKeeper
     fetching: ImageFetcher
     pod_logins: PodLoginReconciler
     file_cleaner: UnusedFileCleaner
@@ -358,7 +363,10 @@ async def _build_agent(config: AgentSettings, exit_stack: AsyncExitStack) -> _Ag
                 apiserver=apiserver,
                 copies=CopyStore(config.state),
             ),
-            {RELAY_TARGET: calls},
+            {
+                IMAGES_RELAY_TARGET: ImageExporter(user_docker, paths, sources.allowed, policy.find_image_refusal),
+                RELAY_TARGET: calls,
+            },
             fetching,
             SeedReconciler(user_docker, seed_files, fetching.fetch_if_allowed, prober, sources.allowed),
             UsageMeter(paths, lambda: _list_data_directories(policy, loop.get_persistent_state())).read,
@@ -429,6 +437,7 @@ async def _build_agent(config: AgentSettings, exit_stack: AsyncExitStack) -> _Ag
         loop,
         connection,
         keeper,
+        SpareImageKeeper(sources, config.state, fetching.fetch_fleet_build, keeper.disk_usage),
         fetching,
         pod_logins,
         file_cleaner,

@@ -134,6 +134,7 @@ remove_agent() {
     remove_containers label=fairlead.volume-job
     docker volume rm --force fairlead-seed >/dev/null
     for name in agent kubelet cri-dockerd containerd api-proxy keepalived network-policies gateway-api registry restic cni-base network-base python-base; do remove_images "fairlead/$name"; done
+    has_container "$controller" || remove_images fairlead/controller # the spare image for a takeover
   fi
   remove_docker_settings
   remove_paths /run/fairlead /etc/fairlead/join.sh /etc/fairlead/agent.env "$work_dir"

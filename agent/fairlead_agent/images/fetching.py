@@ -22,7 +22,7 @@ from fairlead_agent.images.sources import FleetImage, ImageSources, ImageSources
 from fairlead_agent.machine.view import PersistentState
 from fairlead_agent.runtime.errors import UNTRUSTED_CA, UNTRUSTED_CA_FIX, build_pull_failure
 from fairlead_agent.runtime.port import EngineUnavailable, Login, NoSuchImage, Runtime, RuntimeFailure
-from fairlead_wire.images.build_tags import has_build_tag, strip_build_tag
+from fairlead_wire.images.build_tags import add_build_tag, has_build_tag, strip_build_tag
 from fairlead_wire.images.own_images import is_own_image
 from fairlead_wire.images.references import get_registry_host, get_repository, normalize_reference
 from fairlead_wire.protocol.task import TaskSpec
@@ -35,6 +35,8 @@ TRUST_CLEANUP_DELAY_SECONDS = 600.0
 AUXILIARY_TIMEOUT_SECONDS = 60.0
 AUXILIARY_INTERVAL_SECONDS = 30.0
 REGISTRY_BACKOFF_SECONDS = 60.0
+RECOVERY_POLL_SECONDS = 0.5
+RECOVERY_TIMEOUT_SECONDS = 600.0
 DISK_FULL_TEXT = "no space left"
 """The text of ENOSPC, as it appears in Docker's error messages."""
 PROXY_ERROR_TEXTS = (
@@ -120,7 +122,7 @@ class ImageFetcher:
 
     async def remove_registry_settings(self) -> None:
         """Forget the image sources, and remove the certificates and proxy installed for them. Raises HostFailure."""
-        self._sources.update_sources(images_pb2.ImageSources())
+        self._sources.update_sources(images_pb2.ImageSources(spares=images_pb2.SpareImages()))
         if self._trust is not None:
             await self._trust.sync_external(self._sources.current)
             await self._trust.remove_others(())
@@ -155,12 +157,40 @@ class ImageFetcher:
     async def _fetch_missing(self, reference: str) -> None:
         """Get an image that the node does not have under this name from the first source that provides it."""
         if not await self._tag_loaded_build(reference):
+            await self._wait_for_recovery(reference)
             attempts = await self._pull_from_fleet(reference)
             if attempts is not None:
                 if is_own_image(reference) or (has_build_tag(reference) and self._sources.allowed):
                     raise NoSuchImage(_describe_missing_fleet_image(reference, attempts, self._sources))
                 await self._pull_plain_tag(reference, attempts)
         await self._on_fetched(reference)
+
+    async def _wait_for_recovery(self, reference: str) -> None:
+        """Wait while the fleet's registry recovers an image, because repeated failures would stop a rollout."""
+        with suppress(TimeoutError):
+            async with asyncio.timeout(RECOVERY_TIMEOUT_SECONDS):
+                while self._sources.current.is_awaited(reference):  # noqa: ASYNC110
+                    await asyncio.sleep(RECOVERY_POLL_SECONDS)
+
+    async def fetch_fleet_build(self, reference: str) -> None:
+        """Fetch the fleet's image, even if the node has another build under that tag. No other source is tried.
+
+        Raises HostFailure, RuntimeFailure or TimeoutError.
+        """
+        if refusal_message := self._refusal(reference):
+            raise HostFailure(refusal_message)
+        async with asyncio.timeout(FETCH_TIMEOUT_SECONDS), self._lock_image(reference):
+            fleet_image = self._sources.current.find_fleet_image(reference)
+            docker_id = await self._runtime.image_id(reference)
+            if fleet_image is None or fleet_image.matches_id(docker_id) or (docker_id and has_build_tag(reference)):
+                return
+            if docker_id:  # without a name, the replaced build would never be collected
+                replaced = add_build_tag(reference, [docker_id])
+                await self._runtime.tag(reference, replaced)
+                await self._on_fetched(replaced)
+            if (attempts := await self._pull_from_fleet(reference)) is not None:
+                raise NoSuchImage(_describe_missing_fleet_image(reference, attempts, self._sources))
+            await self._on_fetched(reference)
 
     async def _tag_loaded_build(self, reference: str) -> bool:
         """Add a build tag to the node's image with the plain tag, and return True, if that image is the same build."""

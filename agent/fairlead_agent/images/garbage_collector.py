@@ -13,6 +13,7 @@ from pathlib import Path
 from typing import Protocol
 
 from fairlead_agent.images.gc_policy import ImageUsage, list_expired_images, refresh_last_used
+from fairlead_agent.images.spare_images import read_spare_images
 from fairlead_agent.machine.view import PersistentState
 from fairlead_agent.runtime.port import RuntimeFailure
 from fairlead_wire.images.references import normalize_reference
@@ -47,7 +48,7 @@ class ImageGarbageCollector:
         emit_event: Callable[[str, str], None] = lambda kind, message: None,
     ) -> None:
         self._images, self._file, self._memory = images, state / INDEX_FILE_NAME, memory
-        self._disk_usage, self._clock, self._emit_event = disk_usage, clock, emit_event
+        self.disk_usage, self._clock, self._emit_event = disk_usage, clock, emit_event
         self._lock = asyncio.Lock()
 
     async def record_fetch(self, reference: str) -> None:
@@ -77,10 +78,11 @@ class ImageGarbageCollector:
     async def collect(self) -> tuple[str, ...]:
         """Remove the expired images and return their references. Raises OSError."""
         async with self._lock:
-            needed, now = list_needed_images(self._memory()), self._clock()
+            needed = {*list_needed_images(self._memory()), *read_spare_images(self._file.parent)}
+            now = self._clock()
             stored = await asyncio.to_thread(self._load_index)
             last_used = refresh_last_used(stored, needed, now)
-            disk_usage = await asyncio.to_thread(self._disk_usage)
+            disk_usage = await asyncio.to_thread(self.disk_usage)
             removed = [
                 name
                 for name in list_expired_images(last_used, ImageUsage(needed, disk_usage), now)

@@ -65,16 +65,23 @@ class ImageSources:
 
     `registries` are the fleet's, as "HOST:PORT" and nearest first. Each serves all of `images`, which is keyed by full
     reference. `accesses` has the settings of external registries by host. `proxy` is the HTTP proxy for those.
+    `spares` are the images to keep for a takeover, or None if unknown. The fleet will soon serve those in `recovering`.
     """
 
     registries: tuple[str, ...] = ()
     images: Mapping[str, FleetImage] = field(default_factory=dict)
     accesses: Mapping[str, ExternalRegistry] = field(default_factory=dict)
     proxy: ProxySettings | None = None
+    spares: tuple[str, ...] | None = None
+    recovering: frozenset[str] = frozenset()
 
     def find_fleet_image(self, reference: str) -> FleetImage | None:
         """Return the fleet's image for a reference, or None if the fleet does not have it."""
         return self.images.get(normalize_reference(reference))
+
+    def is_awaited(self, reference: str) -> bool:
+        """Return whether the fleet does not serve an image yet, but is recovering it."""
+        return self.find_fleet_image(reference) is None and normalize_reference(reference) in self.recovering
 
     def list_mirror_references(self, reference: str) -> tuple[str, ...]:
         """Return an image's references at the mirrors of its registry, in the order in which to try them."""
@@ -173,6 +180,8 @@ def parse_image_sources(message: images_pb2.ImageSources) -> ImageSources:
         },
         {access.registry: _parse_external_registry(access) for access in message.accesses if access.registry},
         _parse_proxy(message.proxy) if message.HasField("proxy") else None,
+        tuple(message.spares.references) if message.HasField("spares") else None,
+        frozenset(message.recovering),
     )
 
 

@@ -21,11 +21,12 @@ from typing import IO, Any
 
 from fairlead_cli.images.block_gzip import BlockIndex, open_content
 from fairlead_cli.images.errors import ImageError
+from fairlead_wire.images import labels
 from fairlead_wire.images.references import normalize_reference
 
 EPOCH = 1767225600  # 2026-01-01T00:00:00Z, the latest timestamp of any file or image that Fairlead builds
 CREATED = datetime.fromtimestamp(EPOCH, UTC).strftime("%Y-%m-%dT%H:%M:%SZ")
-KEY_LABEL = "io.fairlead.image-key"
+KEY_LABEL = labels.KEY_LABEL
 BLOBS_DIRECTORY = "blobs/sha256"
 FULL_NAME_ANNOTATION = "io.containerd.image.name"
 LAYER_TYPE = "application/vnd.oci.image.layer.v1.tar"

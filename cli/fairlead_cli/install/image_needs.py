@@ -15,7 +15,9 @@ from fairlead_cli.install import checks
 from fairlead_cli.install.access import FleetAccess
 from fairlead_cli.install.images import ImageSupply
 from fairlead_cli.install.plans import Plan
+from fairlead_cli.install.refill import wait_for_refill
 from fairlead_cli.lookup import get_cluster, list_clusters
+from fairlead_cli.render.console import print_err
 from fairlead_controller.spec.images import list_spec_images
 from fairlead_wire.display.formatting import get_short_name
 from fairlead_wire.errors import Invalid
@@ -54,6 +56,8 @@ def adopt_fleet_release(images: ImageSupply, needs: ImageNeeds) -> ImageSupply:
 
 def select_missing(images: ImageSupply, spec_yaml: str, access: FleetAccess) -> ImageSupply:
     """Select the images that a spec needs and the fleet does not have. No stored build is replaced."""
+    if access.context:
+        wait_for_refill(access, lambda status: print_err(f"The controller is {status}…"))
     listing = access.run(list_fleet_images).images if access.context else ()
     stored = {(image.reference, image.platform) for image in listing}
     needed = replace(images, names=list_spec_images(spec_yaml) | FLEET_IMAGES)

@@ -20,6 +20,7 @@ from fairlead_cli.install.connections import check_connections, explain_disconne
 from fairlead_cli.install.facts import Server
 from fairlead_cli.install.hosts import Host
 from fairlead_cli.install.plans import Plan
+from fairlead_cli.install.refill import wait_for_refill
 from fairlead_cli.install.replacement import RolledBack, set_agent_controller
 from fairlead_cli.lookup import get_cluster, list_clusters, list_nodes
 from fairlead_wire.display.formatting import get_short_name
@@ -57,6 +58,7 @@ def add_agent_step(plan: Plan, server: Server, access: FleetAccess, options: Joi
 
     def join(report: ReportStatus) -> str:
         if not has_joined:
+            wait_for_refill(access, report)
             report("pulling the agent's image")
             _start_agent(host, access, options, report)
             report("waiting for the agent to connect")

@@ -182,6 +182,7 @@ _RULES_BY_SERVICE: Mapping[str, Mapping[str, AccessRule]] = {
         "UploadBlob": AccessRule(ADMINS),
         "PutFleetImage": AccessRule(ADMINS, event="image-added"),
         "DeleteFleetImage": AccessRule(ADMINS, event="image-removed"),
+        "PruneFleetImages": AccessRule(ADMINS, event="image-removed"),
         "FindMissingImages": AccessRule(OPERATORS, SPEC),
         "PrefetchImages": AccessRule(ADMINS, SPEC, event="images-prefetched"),
     },

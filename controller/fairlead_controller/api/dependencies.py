@@ -15,6 +15,7 @@ from fairlead_controller.backups.manager import SnapshotManager
 from fairlead_controller.backups.status import ScheduleHistory
 from fairlead_controller.backups.storages import FleetBucket
 from fairlead_controller.feed import ChangeFeed
+from fairlead_controller.image_recovery.holder_images import HolderImages
 from fairlead_controller.loop_lag import LoopLagMonitor
 from fairlead_controller.model.backups.node_backups import NodeBackupStatus
 from fairlead_controller.model.controllers import HighAvailabilityStatus
@@ -101,6 +102,11 @@ class ApiDependencies:
     def volume_schedules(self) -> ScheduleHistory:
         """The times at which the clusters' volume backups were enabled."""
         return ScheduleHistory(self.store, get_volume_schedule)
+
+    @cached_property
+    def holder_images(self) -> HolderImages:
+        """The background worker that keeps the images for a takeover on other nodes."""
+        return HolderImages(self.store, self.clock, self.sessions, self.instructions, self.images)
 
     @cached_property
     def authorizer(self) -> Authorizer:

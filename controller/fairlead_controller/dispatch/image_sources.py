@@ -28,6 +28,7 @@ def build_image_sources(
     no registry, the message lists none, so that agents forget a previous one.
     """
     message = images_pb2.ImageSources(accesses=map(_build_registry_access, registries), seeding=seeding)
+    message.recovering.extend(sorted(images.recovering))
     if images.registry:
         message.registries.extend(filter(None, (seed, *(addresses or (images.registry,)))))
         message.images.extend(

@@ -64,6 +64,7 @@ class SeedRegistry:
         self._seed_nodes: Mapping[str, Node] = {}
         self._sources_batcher = Batcher("read image sources", self._read_image_sources, self._background)
         self._is_stale = self._is_refreshing = False
+        self._spare_images: Mapping[str, tuple[str, ...]] | None = None
         self.registry_addresses: RegistryAddresses | None = None
 
     def on_session_started(self, node: Node) -> None:
@@ -115,6 +116,14 @@ class SeedRegistry:
         """Return the current message that tells a node's agent where to pull images from."""
         return await self._sources_batcher.submit(node)
 
+    def set_spare_images(self, spares: Mapping[str, tuple[str, ...]], connected: Collection[str]) -> None:
+        """Set the images that nodes keep for a takeover, by node ID. Until the first call, nodes keep their lists."""
+        previous = self._spare_images
+        self._spare_images = spares
+        self._notify(
+            [node_id for node_id in connected if previous is None or previous.get(node_id) != spares.get(node_id)]
+        )
+
     def is_seed(self, node: Node) -> bool:
         """Return whether the node is chosen to mirror the fleet's images for its zone."""
         return self._seeds.get(get_zone(node), NO_SEED).node_id == node.id
@@ -139,17 +148,20 @@ class SeedRegistry:
         registries, proxy = await self._store.read(
             lambda repositories: (repositories.registries.all(), repositories.registries.get_node_proxy())
         )
-        messages: dict[tuple[Seed, bool, bool, str, tuple[str, ...]], images_pb2.ImageSources] = {}
+        messages: dict[tuple[object, ...], images_pb2.ImageSources] = {}
 
         def get_message(node: Node) -> images_pb2.ImageSources:
             seed = self._seeds.get(get_zone(node), NO_SEED)
             addresses = self._list_registries(node)
-            key = seed, seed.node_id == node.id, self._is_reachable(node.id), node.platform, addresses
+            spares = None if self._spare_images is None else self._spare_images.get(node.id, ())
+            key = seed, seed.node_id == node.id, self._is_reachable(node.id), node.platform, addresses, spares
             if key not in messages:
                 seeding = self._build_seeding(node, seed)
                 messages[key] = build_image_sources(
                     self._images, node.platform, registries, seed.at, seeding, addresses
                 )
+                if spares is not None:
+                    messages[key].spares.CopyFrom(images_pb2.SpareImages(references=spares))
                 if proxy is not None:
                     messages[key].proxy.CopyFrom(to_message(proxy, images_pb2.HttpProxy))
             return messages[key]

@@ -14,14 +14,15 @@ import os
 import shutil
 import tempfile
 import threading
-from collections.abc import AsyncIterator, Callable, Iterable, Iterator, Set
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Iterator, Set
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
-from typing import TypeVar
+from typing import Protocol, TypeVar
 
 from fairlead_controller.images.durable_files import create_directory_durably, translate_disk_errors
 from fairlead_controller.images.layout import ALGORITHM, DATA, StorageLayout, is_digest, parse_digest_hex
-from fairlead_wire.errors import Invalid
+from fairlead_wire.display.formatting import format_size
+from fairlead_wire.errors import Invalid, Refused
 from fairlead_wire.util.atomic_files import sync_directory
 from fairlead_wire.util.cancellation import run_shielded
 
@@ -34,10 +35,17 @@ RESERVED_BYTES = 128 * 1024 * 1024
 RESEND_HINT = "Upload the blob again. If it is from a bundle, check the bundle with `fairlead bundle verify`."
 
 
+class Reserve(Protocol):
+    """The space that a kubelet on the controller's server requires, as in `disk_reserve.DiskReserve`."""
+
+    def compute_bytes(self, total_bytes: int) -> int: ...
+
+
 class BlobStore:
     """Stores the registry's blobs on disk by digest. `now()` returns the Unix time that is set as a blob's mtime.
 
     `check_lease()` is called before each deletion, and raises if another controller may own the directory.
+    Streamed blobs also leave the kubelet's reserve from `read_reserve()` free. Manifests and join scripts may use it.
     """
 
     def __init__(
@@ -46,13 +54,17 @@ class BlobStore:
         now: Callable[[], float],
         reserve: int = RESERVED_BYTES,
         check_lease: Callable[[], None] = lambda: None,
+        read_reserve: Callable[[], Awaitable[Reserve]] | None = None,
     ) -> None:
+        self._read_reserve = read_reserve
         self._layout, self._check_lease = layout, check_lease
         self._now = now
         self._reserve = reserve
         self._threads = ThreadPoolExecutor(THREAD_COUNT, "images")
         # A blob must not be reported as present between the check of its age and its deletion.
         self._lock = threading.Lock()
+        # Concurrent uploads must not count on the same free space.
+        self._allocation_lock = asyncio.Lock()
 
     def close(self) -> None:
         """Wait for pending writes and stop the worker threads."""
@@ -81,15 +93,22 @@ class BlobStore:
 
         Raises `Invalid` if the size or digest does not match, and `Refused` if the disk is full.
         """
-        target = self._layout.get_blob_path(digest)
+        parse_digest_hex(digest)
+        await self.add_one_of({digest}, size, data)
+
+    async def add_one_of(self, digests: Set[str], size: int, data: AsyncIterator[bytes]) -> None:
+        """Store a streamed blob as `add` does, if it has any of these digests."""
         if not 0 <= size < 2**63:
             raise Invalid(f"Invalid blob size: {size} bytes.", RESEND_HINT)
         incoming = self._create_incoming(size)
         try:
-            await self.run_in_thread(incoming.open)
+            async with self._allocation_lock:
+                if self._read_reserve:
+                    await self.run_in_thread(self._check_reserve, await self._read_reserve(), size)
+                await self.run_in_thread(incoming.open)
             async for chunk in data:
                 await self.run_in_thread(incoming.write, chunk)
-            await self.run_in_thread(self._commit_blob, incoming, digest, target)
+            await self.run_in_thread(self._commit_blob, incoming, digests)
         finally:
             incoming.close()  # no thread uses the file now, and the pool is unavailable during shutdown
 
@@ -99,7 +118,7 @@ class BlobStore:
         try:
             incoming.open()
             incoming.write(content)
-            self._commit_blob(incoming, digest, self._layout.get_blob_path(digest))
+            self._commit_blob(incoming, {digest})
         finally:
             incoming.close()
 
@@ -139,13 +158,25 @@ class BlobStore:
         candidates = list(self._list_digests()) if among is None else among
         return sum(self._delete_if_older(digest, before) for digest in candidates if digest not in needed)
 
+    def _check_reserve(self, reserve: Reserve, size: int) -> None:
+        """Raise `Refused` if a blob would bring the disk close to the kubelet's eviction threshold."""
+        create_directory_durably(self._layout.incoming_dir)
+        usage = shutil.disk_usage(self._layout.incoming_dir)
+        reserved_bytes = reserve.compute_bytes(usage.total)
+        if reserved_bytes > self._reserve and usage.free - size < reserved_bytes:
+            raise Refused(
+                f"Cannot store the image: the disk that contains {self._layout.root} must keep "
+                f"{format_size(reserved_bytes)} free, so that the kubelet evicts no pods.",
+                "Free disk space, for example with `fairlead images prune` or `fairlead images rm`, and try again.",
+            )
+
     def _create_incoming(self, size: int) -> _IncomingBlob:
         """Return a new temporary blob of the given size."""
         return _IncomingBlob(self._layout.incoming_dir, size, self._reserve)
 
-    def _commit_blob(self, incoming: _IncomingBlob, digest: str, target: Path) -> None:
+    def _commit_blob(self, incoming: _IncomingBlob, digests: Set[str]) -> None:
         """Verify a temporary blob and rename it to its final path."""
-        incoming.verify_and_sync(digest)
+        target = self._layout.get_blob_path(incoming.verify_and_sync(digests))
         with self._lock:
             create_directory_durably(target.parent)
             incoming.path.rename(target)
@@ -221,13 +252,15 @@ class _IncomingBlob:
             remaining = remaining[os.write(self._descriptor, remaining) :]
         self._written += len(chunk)
 
-    def verify_and_sync(self, digest: str) -> None:
-        """Flush the blob to disk. Raises `Invalid` if its size or digest does not match."""
+    def verify_and_sync(self, digests: Set[str]) -> str:
+        """Flush the blob to disk, and return its digest. Raises `Invalid` if its size or digest does not match."""
         if self._written != self._size:
             raise Invalid(f"The blob is truncated: received {self._written} of {self._size} bytes.", RESEND_HINT)
-        if (actual := f"{ALGORITHM}:{self._digest.hexdigest()}") != digest:
-            raise Invalid(f"The blob is corrupted: expected digest {digest}, got {actual}.", RESEND_HINT)
+        if (actual := f"{ALGORITHM}:{self._digest.hexdigest()}") not in digests:
+            expected = " or ".join(sorted(digests))
+            raise Invalid(f"The blob is corrupted: expected digest {expected}, got {actual}.", RESEND_HINT)
         os.fsync(self._descriptor)
+        return actual
 
     def close(self) -> None:
         """Close the temporary file and delete it, unless it has been renamed."""

@@ -1,4 +1,9 @@
-"""Manages the fleet's images. They are loaded from disk at startup, and only this module changes them."""
+"""Manages the fleet's images. They are loaded from disk at startup, and only this module changes them.
+
+The database also lists every image with its manifest. A listed image is *lost* if its files are missing, as after a
+takeover. It stays lost until its blobs are stored again, a push replaces it, or it is deleted. Changes are planned
+against the *expected* images, stored and lost, under one lock. Only complete images are written to disk and served.
+"""
 
 from __future__ import annotations
 
@@ -10,11 +15,12 @@ from pathlib import Path
 
 import structlog
 
-from fairlead_controller.images.blob_store import RESERVED_BYTES, BlobStore
+from fairlead_controller.images.blob_store import RESERVED_BYTES, BlobStore, Reserve
 from fairlead_controller.images.image_files import ImageFiles
 from fairlead_controller.images.layout import StorageLayout
+from fairlead_controller.images.lost_images import merge_images, select_lost
 from fairlead_controller.images.manifests import build_fleet_image, parse_manifest
-from fairlead_controller.images.tag_changes import TagChanges, plan_deletion, plan_expiry, plan_put
+from fairlead_controller.images.tag_changes import TagChanges, plan_deletion, plan_expiry, plan_prune, plan_put
 from fairlead_controller.images.tags import StoredTag, TagStore
 from fairlead_controller.model.fleet_image import (
     DeletionResult,
@@ -22,6 +28,8 @@ from fairlead_controller.model.fleet_image import (
     ImageDeletion,
     ImageInventory,
     PlatformImages,
+    TaggedImages,
+    is_build,
 )
 from fairlead_wire.errors import FairleadError
 from fairlead_wire.images.names import parse_image_name
@@ -57,11 +65,12 @@ class StoredImages:
         reserve: int = RESERVED_BYTES,
         read_pinned_builds: Callable[[], Awaitable[Set[str]]] = _read_no_pins,
         check_lease: Callable[[], None] = lambda: None,
+        read_reserve: Callable[[], Awaitable[Reserve]] | None = None,
     ) -> None:
         self.directory = directory
         self._now, self._read_pinned_builds = now, read_pinned_builds
         layout = StorageLayout(directory)
-        self._blobs = BlobStore(layout, now, reserve, check_lease)
+        self._blobs = BlobStore(layout, now, reserve, check_lease, read_reserve)
         self._links = TagStore(layout, check_lease)
         self.deleted_tags = self._links.deleted
         self._files = ImageFiles(self._blobs, self._links)
@@ -69,15 +78,21 @@ class StoredImages:
         self._allows_anonymous_pulls = False
         self._tags: Mapping[str, StoredTag] = {}
         self._inventory = ImageInventory({})
+        self.expected = self._inventory
+        self.lost: TaggedImages = {}
+        self._recovering: Set[str] = frozenset()
         self._sizes: Mapping[str, int] = {}
         self._callbacks: list[Callable[[], None]] = []
         self._lock = asyncio.Lock()
 
-    async def open(self) -> None:
-        """Delete partial uploads and load the stored images. Raises `FairleadError`."""
+    async def open(self, recorded: TaggedImages | None = None) -> None:
+        """Delete partial uploads, load the images, and compare them with the database's. Raises `FairleadError`."""
         await self._blobs.run_in_thread(self._blobs.clear_incoming)
         await self._blobs.run_in_thread(self.deleted_tags.load)
-        await self._set_tags(await self._blobs.run_in_thread(self._files.load_tags))
+        tags = await self._blobs.run_in_thread(self._files.load_tags)
+        listed = {name: images for name, images in (recorded or {}).items() if not self._links.is_deleted(name)}
+        await self._set_tags(tags, listed)
+        self._recovering = frozenset(self.lost)
 
     async def change_links(self, change: Callable[[], None]) -> None:
         """Run a function that changes the link files directly, and load the images again. Raises `FairleadError`."""
@@ -87,7 +102,7 @@ class StoredImages:
                 try:
                     await self._blobs.run_in_thread(change)
                 finally:
-                    await self._set_tags(await self._blobs.run_in_thread(self._files.load_tags))
+                    await self._set_tags(await self._blobs.run_in_thread(self._files.load_tags), self.lost)
                     self._notify_callbacks()
 
         await run_shielded(change_and_load())
@@ -124,6 +139,32 @@ class StoredImages:
     def inventory(self) -> ImageInventory:
         return self._inventory
 
+    @property
+    def recovering(self) -> Set[str]:
+        return self.lost.keys() & self._recovering
+
+    def set_recovering(self, references: Set[str]) -> None:
+        """Announce the lost images that are expected back soon."""
+        previous = self.recovering
+        self._recovering = references
+        if self.recovering != previous:
+            self._notify_callbacks()
+
+    async def add_lost_blob(self, digests: Set[str], size: int, data: AsyncIterator[bytes]) -> None:
+        """Store a blob from an untrusted source. Raises `Invalid` unless the blob has one of these digests."""
+        await self._blobs.add_one_of(digests, size, data)
+
+    async def restore_complete_images(self) -> None:
+        """Serve the lost images whose blobs are all stored again. Raises `FairleadError`."""
+
+        def list_complete(lost: TaggedImages) -> list[str]:
+            return [name for name, images in lost.items() if any(map(self._files.has_blobs, images.values()))]
+
+        names = await self._blobs.run_in_thread(list_complete, self.lost)
+        await self._apply_changes(
+            lambda: TagChanges({name: self.expected.stored[name] for name in names if name in self.lost})
+        )
+
     def all(self) -> Mapping[str, PlatformImages]:
         return self._inventory.tags
 
@@ -149,19 +190,27 @@ class StoredImages:
     async def put(self, reference: str, manifest: bytes) -> FleetImage:
         name, parsed = str(parse_image_name(reference)), parse_manifest(manifest)
         for existing in self.get_platform_images(name).values():
-            if existing.digest == parsed.digest:
+            if existing.digest == parsed.digest and existing.platform not in self.lost.get(name, ()):
                 return existing
         config = await self._blobs.run_in_thread(self._files.read_config, parsed)
         image = build_fleet_image(name, parsed, self._now(), config)
         await self._blobs.run_in_thread(self._blobs.write, manifest, parsed.digest)
-        await self._apply_changes(lambda: plan_put(self._inventory, image))
+        await self._apply_changes(lambda: plan_put(self.expected, image))
+        if self.lost:
+            await self.restore_complete_images()
         return self.get_platform_images(name).get(image.platform, image)
 
     async def delete(self, deletion: ImageDeletion) -> DeletionResult:
         deletion = replace(deletion, reference=str(parse_image_name(deletion.reference)))
         pinned, digests = await self._read_pinned_builds(), set(self._sizes)
-        changes = await self._apply_changes(lambda: plan_deletion(self._inventory, deletion, pinned))
+        changes = await self._apply_changes(lambda: plan_deletion(self.expected, deletion, pinned))
         return DeletionResult(await self._delete_unused(digests), changes.kept_builds)
+
+    async def prune(self, tags: TaggedImages) -> int:
+        pinned = await self._read_pinned_builds()
+        digests = set(self._sizes)
+        await self._apply_changes(lambda: plan_prune(self.expected, tags, pinned))
+        return await self._delete_unused(digests)
 
     async def collect_garbage(self) -> int:
         """Delete the superseded builds and the blobs that nothing needs, and return the bytes freed.
@@ -171,7 +220,7 @@ class StoredImages:
         before, pinned = self._now() - BUILD_GRACE_SECONDS, await self._read_pinned_builds()
         await self._apply_changes(
             lambda: plan_expiry(
-                self._inventory, {name: tag.written_at for name, tag in self._tags.items()}, before, pinned
+                self.expected, {name: tag.written_at for name, tag in self._tags.items()}, before, pinned
             )
         )
         return await self._delete_unused(None)
@@ -211,27 +260,38 @@ class StoredImages:
 
         async def update_disk_and_inventory() -> TagChanges:
             async with self._lock:
-                changes, tags = plan(), dict(self._tags)
+                changes = plan()
+                tags = dict(self._tags)
+                lost = dict(self.lost)
                 try:
-                    await self._blobs.run_in_thread(self._write_changes, changes, tags)
+                    await self._blobs.run_in_thread(self._write_changes, changes, tags, lost)
                 finally:
-                    if tags != self._tags:
-                        await self._set_tags(tags)
+                    if tags != self._tags or lost != self.lost:
+                        await self._set_tags(tags, lost)
                         self._notify_callbacks()
                 return changes
 
         return await run_shielded(update_disk_and_inventory())
 
-    def _write_changes(self, changes: TagChanges, tags: dict[str, StoredTag]) -> None:
-        """Write and remove tags on disk, and record each completed step in `tags`. Blocks."""
+    def _write_changes(self, changes: TagChanges, tags: dict[str, StoredTag], lost: dict[str, PlatformImages]) -> None:
+        """Write and remove tags on disk, and record each completed step in `tags` and `lost`. Blocks."""
         for reference, images in changes.written.items():
-            tags[reference] = self._files.write_tag(reference, images, self._now())
+            complete = {platform: image for platform, image in images.items() if self._files.has_blobs(image)}
+            if complete != images and is_build(reference, images):
+                complete = {}  # a build tag names all of its platforms
+            if complete:
+                tags[reference] = self._files.write_tag(reference, complete, self._now())
+            elif reference in tags:
+                self._links.unlink(parse_image_name(reference))
+                del tags[reference]
+            lost[reference] = {platform: image for platform, image in images.items() if platform not in complete}
         for reference in changes.removed:
             self._links.remove(parse_image_name(reference))
-            del tags[reference]
+            tags.pop(reference, None)
+            lost.pop(reference, None)
 
-    async def _set_tags(self, tags: Mapping[str, StoredTag]) -> None:
-        """Replace the in-memory tags, the inventory, and the sizes of all blobs, including the manifests."""
+    async def _set_tags(self, tags: Mapping[str, StoredTag], recorded: TaggedImages) -> None:
+        """Replace the in-memory tags, the inventories, and the sizes of all blobs, including the manifests."""
 
         def build_inventory_and_sizes() -> tuple[ImageInventory, Mapping[str, int]]:
             needed = {digest for tag in tags.values() for digest in (*tag.manifest_digests, *tag.blob_digests)}
@@ -240,6 +300,9 @@ class StoredImages:
 
         self._inventory, self._sizes = await self._blobs.run_in_thread(build_inventory_and_sizes)
         self._tags = tags
+        stored = self._inventory.stored
+        self.lost = select_lost(recorded, stored)
+        self.expected = ImageInventory(merge_images(stored, self.lost)) if self.lost else self._inventory
 
     def _notify_callbacks(self) -> None:
         for callback in self._callbacks:

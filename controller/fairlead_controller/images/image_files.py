@@ -19,7 +19,7 @@ from fairlead_controller.images.manifests import (
     parse_manifest,
 )
 from fairlead_controller.images.tags import StoredTag, TagStore
-from fairlead_controller.model.fleet_image import PlatformImages
+from fairlead_controller.model.fleet_image import FleetImage, PlatformImages
 from fairlead_wire.errors import Invalid, Missing, Problem
 from fairlead_wire.images.build_tags import has_build_tag
 from fairlead_wire.images.names import ImageName, parse_image_name
@@ -51,6 +51,9 @@ class ImageFiles:
 
     def write_tag(self, reference: str, images: PlatformImages, at: float) -> StoredTag:
         """Point a tag at stored images. Several images get an index, from which Docker selects its platform."""
+        for image in images.values():
+            if self._blobs.get_size(image.digest) is None:
+                self._blobs.write(image.manifest.encode(), image.digest)
         if len(images) == 1:
             [digest] = (image.digest for image in images.values())
         else:
@@ -61,6 +64,10 @@ class ImageFiles:
         tag = StoredTag(digest, dict(sorted(images.items())), at)
         self._tags.put(parse_image_name(reference), tag)
         return tag
+
+    def has_blobs(self, image: FleetImage) -> bool:
+        """Return whether an image's configuration and layers are stored."""
+        return all(self._blobs.get_size(digest) == size for digest, size in image.blobs.items())
 
     def read_config(self, manifest: Manifest) -> ImageConfig:
         """Return an image's configuration. Raises `Missing` or `Invalid` unless all of its blobs are stored."""

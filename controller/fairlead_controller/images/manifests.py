@@ -46,6 +46,7 @@ class Manifest:
     digest: str
     config: BlobDescriptor
     layers: tuple[BlobDescriptor, ...]
+    text: str
 
     @property
     def blobs(self) -> tuple[BlobDescriptor, ...]:
@@ -74,7 +75,9 @@ def parse_manifest(content: bytes) -> Manifest:
         raise Invalid("The image manifest is invalid.", MANIFEST_HINT, problems)
     assert isinstance(config, dict)
     assert isinstance(layers, list)
-    return Manifest(compute_digest(content), _parse_descriptor(config), tuple(map(_parse_descriptor, layers)))
+    return Manifest(
+        compute_digest(content), _parse_descriptor(config), tuple(map(_parse_descriptor, layers)), content.decode()
+    )
 
 
 def build_fleet_image(reference: str, manifest: Manifest, put_at: float, config: ImageConfig) -> FleetImage:
@@ -87,6 +90,7 @@ def build_fleet_image(reference: str, manifest: Manifest, put_at: float, config:
         put_at,
         config.platform,
         config.labels,
+        manifest.text,
     )
 
 

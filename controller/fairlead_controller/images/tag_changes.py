@@ -10,6 +10,7 @@ from fairlead_controller.model.fleet_image import (
     ImageDeletion,
     ImageInventory,
     PlatformImages,
+    TaggedImages,
     list_builds,
 )
 from fairlead_wire.errors import Missing, Refused
@@ -77,12 +78,22 @@ def plan_deletion(inventory: ImageInventory, deletion: ImageDeletion, pinned: Se
     return TagChanges(builds, (reference, *removed), kept_builds)
 
 
+def plan_prune(inventory: ImageInventory, tags: TaggedImages, pinned: Set[str]) -> TagChanges:
+    """Return the changes that delete tags with their builds, except tags that were just pushed again or pinned."""
+    needed = set(map(strip_build_tag, pinned))
+    unused = (name for name, images in tags.items() if name not in needed and inventory.tags.get(name) == images)
+    deletions = (plan_deletion(inventory, ImageDeletion(name), pinned) for name in unused)
+    return TagChanges(removed=tuple(name for deletion in deletions for name in deletion.removed))
+
+
 def plan_expiry(
     inventory: ImageInventory, written_at: Mapping[str, float], before: float, pinned: Set[str]
 ) -> TagChanges:
     """Return the changes that remove the builds that were superseded before a Unix time and that no cluster needs."""
     superseded = (name for name in inventory.builds if name not in inventory.current_builds)
-    return TagChanges(removed=tuple(name for name in superseded if name not in pinned and written_at[name] < before))
+    return TagChanges(
+        removed=tuple(name for name in superseded if name not in pinned and written_at.get(name, 0) < before)
+    )
 
 
 def _check_build_deletion(inventory: ImageInventory, deletion: ImageDeletion, protected: Set[str]) -> None:

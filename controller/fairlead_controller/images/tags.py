@@ -105,13 +105,23 @@ class TagStore:
         write_link(self._layout.get_layer_link(repository, digest), digest, until)
 
     def remove(self, name: ImageName) -> None:
-        """Delete the tag's current link."""
-        link = self._layout.get_current_link(name)
+        """Delete a tag on purpose, so that it is not recovered."""
         self._check_lease()
         self.deleted.add(self._layout.get_tag_dir(name))
+        self.unlink(name)
+
+    def is_deleted(self, reference: str) -> bool:
+        """Return whether a tag was deleted on purpose."""
+        return self._layout.get_tag_dir(parse_image_name(reference)) in self.deleted
+
+    def unlink(self, name: ImageName) -> None:
+        """Delete the tag's current link, if it exists."""
+        link = self._layout.get_current_link(name)
+        self._check_lease()
         link.unlink(missing_ok=True)
         self._digests.pop(name, None)
-        sync_directory(link.parent)
+        with suppress(FileNotFoundError):
+            sync_directory(link.parent)
 
     def remove_unused_links(self, tags: Mapping[str, StoredTag], now: float) -> set[str]:
         """Delete the links that no tag needs, and return the digests of those that have not expired.

@@ -17,7 +17,8 @@ class FleetImage:
 
     `reference` is the full reference that nodes use. `digest` and `image_id` are the "sha256:…" digests of the manifest
     and the configuration. `blobs` maps the digests of the configuration and layers to their sizes in bytes. `put_at` is
-    the Unix time of the upload. `platform` and `labels` come from the configuration.
+    the Unix time of the upload. `platform` and `labels` come from the configuration. `manifest` is the manifest's
+    exact text, which Docker's classic image store does not keep.
     """
 
     reference: str
@@ -27,6 +28,7 @@ class FleetImage:
     put_at: float
     platform: str = AMD64
     labels: Mapping[str, str] = field(default_factory=dict)
+    manifest: str = field(default="", compare=False, repr=False)
 
     @property
     def size(self) -> int:
@@ -56,6 +58,8 @@ class DeletionResult:
 
 PlatformImages = Mapping[str, FleetImage]
 """The images that share one reference, by platform."""
+TaggedImages = Mapping[str, PlatformImages]
+"""Images by the full reference of their tag or build tag."""
 
 
 def is_build(reference: str, images: PlatformImages) -> bool:

@@ -9,6 +9,7 @@ from dataclasses import dataclass, field
 from fairlead_controller.model.cluster_spec import Network
 from fairlead_controller.model.cluster_state import Cluster
 from fairlead_controller.model.edition import LATEST_EDITION, Edition
+from fairlead_wire.images.references import get_repository
 from fairlead_wire.protocol.pod_runtimes import RUNTIME_COMPONENTS
 
 ETCD = "etcd"
@@ -59,6 +60,8 @@ PAUSE = "pause"
 REGISTRY_IMAGE = "docker.io/fairlead/registry:3.1.2"
 """The image that seeds run. Like the controller, it is not part of a Kubernetes release."""
 RESTIC_IMAGE = "docker.io/fairlead/restic:0.18"
+AGENT_REPOSITORY = "docker.io/fairlead/agent"
+CONTROLLER_REPOSITORY = "docker.io/fairlead/controller"
 MIN_DOCKER_API = (1, 42)
 """The minimum that cri-dockerd 0.4 requires (Docker Engine 23)."""
 CRI_DOCKER_API = "1.46"
@@ -128,6 +131,7 @@ VERSIONED_COMPONENTS = (APISERVER, CONTROLLER_MANAGER, SCHEDULER, KUBELET, KUBE_
 """The components whose image tag is the Kubernetes version. All patches of a minor version share the other images."""
 DEFAULT_VERSION = "v1.37.2"
 """The version of the default images and of the examples."""
+RELEASE_REPOSITORIES = frozenset(map(get_repository, RELEASES[DEFAULT_VERSION].images.values()))
 
 _IMAGES_BEFORE_EDITION: Mapping[Edition, Mapping[str, str]] = {
     Edition.REAL_HOSTS: {"traefik": "docker.io/library/traefik:v3.7.13", "gateway-api": "fairlead/gateway-api:v1.6.1"},

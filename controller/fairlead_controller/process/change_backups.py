@@ -51,7 +51,7 @@ async def back_up_changes(
 
 
 def read_fingerprint(repositories: Repositories) -> str:
-    """Return a digest of the nodes, labels, roles, spec revisions, activities and keys, or "" for no backup.
+    """Return a digest of the nodes, labels, roles, spec revisions, activities, images and keys, or "" for no backup.
 
     An unconfirmed restore is not backed up: it would look like the newest backup while a better one is being chosen.
     """
@@ -67,6 +67,7 @@ def read_fingerprint(repositories: Repositories) -> str:
         ],
         [describe_cluster(cluster) for cluster in clusters],
         [(item.id, item.checkpoint) for item in read_activities(repositories, clusters) if item.checkpoint],
+        repositories.image_records.read_digest(),
         # Each step of a rotation renames, adds or removes a record.
         [
             (record.name, record.certificate)

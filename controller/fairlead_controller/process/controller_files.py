@@ -57,9 +57,10 @@ async def open_controller_files(
         clock.now,
         read_pinned_builds=lambda: store.read(list_pinned_images),
         check_lease=check_lease,
+        read_reserve=read_reserve,
     )
     stack.push_async_callback(images.close)
-    await images.open()
+    await images.open(await store.read(lambda repositories: repositories.image_records.all()))
     storages = FleetSnapshotStorages(store, shared.path, fleet_id, key, check_lease, read_reserve)
     stack.callback(storages.close)
     await storages.open()

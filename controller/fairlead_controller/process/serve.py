@@ -24,6 +24,7 @@ from fairlead_controller.process.change_backups import back_up_changes
 from fairlead_controller.process.controller_files import open_controller_files
 from fairlead_controller.process.daily import run_maintenance_forever
 from fairlead_controller.process.fleet_registry import build_registry_process
+from fairlead_controller.process.image_tasks import list_image_tasks
 from fairlead_controller.process.leadership.candidate import Candidate, Leadership
 from fairlead_controller.process.leadership.directory import REPORT_INTERVAL_SECONDS
 from fairlead_controller.process.leadership.health import HealthChecks, serve_health
@@ -187,7 +188,8 @@ async def _run_leader(
         _start_background_task(stack, "periodic maintenance", run_maintenance_forever(store, store, clock))
         _start_background_task(stack, "back up after changes", back_up_changes(store, config.data_dir, clock))
         _start_background_task(stack, "back up to S3", s3_backups.run())
-        _start_background_task(stack, "delete unused image blobs", images.collect_garbage_forever())
+        for name, task in list_image_tasks(images, subsystems, leadership.has_standbys):
+            _start_background_task(stack, name, task)
         _start_background_task(stack, "measure the event loop lag", subsystems.deps.loop_lag.run())
         _start_background_task(stack, "release memory", release_memory_forever(store))
         if leadership.has_standbys:

@@ -20,6 +20,7 @@ from fairlead_controller.model.edition import LATEST_EDITION, Edition
 from fairlead_controller.model.event import ALL_EVENTS, Event, EventFilter
 from fairlead_controller.model.expiry_clock import ExpiryClock
 from fairlead_controller.model.fleet import CaRecord, FleetRecord, TokenRecord
+from fairlead_controller.model.fleet_image import PlatformImages, TaggedImages
 from fairlead_controller.model.move import Move
 from fairlead_controller.model.node import Claim, ForgottenNode, Node
 from fairlead_controller.model.operation import Operation
@@ -483,6 +484,17 @@ class SsoSettingsRepository(Protocol):
     def remove(self) -> None: ...
 
 
+class ImageRecordRepository(Protocol):
+    """Stores the list of the images in the fleet's registry."""
+
+    def all(self) -> TaggedImages: ...
+    def put(self, reference: str, images: PlatformImages) -> None: ...
+    def remove(self, reference: str) -> None: ...
+    def read_digest(self) -> str:
+        """Return a digest that changes with any record, or "" if there is no record."""
+        ...
+
+
 class AgentUpgradeRepository(Protocol):
     """Stores the latest agent upgrade."""
 
@@ -535,6 +547,7 @@ class Repositories(Protocol):
     snapshots: SnapshotRepository
     s3_settings: S3SettingsRepository
     sso_settings: SsoSettingsRepository
+    image_records: ImageRecordRepository
     agent_upgrades: AgentUpgradeRepository
     volume_operations: VolumeOperationRepository
 

@@ -328,6 +328,10 @@ class ImageService(Service[Way]):
         "DeleteFleetImage", images_pb2.DeleteFleetImageRequest, images_pb2.DeleteFleetImageResponse
     )
     """Deletes an image reference from the fleet registry, along with the blobs that no other image uses."""
+    prune_fleet_images = Call(
+        "PruneFleetImages", images_pb2.PruneFleetImagesRequest, images_pb2.PruneFleetImagesResponse
+    )
+    """Deletes the images of old Kubernetes and Fairlead releases that no cluster, rollback, snapshot or agent needs."""
     find_missing_images = Call(
         "FindMissingImages", images_pb2.FindMissingImagesRequest, images_pb2.FindMissingImagesResponse
     )

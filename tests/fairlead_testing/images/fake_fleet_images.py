@@ -26,6 +26,12 @@ class FakeFleetImages:
         self.allows_anonymous_pulls = True
         self.inventory = ImageInventory({})
         self._callbacks: list[Callable[[], None]] = []
+        self.lost: Mapping[str, PlatformImages] = {}
+        self.recovering: frozenset[str] = frozenset()
+
+    @property
+    def expected(self) -> ImageInventory:
+        return self.inventory
 
     @property
     def size(self) -> int:
@@ -58,6 +64,9 @@ class FakeFleetImages:
         self._apply_changes(plan_deletion(self.inventory, deletion, frozenset()))
         self._notify_listeners()
         return DeletionResult(size - self.size)
+
+    async def prune(self, tags: Mapping[str, PlatformImages]) -> int:
+        raise NotImplementedError
 
     # Test controls
 

@@ -35,6 +35,9 @@ app.command(
         "fairlead images rm shop:1.0 shop:1.1 -o json",
     ),
 )(registry.rm)
+app.command("prune", epilog=format_examples("fairlead images prune --dry-run", "fairlead images prune --yes -o json"))(
+    registry.prune
+)
 
 ImageNames = Annotated[
     list[str] | None,

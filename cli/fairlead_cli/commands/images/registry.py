@@ -1,4 +1,4 @@
-"""`fairlead images ls|push|rm`: manages the images in the fleet's registry."""
+"""`fairlead images ls|push|rm|prune`: manages the images in the fleet's registry."""
 
 from __future__ import annotations
 
@@ -31,6 +31,7 @@ from fairlead_cli.images.progress import StepReporter
 from fairlead_cli.images.render import show_progress
 from fairlead_cli.images.upload import ImageUpload, UploadResult, list_fleet_images, upload_images
 from fairlead_cli.render.console import print_err, print_out
+from fairlead_cli.render.missing_images import format_image_count
 from fairlead_cli.render.plain_values import to_plain
 from fairlead_cli.render.rich_console import EscapingConsole
 from fairlead_cli.render.tables import format_table
@@ -77,6 +78,8 @@ def ls(
             if not listing.registry
             else f"{format_registry_summary(listing)} {format_pull_sources(listing)}"
         )
+        for image in listing.lost_images:
+            print_err(f"{'Recovering' if listing.refilling else 'Lost'}: {image.reference} ({image.platform})")
 
 
 def push(
@@ -165,6 +168,34 @@ def rm(
         print_out(format_document(output, results))
 
 
+def prune(
+    context: typer.Context, output: OutputOption = OutputFormat.TABLE, yes: YesFlag = False, dry_run: DryRunFlag = False
+) -> None:
+    """Delete old Kubernetes and Fairlead releases from the fleet's registry.
+
+    Keeps the releases that a cluster, rollback, snapshot or agent needs, all newer releases, and your own images.
+    """
+
+    def send(request: images_pb2.PruneFleetImagesRequest) -> images_pb2.PruneFleetImagesResponse:
+        response: images_pb2.PruneFleetImagesResponse = run_with_client(
+            context, lambda client: client.call(client.images.PruneFleetImages, request, DELETE_TIMEOUT_SECONDS)
+        )
+        return response
+
+    result = send(images_pb2.PruneFleetImagesRequest(dry_run=True))
+    summary = "The fleet's registry has no superseded images."
+    if result.images:
+        table = format_images_table(images_pb2.ListFleetImagesResponse(images=result.images), time.time())
+        if dry_run:
+            exit_with_preview(output, to_plain(result), "This will delete these images:", table)
+        print_err(table)
+        confirm_on_terminal("Delete these images from the fleet's registry?", yes)
+        result = send(images_pb2.PruneFleetImagesRequest(references=[image.reference for image in result.images]))
+        freed = format_size(result.freed_bytes) or "no space"
+        summary = f"Deleted {format_image_count(len(result.images))} ({freed} freed so far)."
+    print_out(summary if output is OutputFormat.TABLE else format_document(output, to_plain(result)))
+
+
 def format_images_table(listing: images_pb2.ListFleetImagesResponse, now: float) -> str:
     """Format the table of images in the fleet's registry."""
     rows = [
@@ -242,9 +273,10 @@ def _export_image(docker: EngineImages, name: str, scratch: Path) -> archive.Ima
 
 async def _find_images(client: Client, references: Sequence[str], platform: str) -> images_pb2.ListFleetImagesResponse:
     """Return the named images and their builds, for one platform or for all. Raises `Missing`."""
+    listing = await list_fleet_images(client, show_builds=True)
     images = [
         image
-        for image in (await list_fleet_images(client, show_builds=True)).images
+        for image in (*listing.images, *listing.lost_images)
         if platform in ("", image.platform) and {image.reference, strip_build_tag(image.reference)} & {*references}
     ]
     for reference in references:

@@ -31,11 +31,13 @@ async def check_added_images(deps: ApiDependencies, plan: Plan) -> list[Finding]
 
     A fleet whose users provide the images in another way is not checked.
     """
-    if not deps.images.registry or not any(tag.startswith(_CONTROLLER_IMAGE) for tag in deps.images.inventory.tags):
+    if not deps.images.registry or not any(tag.startswith(_CONTROLLER_IMAGE) for tag in deps.images.expected.tags):
         return []
     cluster = plan.state.cluster
     added = _list_references(cluster) - _list_references(plan.previous)
-    missing = {normalize_reference(reference) for reference in added if reference not in cluster.image_pins}
+    lost = deps.images.lost.keys() - deps.images.recovering - deps.images.inventory.tags.keys()
+    available = set(map(normalize_reference, cluster.image_pins)) - lost
+    missing = set(map(normalize_reference, added)) - available
     if missing:
         placement = await run_planner(plan.state, place_nodes, cluster, plan.state.fleet)
         queries = (_find_loaded(deps, claim.node_id, missing) for claim in placement.claims[:MAX_CONCURRENT_NODES])

@@ -12,7 +12,7 @@ from dataclasses import dataclass
 from fairlead_controller.model.fleet_image import PlatformImages
 from fairlead_controller.ports import FleetImages
 from fairlead_wire.images.platforms import KERNEL_ARCHITECTURES, SUPPORTED_PLATFORMS, get_architecture
-from fairlead_wire.images.references import get_repository
+from fairlead_wire.images.references import get_repository, normalize_reference
 from fairlead_wire.util.hosts import join_address, split_address
 
 DOCKER_CERTS_DIR = "/etc/docker/certs.d"
@@ -81,6 +81,8 @@ def explain_missing_agent_image(images: FleetImages, reference: str) -> str:
             "The controller's registry binary was not built by Fairlead, so only enrolled nodes can pull "
             f"{reference}. This server is not enrolled yet. Load the image onto the server with {LOAD_IMAGE_COMMAND}."
         )
+    if normalize_reference(reference) in images.recovering:
+        return f"The controller is recovering {reference} from the nodes. Create a new token in a minute."
     return (
         f"The fleet's registry does not have {reference} yet. Import the image bundle for this Fairlead version with "
         "`fairlead bundle import FILE`, then create a new token. Alternatively, load the image onto the server with "

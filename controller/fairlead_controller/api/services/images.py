@@ -9,9 +9,11 @@ from typing import Any
 from fairlead.api.v1 import images_pb2
 from fairlead_controller.api import mutations
 from fairlead_controller.api.actions.missing_images import NodeImageService
+from fairlead_controller.api.actions.prune_images import delete_tags, describe_pruned, read_image_use
 from fairlead_controller.api.resource_names import NODES, format_resource_name
 from fairlead_controller.api.views.messages import to_timestamp
 from fairlead_controller.model.fleet_image import FleetImage, ImageDeletion
+from fairlead_controller.plan.rollout.superseded_images import select_superseded
 from fairlead_wire.errors import Invalid, Unreachable
 from fairlead_wire.images.names import parse_image_name
 from fairlead_wire.images.platforms import normalize_platform
@@ -45,6 +47,13 @@ class ImageService(NodeImageService):
             size_bytes=images.size,
             seeds=await self._list_zone_seeds(),
             stores_platforms=True,
+            lost_images=[
+                _build_image_message(image)
+                for name in sorted(images.lost)
+                for _, image in sorted(images.lost[name].items())
+                if request.show_builds or name in images.expected.tags
+            ],
+            refilling=bool(images.recovering),
         )
 
     async def _list_zone_seeds(self) -> list[images_pb2.ZoneSeed]:
@@ -99,6 +108,22 @@ class ImageService(NodeImageService):
         subject = f"{reference} ({platform})" if platform else reference
         await self._record_event("image-removed", f"Removed image {subject} from the fleet's registry.")
         return images_pb2.DeleteFleetImageResponse(freed_bytes=result.freed_bytes, kept_builds=result.kept_builds)
+
+    async def PruneFleetImages(
+        self, request: images_pb2.PruneFleetImagesRequest, context: Any
+    ) -> images_pb2.PruneFleetImagesResponse:
+        """Delete or list the images of superseded releases."""
+        use = await self._deps.store.read(read_image_use)
+        tags = select_superseded(self._deps.images.expected.tags, use)
+        if request.references:
+            tags = {name: images for name, images in tags.items() if name in request.references}
+        freed_bytes = 0
+        if not request.dry_run:
+            tags, freed_bytes = await delete_tags(self._deps, tags)
+            if tags:
+                await self._record_event("image-removed", describe_pruned(tags))
+        messages = (_build_image_message(image) for images in tags.values() for _, image in sorted(images.items()))
+        return images_pb2.PruneFleetImagesResponse(images=messages, freed_bytes=freed_bytes)
 
     async def _record_event(self, kind: str, message: str) -> None:
         at = self._deps.clock.now()

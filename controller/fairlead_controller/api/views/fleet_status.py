@@ -33,7 +33,7 @@ from fairlead_controller.plan.memo import Memo
 from fairlead_controller.plan.status import fleet_concerns
 from fairlead_controller.plan.status.backup_concerns import list_lost_node_concerns
 from fairlead_controller.plan.status.cordons import find_cordoned, list_cordon_warnings
-from fairlead_controller.plan.status.image_builds import list_image_warnings
+from fairlead_controller.plan.status.image_builds import list_image_warnings, list_lost_image_warnings
 from fairlead_controller.plan.status.keys.clocks import find_clock_evidence, list_clock_warnings
 from fairlead_controller.plan.status.keys.credentials import list_credential_warnings
 from fairlead_controller.plan.status.keys.expiry import CaExpiry, list_expiry_warnings
@@ -171,7 +171,8 @@ class FleetStatusCollector:
     def _list_cluster_warnings(self, state: ClusterState) -> Iterable[Concern]:
         """Return the concerns that leave a cluster ready, such as cordoned nodes and new image builds."""
         images = self._deps.images
-        image_warnings = list_image_warnings(state, images.get_platform_images) if images.registry else ()
+        is_settled = images.registry and not images.recovering
+        image_warnings = list_image_warnings(state, images.get_platform_images) if is_settled else ()
         return (
             *list_pause_warnings(state.cluster),
             *list_cordon_warnings(state),
@@ -200,6 +201,10 @@ class FleetStatusCollector:
             ),
             *fleet_concerns.list_s3_backup_concerns(s3_status),
             *list_node_backup_concerns(deps.get_node_backups(), s3_status, nodes, deps.clock.now()),
+            *list_lost_image_warnings(
+                deps.images.lost.keys() & deps.images.expected.tags, bool(deps.images.recovering)
+            ),
+            *deps.holder_images.list_concerns(),
             *await read_availability_concerns(deps),
             *fleet_concerns.list_unassigned_node_concerns(unreachable, last_seen),
             *fleet_concerns.list_waiting_server_concerns([server for server, _ in waiting]),

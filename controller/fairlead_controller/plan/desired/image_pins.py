@@ -12,6 +12,7 @@ from fairlead_controller.model.cluster_state import Cluster, ImagePins
 from fairlead_controller.model.fleet_image import FleetImage
 from fairlead_controller.plan import catalog
 from fairlead_wire.images.build_tags import add_build_tag
+from fairlead_wire.images.references import normalize_reference
 
 ImageLookup = Callable[[str], Mapping[str, FleetImage]]
 """Returns the fleet's images for a tag or build tag, by platform."""
@@ -46,17 +47,23 @@ def is_build_served(reference: str, image_ids: Mapping[str, str], lookup: ImageL
     return image_ids.items() <= served.items()
 
 
-def choose_pins(release: catalog.Release, previous: Cluster | None, lookup: ImageLookup) -> ImagePins:
+def choose_pins(
+    release: catalog.Release, previous: Cluster | None, lookup: ImageLookup, lost: Collection[str] = ()
+) -> ImagePins:
     """Return the pins for a new revision: the builds of the release's images that the fleet has now.
 
-    If the fleet no longer has a tag, the previous revision's pin is kept as long as its build is served.
+    If the fleet no longer has a tag, the previous revision's pin is kept as long as its build is served. The pin is
+    also kept if the build is one of the `lost` full references, because a loss must replace no component.
     """
     previous_pins = previous.image_pins if previous else {}
-    lost_platforms = _find_lost_platforms(previous, lookup) if previous else frozenset()
+    lost_bundles = _find_lost_platforms(previous, lookup) if previous else frozenset()
     has_dns_pods = previous is not None and previous.spec.spec.network.has_custom_cni
     pins = {}
     for name, reference in release.images.items():
         current, pinned = _find_image_ids(reference, lookup), previous_pins.get(reference, {})
+        lost_platforms = lost_bundles.union(
+            platform for platform in pinned if normalize_reference(add_build_tag(reference, [pinned[platform]])) in lost
+        )
         retained_ids = {
             platform: image_id
             for platform, image_id in pinned.items()

@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Collection, Iterator
 
 from fairlead_controller.model.addons import get_enabled_addons
 from fairlead_controller.model.cluster_state import ClusterPhase, ClusterState, ImagePins
 from fairlead_controller.model.concern import Concern
+from fairlead_controller.model.node import Node
 from fairlead_controller.plan import catalog
 from fairlead_controller.plan.desired.addons.registry import list_addon_image_names
 from fairlead_controller.plan.desired.image_pins import (
@@ -18,7 +19,10 @@ from fairlead_controller.plan.desired.image_pins import (
 )
 from fairlead_controller.plan.formatting import join_names
 from fairlead_wire.images.build_tags import has_build_tag
+from fairlead_wire.images.references import to_familiar_name
 
+TAKEOVER_IMAGE = "takeover-image"
+LOST_IMAGES = "lost-images"
 NEW_IMAGES, MISSING_IMAGES = "new-images", "missing-images"
 """The subjects of the warnings."""
 _APPLY_REMEDY = "Run `fairlead plan -f FILE` to review the images, then `fairlead apply -f FILE` to roll them out."
@@ -58,6 +62,36 @@ def list_image_warnings(state: ClusterState, lookup: ImageLookup) -> Iterator[Co
             f"Run `fairlead bundle import FILE` with the bundle of Kubernetes {release.version} for {platforms}.",
             warning=True,
         )
+
+
+def list_lost_image_warnings(lost_tags: Collection[str], is_refilling: bool) -> Iterator[Concern]:
+    """Yield a warning while the registry is being refilled, and afterward about the images that are still lost."""
+    if is_refilling:
+        reason = "The controller is copying lost images from the nodes to the fleet's registry."
+        yield Concern((), LOST_IMAGES, reason, cure="Run `fairlead images ls` to see the progress.", warning=True)
+    elif lost_tags:
+        yield Concern(
+            (),
+            LOST_IMAGES,
+            f"The fleet's registry has lost {join_names(sorted(map(to_familiar_name, lost_tags)))}.",
+            "No connected node has provided a copy. `fairlead images ls` lists all lost images, and the controller's "
+            "log lists failed transfers.",
+            "Run `fairlead bundle import FILE` or `fairlead images push IMAGE`. If you no longer need an image, run "
+            "`fairlead images rm IMAGE`.",
+            warning=True,
+        )
+
+
+def build_takeover_image_warning(node: Node, reference: str, is_served: bool, since: float) -> Concern:
+    """Return the warning about a node that stores the controller's backup, but not the controller's image."""
+    reason = f"{node.name} cannot take over from the controller, because {to_familiar_name(reference)} is missing."
+    if is_served:
+        cause = "The agent pulls the image only if Docker's disk is under 80% full and the node policy allows it."
+        remedy = f"Run `docker logs fairlead-agent` on {node.name} to see the cause."
+    else:
+        cause = f"The fleet's registry does not have the image for {node.platform}."
+        remedy = "Run `fairlead bundle import FILE` with a bundle of this version."
+    return Concern((node.name,), TAKEOVER_IMAGE, reason, cause, remedy, since, warning=True)
 
 
 def _iter_image_uses(state: ClusterState) -> Iterator[ImageUse]:

@@ -16,6 +16,7 @@ from fairlead_controller.store.repositories.events import SqlEvents
 from fairlead_controller.store.repositories.expiry_clock import SqlExpiryClock
 from fairlead_controller.store.repositories.fleet_ca import SqlFleetCa
 from fairlead_controller.store.repositories.fleets import SqlFleets
+from fairlead_controller.store.repositories.image_records import SqlImageRecords
 from fairlead_controller.store.repositories.kubeconfigs import SqlKubeconfigs
 from fairlead_controller.store.repositories.moves import SqlMoves
 from fairlead_controller.store.repositories.nodes import SqlNodes
@@ -61,5 +62,6 @@ class SqlRepositories:
         self.snapshots: port.SnapshotRepository = SqlSnapshots(session)
         self.s3_settings: port.S3SettingsRepository = SqlS3Settings(session, cipher)
         self.sso_settings: port.SsoSettingsRepository = SqlSsoSettings(session, cipher)
+        self.image_records: port.ImageRecordRepository = SqlImageRecords(session)
         self.agent_upgrades: port.AgentUpgradeRepository = SqlAgentUpgrades(session)
         self.volume_operations: port.VolumeOperationRepository = SqlVolumeOperations(session)

@@ -143,6 +143,8 @@ class ImageSources(_message.Message):
     ACCESSES_FIELD_NUMBER: _builtins.int
     SEEDING_FIELD_NUMBER: _builtins.int
     PROXY_FIELD_NUMBER: _builtins.int
+    SPARES_FIELD_NUMBER: _builtins.int
+    RECOVERING_FIELD_NUMBER: _builtins.int
     @_builtins.property
     def registries(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """The fleet's registry endpoints, nearest first, in the format `HOST:PORT`. Each endpoint serves all of `images`."""
@@ -163,6 +165,14 @@ class ImageSources(_message.Message):
     def proxy(self) -> Global___HttpProxy:
         """The HTTP proxy for image pulls. If unset, the agent removes the proxy settings that it installed."""
 
+    @_builtins.property
+    def spares(self) -> Global___SpareImages:
+        """The images that the node keeps for a takeover. If unset, the node keeps its current list."""
+
+    @_builtins.property
+    def recovering(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """The fully qualified references of the images that the fleet registry is recovering. A pull waits for them."""
+
     def __init__(
         self,
         *,
@@ -171,14 +181,130 @@ class ImageSources(_message.Message):
         accesses: _abc.Iterable[Global___RegistryAccess] | None = ...,
         seeding: Global___Seeding | None = ...,
         proxy: Global___HttpProxy | None = ...,
+        spares: Global___SpareImages | None = ...,
+        recovering: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["proxy", b"proxy", "seeding", b"seeding"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["proxy", b"proxy", "seeding", b"seeding", "spares", b"spares"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["accesses", b"accesses", "images", b"images", "proxy", b"proxy", "registries", b"registries", "seeding", b"seeding"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["accesses", b"accesses", "images", b"images", "proxy", b"proxy", "recovering", b"recovering", "registries", b"registries", "seeding", b"seeding", "spares", b"spares"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___ImageSources: _TypeAlias = ImageSources  # noqa: Y015
+
+@_typing.final
+class SpareImages(_message.Message):
+    """The images that a node keeps in Docker, so that they survive the loss of the controller's server."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    REFERENCES_FIELD_NUMBER: _builtins.int
+    @_builtins.property
+    def references(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """The fully qualified references of the images, most important first."""
+
+    def __init__(
+        self,
+        *,
+        references: _abc.Iterable[_builtins.str] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["references", b"references"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___SpareImages: _TypeAlias = SpareImages  # noqa: Y015
+
+@_typing.final
+class ImageExportRequest(_message.Message):
+    """The only message that the controller sends on a relay to the target `images`."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    @_typing.final
+    class BlobsEntry(_message.Message):
+        DESCRIPTOR: _descriptor.Descriptor
+
+        KEY_FIELD_NUMBER: _builtins.int
+        VALUE_FIELD_NUMBER: _builtins.int
+        key: _builtins.str
+        value: _builtins.int
+        def __init__(
+            self,
+            *,
+            key: _builtins.str = ...,
+            value: _builtins.int = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["key", b"key", "value", b"value"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+    IMAGES_FIELD_NUMBER: _builtins.int
+    BLOBS_FIELD_NUMBER: _builtins.int
+    @_builtins.property
+    def images(self) -> _containers.RepeatedCompositeFieldContainer[Global___FleetImage]:
+        """The images that the fleet registry is missing."""
+
+    @_builtins.property
+    def blobs(self) -> _containers.ScalarMap[_builtins.str, _builtins.int]:
+        """The sizes in bytes of the blobs to send, by digest. If empty, the agent only reports which images the node has."""
+
+    def __init__(
+        self,
+        *,
+        images: _abc.Iterable[Global___FleetImage] | None = ...,
+        blobs: _abc.Mapping[_builtins.str, _builtins.int] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["blobs", b"blobs", "images", b"images"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___ImageExportRequest: _TypeAlias = ImageExportRequest  # noqa: Y015
+
+@_typing.final
+class ImageExportFrame(_message.Message):
+    """A frame that the agent sends on a relay to the target `images`."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    FOUND_FIELD_NUMBER: _builtins.int
+    FILE_SIZE_FIELD_NUMBER: _builtins.int
+    DATA_FIELD_NUMBER: _builtins.int
+    DONE_FIELD_NUMBER: _builtins.int
+    ERROR_FIELD_NUMBER: _builtins.int
+    found: _builtins.str
+    """The manifest digest of a requested image that the node has."""
+    file_size: _builtins.int
+    """The size in bytes of the file that the next frames contain. The controller identifies the file by its hash."""
+    data: _builtins.bytes
+    """A chunk of the file."""
+    done: _builtins.bool
+    """The last frame of a successful export."""
+    error: _builtins.str
+    """The last frame of a failed export, with the reason."""
+    def __init__(
+        self,
+        *,
+        found: _builtins.str = ...,
+        file_size: _builtins.int = ...,
+        data: _builtins.bytes = ...,
+        done: _builtins.bool = ...,
+        error: _builtins.str = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["data", b"data", "done", b"done", "error", b"error", "file_size", b"file_size", "found", b"found", "frame", b"frame"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["data", b"data", "done", b"done", "error", b"error", "file_size", b"file_size", "found", b"found", "frame", b"frame"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    _WhichOneofReturnType_frame: _TypeAlias = _typing.Literal["found", "file_size", "data", "done", "error"]  # noqa: Y015
+    _WhichOneofArgType_frame: _TypeAlias = _typing.Literal["frame", b"frame"]  # noqa: Y015
+    def WhichOneof(self, oneof_group: _WhichOneofArgType_frame) -> _WhichOneofReturnType_frame | None: ...
+
+Global___ImageExportFrame: _TypeAlias = ImageExportFrame  # noqa: Y015
 
 @_typing.final
 class Seeding(_message.Message):

@@ -160,12 +160,16 @@ class ListFleetImagesResponse(_message.Message):
     SIZE_BYTES_FIELD_NUMBER: _builtins.int
     SEEDS_FIELD_NUMBER: _builtins.int
     STORES_PLATFORMS_FIELD_NUMBER: _builtins.int
+    LOST_IMAGES_FIELD_NUMBER: _builtins.int
+    REFILLING_FIELD_NUMBER: _builtins.int
     registry: _builtins.str
     """The endpoint of the fleet registry, in the format `HOST:PORT`. Empty if the controller does not run a registry."""
     size_bytes: _builtins.int
     """The disk space that all images use on the controller, in bytes. Shared layers are counted once."""
     stores_platforms: _builtins.bool
     """Always true. False from an older controller, on which an image replaces the images of all other platforms."""
+    refilling: _builtins.bool
+    """Whether the controller is recovering lost images from the nodes."""
     @_builtins.property
     def images(self) -> _containers.RepeatedCompositeFieldContainer[Global___FleetImage]:
         """The images, sorted by reference and platform."""
@@ -173,6 +177,10 @@ class ListFleetImagesResponse(_message.Message):
     @_builtins.property
     def seeds(self) -> _containers.RepeatedCompositeFieldContainer[Global___ZoneSeed]:
         """The seed of each zone that has one, sorted by zone."""
+
+    @_builtins.property
+    def lost_images(self) -> _containers.RepeatedCompositeFieldContainer[Global___FleetImage]:
+        """The images that the controller's database lists, but whose files the fleet registry has lost."""
 
     def __init__(
         self,
@@ -182,10 +190,12 @@ class ListFleetImagesResponse(_message.Message):
         size_bytes: _builtins.int = ...,
         seeds: _abc.Iterable[Global___ZoneSeed] | None = ...,
         stores_platforms: _builtins.bool = ...,
+        lost_images: _abc.Iterable[Global___FleetImage] | None = ...,
+        refilling: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["images", b"images", "registry", b"registry", "seeds", b"seeds", "size_bytes", b"size_bytes", "stores_platforms", b"stores_platforms"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["images", b"images", "lost_images", b"lost_images", "refilling", b"refilling", "registry", b"registry", "seeds", b"seeds", "size_bytes", b"size_bytes", "stores_platforms", b"stores_platforms"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -421,6 +431,62 @@ class DeleteFleetImageResponse(_message.Message):
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___DeleteFleetImageResponse: _TypeAlias = DeleteFleetImageResponse  # noqa: Y015
+
+@_typing.final
+class PruneFleetImagesRequest(_message.Message):
+    """Request message for `ImageService.PruneFleetImages`."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    DRY_RUN_FIELD_NUMBER: _builtins.int
+    REFERENCES_FIELD_NUMBER: _builtins.int
+    dry_run: _builtins.bool
+    """Whether to only list the images, without deleting them."""
+    @_builtins.property
+    def references(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """The fully qualified references from a dry run, to which the deletion is limited. If empty, there is no limit."""
+
+    def __init__(
+        self,
+        *,
+        dry_run: _builtins.bool = ...,
+        references: _abc.Iterable[_builtins.str] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["dry_run", b"dry_run", "references", b"references"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___PruneFleetImagesRequest: _TypeAlias = PruneFleetImagesRequest  # noqa: Y015
+
+@_typing.final
+class PruneFleetImagesResponse(_message.Message):
+    """Response message for `ImageService.PruneFleetImages`."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    IMAGES_FIELD_NUMBER: _builtins.int
+    FREED_BYTES_FIELD_NUMBER: _builtins.int
+    freed_bytes: _builtins.int
+    """The disk space that was freed, in bytes. 0 for a dry run."""
+    @_builtins.property
+    def images(self) -> _containers.RepeatedCompositeFieldContainer[Global___FleetImage]:
+        """The deleted images, sorted by reference and platform."""
+
+    def __init__(
+        self,
+        *,
+        images: _abc.Iterable[Global___FleetImage] | None = ...,
+        freed_bytes: _builtins.int = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["freed_bytes", b"freed_bytes", "images", b"images"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___PruneFleetImagesResponse: _TypeAlias = PruneFleetImagesResponse  # noqa: Y015
 
 @_typing.final
 class MissingImage(_message.Message):

@@ -60,6 +60,11 @@ class ImageServiceStub:
                 request_serializer=fairlead_dot_api_dot_v1_dot_images__pb2.DeleteFleetImageRequest.SerializeToString,
                 response_deserializer=fairlead_dot_api_dot_v1_dot_images__pb2.DeleteFleetImageResponse.FromString,
                 _registered_method=True)
+        self.PruneFleetImages = channel.unary_unary(
+                '/fairlead.api.v1.ImageService/PruneFleetImages',
+                request_serializer=fairlead_dot_api_dot_v1_dot_images__pb2.PruneFleetImagesRequest.SerializeToString,
+                response_deserializer=fairlead_dot_api_dot_v1_dot_images__pb2.PruneFleetImagesResponse.FromString,
+                _registered_method=True)
         self.FindMissingImages = channel.unary_unary(
                 '/fairlead.api.v1.ImageService/FindMissingImages',
                 request_serializer=fairlead_dot_api_dot_v1_dot_images__pb2.FindMissingImagesRequest.SerializeToString,
@@ -111,6 +116,13 @@ class ImageServiceServicer:
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def PruneFleetImages(self, request, context):
+        """Deletes the images of old Kubernetes and Fairlead releases that no cluster, rollback, snapshot or agent needs.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
     def FindMissingImages(self, request, context):
         """Returns the images that each node must pull before a cluster spec can be applied.
         """
@@ -152,6 +164,11 @@ def add_ImageServiceServicer_to_server(servicer, server):
                     servicer.DeleteFleetImage,
                     request_deserializer=fairlead_dot_api_dot_v1_dot_images__pb2.DeleteFleetImageRequest.FromString,
                     response_serializer=fairlead_dot_api_dot_v1_dot_images__pb2.DeleteFleetImageResponse.SerializeToString,
+            ),
+            'PruneFleetImages': grpc.unary_unary_rpc_method_handler(
+                    servicer.PruneFleetImages,
+                    request_deserializer=fairlead_dot_api_dot_v1_dot_images__pb2.PruneFleetImagesRequest.FromString,
+                    response_serializer=fairlead_dot_api_dot_v1_dot_images__pb2.PruneFleetImagesResponse.SerializeToString,
             ),
             'FindMissingImages': grpc.unary_unary_rpc_method_handler(
                     servicer.FindMissingImages,
@@ -300,6 +317,33 @@ class ImageService:
             '/fairlead.api.v1.ImageService/DeleteFleetImage',
             fairlead_dot_api_dot_v1_dot_images__pb2.DeleteFleetImageRequest.SerializeToString,
             fairlead_dot_api_dot_v1_dot_images__pb2.DeleteFleetImageResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def PruneFleetImages(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/fairlead.api.v1.ImageService/PruneFleetImages',
+            fairlead_dot_api_dot_v1_dot_images__pb2.PruneFleetImagesRequest.SerializeToString,
+            fairlead_dot_api_dot_v1_dot_images__pb2.PruneFleetImagesResponse.FromString,
             options,
             channel_credentials,
             insecure,

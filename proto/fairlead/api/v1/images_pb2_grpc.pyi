@@ -43,6 +43,8 @@ class ImageServiceStub:
     """Stores an image manifest under a reference. All blobs of the image must be uploaded first."""
     DeleteFleetImage: _grpc.UnaryUnaryMultiCallable[_images_pb2.DeleteFleetImageRequest, _images_pb2.DeleteFleetImageResponse]
     """Deletes an image reference from the fleet registry, along with the blobs that no other image uses."""
+    PruneFleetImages: _grpc.UnaryUnaryMultiCallable[_images_pb2.PruneFleetImagesRequest, _images_pb2.PruneFleetImagesResponse]
+    """Deletes the images of old Kubernetes and Fairlead releases that no cluster, rollback, snapshot or agent needs."""
     FindMissingImages: _grpc.UnaryUnaryMultiCallable[_images_pb2.FindMissingImagesRequest, _images_pb2.FindMissingImagesResponse]
     """Returns the images that each node must pull before a cluster spec can be applied."""
     PrefetchImages: _grpc.UnaryStreamMultiCallable[_images_pb2.PrefetchImagesRequest, _images_pb2.PrefetchImagesResponse]
@@ -63,6 +65,8 @@ class ImageServiceAsyncStub(ImageServiceStub):
     """Stores an image manifest under a reference. All blobs of the image must be uploaded first."""
     DeleteFleetImage: _aio.UnaryUnaryMultiCallable[_images_pb2.DeleteFleetImageRequest, _images_pb2.DeleteFleetImageResponse]  # type: ignore[assignment]
     """Deletes an image reference from the fleet registry, along with the blobs that no other image uses."""
+    PruneFleetImages: _aio.UnaryUnaryMultiCallable[_images_pb2.PruneFleetImagesRequest, _images_pb2.PruneFleetImagesResponse]  # type: ignore[assignment]
+    """Deletes the images of old Kubernetes and Fairlead releases that no cluster, rollback, snapshot or agent needs."""
     FindMissingImages: _aio.UnaryUnaryMultiCallable[_images_pb2.FindMissingImagesRequest, _images_pb2.FindMissingImagesResponse]  # type: ignore[assignment]
     """Returns the images that each node must pull before a cluster spec can be applied."""
     PrefetchImages: _aio.UnaryStreamMultiCallable[_images_pb2.PrefetchImagesRequest, _images_pb2.PrefetchImagesResponse]  # type: ignore[assignment]
@@ -110,6 +114,14 @@ class ImageServiceServicer(metaclass=_abc_1.ABCMeta):
         context: _ServicerContext,
     ) -> _typing.Union[_images_pb2.DeleteFleetImageResponse, _abc.Awaitable[_images_pb2.DeleteFleetImageResponse]]:
         """Deletes an image reference from the fleet registry, along with the blobs that no other image uses."""
+
+    @_abc_1.abstractmethod
+    def PruneFleetImages(
+        self,
+        request: _images_pb2.PruneFleetImagesRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_images_pb2.PruneFleetImagesResponse, _abc.Awaitable[_images_pb2.PruneFleetImagesResponse]]:
+        """Deletes the images of old Kubernetes and Fairlead releases that no cluster, rollback, snapshot or agent needs."""
 
     @_abc_1.abstractmethod
     def FindMissingImages(

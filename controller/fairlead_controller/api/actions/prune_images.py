@@ -1,0 +1,93 @@
+"""Deletes superseded releases from the fleet's registry, on request and once a day."""
+
+from __future__ import annotations
+
+import asyncio
+from importlib.metadata import version
+
+import structlog
+
+from fairlead_controller.api.dependencies import ApiDependencies
+from fairlead_controller.model.cluster_state import Cluster
+from fairlead_controller.model.event import Event
+from fairlead_controller.model.fleet_image import TaggedImages
+from fairlead_controller.plan import catalog
+from fairlead_controller.plan.rollout.superseded_images import (
+    FAIRLEAD_REPOSITORIES,
+    ImageUse,
+    list_release_tags,
+    select_expired,
+)
+from fairlead_controller.reconcile.pinned_images import list_kept_revisions, list_pinned_images
+from fairlead_controller.store.port import Repositories
+from fairlead_wire.errors import FairleadError, Refused
+from fairlead_wire.images.build_tags import strip_build_tag
+from fairlead_wire.images.references import normalize_reference
+
+FIRST_PRUNE_SECONDS = 3600.0
+PRUNE_INTERVAL_SECONDS = 86_400.0
+_log = structlog.get_logger(__name__)
+
+
+def read_image_use(repositories: Repositories) -> ImageUse:
+    """Return the images that the fleet runs or may return to. Raises `Refused` if the database may be outdated."""
+    fleet = repositories.fleets.get()
+    if fleet and fleet.restored_at:
+        raise Refused(
+            "Cannot prune images: the controller was restored, and the restore is not confirmed.",
+            "Review `fairlead fleet show`, and run `fairlead fleet confirm`.",
+        )
+    current = {f"{repository}:{version('fairlead')}" for repository in FAIRLEAD_REPOSITORIES}
+    current |= {catalog.REGISTRY_IMAGE, catalog.RESTIC_IMAGE}
+    retained = set(map(strip_build_tag, list_pinned_images(repositories)))
+    nodes = (node for node in repositories.nodes.all() if not node.revoked)
+    retained |= {f"{catalog.AGENT_REPOSITORY}:{node.facts.agent_version}" for node in nodes}
+    for cluster in repositories.clusters.all():
+        current |= _list_revision_tags(cluster)
+        snapshots = [record for record in repositories.snapshots.all(cluster.name) if not record.is_deleted]
+        for number in list_kept_revisions(cluster, snapshots):
+            if revision := repositories.clusters.get(cluster.name, number):
+                retained |= _list_revision_tags(revision)
+        for release in filter(catalog.is_supported, {record.kubernetes_version for record in snapshots}):
+            retained |= list_release_tags(catalog.get_release(release))
+    return ImageUse(current, retained)
+
+
+async def delete_tags(deps: ApiDependencies, tags: TaggedImages) -> tuple[TaggedImages, int]:
+    """Delete superseded tags, and return those that were still unused, with the number of bytes freed."""
+    freed_bytes = await deps.images.prune(tags) if tags else 0
+    return {name: images for name, images in tags.items() if name not in deps.images.expected.tags}, freed_bytes
+
+
+def describe_pruned(tags: TaggedImages) -> str:
+    """Return the event message for deleted tags."""
+    return f"Removed superseded images from the fleet's registry: {', '.join(tags)}."
+
+
+async def prune_expired_images(deps: ApiDependencies) -> None:
+    """Delete the releases that are provably superseded. Raises `FairleadError`."""
+    use = await deps.store.read(read_image_use)
+    now = deps.clock.now()
+    deleted, _ = await delete_tags(deps, select_expired(deps.images.expected.tags, use, now))
+    if deleted:
+        event = Event("image-removed", describe_pruned(deleted))
+        await deps.store.write(lambda repositories: repositories.events.append(event, now))
+        deps.feed.publish("events")
+
+
+async def prune_images_forever(deps: ApiDependencies) -> None:
+    """Delete superseded releases every day, until canceled."""
+    await asyncio.sleep(FIRST_PRUNE_SECONDS)
+    while True:
+        try:
+            await prune_expired_images(deps)
+        except FairleadError as error:
+            _log.warning("cannot delete superseded images", error=error.message, next_step=error.next_step)
+        await asyncio.sleep(PRUNE_INTERVAL_SECONDS)
+
+
+def _list_revision_tags(revision: Cluster) -> set[str]:
+    tags = set(map(normalize_reference, revision.image_pins))
+    if catalog.is_supported(revision.spec.spec.kubernetes):
+        tags |= list_release_tags(catalog.get_cluster_release(revision))
+    return tags

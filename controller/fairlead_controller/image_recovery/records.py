@@ -1,0 +1,56 @@
+"""Lists the fleet's images in the database, so that every backup has their names and digests."""
+
+from __future__ import annotations
+
+import asyncio
+from functools import partial
+
+import structlog
+
+from fairlead_controller.images.fleet_images import StoredImages
+from fairlead_controller.model.fleet_image import PlatformImages, TaggedImages
+from fairlead_controller.store.port import Repositories, Store
+from fairlead_wire.errors import FairleadError
+
+RETRY_SECONDS = 30.0
+_log = structlog.get_logger(__name__)
+
+
+async def record_images_forever(images: StoredImages, store: Store) -> None:
+    """Update the database at startup and after each change, until canceled."""
+    changed = asyncio.Event()
+    images.on_change(changed.set)
+    while True:
+        changed.clear()
+        try:
+            await record_images(images, store)
+        except FairleadError as error:
+            _log.error("cannot list the fleet's images in the database", error=error.message, next_step=error.next_step)
+            await asyncio.sleep(RETRY_SECONDS)
+        else:
+            await changed.wait()
+
+
+async def record_images(images: StoredImages, store: Store) -> None:
+    """Store the differences between the expected images and the database's. Raises `FairleadError`."""
+    recorded = await store.read(lambda repositories: repositories.image_records.all())
+    expected = images.expected.stored
+    changes = {
+        reference: expected.get(reference, {})
+        for reference in {*recorded, *expected}
+        if _list_digests(recorded.get(reference, {})) != _list_digests(expected.get(reference, {}))
+    }
+    if changes:
+        await store.write(partial(_write_changes, changes))
+
+
+def _list_digests(images: PlatformImages) -> set[str]:
+    return {image.digest for image in images.values()}
+
+
+def _write_changes(changes: TaggedImages, repositories: Repositories) -> None:
+    for reference, images in changes.items():
+        if images:
+            repositories.image_records.put(reference, images)
+        else:
+            repositories.image_records.remove(reference)

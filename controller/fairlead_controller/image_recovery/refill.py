@@ -1,0 +1,108 @@
+"""Refills the fleet's registry with the lost images that nodes still have.
+
+One task queries each node once after it connects, and again with backoff if that fails. The task changes nothing on a
+node, so it also runs before a restore is confirmed. Exports run one at a time, so a shared layer is sent once.
+
+Plans and pulls count on the images that are *recovering*. At startup, these are all lost images. Once agents have
+stopped connecting, they are only the images that a node is sending. `status` names the others.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import math
+from collections.abc import Callable, Iterator, Sequence, Set
+from contextlib import contextmanager
+
+import structlog
+
+from fairlead_controller.image_recovery.batches import group_by_urgency, split_into_batches
+from fairlead_controller.image_recovery.node_exports import copy_missing_blobs, find_node_images
+from fairlead_controller.images.fleet_images import StoredImages
+from fairlead_controller.model.fleet_image import FleetImage
+from fairlead_controller.ports import Relays
+from fairlead_wire.errors import FairleadError
+
+POLL_SECONDS = 0.5
+FIRST_NODE_SECONDS = 60.0
+"""How long the first agent may take to connect. Agents wait up to 30 seconds between attempts."""
+NEXT_NODE_SECONDS = 5.0
+FIRST_RETRY_SECONDS = 2.0
+RETRY_FACTOR = 4
+MAX_RETRY_SECONDS = 600.0
+MAX_CONCURRENT_QUERIES = 32
+_log = structlog.get_logger(__name__)
+
+
+class RegistryRefill:
+    """Copies lost images from nodes. `get_connected()` returns node IDs, and `now()` a monotonic time."""
+
+    def __init__(
+        self, images: StoredImages, relays: Relays, get_connected: Callable[[], Set[str]], now: Callable[[], float]
+    ) -> None:
+        self._images = images
+        self._relays = relays
+        self._get_connected = get_connected
+        self._now = now
+        self._due_times: dict[str, float] = {}
+        self._retry_delays: dict[str, float] = {}
+        self._wait_until = now() + FIRST_NODE_SECONDS
+
+    async def run(self) -> None:
+        """Refill the registry, and return once no image is lost."""
+        while self._images.lost:
+            await self.advance()
+            await asyncio.sleep(POLL_SECONDS)
+
+    async def advance(self) -> None:
+        """Copy images from the next nodes that are due. A failure is logged."""
+        now = self._now()
+        due = sorted(node_id for node_id in self._get_connected() if self._due_times.get(node_id, now) <= now)
+        if due:
+            await self._copy_from(due[:MAX_CONCURRENT_QUERIES])
+            self._wait_until = self._now() + NEXT_NODE_SECONDS
+        elif now >= self._wait_until:
+            self._images.set_recovering(frozenset())
+
+    async def _copy_from(self, node_ids: Sequence[str]) -> None:
+        self._due_times.update(dict.fromkeys(node_ids, math.inf))
+        lost = [image for images in self._images.lost.values() for image in images.values()]
+        node_digests = await asyncio.gather(*(self._query(node_id, lost) for node_id in node_ids))
+        available = set[str]().union(*node_digests)
+        references = {image.reference for image in lost if image.digest in available}
+        self._images.set_recovering(references.union(self._images.recovering))
+        for group in group_by_urgency(lost):
+            for node_id, digests in zip(node_ids, node_digests, strict=True):
+                for batch in split_into_batches(
+                    item for item in group if item.digest in digests and self._is_lost(item)
+                ):
+                    await self._copy_batch(node_id, batch)
+
+    async def _query(self, node_id: str, images: Sequence[FleetImage]) -> Set[str]:
+        with self._retry_later(node_id):
+            return await find_node_images(self._relays, node_id, images)
+        return frozenset()
+
+    async def _copy_batch(self, node_id: str, batch: Sequence[FleetImage]) -> None:
+        with self._retry_later(node_id):
+            try:
+                await copy_missing_blobs(self._relays, node_id, batch, self._images)
+            finally:
+                await self._images.restore_complete_images()
+            recovered = {image.digest for image in batch if not self._is_lost(image)}
+            _log.info("recovered images from a node", node=node_id, images=len(recovered))
+
+    def _is_lost(self, image: FleetImage) -> bool:
+        return image.platform in self._images.lost.get(image.reference, ())
+
+    @contextmanager
+    def _retry_later(self, node_id: str) -> Iterator[None]:
+        """Log an error of the block, and schedule the node's next attempt."""
+        try:
+            yield
+        except FairleadError as error:
+            _log.warning("cannot recover images", node=node_id, error=error.message, next_step=error.next_step)
+            if self._due_times[node_id] == math.inf:
+                delay = self._retry_delays.get(node_id, FIRST_RETRY_SECONDS)
+                self._due_times[node_id] = self._now() + delay
+                self._retry_delays[node_id] = min(delay * RETRY_FACTOR, MAX_RETRY_SECONDS)

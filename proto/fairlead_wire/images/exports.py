@@ -1,0 +1,3 @@
+"""The relay on which an agent sends its node's images to a controller that has lost them."""
+
+IMAGES_RELAY_TARGET = "images"

@@ -1,0 +1,92 @@
+"""`plan`, `status` and `images` after the registry has lost images, and the pruning of old releases."""
+
+from __future__ import annotations
+
+import json
+import shutil
+from dataclasses import replace
+
+import pytest
+
+from fairlead_cli import contexts
+from fairlead_cli.install.access import FleetAccess
+from fairlead_cli.install.refill import wait_for_refill
+from fairlead_controller.api.actions.prune_images import prune_expired_images
+from fairlead_controller.image_recovery.holder_images import CONTROLLER_IMAGE, list_spare_images
+from fairlead_controller.images.fleet_images import StoredImages
+from fairlead_controller.plan.rollout import superseded_images
+from fairlead_testing.controller.api_server import ThreadedServer
+from fairlead_testing.controller.cli_runner import Run
+from fairlead_testing.images.fleet_images import build_small_image, upload_image
+from fairlead_wire.images.build_tags import strip_build_tag
+from fairlead_wire.images.platforms import AMD64
+
+pytestmark = pytest.mark.slow
+
+OLD, KUBELET, NEXT = (f"docker.io/fairlead/kubelet:v1.37.{patch}" for patch in (1, 2, 3))
+ETCD = "registry.k8s.io/etcd:3.7.3-0"
+
+
+def push(beside: ThreadedServer, *names: str) -> None:
+    for name in names:
+        beside.do(upload_image(beside.server.images, name, build_small_image(name.encode())))
+
+
+@pytest.fixture
+def images(beside: ThreadedServer) -> StoredImages:
+    async def enable_registry() -> None:
+        beside.server.images.set_registry_endpoint("192.0.2.10:7072")
+
+    beside.do(enable_registry())
+    push(beside, OLD, KUBELET, NEXT, ETCD)
+    return beside.server.images
+
+
+def read_json(fairlead: Run, *arguments: str):
+    return json.loads(fairlead(*arguments, "-o", "json").out)
+
+
+def test_lost_images_change_no_plan_and_are_named(beside, fairlead: Run, images: StoredImages, cluster: str) -> None:
+    async def end_refill() -> None:
+        images.set_recovering(set())
+
+    shutil.rmtree(images.directory)
+    beside.do(images.open(images.expected.stored))
+    push(beside, KUBELET)
+    assert fairlead("plan", "-f", "cluster.yaml").code == 0
+    assert wait_for_refill(FleetAccess("", context=contexts.find("test")), lambda _: beside.do(end_refill()))
+    assert not images.recovering
+    assert fairlead("plan", "-f", "cluster.yaml").code == 0
+    concerns = {item["subject"]: item["reason"] for item in read_json(fairlead, "status")["concerns"]}
+    assert (ETCD in concerns["lost-images"], "missing-images" in concerns) == (True, True)
+    assert fairlead("images", "rm", OLD, NEXT).code == 0
+    assert [item["reference"] for item in read_json(fairlead, "images", "ls")["lost_images"]] == [ETCD]
+
+
+def test_holders_keep_the_builds_of_a_cluster(beside, images: StoredImages, cluster: str) -> None:
+    clusters = beside.do(beside.server.store.read(lambda repositories: repositories.clusters.all()))
+    assert not list_spare_images(images.expected, clusters, AMD64)
+    push(beside, CONTROLLER_IMAGE)
+    first, *builds = list_spare_images(images.expected, clusters, AMD64)
+    assert (first, {*map(strip_build_tag, builds)}) == (CONTROLLER_IMAGE, {KUBELET, ETCD})
+
+
+def test_prune_deletes_what_it_previews(
+    beside, fairlead: Run, images: StoredImages, cluster, spec, monkeypatch
+) -> None:
+    spec.write_text(spec.read_text().replace("v1.37.2", "v1.37.3"))
+    assert fairlead("apply", "-f", "cluster.yaml", "--yes").code == 0
+    beside.do(prune_expired_images(beside.server.deps))
+    preview = read_json(fairlead, "images", "prune", "--dry-run")
+    assert ([item["reference"] for item in preview["images"]], OLD in images.all()) == ([OLD], True)
+    assert read_json(fairlead, "images", "prune")["images"] == preview["images"]
+    assert {*map(strip_build_tag, images.inventory.stored)} == {KUBELET, NEXT, ETCD}
+
+    push(beside, OLD)
+    monkeypatch.setattr(superseded_images, "MIN_AGE_SECONDS", 0)
+    beside.do(prune_expired_images(beside.server.deps))
+    assert OLD not in images.all()
+
+    push(beside, OLD)
+    beside.do(beside.server.store.write(lambda stored: stored.fleets.put(replace(stored.fleets.get(), restored_at=1))))
+    assert (fairlead("images", "prune").code != 0, OLD in images.all()) == (True, True)

@@ -1,0 +1,222 @@
+"""A controller with an empty registry recovers its images from agents, over real relays."""
+
+from __future__ import annotations
+
+import asyncio
+import io
+import json
+import secrets
+import shutil
+import tarfile
+from collections.abc import AsyncIterator, Mapping
+from contextlib import AsyncExitStack, asynccontextmanager, closing, nullcontext
+from dataclasses import dataclass, field
+from pathlib import Path
+from typing import Any
+
+import pytest
+from docker.api.client import APIClient
+
+from fairlead_agent.host.paths import HostPaths
+from fairlead_agent.images.export import CONTAINERD_BLOBS, ImageExporter
+from fairlead_agent.policy import NodePolicy
+from fairlead_agent.runtime.user_engine import DockerUserEngine
+from fairlead_agent.runtime.user_port import EngineRequest
+from fairlead_controller.image_recovery.holder_images import AGENT_IMAGE, CONTROLLER_IMAGE, PULL_GRACE_SECONDS
+from fairlead_controller.image_recovery.records import record_images
+from fairlead_controller.image_recovery.refill import FIRST_RETRY_SECONDS, NEXT_NODE_SECONDS, RegistryRefill
+from fairlead_controller.images.manifests import OCI_MANIFEST_TYPE
+from fairlead_testing.agent.connected_agent import ConnectedAgent, run_connected_agent
+from fairlead_testing.agent.fake_host import FakeHost
+from fairlead_testing.controller.fleet_server import FleetServer, run_fleet_server
+from fairlead_testing.images.engine_image import get_docker_socket
+from fairlead_testing.images.fleet_images import SmallImage, build_small_image, upload_image
+from fairlead_wire.images.exports import IMAGES_RELAY_TARGET
+from fairlead_wire.protocol.facts import Capability, Facts
+
+ETCD, SHOP = "registry.k8s.io/etcd:3.7.3-0", "docker.io/library/shop:1"
+BASE = b"base" * 200_000
+IMAGES = {name: build_small_image(BASE, name.encode()) for name in (SHOP, ETCD, AGENT_IMAGE)}
+ON_NODE = {f"192.0.2.1:7072/{name}" if name == SHOP else name: image for name, image in IMAGES.items()}
+
+
+def build_archive(images: Mapping[str, SmallImage]) -> bytes:
+    """Build the output of `docker save` from Docker 25 or later."""
+    files, entries, manifests = {"oci-layout": b'{"imageLayoutVersion":"1.0.0"}'}, [], []
+    for name, image in images.items():
+        blobs = {f"blobs/{digest.replace(':', '/')}": content for digest, content in image.blobs.items()}
+        config, *layers = blobs
+        entries.append({"Config": config, "Layers": layers, "RepoTags": [name]})
+        files |= {**blobs, f"blobs/{image.digest.replace(':', '/')}": image.manifest}
+        descriptor = {"mediaType": OCI_MANIFEST_TYPE, "digest": image.digest, "size": len(image.manifest)}
+        manifests.append({**descriptor, "annotations": {"io.containerd.image.name": name}})
+    files["index.json"] = json.dumps({"schemaVersion": 2, "manifests": manifests}).encode()
+    buffer = io.BytesIO()
+    with tarfile.open(fileobj=buffer, mode="w") as archive:
+        for name, content in {**files, "manifest.json": json.dumps(entries).encode()}.items():
+            member = tarfile.TarInfo(name)
+            member.size, member.pax_headers = len(content), {"size": str(len(content))}
+            archive.addfile(member, io.BytesIO(content))
+    return buffer.getvalue()
+
+
+@dataclass
+class FakeDocker:
+    """An Engine with the containerd image store, whose image IDs are manifest digests."""
+
+    images: Mapping[str, SmallImage]
+    cut_at: int | None = None
+    exports: list[list[str]] = field(default_factory=list)
+
+    async def send(self, request: EngineRequest) -> Any:
+        return [{"Id": image.digest, "RepoTags": [name]} for name, image in self.images.items()]
+
+    async def open(self, request: EngineRequest) -> Any:
+        self.exports.append(list(request.query["names"]))
+        reader = asyncio.StreamReader()
+        reader.feed_data(build_archive({name: self.images[name] for name in self.exports[-1]})[: self.cut_at])
+        reader.feed_eof()
+        return nullcontext(reader)
+
+
+@dataclass
+class Fleet:
+    """A controller that has lost its images. `now` is the refill's clock."""
+
+    server: FleetServer
+    stack: AsyncExitStack
+    directory: Path
+    now: float = 0.0
+
+    def __post_init__(self) -> None:
+        self.images, self.sessions = self.server.images, self.server.dispatch.sessions
+        relays = self.server.dispatch.relays
+        self.refill = RegistryRefill(self.images, relays, self.sessions.get_connected_ids, lambda: self.now)
+
+    async def join(self, docker: Any, is_allowed: bool = True) -> ConnectedAgent:
+        server, number = self.server, len(self.sessions.get_connected_ids()) + 1
+        exporter = ImageExporter(docker, HostPaths(str(self.directory)), is_allowed, NodePolicy().find_image_refusal)
+
+        class Host(FakeHost):
+            async def read_facts(self, runtime: Any) -> Facts:
+                return Facts(f"node-{number}", address=f"198.51.100.{number}", capabilities=(Capability.COPIES,))
+
+        options = {"token": server.token(), "host": Host(), "conversations": {IMAGES_RELAY_TARGET: exporter}}
+        agent = await self.stack.enter_async_context(
+            run_connected_agent(server.enrollment_endpoint, self.directory / str(number), **options)
+        )
+        while len(self.sessions.get_connected_ids()) < number:
+            await server.feed.wait_for_change("events", server.feed.get_version("events"))
+        return agent
+
+
+@asynccontextmanager
+async def lose_images(directory: Path, images: Mapping[str, SmallImage] = IMAGES) -> AsyncIterator[Fleet]:
+    async with run_fleet_server() as server, AsyncExitStack() as stack:
+        for name, image in images.items():
+            await upload_image(server.images, name, image)
+        await record_images(server.images, server.store)
+        shutil.rmtree(server.images.directory)
+        await server.images.open(server.store.now(lambda repositories: repositories.image_records.all()))
+        assert not server.images.all()
+        yield Fleet(server, stack, directory)
+
+
+async def test_images_return_with_their_digests_and_each_blob_is_sent_once(tmp_path: Path, monkeypatch) -> None:
+    async with lose_images(tmp_path) as fleet:
+        expected, sizes, add_blob = fleet.images.expected.stored, [], fleet.images.add_lost_blob
+
+        async def count_blob(digests: set[str], size: int, data: Any) -> None:
+            sizes.append(size)
+            await add_blob(digests, size, data)
+
+        monkeypatch.setattr(fleet.images, "add_lost_blob", count_blob)
+        docker = FakeDocker(ON_NODE)
+        await fleet.join(docker)
+        await fleet.join(docker)
+        await fleet.refill.advance()
+        assert docker.exports == [[name] for name in reversed(ON_NODE)]
+        assert len(sizes) == len({digest for image in IMAGES.values() for digest in image.blobs})
+        assert not fleet.images.recovering
+        await fleet.images.open()
+        assert fleet.images.inventory.stored == expected
+
+
+async def test_altered_layer_is_not_stored_and_a_later_node_provides_the_image(tmp_path: Path) -> None:
+    image = IMAGES[ETCD]
+    altered = SmallImage(image.manifest, {key: blob.replace(b"base", b"evil") for key, blob in image.blobs.items()})
+    async with lose_images(tmp_path) as fleet:
+        await fleet.join(FakeDocker({ETCD: altered}))
+        await fleet.refill.advance()
+        fleet.now += NEXT_NODE_SECONDS
+        await fleet.refill.advance()
+        assert (fleet.images.all(), fleet.images.recovering) == ({}, set())
+        assert not any(b"evil" in path.read_bytes() for path in fleet.images.directory.rglob("data"))
+        await fleet.join(FakeDocker({ETCD: image}))
+        await fleet.refill.advance()
+        assert list(fleet.images.all()) == [ETCD]
+
+
+async def test_interrupted_export_is_repeated(tmp_path: Path) -> None:
+    async with lose_images(tmp_path) as fleet:
+        docker = FakeDocker(ON_NODE, cut_at=len(BASE) // 2)
+        await fleet.join(docker)
+        await fleet.refill.advance()
+        assert ETCD in fleet.images.recovering
+        docker.cut_at = None
+        fleet.now += FIRST_RETRY_SECONDS
+        await fleet.refill.advance()
+        assert not fleet.images.lost
+
+
+async def test_node_exports_neither_its_owners_images_nor_against_its_policy(tmp_path: Path) -> None:
+    async with lose_images(tmp_path) as fleet:
+        await fleet.join(FakeDocker({"private:1": IMAGES[SHOP]}))
+        await fleet.join(FakeDocker(ON_NODE), is_allowed=False)
+        await fleet.refill.advance()
+        assert not fleet.images.all()
+
+
+async def test_image_of_a_containerd_pod_is_recovered(tmp_path: Path) -> None:
+    blobs = tmp_path / CONTAINERD_BLOBS.lstrip("/")
+    blobs.mkdir(parents=True)
+    for digest, content in IMAGES[SHOP].blobs.items():
+        (blobs / digest.removeprefix("sha256:")).write_bytes(content)
+    async with lose_images(tmp_path) as fleet:
+        await fleet.join(FakeDocker({}))
+        await fleet.refill.advance()
+        assert list(fleet.images.all()) == [SHOP]
+
+
+@pytest.mark.engine
+async def test_real_engine_reproduces_the_images(tmp_path: Path) -> None:
+    tag, url = secrets.token_hex(4), f"unix://{get_docker_socket()}"
+    names = (f"docker.io/fairlead/{name}:contract-{tag}" for name in ("agent", "kubelet", "api-proxy"))
+    images = {name: build_small_image(BASE, tag.encode(), name.encode()) for name in names}  # two layers of one size
+    with closing(APIClient(url, version="auto")) as client, closing(DockerUserEngine(url)) as docker:
+        async with lose_images(tmp_path, images) as fleet:
+            list(client.load_image(build_archive(images)))
+            for name in images:
+                fleet.stack.callback(client.remove_image, name)
+            expected = fleet.images.expected.stored
+            await fleet.join(docker)
+            await fleet.refill.advance()
+            assert fleet.images.inventory.stored == expected
+
+
+async def test_two_holders_get_spare_images_and_one_without_the_controller_is_reported(tmp_path: Path) -> None:
+    async with lose_images(tmp_path) as fleet:
+        await upload_image(fleet.images, CONTROLLER_IMAGE, build_small_image(b"controller"))
+        first, _, _ = [await fleet.join(FakeDocker({})) for _ in range(3)]
+        first.runtime.images.add(CONTROLLER_IMAGE)
+        holders, seeds = fleet.server.deps.holder_images, fleet.sessions.seeds
+        nodes = sorted(
+            fleet.server.store.now(lambda repositories: repositories.nodes.all()), key=lambda node: node.name
+        )
+        assert not (await seeds.get_image_sources(nodes[0])).HasField("spares")
+        await holders.refresh(lambda spares: seeds.set_spare_images(spares, ()))
+        lists = [(await seeds.get_image_sources(node)).spares.references[:1] for node in nodes]
+        assert (lists, list(holders.list_concerns())) == ([[CONTROLLER_IMAGE], [CONTROLLER_IMAGE], []], [])
+        fleet.server.ahead += PULL_GRACE_SECONDS
+        await holders.refresh(lambda spares: None)
+        assert [(item.nodes, item.subject) for item in holders.list_concerns()] == [(("node-2",), "takeover-image")]

@@ -1,0 +1,88 @@
+"""Pushes and deletions while the registry has lost images, and the disk reserve."""
+
+from __future__ import annotations
+
+import shutil
+from collections.abc import AsyncIterator
+from dataclasses import replace
+from pathlib import Path
+
+import pytest
+
+from fairlead_controller.disk_reserve import DiskReserve
+from fairlead_controller.image_recovery.batches import MAX_BATCH_BYTES, split_into_batches
+from fairlead_controller.images.fleet_images import StoredImages
+from fairlead_controller.images.lost_images import select_lost
+from fairlead_controller.model.fleet_image import ImageDeletion
+from fairlead_controller.plan.desired.eviction import DEFAULT_THRESHOLDS
+from fairlead_testing.images.fake_fleet_images import build_fleet_image
+from fairlead_testing.images.fleet_images import StoreHarness, build_small_image, upload_image
+from fairlead_wire.errors import Refused
+from fairlead_wire.images.build_tags import add_build_tag
+from fairlead_wire.images.platforms import AMD64, ARM64
+
+SHOP = "docker.io/library/shop:1"
+INTEL, ARM = build_small_image(b"intel"), build_small_image(b"arm", architecture="arm64")
+
+
+@pytest.fixture
+async def images(tmp_path: Path) -> AsyncIterator[StoredImages]:
+    """A registry that has lost both platforms of one tag."""
+    images = StoreHarness(tmp_path / "registry").images
+    await upload_image(images, SHOP, INTEL)
+    await upload_image(images, SHOP, ARM)
+    shutil.rmtree(images.directory)
+    await images.open(images.expected.stored)
+    yield images
+    await images.close()
+
+
+async def test_build_tag_is_served_only_with_all_of_its_platforms(images: StoredImages) -> None:
+    both = add_build_tag(SHOP, [INTEL.image_id, ARM.image_id])
+    await upload_image(images, SHOP, INTEL)
+    assert ([*images.all()[SHOP]], [*images.lost[SHOP]], images.get_platform_images(both)) == ([AMD64], [ARM64], {})
+    await upload_image(images, SHOP, ARM)
+    assert (images.lost, both in images.inventory.stored) == ({}, True)
+
+
+async def test_recovery_does_not_undo_a_push(images: StoredImages) -> None:
+    newer = build_small_image(b"newer")
+    await upload_image(images, SHOP, newer)
+    await upload_image(images, "copy:1", INTEL)
+    assert images.all()[SHOP][AMD64].digest == newer.digest
+    assert images.get_platform_images(add_build_tag(SHOP, [INTEL.image_id]))
+
+
+async def test_deleted_image_does_not_return_with_an_older_database(images: StoredImages) -> None:
+    recorded = images.expected.stored
+    await images.delete(ImageDeletion(SHOP))
+    assert not images.expected.stored
+    await images.open(recorded)
+    assert not images.lost
+
+
+def test_later_push_wins_between_database_and_disk() -> None:
+    old = {SHOP: {AMD64: build_fleet_image(SHOP)}}
+    new = {SHOP: {AMD64: replace(build_fleet_image(SHOP, build="2"), put_at=1.0)}}
+    assert (select_lost(new, old), select_lost(old, new)) == (new, {})
+
+
+def test_batches_count_a_shared_base_once() -> None:
+    size = MAX_BATCH_BYTES * 2 // 3
+    images = [build_fleet_image("a", one=size), build_fleet_image("b", two=size), build_fleet_image("c", one=size)]
+    assert sorted(map(len, split_into_batches(images))) == [1, 2]
+
+
+async def test_upload_stops_above_the_eviction_threshold(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    reserve, total = DiskReserve(DEFAULT_THRESHOLDS), 40 << 30
+    usage = shutil.disk_usage(tmp_path)._replace(total=total, free=reserve.compute_bytes(total) + 50_000)
+    monkeypatch.setattr(shutil, "disk_usage", lambda path: usage)
+
+    async def read_reserve() -> DiskReserve:
+        return reserve
+
+    images = StoredImages(tmp_path, lambda: 1.0, read_reserve=read_reserve)
+    await upload_image(images, SHOP, INTEL)
+    with pytest.raises(Refused):
+        await upload_image(images, "large:1", build_small_image(bytes(60_000)))
+    await images.close()
