@@ -43,10 +43,6 @@ SECTIONS = {
         "apply": LazyCommand("fairlead_cli.commands.apply:app", "Create or update a cluster from a spec."),
         "cluster": LazyCommand("fairlead_cli.commands.clusters:app", "Manage clusters."),
         "rollout": LazyCommand("fairlead_cli.commands.rollout:app", "Watch, pause, approve and undo operations."),
-        "snapshot": LazyCommand("fairlead_cli.commands.snapshots:app", "Back up and restore etcd with snapshots."),
-        "volume": LazyCommand(
-            "fairlead_cli.commands.volumes:app", "Back up, restore and move persistent volumes (PVCs)."
-        ),
         "certs": LazyCommand("fairlead_cli.commands.keys.certs:app", "List and rotate certificates and CAs."),
         "secrets": LazyCommand("fairlead_cli.commands.keys.secrets:app", "Rotate the encryption key for Secrets."),
         "tunnel": LazyCommand("fairlead_cli.commands.tunnel:app", "Forward a local port to a cluster's API server."),
@@ -59,6 +55,17 @@ SECTIONS = {
             "fairlead_cli.commands.provision:app", "Generate user data that joins servers at first boot."
         ),
         "docker": LazyCommand("fairlead_cli.docker.app:app", "Run Docker commands on nodes."),
+    },
+    "Backup and recovery": {
+        "snapshot": LazyCommand("fairlead_cli.commands.snapshots:app", "Back up and restore etcd with snapshots."),
+        "volume": LazyCommand(
+            "fairlead_cli.commands.volumes:app", "Back up, restore and move persistent volumes (PVCs)."
+        ),
+        "backup": LazyCommand("fairlead_cli.commands.backups:app", "Manage S3 storage and back up the controller."),
+        "controller": LazyCommand(
+            "fairlead_cli.commands.controller:app", "Back up, restore or administer the controller over SSH."
+        ),
+        "fleet": LazyCommand("fairlead_cli.commands.fleet:app", "Show fleet status, confirm a restore, rotate the CA."),
     },
     "Images": {
         "images": LazyCommand("fairlead_cli.commands.images.app:app", "Build images and manage the fleet's registry."),
@@ -96,11 +103,6 @@ SECTIONS = {
         "audit": LazyCommand("fairlead_cli.commands.access.audit:app", "View, export and verify the audit log."),
     },
     "Other": {
-        "fleet": LazyCommand("fairlead_cli.commands.fleet:app", "Show fleet status, confirm a restore, rotate the CA."),
-        "backup": LazyCommand("fairlead_cli.commands.backups:app", "Manage S3 storage and back up the controller."),
-        "controller": LazyCommand(
-            "fairlead_cli.commands.install:controller_app", "Back up, restore or administer the controller over SSH."
-        ),
         "uninstall": LazyCommand(
             "fairlead_cli.commands.install:uninstall_app", "Remove Fairlead and its clusters from servers."
         ),

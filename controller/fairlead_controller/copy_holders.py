@@ -9,8 +9,9 @@ from functools import lru_cache
 from ipaddress import ip_address
 
 from fairlead_controller.model.node import Node
-from fairlead_controller.plan.placement.copy_holders import HOLDER_COUNT, rank_holders
+from fairlead_controller.plan.placement.copy_holders import rank_holders
 from fairlead_controller.store.port import Repositories
+from fairlead_wire.protocol.copies import HOLDER_COUNT
 
 
 @dataclass(frozen=True)

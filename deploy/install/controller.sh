@@ -114,13 +114,13 @@ administer_controller() {
     [ "$mode" != stop ] || docker stop -t 20 "$owner" >/dev/null
     run_beside "$owner" "-v $transfer:/transfer" "$@" >"$transfer/log" 2>&1 || code=$?
   else
-    docker run --rm $controller_options -v "$transfer:/transfer" "$image" "$@" >"$transfer/log" 2>&1 || code=$?
+    docker run --rm $controller_options ${input_mounts-} -v "$transfer:/transfer" "$image" "$@" >"$transfer/log" 2>&1 || code=$?
   fi
   # A wrong key must not block the next attempt.
   if [ -n "$has_new_key" ] && [ ! -e "$controller_dir/fairlead.db" ]; then rm "$controller_dir/seal.key"; fi
   if [ "$mode" = stop ] && [ "$code" = 0 ]; then
     was_running=
-    if [ "$owner" = "$controller" ]; then start_controller "$image"; else finish_rollback; fi
+    if [ "$owner" = "$controller" ]; then start_controller "$image" "${web_port-}"; else finish_rollback; fi
   fi
   echo "$code"
   for file in log out; do [ ! -e "$transfer/$file" ] || base64 -w 0 "$transfer/$file"; echo; done

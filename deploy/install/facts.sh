@@ -49,6 +49,9 @@ print_facts() {
 has_components() { [ -n "$(docker ps -aq --filter label=fairlead.component 2>/dev/null)" ]; }
 
 print_controller_facts() {
+  # A replaced controller stays idle, so its server counts as an ordinary node.
+  if [ -s "$controller_dir/replaced-by" ]; then echo "replaced_by=$(head -n 1 "$controller_dir/replaced-by")"; return; fi
+  [ -e "$controller_dir/takeover-unfinished" ] && echo is_takeover_unfinished=1
   [ -d "$controller_dir" ] && echo has_controller_data=1
   [ -e "$controller_dir/fairlead.db" ] && echo has_database=1
   { [ -e "$controller_dir/database-url" ] || [ -e "$controller_dir/database-url-path" ]; } && echo has_postgres=1

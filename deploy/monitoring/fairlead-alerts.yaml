@@ -93,6 +93,13 @@ groups:
         annotations:
           summary: "Volume backups of cluster {{ $labels.cluster }} cannot use the S3 storage."
           description: "Run `fairlead status` to see the error and the fix."
+      - alert: FairleadControllerNodeBackupOld
+        expr: time() - fairlead_controller_node_backup_timestamp_seconds > 2 * 3600
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "Node {{ $labels.node }} has no backup of the Fairlead controller from the last 2 hours."
+          description: "Run `fairlead backup show` to see the error."
       - alert: FairleadControllerS3BackupOld
         expr: time() - fairlead_controller_s3_backup_timestamp_seconds > 2 * 86400
         for: 1h

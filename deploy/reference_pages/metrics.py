@@ -13,6 +13,7 @@ from fairlead.api.v1.fleet_ca_pb2 import FleetCa
 from fairlead_controller.api.views import controller_metrics, metrics
 from fairlead_controller.api.views.credentials import collect_credential_metrics
 from fairlead_controller.loop_lag import LoopLagMonitor
+from fairlead_controller.model.backups.node_backups import NodeBackupStatus
 from fairlead_controller.model.controllers import HighAvailabilityStatus
 from fairlead_controller.model.disk_usage import ControllerBackupStatus, ControllerDisk
 from fairlead_controller.process.leadership.health import HealthChecks, build_health_metrics
@@ -54,6 +55,7 @@ def render_metric_reference() -> str:
     """Return the page, by collecting the metrics of an empty fleet that has S3 storage and a replicated database."""
     controller = (
         *metrics.collect_controller_metrics(ControllerDisk(), {}, {}, ControllerBackupStatus(is_configured=True), None),
+        *controller_metrics.collect_node_backup_metrics(NodeBackupStatus()),
         *controller_metrics.collect_fleet_ca_metrics(FleetCa()),
         *collect_credential_metrics((), 0),
         *controller_metrics.collect_availability_metrics(HighAvailabilityStatus(is_synchronous=True)),

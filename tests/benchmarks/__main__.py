@@ -32,6 +32,7 @@ from benchmarks import (
     recovery,
     rotations,
     runtimes,
+    takeover,
     upgrades,
     volumes,
 )
@@ -60,6 +61,7 @@ STANDALONE: Mapping[str, Callable[[], list[Measurement]]] = {
     "install": install.measure,
     "bundle": first_install.measure_bundle,
     "first-install": first_install.measure_install,
+    "takeover": takeover.measure,
     "runtimes": runtimes.measure,
 }
 OPT_IN: Mapping[str, Callable[[], list[Measurement]]] = {
@@ -96,6 +98,7 @@ TABLES: Mapping[str, Sequence[str]] = {
     "install": ("install",),
     "bundle": ("bundle",),
     "first-install": ("first-install",),
+    "takeover": ("takeover",),
     "runtimes": ("runtimes",),
     "kind": ("kind",),
 }

@@ -45,7 +45,10 @@ def find_breaking_changes(released: Inventory, current: Inventory) -> list[str]:
     lines = [f"{words}: no such command" for words in released.keys() - current.keys()]
     for words in released.keys() & current.keys():
         before, now = released[words], current[words]
-        lines += [f"{words}: no longer takes {each}" for each in before.takes - now.takes]
+        # The subcommands of a group are its arguments.
+        is_group = any(name.startswith(f"{words} ") for name in current)
+        takes = now.takes | {"argument 1", "argument 1…"} if is_group else now.takes
+        lines += [f"{words}: no longer takes {each}" for each in before.takes - takes]
         lines += [f"{words}: now needs {each}" for each in now.needs - before.needs]
     return sorted(lines)
 

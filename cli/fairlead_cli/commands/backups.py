@@ -16,7 +16,7 @@ from fairlead_cli.framework.output import OutputFormat, OutputOption, print_resu
 from fairlead_cli.framework.prompts import run_prompt
 from fairlead_cli.render.console import print_err
 from fairlead_cli.render.plain_values import to_plain
-from fairlead_wire.display.formatting import format_time_ago
+from fairlead_wire.display.formatting import format_time_ago, get_short_name
 from fairlead_wire.errors import Invalid
 from fairlead_wire.security.s3_credentials import S3Credentials, parse_credentials, read_credentials_file
 from fairlead_wire.util.text_files import read_limited, read_stream_text
@@ -25,7 +25,7 @@ SET_TIMEOUT_SECONDS = 120.0
 CREATE_TIMEOUT_SECONDS = 6 * 3600.0
 """The first backup with images can have many gigabytes."""
 NO_STORAGE_MESSAGE = (
-    "The fleet has no S3 storage. Snapshots and controller backups are stored only on the nodes and the controller.\n"
+    "The fleet has no S3 storage, so no backup survives the loss of all servers.\n"
     "Run `fairlead backup set-s3 --help` to learn how to add S3 storage."
 )
 KEY_NOTE = (
@@ -178,6 +178,17 @@ def create(context: typer.Context, output: OutputOption = OutputFormat.TABLE) ->
 
 def format_settings(settings: backups_pb2.BackupSettings) -> str:
     """Format the S3 storage and the state of the controller's backups, one field per line."""
+    lines = [_format_node_backup(backup) for backup in settings.node_backups]
+    on_nodes = "\n".join(lines) or "No other node has a backup of the controller."
+    return f"{_format_storage(settings)}\n\n{on_nodes}"
+
+
+def _format_node_backup(backup: backups_pb2.NodeBackup) -> str:
+    age = format_time_ago(backup.create_time, time.time()) if backup.file else "none"
+    return f"Controller backup on {get_short_name(backup.node)}: {age}. {backup.failure}".rstrip()
+
+
+def _format_storage(settings: backups_pb2.BackupSettings) -> str:
     if not settings.HasField("s3"):
         return NO_STORAGE_MESSAGE
     s3, latest, now = settings.s3, settings.latest_backup, time.time()

@@ -1,4 +1,4 @@
-"""`fairlead install`, `uninstall`, `controller` and `node add`: the commands that reach servers through SSH."""
+"""`fairlead install`, `uninstall` and `node add`: the commands that reach servers through SSH."""
 
 from __future__ import annotations
 
@@ -26,7 +26,8 @@ if TYPE_CHECKING:  # `fairlead node ls` imports this module, and must stay fast
     from fairlead_cli.install.facts import Server
     from fairlead_cli.install.plans import Plan
 
-install_app, uninstall_app, controller_app = create_command_app(), create_command_app(), create_command_app()
+install_app = create_command_app()
+uninstall_app = create_command_app()
 
 HostsArgument = Annotated[
     list[str] | None,
@@ -184,17 +185,17 @@ def install(
         FleetAccess(format_command(context), skip_checks or (), cluster),
         JoinOptions({}, _read_policy(node_policy)),
     )
-    with _open_servers(hosts or (), ssh_config, password_file) as listed:
-        _require_selected_fleet(context, listed)
+    with open_servers(hosts or (), ssh_config, password_file) as listed:
+        require_selected_fleet(context, listed)
         servers = put_controller_first(listed)
-        images = choose_images(servers[0], _open_bundle(bundle, kubernetes, source), kubernetes, source)
+        images = choose_images(servers[0], open_bundle(bundle, kubernetes, source), kubernetes, source)
         if upgrade:
             plan = plan_upgrade(images, access)
         elif images_only:
             plan = plan_missing_images(images, access, Path(file))
         else:
             plan = Installation(servers, images, access, Path(file), address, join, web_port).build_plan()
-        _run_plan(context, plan, dry_run, yes, output)
+        run_plan(format_command(context), plan, dry_run, yes, output)
 
 
 def add_nodes(
@@ -230,8 +231,8 @@ def add_nodes(
     access = FleetAccess(
         format_command(context), skip_checks or (), cluster, contexts.find(get_global_options(context).context)
     )
-    with _open_servers(hosts, ssh_config, password_file) as servers:
-        _run_plan(context, plan_node_add(servers, access, join), dry_run, yes, output)
+    with open_servers(hosts, ssh_config, password_file) as servers:
+        run_plan(format_command(context), plan_node_add(servers, access, join), dry_run, yes, output)
 
 
 def reconnect_nodes(
@@ -253,8 +254,8 @@ def reconnect_nodes(
     from fairlead_cli.install.nodes import plan_reconnect
 
     access = FleetAccess(format_command(context), context=contexts.find(get_global_options(context).context))
-    with _open_servers(hosts, ssh_config, password_file) as servers:
-        _run_plan(context, plan_reconnect(servers, access), dry_run, yes, output)
+    with open_servers(hosts, ssh_config, password_file) as servers:
+        run_plan(format_command(context), plan_reconnect(servers, access), dry_run, yes, output)
 
 
 @uninstall_app.command(
@@ -298,69 +299,13 @@ def uninstall(
         raise Invalid(
             "No servers are listed. Nothing was changed.", "List the servers, or add --local for this server."
         )
-    with _open_servers(hosts or (), ssh_config, password_file) as servers:
-        _require_selected_fleet(context, servers)
+    with open_servers(hosts or (), ssh_config, password_file) as servers:
+        require_selected_fleet(context, servers)
         plan = plan_removal(put_controller_first(servers), FleetAccess(format_command(context)), destroy_data)
-        _run_plan(context, plan, dry_run, yes, output)
+        run_plan(format_command(context), plan, dry_run, yes, output)
 
 
-@controller_app.command(
-    context_settings={"ignore_unknown_options": True},
-    epilog=format_examples(
-        "fairlead controller --host web-1 backup --out fleet.db",
-        "fairlead controller --host web-1 restore --from fleet.db",
-        "fairlead controller --host new-1 restore --from fleet.db --key-file seal.key",
-        "fairlead controller --host web-1 admin-cert --name ci --context-file ci.json",
-    ),
-)
-def controller(
-    context: typer.Context,
-    words: Annotated[
-        list[str],
-        typer.Argument(metavar="COMMAND [OPTION]...", help="backup, restore, admin-cert, set-address or version."),
-    ],
-    *,
-    host: Annotated[
-        str,
-        typer.Option(
-            "--host", metavar="[USER@]HOST", help="SSH destination of the controller's server. Default: this server."
-        ),
-    ] = "",
-    bundle: BundleOption = None,
-    source: Annotated[Literal["upstream", "source"] | None, typer.Option("--images-from", help=SOURCE_HELP)] = None,
-    kubernetes: ReleaseOption = "",
-    skip_checks: SkipCheckOption = None,
-    ssh_config: SshConfigOption = None,
-    password_file: PasswordOption = None,
-    dry_run: PreviewFlag = False,
-    yes: YesFlag = False,
-    output: OutputOption = OutputFormat.TABLE,
-) -> None:
-    """Back up, restore or administer the controller over SSH.
-
-    Runs a `fairlead-controller` command with the installed controller's image and data. For options, see for example
-    `fairlead-controller restore --help`. Files are on this machine, unless they are in /var/lib/fairlead-controller.
-
-    `restore` and `set-address` stop and start the controller. On a new server, `restore` installs the controller.
-    """
-    from fairlead_cli.install.access import FleetAccess
-    from fairlead_cli.install.administration import parse_command, plan_command
-    from fairlead_cli.install.images import choose_images
-    from fairlead_cli.install.spec import read_name_and_release
-
-    command, access = parse_command(words), FleetAccess(format_command(context), skip_checks or ())
-    with _open_servers([host] if host else [], ssh_config, password_file) as [server]:
-        _require_selected_fleet(context, [server])
-        needs_images = server.facts.has_build or server.facts.is_import_unfinished or not server.facts.controller_state
-        if needs_images and not (bundle or kubernetes):
-            with suppress(Invalid, OSError):  # an unrelated file must not block a recovery
-                _, release = read_name_and_release(Path("cluster.yaml"), "", "")
-                kubernetes = release and choose_images(server, None, release).release
-        images = choose_images(server, _open_bundle(bundle, kubernetes, source), kubernetes, source)
-        _run_plan(context, plan_command(command, images, access), dry_run, yes, output)
-
-
-def _open_bundle(value: str | None, release: str, source: str | None) -> BundleSource | None:
+def open_bundle(value: str | None, release: str, source: str | None) -> BundleSource | None:
     """Open --bundle. A URL is downloaded before the prompt, because the plan depends on the bundle's content."""
     from fairlead_cli.commands.bundle import show_progress_on_stderr
     from fairlead_cli.images.progress import StepReporter
@@ -379,7 +324,8 @@ def _open_bundle(value: str | None, release: str, source: str | None) -> BundleS
 
 
 @contextmanager
-def _open_servers(targets: Sequence[str], config: Path | None, password_file: Path | None) -> Iterator[list[Server]]:
+def open_servers(targets: Sequence[str], config: Path | None, password_file: Path | None) -> Iterator[list[Server]]:
+    """Connect to SSH destinations, or else to this server, and yield the servers with their facts."""
     from fairlead_cli.install.facts import inspect_servers
     from fairlead_cli.install.hosts import connect_hosts
 
@@ -390,7 +336,7 @@ def _open_servers(targets: Sequence[str], config: Path | None, password_file: Pa
         yield inspect_servers(hosts)
 
 
-def _require_selected_fleet(context: typer.Context, servers: Sequence[Server]) -> None:
+def require_selected_fleet(context: typer.Context, servers: Sequence[Server]) -> None:
     """Raise `Refused` if --context names another fleet. The servers, not the context, are the command's target."""
     from fairlead_cli.install import checks
 
@@ -407,7 +353,7 @@ def _read_policy(path: Path | None) -> str:
     raise Invalid(f"{path} is not a JSON object.", "See docs/reference/configuration.md#node-policy.")
 
 
-def _run_plan(context: typer.Context, plan: Plan, dry_run: bool, yes: bool, output: OutputFormat) -> None:
+def run_plan(retry_command: str, plan: Plan, dry_run: bool, yes: bool, output: OutputFormat) -> None:
     """Show a plan's changes, prompt once, run its steps, and print the result."""
     from fairlead_cli.bringup.progress import build_summary_table, outcomes_to_plain, run_with_display
     from fairlead_cli.render.rich_console import EscapingConsole
@@ -420,7 +366,7 @@ def _run_plan(context: typer.Context, plan: Plan, dry_run: bool, yes: bool, outp
         if not yes:
             require_consent("Make these changes?")
     console = EscapingConsole(stderr=True)
-    outcomes, seconds = run_with_display(console, plan.steps, format_command(context))
+    outcomes, seconds = run_with_display(console, plan.steps, retry_command)
     if console.is_terminal:
         console.print(build_summary_table(outcomes, seconds))
     document = {"changes": plan.changes, "steps": outcomes_to_plain(outcomes), **plan.result, "notes": plan.notes}

@@ -123,6 +123,12 @@ def format_command(context: typer.Context) -> str:
     words, level = list[str](), context
     while level.parent is not None:
         words, level = [level.info_name or "", *words], cast(typer.Context, level.parent)
+    return f"{get_global_options(context).program} {shlex.join([*words, *list_arguments(context)])}"
+
+
+def list_arguments(context: typer.Context) -> list[str]:
+    """Return the running command's arguments and options, except those that have their default values."""
+    words = []
     for parameter in context.command.params:
         value = context.params.get(parameter.name or "")
         if parameter.name in _NOT_REPEATED or not parameter.expose_value or value in (None, "", parameter.default):
@@ -134,7 +140,7 @@ def format_command(context: typer.Context) -> str:
         option = ["-f" if "-f" in spellings else spellings[0]] if parameter.param_type_name == "option" else []
         for item in value if isinstance(value, list | tuple) else [value]:
             words += option if isinstance(item, bool) else [*option, str(item)]
-    return f"{get_global_options(context).program} {shlex.join(words)}"
+    return words
 
 
 async def follow_operation(

@@ -106,18 +106,42 @@ class FleetAccess:
         content = json.loads(host.read("issue_context"))
         credentials = (content[key] for key in ("authority", "certificate", "key"))
         self.context = contexts.Context(_choose_name(server), "", fleet_id, *credentials)
+        if not self._try_routes(host, fleet_endpoint, generation):
+            raise StepError(
+                f"cannot connect to the controller at {fleet_endpoint}, directly or through SSH",
+                f"Check that the clocks of this machine and {host.name} agree, and allow TCP port {port} or SSH "
+                "forwarding",
+            )
+
+    def follow_move(self, server: Server, fleet: str, stale: Sequence[contexts.Context]) -> None:
+        """Connect to a controller that has moved to a server, and save its address in the `stale` contexts."""
+        _, generation, fleet_endpoint = fleet.split()[:3]
+        self.fleet_port = parse_fleet_port(fleet)
+        wait_for_controller(server.host, self.fleet_port)
+        for saved in stale:
+            self.context = replace(saved, endpoints=(), file="")
+            if self._try_routes(server.host, fleet_endpoint, generation):
+                break
+        else:
+            self.connect(server, fleet)
+        working = self.get_context()
+        for saved in stale:
+            contexts.save(_move_context(contexts.find(saved.name), working.endpoint))
+            if saved.name == working.name:
+                self.context = contexts.find(saved.name)
+
+    def _try_routes(self, host: Host, fleet_endpoint: str, generation: str) -> bool:
+        """Give the context the first address that reaches the controller, and return whether there is one."""
+        port = self.fleet_port
         tunnel = f"{TUNNEL_HOST}:{self.tunnel_ports[0]}"
         remote = (join_address(host.find_public_name(), port), tunnel) if host.target else (f"localhost:{port}",)
         for endpoint in dict.fromkeys((fleet_endpoint, *remote)):
             if endpoint == tunnel:
                 host.forward_port(self.tunnel_ports[0], port)
-            self.context = replace(self.context, endpoint=endpoint)
+            self.context = replace(self.get_context(), endpoint=endpoint)
             if self._is_usable(generation):
-                return
-        raise StepError(
-            f"cannot connect to the controller at {fleet_endpoint}, directly or through SSH",
-            f"Check that the clocks of this machine and {host.name} agree, and allow TCP port {port} or SSH forwarding",
-        )
+                return True
+        return False
 
     def require_confirmed_fleet(self) -> None:
         """Raise `Refused` after an unconfirmed restore, when the controller would store changes but not apply them."""
@@ -150,6 +174,14 @@ class FleetAccess:
             return self.run(probe)
         except (Unreachable, Unidentified, Denied, Invalid):
             return False
+
+
+def _move_context(context: contexts.Context, endpoint: str) -> contexts.Context:
+    """Return a context with only this controller address, so that it cannot return to the old controller."""
+    sso_endpoint = context.sso_endpoint
+    if sso_endpoint:
+        sso_endpoint = join_address(host_and_port(endpoint)[0], host_and_port(sso_endpoint)[1])
+    return replace(context, endpoint=endpoint, endpoints=(), sso_endpoint=sso_endpoint, sso_endpoints=())
 
 
 def _print_warnings(response: clusters_pb2.ApplyClusterResponse) -> None:

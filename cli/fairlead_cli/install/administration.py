@@ -15,18 +15,18 @@ from fairlead_cli import contexts
 from fairlead_cli.bringup.steps import ReportStatus
 from fairlead_cli.install import checks
 from fairlead_cli.install.access import FleetAccess, wait_for_controller
-from fairlead_cli.install.connections import check_workstation_access
+from fairlead_cli.install.connections import check_controller_access
 from fairlead_cli.install.facts import inspect_servers
+from fairlead_cli.install.hosts import Host
 from fairlead_cli.install.image_needs import add_other_release_steps
 from fairlead_cli.install.images import ImageSupply
 from fairlead_cli.install.nodes import add_docker_step
 from fairlead_cli.install.plans import Plan
 from fairlead_cli.lookup import list_nodes
-from fairlead_wire.errors import Exists, FairleadError, Invalid, Missing
+from fairlead_wire.errors import Exists, FairleadError, Missing
 from fairlead_wire.images.platforms import normalize_platform
 from fairlead_wire.util.atomic_files import write_private
 
-COMMANDS = ("admin-cert", "backup", "restore", "set-address", "version")
 DATA_DIRECTORY = "/var/lib/fairlead-controller/"
 _INPUTS = {"--from": "backup", "--key-file": "seal.key", "--s3-credentials-file": "credentials", "--s3-ca-file": "ca"}
 _OUTPUTS = ("--out", "--context-file")
@@ -43,7 +43,7 @@ class ControllerCommand:
     @property
     def stops_controller(self) -> bool:
         """Whether the controller must not run during the command."""
-        return self.arguments[0] in ("restore", "set-address") and not {"-h", "--help"} & {*self.arguments}
+        return self.arguments[0] in ("restore", "set-address")
 
     def write_inputs(self, stream: IO[bytes]) -> None:
         """Write the input files as a tar archive. Its last member shows that the archive is complete."""
@@ -55,13 +55,7 @@ class ControllerCommand:
 
 def parse_command(words: Sequence[str]) -> ControllerCommand:
     """Replace the workstation's files in a command. A URL, or a path in the data directory, is left unchanged."""
-    if not words or words[0] not in COMMANDS:
-        raise Invalid("Specify a command of the controller.", f"Use one of: {', '.join(COMMANDS)}.")
-    arguments = [part for word in words for part in (word.split("=", 1) if word.startswith("--") else [word])]
-    if refused := {"--data", "--database-url-file", "--drill"} & {*arguments}:
-        raise Invalid(
-            f"{min(refused)} does not apply to the installed controller.", "Run `fairlead-controller` directly."
-        )
+    arguments = list(words)
     inputs, output = {}, None
     for position, (option, value) in enumerate(pairwise(tuple(arguments)), 1):
         if value.lower().startswith((DATA_DIRECTORY, "s3://")):
@@ -81,8 +75,6 @@ def parse_command(words: Sequence[str]) -> ControllerCommand:
                 Path(value),
                 (DATA_DIRECTORY if name == "seal.key" else "/transfer/") + name,
             )
-    if arguments[0] == "admin-cert" and not {"--context-file", "-h", "--help"} & {*arguments}:
-        raise Invalid("`admin-cert` requires a file for the new context.", "Add --context-file FILE.")
     return ControllerCommand(arguments, inputs, output)
 
 
@@ -90,7 +82,7 @@ def plan_command(command: ControllerCommand, images: ImageSupply, access: FleetA
     """Plan a command. A restore on a new server also installs Docker, the controller and the images."""
     server, plan = images.server, Plan()
     host, is_new, verb = server.host, not server.facts.controller_state, command.arguments[0]
-    is_restore = verb == "restore" and command.stops_controller
+    is_restore = verb == "restore"
     title = f"fairlead-controller {verb}"
     run_command = partial(_run_command, plan, command, images)
     if server.facts.rollback_error and is_restore:
@@ -107,7 +99,7 @@ def plan_command(command: ControllerCommand, images: ImageSupply, access: FleetA
     elif is_new and not images.bundle:
         failures += checks.check_build(server)
     if is_new and not failures:
-        failures += check_workstation_access(server)
+        failures += check_controller_access(server)
     checks.require_no_failures(failures, access.skipped_checks)
 
     def import_images(report: ReportStatus) -> str:
@@ -150,10 +142,10 @@ def _provide_controller(images: ImageSupply, report: ReportStatus) -> str:
     return images.provide_controller(report)
 
 
-def _run_command(plan: Plan, command: ControllerCommand, images: ImageSupply, report: ReportStatus) -> str:
-    host, mode = images.server.host, "stop" if command.stops_controller else "keep"
-    call = ("administer_controller", mode, images.controller_image, *command.arguments)
-    code, log, content, *_ = (host.change(report, *call, write_input=command.write_inputs) + "\n\n").split("\n")
+def run_remotely(host: Host, call: Sequence[str], command: ControllerCommand, report: ReportStatus) -> str:
+    """Pass a command to a shell function like `administer_controller`, and return its output or raise its error."""
+    output = host.change(report, *call, *command.arguments, write_input=command.write_inputs)
+    code, log, content, *_ = f"{output}\n\n".split("\n")
     text = base64.b64decode(log).decode(errors="replace").strip()
     for name, path in {**command.inputs, "out": command.output}.items():
         text = text.replace(f"/transfer/{name}", str(path))
@@ -162,6 +154,13 @@ def _run_command(plan: Plan, command: ControllerCommand, images: ImageSupply, re
         raise FairleadError(message, next_step)
     if command.output and content:
         write_private(command.output, base64.b64decode(content))
+    return text
+
+
+def _run_command(plan: Plan, command: ControllerCommand, images: ImageSupply, report: ReportStatus) -> str:
+    host = images.server.host
+    mode = "stop" if command.stops_controller else "keep"
+    text = run_remotely(host, ("administer_controller", mode, images.controller_image), command, report)
     plan.result["output"] = text
     plan.notes.append(text)
     if command.stops_controller:

@@ -112,7 +112,7 @@ def check_existing_controller(server: Server) -> Iterator[Failure]:
     if failures := list(check_controller(server)):
         yield from failures
     elif facts.controller_state and not facts.fleet_id:
-        fix = "Mount its disk, or run `fairlead controller restore`."
+        fix = "Mount its disk, or run `fairlead controller --host SURVIVOR restore` with another node."
         yield Failure(server, "database", f"The controller's database is missing or unreadable. {fix}")
     elif facts.controller_state not in ("", "running"):
         fix = "Check `docker logs fairlead-controller`, and run `docker start fairlead-controller`."
@@ -153,10 +153,26 @@ def check_build(server: Server, disk_kib: int = BUILD_DISK_KIB) -> Iterator[Fail
 
 def check_fleet(servers: Sequence[Server], fleet_id: str) -> Iterator[Failure]:
     """Check that no server belongs to another fleet. `fleet_id` is empty for a new fleet."""
+    if not fleet_id and not any(server.facts.controller_state for server in servers):
+        yield from _check_new_fleet(servers)
+        return
     for server in servers:
         if others := {server.facts.node_fleet, server.facts.fleet_id} - {"", fleet_id}:
             fix = "Omit the server, or remove it from that fleet and run `fairlead uninstall` for it."
             yield Failure(server, "fleet", f"The server belongs to another fleet ({min(others)}). {fix}")
+
+
+def _check_new_fleet(servers: Sequence[Server]) -> Iterator[Failure]:
+    """Check servers of which none has a controller. Nodes among them may be the survivors of a lost controller."""
+    for server in servers:
+        target = server.host.target
+        if fleet_id := server.facts.node_fleet:
+            takeover = f"fairlead controller --host {target} restore" if target else "fairlead controller restore"
+            fix = f"Also list the controller's server. If that server is lost, run `{takeover}`."
+            yield Failure(server, "fleet", f"The server is a node of an existing fleet ({fleet_id}). {fix}")
+        elif server.facts.replaced_by and server is servers[0]:
+            fix = "Move or delete /var/lib/fairlead-controller."
+            yield Failure(server, "controller", f"The server has the data of a replaced controller. {fix}")
 
 
 def check_reconnect(server: Server, endpoint: str) -> Iterator[Failure]:

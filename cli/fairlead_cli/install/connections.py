@@ -27,6 +27,7 @@ from fairlead_cli.render.console import print_err
 from fairlead_controller.spec.traffic import list_new_traffic
 from fairlead_wire.display.formatting import get_short_name
 from fairlead_wire.errors import Problem
+from fairlead_wire.protocol.copies import HOLDER_COUNT
 from fairlead_wire.protocol.inspection import Packet
 
 CHECK = "firewall"
@@ -48,7 +49,8 @@ class _Machine:
     """A source or destination of traffic. Only a listed server has an SSH connection and a known firewall.
 
     `required` maps each inbound packet to the host to which it is sent. `reached` has the results of those that were
-    tested. `user_ports` are optional, because the workstation can also use an SSH tunnel.
+    tested. `user_ports` are optional, because the workstation can also use an SSH tunnel. So are
+    `takeover_packets`, which the machine needs only after it has taken over the controller.
     """
 
     server: Server
@@ -59,6 +61,7 @@ class _Machine:
     required: dict[Packet, str] = field(default_factory=dict)
     reached: dict[Packet, bool] = field(default_factory=dict)
     user_ports: list[int] = field(default_factory=list)
+    takeover_packets: list[Packet] = field(default_factory=list)
 
 
 def check_connections(
@@ -88,13 +91,15 @@ def check_connections(
     )
 
 
-def check_workstation_access(server: Server) -> Iterator[Failure]:
-    """Check that a server's firewall lets this workstation reach a controller that is about to be restored there."""
+def check_controller_access(server: Server, nodes: Collection[str] = ()) -> Iterator[Failure]:
+    """Check that a server's firewall lets this workstation and these node addresses reach a restored controller."""
     machine = _inspect_network(server, server.address)
     machine.user_ports.append(FLEET_PORT)
     firewall = machine.firewall
-    if firewall and (missing := [item for item in _list_user_packets(machine) if not firewall.is_allowed(item)]):
-        problem = f"{firewall.name} blocks this machine's connections to the controller. Run on that server:"
+    sources = [address for address in nodes if address not in server.facts.addresses]
+    machine.takeover_packets += _list_controller_packets(sources, CONTROLLER_PORTS)
+    if firewall and (missing := [item for item in _list_optional_packets(machine) if not firewall.is_allowed(item)]):
+        problem = f"{firewall.name} blocks connections to the controller. Run on that server:"
         yield Failure(server, CHECK, "\n    ".join((problem, *_format_commands(machine, firewall, missing))))
 
 
@@ -114,6 +119,7 @@ def find_blocked_traffic(servers: Sequence[Server], topology: Topology, controll
             hosts = [_build_unlisted(topology.controller, topology.controller)]
             machines += hosts
         _add_controller_traffic(hosts[0], listed, topology)
+        _add_takeover_traffic(hosts[0], machines, topology)
         list(pool.map(lambda source: _test_connections(source, machines), listed))
     return [Failure(item.server, CHECK, "\n    ".join(lines)) for item in machines if (lines := list(_advise(item)))]
 
@@ -162,6 +168,21 @@ def _add_controller_traffic(controller: _Machine, listed: Sequence[_Machine], to
                 controller.required[Packet(source.address, "tcp", port)] = topology.controller
 
 
+def _add_takeover_traffic(controller: _Machine, machines: Sequence[_Machine], topology: Topology) -> None:
+    """Record the controller's traffic for the machines that will probably store its backup."""
+    others = [machine for machine in machines if machine is not controller]
+    others.sort(key=lambda machine: API_SERVER_PORT not in machine.user_ports)
+    for holder in others[:HOLDER_COUNT]:
+        sources = [item.address for item in machines if item is not holder]
+        holder.takeover_packets += _list_controller_packets(sources, topology.controller_ports)
+        holder.user_ports += topology.user_ports
+
+
+def _list_controller_packets(sources: Sequence[str], ports: Collection[int]) -> list[Packet]:
+    addresses = [source for source in dict.fromkeys(sources) if is_within(source, "0.0.0.0/0")]  # not DNS names
+    return [Packet(source, "tcp", port) for source in addresses for port in sorted(ports)]
+
+
 def _test_connections(source: _Machine, machines: Sequence[_Machine]) -> None:
     """Open the TCP connections from one server, and record the results at their destinations."""
     tests = {
@@ -184,7 +205,7 @@ def _advise(machine: _Machine) -> Iterator[str]:
     unconfirmed = [packet for packet in machine.required if not machine.reached.get(packet)]
     missing = [packet for packet in machine.required if firewall and not firewall.is_allowed(packet)]
     if firewall and set(missing) & set(unconfirmed):
-        missing += (packet for packet in _list_user_packets(machine) if not firewall.is_allowed(packet))
+        missing += (packet for packet in _list_optional_packets(machine) if not firewall.is_allowed(packet))
         yield f"{firewall.name} blocks traffic that the cluster requires. Run on that server:"
         yield from _format_commands(machine, firewall, missing)
     failed = [packet for packet in unconfirmed if packet in machine.reached and packet not in missing]
@@ -203,6 +224,10 @@ def _advise(machine: _Machine) -> Iterator[str]:
 def _format_commands(machine: _Machine, firewall: Ufw | Firewalld, packets: Sequence[Packet]) -> list[str]:
     prefix = "sudo " if machine.server.host.sudo else ""
     return [f"  {prefix}{command}" for command in firewall.build_commands(packets)]
+
+
+def _list_optional_packets(machine: _Machine) -> list[Packet]:
+    return [*machine.takeover_packets, *_list_user_packets(machine)]
 
 
 def _list_user_packets(machine: _Machine) -> list[Packet]:

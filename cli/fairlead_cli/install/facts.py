@@ -50,6 +50,9 @@ class ServerFacts(BaseModel, frozen=True):
     has_standard_mount: bool = False
     has_controller_unit: bool = False
     has_controller_updater: bool = False
+    is_takeover_unfinished: bool = False
+    replaced_by: str = ""
+    """The address of the controller that took over from this server's, whose other facts are then omitted."""
     rollback_error: str = ""
     """Why the controller's updater cannot restore the database."""
     controller_command: str = ""

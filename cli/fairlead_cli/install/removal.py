@@ -61,8 +61,9 @@ def plan_removal(servers: Sequence[Server], access: FleetAccess, destroy_data: b
         names = [context.name for context in list_fleet_contexts(first.facts.fleet_id)]
         change = f"delete context {', '.join(names)} and its kubectl contexts" if names else ""
         plan.add("Contexts", partial(_remove_contexts, names), *plan.titles, on=WORKSTATION, change=change)
-    if first.facts.has_controller_data:
-        _add_removal_step(plan, first, "controller", [CONTROLLER_DATA], destroy_data, plan.titles)
+    for server in reversed(servers):
+        if server.facts.replaced_by or (server is first and first.facts.has_controller_data):
+            _add_removal_step(plan, server, "controller", [CONTROLLER_DATA], destroy_data, plan.titles)
     plan.notes.append(
         f"Kept: Docker, other images, backups in S3, and the keys in {contexts.config_directory()}/recovery."
     )

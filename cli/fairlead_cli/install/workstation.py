@@ -154,6 +154,16 @@ def _redirect(config: Kubeconfig, route: Route, servers: Sequence[Server], acces
         clusters[key] |= {"server": f"https://{address}", "tls-server-name": "kubernetes"}
 
 
+def add_tunnel_note(plan: Plan, server: Server, access: FleetAccess) -> None:
+    """Record the command for an SSH tunnel, if this machine needs one."""
+    if access.find_route(server) is Route.TUNNEL:
+        ports = zip(access.tunnel_ports, (access.fleet_port, API_SERVER_PORT), strict=True)
+        plan.result["tunnel"] = tunnel = server.host.format_tunnel_command(dict(ports))
+        plan.notes.append(
+            f"This machine reaches the servers only through SSH. `fairlead` and kubectl need this tunnel:\n  {tunnel}"
+        )
+
+
 def verify_access(plan: Plan, server: Server, access: FleetAccess, report: ReportStatus) -> str:
     """Run `kubectl get nodes` as the user will, and record how to use the cluster."""
     kubectl, host, emergency = find_kubectl(), server.host, get_emergency_path(access)
@@ -170,12 +180,8 @@ def verify_access(plan: Plan, server: Server, access: FleetAccess, report: Repor
     plan.notes.append(
         f"Emergency kubeconfig: {emergency}\n  It works without the controller, and is renewed automatically."
     )
+    add_tunnel_note(plan, server, access)
     if access.find_route(server) is Route.TUNNEL:
-        ports = zip(access.tunnel_ports, (access.fleet_port, API_SERVER_PORT), strict=True)
-        plan.result["tunnel"] = tunnel = host.format_tunnel_command(dict(ports))
-        plan.notes.append(
-            f"This machine reaches the servers only through SSH. `fairlead` and kubectl need this tunnel:\n  {tunnel}"
-        )
         host.forward_port(access.tunnel_ports[1], API_SERVER_PORT)
     programs = (Path(sys.executable).with_name("fairlead"), *([kubectl] if kubectl else []))
     missing = dict.fromkeys(

@@ -16,6 +16,7 @@ from fairlead_wire.errors import FairleadError, Overdue, Unreachable
 UNKNOWN_THERE = "UNIMPLEMENTED"
 """The status code that a controller returns for a method from a later release."""
 NEW_CONTEXT = "Run `fairlead-controller admin-cert` on the controller's host to create a new context."
+TAKEOVER_HINT = "If the controller's server is lost, run `fairlead controller --host SURVIVOR restore`."
 _EXPIRED_CERTIFICATE_HINT = (
     "Run `fairlead login --force` with a new invitation, or run `fairlead-controller admin-cert` on the "
     "controller's host to create a new context."
@@ -104,12 +105,12 @@ def unreachable(context: Context, reason: str) -> NoController:
     if proxy := proxy_for(host := host_and_port(context.endpoint.partition(" ")[0])[0]):
         return NoController(
             f"Cannot connect to the controller at {endpoint}, either directly or through the proxy ({proxy}).",
-            f"Check that the controller is running. To bypass the proxy, set no_proxy={host}.",
+            f"Check that the controller is running. To bypass the proxy, set no_proxy={host}. {TAKEOVER_HINT}",
         )
     return NoController(
         f"Cannot connect to the controller at {endpoint}.",
         "Check that the controller is running and that no firewall blocks the port, or run `fairlead context use` "
-        "to switch contexts.",
+        f"to switch contexts. {TAKEOVER_HINT}",
     )
 
 

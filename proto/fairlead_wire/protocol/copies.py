@@ -8,6 +8,7 @@ from contextlib import suppress
 from dataclasses import dataclass
 from datetime import UTC, datetime
 
+HOLDER_COUNT = 2
 COPIES_DIR = "copies"
 """The directory in the agent's state directory. It has one subdirectory for each fleet ID."""
 CONTROLLER_DIR = "controller"

@@ -102,7 +102,7 @@ def test_cluster_returns_on_new_servers(beside, fairlead, monkeypatch, control_p
         for name in names
     ]
     servers = [build_server(number, host, hostname=host.name) for number, host in enumerate(hosts)]
-    monkeypatch.setattr("fairlead_cli.commands.install._open_servers", lambda *_: nullcontext(servers))
+    monkeypatch.setattr("fairlead_cli.commands.install.open_servers", lambda *_: nullcontext(servers))
     monkeypatch.setattr("fairlead_cli.install.nodes._start_agent", lambda host, *_: beside.do(lab.connect(host.name)))
     added = fairlead("node", "add", *names, "-y")
     assert added.code == 0, added.err

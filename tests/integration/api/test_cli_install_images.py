@@ -52,7 +52,7 @@ def server(beside, tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     monkeypatch.setenv("KUBECONFIG", str(tmp_path / "kubeconfig"))
     monkeypatch.setattr(FleetAccess, "connect", connect)
-    monkeypatch.setattr("fairlead_cli.commands.install._open_servers", lambda *_: nullcontext([server]))
+    monkeypatch.setattr("fairlead_cli.commands.install.open_servers", lambda *_: nullcontext([server]))
     monkeypatch.setattr("fairlead_cli.install.installation.check_connections", lambda *_: [])
     monkeypatch.setattr("fairlead_cli.install.installation.find_kubectl", lambda: Path("kubectl"))
     write_release_bundle(Path("b"))

@@ -198,6 +198,7 @@ async def test_renamed_backup_does_not_count_as_newer(servers):
 
 async def test_wrong_key_restores_nothing(servers, tmp_path):
     await servers.destroy(1)
+    (tmp_path / "seal.key").touch(0o600)
     (tmp_path / "seal.key").write_text("A" * 43 + "=")
     key = setup.get_default_key_source(tmp_path)
 

@@ -26,7 +26,7 @@ def preview(tmp_path, monkeypatch, capsys):
     monkeypatch.chdir(tmp_path)
     for name in ("FAIRLEAD_CONFIG", "KUBECONFIG"):
         monkeypatch.setenv(name, str(tmp_path / name))
-    monkeypatch.setattr("fairlead_cli.commands.install._open_servers", lambda *_: nullcontext([build_server()]))
+    monkeypatch.setattr("fairlead_cli.commands.install.open_servers", lambda *_: nullcontext([build_server()]))
     monkeypatch.setattr("fairlead_cli.install.installation.check_connections", lambda *_: [])
 
     def run(*options, code=0):

@@ -1,11 +1,16 @@
 """`fairlead controller` replaces the workstation's files in a command with the server's."""
 
+from contextlib import nullcontext
 from pathlib import Path
 
 import pytest
 
 from fairlead_cli.install.administration import DATA_DIRECTORY, parse_command
-from fairlead_wire.errors import Exists, Invalid, Missing
+from fairlead_cli.install.plans import Plan
+from fairlead_cli.main import main
+from fairlead_testing.cli_inventory import collect_inventory
+from fairlead_testing.install_servers import build_server
+from fairlead_wire.errors import Exists, Missing
 
 
 @pytest.fixture(autouse=True)
@@ -18,10 +23,10 @@ def _files(tmp_path, monkeypatch):
 @pytest.mark.parametrize(
     ("line", "sent", "inputs", "output"),
     [
-        ("backup --out=a=b.db", "backup --out /transfer/out", {}, Path("a=b.db")),
+        ("backup --out a=b.db", "backup --out /transfer/out", {}, Path("a=b.db")),
         ("admin-cert --context-file ci", "admin-cert --context-file /transfer/out", {}, Path("ci")),
         (
-            "restore --from old.db --key-file=key",
+            "restore --from old.db --key-file key",
             f"restore --from /transfer/backup --key-file {DATA_DIRECTORY}seal.key",
             {"backup": Path("old.db"), "seal.key": Path("key")},
             None,
@@ -35,14 +40,13 @@ def test_only_local_files_are_transferred(line, sent, inputs, output):
 
 
 def test_only_restore_and_set_address_stop_the_controller():
-    lines = ["restore", "set-address", "restore --help", "admin-cert -h", "backup", "version"]
+    lines = ["restore", "set-address", "admin-cert", "backup", "version"]
     assert [line for line in lines if parse_command(line.split()).stops_controller] == lines[:2]
 
 
 @pytest.mark.parametrize(
     ("line", "error"),
     [
-        *((line, Invalid) for line in ("", "serve", "backup --data=other", "restore --drill", "admin-cert --name ci")),
         ("backup --out old.db", Exists),
         ("restore --from missing.db", Missing),
         ("restore --from .", Missing),
@@ -51,3 +55,49 @@ def test_only_restore_and_set_address_stop_the_controller():
 def test_unusable_command_is_rejected(line, error):
     with pytest.raises(error):
         parse_command(line.split())
+
+
+@pytest.fixture
+def calls(monkeypatch):
+    recorded = []
+
+    def open_servers(hosts, *_):
+        recorded.extend(hosts)
+        return nullcontext([build_server()])
+
+    def plan_command(command, *_):
+        recorded.append(" ".join(command.arguments))
+        return Plan()
+
+    monkeypatch.setattr("fairlead_cli.commands.controller.open_servers", open_servers)
+    monkeypatch.setattr("fairlead_cli.install.administration.plan_command", plan_command)
+    return recorded
+
+
+@pytest.mark.parametrize(
+    "line",
+    [
+        "--host backup --dry-run restore --from s3://b --advertise a",
+        "restore --from=s3://b --host=backup --address a -y --dry-run -o json",
+        "--dry-run --host backup -- restore --address=a --from s3://b",
+    ],
+)
+def test_ssh_options_are_valid_in_any_position(calls, line):
+    assert main(["controller", *line.split()]) == 0
+    assert calls == ["backup", "restore --from s3://b --address a"]
+
+
+@pytest.mark.parametrize(
+    "line",
+    ["serve", "backup --data=x", "restore --drill", "admin-cert --name ci", "restore --from=", "restore --s3-region x"],
+)
+def test_invalid_command_contacts_no_server(calls, line):
+    assert main(["controller", *line.split()]) == 1
+    assert not calls
+
+
+def test_subcommands_accept_the_options_of_the_controller():
+    inventory = collect_inventory()
+    for name in ("admin-cert", "backup", "restore", "set-address", "version"):
+        missing = inventory[f"fairlead-controller {name}"].takes - inventory[f"fairlead controller {name}"].takes
+        assert missing <= {"--data VALUE", "--database-url-file VALUE", "--drill"}

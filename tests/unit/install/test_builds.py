@@ -47,7 +47,7 @@ def test_required_disk_space_depends_on_the_images_and_their_source():
 
 def test_interrupted_restore_resumes_the_import_of_a_released_bundle(host, monkeypatch):
     monkeypatch.setattr(ImageSupply, "provide_controller", Mock())
-    monkeypatch.setattr("fairlead_cli.install.administration.check_workstation_access", lambda _: [])
+    monkeypatch.setattr("fairlead_cli.install.administration.check_controller_access", lambda _: [])
     monkeypatch.setattr("fairlead_cli.install.administration._run_command", Mock())
     bundle = Mock(BundleSource, is_released=True, opened=None, location="url", describe_verification=str)
 

@@ -9,7 +9,7 @@ import pytest
 
 from fairlead.api.v1 import nodes_pb2
 from fairlead_cli.install import checks, hosts
-from fairlead_cli.install.connections import Topology, check_workstation_access, find_blocked_traffic
+from fairlead_cli.install.connections import Topology, check_controller_access, find_blocked_traffic
 from fairlead_cli.install.firewalls import Firewalld, Ufw
 from fairlead_cli.install.spec import render_spec
 from fairlead_cli.render.errors import format_error
@@ -107,8 +107,8 @@ def test_single_server_must_accept_the_pods_of_its_spec_but_not_the_workstation(
 
 
 def test_server_of_a_restored_controller_must_accept_the_workstation():
-    assert list(check_workstation_access(create_server(1))) == []
-    assert list_ufw_rules(check_workstation_access(create_server(1, UFW))) == {"web-1": {f"tcp {WORKSTATION} 7071"}}
+    assert list(check_controller_access(create_server(1))) == []
+    assert list_ufw_rules(check_controller_access(create_server(1, UFW))) == {"web-1": {f"tcp {WORKSTATION} 7071"}}
 
 
 def test_traffic_that_another_firewall_blocks_is_listed():

@@ -23,7 +23,7 @@ def preview(tmp_path, monkeypatch, capsys):
 
     def run(line, **facts):
         servers = [build_server(**facts)]
-        monkeypatch.setattr("fairlead_cli.commands.install._open_servers", lambda *_: nullcontext(servers))
+        monkeypatch.setattr("fairlead_cli.commands.install.open_servers", lambda *_: nullcontext(servers))
         return main([*line.split(), "--dry-run"]), "".join(capsys.readouterr())
 
     return run

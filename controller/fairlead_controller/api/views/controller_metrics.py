@@ -9,6 +9,7 @@ from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily
 
 from fairlead.api.v1 import fleet_ca_pb2
 from fairlead_controller.loop_lag import LoopLagMonitor
+from fairlead_controller.model.backups.node_backups import NodeBackupStatus
 from fairlead_controller.model.controllers import ControllerRole, HighAvailabilityStatus
 from fairlead_wire.display.fleet_ca import format_phase, is_rotating
 from fairlead_wire.display.formatting import to_epoch_seconds
@@ -57,6 +58,18 @@ def collect_loop_metrics(monitor: LoopLagMonitor) -> list[Metric]:
             monitor.stalls,
         ),
     ]
+
+
+def collect_node_backup_metrics(status: NodeBackupStatus) -> list[Metric]:
+    """Return the time of the controller's newest backup on each node that should store one."""
+    times = GaugeMetricFamily(
+        "fairlead_controller_node_backup_timestamp_seconds",
+        "Unix time of the newest controller backup on a connected node that should store one, or 0 if it has none.",
+        labels=["node"],
+    )
+    for backup in status.backups:
+        times.add_metric([backup.node], backup.newest.created_at if backup.newest else 0)
+    return [times]
 
 
 def collect_fleet_ca_metrics(ca: fleet_ca_pb2.FleetCa) -> list[Metric]:

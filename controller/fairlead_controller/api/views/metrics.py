@@ -20,6 +20,7 @@ from fairlead_controller.api.views.controller_metrics import (
     collect_availability_metrics,
     collect_fleet_ca_metrics,
     collect_loop_metrics,
+    collect_node_backup_metrics,
 )
 from fairlead_controller.api.views.credentials import collect_credential_metrics, load_credentials
 from fairlead_controller.api.views.fleet_ca import read_fleet_ca_summary
@@ -76,6 +77,7 @@ async def render_metrics(deps: ApiDependencies, full_survey: FleetSummary) -> st
         registry.register(_StaticCollector(collect_availability_metrics(deps.get_availability())))
         registry.register(_StaticCollector(collect_loop_metrics(deps.loop_lag)))
         registry.register(_StaticCollector(collect_credential_metrics(await load_credentials(deps), deps.clock.now())))
+        registry.register(_StaticCollector(collect_node_backup_metrics(deps.get_node_backups())))
         ProcessCollector(registry=registry)
     return (await run_sized(len(survey.nodes), generate_latest, registry)).decode()
 

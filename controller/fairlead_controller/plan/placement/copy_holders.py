@@ -7,8 +7,6 @@ from collections.abc import Iterable
 from fairlead_controller.model.node import Claim, Node, NodeRole
 from fairlead_wire.protocol.facts import Capability
 
-HOLDER_COUNT = 2
-
 
 def rank_holders(nodes: Iterable[Node], claims: Iterable[Claim]) -> list[Node]:
     """Return the nodes that can store copies, best first.

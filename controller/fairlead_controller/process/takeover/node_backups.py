@@ -154,7 +154,8 @@ class NodeBackups:
         """Bring the holders' backups up to date, and then delete those of former holders."""
         holders = await self._load_copies(fleet, placement.holders)
         usable = [copies for copies in holders if not copies.failure]
-        announced = [node for node in placement.ranked if node.id in self._state.holders]
+        hosts = {endpoint.host for endpoint in self._state.holders.values()}
+        announced = [node for node in placement.ranked if node.id in self._state.holders or node.address in hosts]
         await self._announce(_list_endpoints(fleet, [*(copies.node for copies in usable), *announced]))
         await self._back_up_if_due(fleet, usable)
         current = [copies for copies in usable if self._newest in copies.names]

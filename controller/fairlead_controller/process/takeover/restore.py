@@ -38,6 +38,7 @@ class _LocalNode:
     trust: Credentials
     generation: int
     controllers: tuple[Endpoint, ...]
+    holders: tuple[Endpoint, ...]
 
 
 async def take_over(
@@ -53,7 +54,7 @@ async def take_over(
     node = _read_local_node(agent_dir)
     copies = DirectoryStore(agent_dir / COPIES_DIR / node.trust.fleet_id)
     names = parse_copy_names(await copies.list_names(CONTROLLER_DIR))
-    if serving := await query_controllers(node.controllers, node.trust):
+    if serving := await query_controllers([*node.controllers, *node.holders], node.trust):
         raise Refused(
             f"The fleet's controller is still serving at {next(iter(serving)).fleet}. Nothing was changed.",
             "To move the controller, first run `docker stop fairlead-controller` on its server.",
@@ -63,7 +64,8 @@ async def take_over(
         name, path = await _decrypt_newest(copies, names, key, directory, report)
         takeover = backup_restore.Takeover(node.id, node.generation)
         result = await backup_restore.restore_with_lock_held(data_dir, path, key, clock, address, takeover=takeover)
-        write_state(data_dir, TakeoverState(restored_copy=str(name)))
+        # Until this controller has chosen its own holders, another takeover can start on the old ones.
+        write_state(data_dir, TakeoverState({holder.host: holder for holder in node.holders}, str(name)))
     report(f"Restored fleet {result.fleet.id} from the backup of {name.time_text}.")
     report(f"The controller's address is now {result.fleet.fleet_endpoint}.")
     report("Repeat any change that you made after that time, such as `fairlead user revoke`.")
@@ -78,10 +80,10 @@ def _read_local_node(agent_dir: Path) -> _LocalNode:
     try:
         identity = json.loads((agent_dir / "identity.json").read_bytes())
         saved = json.loads((agent_dir / "endpoints.json").read_bytes())
-        entries = [saved["last"], *saved["listed"], *saved.get("holders", ())]
-        controllers = parse_saved_endpoints(filter(None, entries))
+        holders = parse_saved_endpoints(saved.get("holders", ()))
+        controllers = parse_saved_endpoints(filter(None, [saved["last"], *saved["listed"]]))
         trust = Credentials(identity["fleet_id"], identity["authority"].encode())
-        return _LocalNode(identity["node_id"], trust, generation, controllers)
+        return _LocalNode(identity["node_id"], trust, generation, controllers, holders)
     except (OSError, ValueError, LookupError, TypeError):
         raise Missing(
             f"{agent_dir} is not the readable state directory of a node's agent.",

@@ -20,7 +20,8 @@ REPLACED_FILE = "replaced-by"
 class TakeoverState:
     """The nodes on which another controller could take over, and the backup from which this one did.
 
-    `holders` has the address of every node that may store a backup, by node ID. `restored_copy` is a `CopyName`.
+    `holders` has the address of every node that may store a backup, by node ID, or by address until a takeover is
+    confirmed. `restored_copy` is a `CopyName`, and is also cleared by the confirmation.
     """
 
     holders: Mapping[str, Endpoint] = field(default_factory=dict)

@@ -1,0 +1,60 @@
+"""Which servers can take over, and which commands repair the cluster afterward."""
+
+import pytest
+
+from fairlead.api.v1 import clusters_pb2, nodes_pb2
+from fairlead_cli.install.takeover.next_steps import list_repair_commands
+from fairlead_cli.install.takeover.survivor import Survivor, check_survivor
+from fairlead_testing.install_servers import build_server
+from fairlead_wire.protocol.copies import CopyName
+
+BACKUP = CopyName(1, 7, 0, "0.4.1", 7074)
+NODE = {"node_id": "id", "agent_state": "running"}
+
+
+@pytest.mark.parametrize(
+    ("facts", "newest", "failed"),
+    [
+        (NODE, BACKUP, []),
+        (NODE, None, ["backup"]),
+        ({}, BACKUP, ["backup"]),
+        (NODE | {"agent_state": "exited"}, BACKUP, ["agent"]),
+        (NODE | {"has_database": True}, BACKUP, ["controller"]),
+        (NODE | {"has_database": True, "is_takeover_unfinished": True}, BACKUP, []),
+        (NODE | {"replaced_by": "192.0.2.2"}, BACKUP, []),
+    ],
+)
+def test_only_a_node_with_a_backup_and_no_active_database_takes_over(facts, newest, failed):
+    assert [failure.check for failure in check_survivor(build_server(**facts), Survivor(newest))] == failed
+
+
+def test_takeover_neither_downgrades_nor_upgrades_needlessly():
+    assert Survivor(BACKUP, ["running", "0.10.0", "0.4.1", "0.4.0"]).image == "fairlead/controller:0.4.1"
+    assert not Survivor(BACKUP, ["running", "0.4.0"]).image
+
+
+@pytest.mark.parametrize(
+    ("roles", "selector", "verbs"),
+    [
+        ("CCC", "count: 3", ""),
+        ("cCC", "count: 3", "add replace"),
+        ("cCCW", "nodes: [a]", "add -f forget"),
+        ("ccC", "count: 3", "recover forget forget add"),
+        ("cW", "nodes: [a]", "ls restore forget add"),
+        ("Cw", "count: 1", "add forget"),
+    ],
+)
+def test_repair_commands_depend_on_the_quorum(roles, selector, verbs):
+    """A lowercase letter is a lost control plane node or worker."""
+    cluster = clusters_pb2.Cluster(name="clusters/main", spec_yaml=f"spec: {{controlPlane: {{{selector}}}}}")
+    nodes = [
+        nodes_pb2.Node(
+            name=f"nodes/web-{number}",
+            cluster=cluster.name,
+            role="control-plane" if role in "cC" else "worker",
+            state=nodes_pb2.NODE_STATE_REACHABLE if role.isupper() else nodes_pb2.NODE_STATE_UNREACHABLE,
+        )
+        for number, role in enumerate(roles)
+    ]
+    commands = list_repair_commands(cluster, nodes)
+    assert [command.split()[2] for command in commands if not command.startswith("#")] == verbs.split()
