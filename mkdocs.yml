@@ -44,6 +44,7 @@ nav:
       - guides/upgrade-fairlead.md
       - guides/backup-and-restore.md
       - guides/volume-backups.md
+      - guides/lost-server.md
       - guides/disaster-recovery.md
       - guides/controller.md
       - guides/monitoring.md

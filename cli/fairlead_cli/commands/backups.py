@@ -179,6 +179,8 @@ def create(context: typer.Context, output: OutputOption = OutputFormat.TABLE) ->
 def format_settings(settings: backups_pb2.BackupSettings) -> str:
     """Format the S3 storage and the state of the controller's backups, one field per line."""
     lines = [_format_node_backup(backup) for backup in settings.node_backups]
+    if settings.newer_file:
+        lines.append("A node had a newer backup than the restored one. Repeat the takeover before you confirm.")
     on_nodes = "\n".join(lines) or "No other node has a backup of the controller."
     return f"{_format_storage(settings)}\n\n{on_nodes}"
 

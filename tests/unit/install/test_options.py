@@ -23,7 +23,8 @@ def preview(tmp_path, monkeypatch, capsys):
 
     def run(line, **facts):
         servers = [build_server(**facts)]
-        monkeypatch.setattr("fairlead_cli.commands.install.open_servers", lambda *_: nullcontext(servers))
+        for module in ("install", "controller"):
+            monkeypatch.setattr(f"fairlead_cli.commands.{module}.open_servers", lambda *_: nullcontext(servers))
         return main([*line.split(), "--dry-run"]), "".join(capsys.readouterr())
 
     return run
