@@ -79,6 +79,12 @@ class EndpointBook:
             _log.info("the controller's addresses are %s", ", ".join(item.fleet for item in self.known.listed))
         self.save()
 
+    def record_takeover(self, holder: Endpoint) -> None:
+        """Save the address of a controller that took over from a lost one."""
+        _log.info("a controller has taken over at %s", holder.fleet)
+        self.known = self.known.set_takeover(holder)
+        self.save()
+
     def record_connection(self, address: str) -> None:
         """Save the fleet listener at which the controller has welcomed the agent."""
         self.known = self.known.set_connected(address)

@@ -71,11 +71,9 @@ class KnownEndpoints:
         is_listed = _contains(self.spare, address) and _contains(self.listed, self.spare[0].fleet)
         return replace(self, last=last, is_overridden=self.is_overridden and not is_listed)
 
-    def find_holder(self, address: str) -> Endpoint | None:
-        """Return the holder with this fleet listener, unless the address is already known as a controller's."""
-        if _contains(self.candidates, address):
-            return None
-        return next((endpoint for endpoint in self.holders if endpoint.fleet == address), None)
+    def set_takeover(self, holder: Endpoint) -> KnownEndpoints:
+        """Return the state with only the address of a controller that took over, so the old one is never used again."""
+        return replace(self, listed=(holder,), last=holder, spare=(), is_overridden=False)
 
     def find_by_enrollment(self, address: str) -> Endpoint:
         """Return the endpoint of an enrollment listener. For an unlisted one, the fleet port is a guess."""

@@ -73,14 +73,22 @@ class ControllerConnection:
         self._failover = ControllerFailover(enroller.book, self._backoff, random)
         self._channel: grpc.aio.Channel | None = None
         self._bulk_channel: grpc.aio.Channel | None = None
+        self._takeover_search: asyncio.Task[None] | None = None
         self._membership = FleetMembership(enroller)
         self._last_warning, self._identity_rejected = "", False
 
     async def run(self, agent_loop: AgentLoopPort) -> None:
         """Open one session after another until canceled.
 
-        Reconnects use a backoff with full jitter, which is reset after each session that lasted.
+        Reconnects use a backoff with full jitter, which is reset after each session that lasted. From a failed attempt
+        until the next welcome, a search for a takeover runs in the background, so that it delays no attempt.
         """
+        try:
+            await self._reconnect_forever(agent_loop)
+        finally:
+            self._stop_takeover_search()
+
+    async def _reconnect_forever(self, agent_loop: AgentLoopPort) -> None:
         identity = await self._membership.resolve_identity(self._enroller.store.load(), was_rejected=False)
         time = asyncio.get_running_loop().time
         backoff = self._backoff
@@ -99,7 +107,28 @@ class ControllerConnection:
             else:
                 identity = await self._membership.resolve_identity(identity, self._identity_rejected)
                 delay = backoff.get_delay_after_failure()
-            await asyncio.sleep(max(_MIN_RECONNECT_SECONDS, delay))
+                self._start_takeover_search(identity, agent_loop.get_persistent_state().generation)
+            await self._pause(max(_MIN_RECONNECT_SECONDS, delay))
+
+    async def _pause(self, seconds: float) -> None:
+        """Wait before the next attempt, but only until a takeover is found."""
+        if (search := self._takeover_search) is None:
+            await asyncio.sleep(seconds)
+            return
+        await asyncio.wait([search], timeout=seconds)
+        if search.done():
+            self._takeover_search = None
+            search.result()
+
+    def _start_takeover_search(self, identity: Identity, generation: int) -> None:
+        if self._takeover_search is None and self._enroller.book.known.holders:
+            trust = Credentials(identity.fleet_id, identity.authority.encode())
+            self._takeover_search = asyncio.create_task(self._failover.wait_for_takeover(trust, generation))
+
+    def _stop_takeover_search(self) -> None:
+        if self._takeover_search is not None:
+            self._takeover_search.cancel()
+            self._takeover_search = None
 
     async def issue(self, cluster: str, requests: Sequence[tuple[str, bytes]]) -> dict[str, bytes]:
         """Have the controller sign pairs of path and DER-encoded CSR, and return the PEM certificates by path.
@@ -260,8 +289,9 @@ class ControllerConnection:
                 raise
             return identity  # if only this node's clock is behind, the controller accepts the certificate
 
-    def _on_welcome(self, welcome: session_pb2.Welcome, generation: int) -> None:
-        self._failover.on_welcome(welcome, generation)
+    def _on_welcome(self) -> None:
+        self._stop_takeover_search()
+        self._failover.on_welcome()
         self._membership.discard_unused_token()
 
     def _record_failure(self, error: Exception, session: Session | None) -> None:

@@ -9,13 +9,15 @@ from contextlib import suppress
 
 import grpc
 
-from fairlead.agent.v1 import endpoints_pb2, session_pb2
+from fairlead.agent.v1 import endpoints_pb2
 from fairlead_agent.identity.endpoint_book import EndpointBook
 from fairlead_agent.session.session import Session
 from fairlead_wire.errors import Unreachable
 from fairlead_wire.protocol.codec import from_message, to_message
 from fairlead_wire.protocol.endpoints import Endpoint
+from fairlead_wire.security.channels import Credentials
 from fairlead_wire.security.failover import connect_to_first
+from fairlead_wire.security.takeover import find_takeover
 from fairlead_wire.util.backoff import ReconnectBackoff, generate_delays
 
 STAGGER_SECONDS = 0.25
@@ -24,6 +26,7 @@ QUICK_RETRY_SECONDS = 2.0
 PROBE_TIMEOUT_SECONDS = 10.0
 FAILED_SWITCH_PAUSE_SECONDS = 60.0
 SAVE_RETRY_SECONDS = 10.0
+TAKEOVER_CHECK_SECONDS = 6.0
 _LARGE_FLEET_SPREAD_SECONDS = 2.0
 _log = logging.getLogger(__name__)
 
@@ -39,8 +42,6 @@ class ControllerFailover:
         """The addresses that accepted a connection but no session. They must not hide an address that works."""
         self._previous = self._target = ""
         self._paused_until = 0.0
-        self._has_failed = False
-        """Whether an attempt has started since the last welcome."""
         self.addresses: tuple[str, ...] = ()
         """The addresses of the current attempt. Once connected, only the address in use."""
 
@@ -51,10 +52,7 @@ class ControllerFailover:
 
     async def connect(self, open_channel: OpenChannel, timeout: float) -> grpc.aio.Channel:
         """Return the channel for the next session. Raises `Unreachable`."""
-        known = self._book.known
-        endpoints = (*known.candidates, *known.holders) if self._has_failed else known.candidates
-        candidates = tuple(dict.fromkeys(endpoint.fleet for endpoint in endpoints))
-        self._has_failed = True
+        candidates = tuple(dict.fromkeys(endpoint.fleet for endpoint in self._book.known.candidates))
         target, previous, self._target, self._previous = self._target, self._previous, "", ""
         skipped, self._skipped = self._skipped, set()
         self.addresses = candidates
@@ -78,17 +76,22 @@ class ControllerFailover:
         self.addresses, self._skipped = (address,), {address} | (set() if address in skipped else skipped)
         return channel
 
-    def on_welcome(self, welcome: session_pb2.Welcome, generation: int) -> None:
-        """Record that the address in use works. `generation` is the highest that the agent has seen.
+    async def wait_for_takeover(self, trust: Credentials, generation: int) -> None:
+        """Query the holders until a controller has taken over on one, and save its address.
 
-        A controller that took over on a holder replaces all addresses, so that the agent never returns to the old one.
-        Raises `Unreachable` for any other controller on a holder, such as a recovery drill.
+        `generation` is the highest that the agent has seen. No session is opened before that check, because a recovery
+        drill on a holder could report this node as removed.
         """
-        if holder := self._book.known.find_holder(self.addresses[0]):
-            if welcome.takeover_host != holder.host or welcome.generation < generation:
-                raise Unreachable("The controller at this address has not taken over the fleet.")
-            self._book.record_list([holder])
-        self._has_failed = False
+        while True:
+            await asyncio.sleep((TAKEOVER_CHECK_SECONDS + 2 * self._backoff.extra_timeout) * self._random())
+            known = self._book.known
+            holders = [holder for holder in known.holders if holder.fleet not in known.preferred]
+            if holder := await find_takeover(holders, trust, generation):
+                self._book.record_takeover(holder)
+                return
+
+    def on_welcome(self) -> None:
+        """Record that the address in use works."""
         self._previous, self._skipped = self.addresses[0], set()
         self._book.record_connection(self._previous)
 

@@ -115,7 +115,7 @@ class Session:
         outbox: Outbox,
         services: SessionServices,
         welcome_timeout: float = WELCOME_TIMEOUT_SECONDS,
-        on_welcome: Callable[[session_pb2.Welcome, int], None] = lambda welcome, generation: None,
+        on_welcome: Callable[[], None] = lambda: None,
     ) -> None:
         self._agent_loop, self._outbox, self._commands = agent_loop, outbox, services.commands
         self._welcome_timeout, self._on_welcome = welcome_timeout, on_welcome
@@ -176,8 +176,8 @@ class Session:
             ) from None
         if response is grpc.aio.EOF or response.WhichOneof("message") != "welcome":
             raise _build_ended_error()
-        self._on_welcome(response.welcome, persistent.generation)
         self.welcome = response.welcome
+        self._on_welcome()
         _log.info("connected to the controller (session %d)", response.welcome.epoch)
         self._is_trusted = self._check_generation(persistent)
         await self._agent_loop.on_session_start(

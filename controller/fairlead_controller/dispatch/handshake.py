@@ -79,7 +79,6 @@ class HandshakeResult:
     request: str = ""
     """The request ID of the running operation, if the agent has missed an assignment."""
     revision: int = 0
-    takeover_host: str = ""
 
 
 UNCONFIRMED_OBJECTION = "the database was restored, and no admin has confirmed the restore"
@@ -275,7 +274,6 @@ def _perform_handshake(
         fleet_size=batch.fleet_size,
         request=running.request_id if running else "",
         revision=0 if baseline.objection else newest.revision,
-        takeover_host=fleet.addresses.takeover_host if fleet else "",
     )
 
 

@@ -289,7 +289,6 @@ def _build_welcome(handshake: HandshakeResult, heartbeat: float) -> pb.SessionRe
             heartbeat_ms=round(heartbeat * 1000),
             node_id=handshake.node.id,
             revision=handshake.revision,
-            takeover_host=handshake.takeover_host,
             spread_ms=round(compute_reconnect_spread(handshake.fleet_size) * 1000),
         )
     )

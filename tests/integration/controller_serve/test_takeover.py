@@ -15,6 +15,7 @@ from fairlead_testing.controller.stored_backups import DirectoryBucket
 from fairlead_testing.controller.three_servers import ThreeServers
 from fairlead_wire.errors import Invalid, Refused
 from fairlead_wire.reasons import Reason
+from fairlead_wire.security.takeover import find_takeover
 
 pytestmark = pytest.mark.slow
 
@@ -208,7 +209,14 @@ async def test_wrong_key_restores_nothing(servers, tmp_path):
     assert not (servers.get_data_dir(2) / "fairlead.db").exists()
 
 
-async def test_drill_on_a_holder_attracts_no_agent_and_stops_no_controller(servers):
+async def test_drill_on_a_holder_attracts_no_agent_and_stops_no_controller(servers, monkeypatch):
+    results = []
+
+    async def record_search(*arguments):
+        results.append(await find_takeover(*arguments))
+        return results[-1]
+
+    monkeypatch.setattr("fairlead_agent.session.failover.find_takeover", record_search)
     clock = servers.first.clock
     backup = backup_restore.create_backup(servers.get_data_dir(1), None, clock)
     servers.copy_key(2)
@@ -216,11 +224,11 @@ async def test_drill_on_a_holder_attracts_no_agent_and_stops_no_controller(serve
     await servers.start_controller(2)
 
     await servers.stop_controller(1)
-    await servers.wait_for_agents(2, 3)  # each agent has tried the drill
+    await wait_until(lambda: len(results) >= 3)
     await servers.start_controller(1)
 
     await servers.wait_for_agents(1, 3)
-    assert {agent.loop.get_persistent_state().generation for agent in servers.agents.values()} == {1}
+    assert (await servers.read_fleet(2)).connected_nodes == 0
 
 
 async def test_controller_without_its_holders_deletes_nothing_in_s3(servers, tmp_path, monkeypatch):

@@ -10,7 +10,6 @@ from typing import Any
 import grpc
 import pytest
 
-from fairlead.agent.v1.session_pb2 import Welcome
 from fairlead_agent.identity.endpoint_book import EndpointBook
 from fairlead_agent.identity.known_endpoints import KnownEndpoints
 from fairlead_agent.session.failover import ControllerFailover
@@ -54,7 +53,7 @@ async def _time_reconnect(seed: int, agents: int, takeover: float, is_frozen: bo
         return _Channel(False, hangs=is_frozen or address == SILENT.fleet)
 
     failover.addresses = (LEADER.fleet,)
-    failover.on_welcome(Welcome(), 0)
+    failover.on_welcome()
     await asyncio.sleep(backoff.get_delay_after_session(3600, compute_reconnect_spread(agents)))
     while True:
         try:

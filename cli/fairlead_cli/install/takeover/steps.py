@@ -34,8 +34,7 @@ from fairlead_wire.display.formatting import get_short_name
 from fairlead_wire.errors import FairleadError, Missing, Refused
 from fairlead_wire.reasons import Reason
 
-RECONNECT_SECONDS = 50.0
-"""An agent that has been disconnected for a long time waits up to 30 s between attempts of up to 10 s."""
+RECONNECT_SECONDS = 45.0
 _KEY_OPTIONS = {"--key-file", "--passphrase-file"}
 
 

@@ -13,25 +13,19 @@ old server has not seen it, and neither has a bucket. The old controller must th
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Iterable
 from contextlib import suppress
 from pathlib import Path
 
-import grpc
-
-from fairlead.agent.v1 import enrollment_pb2
-from fairlead.agent.v1.enrollment_pb2_grpc import EnrollmentServiceStub
 from fairlead_controller.pki.fleet_trust import read_trust
 from fairlead_controller.ports import Sessions
 from fairlead_controller.process.takeover.state import REPLACED_FILE, read_state
 from fairlead_controller.store.port import Store
 from fairlead_wire.errors import Refused
-from fairlead_wire.protocol.endpoints import Endpoint
 from fairlead_wire.reasons import Reason
-from fairlead_wire.security.channels import Credentials, open_channel
+from fairlead_wire.security.channels import Credentials
+from fairlead_wire.security.takeover import find_takeover
 from fairlead_wire.util.atomic_files import read_or_empty, write_private
 
-PROBE_TIMEOUT_SECONDS = 5.0
 PROBE_INTERVAL_SECONDS = 3.0
 HOLDER_WAIT_SECONDS = 60.0
 """Agents need this long to reconnect after the controller has started."""
@@ -55,16 +49,12 @@ class ControllerFencing:
             return
         fleet, trust = await self._store.read(lambda stored: (stored.fleets.get(), read_trust(stored)))
         assert fleet is not None
-        responses = await query_controllers(holders.values(), Credentials(fleet.id, trust.bundle))
-        # The address decides between two takeovers from the same backup, so that exactly one of them continues.
-        own_rank = (fleet.generation, fleet.addresses.takeover_host)
-        for endpoint, response in responses.items():
-            is_takeover = response.takeover_host == endpoint.host  # and not a drill that runs on a node
-            if is_takeover and (response.generation, response.takeover_host) > own_rank:
-                self.replaced_by = endpoint.host
-                self.replaced.set()
-                with suppress(OSError):  # the next start queries the holders again
-                    write_private(self._data_dir / REPLACED_FILE, f"{endpoint.host}\n".encode())
+        credentials = Credentials(fleet.id, trust.bundle)
+        if newer := await find_takeover(holders.values(), credentials, fleet.generation, fleet.addresses.takeover_host):
+            self.replaced_by = newer.host
+            self.replaced.set()
+            with suppress(OSError):  # the next start queries the holders again
+                write_private(self._data_dir / REPLACED_FILE, f"{newer.host}\n".encode())
 
     async def watch_holders(self, sessions: Sessions) -> None:
         """Look for a newer controller until one is found."""
@@ -89,24 +79,3 @@ class ControllerFencing:
     def _is_isolated(self, sessions: Sessions) -> bool:
         holders = read_state(self._data_dir).holders
         return bool(holders) and sessions.get_reachable_ids().isdisjoint(holders)
-
-
-async def query_controllers(
-    endpoints: Iterable[Endpoint], trust: Credentials
-) -> dict[Endpoint, enrollment_pb2.GetTakeoverResponse]:
-    """Return the response of each endpoint at which a controller of this fleet is serving."""
-    responses = {}
-
-    async def query(endpoint: Endpoint) -> None:
-        async with open_channel(endpoint.enrollment, trust) as channel:
-            request = enrollment_pb2.GetTakeoverRequest()
-            try:
-                response = await EnrollmentServiceStub(channel).GetTakeover(request, timeout=PROBE_TIMEOUT_SECONDS)
-            except grpc.aio.AioRpcError as error:
-                if error.code() is not grpc.StatusCode.UNIMPLEMENTED:
-                    return
-                response = enrollment_pb2.GetTakeoverResponse()  # from an older version
-            responses[endpoint] = response
-
-    await asyncio.gather(*map(query, set(endpoints)))
-    return responses

@@ -17,7 +17,6 @@ from fairlead_controller.process import backup_restore
 from fairlead_controller.process.address import check_host
 from fairlead_controller.process.s3_restore import find_backup_key
 from fairlead_controller.process.setup import get_default_key_source
-from fairlead_controller.process.takeover.fencing import query_controllers
 from fairlead_controller.process.takeover.state import TakeoverState, write_state
 from fairlead_controller.store.key_sources import KeySource
 from fairlead_controller.store.sqlite.restore import use_scratch_dir
@@ -26,6 +25,7 @@ from fairlead_wire.protocol.copies import CONTROLLER_DIR, COPIES_DIR, CopyName, 
 from fairlead_wire.protocol.endpoints import Endpoint, parse_saved_endpoints
 from fairlead_wire.reasons import Reason
 from fairlead_wire.security.channels import Credentials
+from fairlead_wire.security.takeover import query_controllers
 
 _GZIP_WINDOW_BITS = 31
 

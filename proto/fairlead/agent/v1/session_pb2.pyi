@@ -675,7 +675,6 @@ class Welcome(_message.Message):
     NODE_ID_FIELD_NUMBER: _builtins.int
     SPREAD_MS_FIELD_NUMBER: _builtins.int
     REVISION_FIELD_NUMBER: _builtins.int
-    TAKEOVER_HOST_FIELD_NUMBER: _builtins.int
     epoch: _builtins.int
     """The session number, which increases with each session of the node."""
     generation: _builtins.int
@@ -690,8 +689,6 @@ class Welcome(_message.Message):
     """The revision of the node's latest assignment, which is sent next if the agent has an older revision. 0 if the
     controller cannot send an assignment.
     """
-    takeover_host: _builtins.str
-    """The address of the node on which this controller took over from a lost one. Empty without a takeover."""
     def __init__(
         self,
         *,
@@ -701,11 +698,10 @@ class Welcome(_message.Message):
         node_id: _builtins.str = ...,
         spread_ms: _builtins.int = ...,
         revision: _builtins.int = ...,
-        takeover_host: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["epoch", b"epoch", "generation", b"generation", "heartbeat_ms", b"heartbeat_ms", "node_id", b"node_id", "revision", b"revision", "spread_ms", b"spread_ms", "takeover_host", b"takeover_host"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["epoch", b"epoch", "generation", b"generation", "heartbeat_ms", b"heartbeat_ms", "node_id", b"node_id", "revision", b"revision", "spread_ms", b"spread_ms"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
