@@ -8,7 +8,7 @@ from typing import Protocol
 
 from fairlead.agent.v1 import session_pb2
 from fairlead_controller.model.backups.s3_settings import S3Settings
-from fairlead_controller.model.backups.snapshot import BackupStatus, CopyLocation, SnapshotRecord
+from fairlead_controller.model.backups.snapshot import BackupStatus, CopyLocation, SnapshotRecord, SnapshotSpace
 from fairlead_controller.model.cluster_state import Cluster, ClusterState
 from fairlead_controller.model.disk_usage import ControllerBackup, ControllerBackupStatus
 from fairlead_controller.model.fleet import FleetRecord
@@ -271,7 +271,7 @@ class FleetImages(Protocol):
 
 
 class SnapshotStorage(Protocol):
-    """Encrypted snapshot copies in one location off the nodes. Every method raises `FairleadError` on failure."""
+    """Encrypted snapshot copies in one location. Every method raises `FairleadError` on failure."""
 
     @property
     def key_id(self) -> str:
@@ -299,11 +299,31 @@ class SnapshotStorage(Protocol):
         ...
 
 
+class ReplicaStorage(SnapshotStorage, Protocol):
+    """The encrypted snapshot copies on one node."""
+
+    async def list_incomplete(self) -> tuple[str, ...]:
+        """Return the names of the snapshots whose content is stored without a record."""
+        ...
+
+    async def delete_files(self, snapshot: str) -> None:
+        """Delete a complete or incomplete copy, if it exists."""
+        ...
+
+
 class SnapshotStorages(Protocol):
     """The locations to which snapshots are copied."""
 
     async def get_all(self) -> Mapping[CopyLocation, SnapshotStorage]:
         """Return the controller's storage, and the S3 storage if one is configured."""
+        ...
+
+    async def open_replicas(self, node_id: str, instructions: Instructions) -> ReplicaStorage | None:
+        """Return the storage on a node, or None if the node does not exist."""
+        ...
+
+    async def measure_controller(self) -> SnapshotSpace:
+        """Return the free and used space of the controller's storage. Raises `FairleadError`."""
         ...
 
 

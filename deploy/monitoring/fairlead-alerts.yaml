@@ -72,6 +72,13 @@ groups:
         annotations:
           summary: "etcd snapshots of cluster {{ $labels.cluster }} cannot be copied off their node ({{ $labels.step }})."
           description: "Run `fairlead status` to see the error and the fix."
+      - alert: FairleadSnapshotRetentionDoesNotFit
+        expr: fairlead_cluster_snapshot_failing{step="retain"} == 1
+        for: 1h
+        labels: {severity: warning}
+        annotations:
+          summary: "The controller's disk is too full for the etcd snapshot retention of cluster {{ $labels.cluster }}."
+          description: "Free disk space on the controller's server, or lower `spec.backups.retention`. Run `fairlead status` to see how many snapshots fit."
       - alert: FairleadVolumeBackupOverdue
         expr: max without (problem) (fairlead_volume_backup_problem{problem=~"missing|old|unverified"}) == 1
         for: 15m

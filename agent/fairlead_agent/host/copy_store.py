@@ -68,7 +68,8 @@ def _write_part(path: Path, part: WriteCopy) -> CopyResult:
     path.parent.mkdir(parents=True, exist_ok=True)
     if part.offset == 0:
         partial.unlink(missing_ok=True)
-    if shutil.disk_usage(path.parent).free < part.required_bytes:
+    disk = shutil.disk_usage(path.parent)
+    if disk.free < part.required_bytes:
         partial.unlink(missing_ok=True)
         return CopyResult(is_full=True)
     try:
@@ -81,7 +82,7 @@ def _write_part(path: Path, part: WriteCopy) -> CopyResult:
     except (OSError, HostFailure):
         partial.unlink(missing_ok=True)
         raise
-    return CopyResult()
+    return CopyResult(disk_bytes=disk.total)
 
 
 def _complete_copy(partial: Path, path: Path, sha256: str) -> None:

@@ -98,7 +98,7 @@ def create(
         f"Snapshot {short_name} (etcd revision {snapshot.revision}) is stored on node "
         f"{get_short_name(snapshot.node)} at {snapshot.path}."
     )
-    if places := format_places(copy for copy in snapshot.copies if not copy.node):
+    if places := format_places(copy for copy in snapshot.copies if copy.location != "node"):
         print_out(f"It is also stored {places}.")
     elif snapshot.copies:
         print_out(f"It is copied off the node in the background. To check, run: {program} snapshot ls {name}")
@@ -119,7 +119,10 @@ def ls(context: typer.Context, name: ClusterName, output: ListOutputOption = Lis
     response = run_with_client(context, lambda client: client.call(client.snapshots.ListSnapshots, request, 30.0))
     names = (get_short_name(snapshot.name) for snapshot in response.snapshots)
     print_list(
-        output, to_plain(response), names, lambda wide: format_snapshots_table(response.snapshots, time.time(), wide)
+        output,
+        to_plain(response),
+        names,
+        lambda wide: format_snapshots_table(response.snapshots, time.time(), wide, response.unreachable_nodes),
     )
     for node in response.unreachable_nodes:
         print_err(f"Node {get_short_name(node)} is unreachable, so the copies on that node are not available.")

@@ -26,7 +26,7 @@ OPEN_TIMEOUT_SECONDS = 15.0
 STALL_TIMEOUT_SECONDS = 45.0
 """Shorter than the timeouts of agents and the CLI, so that another copy can continue their download."""
 DELETE_TIMEOUT_SECONDS = 60.0
-READ_ORDER = (CopyLocation.CONTROLLER, CopyLocation.NODE, CopyLocation.S3)
+READ_ORDER = (CopyLocation.CONTROLLER, CopyLocation.NODE, CopyLocation.REPLICA, CopyLocation.S3)
 
 
 @dataclass(frozen=True)
@@ -61,7 +61,7 @@ class SnapshotCopies:
         """
         problems: list[CopyProblem] = []
         sent_digest, sent_bytes = hashlib.sha256(), 0
-        for copy in sorted(record.copies, key=lambda entry: READ_ORDER.index(entry.location)):
+        for copy in sorted(record.copies, key=self._rank_source):
             offset = 0
             try:
                 async with aclosing(self._read_copy(record, copy)) as chunks:
@@ -114,7 +114,11 @@ class SnapshotCopies:
             if record is not None and copy not in record.copies:
                 async with aclosing(self.read(record)) as chunks:
                     key_id = await self.write(record, copy, chunks)
-                await self._records.update(name, partial(add_copy, copy=copy, key_id=key_id))
+                if (
+                    await self._records.update(name, partial(add_copy, copy=copy, key_id=key_id)) is None
+                    and copy.node_id
+                ):
+                    await self._delete_file(record, copy)  # a deletion does not wait for an unrecorded replica
 
     async def write(self, record: SnapshotRecord, copy: SnapshotCopy, chunks: AsyncIterator[bytes]) -> str:
         """Write content to a storage without changing the record, and return the ID of the encryption key."""
@@ -135,11 +139,19 @@ class SnapshotCopies:
             await self._delete_file(record, copy)
             await self._records.update(record.name, partial(remove_copy, copy=copy))
 
+    def _rank_source(self, copy: SnapshotCopy) -> tuple[bool, int]:
+        """Put disconnected nodes last, because reading from one first waits for its agent."""
+        is_disconnected = bool(copy.node_id) and copy.node_id not in self._deps.sessions.get_connected_ids()
+        return is_disconnected, READ_ORDER.index(copy.location)
+
     def _get_lock(self, name: str, copy: SnapshotCopy) -> asyncio.Lock:
         return self._locks.setdefault((name, copy), asyncio.Lock())
 
     async def _get_storage(self, copy: SnapshotCopy) -> SnapshotStorage:
-        if (storage := (await self._deps.get_storages()).get(copy.location)) is None:
+        storage = (await self._deps.get_storages()).get(copy.location)
+        if copy.location is CopyLocation.REPLICA:
+            storage = await self._deps.open_replicas(copy.node_id)
+        if storage is None:
             raise Refused(
                 f"No storage for snapshots is configured {describe_place(copy)}.",
                 "Run `fairlead backup show` to check the storage settings.",

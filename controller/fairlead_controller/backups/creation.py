@@ -11,6 +11,7 @@ from fairlead_controller.backups.discovery import NodeScanner, decode_snapshots
 from fairlead_controller.backups.members import (
     NODES_HINT,
     list_connected_members,
+    require_disk_space,
     require_running_cluster,
     run_with_failover,
 )
@@ -45,18 +46,29 @@ class SnapshotCreator:
     async def create(self, cluster_name: str, kind: SnapshotKind, principal: str = SYSTEM) -> SnapshotRecord:
         """Create and record a snapshot. Raises `FairleadError`, or `NotReadyError` for a scheduled snapshot.
 
-        An unhealthy member may have outdated data, so only a user's request falls back to one.
+        An unhealthy member may have outdated data, so only a user's request falls back to one. The controller's own
+        node is avoided, so that the file and the controller's copy are on two servers.
         """
         state = await self._records.read_state(cluster_name)
         cluster = require_running_cluster(cluster_name, state)
         members = await list_connected_members(self._deps, cluster)
-        members.sort(key=lambda member: (not member.is_healthy, not _can_delete(member.node)))
+        members.sort(
+            key=lambda member: (
+                not member.is_healthy,
+                not _can_delete(member.node),
+                member.node.id in state.controller_ids,
+            )
+        )
         is_automatic = kind in (SnapshotKind.SCHEDULED, SnapshotKind.PRE_UPGRADE)
         if is_automatic and not (members := [member for member in members if member.is_healthy]):
             raise await self._explain_no_healthy_member(cluster_name, kind)
-        return await run_with_failover(
-            cluster_name, members, lambda node: self._create_on(node, cluster, kind, principal, state.lineage)
-        )
+
+        async def create_on(node: Node) -> SnapshotRecord:
+            if is_automatic:
+                require_disk_space(state, node, state.snapshot_bytes)
+            return await self._create_on(node, cluster, kind, principal, state.lineage)
+
+        return await run_with_failover(cluster_name, members, create_on)
 
     async def _explain_no_healthy_member(self, cluster: str, kind: SnapshotKind) -> Exception:
         running = await self._deps.store.read(lambda repositories: repositories.operations.list_running(cluster))

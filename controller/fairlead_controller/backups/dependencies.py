@@ -12,6 +12,7 @@ from fairlead_controller.ports import (
     Instructions,
     Reconciler,
     Relays,
+    ReplicaStorage,
     Sessions,
     SnapshotStorage,
     SnapshotStorages,
@@ -35,3 +36,7 @@ class BackupDependencies:
     async def get_storages(self) -> Mapping[CopyLocation, SnapshotStorage]:
         """Return the storages for copies off the nodes."""
         return await self.storages.get_all() if self.storages else {}
+
+    async def open_replicas(self, node_id: str) -> ReplicaStorage | None:
+        """Return the storage for replicas on a node, if there is one."""
+        return await self.storages.open_replicas(node_id, self.instructions) if self.storages else None

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import Callable, Iterable
 
 import structlog
@@ -85,21 +86,26 @@ class StorageScanner:
     ) -> None:
         self._deps, self._records, self._background, self._on_change = deps, records, background, on_change
         self._scanned: dict[CopyLocation, tuple[SnapshotStorage | None, float]] = {}
-        self._running: set[CopyLocation] = set()
+        self._running: dict[CopyLocation, asyncio.Task[None]] = {}
         self._last_errors: dict[CopyLocation, str] = {}
 
     def start_due_scans(self) -> None:
         """Scan each storage in the background, unless its last successful scan is recent."""
         for location in STORAGE_LOCATIONS:
             if location not in self._running:
-                self._running.add(location)
-                self._background.start(self._scan_while_due(location), f"list snapshots in {location}")
+                name = f"list snapshots in {location}"
+                self._running[location] = self._background.start(self._scan_while_due(location), name)
+
+    async def wait_for_controller_scan(self) -> None:
+        """Wait for a running scan of the controller's disk. A restored database lists the copies of a lost disk."""
+        if scan := self._running.get(CopyLocation.CONTROLLER):
+            await asyncio.wait([scan], timeout=LIST_TIMEOUT_SECONDS)
 
     async def scan(self, location: CopyLocation) -> None:
         """Update the records from one storage, which is empty if it is not configured. Raises `FairleadError`."""
         before = await self._records.list_by_name()
         storage = (await self._deps.get_storages()).get(location)
-        listed = _index_valid_records(await storage.list_records() if storage else ())
+        listed = index_valid_records(await storage.list_records() if storage else ())
         for cluster in sorted(await self._records.apply_listing(Listing(SnapshotCopy(location), listed, before))):
             self._on_change(cluster)
         self._scanned[location] = storage, self._deps.clock.now()
@@ -114,7 +120,7 @@ class StorageScanner:
                 _log.warning("cannot list the stored snapshots", location=location.value, error=error.message)
             self._last_errors[location] = error.message
         finally:
-            self._running.discard(location)
+            del self._running[location]
 
     async def _is_due(self, location: CopyLocation) -> bool:
         if location not in self._scanned:
@@ -129,5 +135,6 @@ def decode_snapshots(result: session_pb2.InstructionResult) -> list[Snapshot]:
     return [from_message(snapshot, Snapshot) for snapshot in result.snapshots.snapshots]
 
 
-def _index_valid_records(records: Iterable[SnapshotRecord]) -> dict[str, SnapshotRecord]:
+def index_valid_records(records: Iterable[SnapshotRecord]) -> dict[str, SnapshotRecord]:
+    """Return the stored records by name, without those whose name belongs to another cluster."""
     return {record.name: record for record in records if record.cluster == parse_cluster_name(record.name)}

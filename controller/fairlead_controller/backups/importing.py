@@ -154,8 +154,8 @@ def _build_damaged_error(cause: str) -> Invalid:
 
 
 def _clear_failure(record: SnapshotRecord) -> SnapshotRecord:
-    """Discard a failed verification, which may have been caused by the copy that the upload replaces."""
-    return replace(record, verification=None) if record.is_damaged else record
+    """Cancel an eviction, and discard a failed verification, which the replaced copy may have caused."""
+    return replace(record, verification=None if record.is_damaged else record.verification, is_evicted=False)
 
 
 def _build_event(record: SnapshotRecord, message: str, principal: str) -> Event:

@@ -34,6 +34,7 @@ _STEP_NAMES = {
     BackupStep.CREATE: "Creating scheduled etcd snapshots",
     BackupStep.COPY_TO_CONTROLLER: "Copying etcd snapshots to the controller",
     BackupStep.COPY_TO_S3: "Copying etcd snapshots to S3",
+    BackupStep.COPY_TO_REPLICA: "Copying etcd snapshots to a second server",
     BackupStep.VERIFY: "Verifying etcd snapshots",
 }
 
@@ -78,6 +79,8 @@ class BackupLoop:
         self._queues: defaultdict[tuple[JobKind, CopyLocation], _Queue] = defaultdict(_Queue)
         self._finished: list[tuple[Job, str | None]] = []
         self._waiters: list[_Waiter] = []
+        self.state: BackupState | None = None
+        """The input of the latest round."""
 
     @property
     def failures(self) -> tuple[BackupFailure, ...]:
@@ -136,7 +139,9 @@ class BackupLoop:
         while self._finished:
             await self._record_outcome(*self._finished.pop(0))
         state = await self._services.records.apply_retention(self._cluster)
-        jobs = plan_jobs(state, self._services.scanner.get_scanned_ids(self._cluster))
+        self.state = state
+        failed = {job for queue in self._queues.values() for job in queue.retries.failed_jobs}
+        jobs = plan_jobs(state, self._services.scanner.get_scanned_ids(self._cluster), failed)
         self._start_jobs(state, jobs)
         outstanding = [job for job in jobs if self._queues[job.queue].is_outstanding(job)]
         for waiter in waiters:

@@ -12,6 +12,7 @@ from functools import partial
 import structlog
 
 from fairlead_controller.background import BackgroundTasks
+from fairlead_controller.backups.controller_space import ControllerSpace
 from fairlead_controller.backups.copies import SnapshotCopies
 from fairlead_controller.backups.creation import SnapshotCreator
 from fairlead_controller.backups.dependencies import BackupDependencies
@@ -20,14 +21,22 @@ from fairlead_controller.backups.importing import SnapshotImporter, SnapshotUplo
 from fairlead_controller.backups.loop import BackupLoop, LoopServices
 from fairlead_controller.backups.members import require_cluster
 from fairlead_controller.backups.policy.jobs import COPY_STEPS, Job, JobKind
+from fairlead_controller.backups.policy.retention import count_permanent
 from fairlead_controller.backups.policy.state import BackupState
 from fairlead_controller.backups.policy.upgrades import find_newest_snapshot
 from fairlead_controller.backups.records import SnapshotRecords, build_not_found_error, describe_place
 from fairlead_controller.backups.rehearsal import Rehearsal, Rehearser
+from fairlead_controller.backups.replica_discovery import ReplicaScanner
 from fairlead_controller.backups.status import BackupStatusReader
 from fairlead_controller.backups.upgrade_worker import UpgradeServices, UpgradeWorker
 from fairlead_controller.backups.verification import SnapshotResult, SnapshotVerifier
-from fairlead_controller.model.backups.snapshot import BackupStatus, SnapshotCopy, SnapshotKind, SnapshotRecord
+from fairlead_controller.model.backups.snapshot import (
+    BackupStatus,
+    CopyLocation,
+    SnapshotCopy,
+    SnapshotKind,
+    SnapshotRecord,
+)
 from fairlead_controller.model.cluster_state import Cluster
 from fairlead_controller.store.port import Repositories
 from fairlead_wire.errors import FairleadError, Invalid, Refused, Unreachable
@@ -49,7 +58,7 @@ SEARCH_TIMEOUT_SECONDS = 25.0
 
 @dataclass(frozen=True)
 class SnapshotList:
-    """A cluster's snapshots, newest first, and the names of the control plane nodes that could not be queried."""
+    """A cluster's snapshots, newest first, and the names of the nodes whose copies could not be listed."""
 
     records: tuple[SnapshotRecord, ...]
     unreachable_nodes: tuple[str, ...] = ()
@@ -63,6 +72,8 @@ class SnapshotManager:
         self._records = records = SnapshotRecords(deps)
         self._copies, self._node_scanner = SnapshotCopies(deps, records), NodeScanner(deps, records)
         self._storage_scanner = StorageScanner(deps, records, self._background, self._wake_loop)
+        self._replica_scanner = ReplicaScanner(deps, records, self._background, self._wake_loop)
+        self._space = ControllerSpace(deps, records, self._copies)
         self._creator = SnapshotCreator(deps, records, self._node_scanner)
         self._verifier = SnapshotVerifier(deps, records, self._copies, self._node_scanner, self._background)
         self._importer, self._status = SnapshotImporter(deps, records, self._copies), BackupStatusReader(deps)
@@ -79,6 +90,7 @@ class SnapshotManager:
         self._storage_scanner.start_due_scans()
         self._background.start(self._check_clusters_forever(), "check backups")
         self._background.start(self._upgrade_worker.run(), "check upgrades")
+        self._background.start(self._space.measure_forever(), "measure the space for snapshots")
 
     async def close(self) -> None:
         """Stop all loops and their jobs."""
@@ -97,7 +109,15 @@ class SnapshotManager:
     async def get_status(self, cluster: Cluster) -> BackupStatus:
         """Return a cluster's snapshots, schedule and current failures, without contacting a node or S3."""
         status, loop = await self._status.read(cluster), self._loops.get(cluster.name)
-        return replace(status, failures=loop.failures if loop else ())
+        if loop is None or (state := loop.state) is None:
+            return status
+        return replace(
+            status,
+            failures=(*loop.failures, *self._space.check_retention(state)),
+            controller_ids=state.controller_ids,
+            has_other_server=len(state.nodes) > len(state.controller_ids),
+            permanent_count=count_permanent(state),
+        )
 
     async def find(self, name: str) -> SnapshotRecord:
         """Return a snapshot's record, and search the nodes and storages if there is none. Raises `Missing`."""
@@ -111,6 +131,7 @@ class SnapshotManager:
             [
                 *(self._node_scanner.scan(cluster, state, node_id) for node_id in node_ids),
                 *map(self._storage_scanner.scan, STORAGE_LOCATIONS),
+                self._replica_scanner.wait_for_due_scans(),
             ]
         )
         if (record := await self._records.get(name)) is None:
@@ -130,7 +151,10 @@ class SnapshotManager:
         return await self._verifier.compare(record, node_id, settings)
 
     async def list_snapshots(self, cluster: str) -> SnapshotList:
-        """Update the records from the control plane nodes, and return them. The cluster may have been deleted."""
+        """Update the records from the nodes, and return them. The cluster may have been deleted."""
+        await asyncio.gather(
+            self._storage_scanner.wait_for_controller_scan(), self._replica_scanner.wait_for_due_scans()
+        )
         state = await self._records.read_state(cluster)
         if not state.records:
             require_cluster(cluster, state.cluster)
@@ -139,7 +163,9 @@ class SnapshotManager:
         node_ids = sorted(state.control_plane_ids & candidate_ids)
         errors = await _collect_errors(self._node_scanner.scan(cluster, state, node_id) for node_id in node_ids)
         listed_ids = {node_id for node_id, error in zip(node_ids, errors, strict=True) if not error}
-        unreachable = sorted(state.nodes[node_id].name for node_id in state.control_plane_ids - listed_ids)
+        with_copies = {copy.node_id for record in state.records for copy in record.copies} & state.nodes.keys()
+        unreachable_ids = (state.control_plane_ids | (with_copies - state.connected_ids)) - listed_ids
+        unreachable = sorted(state.nodes[node_id].name for node_id in unreachable_ids)
         records = await self._deps.store.read(lambda repositories: repositories.snapshots.all(cluster))
         return SnapshotList(records, tuple(unreachable))
 
@@ -234,6 +260,8 @@ class SnapshotManager:
         match job.kind:
             case JobKind.CREATE:
                 await self._creator.create(cluster, SnapshotKind.SCHEDULED)
+            case JobKind.COPY if job.place.location is CopyLocation.CONTROLLER:
+                await self._space.store_copy(state, records[job.snapshot])
             case JobKind.COPY:
                 await self._copies.replicate(job.snapshot, job.place)
             case JobKind.VERIFY:
@@ -254,6 +282,7 @@ class SnapshotManager:
             version = feed.get_version("events")
             self._storage_scanner.start_due_scans()
             try:
+                await self._replica_scanner.start_due_scans()
                 clusters = await self._deps.store.read(_list_cluster_names)
             except Exception:
                 _log.exception("cannot check the backups")

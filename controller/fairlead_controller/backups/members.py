@@ -11,6 +11,7 @@ from fairlead_controller.backups.policy.state import BackupState
 from fairlead_controller.model.cluster_state import Cluster
 from fairlead_controller.model.node import Node, NodeRole
 from fairlead_controller.plan.placement.quorum import get_healthy_member_ids
+from fairlead_wire.display.formatting import format_size
 from fairlead_wire.errors import FairleadError, Missing, Refused, Unreachable
 from fairlead_wire.reasons import Reason
 
@@ -47,6 +48,16 @@ def require_running_cluster(name: str, state: BackupState) -> Cluster:
             reason=Reason.OPERATION_IN_PROGRESS,
         )
     return require_cluster(name, state.cluster)
+
+
+def require_disk_space(state: BackupState, node: Node, size_bytes: int) -> None:
+    """Raise `Refused` if writing to a node's etcd disk would make its kubelet evict pods."""
+    if not state.can_write_on(node.id, size_bytes):
+        raise Refused(
+            f"The snapshot needs {format_size(size_bytes)} of disk space, which would make the kubelet evict pods.",
+            "Free disk space on the node, or lower the kubelet's `evictionHard` in the spec.",
+            reason=Reason.DISK_FULL,
+        )
 
 
 async def list_connected_members(deps: BackupDependencies, cluster: Cluster) -> list[Member]:

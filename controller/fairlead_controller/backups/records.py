@@ -5,14 +5,17 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import partial
 
 from fairlead_controller.backups.dependencies import BackupDependencies
 from fairlead_controller.backups.policy import retention
 from fairlead_controller.backups.policy.listings import Listing, RecordsByName, merge_listing
+from fairlead_controller.backups.policy.replicas import MAX_CANDIDATES, list_endangered
 from fairlead_controller.backups.policy.schedule import CLOCK_TOLERANCE_SECONDS, SnapshotPeriod
+from fairlead_controller.backups.policy.space import list_evictable
 from fairlead_controller.backups.policy.state import BackupState
+from fairlead_controller.copy_holders import find_own_node, read_copy_placement
 from fairlead_controller.model.backups.snapshot import CopyLocation, SnapshotCopy, SnapshotRecord
 from fairlead_controller.model.event import Event
 from fairlead_controller.model.node import NodeRole
@@ -53,7 +56,9 @@ class SnapshotRecords:
 
     async def read_state(self, cluster: str) -> BackupState:
         """Return the input for the decisions about a cluster's snapshots."""
-        return await self._deps.store.read(await self._build_state_reader(cluster))
+        state = await self._deps.store.read(await self._build_state_reader(cluster))
+        usages = {node_id: self._deps.sessions.get_usage(node_id) for node_id in state.control_plane_ids}
+        return replace(state, disks={node_id: usage.disks for node_id, usage in usages.items() if usage})
 
     async def reserve_name(self, cluster: str) -> str:
         """Return an unused name for a new snapshot, which the caller must pass to `release_name`.
@@ -123,6 +128,19 @@ class SnapshotRecords:
         await self._commit(plan)
         return previous[-1]
 
+    async def evict_for_space(self, record: SnapshotRecord) -> bool:
+        """Mark a snapshot as evicted. Return False if it must stay, for example because a restore has started."""
+        read_state = await self._build_state_reader(record.cluster)
+
+        def plan(repositories: Repositories) -> list[RecordChange]:
+            return [
+                _plan_eviction(current, "newer snapshots need the disk space")
+                for current in list_evictable(read_state(repositories))
+                if current.name == record.name
+            ]
+
+        return bool(await self._commit(plan))
+
     async def apply_retention(self, cluster: str) -> BackupState:
         """Mark the expired snapshots as deleted, drop the copies on removed nodes, and return the resulting state."""
         while _plan_retention(state := await self.read_state(cluster)):
@@ -140,6 +158,7 @@ class SnapshotRecords:
         locations = frozenset(await self._deps.get_storages())
         now, reachable_ids = self._deps.clock.now(), self._deps.sessions.get_reachable_ids()
         in_use = frozenset(self._in_use)
+        connected_ids = self._deps.sessions.get_connected_ids()
 
         def read_state(repositories: Repositories) -> BackupState:
             fleet, revision = repositories.fleets.get(), repositories.clusters.get_revision(cluster)
@@ -149,7 +168,7 @@ class SnapshotRecords:
                 for claim in repositories.claims.all()
                 if claim.cluster == cluster and claim.role is NodeRole.CONTROL_PLANE and claim.node_id in nodes
             )
-            return BackupState(
+            state = BackupState(
                 repositories.clusters.get(cluster),
                 SnapshotPeriod(revision.first_accepted_at if revision else now, now),
                 repositories.snapshots.all(cluster),
@@ -161,7 +180,9 @@ class SnapshotRecords:
                 in_use,
                 is_unconfirmed=fleet is not None and fleet.restored_at > 0,
                 lineage=fleet.lineage if fleet else "",
+                connected_ids=connected_ids,
             )
+            return _add_placement(repositories, state)
 
         return read_state
 
@@ -202,6 +223,18 @@ def describe_place(copy: SnapshotCopy) -> str:
     return {CopyLocation.CONTROLLER: "on the controller", CopyLocation.S3: "in S3"}.get(
         copy.location, f"on node {copy.node}"
     )
+
+
+def _add_placement(repositories: Repositories, state: BackupState) -> BackupState:
+    """Add the controller's nodes and the holders. Ranking a large fleet is slow, so it happens only on demand."""
+    if own := find_own_node(repositories):
+        own_ids = frozenset(node.id for node in state.nodes.values() if node.address == own.address)
+        state = replace(state, controller_ids=own_ids)
+    if not state.locations or not list_endangered(state):
+        return state
+    ranked = read_copy_placement(repositories, state.reachable_ids).ranked
+    holder_ids = [node.id for node in ranked if node.id in state.reachable_ids]
+    return replace(state, holder_ids=tuple(holder_ids[:MAX_CANDIDATES]))
 
 
 def _read_by_name(repositories: Repositories, cluster: str) -> RecordsByName:
@@ -254,6 +287,8 @@ def _plan_retention(state: BackupState) -> list[RecordChange]:
     """Return the next changes. Lost copies come first, so that a lost snapshot replaces no other."""
     if records := retention.drop_lost_copies(state):
         return [RecordChange(record, _build_loss_event(record, "Its node left the fleet.")) for record in records]
+    if records := retention.list_outdated(state):
+        return [_plan_eviction(record, "it has expired") for record in records]
     return [
         RecordChange(
             retention.mark_deleted(state, record),
@@ -261,6 +296,11 @@ def _plan_retention(state: BackupState) -> list[RecordChange]:
         )
         for record in retention.list_expired(state)
     ]
+
+
+def _plan_eviction(record: SnapshotRecord, cause: str) -> RecordChange:
+    message = f"Deleted etcd snapshot {record.name} from the controller and the nodes, because {cause}."
+    return RecordChange(replace(record, is_evicted=True), Event("snapshot-expired", message, record.cluster))
 
 
 def _plan_merge(
@@ -278,6 +318,6 @@ def _plan_merge(
 
 
 def _build_loss_event(record: SnapshotRecord, cause: str) -> Event | None:
-    if record.copies or record.is_deleted:
+    if record.copies or record.is_deleted or record.is_evicted:
         return None
     return Event("snapshot-lost", f"The last copy of etcd snapshot {record.name} is gone. {cause}", record.cluster)

@@ -1,7 +1,8 @@
-"""Selects the locations off the nodes in which the fleet stores its backups."""
+"""Selects the locations in which the fleet stores its backups."""
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import dataclass
 from pathlib import Path
@@ -11,12 +12,13 @@ import structlog
 from fairlead_controller.backups.objects.directory import DirectoryStore
 from fairlead_controller.backups.objects.encrypted import EncryptedStore
 from fairlead_controller.backups.objects.leased import LeasedStore
+from fairlead_controller.backups.objects.node import NodeStore
 from fairlead_controller.backups.objects.s3 import ATTEMPTS, S3Store
-from fairlead_controller.backups.stored_snapshots import SNAPSHOTS_DIR, StoredSnapshots
-from fairlead_controller.disk_reserve import DiskReserve, get_default_reserve
+from fairlead_controller.backups.stored_snapshots import SNAPSHOTS_DIR, StoredSnapshots, is_snapshot_file
+from fairlead_controller.disk_reserve import DiskReserve, get_default_reserve, read_node_reserve
 from fairlead_controller.model.backups.s3_settings import S3Settings
-from fairlead_controller.model.backups.snapshot import CopyLocation
-from fairlead_controller.ports import SnapshotStorage
+from fairlead_controller.model.backups.snapshot import CopyLocation, SnapshotSpace
+from fairlead_controller.ports import Instructions, SnapshotStorage
 from fairlead_controller.store.encryption import BackupKey
 from fairlead_controller.store.port import Store
 from fairlead_wire.errors import FairleadError
@@ -78,6 +80,21 @@ class FleetSnapshotStorages:
         if bucket := await self.get_bucket():
             storages[CopyLocation.S3] = bucket.snapshots
         return storages
+
+    async def open_replicas(self, node_id: str, instructions: Instructions) -> StoredSnapshots | None:
+        node = await self._store.read(lambda repositories: repositories.nodes.get(node_id))
+        if node is None:
+            return None
+        reserve = await self._store.read(lambda repositories: read_node_reserve(repositories, node))
+        objects = NodeStore(instructions, self._fleet_id, node, reserve)
+        return StoredSnapshots(EncryptedStore(LeasedStore(objects, self._check_lease), self._key))
+
+    async def measure_controller(self) -> SnapshotSpace:
+        spare_bytes, file_sizes = await self._directory.measure(SNAPSHOTS_DIR)
+        sizes: Counter[str] = Counter()
+        for file in filter(is_snapshot_file, file_sizes):
+            sizes[file.partition(".")[0]] += file_sizes[file]
+        return SnapshotSpace(spare_bytes, sizes)
 
     async def get_bucket(self) -> FleetBucket | None:
         """Return the configured S3 storage, or None. The same object is returned until the settings change."""

@@ -14,8 +14,13 @@ from fairlead_controller.background import BackgroundTasks
 from fairlead_controller.backups.copies import SnapshotCopies
 from fairlead_controller.backups.dependencies import BackupDependencies
 from fairlead_controller.backups.discovery import NodeScanner
-from fairlead_controller.backups.members import list_connected_members, require_running_cluster, run_with_failover
-from fairlead_controller.backups.policy.state import build_node_copy
+from fairlead_controller.backups.members import (
+    list_connected_members,
+    require_disk_space,
+    require_running_cluster,
+    run_with_failover,
+)
+from fairlead_controller.backups.policy.state import VERIFICATION_SIZE_FACTOR, build_node_copy
 from fairlead_controller.backups.records import SYSTEM, SnapshotRecords, build_not_found_error
 from fairlead_controller.backups.secret_keys import build_missing_keys_error, read_sandbox_config, read_snapshot_keys
 from fairlead_controller.model.backups.snapshot import SnapshotCopy, SnapshotRecord, Verification
@@ -66,7 +71,7 @@ class SnapshotVerifier:
             async with self._locks[record.cluster]:
                 keys = await self._deps.store.read(partial(read_snapshot_keys, record=record))
                 config = await self._deps.store.read(partial(read_sandbox_config, cluster=record.cluster, keys=keys))
-                report = await self._run_test(record, config)
+                report = await self._run_test(record, config, is_automatic=principal == SYSTEM)
                 if keys.missing_ids:
                     if report.failure:
                         raise build_missing_keys_error(record, keys, "verify")
@@ -101,7 +106,9 @@ class SnapshotVerifier:
             result = await self._execute(record, node_id, session_pb2.Instruction(compare_snapshot=request))
         return from_message(result.comparison, SnapshotComparison)
 
-    async def _run_test(self, record: SnapshotRecord, encryption_config: bytes) -> VerificationReport:
+    async def _run_test(
+        self, record: SnapshotRecord, encryption_config: bytes, is_automatic: bool
+    ) -> VerificationReport:
         """Run the test on a healthy node, preferably one that does not need to download the snapshot."""
         state = await self._records.read_state(record.cluster)
         if state.cluster is None:
@@ -129,6 +136,9 @@ class SnapshotVerifier:
         capable.sort(key=lambda member: (not member.is_healthy, build_node_copy(member.node) not in record.copies))
 
         async def run_on(node: Node) -> VerificationReport:
+            if is_automatic:
+                downloads = 0 if build_node_copy(node) in record.copies else 1
+                require_disk_space(state, node, (VERIFICATION_SIZE_FACTOR + downloads) * record.snapshot.size_bytes)
             request = verification_pb2.VerifySnapshot(
                 name=record.name, sha256=record.snapshot.sha256, encryption_config=encryption_config
             )
@@ -158,8 +168,8 @@ class SnapshotVerifier:
         )
         if updated is None or updated.is_deleted:
             raise build_not_found_error(record.name)
-        for location in await self._deps.get_storages():
-            self._background.start(self._publish(record.name, SnapshotCopy(location)), f"update record {record.name}")
+        for copy in (*map(SnapshotCopy, await self._deps.get_storages()), *updated.replicas):
+            self._background.start(self._publish(record.name, copy), f"update record {record.name}")
         return updated
 
     async def _publish(self, name: str, copy: SnapshotCopy) -> None:

@@ -13,6 +13,7 @@ from fairlead_controller.activities import read_activities
 from fairlead_controller.model.cluster_state import Cluster
 from fairlead_controller.model.event import Event
 from fairlead_controller.ports import Clock
+from fairlead_controller.process.backup_space import free_backup_space
 from fairlead_controller.store.port import Repositories, Store
 from fairlead_controller.store.sqlite import backup
 from fairlead_wire.errors import FairleadError
@@ -39,6 +40,8 @@ async def back_up_changes(
         started = time.monotonic()
         try:
             fingerprint = await store.read(read_fingerprint)
+            if fingerprint:  # an unconfirmed restore may still need an older backup
+                await free_backup_space(store, data_dir, clock.now())
             if fingerprint not in ("", saved):
                 await asyncio.to_thread(
                     backup.backup_if_changed, data_dir, fingerprint, clock.now(), store.copy_to_file

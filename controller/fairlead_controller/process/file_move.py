@@ -14,7 +14,7 @@ from pathlib import Path
 
 import structlog
 
-from fairlead_controller.backups.stored_snapshots import CONTENT_SUFFIX, SNAPSHOTS_DIR, is_snapshot_file
+from fairlead_controller.backups.stored_snapshots import CONTENT_SUFFIXES, SNAPSHOTS_DIR, is_snapshot_file
 from fairlead_controller.images.durable_files import create_directory_durably
 from fairlead_controller.images.layout import DATA, StorageLayout, is_digest
 from fairlead_controller.images.tags import find_foreign_repository, list_links
@@ -103,7 +103,9 @@ def _has_separate_copy(source: Path, target: Path) -> bool:
         return False
     if source.samefile(target):
         return source.stat().st_nlink > 1  # otherwise, the file itself is mounted twice
-    if (source.name == DATA or source.name.endswith(CONTENT_SUFFIX)) and not filecmp.cmp(source, target, shallow=False):
+    if (source.name == DATA or source.name.endswith(CONTENT_SUFFIXES)) and not filecmp.cmp(
+        source, target, shallow=False
+    ):
         _log.warning("keeping a file that differs from its copy", path=str(source), copy=str(target))
         return False
     return True

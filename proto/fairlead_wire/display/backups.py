@@ -5,7 +5,7 @@ from __future__ import annotations
 from fairlead.api.v1 import clusters_pb2, operations_pb2
 
 _INTERVAL_UNITS = (("d", 86_400), ("h", 3_600), ("min", 60), ("s", 1))
-_LOCATION_PHRASES = {"node": "on nodes", "controller": "on the controller", "s3": "in S3"}
+_LOCATION_PHRASES = {"node": "on nodes", "controller": "on the controller", "s3": "in S3", "replica": "replicated"}
 
 
 def describe_schedule(backups: clusters_pb2.BackupSummary) -> str:

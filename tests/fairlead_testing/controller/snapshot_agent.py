@@ -11,6 +11,7 @@ from dataclasses import dataclass, field, replace
 import grpc
 
 from fairlead.agent.v1 import rehearsal_pb2, session_pb2, snapshots_pb2, verification_pb2
+from fairlead_agent.host.copy_store import CopyStore
 from fairlead_testing.controller.fake_agent import AgentSession, FakeAgent, report_all_healthy
 from fairlead_wire.protocol.codec import from_message, to_message
 from fairlead_wire.protocol.facts import Capability
@@ -40,6 +41,7 @@ class SnapshotAgent:
     - `problems`, `rehearsals`: the problems that rehearsals report, and the requests received so far.
     - `missing_images`: the parts of the names of the images that cannot be pulled.
     - `encryption_config`: the keys that the latest verification received.
+    - `copies`: the real store for encrypted copies, if any.
     """
 
     agent: FakeAgent
@@ -54,6 +56,7 @@ class SnapshotAgent:
     rehearsals: list[RehearsalRequest] = field(default_factory=list)
     missing_images: tuple[str, ...] = ()
     encryption_config: bytes = b""
+    copies: CopyStore | None = None
 
     @property
     def names(self) -> list[str]:
@@ -71,6 +74,8 @@ class SnapshotAgent:
         if self.error:
             return Result(error=self.error)
         match instruction.WhichOneof("instruction"):
+            case "copy" if self.copies:
+                return Result(copy=self.copies.execute(instruction.copy))
             case "list_snapshots":
                 return _build_result(*self.snapshots)
             case "create_snapshot":

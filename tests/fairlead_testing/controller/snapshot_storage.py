@@ -5,7 +5,8 @@ from __future__ import annotations
 import hashlib
 from collections.abc import AsyncIterator, Mapping
 
-from fairlead_controller.model.backups.snapshot import CopyLocation, SnapshotRecord
+from fairlead_controller.model.backups.snapshot import CopyLocation, SnapshotRecord, SnapshotSpace
+from fairlead_controller.ports import Instructions
 from fairlead_wire.errors import FairleadError, Invalid, Missing
 from fairlead_wire.reasons import Reason
 
@@ -43,9 +44,15 @@ class MemorySnapshotStorage:
         _require_intact(record, content)
 
     async def delete(self, record: SnapshotRecord) -> None:
+        await self.delete_files(record.name)
+
+    async def delete_files(self, snapshot: str) -> None:
         self._raise_if_failing()
-        self.records.pop(record.name, None)
-        self.contents.pop(record.name, None)
+        self.records.pop(snapshot, None)
+        self.contents.pop(snapshot, None)
+
+    async def list_incomplete(self) -> tuple[str, ...]:
+        return tuple(self.contents.keys() - self.records.keys())
 
     async def list_records(self) -> tuple[SnapshotRecord, ...]:
         self._raise_if_failing()
@@ -61,9 +68,16 @@ class MemorySnapshotStorages:
 
     def __init__(self, with_s3: bool = False) -> None:
         self.controller, self.s3, self.with_s3 = MemorySnapshotStorage(), MemorySnapshotStorage(), with_s3
+        self.replicas: dict[str, MemorySnapshotStorage] = {}
 
     async def get_all(self) -> Mapping[CopyLocation, MemorySnapshotStorage]:
         return {CopyLocation.CONTROLLER: self.controller} | ({CopyLocation.S3: self.s3} if self.with_s3 else {})
+
+    async def open_replicas(self, node_id: str, instructions: Instructions) -> MemorySnapshotStorage:
+        return self.replicas.setdefault(node_id, MemorySnapshotStorage())
+
+    async def measure_controller(self) -> SnapshotSpace:
+        return SnapshotSpace(1 << 40, {name: len(content) for name, content in self.controller.contents.items()})
 
 
 def _require_intact(record: SnapshotRecord, content: bytes) -> None:

@@ -29,6 +29,7 @@ from fairlead_testing.controller.snapshot_agent import CONTENT, OBJECTS, Snapsho
 from fairlead_testing.controller.snapshot_storage import MemorySnapshotStorages
 from fairlead_wire.errors import Missing, Refused
 from fairlead_wire.protocol.snapshots import RETAINED_SNAPSHOTS
+from fairlead_wire.protocol.usage import DOCKER, ETCD, Disk, Usage
 from fairlead_wire.reasons import Reason
 from fairlead_wire.security.channels import Credentials
 
@@ -120,12 +121,13 @@ async def test_retention_deletes_only_old_scheduled_snapshots(lab: Lab) -> None:
     assert lab.server.store.now(lambda tables: tables.snapshots.list_deleted()) == ()
 
 
-async def test_restored_controller_expires_only_its_own_snapshots(lab: Lab) -> None:
+async def test_restored_controller_expires_inherited_snapshots_except_in_s3(lab: Lab) -> None:
     inherited = list_names(await lab.advance(2))
     fleet, _ = lab.server.store.now(lambda tables: mark_restored(tables, Path("backup.db"), None, 1.0))
     lab.server.store.now(lambda tables: tables.fleets.put(replace(fleet, restored_at=0.0)))
     names = list_names(await lab.advance(3))
     assert (names[2:], set(lab.storages.s3.contents)) == (inherited, set(names))
+    assert set(lab.storages.controller.contents) == set(lab.agent.names) == set(names[:2])
 
 
 async def test_nodes_keep_only_the_newest_copied_snapshots() -> None:
@@ -163,6 +165,16 @@ async def test_failed_creation_is_reported_and_expires_nothing(lab: Lab) -> None
     lab.agent.error = ""
     status = await lab.advance()
     assert (status.failures, list_names(status)[1:]) == ((), before[:1])
+
+
+@pytest.mark.parametrize(("spare_snapshots", "step"), [(0.5, BackupStep.CREATE), (1.5, BackupStep.VERIFY)])
+async def test_schedule_does_not_cross_the_eviction_threshold(lab: Lab, monkeypatch, spare_snapshots, step) -> None:
+    await lab.advance(2)
+    free_bytes = (15 << 30) + int(spare_snapshots * len(CONTENT))
+    usage = Usage(0, 0, tuple(Disk(purpose, free_bytes, 100 << 30) for purpose in (DOCKER, ETCD)), 0, 0)
+    monkeypatch.setattr(lab.server.dispatch.sessions, "get_usage", lambda node_id: usage)
+    status = await lab.advance(1)
+    assert (list_failed_steps(status), lab.agent.names) == ([step], list_names(status)[:1])
 
 
 async def test_verification_error_is_not_damage(lab: Lab) -> None:

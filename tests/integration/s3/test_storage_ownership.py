@@ -255,13 +255,13 @@ async def test_move_follows_links_and_leaves_other_files(root: Path, linked: str
 
 async def test_move_keeps_a_file_whose_copy_differs(root: Path) -> None:
     write_private(root / "share/fleet.id", b"")
-    write_files(root / "share", name := f"snapshots/{SNAPSHOT.name}.db.enc")
+    write_files(root / "share", name := f"snapshots/{SNAPSHOT.name}.db.gz.enc")
     await list_images(root / "data", root / "share")
     assert (root / "data" / name).exists()
 
 
 @pytest.mark.root
-@pytest.mark.parametrize("mounted", ["registry/docker", f"snapshots/{SNAPSHOT.name}.db.enc"])
+@pytest.mark.parametrize("mounted", ["registry/docker", f"snapshots/{SNAPSHOT.name}.db.gz.enc"])
 def test_move_keeps_storage_that_is_mounted_twice(root: Path, mounted: str) -> None:
     source, target = root / "data" / mounted, root / "share" / mounted
     write_private(root / "share/fleet.id", b"")
@@ -326,6 +326,7 @@ async def test_copy_without_the_nodes_deletes_only_its_own_snapshots(root, is_ow
             await store.write(lambda repositories, node=node: repositories.nodes.put(node))
         deps = Mock(store=store, clock=CLOCK, get_storages=AsyncMock(return_value={}))
         deps.sessions.get_reachable_ids.return_value = frozenset(node_ids)
+        deps.sessions.get_connected_ids.return_value = frozenset(node_ids)
         records = SnapshotRecords(deps)
         if deletes:
             await records.delete(record.name, "admin")

@@ -6,11 +6,18 @@ from dataclasses import replace
 
 import pytest
 
-from fairlead_controller.backups.policy.jobs import Job, JobKind
+from fairlead_controller.backups.policy.jobs import Job, JobKind, plan_jobs
 from fairlead_controller.backups.policy.listings import Listing, merge_listing
-from fairlead_controller.backups.policy.retention import MANUAL_RETENTION, PRE_RESTORE_RETENTION, list_expired
+from fairlead_controller.backups.policy.retention import (
+    MANUAL_RETENTION,
+    PRE_RESTORE_RETENTION,
+    count_permanent,
+    list_expired,
+    list_outdated,
+)
 from fairlead_controller.backups.policy.retries import MAX_DELAY_SECONDS, QueueRetries
 from fairlead_controller.backups.policy.schedule import SnapshotPeriod, get_schedule, list_schedule_impacts
+from fairlead_controller.backups.policy.space import list_evictable
 from fairlead_controller.backups.policy.state import BackupState
 from fairlead_controller.model.backups.snapshot import (
     CopyLocation,
@@ -181,3 +188,54 @@ def test_failing_job_backs_off_and_blocks_no_other() -> None:
         now = retries.retry_at
     assert (delays[:3], delays[-1], retries.failure.since) == ([5, 10, 20], MAX_DELAY_SECONDS, 100.0)
     assert (retries.choose([], now), retries.failure) == (None, None)
+
+
+@pytest.mark.parametrize("cluster", [None, build_cluster()], ids=["deleted", "created again"])
+def test_deleted_cluster_keeps_its_last_good_and_manual_snapshots(cluster: Cluster | None) -> None:
+    damaged = build_record(-1, verification=FAILED)
+    kept = (build_record(-2), build_record(-3, verification=PASSED), build_record(-4, kind=SnapshotKind.MANUAL))
+    old = build_record(-5, kind=SnapshotKind.PRE_UPGRADE)
+    state = replace(build_state(damaged, *kept, old), cluster=cluster)
+    later = replace(state, period=SnapshotPeriod(CREATED_AT, CREATED_AT + 31 * 24 * HOUR))
+    assert (list_outdated(state), list_outdated(later)) == ([], [damaged, old])
+    assert list_outdated(replace(later, is_unconfirmed=True)) == []
+
+
+def test_only_users_snapshots_without_a_limit_are_permanent() -> None:
+    manual = SnapshotKind.MANUAL
+    permanent = (
+        build_record(2, kind=SnapshotKind.IMPORTED),
+        build_record(1, kind=manual, lineage="old"),
+        build_record(-1, kind=manual),
+    )
+    assert count_permanent(build_state(build_record(4), build_record(3, kind=manual), *permanent)) == 3
+
+
+@pytest.mark.parametrize(
+    ("newer", "older", "is_evictable"),
+    [
+        (build_record(2), {}, True),
+        (build_record(2), {"verification": PASSED}, False),
+        (build_record(2), {"kind": SnapshotKind.PRE_UPGRADE}, False),
+        (build_record(2), {"copies": (NODE, CONTROLLER)}, False),
+        (build_record(2, copies=(NODE,)), {}, False),
+        (build_record(2, verification=FAILED), {}, False),
+        (build_record(2, kind=SnapshotKind.IMPORTED), {}, False),
+        (build_record(9000), {}, False),
+    ],
+)
+def test_snapshot_is_evicted_only_for_an_equally_good_one(newer: SnapshotRecord, older: dict, is_evictable) -> None:
+    record = build_record(1, **older)
+    state = replace(build_state(newer, record), connected_ids=frozenset({NODE.node_id}))
+    assert (record in list_evictable(state)) == is_evictable
+    assert record not in list_evictable(replace(state, in_use=frozenset({record.name})))
+    assert record not in list_evictable(replace(state, is_unconfirmed=True))
+
+
+def test_evicted_snapshot_stays_in_s3_and_is_not_copied_back() -> None:
+    records = (
+        build_record(9, is_evicted=True, copies=(CONTROLLER, S3)),
+        build_record(8, is_evicted=True, copies=(S3,)),
+    )
+    state = replace(build_state(*records), locations=frozenset({CONTROLLER.location, S3.location}))
+    assert plan_jobs(state, ()) == (Job(JobKind.DELETE, records[0].name, CONTROLLER),)

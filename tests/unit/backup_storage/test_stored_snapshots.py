@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import base64
+import gzip
 import re
 import sys
 from collections.abc import AsyncIterator, Callable
@@ -14,6 +15,7 @@ import pytest
 
 from fairlead_controller.backups.objects.directory import MIB, DirectoryStore, compute_reserved_bytes
 from fairlead_controller.backups.objects.encrypted import HEADER_BYTES, EncryptedStore
+from fairlead_controller.backups.objects.store import CHUNK_BYTES, write_bytes
 from fairlead_controller.backups.stored_snapshots import SNAPSHOTS_DIR, StoredSnapshots
 from fairlead_controller.model.backups.snapshot import Verification
 from fairlead_controller.store.encryption import KEY_BYTES, derive_backup_key
@@ -25,7 +27,7 @@ from fairlead_wire.reasons import Reason
 
 CONTENT = b"a Secret's value " * 5000
 RECORD = build_record(CONTENT)
-OBJECT = f"{SNAPSHOTS_DIR}/{RECORD.name}.db.enc"
+OBJECT = f"{SNAPSHOTS_DIR}/{RECORD.name}.db.gz.enc"
 
 
 def open_storage(root: Path, reserve: Callable[[int], int] = lambda total: 0) -> StoredSnapshots:
@@ -61,9 +63,9 @@ def test_documented_script_decrypts_a_copy(
     [script] = re.findall(r"```python\n(.*?)```", (ROOT / "docs/reference/formats.md").read_text(), re.DOTALL)
     (tmp_path / "seal.key").write_bytes(base64.b64encode(bytes(KEY_BYTES)) + b"\n")
     monkeypatch.chdir(tmp_path)
-    monkeypatch.setattr(sys, "argv", ["decrypt.py", "seal.key", OBJECT, "snapshot.db"])
+    monkeypatch.setattr(sys, "argv", ["decrypt.py", "seal.key", OBJECT, "snapshot.db.gz"])
     exec(script, {})
-    assert (tmp_path / "snapshot.db").read_bytes() == CONTENT
+    assert gzip.decompress((tmp_path / "snapshot.db.gz").read_bytes()) == CONTENT
 
 
 @pytest.mark.parametrize("content", [CONTENT[:-1], CONTENT + b"x", b"x" + CONTENT[1:]], ids=["short", "long", "other"])
@@ -93,7 +95,7 @@ async def test_interrupted_write_leaves_no_file(tmp_path: Path, error: BaseExcep
         lambda stored: stored[:-1],
         lambda stored: stored + b"x",
         lambda stored: stored[:20] + bytes([stored[20] ^ 1]) + stored[21:],
-        lambda stored: stored[:500] + bytes([stored[500] ^ 1]) + stored[501:],
+        lambda stored: stored[:200] + bytes([stored[200] ^ 1]) + stored[201:],
     ],
     ids=["empty", "header-only", "truncated", "extended", "header", "ciphertext"],
 )
@@ -111,7 +113,7 @@ async def test_renamed_copy_and_other_key_cannot_decrypt(storage: StoredSnapshot
     with pytest.raises(Invalid, match=KEY.id):
         await join_chunks(StoredSnapshots(EncryptedStore(DirectoryStore(tmp_path), other_key)).read(RECORD))
     renamed = build_record(CONTENT, "lab-20260102-120000")
-    (tmp_path / OBJECT).rename(tmp_path / SNAPSHOTS_DIR / f"{renamed.name}.db.enc")
+    (tmp_path / OBJECT).rename(tmp_path / SNAPSHOTS_DIR / f"{renamed.name}.db.gz.enc")
     with pytest.raises(Invalid):
         await join_chunks(storage.read(renamed))
 
@@ -162,3 +164,33 @@ async def test_partial_files_of_a_crash_are_deleted(storage: StoredSnapshots, tm
 async def test_snapshot_name_cannot_be_a_path(tmp_path: Path) -> None:
     with pytest.raises(Invalid):
         await open_storage(tmp_path).write(build_record(b"x", "../other"), iter_chunks(b"x"))
+
+
+@pytest.mark.parametrize("size", [0, CHUNK_BYTES, 3 * CHUNK_BYTES + 1])
+async def test_copy_is_compressed_and_read_in_limited_chunks(tmp_path: Path, size: int) -> None:
+    record = build_record(bytes(size))
+    await open_storage(tmp_path).write(record, iter_chunks(bytes(size), CHUNK_BYTES))
+    sizes = [len(chunk) async for chunk in open_storage(tmp_path).read(record)]
+    assert (sum(sizes), max(sizes, default=0) <= CHUNK_BYTES) == (size, True)
+    assert (tmp_path / OBJECT).stat().st_size < CHUNK_BYTES / 10
+
+
+@pytest.mark.parametrize(
+    "stored",
+    [gzip.compress(bytes(8 * MIB), 1), gzip.compress(CONTENT)[:-1], gzip.compress(CONTENT) + b"x", CONTENT],
+    ids=["oversized", "truncated", "extended", "not-gzip"],
+)
+async def test_invalid_compressed_content_is_damage(storage: StoredSnapshots, tmp_path: Path, stored: bytes) -> None:
+    await write_bytes(EncryptedStore(DirectoryStore(tmp_path), KEY), OBJECT, stored)
+    with pytest.raises(Invalid) as caught:
+        await join_chunks(storage.read(RECORD))
+    assert caught.value.reason == Reason.SNAPSHOT_DAMAGED
+
+
+async def test_uncompressed_copy_is_listed_read_and_deleted(tmp_path: Path) -> None:
+    storage = open_storage(tmp_path)
+    await write_bytes(EncryptedStore(DirectoryStore(tmp_path), KEY), OBJECT.replace(".gz", ""), CONTENT)
+    await storage.write_record(RECORD)
+    assert (await storage.list_records(), await join_chunks(storage.read(RECORD))) == ((RECORD,), CONTENT)
+    await storage.delete(RECORD)
+    assert not read_files(tmp_path)

@@ -93,3 +93,8 @@ def test_suggested_snapshot_is_neither_damaged_nor_a_discarded_state() -> None:
     assert find_newest_usable((damaged, discarded, EARLIER)) == EARLIER
     assert find_newest_usable((damaged, discarded)) == discarded
     assert find_newest_usable((damaged,)) is None
+
+
+@pytest.mark.parametrize(("count", "warnings"), [(20, 0), (21, 1)])
+def test_many_permanent_snapshots_cause_a_warning(count: int, warnings: int) -> None:
+    assert len(list_backup_concerns(CLUSTER, replace(build_status(FRESH), permanent_count=count), NOW)) == warnings

@@ -264,7 +264,7 @@ def _collect_backup_metrics(survey: FleetSummary) -> Iterator[Metric]:
     )
     yield _build_metric_family(
         "cluster_snapshot_copies",
-        "Number of etcd snapshots with an available copy in a location: node, controller or s3.",
+        "Number of etcd snapshots with an available copy in a location: node, controller, s3 or replica.",
         "cluster location",
         copies,
     )
@@ -275,7 +275,8 @@ def _collect_backup_metrics(survey: FleetSummary) -> Iterator[Metric]:
     )
     yield _build_metric_family(
         "cluster_snapshot_failing",
-        "1 if a scheduled snapshot step (create, copy-to-controller, copy-to-s3, verify) is failing, otherwise 0.",
+        "1 if a snapshot step (create, copy-to-controller, copy-to-s3, copy-to-replica, verify, retain) "
+        "is failing, otherwise 0.",
         "cluster step",
         failures,
     )

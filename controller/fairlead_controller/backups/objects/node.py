@@ -8,6 +8,7 @@ from collections.abc import AsyncIterator
 from fairlead.agent.v1 import copies_pb2 as pb
 from fairlead.agent.v1.session_pb2 import Instruction
 from fairlead_controller.backups.objects.store import Chunks
+from fairlead_controller.disk_reserve import DiskReserve
 from fairlead_controller.model.node import Node
 from fairlead_controller.ports import Instructions
 from fairlead_wire.errors import FairleadError, Missing, Refused
@@ -16,22 +17,21 @@ from fairlead_wire.reasons import Reason
 
 COMMAND_TIMEOUT_SECONDS = 30.0
 SYNC_TIMEOUT_SECONDS = 240.0
-MIN_RESERVE_BYTES = 128 * 1024 * 1024
 
 
 class NodeStore:
     """A fleet's copies on one node. Implements `store.ObjectStore`. Always wrap it in an `EncryptedStore`.
 
-    A write leaves at least `reserve_bytes` free on the node's disk.
+    A write leaves the `reserve` free on the node's disk. The default ignores the kubelet, for small and vital copies.
     """
 
     def __init__(
-        self, instructions: Instructions, fleet_id: str, node: Node, reserve_bytes: int = MIN_RESERVE_BYTES
+        self, instructions: Instructions, fleet_id: str, node: Node, reserve: DiskReserve | None = None
     ) -> None:
         self._instructions = instructions
         self._fleet_id = fleet_id
         self._node = node
-        self._reserve_bytes = reserve_bytes
+        self._reserve = reserve or DiskReserve()
 
     def locate(self, name: str) -> str:
         return f"{self._node.name}:/var/lib/fairlead/{COPIES_DIR}/{self._fleet_id}/{name}"
@@ -39,12 +39,13 @@ class NodeStore:
     async def write(self, name: str, chunks: AsyncIterator[bytes], size: int) -> None:
         digest = hashlib.sha256()
         offset = 0
+        disk_bytes = 0  # unknown until the first part, which is only the header
         async for chunk in chunks:
             for start in range(0, len(chunk), PART_BYTES):
                 data = chunk[start : start + PART_BYTES]
-                required_bytes = self._reserve_bytes + max(size - offset, len(data))
+                required_bytes = self._reserve.compute_bytes(disk_bytes) + max(size - offset, len(data))
                 part = pb.WriteCopy(offset=offset, data=data, required_bytes=required_bytes)
-                await self._execute(name, pb.CopyCommand(write=part))
+                disk_bytes = (await self._execute(name, pb.CopyCommand(write=part))).disk_bytes
                 digest.update(data)
                 offset += len(data)
         last_part = pb.WriteCopy(offset=offset, sha256=digest.hexdigest())

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
 
+from fairlead_controller.backups.policy.replicas import select_last_redundant
 from fairlead_controller.backups.policy.state import BackupState
 from fairlead_controller.model.backups.snapshot import CopyLocation, SnapshotCopy, SnapshotKind, SnapshotRecord
 from fairlead_wire.protocol.snapshots import RETAINED_SNAPSHOTS
@@ -16,10 +17,44 @@ PRE_UPGRADE_RETENTION = 6
 """Three upgrades with two snapshots each."""
 MANUAL_RETENTION = 100
 """Keeps a cron job that runs `fairlead snapshot create` from filling the disks."""
+FORMER_RETENTION_SECONDS = 30 * 86_400
+FORMER_RETENTION = 100
+"""Limits the snapshots of a cluster that is deleted and created again more often than they expire."""
+_USER_KINDS = (SnapshotKind.MANUAL, SnapshotKind.IMPORTED)
 
 
 def list_expired(state: BackupState) -> list[SnapshotRecord]:
     """Return this lineage's snapshots that enough newer snapshots of the same kind have replaced."""
+    return _list_over_limits(state, [record for record in state.records if record.lineage == state.lineage])
+
+
+def list_outdated(state: BackupState) -> list[SnapshotRecord]:
+    """Return the automatic snapshots of earlier lineages and deleted clusters to evict.
+
+    Their copies in S3 stay, because another controller may own them.
+    """
+    if state.is_suspended:
+        return []
+    inherited = [record for record in _list_over_limits(state, state.records) if record.lineage != state.lineage]
+    former = state.former_records
+    if any(state.period.now - record.named_at < FORMER_RETENTION_SECONDS for record in former):
+        former = former[FORMER_RETENTION:]
+    return [
+        record
+        for record in (*inherited, *former)
+        if record.kind not in _USER_KINDS and not record.is_evicted
+        if record.name not in state.essential_names | state.protected_names
+    ]
+
+
+def count_permanent(state: BackupState) -> int:
+    """Return the number of users' snapshots to which no limit applies."""
+    manual = state.period.select(state.records, SnapshotKind.MANUAL)
+    limited_count = sum(record.lineage == state.lineage for record in manual)
+    return sum(record.kind in _USER_KINDS for record in state.records) - limited_count
+
+
+def _list_over_limits(state: BackupState, records: Sequence[SnapshotRecord]) -> list[SnapshotRecord]:
     if state.cluster is None or state.is_suspended:
         return []
     limits = {
@@ -29,12 +64,12 @@ def list_expired(state: BackupState) -> list[SnapshotRecord]:
     }
     if schedule := state.schedule:
         limits[SnapshotKind.SCHEDULED] = schedule.retention
-    own = [record for record in state.records if record.lineage == state.lineage]
+    kept_names = state.protected_names | select_last_redundant(state)
     return [
         record
         for kind, limit in limits.items()
-        for record in _list_replaced(state.period.select(own, kind), limit)
-        if record.name not in state.protected_names
+        for record in _list_replaced(state.period.select(records, kind), limit)
+        if record.name not in kept_names
     ]
 
 
@@ -48,21 +83,37 @@ def _list_replaced(records: Sequence[SnapshotRecord], limit: int) -> Iterator[Sn
 
 def _can_replace(newer: SnapshotRecord, older: SnapshotRecord) -> bool:
     """Return whether `newer` is as safe as `older`. An outage of a storage must not expire the snapshots in it."""
-    return older.is_damaged or (not newer.is_damaged and newer.off_node_locations >= older.off_node_locations)
+    return older.is_damaged or (newer.is_usable and newer.off_node_locations >= older.off_node_locations)
 
 
 def list_surplus_node_copies(state: BackupState) -> list[tuple[SnapshotRecord, SnapshotCopy]]:
-    """Return the copies on nodes of the older snapshots that are also stored off the nodes."""
+    """Return the copies on nodes of the older snapshots that are also stored off the nodes.
+
+    A node that is short of space keeps only the newest snapshot.
+    """
     if state.is_suspended:
         return []
     scheduled = [record for record in state.records if record.kind is SnapshotKind.SCHEDULED]
     others = [record for record in state.records if record.kind is not SnapshotKind.SCHEDULED]
+    old_names = {record.name for record in (*scheduled[SCHEDULED_ON_NODES:], *others[RETAINED_SNAPSHOTS:])}
+    short_ids = set(filter(state.is_short_of_space, state.control_plane_ids))
     return [
         (record, copy)
-        for record in (*scheduled[SCHEDULED_ON_NODES:], *others[RETAINED_SNAPSHOTS:])
+        for record in state.records[1:]
         if _can_leave_nodes(state, record)
         for copy in record.copies
-        if copy.location is CopyLocation.NODE
+        if copy.location is CopyLocation.NODE and (record.name in old_names or copy.node_id in short_ids)
+    ]
+
+
+def list_evicted_copies(state: BackupState) -> list[tuple[SnapshotRecord, SnapshotCopy]]:
+    """Return the copies of evicted snapshots that are still on the controller or on nodes."""
+    return [
+        (record, copy)
+        for record in state.records
+        if record.is_evicted and record.name not in state.protected_names
+        for copy in record.copies
+        if copy.location is not CopyLocation.S3
     ]
 
 
@@ -80,7 +131,7 @@ def count_files_to_keep(state: BackupState, files: Sequence[str]) -> int:
 
 def _can_leave_nodes(state: BackupState, record: SnapshotRecord) -> bool:
     is_needed = state.is_unconfirmed or record.name in state.protected_names
-    return not is_needed and bool(record.off_node_locations & state.locations)
+    return not is_needed and (record.is_evicted or bool(record.off_node_locations & state.locations))
 
 
 def mark_deleted(state: BackupState, record: SnapshotRecord) -> SnapshotRecord:

@@ -35,6 +35,11 @@ class QueueRetries:
                 return BackupFailure(job.step, message, self._since)
         return None
 
+    @property
+    def failed_jobs(self) -> tuple[Job, ...]:
+        """The jobs whose latest attempt failed."""
+        return tuple(self._messages)
+
     def has_failed(self, job: Job) -> bool:
         """Return whether the job's latest attempt failed."""
         return job in self._messages

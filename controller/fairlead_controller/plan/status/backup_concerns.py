@@ -20,11 +20,15 @@ SNAPSHOT, RESTORE, LOST_NODE = "snapshot", "restore", "lost-node"
 OVERDUE_SECONDS = 3600
 """How late a scheduled snapshot or its verification may be. The alerting rules use the same value."""
 MAX_COPY_DELAY_SECONDS = 600
+MAX_REPLICA_DELAY_SECONDS = 60
+MAX_PERMANENT_SNAPSHOTS = 20
 MAX_UNCONFIRMED_SECONDS = 86_400
 _FAILURE_REASONS = {
     BackupStep.CREATE: "Scheduled etcd snapshots of cluster {cluster} are failing.",
     BackupStep.COPY_TO_CONTROLLER: "etcd snapshots of cluster {cluster} cannot be copied to the controller.",
     BackupStep.COPY_TO_S3: "etcd snapshots of cluster {cluster} cannot be copied to S3.",
+    BackupStep.COPY_TO_REPLICA: "etcd snapshots of cluster {cluster} cannot be copied to a second server.",
+    BackupStep.RETAIN: "The controller's disk is too full for the etcd snapshot retention of cluster {cluster}.",
     BackupStep.VERIFY: "etcd snapshots of cluster {cluster} cannot be verified.",
 }
 
@@ -83,6 +87,8 @@ def list_backup_concerns(cluster: Cluster, status: BackupStatus, now: float) -> 
         *_list_failed_verification_concerns(cluster, status.snapshots),
         *(() if BackupStep.VERIFY in failing else _list_unverified_concerns(cluster, status, now)),
         *(() if BackupStep.COPY_TO_CONTROLLER in failing else _list_uncopied_concerns(cluster, status, now)),
+        *(() if BackupStep.COPY_TO_REPLICA in failing else _list_single_server_concerns(cluster, status, now)),
+        *_list_permanent_concerns(cluster, status),
         *_list_unconfirmed_concerns(cluster, now),
     )
 
@@ -153,6 +159,32 @@ def _list_uncopied_concerns(cluster: Cluster, status: BackupStatus, now: float) 
             f"The newest etcd snapshot of cluster {cluster.name} is stored only on {nodes}.",
             uncopied[-1].created_at,
             remedy=f"Run `fairlead snapshot export {uncopied[0].name} --out FILE` to keep a copy on another machine.",
+        )
+
+
+def _list_single_server_concerns(cluster: Cluster, status: BackupStatus, now: float) -> Iterator[Concern]:
+    """Yield a warning if the newest snapshots would be lost together with the controller's server."""
+    usable = (record for record in status.snapshots if record.is_usable)
+    endangered = [*takewhile(lambda record: not record.is_redundant(status.controller_ids), usable)]
+    # A snapshot that has not left its node has another warning.
+    if not status.has_other_server or not endangered or not endangered[0].off_node_locations:
+        return
+    if now > endangered[-1].created_at + MAX_REPLICA_DELAY_SECONDS:
+        yield _build_warning(
+            f"The newest etcd snapshot of cluster {cluster.name} is available only on the controller's server.",
+            endangered[0].created_at,
+            "It is copied to another node as soon as one is reachable and runs agent 0.4.0 or later.",
+            "Run `fairlead node ls` to check the nodes and their agents.",
+        )
+
+
+def _list_permanent_concerns(cluster: Cluster, status: BackupStatus) -> Iterator[Concern]:
+    """Yield a warning if many snapshots exist that only a user can delete."""
+    if status.permanent_count > MAX_PERMANENT_SNAPSHOTS:
+        yield _build_warning(
+            f"Cluster {cluster.name} has {status.permanent_count} etcd snapshots that never expire.",
+            cause="They are imported, or manual snapshots of a deleted cluster or from before a controller restore.",
+            remedy=f"Run `fairlead snapshot ls {cluster.name}`, and delete old snapshots with `fairlead snapshot rm`.",
         )
 
 

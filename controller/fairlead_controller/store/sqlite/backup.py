@@ -51,7 +51,7 @@ def backup_if_due(data_dir: Path, now: float, copy: CopyToFile | None = None) ->
 
     Old daily backups are deleted. A backup is written atomically. Raises `StorageFault`.
     """
-    target = data_dir / BACKUP_DIR / f"fairlead-{datetime.fromtimestamp(now, UTC):%Y%m%d}.db"
+    target = data_dir / BACKUP_DIR / _build_daily_name(now)
     try:
         if target.exists():
             return None
@@ -76,8 +76,7 @@ def backup_if_changed(data_dir: Path, fingerprint: str, now: float, copy: CopyTo
     """
     backup_dir = data_dir / BACKUP_DIR
     try:
-        matches = (_CHANGE_BACKUP_PATTERN.fullmatch(path.name) for path in backup_dir.glob("change-*.db"))
-        existing = sorted((int(match[1]), match[2], match[0]) for match in matches if match)
+        existing = _list_change_backups(backup_dir)
         number, newest, _ = existing[-1] if existing else (0, "", "")
         if newest == fingerprint:
             return None
@@ -95,6 +94,24 @@ def backup_if_changed(data_dir: Path, fingerprint: str, now: float, copy: CopyTo
             "Check that the directory's disk is mounted and that the controller's user can write to the directory.",
         ) from error
     return target
+
+
+def list_superseded_backups(data_dir: Path, now: float) -> list[Path]:
+    """Return the daily and change backups except the newest of each kind, oldest first. Raises `OSError`."""
+    backup_dir = data_dir / BACKUP_DIR
+    daily = sorted(path for path in backup_dir.glob(_DAILY_GLOB) if path.name <= _build_daily_name(now))
+    changes = [backup_dir / name for _, _, name in _list_change_backups(backup_dir)]
+    return sorted((*daily[:-1], *changes[:-1]), key=lambda path: path.stat().st_mtime)
+
+
+def _build_daily_name(now: float) -> str:
+    return f"fairlead-{datetime.fromtimestamp(now, UTC):%Y%m%d}.db"
+
+
+def _list_change_backups(backup_dir: Path) -> list[tuple[int, str, str]]:
+    """Return the number, fingerprint and file name of each change backup, oldest first."""
+    matches = (_CHANGE_BACKUP_PATTERN.fullmatch(path.name) for path in backup_dir.glob("change-*.db"))
+    return sorted((int(match[1]), match[2], match[0]) for match in matches if match)
 
 
 def write_backup(data_dir: Path, target: Path, copy: CopyToFile | None = None) -> None:

@@ -166,12 +166,15 @@ class CopyResult(_message.Message):
     NAMES_FIELD_NUMBER: _builtins.int
     IS_MISSING_FIELD_NUMBER: _builtins.int
     IS_FULL_FIELD_NUMBER: _builtins.int
+    DISK_BYTES_FIELD_NUMBER: _builtins.int
     data: _builtins.bytes
     """The part that was read."""
     is_missing: _builtins.bool
     """Whether the copy to read does not exist."""
     is_full: _builtins.bool
     """Whether the disk has too little space for the copy to write. The earlier parts were discarded."""
+    disk_bytes: _builtins.int
+    """The size of the disk to which a part was written, in bytes."""
     @_builtins.property
     def names(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """The file names in the listed directory."""
@@ -183,10 +186,11 @@ class CopyResult(_message.Message):
         names: _abc.Iterable[_builtins.str] | None = ...,
         is_missing: _builtins.bool = ...,
         is_full: _builtins.bool = ...,
+        disk_bytes: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["data", b"data", "is_full", b"is_full", "is_missing", b"is_missing", "names", b"names"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["data", b"data", "disk_bytes", b"disk_bytes", "is_full", b"is_full", "is_missing", b"is_missing", "names", b"names"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

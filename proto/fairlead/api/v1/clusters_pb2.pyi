@@ -317,11 +317,13 @@ class BackupSummary(_message.Message):
 
     @_builtins.property
     def copies(self) -> _containers.ScalarMap[_builtins.str, _builtins.int]:
-        """The number of snapshots with a copy in each location: `node`, `controller` and `s3`."""
+        """The number of snapshots with a copy in each location: `node`, `controller`, `s3` and `replica`."""
 
     @_builtins.property
     def failing_steps(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
-        """The steps that are currently failing: `create`, `copy-to-controller`, `copy-to-s3` or `verify`."""
+        """The steps that are currently failing: `create`, `copy-to-controller`, `copy-to-s3`, `copy-to-replica`, `verify`,
+        or `retain` if the retention does not fit on the controller's disk.
+        """
 
     @_builtins.property
     def concerns(self) -> _containers.RepeatedCompositeFieldContainer[_concerns_pb2.Concern]:

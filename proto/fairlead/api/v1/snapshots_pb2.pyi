@@ -23,14 +23,14 @@ DESCRIPTOR: _descriptor.FileDescriptor
 
 @_typing.final
 class SnapshotCopy(_message.Message):
-    """One copy of a snapshot. Copies on the controller and in S3 are encrypted."""
+    """One copy of a snapshot. All copies are encrypted, except in the location `node`."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
     LOCATION_FIELD_NUMBER: _builtins.int
     NODE_FIELD_NUMBER: _builtins.int
     location: _builtins.str
-    """Where the copy is stored: `node`, `controller` or `s3`."""
+    """Where the copy is stored: `node`, `controller`, `s3`, or `replica` for an encrypted copy on any node."""
     node: _builtins.str
     """The resource name of the node, for a copy on a node."""
     def __init__(
@@ -265,7 +265,7 @@ class ListSnapshotsResponse(_message.Message):
 
     @_builtins.property
     def unreachable_nodes(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
-        """The resource names of the control plane nodes that could not be queried."""
+        """The resource names of the nodes that could not be queried: control plane nodes, and other nodes with copies."""
 
     def __init__(
         self,
