@@ -93,6 +93,8 @@ require_unmoved_controller_tag() {
 # Arguments: "stop" if the controller must not run meanwhile, the image for a new server, and then the command.
 # Prints the exit code, and then the command's output and its output file as one line of base64 each.
 administer_controller() {
+  # The idle container of a replaced controller has missed the fleet's upgrades.
+  [ ! -s "$controller_dir/replaced-by" ] || remove_containers "name=^$controller\$"
   # While a rollback fails, the updater uses the database. It has the old controller's image and mounts.
   owner=$controller
   [ -z "$(read_rollback_error)" ] || owner=$controller-updater

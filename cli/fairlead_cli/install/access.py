@@ -110,7 +110,7 @@ class FleetAccess:
             raise StepError(
                 f"cannot connect to the controller at {fleet_endpoint}, directly or through SSH",
                 f"Check that the clocks of this machine and {host.name} agree, and allow TCP port {port} or SSH "
-                "forwarding",
+                f"forwarding. Close any tunnel to another server on local port {self.tunnel_ports[0]}",
             )
 
     def follow_move(self, server: Server, fleet: str, stale: Sequence[contexts.Context]) -> None:

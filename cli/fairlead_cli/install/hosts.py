@@ -101,7 +101,9 @@ class Host:
     def format_tunnel_command(self, ports: Mapping[int, int]) -> str:
         """Return the command with which a user forwards local ports to the server's."""
         forwardings = (f"-L{local}:127.0.0.1:{remote}" for local, remote in ports.items())
-        return shlex.join((*self.ssh[: self.ssh.index("-S")], "-N", *forwardings, self.target))
+        return shlex.join(
+            (*self.ssh[: self.ssh.index("-S")], "-oServerAliveInterval=15", "-N", *forwardings, self.target)
+        )
 
     def _read_ssh_settings(self) -> dict[str, str]:
         settings = try_command([*self.ssh, "-G", "--", self.target], timeout=30).output if self.target else ""

@@ -59,8 +59,15 @@ INCOMPLETE = 2
 
 
 def put_controller_first(servers: Sequence[Server]) -> list[Server]:
-    """Return the servers, starting with the one that has a controller or its data."""
-    return sorted(servers, key=lambda server: (not server.facts.controller_state, not server.facts.has_database))
+    """Return the servers, starting with the one that has a controller or its data. A running controller wins."""
+    return sorted(
+        servers,
+        key=lambda server: (
+            server.facts.controller_state != "running",
+            not server.facts.controller_state,
+            not server.facts.has_database,
+        ),
+    )
 
 
 @dataclass

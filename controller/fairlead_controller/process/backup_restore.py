@@ -34,7 +34,7 @@ from fairlead_controller.process.setup import (
     read_fleet_and_ca,
 )
 from fairlead_controller.process.shared_dir import transfer_shared_dir
-from fairlead_controller.process.takeover.state import REPLACED_FILE
+from fairlead_controller.process.takeover.state import REPLACED_FILE, read_state
 from fairlead_controller.reconcile.recovery import mark_nodes_unseen
 from fairlead_controller.store.key_sources import KeySource
 from fairlead_controller.store.opening import DatabaseLocation, connect_postgres, locate_database
@@ -277,32 +277,31 @@ async def _change_backup(restore: _Restore, prepare: Callable[[Repositories], Re
     store = _open_backup(restore.scratch_dir, restore.location.data_dir, restore.key)
     try:
         result = await store.write(prepare)
-        if restore.takeover:
-            move = partial(_move_to_node, fleet=result.fleet, takeover=restore.takeover, restore=restore)
-            return replace(result, fleet=await store.write(move))
-        if not restore.address:
-            return result
-        # A copy at another address, such as a drill, must not inherit the mark of a takeover.
-        unmarked = replace(result.fleet, addresses=replace(result.fleet.addresses, takeover_host=""))
-        move = partial(store_address, fleet=unmarked, host=restore.address, now=restore.clock.now())
-        return replace(result, fleet=await store.write(move))
+        return replace(result, fleet=await store.write(partial(_set_address, fleet=result.fleet, restore=restore)))
     finally:
         await store.close()
 
 
-def _move_to_node(repositories: Repositories, fleet: FleetRecord, takeover: Takeover, restore: _Restore) -> FleetRecord:
-    """Give the fleet the node's address, and the mark by which agents and the old controller recognize a takeover."""
-    node = repositories.nodes.get(takeover.node_id)
-    if node is None:
-        raise Refused("This server joined the fleet again after the backup.", "Run the command on another node.")
-    moved = store_address(repositories, fleet, restore.address or node.address, restore.clock.now())
-    marked = replace(
-        moved,
-        generation=max(moved.generation, takeover.generation + 1),
-        addresses=replace(moved.addresses, takeover_host=node.address),
-    )
-    repositories.fleets.put(marked)
-    return marked
+def _set_address(repositories: Repositories, fleet: FleetRecord, restore: _Restore) -> FleetRecord:
+    """Store the restored fleet's address, and the mark by which agents and an old controller recognize a takeover.
+
+    The mark belongs to this server and not to the backup. A drill therefore does not inherit it, and a backup from
+    before the takeover does not lead the agents back to the lost server.
+    """
+    host = read_state(restore.location.data_dir).own_host
+    if restore.takeover:
+        node = repositories.nodes.get(restore.takeover.node_id)
+        if node is None:
+            raise Refused("This server joined the fleet again after the backup.", "Run the command on another node.")
+        host = node.address
+        fleet = replace(fleet, generation=max(fleet.generation, restore.takeover.generation + 1))
+    new_host = host if host != fleet.addresses.takeover_host else ""
+    address = restore.address or new_host
+    if address:
+        fleet = replace(fleet, addresses=replace(fleet.addresses, takeover_host=host))
+        fleet = store_address(repositories, fleet, address, restore.clock.now())
+    repositories.fleets.put(fleet)
+    return fleet
 
 
 def _open_backup(scratch_dir: Path, data_dir: Path, key: KeySource | None) -> SqliteStore:

@@ -94,7 +94,10 @@ def confirm_restore(repositories: Repositories, ahead: Mapping[str, AheadAgent])
     for state in list(read_reached_states(repositories, agents)):
         store_operations(repositories, state.cluster)
     generations = [agent.generation for agent in agents.values() if agent.generation <= MAX_GENERATION]
-    confirmed = replace(fleet, generation=max([fleet.generation, *generations]), restored_at=0.0)
+    generation = max([fleet.generation, *generations])
+    if fleet.restored_at and fleet.addresses.takeover_host:
+        generation += 1  # an abandoned takeover from the same backup must not outrank this one
+    confirmed = replace(fleet, generation=generation, restored_at=0.0)
     if confirmed != fleet:
         repositories.fleets.put(confirmed)
     names = tuple(_adopt_assignments(repositories, agents))

@@ -3,16 +3,20 @@
 from __future__ import annotations
 
 import asyncio
+import base64
 import shutil
 from dataclasses import replace
+from importlib.metadata import version
 from pathlib import Path
 
 from fairlead.client.clients import AsyncClient
+from fairlead_agent.identity.store import IdentityStore
 from fairlead_controller.process.serve import serve_until_stopped
 from fairlead_controller.process.takeover.restore import take_over
 from fairlead_testing.agent.connected_agent import ConnectedAgent
 from fairlead_testing.agent.fake_runtime import FakeRuntime
 from fairlead_testing.controller.restartable_controller import CAPABILITIES, RestartableController, wait_until
+from fairlead_testing.install_servers import build_server
 from fairlead_wire.errors import Unreachable
 
 
@@ -113,3 +117,43 @@ class ThreeServers:
             await agent.stop()
         for number in list(self.controllers):
             await self.stop_controller(number)
+
+
+class SurvivorHost:
+    """Replaces SSH and the shell functions for one of the servers. The CLI calls it from other threads."""
+
+    local_address = client_address = target = ""
+
+    def __init__(self, servers: ThreeServers, number: int) -> None:
+        self.name = f"web-{number}"
+        self._servers = servers
+        self._number = number
+        self._state = servers.agents[number].state
+        self._loop = asyncio.get_running_loop()
+
+    def inspect(self):
+        identity = IdentityStore(self._state).load()
+        facts = {"node_id": identity.node_id, "node_fleet": identity.fleet_id, "addresses": f"127.0.0.{self._number}"}
+        if self._number in self._servers.controllers:
+            facts |= {"has_database": 1, "is_takeover_unfinished": 1, "controller_fleet": self.read("read_fleet")}
+        return build_server(self._number, self, agent_state="running", **facts)
+
+    def read(self, function, *arguments):
+        if function == "read_fleet":
+            fleet = self._run(self._servers.read_fleet(self._number))
+            return f"{fleet.id} {fleet.generation}{fleet.lineage} {fleet.fleet_endpoint}"
+        if function == "print_takeover_facts":
+            copies = " ".join(path.name for path in self._servers.list_copies(self._number))
+            endpoints = base64.b64encode((self._state / "endpoints.json").read_bytes()).decode()
+            return f"copies={copies}\nversions={version('fairlead')}\nendpoints={endpoints}"
+        return {"list_listening_ports": str(self._servers.first.config.fleet_port), "print_network": ""}[function]
+
+    def change(self, report, function, *arguments, write_input=None):
+        if function == "take_over":
+            if self._number in self._servers.controllers:
+                self._run(self._servers.stop_controller(self._number))
+            self._run(self._servers.take_over(self._number))
+        return "0"
+
+    def _run(self, coroutine):
+        return asyncio.run_coroutine_threadsafe(coroutine, self._loop).result(120)

@@ -2,6 +2,7 @@
 
 import asyncio
 import json
+from contextlib import nullcontext
 from functools import partial
 
 import pytest
@@ -12,7 +13,7 @@ from fairlead_controller.process import backup_restore, setup
 from fairlead_controller.process.takeover import fencing, node_backups, restore
 from fairlead_testing.controller.restartable_controller import wait_until
 from fairlead_testing.controller.stored_backups import DirectoryBucket
-from fairlead_testing.controller.three_servers import ThreeServers
+from fairlead_testing.controller.three_servers import SurvivorHost, ThreeServers
 from fairlead_wire.errors import Invalid, Refused
 from fairlead_wire.reasons import Reason
 from fairlead_wire.security.takeover import find_takeover
@@ -43,6 +44,13 @@ async def servers(single):
     await single.make_change("first-user", 2, 3)
     await wait_until(lambda: all(len(read_endpoints(single, number)["holders"]) == 2 for number in single.agents))
     return single
+
+
+@pytest.fixture
+async def run_command(servers, monkeypatch):
+    host = SurvivorHost(servers, 2)
+    monkeypatch.setattr("fairlead_cli.commands.controller.open_servers", lambda *_: nullcontext([host.inspect()]))
+    return partial(servers.first.cli, "controller", "restore", "-y", f"--key-file={servers.get_data_dir(1)}/seal.key")
 
 
 def read_endpoints(servers, number):
@@ -168,22 +176,64 @@ async def test_second_takeover_replaces_one_that_wrote_no_backup(servers):
     assert servers.controllers[3].result() == "127.0.0.2"
 
 
+async def test_confirmed_takeover_replaces_an_abandoned_one_of_the_same_generation(servers):
+    await servers.destroy(1)
+    await servers.agents[2].stop()
+    await servers.take_over(3)
+    await servers.destroy(3)
+    await servers.take_over(2)
+    await confirm(servers, 2)
+
+    await servers.start_controller(3)
+
+    assert servers.controllers[3].result() == "127.0.0.2"
+
+
+async def test_backup_from_before_the_takeover_does_not_revive_the_old_controller(servers):
+    backup = backup_restore.create_backup(servers.get_data_dir(1), None, servers.first.clock)
+    await servers.destroy(1)
+    await servers.take_over(2)
+    await servers.stop_controller(2)
+
+    await backup_restore.restore_backup(servers.get_data_dir(2), backup, None, servers.first.clock)
+
+    await servers.start_controller(2)
+    await servers.start_controller(1)
+    assert (await servers.read_fleet(2)).fleet_endpoint.startswith("127.0.0.2:")
+    assert servers.controllers[1].result() == "127.0.0.2"
+
+
 @pytest.mark.parametrize("fault", ["missing", "damaged"])
-async def test_newer_backup_is_fetched_from_the_other_holder(servers, fault):
+async def test_command_restores_the_newer_backup_of_the_other_holder(servers, run_command, fault):
     earlier = servers.list_copies(2)
     await servers.make_change("latest-user", 2, 3)
     await servers.destroy(1)
     for path in set(servers.list_copies(2)) - set(earlier):
         path.unlink() if fault == "missing" else path.write_bytes(path.read_bytes()[:-1])
 
-    await servers.take_over(2)
-    await servers.wait_for_agents(2, 2)
+    result = await run_command()
 
-    assert not await has_user(servers, 2, "latest-user")
-    assert await find_newer_file(servers, 2) == servers.list_copies(3)[-1].name
-    await servers.stop_controller(2)
-    await servers.take_over(2)
+    assert result.code == 0, result
     assert await has_user(servers, 2, "latest-user")
+    assert not (await servers.read_fleet(2)).HasField("restore_time")
+    assert servers.first.load_context().endpoint.startswith("127.0.0.2:")
+
+
+async def test_command_confirms_nothing_until_the_other_holder_has_connected(servers, run_command, monkeypatch):
+    await servers.agents[3].stop()
+    await servers.destroy(1)
+    await servers.take_over(2)
+    await servers.wait_for_agents(2, 1)
+
+    with monkeypatch.context() as patch:
+        patch.setattr("fairlead_cli.install.takeover.steps.RECONNECT_SECONDS", 0)
+        assert (await run_command()).code == 1
+    assert (await servers.read_fleet(2)).HasField("restore_time")
+
+    servers.agents[3].start()
+    result = await run_command()
+    assert result.code == 0, result.err
+    assert not (await servers.read_fleet(2)).HasField("restore_time")
 
 
 async def test_renamed_backup_does_not_count_as_newer(servers):

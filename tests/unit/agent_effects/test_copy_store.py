@@ -8,7 +8,7 @@ import pytest
 from fairlead.agent.v1.copies_pb2 import CopyCommand
 from fairlead_agent.effects import HostFailure
 from fairlead_agent.host.copy_store import CopyStore
-from fairlead_controller.model.backups.node_backups import list_expired_copies
+from fairlead_controller.model.backups.node_backups import choose_copy_number, list_expired_copies
 from fairlead_wire.protocol.copies import CopyName
 
 NAME = "fleet/controller/backup"
@@ -52,6 +52,11 @@ def test_names_cannot_leave_the_directory(store, tmp_path, name):
     (tmp_path / "identity.json").touch()
     with pytest.raises(HostFailure):
         store.execute(CopyCommand(name=name.format(state=tmp_path), delete={}))
+
+
+def test_new_backup_sorts_after_those_of_an_abandoned_database():
+    names = [CopyName(1, 99, 0, "0.4.0"), CopyName(2, 50, 0, "0.4.0")]
+    assert [choose_copy_number(names, 2, event_id) for event_id in (7, 60)] == [51, 60]
 
 
 def test_retention_keeps_newer_generations_and_the_last_backup_before_a_restore():

@@ -105,10 +105,12 @@ class Takeover:
         saved = list_fleet_contexts(self.server.facts.node_fleet)
         if self.server.host.target:  # a stopped drill also has the fleet's ID
             saved = [context for context in saved if host_and_port(context.endpoint)[0] != "localhost"]
+        own_generation = "".join(self.server.facts.controller_fleet.split()[1:2])
         by_endpoint = {context.endpoint: context for context in reversed(saved)}
         fleets = {endpoint: self._query_fleet(context) for endpoint, context in by_endpoint.items()}
         for endpoint, fleet in fleets.items():
-            if fleet is not None and fleet.fleet_endpoint in known and not self.server.facts.has_database:
+            is_resumed = fleet is not None and f"{fleet.generation}{fleet.lineage}" == own_generation
+            if fleet is not None and fleet.fleet_endpoint in known and not is_resumed:
                 raise Refused(
                     f"The fleet's controller is still serving at {endpoint}. Nothing was changed.",
                     "To move the controller, first run `docker stop fairlead-controller` on its server.",
@@ -162,7 +164,7 @@ class Takeover:
 
     def _wait_for_agents(self, report: ReportStatus) -> str:
         """Wait for the holders, and for all other nodes but the lost one. More servers may be lost."""
-        holders = {endpoint.host for endpoint in self._survivor.holders}
+        holders = self._survivor.list_other_holders(self.server)
 
         def have_connected() -> bool:
             missing = self._list_unreachable()
@@ -194,12 +196,28 @@ class Takeover:
             advice=lambda: "Run `fairlead backup show`",
             period=0.5,
         )
-        self.plan.notes += (f"Warning: {backup.failure}" for backup in comparison.node_backups if backup.failure)
         if not comparison.newer_file:
+            self._require_second_backup(comparison)
             return "no connected node has a newer one"
         self._restore(report)
         self._wait_for_agents(report)
         return "restored a newer one from another node"
+
+    def _require_second_backup(self, comparison: backups_pb2.BackupSettings) -> None:
+        """Raise StepError if a newer backup may exist. After the confirmation, the restored one would replace it."""
+        problems = [backup.failure for backup in comparison.node_backups if backup.failure]
+        holders = self._survivor.list_other_holders(self.server)
+        offline = {node.address for node in self._list_unreachable()}
+        if holders and holders <= offline:
+            problems.append(
+                f"The node at {min(holders)} has not connected. If it is running, allow its connections to TCP ports "
+                f"7070 to 7072 of {self.server.host.name}."
+            )
+        if problems:
+            raise StepError(
+                f"another node may have a newer backup. {' '.join(problems).rstrip('.')}",
+                "Fix that, or accept the restored backup with `fairlead fleet confirm`. Then run this command again",
+            )
 
     def _confirm(self, report: ReportStatus) -> str:
         wait_until(

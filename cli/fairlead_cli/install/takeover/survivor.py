@@ -41,6 +41,11 @@ class Survivor:
         """The lost controller's port for the dashboard, or an empty string."""
         return str(self.newest.web_port or "") if self.newest else ""
 
+    def list_other_holders(self, server: Server) -> set[str]:
+        """Return the addresses of the other nodes with a backup, except that of a lost controller that took over."""
+        excluded = server.facts.addresses | {controller.host for controller in self.controllers}
+        return {holder.host for holder in self.holders} - excluded
+
 
 def inspect_survivor(server: Server) -> Survivor:
     """Read the backups, images and addresses of a server, which need not be a node."""
@@ -69,7 +74,7 @@ def check_survivor(server: Server, survivor: Survivor) -> Iterator[checks.Failur
     elif not facts.node_id:
         yield fail("backup", f"The server is not a node. Select a surviving node with --host. {_OTHER_SOURCES}")
     elif survivor.newest is None:
-        others = " or ".join(holder.host for holder in survivor.holders if holder.host not in facts.addresses)
+        others = " or ".join(sorted(survivor.list_other_holders(server)))
         fix = f"Select the server with the address {others}." if others else _OTHER_SOURCES
         yield fail("backup", f"The node has no backup of the controller. {fix}")
     elif facts.agent_state != "running":

@@ -8,6 +8,7 @@ from dataclasses import dataclass
 from fairlead_wire.protocol.copies import CopyName
 
 RETAINED_OLDER_COPIES = 2
+_MAX_NUMBER = 10**17
 
 
 @dataclass(frozen=True)
@@ -38,6 +39,15 @@ class NodeBackupStatus:
     failure: str = ""
     is_comparing: bool = False
     newer_copy: CopyName | None = None
+
+
+def choose_copy_number(existing: Iterable[CopyName], generation: int, event_id: int) -> int:
+    """Return the `event_id` for a new backup's name, so that it sorts after the nodes' backups of its generation.
+
+    A restore on a new server can reuse the generation of a database that had more events.
+    """
+    numbers = (name.event_id for name in existing if name.generation == generation)
+    return max((number + 1 for number in numbers if event_id < number < _MAX_NUMBER), default=event_id)
 
 
 def list_expired_copies(names: Iterable[CopyName], written: CopyName) -> list[CopyName]:

@@ -28,7 +28,12 @@ from fairlead_controller.backups.objects.store import read_file
 from fairlead_controller.config import ServeConfig
 from fairlead_controller.copy_holders import CopyPlacement, read_copy_placement
 from fairlead_controller.dispatch.server import Dispatch
-from fairlead_controller.model.backups.node_backups import NodeBackup, NodeBackupStatus, list_expired_copies
+from fairlead_controller.model.backups.node_backups import (
+    NodeBackup,
+    NodeBackupStatus,
+    choose_copy_number,
+    list_expired_copies,
+)
 from fairlead_controller.model.fleet import FleetRecord
 from fairlead_controller.model.node import Node
 from fairlead_controller.process import change_backups
@@ -183,7 +188,8 @@ class NodeBackups:
         is_stored = all(self._newest in copies.names for copies in holders)
         if is_recent and is_stored and fingerprint == self._fingerprint:
             return
-        name = CopyName(fleet.generation, event_id, int(now), version("fairlead"), self._config.web.port)
+        number = choose_copy_number((name for copies in holders for name in copies.names), fleet.generation, event_id)
+        name = CopyName(fleet.generation, number, int(now), version("fairlead"), self._config.web.port)
         async with self._compress_database() as path:
             await asyncio.gather(*(copies.upload(name, path) for copies in holders))
         self._newest = name

@@ -65,7 +65,8 @@ async def take_over(
         takeover = backup_restore.Takeover(node.id, node.generation)
         result = await backup_restore.restore_with_lock_held(data_dir, path, key, clock, address, takeover=takeover)
         # Until this controller has chosen its own holders, another takeover can start on the old ones.
-        write_state(data_dir, TakeoverState({holder.host: holder for holder in node.holders}, str(name)))
+        holders = {holder.host: holder for holder in node.holders}
+        write_state(data_dir, TakeoverState(holders, str(name), result.fleet.addresses.takeover_host))
     report(f"Restored fleet {result.fleet.id} from the backup of {name.time_text}.")
     report(f"The controller's address is now {result.fleet.fleet_endpoint}.")
     report("Repeat any change that you made after that time, such as `fairlead user revoke`.")

@@ -21,11 +21,13 @@ class TakeoverState:
     """The nodes on which another controller could take over, and the backup from which this one did.
 
     `holders` has the address of every node that may store a backup, by node ID, or by address until a takeover is
-    confirmed. `restored_copy` is a `CopyName`, and is also cleared by the confirmation.
+    confirmed. `restored_copy` is a `CopyName`, and is also cleared by the confirmation. `own_host` is the address of
+    the node on which this controller took over.
     """
 
     holders: Mapping[str, Endpoint] = field(default_factory=dict)
     restored_copy: str = ""
+    own_host: str = ""
 
 
 _STATE = TypeAdapter(TakeoverState)
