@@ -37,7 +37,7 @@ class NodeScanner:
     def get_scanned_ids(self, cluster: str) -> frozenset[str]:
         """Return the nodes on which the cluster's snapshots were listed recently."""
         now, times = self._deps.clock.now(), self._scanned_at.get(cluster, {})
-        return frozenset(node_id for node_id, at in times.items() if now - at < RESCAN_SECONDS)
+        return frozenset(node_id for node_id, at in times.items() if abs(now - at) < RESCAN_SECONDS)
 
     def invalidate(self, cluster: str, node_id: str) -> None:
         """Request a new scan, because the node may have downloaded or deleted snapshots."""
@@ -127,7 +127,7 @@ class StorageScanner:
             return True
         storage, at = self._scanned[location]
         is_replaced = storage is not (await self._deps.get_storages()).get(location)
-        return is_replaced or self._deps.clock.now() - at >= RESCAN_SECONDS
+        return is_replaced or abs(self._deps.clock.now() - at) >= RESCAN_SECONDS
 
 
 def decode_snapshots(result: session_pb2.InstructionResult) -> list[Snapshot]:

@@ -30,6 +30,8 @@ _log = structlog.get_logger(__name__)
 
 ROUND_RETRY_SECONDS = 10.0
 MIN_WAIT_SECONDS = 0.01
+MAX_WAIT_SECONDS = 3600.0
+"""A deadline is a Unix time, so a correction of the clock can bring it closer."""
 _STEP_NAMES = {
     BackupStep.CREATE: "Creating scheduled etcd snapshots",
     BackupStep.COPY_TO_CONTROLLER: "Copying etcd snapshots to the controller",
@@ -127,7 +129,7 @@ class BackupLoop:
     async def _wait_until(self, deadline: float) -> None:
         delay = max(deadline - self._services.clock.now(), MIN_WAIT_SECONDS)
         with suppress(TimeoutError):
-            async with asyncio.timeout(None if delay == inf else delay):
+            async with asyncio.timeout(None if delay == inf else min(delay, MAX_WAIT_SECONDS)):
                 await self._signal.wait()
 
     async def _run_round(self) -> float | None:

@@ -13,6 +13,7 @@ import structlog
 
 from fairlead_controller.model.event import Event
 from fairlead_controller.ports import Clock
+from fairlead_controller.process.creation_times import correct_creation_times
 from fairlead_controller.process.history_expiry import DAY_SECONDS, expire_cluster_history, expire_fleet_history
 from fairlead_controller.store.port import Repositories, Store
 from fairlead_wire.errors import FairleadError
@@ -48,6 +49,8 @@ async def run_maintenance(store: Store, backups: DailyBackups, now: float) -> No
         for name, number in await store.read(lambda repositories: repositories.clusters.list_unconverted_revisions()):
             async with report_failure():
                 await store.write(partial(_convert_revision, name=name, number=number))
+    async with report_failure():
+        await store.write(partial(correct_creation_times, now=now))
     async with report_failure():
         if backup_path := await backups.backup_if_due(now):
             _log.info("created the daily backup", backup=str(backup_path))

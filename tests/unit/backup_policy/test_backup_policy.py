@@ -177,6 +177,12 @@ def test_stored_record_completes_a_snapshot_that_was_adopted_from_a_node() -> No
     assert merged == replace(stored, copies=(NODE, S3))
 
 
+def test_failed_job_is_retried_after_the_clock_is_set_back() -> None:
+    retries, job = QueueRetries(), Job(JobKind.VERIFY, "a")
+    retries.record_failure(job, "Failed.", 1_000_000)
+    assert [retries.choose([job], now) for now in (0, MAX_DELAY_SECONDS)] == [None, job]
+
+
 def test_failing_job_backs_off_and_blocks_no_other() -> None:
     retries, failing, other, now = QueueRetries(), Job(JobKind.VERIFY, "a"), Job(JobKind.VERIFY, "b"), 100.0
     delays = []

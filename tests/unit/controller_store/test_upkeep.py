@@ -13,7 +13,9 @@ from fairlead_controller.process.daily import (
 )
 from fairlead_controller.process.logs import redact_secrets
 from fairlead_controller.store.errors import StorageFault
+from fairlead_testing.controller.lab_cluster import build_lab_spec
 from fairlead_testing.controller.memory_store import MemoryStore, create_deterministic_random
+from fairlead_testing.planner.snapshot_records import build_snapshot_record
 
 NOW = 1_795_000_000.0
 
@@ -41,6 +43,19 @@ async def test_failed_backup_is_reported_and_retried() -> None:
     backups.fault = None
     await run_maintenance(store, backups, NOW + HOUR_SECONDS)
     assert backups.request_times == [NOW, NOW + HOUR_SECONDS]
+
+
+@pytest.mark.parametrize(
+    ("snapshot_hours", "expected_hours"), [(101, 0), (50, 100)], ids=["own snapshot", "snapshot of a deleted cluster"]
+)
+async def test_future_creation_time_is_corrected_without_adopting_snapshots(
+    snapshot_hours: int, expected_hours: int
+) -> None:
+    store = MemoryStore()
+    store.now(lambda r: r.clusters.add_revision(build_lab_spec(), "", {}, NOW + 100 * HOUR_SECONDS))
+    store.now(lambda r: r.snapshots.put(build_snapshot_record(NOW + snapshot_hours * HOUR_SECONDS)))
+    await run_maintenance(store, FakeBackups(), NOW)
+    assert store.now(lambda r: r.clusters.list_creation_times()) == {"lab": NOW + expected_hours * HOUR_SECONDS}
 
 
 async def test_upkeep_runs_every_hour() -> None:

@@ -49,6 +49,11 @@ def test_next_backup_time(backup, operations, due_at):
     assert compute_backup_time(inventory, VOLUME, 1000, now=300) == due_at
 
 
+def test_volume_from_a_clock_that_was_ahead_is_backed_up():
+    volume = replace(VOLUME, created_at=9999)
+    assert compute_backup_time(model.VolumeInventory((volume,), (), ()), volume, 1000, now=300) == 300
+
+
 def test_history_keeps_the_latest_failure_and_unconfirmed_operations():
     unconfirmed = replace(FAILED, id="3", phase=model.VolumePhase.AWAIT_CONFIRMATION)
     assert list_obsolete_operations([FAILED, replace(FAILED, id="2"), unconfirmed], 86400) == [FAILED]

@@ -50,6 +50,7 @@ class QueueRetries:
         self._messages = {job: message for job, message in self._messages.items() if job in needed}
         if new_job := next((job for job in jobs if job not in self._messages), None):
             return new_job
+        self._retry_at = min(self._retry_at, now + MAX_DELAY_SECONDS)  # the clock may have been set back
         return next(iter(self._messages)) if now >= self.retry_at else None
 
     def record_success(self, job: Job) -> None:

@@ -79,7 +79,9 @@ def compute_backup_time(inventory: VolumeInventory, volume: Volume, interval: fl
     if (attempt := inventory.find_last_attempt(volume)) and attempt.error and attempt.updated_at <= now:
         return attempt.updated_at + min(interval, RETRY_SECONDS * (1 << min(attempt.failures, 20)))
     times = (backup.created_at for _, backup in inventory.list_backups(volume.claim, volume.name) if backup.verified_at)
-    return next((time + interval for time in times if time <= now), volume.created_at + RETRY_SECONDS)
+    is_from_wrong_clock = volume.created_at > now + interval
+    first_at = now if is_from_wrong_clock else volume.created_at + RETRY_SECONDS
+    return next((time + interval for time in times if time <= now), first_at)
 
 
 def list_expired_backups(backups: Sequence[VolumeBackup], retention: int) -> list[VolumeBackup]:

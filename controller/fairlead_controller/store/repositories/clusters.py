@@ -121,6 +121,16 @@ class SqlClusters(Repository):
         row.phase, row.destroy_data = phase, destroy_data
         self._put_row(row)
 
+    def list_creation_times(self) -> dict[str, float]:
+        """Return the Unix time at which each cluster was created, by name."""
+        return {row.name: row.first_accepted_at for row in self._read_rows(ClusterRow, ("name",))}
+
+    def set_creation_time(self, name: str, at: float) -> None:
+        """Set the Unix time at which the cluster was created. Raises `Missing` for an unknown cluster."""
+        row = self._require_row(name)
+        row.first_accepted_at = at
+        self._put_row(row)
+
     def set_operations(self, cluster: Cluster) -> None:
         """Store the cluster's operations and its pause. Raises `Missing` for an unknown cluster."""
         row = self._require_row(cluster.name)
