@@ -21,7 +21,7 @@ from fairlead_controller.model.concern import Concern
 from fairlead_controller.model.fleet_image import ImageInventory
 from fairlead_controller.model.node import Node
 from fairlead_controller.plan import catalog
-from fairlead_controller.plan.desired.image_pins import resolve_node_image
+from fairlead_controller.plan.desired.image_pins import choose_pins, resolve_node_image
 from fairlead_controller.plan.status.image_builds import build_takeover_image_warning
 from fairlead_controller.ports import Clock, FleetImages, Instructions, Sessions
 from fairlead_controller.store.port import Repositories, Store
@@ -56,6 +56,10 @@ def list_spare_images(inventory: ImageInventory, clusters: Sequence[Cluster], pl
     references += [add_build_tag(tag, [available[tag].image_id]) for tag in tags if tag in available]
     for cluster in clusters:
         references += [resolve_node_image(tag, cluster.image_pins, platform) for tag in cluster.image_pins]
+    for cluster in clusters:  # after an import, the next apply needs other builds
+        if catalog.is_supported(release := cluster.spec.spec.kubernetes):
+            pins = choose_pins(catalog.get_release(release), None, inventory.get_platform_images)
+            references += [resolve_node_image(tag, pins, platform) for tag in pins]
     return tuple(name for name in dict.fromkeys(map(normalize_reference, references)) if name in available)
 
 

@@ -67,8 +67,9 @@ def test_holders_keep_the_builds_of_a_cluster(beside, images: StoredImages, clus
     clusters = beside.do(beside.server.store.read(lambda repositories: repositories.clusters.all()))
     assert not list_spare_images(images.expected, clusters, AMD64)
     push(beside, CONTROLLER_IMAGE)
+    beside.do(upload_image(images, KUBELET, build_small_image(b"for the next apply")))
     first, *builds = list_spare_images(images.expected, clusters, AMD64)
-    assert (first, {*map(strip_build_tag, builds)}) == (CONTROLLER_IMAGE, {KUBELET, ETCD})
+    assert (first, sorted(map(strip_build_tag, builds))) == (CONTROLLER_IMAGE, [KUBELET, KUBELET, ETCD])
 
 
 def test_prune_deletes_what_it_previews(

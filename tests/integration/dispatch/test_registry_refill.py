@@ -5,18 +5,20 @@ from __future__ import annotations
 import asyncio
 import io
 import json
+import os
 import secrets
 import shutil
 import tarfile
 from collections.abc import AsyncIterator, Mapping
 from contextlib import AsyncExitStack, asynccontextmanager, closing, nullcontext
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Any
 
 import pytest
 from docker.api.client import APIClient
 
+from fairlead.api.v1 import nodes_pb2, nodes_pb2_grpc
 from fairlead_agent.host.paths import HostPaths
 from fairlead_agent.images.export import CONTAINERD_BLOBS, ImageExporter
 from fairlead_agent.policy import NodePolicy
@@ -25,10 +27,14 @@ from fairlead_agent.runtime.user_port import EngineRequest
 from fairlead_controller.image_recovery.holder_images import AGENT_IMAGE, CONTROLLER_IMAGE, PULL_GRACE_SECONDS
 from fairlead_controller.image_recovery.records import record_images
 from fairlead_controller.image_recovery.refill import FIRST_RETRY_SECONDS, NEXT_NODE_SECONDS, RegistryRefill
+from fairlead_controller.images.fleet_images import StoredImages
 from fairlead_controller.images.manifests import OCI_MANIFEST_TYPE
+from fairlead_controller.process.image_backups import IMAGES_DIR
+from fairlead_controller.store.sqlite_store import SqliteStore
 from fairlead_testing.agent.connected_agent import ConnectedAgent, run_connected_agent
 from fairlead_testing.agent.fake_host import FakeHost
 from fairlead_testing.controller.fleet_server import FleetServer, run_fleet_server
+from fairlead_testing.controller.process import ControllerProcess
 from fairlead_testing.images.engine_image import get_docker_socket
 from fairlead_testing.images.fleet_images import SmallImage, build_small_image, upload_image
 from fairlead_wire.images.exports import IMAGES_RELAY_TARGET
@@ -220,3 +226,25 @@ async def test_two_holders_get_spare_images_and_one_without_the_controller_is_re
         fleet.server.ahead += PULL_GRACE_SECONDS
         await holders.refresh(lambda spares: None)
         assert [(item.nodes, item.subject) for item in holders.list_concerns()] == [(("node-2",), "takeover-image")]
+
+
+@pytest.mark.slow
+async def test_controller_process_refills_before_a_restore_is_confirmed(tmp_path: Path) -> None:
+    controller = await asyncio.to_thread(ControllerProcess, tmp_path, environment={**os.environ, "PATH": str(tmp_path)})
+    with closing(controller):
+        images = StoredImages(controller.data / IMAGES_DIR, lambda: 1.0)
+        await upload_image(images, ETCD, IMAGES[ETCD])
+        await images.close()
+        await asyncio.to_thread(controller.start)
+        async with controller.channel() as channel:
+            token = await nodes_pb2_grpc.TokenServiceStub(channel).CreateToken(nodes_pb2.CreateTokenRequest())
+        await asyncio.to_thread(controller.stop)
+        shutil.rmtree(images.directory)
+        store = SqliteStore.open_exclusive(controller.data, None)
+        await store.write(lambda stored: stored.fleets.put(replace(stored.fleets.get(), restored_at=1.0)))
+        await store.close()
+        await asyncio.to_thread(controller.start)
+        exporter = ImageExporter(FakeDocker(ON_NODE), HostPaths(str(tmp_path)), True, lambda name: "")
+        options = {"token": token.secret, "conversations": {IMAGES_RELAY_TARGET: exporter}}
+        async with run_connected_agent(token.enrolment_endpoint, tmp_path / "agent", **options):
+            assert (await asyncio.to_thread(controller.wait_for_log, "recovered images from a node"))["images"] == 1
