@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Callable, Collection, Iterable, Mapping, Sequence
+from collections.abc import AsyncIterator, Callable, Collection, Iterable, Mapping, Sequence, Set
 from dataclasses import dataclass
 from typing import Protocol
 
@@ -18,6 +18,7 @@ from fairlead_controller.model.fleet_image import (
     ImageDeletion,
     ImageInventory,
     PlatformImages,
+    TaggedImages,
 )
 from fairlead_controller.model.node_endpoints import AgentEndpoints
 from fairlead_controller.model.preflight import InspectionResult
@@ -209,7 +210,7 @@ class Reconciler(Protocol):
 
 
 class FleetImages(Protocol):
-    """The images in the fleet's registry. They are stored on disk, not in the database."""
+    """The images in the fleet's registry. They are stored on disk, and listed in the database."""
 
     @property
     def registry(self) -> str:
@@ -229,6 +230,25 @@ class FleetImages(Protocol):
     @property
     def inventory(self) -> ImageInventory:
         """The current tags and build tags."""
+        ...
+
+    @property
+    def lost(self) -> TaggedImages:
+        """The images that the database lists, but whose files are missing."""
+        ...
+
+    @property
+    def expected(self) -> ImageInventory:
+        """The stored and the lost images together."""
+        ...
+
+    @property
+    def recovering(self) -> Set[str]:
+        """The full references of the lost images that nodes are expected to provide soon."""
+        ...
+
+    async def prune(self, tags: TaggedImages) -> int:
+        """Delete tags, unless they have changed or a cluster needs one of their builds. Return the bytes freed."""
         ...
 
     def all(self) -> Mapping[str, PlatformImages]:
