@@ -235,7 +235,8 @@ async def test_controller_process_refills_before_a_restore_is_confirmed(tmp_path
         images = StoredImages(controller.data / IMAGES_DIR, lambda: 1.0)
         await upload_image(images, ETCD, IMAGES[ETCD])
         await images.close()
-        await asyncio.to_thread(controller.start)
+        controller.start()
+        controller.wait_for_log("serving")
         async with controller.channel() as channel:
             token = await nodes_pb2_grpc.TokenServiceStub(channel).CreateToken(nodes_pb2.CreateTokenRequest())
         await asyncio.to_thread(controller.stop)
@@ -243,7 +244,8 @@ async def test_controller_process_refills_before_a_restore_is_confirmed(tmp_path
         store = SqliteStore.open_exclusive(controller.data, None)
         await store.write(lambda stored: stored.fleets.put(replace(stored.fleets.get(), restored_at=1.0)))
         await store.close()
-        await asyncio.to_thread(controller.start)
+        controller.start()
+        controller.wait_for_log("serving")
         exporter = ImageExporter(FakeDocker(ON_NODE), HostPaths(str(tmp_path)), True, lambda name: "")
         options = {"token": token.secret, "conversations": {IMAGES_RELAY_TARGET: exporter}}
         async with run_connected_agent(token.enrolment_endpoint, tmp_path / "agent", **options):
