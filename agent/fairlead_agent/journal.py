@@ -201,6 +201,7 @@ def _to_document(persistent: PersistentState) -> dict[str, Any]:
         },
         "former_member": persistent.former_member,
         "removed": persistent.removed,
+        "departure_proven": persistent.departure_proven,
     }
 
 
@@ -228,6 +229,7 @@ def _from_document(document: dict[str, Any]) -> PersistentState:
         },
         former_member=document.get("former_member", ""),
         removed=document.get("removed", ""),
+        departure_proven=document.get("departure_proven", False),
     )
 
 

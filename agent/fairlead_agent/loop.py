@@ -123,7 +123,7 @@ class AgentLoop:
 
         def start_session(view: View, now: Moment) -> View:
             return stopping.clear_former_member(
-                events.record_session_start(view, generation, is_trusted, revision), now
+                events.record_session_start(view, generation, is_trusted, revision), now, view.persistent.generation
             )
 
         await self._submit(start_session)
@@ -141,9 +141,9 @@ class AgentLoop:
         """Restart a component's container, unless the process has ended since."""
         self._submit(partial(record_restart_request, process=process))
 
-    def report_former_member(self, evidence: str) -> None:
+    def report_former_member(self, evidence: str, is_proven: bool) -> None:
         """Record that this node's etcd member has left the cluster, which stops the control plane components."""
-        self._submit(partial(stopping.record_former_member, evidence=evidence))
+        self._submit(partial(stopping.record_former_member, evidence=evidence, is_proven=is_proven))
 
     def report_removal(self, evidence: str) -> None:
         """Record that this node has left its cluster without a cleanup, which stops its components and pods."""

@@ -52,7 +52,7 @@ def _detect_former_membership(before: View, after: View) -> Iterator[LogEntry]:
     if after.persistent.former_member and not before.persistent.former_member:
         message = (
             f"{after.persistent.former_member} To prevent a second cluster (split brain), the agent keeps the "
-            "control plane components stopped until it reconnects to the controller."
+            "control plane components stopped until the controller releases them."
         )
         yield "former-etcd-member", message, "etcd"
     if after.persistent.removed and not before.persistent.removed:

@@ -42,6 +42,7 @@ def record_assignment(view: View, assignment: Assignment, refusals: Mapping[str,
         failed={},
         former_member="",
         removed="",
+        departure_proven=False,
         finished={name: hash_ for name, hash_ in view.persistent.finished.items() if name in components},
     )
     backoffs = {key: item for key, item in view.backoffs.items() if not key.startswith(_RESET_BACKOFF_PREFIXES)}

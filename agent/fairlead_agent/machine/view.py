@@ -71,6 +71,7 @@ class PersistentState:
     - `completed_actions`: the result of each completed action, by the key from `restore.actions.get_action_key`.
     - `former_member`: the evidence that this node's etcd member no longer belongs to the cluster, or "".
     - `removed`: the evidence that the whole node no longer belongs to the cluster, or "".
+    - `departure_proven`: that evidence outweighs a controller that only confirms the old assignment.
     """
 
     assignment: Assignment = field(default_factory=Assignment)
@@ -84,6 +85,7 @@ class PersistentState:
     completed_actions: Mapping[str, tuple[Snapshot, ...]] = field(default_factory=dict)
     former_member: str = ""
     removed: str = ""
+    departure_proven: bool = False
 
     @property
     def stopped(self) -> tuple[str, ...]:

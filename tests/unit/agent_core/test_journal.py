@@ -65,6 +65,7 @@ FULL_STATE = PersistentState(
     completed_actions={"action/save": (Snapshot("lab-20260724-101500", "5" * 64, 1, 2, 3, 4, 5, "3.7.0"),)},
     former_member="The cluster was restored.",
     removed="The node was deleted.",
+    departure_proven=True,
 )
 
 

@@ -246,11 +246,12 @@ def test_former_member_stops_the_whole_node_only_if_its_node_was_deleted(
     run_scenario(scenario)
 
 
-def test_removed_node_stays_stopped_while_a_controller_only_observes_it() -> None:
+def test_removed_node_stays_stopped_until_an_admin_confirms_it() -> None:
     async def scenario(agent: AgentHarness) -> None:
         agent.offline()
         agent.loop.report_removal("Deleted.")
         await check_peers(agent, None)
+        await agent.online(revision=RUNNING.revision)
         await agent.online(revision=0)
         await agent.advance_time(20)
         assert list_states(agent) == {(ContainerStatus.EXITED, RestartPolicy.NO)}
@@ -270,5 +271,26 @@ def test_disconnected_node_applies_objects_only_while_its_etcd_member_is_healthy
         assert agent.objects.applied == []
         agent.prober.unhealthy.clear()
         await agent.until(lambda: bool(agent.objects.applied))
+
+    run_scenario(scenario)
+
+
+def test_outdated_controller_does_not_keep_a_removed_member_running() -> None:
+    async def scenario(agent: AgentHarness) -> None:
+        quorum = PeerInfo("old", (PEER_URL,))
+        agent.prober.unhealthy[2379] = "the member has been removed"
+        await agent.advance_time(60)
+        await agent.assign(RELEASED)
+        await check_peers(agent, quorum)
+        assert agent.calls("stop") == [], "the controller may be changing the membership"
+
+        await agent.restart()
+        await agent.online(revision=RELEASED.revision)
+        await check_peers(agent, quorum)
+        await agent.stop()
+        agent.start()
+        await agent.online(revision=RELEASED.revision)
+        await agent.advance_time(20)
+        assert list_states(agent) == {(ContainerStatus.EXITED, RestartPolicy.NO)}
 
     run_scenario(scenario)

@@ -1,10 +1,11 @@
-"""Detects that this node's etcd member has left the cluster while the node has no session with the controller.
+"""Detects that this node's etcd member has left the cluster without the agent being notified.
 
 After a restore without the node, its member could form a second etcd cluster with other lost members. After a
 replacement, its API server could still use the other members. The evidence comes from the etcd peers. Their peer ports
 report the cluster ID and members without quorum, and their certificates prove that they belong to the same cluster.
 
-A former member may have become a worker, so only its control plane stops, unless its Node was deleted too.
+A former member may have become a worker, so only its control plane stops, unless its Node was deleted too. An
+unhealthy member is checked even during a session, because the server may have returned with an outdated controller.
 """
 
 from __future__ import annotations
@@ -26,6 +27,7 @@ from fairlead_agent.config import ETCD_CA, ETCD_CERTIFICATE
 from fairlead_agent.host.paths import HostPaths
 from fairlead_agent.machine.restore.stopping import ETCD
 from fairlead_agent.machine.view import View
+from fairlead_agent.runtime.port import ContainerStatus
 from fairlead_wire.protocol.assignment import Assignment
 
 STARTUP_INTERVAL_SECONDS, STARTUP_CHECKS, INTERVAL_SECONDS = 1.0, 60, 15.0
@@ -46,16 +48,17 @@ class PeerInfo:
 
 
 class FormerMemberMonitor:
-    """Checks periodically, while the agent has no session, whether this node still belongs to the control plane.
+    """Checks periodically whether this node still belongs to the control plane.
 
     `query` returns what the member with a peer URL reports, or None. The other callbacks receive the evidence.
+    `report_former_member` also receives whether a quorum has proven it.
     """
 
     def __init__(
         self,
         get_view: Callable[[], View],
         query: Callable[[str], Awaitable[PeerInfo | None]],
-        report_former_member: Callable[[str], None],
+        report_former_member: Callable[[str, bool], None],
         report_removal: Callable[[str], None],
     ) -> None:
         self._get_view, self._query = get_view, query
@@ -71,7 +74,7 @@ class FormerMemberMonitor:
         """Report the evidence that this node's etcd member, or the whole node, has left the cluster."""
         view = self._get_view()
         local_url = _find_local_url(view.assignment)
-        if view.online or not local_url:
+        if not local_url or (view.online and _has_healthy_member(view)):
             return
         # A Node's pod CIDR is immutable, so a Node without one was deleted, and perhaps registered again.
         is_node_deleted = view.node is not None and not view.node.has_pod_cidr
@@ -85,15 +88,25 @@ class FormerMemberMonitor:
         )
         local = responses.pop(local_url)
         peers = {url: peer for url, peer in responses.items() if peer is not None}
-        evidence = _describe_restore(local, peers) or _describe_member_removal(local_url, peers)
+        # A member whose address has changed is still listed under its old URL, even in its own list.
+        has_moved = local is not None and local_url not in (*local.voters, *local.learners)
+        proof = "" if has_moved else _describe_member_removal(local_url, peers)
+        evidence = _describe_restore(local, peers) or proof
         if not evidence and not any(local_url in peer.voters for peer in peers.values()):
             evidence = view.persistent.removed  # no peer needs the vote of a removed node
-        if evidence:
-            self._report_former_member(evidence)
+        if evidence and self._get_view().assignment is view.assignment:
+            self._report_former_member(evidence, bool(proof))
 
     async def _query_all(self, urls: Collection[str]) -> dict[str, PeerInfo | None]:
         ordered = sorted(urls)
         return dict(zip(ordered, await asyncio.gather(*map(self._query, ordered)), strict=True))
+
+
+def _has_healthy_member(view: View) -> bool:
+    container = view.get_current_container(ETCD)
+    if container is None or container.status is not ContainerStatus.RUNNING:
+        return False
+    return container.id in view.health and view.health[container.id].healthy
 
 
 def _find_local_url(assignment: Assignment) -> str:

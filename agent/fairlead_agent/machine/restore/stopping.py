@@ -19,6 +19,7 @@ from fairlead_agent.machine.view import Moment, PersistentState, View, is_up
 from fairlead_agent.runtime.port import Container, ContainerStatus
 from fairlead_wire.protocol.assignment import RemovalKind
 from fairlead_wire.protocol.conditions import ADMISSION
+from fairlead_wire.protocol.etcd_members import MEMBERS_OBJECT_NAME, decode_change
 from fairlead_wire.protocol.pod_runtimes import POD_CONTAINER_LABELS, RUNTIME_COMPONENTS
 
 ETCD, APISERVER = "etcd", "kube-apiserver"
@@ -31,6 +32,8 @@ _STOP_SECONDS = {
     ETCD: 2,
 }
 _DEFAULT_STOP_SECONDS = 5
+MEMBER_CHANGE_SECONDS = 30.0
+"""For this long after a new assignment, the controller may be adding or removing this node's etcd member."""
 
 
 def plan_stops(view: View, now: Moment) -> Iterator[Instruction]:
@@ -78,33 +81,53 @@ def record_stopped_set(view: View, before: PersistentState, now: Moment) -> View
     return _forget_cluster_state(view) if APISERVER in stopped else view
 
 
-def record_former_member(view: View, now: Moment, evidence: str) -> View:
-    """Record the evidence that this node's etcd member has left the cluster. A connected controller knows better."""
-    return view if view.online else _set_evidence(view, now, evidence, view.persistent.removed)
+def record_former_member(view: View, now: Moment, evidence: str, is_proven: bool = False) -> View:
+    """Record the evidence that this node's etcd member has left the cluster.
+
+    A connected controller knows better, unless the evidence is proof and the controller is not changing the node.
+    """
+    if view.online and (not is_proven or _is_membership_changing(view, now)):
+        return view
+    is_proven = is_proven or view.persistent.departure_proven
+    return _store_evidence(view, replace(view.persistent, former_member=evidence, departure_proven=is_proven), now)
 
 
 def record_removal(view: View, now: Moment, evidence: str) -> View:
-    """Record the evidence that this node has left its cluster without a cleanup."""
-    if view.online or view.persistent.removed or not view.assignment.tasks:
+    """Record the proof that this node has left its cluster without a cleanup."""
+    is_overruled = view.online and not view.persistent.departure_proven
+    if is_overruled or view.persistent.removed or not view.assignment.tasks:
         return view
     # Earlier stops are repeated, because they left the pods running.
-    return _set_evidence(replace(view, stopped_ids=frozenset()), now, view.persistent.former_member, evidence)
+    view = replace(view, stopped_ids=frozenset())
+    return _store_evidence(view, replace(view.persistent, removed=evidence, departure_proven=True), now)
 
 
-def clear_former_member(view: View, now: Moment) -> View:
+def clear_former_member(view: View, now: Moment, previous_generation: int) -> View:
     """Let the components of a former member or removed node run again if the controller confirms its assignment.
 
-    A controller that only observes the node announces revision 0, and confirms nothing.
+    An outdated controller on the returned server would confirm it too. Proof therefore yields only to an admin's
+    confirmation. That follows a database restore, or a session that only observes the node and announces revision 0.
     """
-    is_confirmed = view.online and view.assignment.revision >= view.announced_revision > 0
-    has_evidence = view.persistent.former_member or view.persistent.removed
-    return _set_evidence(view, now, "", "") if has_evidence and is_confirmed else view
+    state = view.persistent
+    if not view.online or not (state.former_member or state.removed):
+        return view
+    if not view.announced_revision or state.generation > previous_generation:
+        state = replace(state, departure_proven=False)
+    if view.assignment.revision >= view.announced_revision > 0 and not state.departure_proven:
+        state = replace(state, former_member="", removed="")
+    return _store_evidence(view, state, now)
 
 
-def _set_evidence(view: View, now: Moment, former_member: str, removed: str) -> View:
-    """Store or clear the evidence, which stops or releases components."""
-    updated = replace(view, persistent=replace(view.persistent, former_member=former_member, removed=removed))
-    return record_stopped_set(updated, view.persistent, now)
+def _is_membership_changing(view: View, now: Moment) -> bool:
+    """Return whether a restore, a requested removal or a recent assignment may explain a missing etcd member."""
+    changes = (decode_change(spec) for spec in view.assignment.objects if spec.name == MEMBERS_OBJECT_NAME)
+    is_recent = now.monotonic < view.assigned_at + MEMBER_CHANGE_SECONDS
+    return is_recent or bool(view.assignment.stopped) or any(change.leave for change in changes)
+
+
+def _store_evidence(view: View, state: PersistentState, now: Moment) -> View:
+    """Adopt a persistent state with changed evidence, which stops or releases components."""
+    return record_stopped_set(replace(view, persistent=state), view.persistent, now)
 
 
 def _list_pod_labels(view: View, component: str) -> tuple[str, ...]:
