@@ -82,11 +82,11 @@ def keep_routes(config: Kubeconfig, previous: Kubeconfig) -> None:
     servers = get_servers(config)
     routes = {name: server for name, server in get_servers(previous).items() if "tls-server-name" in server}
     removed = [server.get("server") for name, server in routes.items() if name not in servers]
-    kept = [name for name in servers if name in routes and routes[name].get("server") not in removed]
-    for name in kept:
+    routed = [name for name in servers if name in routes and routes[name].get("server") not in removed]
+    for name in routed:
         servers[name] |= {key: routes[name].get(key) for key in ("server", "tls-server-name")}
-    if kept:
-        set_default_server(config, kept[0])
+    if routed:
+        set_default_server(config, routed[0])
 
 
 def set_default_server(config: Kubeconfig, name: str) -> None:

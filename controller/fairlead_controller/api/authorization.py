@@ -195,8 +195,8 @@ def _is_record_outdated(user: User, call: CallContext, now: float) -> bool:
     """Return whether a call shows something that the user's record is missing."""
     if call.principal.epoch > user.epoch or abs(now - user.seen_at) > LAST_SEEN_INTERVAL_SECONDS:
         return True
-    known = user.certificates
-    return call.certificate is not None and track_certificate(known, call.certificate, now, is_used=True) != known
+    tracked = user.certificates
+    return call.certificate is not None and track_certificate(tracked, call.certificate, now, is_used=True) != tracked
 
 
 async def _read_denied_request(call: CallContext, read_request: Callable[[], Awaitable[Any]]) -> None:

@@ -53,14 +53,14 @@ class AccessInterceptor(grpc.aio.ServerInterceptor):
                 await self._authorize_agent(method, caller)
                 yield
                 return
-            held = describe_certificate(caller, certificate)
+            validity = describe_certificate(caller, certificate)
             call_context = CallContext(
                 caller,
                 method,
                 get_peer_address(call.context),
                 self._choose_request_id(call),
-                held.expires_at,
-                certificate=held,
+                validity.expires_at,
+                certificate=validity,
             )
             async with self._deps.authorizer.authorize_call(call_context, call.peek_request):
                 await self._ca_guard.track_user(caller.name, certificate, call.context)

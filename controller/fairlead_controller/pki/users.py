@@ -41,8 +41,8 @@ def certify_user(
     ca = read_trust(repositories).get_ca(issuer_id)
     chain = issue_user_certificate(ca, principal, key, days, stamp)
     record_issuance(repositories, format_user_holder(principal.name), ca)
-    held = describe_certificate(principal, x509.load_pem_x509_certificate(chain))
-    record_certificate_holder(repositories, principal, held.expires_at, stamp.now, certificate=held)
+    validity = describe_certificate(principal, x509.load_pem_x509_certificate(chain))
+    record_certificate_holder(repositories, principal, validity.expires_at, stamp.now, certificate=validity)
     return chain
 
 

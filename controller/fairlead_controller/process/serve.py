@@ -169,6 +169,7 @@ async def _run_leader(
         server_certificate, trust = ControllerCertificate(fleet.id, ca, clock), subsystems.deps.fleet_trust
         trust.on_ca_change(lambda latest: server_certificate.set_cas(latest.serving, latest.bundle))
         await trust.reload()
+        subsystems.deps.listener_credentials.append(server_certificate.describe)
         await leadership.refresh_replication()
         listeners = await open_listeners(
             subsystems, server_certificate.get_credentials, config.listen, enroll_port, fleet_port
@@ -178,6 +179,7 @@ async def _run_leader(
             host = config.web.host or choose_dashboard_host(endpoints.fleet or fleet, own_host)
             certificate = WebCertificate(config.web, host, store, clock)
             await certificate.load()
+            subsystems.deps.listener_credentials.append(certificate.describe)
             subsystems.site.listen(config.listen, config.web.port, certificate)
             _start_background_task(stack, "reload the dashboard certificate", certificate.reload_periodically())
             _log.info("dashboard", url=subsystems.site.url)

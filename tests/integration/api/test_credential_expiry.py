@@ -12,8 +12,11 @@ from fairlead import Client
 from fairlead.api.v1 import web_pb2
 from fairlead_cli import contexts
 from fairlead_controller.api.views import shared_cache
+from fairlead_controller.config import WebConfig
 from fairlead_controller.model.registry import UpstreamRegistry
 from fairlead_controller.model.security.credentials import DAY_SECONDS, choose_warning_seconds
+from fairlead_controller.plan.status.keys.credentials import list_credential_warnings
+from fairlead_controller.web.certificate import WebCertificate
 from fairlead_wire.security.identity import Role, build_csr, generate_key
 
 pytestmark = pytest.mark.slow
@@ -103,3 +106,12 @@ def test_only_fleet_admins_see_other_users(connect):
 def test_short_lifetimes_get_a_short_warning_or_none():
     periods = [choose_warning_seconds(-3600, days * DAY_SECONDS) / DAY_SECONDS for days in (30, 31, 90, 91)]
     assert periods == [0, 7, 7, 60]
+
+
+async def test_dashboard_certificate_warns_only_if_the_user_provides_it(server, tmp_path):
+    issued = server.authority.issue_user("dashboard", Role.VIEWER, 365)
+    (path := tmp_path / "web.pem").write_bytes(issued.chain + issued.key)
+    for file, count in ((None, 0), (path, 1)):
+        certificate = WebCertificate(WebConfig(port=7074, certificate=file), "127.0.0.1", server.store, server.clock)
+        await certificate.load()
+        assert len([*list_credential_warnings(certificate.describe(), server.clock.now() + 310 * DAY_SECONDS)]) == count

@@ -98,18 +98,18 @@ class HeldCertificate:
 
 
 def track_certificate(
-    known: Sequence[HeldCertificate], certificate: HeldCertificate, now: float, is_used: bool
+    tracked: Sequence[HeldCertificate], certificate: HeldCertificate, now: float, is_used: bool
 ) -> tuple[HeldCertificate, ...]:
     """Return a user's certificates after one was issued or used: the last to expire, then replaced ones in use.
 
     A renewal does not prove that the result was saved. A CI job renews a temporary copy, while its secret expires.
     """
-    if not known or certificate.expires_at > known[0].expires_at:
-        return (certificate, *known[1:])
-    latest, *replaced = known
+    if not tracked or certificate.expires_at > tracked[0].expires_at:
+        return (certificate, *tracked[1:])
+    latest, *replaced = tracked
     is_replaced = certificate.expires_at < latest.expires_at and now > latest.begins_at + _SWITCH_SECONDS
     if not (is_used and is_replaced and choose_warning_seconds(certificate.begins_at, certificate.expires_at)):
-        return tuple(known)
+        return tuple(tracked)
     by_expiry = {item.expires_at: item for item in replaced if item.is_still_used(now)}
     # Rounded, so that a busy client causes one database write a day.
     by_expiry[certificate.expires_at] = replace(

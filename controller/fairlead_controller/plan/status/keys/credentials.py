@@ -74,11 +74,11 @@ def list_user_credentials(user: User, now: float) -> Iterator[Credential]:
         return
     latest, *replaced = user.certificates
     oldest = next((item for item in replaced if item.is_still_used(now)), None)
-    for kind, held in ((Kind.CONTEXT, latest), (Kind.OLD_CONTEXT, oldest)):
-        if held and held.expires_at > now:
-            renewer = Renewer.CLIENT if held.is_renewable else Renewer.NONE
-            warning = choose_warning_seconds(held.begins_at, held.expires_at)
-            yield Credential(kind, name, held.expires_at, renewer, warning, name)
+    for kind, certificate in ((Kind.CONTEXT, latest), (Kind.OLD_CONTEXT, oldest)):
+        if certificate and certificate.expires_at > now:
+            renewer = Renewer.CLIENT if certificate.is_renewable else Renewer.NONE
+            warning = choose_warning_seconds(certificate.begins_at, certificate.expires_at)
+            yield Credential(kind, name, certificate.expires_at, renewer, warning, name)
 
 
 def list_kubeconfig_credentials(records: Iterable[IssuedKubeconfig], users: Iterable[User]) -> Iterator[Credential]:
