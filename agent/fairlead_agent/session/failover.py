@@ -84,8 +84,8 @@ class ControllerFailover:
         """
         while True:
             await asyncio.sleep((TAKEOVER_CHECK_SECONDS + 2 * self._backoff.extra_timeout) * self._random())
-            known = self._book.known
-            holders = [holder for holder in known.holders if holder.fleet not in known.preferred]
+            saved = self._book.known
+            holders = [holder for holder in saved.holders if holder.fleet not in saved.preferred]
             if holder := await find_takeover(holders, trust, generation):
                 self._book.record_takeover(holder)
                 return

@@ -20,11 +20,13 @@ async def find_takeover(
 ) -> Endpoint | None:
     """Return the holder with the newest controller that took over, if its generation is at least `generation`.
 
-    Two takeovers from the same backup have the same generation. The one with the higher `host` then counts as newer.
+    Two takeovers from the same backup have the same generation. The one with the higher address then counts as newer.
+    A controller passes its own takeover's `host`. That host is skipped, because its generation can rise at any time.
     """
+    others = [holder for holder in holders if holder.host != host]
     ranks = {
         holder: (response.generation, response.takeover_host)
-        for holder, response in (await query_controllers(holders, trust)).items()
+        for holder, response in (await query_controllers(others, trust)).items()
         if response.takeover_host == holder.host  # and not a drill that runs on a node
     }
     newer = [holder for holder, rank in ranks.items() if rank > (generation, host)]

@@ -66,6 +66,7 @@ def test_promtool_accepts_metrics_alert_rules_and_grafana_queries(beside, fairle
     grafana = fairlead("files", "fairlead-grafana.json").out
     used = set(re.findall(r"\b(?:fairlead|process)_\w+", grafana + fairlead("files", ALERTS.name).out))
     used.remove("fairlead_controller_s3_backup_timestamp_seconds")  # exported only with S3 storage
+    used.remove("fairlead_controller_node_backup_timestamp_seconds")  # exported only for holders
     used.remove("fairlead_cluster_rolling_phase")  # exported only during an upgrade or a reboot
     used.remove("fairlead_volume_backup_problem")  # exported only for a volume that has one
     assert used <= set(re.findall(r"^\w+", metrics, re.MULTILINE))
@@ -118,6 +119,7 @@ def test_snapshot_alerts_fire_only_for_the_affected_clusters(tmp_path):
         'fairlead_volume_backup_problem{cluster="damaged",problem="suspect"}': 1,
         'fairlead_concerns{cluster="uncopied",subject="volume-storage"}': 1,
         "fairlead_controller_s3_backup_timestamp_seconds": now - 72 * hour,
+        'fairlead_controller_node_backup_timestamp_seconds{node="web-2"}': now - 3 * hour,
         'up{job="fairlead"}': 1,
     }
     firing = {
@@ -129,6 +131,7 @@ def test_snapshot_alerts_fire_only_for_the_affected_clusters(tmp_path):
         "VolumeBackupOverdue": ["overdue"],
         "VolumeBackupFailing": ["damaged"],
         "VolumeStorageFailing": ["uncopied"],
+        "ControllerNodeBackupOld": [""],
         "ControllerS3BackupOld": [""],
     }
     case = {

@@ -7,10 +7,12 @@ from functools import partial
 
 import pytest
 
+from fairlead_agent.identity.store import IdentityStore
 from fairlead_controller.backups import storages
 from fairlead_controller.plan.status import node_backup_concerns
 from fairlead_controller.process import backup_restore, setup
 from fairlead_controller.process.takeover import fencing, node_backups, restore
+from fairlead_controller.process.takeover.state import read_state
 from fairlead_testing.controller.restartable_controller import wait_until
 from fairlead_testing.controller.stored_backups import DirectoryBucket
 from fairlead_testing.controller.three_servers import SurvivorHost, ThreeServers
@@ -187,6 +189,19 @@ async def test_confirmed_takeover_replaces_an_abandoned_one_of_the_same_generati
     await servers.start_controller(3)
 
     assert servers.controllers[3].result() == "127.0.0.2"
+
+
+async def test_controller_that_is_confirmed_during_a_search_does_not_find_itself(servers):
+    await servers.destroy(1)
+    await servers.take_over(2)
+    generation = (await servers.read_fleet(2)).generation
+    holders = read_state(servers.get_data_dir(2)).holders.values()
+    trust = IdentityStore(servers.agents[3].state).load().credentials
+
+    await confirm(servers, 2)
+
+    assert await find_takeover(holders, trust, generation)
+    assert not await find_takeover(holders, trust, generation, "127.0.0.2")
 
 
 async def test_backup_from_before_the_takeover_does_not_revive_the_old_controller(servers):

@@ -101,7 +101,7 @@ class Takeover:
 
         The survivor checks this too, but it may be the server that has lost the network.
         """
-        known = {endpoint.fleet for endpoint in (*self._survivor.controllers, *self._survivor.holders)}
+        addresses = {endpoint.fleet for endpoint in (*self._survivor.controllers, *self._survivor.holders)}
         saved = list_fleet_contexts(self.server.facts.node_fleet)
         if self.server.host.target:  # a stopped drill also has the fleet's ID
             saved = [context for context in saved if host_and_port(context.endpoint)[0] != "localhost"]
@@ -110,7 +110,7 @@ class Takeover:
         fleets = {endpoint: self._query_fleet(context) for endpoint, context in by_endpoint.items()}
         for endpoint, fleet in fleets.items():
             is_resumed = fleet is not None and f"{fleet.generation}{fleet.lineage}" == own_generation
-            if fleet is not None and fleet.fleet_endpoint in known and not is_resumed:
+            if fleet is not None and fleet.fleet_endpoint in addresses and not is_resumed:
                 raise Refused(
                     f"The fleet's controller is still serving at {endpoint}. Nothing was changed.",
                     "To move the controller, first run `docker stop fairlead-controller` on its server.",
