@@ -15,9 +15,9 @@ from fairlead_agent.session.session import Session
 from fairlead_wire.errors import Unreachable
 from fairlead_wire.protocol.codec import from_message, to_message
 from fairlead_wire.protocol.endpoints import Endpoint
+from fairlead_wire.protocol.takeover import find_takeover
 from fairlead_wire.security.channels import Credentials
 from fairlead_wire.security.failover import connect_to_first
-from fairlead_wire.security.takeover import find_takeover
 from fairlead_wire.util.backoff import ReconnectBackoff, generate_delays
 
 STAGGER_SECONDS = 0.25

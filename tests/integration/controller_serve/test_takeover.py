@@ -17,8 +17,8 @@ from fairlead_testing.controller.restartable_controller import wait_until
 from fairlead_testing.controller.stored_backups import DirectoryBucket
 from fairlead_testing.controller.three_servers import SurvivorHost, ThreeServers
 from fairlead_wire.errors import Invalid, Refused
+from fairlead_wire.protocol.takeover import find_takeover
 from fairlead_wire.reasons import Reason
-from fairlead_wire.security.takeover import find_takeover
 
 pytestmark = pytest.mark.slow
 

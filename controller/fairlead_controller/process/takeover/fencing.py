@@ -21,9 +21,9 @@ from fairlead_controller.ports import Sessions
 from fairlead_controller.process.takeover.state import REPLACED_FILE, read_state
 from fairlead_controller.store.port import Store
 from fairlead_wire.errors import Refused
+from fairlead_wire.protocol.takeover import find_takeover
 from fairlead_wire.reasons import Reason
 from fairlead_wire.security.channels import Credentials
-from fairlead_wire.security.takeover import find_takeover
 from fairlead_wire.util.atomic_files import read_or_empty, write_private
 
 PROBE_INTERVAL_SECONDS = 3.0

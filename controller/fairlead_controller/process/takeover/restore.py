@@ -23,9 +23,9 @@ from fairlead_controller.store.sqlite.restore import use_scratch_dir
 from fairlead_wire.errors import FairleadError, Invalid, Missing, Refused
 from fairlead_wire.protocol.copies import CONTROLLER_DIR, COPIES_DIR, CopyName, parse_copy_names
 from fairlead_wire.protocol.endpoints import Endpoint, parse_saved_endpoints
+from fairlead_wire.protocol.takeover import query_controllers
 from fairlead_wire.reasons import Reason
 from fairlead_wire.security.channels import Credentials
-from fairlead_wire.security.takeover import query_controllers
 
 _GZIP_WINDOW_BITS = 31
 
