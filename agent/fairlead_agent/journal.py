@@ -200,6 +200,7 @@ def _to_document(persistent: PersistentState) -> dict[str, Any]:
             key: [asdict(snapshot) for snapshot in snapshots] for key, snapshots in persistent.completed_actions.items()
         },
         "former_member": persistent.former_member,
+        "witnesses": list(persistent.witnesses),
         "removed": persistent.removed,
         "departure_proven": persistent.departure_proven,
     }
@@ -228,6 +229,7 @@ def _from_document(document: dict[str, Any]) -> PersistentState:
             for key, items in document.get("completed_actions", {}).items()
         },
         former_member=document.get("former_member", ""),
+        witnesses=tuple(document.get("witnesses", ())),
         removed=document.get("removed", ""),
         departure_proven=document.get("departure_proven", False),
     )

@@ -141,9 +141,13 @@ class AgentLoop:
         """Restart a component's container, unless the process has ended since."""
         self._submit(partial(record_restart_request, process=process))
 
-    def report_former_member(self, evidence: str, is_proven: bool) -> None:
+    def report_former_member(self, evidence: str, witnesses: tuple[str, ...]) -> None:
         """Record that this node's etcd member has left the cluster, which stops the control plane components."""
-        self._submit(partial(stopping.record_former_member, evidence=evidence, is_proven=is_proven))
+        self._submit(partial(stopping.record_former_member, evidence=evidence, witnesses=witnesses))
+
+    def report_membership(self) -> None:
+        """Record that this node's etcd member is listed again, which releases the control plane components."""
+        self._submit(stopping.record_membership)
 
     def report_removal(self, evidence: str) -> None:
         """Record that this node has left its cluster without a cleanup, which stops its components and pods."""

@@ -424,7 +424,11 @@ async def _build_agent(config: AgentSettings, exit_stack: AsyncExitStack) -> _Ag
 
     pod_logins = PodLoginReconciler(host, sources.get_pod_logins, has_kubelet)
     former_member = FormerMemberMonitor(
-        lambda: loop.view, partial(query_peer, paths), loop.report_former_member, loop.report_removal
+        lambda: loop.view,
+        partial(query_peer, paths),
+        loop.report_former_member,
+        loop.report_removal,
+        loop.report_membership,
     )
 
     def list_controller_endpoints() -> tuple[str, ...]:

@@ -70,6 +70,7 @@ class PersistentState:
     - `halted`: the components that had to be stopped, and that the agent has not started since.
     - `completed_actions`: the result of each completed action, by the key from `restore.actions.get_action_key`.
     - `former_member`: the evidence that this node's etcd member no longer belongs to the cluster, or "".
+    - `witnesses`: the peer URLs of the etcd quorum that has omitted this node's member.
     - `removed`: the evidence that the whole node no longer belongs to the cluster, or "".
     - `departure_proven`: that evidence outweighs a controller that only confirms the old assignment.
     """
@@ -84,6 +85,7 @@ class PersistentState:
     halted: frozenset[str] = frozenset()
     completed_actions: Mapping[str, tuple[Snapshot, ...]] = field(default_factory=dict)
     former_member: str = ""
+    witnesses: tuple[str, ...] = ()
     removed: str = ""
     departure_proven: bool = False
 

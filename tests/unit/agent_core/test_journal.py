@@ -66,6 +66,7 @@ FULL_STATE = PersistentState(
     former_member="The cluster was restored.",
     removed="The node was deleted.",
     departure_proven=True,
+    witnesses=("https://192.0.2.2:2380",),
 )
 
 

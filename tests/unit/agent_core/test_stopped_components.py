@@ -14,7 +14,7 @@ from fairlead_agent.runtime.port import ContainerStatus, RestartPolicy
 from fairlead_testing.agent.harness import AgentHarness, run_agent
 from fairlead_testing.agent.tasks import build_assignment, build_service
 from fairlead_testing.virtual_time import run_virtual
-from fairlead_wire.protocol.assignment import ObjectSpec, Removal, RemovalKind, Subject
+from fairlead_wire.protocol.assignment import FileSpec, ObjectSpec, Removal, RemovalKind, Subject
 from fairlead_wire.protocol.task import TaskState
 
 LOCAL_URL, PEER_URL = "https://192.0.2.1:2380", "https://192.0.2.2:2380"
@@ -186,9 +186,17 @@ async def check_peers(agent: AgentHarness, peer: PeerInfo | None) -> None:
     async def query(url: str) -> PeerInfo | None:
         return PeerInfo("old", (LOCAL_URL, PEER_URL)) if url == LOCAL_URL else peer
 
+    await run_check(agent, query)
+
+
+async def run_check(agent: AgentHarness, query: Callable[[str], Awaitable[PeerInfo | None]]) -> None:
     await agent.advance_time(0.1)
     await FormerMemberMonitor(
-        lambda: agent.view, query, agent.loop.report_former_member, agent.loop.report_removal
+        lambda: agent.view,
+        query,
+        agent.loop.report_former_member,
+        agent.loop.report_removal,
+        agent.loop.report_membership,
     ).check()
     await agent.advance_time(1)
 
@@ -292,5 +300,41 @@ def test_outdated_controller_does_not_keep_a_removed_member_running() -> None:
         await agent.online(revision=RELEASED.revision)
         await agent.advance_time(20)
         assert list_states(agent) == {(ContainerStatus.EXITED, RestartPolicy.NO)}
+
+    run_scenario(scenario)
+
+
+def test_member_of_a_quorum_ignores_peers_with_an_outdated_list() -> None:
+    """One peer was down while this node replaced a server, and that server has returned too."""
+    behind, replaced = "https://192.0.2.3:2380", "https://192.0.2.4:2380"
+
+    async def query(url: str) -> PeerInfo:
+        return PeerInfo("old", (PEER_URL, behind, replaced if url in (behind, replaced) else LOCAL_URL))
+
+    async def scenario(agent: AgentHarness) -> None:
+        await agent.assign(replace(RELEASED, files=(build_proxy_config("192.0.2.2", "192.0.2.3"),)))
+        agent.offline()
+        await run_check(agent, query)
+        assert agent.calls("stop") == []
+
+    run_scenario(scenario)
+
+
+def build_proxy_config(*hosts: str) -> FileSpec:
+    servers = "".join(f"    server name {host}:6443\n" for host in hosts)
+    return FileSpec("/etc/kubernetes/api-proxy/haproxy.cfg", servers.encode())
+
+
+def test_former_member_runs_again_when_its_peer_lists_it_again() -> None:
+    """The peer has caught up, or a second manual restore has included this node."""
+
+    async def scenario(agent: AgentHarness) -> None:
+        agent.offline()
+        for peer in (PeerInfo("old", (PEER_URL,)), None, PeerInfo("old", (PEER_URL,))):
+            await check_peers(agent, peer)
+            assert list_states(agent) == {(ContainerStatus.EXITED, RestartPolicy.NO)}
+        await check_peers(agent, PeerInfo("old", (LOCAL_URL, PEER_URL)))
+        await agent.until_healthy(*NAMES)
+        assert list_states(agent) == {(ContainerStatus.RUNNING, RestartPolicy.ALWAYS)}
 
     run_scenario(scenario)

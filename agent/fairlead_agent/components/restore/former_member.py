@@ -6,6 +6,9 @@ report the cluster ID and members without quorum, and their certificates prove t
 
 A former member may have become a worker, so only its control plane stops, unless its Node was deleted too. An
 unhealthy member is checked even during a session, because the server may have returned with an outdated controller.
+
+The peers of a quorum that omits the member are its witnesses. They can be behind, or be restored again, so the member
+is released as soon as a witness lists it.
 """
 
 from __future__ import annotations
@@ -46,23 +49,29 @@ class PeerInfo:
     voters: tuple[str, ...] = ()
     learners: tuple[str, ...] = ()
 
+    def has_member(self, url: str) -> bool:
+        """Return whether a voter or learner has this peer URL."""
+        return url in (*self.voters, *self.learners)
+
 
 class FormerMemberMonitor:
     """Checks periodically whether this node still belongs to the control plane.
 
     `query` returns what the member with a peer URL reports, or None. The other callbacks receive the evidence.
-    `report_former_member` also receives whether a quorum has proven it.
+    `report_former_member` also receives the witnesses, if any. `report_membership` withdraws their evidence.
     """
 
     def __init__(
         self,
         get_view: Callable[[], View],
         query: Callable[[str], Awaitable[PeerInfo | None]],
-        report_former_member: Callable[[str, bool], None],
+        report_former_member: Callable[[str, tuple[str, ...]], None],
         report_removal: Callable[[str], None],
+        report_membership: Callable[[], None],
     ) -> None:
         self._get_view, self._query = get_view, query
         self._report_former_member, self._report_removal = report_former_member, report_removal
+        self._report_membership = report_membership
 
     async def run(self) -> None:
         """Check until canceled."""
@@ -76,6 +85,12 @@ class FormerMemberMonitor:
         local_url = _find_local_url(view.assignment)
         if not local_url or (view.online and _has_healthy_member(view)):
             return
+        rechecked = await self._query_all(view.persistent.witnesses)
+        if self._get_view().assignment is not view.assignment:
+            return
+        if any(peer and peer.has_member(local_url) for peer in rechecked.values()):
+            self._report_membership()
+            return
         # A Node's pod CIDR is immutable, so a Node without one was deleted, and perhaps registered again.
         is_node_deleted = view.node is not None and not view.node.has_pod_cidr
         if view.persistent.former_member and is_node_deleted and not view.persistent.removed:
@@ -86,16 +101,15 @@ class FormerMemberMonitor:
         responses |= await self._query_all(
             {url for peer in responses.values() if peer for url in peer.voters} - responses.keys()
         )
+        witnesses = _find_witnesses(local_url, responses)
         local = responses.pop(local_url)
         peers = {url: peer for url, peer in responses.items() if peer is not None}
-        # A member whose address has changed is still listed under its old URL, even in its own list.
-        has_moved = local is not None and local_url not in (*local.voters, *local.learners)
-        proof = "" if has_moved else _describe_member_removal(local_url, peers)
+        proof = f"This node is no longer in the etcd member list of {', '.join(witnesses)}." if witnesses else ""
         evidence = _describe_restore(local, peers) or proof
         if not evidence and not any(local_url in peer.voters for peer in peers.values()):
             evidence = view.persistent.removed  # no peer needs the vote of a removed node
         if evidence and self._get_view().assignment is view.assignment:
-            self._report_former_member(evidence, bool(proof))
+            self._report_former_member(evidence, witnesses)
 
     async def _query_all(self, urls: Collection[str]) -> dict[str, PeerInfo | None]:
         ordered = sorted(urls)
@@ -136,13 +150,20 @@ def _describe_restore(local: PeerInfo | None, peers: Mapping[str, PeerInfo]) -> 
     return ""
 
 
-def _describe_member_removal(local_url: str, peers: Mapping[str, PeerInfo]) -> str:
-    """Return which peers have removed the local member, or "". Only a quorum counts, because one peer can be behind."""
-    for peer in peers.values():
-        agreeing = [url for url in peer.voters if peers.get(url) == peer]
-        if local_url not in (*peer.voters, *peer.learners) and len(agreeing) > len(peer.voters) // 2:
-            return f"This node is no longer in the etcd member list of {', '.join(agreeing)}."
-    return ""
+def _find_witnesses(local_url: str, responses: Mapping[str, PeerInfo | None]) -> tuple[str, ...]:
+    """Return the URLs of a quorum that omits the local member, unless another quorum lists the member."""
+    local = responses[local_url]
+    if local is not None and not local.has_member(local_url):
+        return ()  # a member whose address has changed is still listed under its old URL, even in its own list
+    witnesses: tuple[str, ...] = ()
+    for peer in filter(None, responses.values()):
+        agreeing = tuple(url for url in peer.voters if responses.get(url) == peer)
+        if len(agreeing) <= len(peer.voters) // 2:
+            continue
+        if peer.has_member(local_url):
+            return ()
+        witnesses = agreeing
+    return witnesses
 
 
 async def query_peer(paths: HostPaths, url: str) -> PeerInfo | None:

@@ -4,7 +4,7 @@ A stopped container gets the restart policy `no`, because Docker would start it 
 not list that policy, so the journal records a component as halted until the agent has restored the policy.
 
 The assignment lists components to stop. The agent adds others when it has evidence that its assignment is obsolete: the
-control plane on a former etcd member, and everything on a removed node. Only a controller clears that evidence.
+control plane on a former etcd member, and everything on a removed node. A controller or a witness clears it.
 """
 
 from __future__ import annotations
@@ -81,15 +81,23 @@ def record_stopped_set(view: View, before: PersistentState, now: Moment) -> View
     return _forget_cluster_state(view) if APISERVER in stopped else view
 
 
-def record_former_member(view: View, now: Moment, evidence: str, is_proven: bool = False) -> View:
+def record_former_member(view: View, now: Moment, evidence: str, witnesses: tuple[str, ...] = ()) -> View:
     """Record the evidence that this node's etcd member has left the cluster.
 
-    A connected controller knows better, unless the evidence is proof and the controller is not changing the node.
+    A connected controller knows better, unless `witnesses` prove it and the controller is not changing the node.
     """
-    if view.online and (not is_proven or _is_membership_changing(view, now)):
+    if view.online and (not witnesses or _is_membership_changing(view, now)):
         return view
-    is_proven = is_proven or view.persistent.departure_proven
-    return _store_evidence(view, replace(view.persistent, former_member=evidence, departure_proven=is_proven), now)
+    is_proven = bool(witnesses) or view.persistent.departure_proven
+    state = replace(view.persistent, former_member=evidence, witnesses=witnesses, departure_proven=is_proven)
+    return _store_evidence(view, state, now)
+
+
+def record_membership(view: View, now: Moment) -> View:
+    """Release a former etcd member that a witness lists again. On a removed node, only etcd runs again."""
+    is_proven = view.persistent.departure_proven and bool(view.persistent.removed)
+    state = replace(view.persistent, former_member="", witnesses=(), departure_proven=is_proven)
+    return _store_evidence(view, state, now)
 
 
 def record_removal(view: View, now: Moment, evidence: str) -> View:
@@ -114,7 +122,7 @@ def clear_former_member(view: View, now: Moment, previous_generation: int) -> Vi
     if not view.announced_revision or state.generation > previous_generation:
         state = replace(state, departure_proven=False)
     if view.assignment.revision >= view.announced_revision > 0 and not state.departure_proven:
-        state = replace(state, former_member="", removed="")
+        state = replace(state, former_member="", witnesses=(), removed="")
     return _store_evidence(view, state, now)
 
 

@@ -163,7 +163,7 @@ class EtcdNode:
 
     async def _monitor_peers(self, loop: AgentLoop) -> None:
         await FormerMemberMonitor(
-            lambda: loop.view, self._query_peer, loop.report_former_member, loop.report_removal
+            lambda: loop.view, self._query_peer, loop.report_former_member, loop.report_removal, loop.report_membership
         ).run()
 
     async def _query_peer(self, url: str) -> PeerInfo | None:
