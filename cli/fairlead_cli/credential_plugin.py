@@ -102,7 +102,7 @@ def load_credential(context_name: str, access: AccessRequest) -> str:
         if fallback and is_outage(error):
             started_at = stored.created_at if stored and stored.warning else now
             retry_at = now + min(max(now - started_at, RETRY_SECONDS), MAX_RETRY_SECONDS)
-            expires_at = min(retry_at + MAX_RETRY_SECONDS, fallback.validity.ends)
+            expires_at = min(retry_at + MAX_RETRY_SECONDS, fallback.validity.ends, lifetime(context.certificate).ends)
             output = _format_credential(fallback.certificate, fallback.key, expires_at)
             warning = format_warning(error, access.cluster, fallback)
             entry = CacheEntry(context.file, version, started_at, retry_at, expires_at, output, warning=warning)

@@ -23,7 +23,7 @@ from fairlead.client.lifetime import Lifetime, lifetime
 from fairlead_cli.client import Client
 from fairlead_cli.contexts import Context
 from fairlead_cli.credential_cache import delete_fallback_entries
-from fairlead_cli.kubeconfig_file import Kubeconfig, get_servers, keep_routes, read_kubeconfig
+from fairlead_cli.kubeconfig_file import Kubeconfig, build_kubeconfig, get_servers, keep_routes, read_kubeconfig
 from fairlead_cli.kubeconfig_issuing import issue_emergency_kubeconfig, list_node_servers, write_kubeconfig
 from fairlead_cli.recovery_files import get_kubeconfig_path, get_recovery_directory
 from fairlead_cli.recovery_files import list_clusters as list_clusters
@@ -54,6 +54,14 @@ class EmergencyKubeconfig:
     def needs_renewal(self, now: float) -> bool:
         """Return whether the certificate is past a third of its lifetime, or is from a clock that was ahead."""
         return self.validity.is_due(now) or now < self.validity.begins
+
+    def build_with_servers(self, cluster: str, config: Kubeconfig) -> Kubeconfig:
+        """Return a kubeconfig with these certificates and this key, and the API servers of `config`."""
+        urls = {name.partition("@")[2]: server["server"] for name, server in get_servers(config).items()}
+        default = urls.pop("")
+        return build_kubeconfig(
+            cluster, default, self.ca_bundle.encode(), self.certificate.encode(), self.key.encode(), urls
+        )
 
 
 def read_file(path: Path) -> EmergencyKubeconfig | None:
@@ -124,6 +132,16 @@ async def refresh_all(client: Client) -> None:
             print_err(f"Warning: Cannot update the emergency kubeconfig of cluster {cluster}. {error}")
 
 
+async def may_replace_certificate(client: Client) -> bool:
+    """Return whether a new certificate is a safe replacement for the one in an emergency kubeconfig.
+
+    A certificate from single sign-on expires within a day, and a restored database may sign with a dropped CA.
+    """
+    if _read_admin(client.context) is None:
+        return False
+    return not needs_confirmation((await client.call(client.fleet.GetFleet, fleet_pb2.GetFleetRequest())).fleet)
+
+
 async def _refresh(client: Client, cluster: str, emergency: EmergencyKubeconfig) -> None:
     request = kubeconfigs_pb2.IssueCredentialRequest(
         name=f"clusters/{cluster}", csr=build_csr(generate_key()), include_endpoints=True
@@ -133,9 +151,8 @@ async def _refresh(client: Client, cluster: str, emergency: EmergencyKubeconfig)
     is_outdated = current.authority != emergency.ca_bundle or not _has_same_servers(emergency.config, current)
     if not (is_outdated or emergency.needs_renewal(now)):
         return
-    # A working file must not be replaced with one from a wrong clock, or from the dropped CA of a restored database.
-    fleet = (await client.call(client.fleet.GetFleet, fleet_pb2.GetFleetRequest())).fleet
-    if needs_confirmation(fleet) or now < lifetime(current.certificate).begins:
+    is_clock_ahead = now < lifetime(current.certificate).begins
+    if is_clock_ahead or not await may_replace_certificate(client):
         return
     config = await issue_emergency_kubeconfig(client, cluster, emergency.serial)
     keep_routes(config, emergency.config)

@@ -228,7 +228,10 @@ def issue_context(
         str, typer.Option("--context-name", metavar="NAME", help="Name of the context. Default: the name of the file.")
     ] = "",
     ttl: Annotated[
-        str, typer.Option(metavar="TIME", help="Certificate lifetime in days, such as 90d. Default: 365d.")
+        str,
+        typer.Option(
+            metavar="TIME", help="Fixed lifetime in days, such as 90d. Default: 1 year, renewed while in use."
+        ),
     ] = "",
     days: Annotated[int | None, typer.Option(hidden=True)] = None,
     key_file: KeyFileOption = "",

@@ -23,7 +23,7 @@ from fairlead_cli.builder.upstream.download import download_programs
 from fairlead_cli.builder.upstream.locations import read_locations
 from fairlead_cli.bundle.selection import get_local_platform
 from fairlead_cli.credential_plugin import create_exec_kubeconfig
-from fairlead_cli.emergency_kubeconfig import get_ca_bundle, read_file
+from fairlead_cli.emergency_kubeconfig import get_ca_bundle, may_replace_certificate, read_file
 from fairlead_cli.images.errors import ImageError
 from fairlead_cli.install.access import API_SERVER_PORT, TUNNEL_HOST, FleetAccess, Route, list_fleet_contexts
 from fairlead_cli.install.facts import Server
@@ -121,7 +121,10 @@ def write_kubeconfigs(servers: Sequence[Server], access: FleetAccess, report: Re
     serial = previous.serial if previous else ""
     contexts.use(access.get_context().name)
     merged = access.run(lambda client: create_exec_kubeconfig(client, AccessRequest(access.cluster)))
-    static = access.run(lambda client: issue_emergency_kubeconfig(client, access.cluster, serial))
+    if previous and not access.run(may_replace_certificate):
+        static = previous.build_with_servers(access.cluster, merged)
+    else:
+        static = access.run(lambda client: issue_emergency_kubeconfig(client, access.cluster, serial))
     route = access.find_route(servers[0])
     for config in (merged, static):
         if previous and route is Route.PUBLIC:

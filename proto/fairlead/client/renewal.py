@@ -31,6 +31,8 @@ CA_GRACE_SECONDS = 5.0
 CA_RETRY_SECONDS = 1.0
 # Only unary responses list the controller's addresses. A client that has only watched for this long requests one.
 FIRST_LOOK_SECONDS = 2.0
+# A renewal that cannot be saved ends the controller's warning about the file, so it waits for the last 30 days.
+_UNSAVED_RENEWAL_SECONDS = 30 * 86_400
 
 log = logging.getLogger("fairlead")
 
@@ -115,10 +117,11 @@ class _CertificateRenewer:
         context, now = self._connection.context, time.time()
         if not lifetime(context.certificate).is_due(now):
             return
+        in_memory = long_running and lifetime(context.certificate).ends - now < _UNSAVED_RENEWAL_SECONDS
         try:
             if newer := self._file.renewed_by_others():
                 await self._connection.go_on_as(newer)
-            elif abs(now - self._last_attempt) > RETRY_SECONDS and (self._file.take_turn(now) or long_running):
+            elif abs(now - self._last_attempt) > RETRY_SECONDS and (self._file.take_turn(now) or in_memory):
                 async with self._lock:
                     await self._renew(now)
         except Exception as error:  # not fatal, because the current certificate is still valid

@@ -176,6 +176,17 @@ def test_read_only_context_file_is_not_renewed(beside: ThreadedServer, fairlead:
     assert (count_renewals(beside), get_days_left()) == (0, 19)
 
 
+@pytest.mark.parametrize(("day", "renewals"), [(320, 0), (340, 1)])
+def test_renewal_in_memory_waits_for_the_expiry_warning(
+    day: int, renewals: int, beside: ThreadedServer, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    issued = beside.server.authority.issue_user("anna", Role.ADMIN, 365, renewable=True)
+    contexts.save(replace(contexts.find(), certificate=issued.chain.decode(), key=issued.key.decode())).chmod(0o400)
+    monkeypatch.setattr(renewal, "time", type("Clock", (), {"time": lambda: time.time() + day * DAY}))
+    run_with_client("", lambda client: renewal._CertificateRenewer(client, str).renew_if_due(long_running=True))
+    assert count_renewals(beside) == renewals
+
+
 @pytest.mark.slow
 @pytest.mark.parametrize("mode", [0o600, 0o400])
 def test_long_running_client_outlives_its_certificate(

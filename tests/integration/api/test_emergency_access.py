@@ -14,6 +14,8 @@ from unittest.mock import Mock
 
 import pytest
 
+from fairlead.client.failures import NoController
+from fairlead.client.lifetime import lifetime
 from fairlead_cli import contexts, credential_cache, credential_plugin, emergency_kubeconfig
 from fairlead_cli.install import workstation
 from fairlead_cli.install.access import FleetAccess
@@ -27,6 +29,7 @@ from fairlead_controller.pki.signing import CertificateProfile
 from fairlead_controller.plan.status.api_endpoints import ApiEndpoint
 from fairlead_testing.ports import reserve_port
 from fairlead_wire.security.identity import Role, build_csr, encode_key_pem, generate_key
+from fairlead_wire.security.sso import USER_PREFIX
 
 pytestmark = pytest.mark.slow
 DAY = 86_400
@@ -130,6 +133,35 @@ def test_default_context_gets_a_ready_api_server(user):
         user.install()
     for path in (user.path, get_default_path()):
         assert get_servers(read_kubeconfig(path))["fairlead-lab"]["server"].endswith(f":{user.ports['lab-2']}")
+
+
+@pytest.mark.parametrize("obstacle", ["single sign-on", "restored"])
+def test_takeover_keeps_a_certificate_that_it_cannot_replace(user, beside, obstacle):
+    before = user.read()
+    with user.serve_api("lab-2", 200):
+        if obstacle == "restored":
+            user.replace_ca()
+            beside.store(lambda store: store.fleets.put(replace(store.fleets.get(), restored_at=time.time())))
+        else:
+            user.add_user("sso", f"{USER_PREFIX}anna", Role.ADMIN, days=0.3)
+            user.access.context = contexts.find("sso")
+        user.install()
+    after = user.read()
+    assert replace(after, config=before.config) == before
+    assert get_servers(after.config)["fairlead-lab"]["server"].endswith(f":{user.ports['lab-2']}")
+
+
+def test_fallback_follows_a_cached_credential_and_ends_with_the_context(user, fairlead, monkeypatch):
+    clock = Mock(wraps=time)
+    monkeypatch.setattr(credential_plugin, "time", clock)
+    user.add_user("test", "anna", Role.ADMIN, days=1)
+    cached = fairlead("credential", "lab").out
+    monkeypatch.setattr(credential_plugin, "run_with_client", Mock(side_effect=NoController("Down.", "Wait.")))
+    assert fairlead("credential", "lab").out == cached
+    ends = lifetime(contexts.find("test").certificate).ends
+    for now, expected in ((time.time() + 61, True), (ends - 1, True), (ends, False)):
+        clock.time.return_value = now
+        assert user.has_fallback() == expected
 
 
 def test_silent_controller_delays_few_calls(user, monkeypatch):
