@@ -297,8 +297,8 @@ def _set_address(repositories: Repositories, fleet: FleetRecord, restore: _Resto
         fleet = replace(fleet, generation=max(fleet.generation, restore.takeover.generation + 1))
     new_host = host if host != fleet.addresses.takeover_host else ""
     address = restore.address or new_host
+    fleet = replace(fleet, addresses=replace(fleet.addresses, takeover_host=host))
     if address:
-        fleet = replace(fleet, addresses=replace(fleet.addresses, takeover_host=host))
         fleet = store_address(repositories, fleet, address, restore.clock.now())
     repositories.fleets.put(fleet)
     return fleet

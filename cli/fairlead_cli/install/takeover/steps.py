@@ -207,10 +207,11 @@ class Takeover:
         """Raise StepError if a newer backup may exist. After the confirmation, the restored one would replace it."""
         problems = [backup.failure for backup in comparison.node_backups if backup.failure]
         holders = self._survivor.list_other_holders(self.server)
-        offline = {node.address for node in self._list_unreachable()}
-        if holders and holders <= offline:
+        own = {node.name for node in self.access.run(list_nodes) if node.id == self.server.facts.node_id}
+        has_compared = any(backup.node not in own for backup in comparison.node_backups)
+        if holders and not has_compared:
             problems.append(
-                f"The node at {min(holders)} has not connected. If it is running, allow its connections to TCP ports "
+                f"The node at {min(holders)} has reported no backup. If it runs, allow its connections to TCP ports "
                 f"7070 to 7072 of {self.server.host.name}."
             )
         if problems:

@@ -18,7 +18,7 @@ from pathlib import Path
 
 from fairlead_controller.pki.fleet_trust import read_trust
 from fairlead_controller.ports import Sessions
-from fairlead_controller.process.takeover.state import REPLACED_FILE, read_state
+from fairlead_controller.process.takeover.state import REPLACED_FILE, TakeoverState, read_state, write_state
 from fairlead_controller.store.port import Store
 from fairlead_wire.errors import Refused
 from fairlead_wire.protocol.takeover import find_takeover
@@ -55,6 +55,7 @@ class ControllerFencing:
             self.replaced.set()
             with suppress(OSError):  # the next start queries the holders again
                 write_private(self._data_dir / REPLACED_FILE, f"{newer.host}\n".encode())
+                write_state(self._data_dir, TakeoverState(holders))  # a restore here no longer counts as a takeover
 
     async def watch_holders(self, sessions: Sessions) -> None:
         """Look for a newer controller until one is found."""
