@@ -12,7 +12,7 @@ from fairlead_cli.commands import restore as restore_commands
 from fairlead_cli.commands.agents import cancel_upgrade, show_status
 from fairlead_cli.commands.fleet_ca.rotate import rotate_ca, show_rotation
 from fairlead_cli.commands.node.reboot import cancel_reboot
-from fairlead_cli.commands.rollout_activities import fetch_activities, follow_volume_changes, format_other_activities
+from fairlead_cli.commands.rollout_activities import fetch_activities, follow_activities, format_other_activities
 from fairlead_cli.commands.rollout_undo import undo_rollout
 from fairlead_cli.framework.cluster_argument import find_only_cluster
 from fairlead_cli.framework.operation import (
@@ -106,8 +106,7 @@ def _show_cluster_status(run: OperationRun, name: str) -> None:
             raise Refused(format_rolling_summary(operation), operation.rolling.next_step)
     if run.wait:
         with handle_interrupt(run.format_watch_command(name)):
-            follow_volume_changes(run, name)
-            operation = run.follow(operation)
+            operation = follow_activities(run, name, operation)
     text = _format_status(run, operation)
     if restore and restore.name != operation.name:
         summary = f"{describe_change(restore)} is complete and awaits confirmation."

@@ -25,9 +25,18 @@ def fetch_activities(run: OperationRun, cluster: str) -> list[Activity]:
         return []
 
 
-def follow_volume_changes(run: OperationRun, cluster: str) -> None:
-    """Wait for the running restores and moves of volumes. Raises `FairleadError` if one fails."""
+def follow_activities(run: OperationRun, cluster: str, operation: operations_pb2.Operation) -> operations_pb2.Operation:
+    """Wait for volume changes and an operation, and return its last state. Raises `FairleadError` if one fails."""
     activities = fetch_activities(run, cluster)
+    if any(item.kind == "restore" for item in activities):  # volumes wait for a restore, even after it has failed
+        operation = run.follow(operation)
+        _follow_volume_changes(run, cluster, activities)
+        return operation
+    _follow_volume_changes(run, cluster, activities)
+    return run.follow(operation)
+
+
+def _follow_volume_changes(run: OperationRun, cluster: str, activities: Sequence[Activity]) -> None:
     ids = [item.id for item in activities if item.kind == "volume-change" and not item.needs_user]
     results = follow_operations(run, cluster, [volumes_pb2.VolumeOperation(id=item) for item in ids])
     next_step = f"Run `{run.program} volume ls --cluster {cluster}` for details."

@@ -2,6 +2,7 @@
 
 import asyncio
 import json
+from dataclasses import replace
 
 import pytest
 from grpc.aio import AioRpcError
@@ -10,6 +11,9 @@ from fairlead.api.v1 import fleet_ca_pb2
 from fairlead.api.v1.fleet_ca_pb2_grpc import FleetCaServiceStub
 from fairlead_controller.api.views.activities import load_activity_messages
 from fairlead_controller.model.agent_upgrade import AgentUpgrade, UpgradeState
+from fairlead_controller.model.operation import OperationKind, OperationState
+from fairlead_controller.model.phased_operation import HALTED, PhasedOperation
+from fairlead_controller.operation_state import store_operations
 from fairlead_controller.volumes.phases import PhaseRunner
 from fairlead_controller.web.pages import PageRequest, Pages
 from fairlead_testing.controller.api_server import open_user_channel
@@ -64,6 +68,18 @@ def test_status_waits_for_a_move(release_move, world, fairlead, monkeypatch, err
     monkeypatch.setattr("fairlead_cli.commands.volume_changes.print_err", lambda _: release_move())
     assert fairlead("rollout", "status", "--wait").code == code
     assert not any(item.is_running for item in world.list_operations())
+
+
+def test_status_reports_a_failed_restore_instead_of_waiting_for_the_move(release_move, beside, fairlead, monkeypatch):
+    def halt_restore(stored):
+        [applied] = stored.operations.all()
+        stored.operations.put(replace(applied, kind=OperationKind.RESTORE, state=OperationState.FAILED))
+        phased = PhasedOperation(applied.id, OperationKind.RESTORE, HALTED, 1.0, 1.0)
+        store_operations(stored, replace(stored.clusters.get("lab"), phased=phased))
+
+    beside.store(halt_restore)
+    monkeypatch.setattr("fairlead_cli.commands.volume_changes.print_err", pytest.fail)
+    assert fairlead("rollout", "status", "--wait").code == 1
 
 
 def test_agents_wait_for_a_move_and_only_force_rotates_the_fleet_ca(release_move, beside, fairlead):
