@@ -33,6 +33,10 @@ def test_takeover_neither_downgrades_nor_upgrades_needlessly():
     assert not Survivor(BACKUP, ["running", "0.4.0"]).image
 
 
+def test_takeover_ignores_the_build_that_an_upgrade_has_replaced():
+    assert Survivor(BACKUP, ["0.4.1-build.0123456789ab", "0.4.1"]).image == "fairlead/controller:0.4.1"
+
+
 @pytest.mark.parametrize(
     ("roles", "selector", "verbs"),
     [

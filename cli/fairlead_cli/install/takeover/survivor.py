@@ -12,6 +12,7 @@ from functools import partial
 
 from fairlead_cli.install import checks
 from fairlead_cli.install.facts import Server
+from fairlead_wire.images.build_tags import has_build_tag
 from fairlead_wire.protocol.copies import CopyName, parse_copy_names
 from fairlead_wire.protocol.endpoints import Endpoint, parse_saved_endpoints
 from fairlead_wire.protocol.facts import parse_version
@@ -33,7 +34,8 @@ class Survivor:
         """The oldest controller image that can open the backup, or an empty string."""
         if self.newest is None:
             return ""
-        usable = [tag for tag in self.versions if parse_version(tag) >= parse_version(self.newest.version)]
+        current = [tag for tag in self.versions if not has_build_tag(tag)]  # an agent tags the build that it replaces
+        usable = [tag for tag in current if parse_version(tag) >= parse_version(self.newest.version)]
         return f"fairlead/controller:{min(usable, key=parse_version)}" if usable else ""
 
     @property
