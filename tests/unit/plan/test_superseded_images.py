@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import pytest
+
 from fairlead_controller.images.tag_changes import plan_prune
 from fairlead_controller.model.fleet_image import ImageInventory, TaggedImages
 from fairlead_controller.plan import catalog
@@ -45,8 +47,9 @@ def test_users_images_stay() -> None:
     assert not select_superseded(tags, ImageUse(CURRENT, set()))
 
 
-def test_previous_fairlead_release_stays_for_a_rollback() -> None:
-    oldest, _, current, _ = names = [f"{catalog.AGENT_REPOSITORY}:0.{minor}.0" for minor in (9, 10, 11, 12)]
+@pytest.mark.parametrize("name", ["agent", "controller", "registry", "restic"])
+def test_previous_fairlead_release_stays_for_a_rollback(name: str) -> None:
+    oldest, _, current, _ = names = [f"docker.io/fairlead/{name}:0.{minor}.0" for minor in (9, 10, 11, 12)]
     assert [*select_superseded(build_tags(*names), ImageUse({current}, set()))] == [oldest]
 
 

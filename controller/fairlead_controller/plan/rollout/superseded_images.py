@@ -72,7 +72,7 @@ def _select_unused(candidates: Collection[str], tags: TaggedImages, use: ImageUs
 
 def _list_rollback_tags(tags: TaggedImages, use: ImageUse) -> Iterator[str]:
     """Yield the previous Fairlead release's images, which a rollback of the controller needs."""
-    for repository in FAIRLEAD_REPOSITORIES:
+    for repository in (*FAIRLEAD_REPOSITORIES, *map(get_repository, (catalog.REGISTRY_IMAGE, catalog.RESTIC_IMAGE))):
         if older := [name for name in tags if get_repository(name) == repository and _is_older(name, use.current)]:
             yield max(older, key=_parse_tag)
 
