@@ -58,7 +58,7 @@ def add_agent_step(plan: Plan, server: Server, access: FleetAccess, options: Joi
 
     def join(report: ReportStatus) -> str:
         if not has_joined:
-            wait_for_refill(access, report)
+            wait_for_images(facts.platform, access, report)
             report("pulling the agent's image")
             _start_agent(host, access, options, report)
             report("waiting for the agent to connect")
@@ -66,6 +66,15 @@ def add_agent_step(plan: Plan, server: Server, access: FleetAccess, options: Joi
 
     change = "" if has_joined else f"start the agent, and join as node {facts.hostname}"
     return plan.add(f"Agent on {host.name}", join, *after, on=host.name, change=change)
+
+
+def wait_for_images(platform: str, access: FleetAccess, report: ReportStatus) -> None:
+    """Wait for a refill of the registry, unless all nodes are lost and the images have been imported again."""
+    if not access.run(list_fleet_images).refilling:
+        return
+    has_survivors = any(node.state == nodes_pb2.NODE_STATE_REACHABLE for node in access.run(list_nodes))
+    if has_survivors or platform not in list_agent_platforms(access):
+        wait_for_refill(access, report)
 
 
 def _is_connected(server: Server, access: FleetAccess) -> bool:

@@ -106,6 +106,7 @@ class StoredImages:
                     self._notify_callbacks()
 
         await run_shielded(change_and_load())
+        await self.restore_complete_images()
 
     async def close(self) -> None:
         """Wait for pending writes and stop the worker threads."""

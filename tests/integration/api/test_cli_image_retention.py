@@ -5,14 +5,17 @@ from __future__ import annotations
 import json
 import shutil
 from dataclasses import replace
+from unittest.mock import AsyncMock
 
 import pytest
 
+from fairlead.api.v1 import nodes_pb2
 from fairlead_cli import contexts
+from fairlead_cli.install import nodes
 from fairlead_cli.install.access import FleetAccess
 from fairlead_cli.install.refill import wait_for_refill
 from fairlead_controller.api.actions.prune_images import prune_expired_images
-from fairlead_controller.image_recovery.holder_images import CONTROLLER_IMAGE, list_spare_images
+from fairlead_controller.image_recovery.holder_images import AGENT_IMAGE, CONTROLLER_IMAGE, list_spare_images
 from fairlead_controller.images.fleet_images import StoredImages
 from fairlead_controller.plan.rollout import superseded_images
 from fairlead_testing.controller.api_server import ThreadedServer
@@ -42,25 +45,57 @@ def images(beside: ThreadedServer) -> StoredImages:
     return beside.server.images
 
 
+async def end_refill(images: StoredImages) -> None:
+    images.set_recovering(set())
+
+
 def read_json(fairlead: Run, *arguments: str):
     return json.loads(fairlead(*arguments, "-o", "json").out)
 
 
 def test_lost_images_change_no_plan_and_are_named(beside, fairlead: Run, images: StoredImages, cluster: str) -> None:
-    async def end_refill() -> None:
-        images.set_recovering(set())
-
     shutil.rmtree(images.directory)
     beside.do(images.open(images.expected.stored))
     push(beside, KUBELET)
     assert fairlead("plan", "-f", "cluster.yaml").code == 0
-    assert wait_for_refill(FleetAccess("", context=contexts.find("test")), lambda _: beside.do(end_refill()))
+    assert wait_for_refill(FleetAccess("", context=contexts.find("test")), lambda _: beside.do(end_refill(images)))
     assert not images.recovering
     assert fairlead("plan", "-f", "cluster.yaml").code == 0
     concerns = {item["subject"]: item["reason"] for item in read_json(fairlead, "status")["concerns"]}
     assert (ETCD in concerns["lost-images"], "missing-images" in concerns) == (True, True)
     assert fairlead("images", "rm", OLD, NEXT).code == 0
     assert [item["reference"] for item in read_json(fairlead, "images", "ls")["lost_images"]] == [ETCD]
+
+
+@pytest.mark.parametrize("architecture", ["amd64", "arm64"])
+def test_plan_pins_no_lost_build(beside, fairlead: Run, images: StoredImages, cluster: str, architecture) -> None:
+    beside.do(upload_image(images, ETCD, build_small_image(b"on no node", architecture=architecture)))
+    shutil.rmtree(images.directory)
+    beside.do(images.open(images.expected.stored))
+    assert fairlead("apply", "-f", "cluster.yaml", "--yes").code == 0
+    assert [item.revision for item in beside.store(lambda stored: stored.clusters.all())] == [1]
+
+
+def test_lost_image_without_a_build_tag_stays_pinned(beside, fairlead: Run, images: StoredImages, cluster) -> None:
+    shutil.rmtree(images.directory)
+    beside.do(images.open(images.expected.tags))  # older controllers stored no build tags
+    push(beside, KUBELET)
+    beside.do(end_refill(images))
+    assert fairlead("plan", "-f", "cluster.yaml").code == 0
+
+
+@pytest.mark.parametrize(("has_agent", "survivors", "waits"), [(True, "", False), (False, "", True), (True, "a", True)])
+def test_first_server_after_a_total_loss_awaits_no_refill(
+    beside, fairlead: Run, images: StoredImages, monkeypatch, has_agent: bool, survivors: str, waits: bool
+) -> None:
+    shutil.rmtree(images.directory)
+    beside.do(images.open(images.expected.stored))
+    push(beside, AGENT_IMAGE if has_agent else KUBELET)
+    reachable = [nodes_pb2.Node(name=name, state=nodes_pb2.NODE_STATE_REACHABLE) for name in survivors]
+    monkeypatch.setattr(nodes, "list_nodes", AsyncMock(return_value=reachable))
+    access = FleetAccess("", context=contexts.find("test"))
+    nodes.wait_for_images(AMD64, access, lambda _: beside.do(end_refill(images)))
+    assert bool(images.recovering) is not waits
 
 
 def test_holders_keep_the_builds_of_a_cluster(beside, images: StoredImages, cluster: str) -> None:

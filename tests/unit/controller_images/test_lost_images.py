@@ -45,6 +45,14 @@ async def test_build_tag_is_served_only_with_all_of_its_platforms(images: Stored
     assert (images.lost, both in images.inventory.stored) == ({}, True)
 
 
+async def test_download_from_s3_completes_a_tag_that_nodes_have_partly_refilled(images: StoredImages) -> None:
+    await upload_image(images, SHOP, INTEL)
+    for content in ARM.blobs.values():
+        await images.publish_blob(SHOP, content, 0.0)
+    await images.change_links(lambda: None)
+    assert ([*images.all()[SHOP]], images.lost) == ([AMD64, ARM64], {})
+
+
 async def test_recovery_does_not_undo_a_push(images: StoredImages) -> None:
     newer = build_small_image(b"newer")
     await upload_image(images, SHOP, newer)

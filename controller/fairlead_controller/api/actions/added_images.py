@@ -50,6 +50,8 @@ async def check_added_images(deps: ApiDependencies, plan: Plan) -> list[Finding]
         f"Run `fairlead install HOST --images-only -f {file}`, where HOST is the controller's server. "
         "If you have a bundle, run `fairlead bundle import BUNDLE` instead."
     )
+    if missing <= deps.images.recovering:
+        remedy = "The controller is recovering images from the nodes. Check `fairlead images ls`, and try again."
     return [Finding(BUNDLE, Severity.ERROR, "", f"The fleet's registry is missing {names}.", remedy)]
 
 

@@ -18,7 +18,6 @@ from fairlead_controller.model.addons import get_enabled_addons, has_always_pull
 from fairlead_controller.model.cluster_spec import ClusterSpec
 from fairlead_controller.model.cluster_state import Cluster, ClusterState, ImagePins
 from fairlead_controller.model.edition import LATEST_EDITION, Edition
-from fairlead_controller.model.fleet_image import PlatformImages
 from fairlead_controller.model.move import Move
 from fairlead_controller.model.operation import find_last_successful_apply
 from fairlead_controller.offload import run_planner
@@ -43,7 +42,6 @@ from fairlead_controller.spec.parse import NEXT_STEP, add_line_numbers
 from fairlead_controller.spec.source import SpecSource
 from fairlead_controller.store.port import Repositories
 from fairlead_wire.errors import Invalid, Problem, Refused
-from fairlead_wire.images.references import normalize_reference
 from fairlead_wire.reasons import Reason
 
 
@@ -223,13 +221,9 @@ def _choose_image_pins(images: FleetImages, spec: ClusterSpec, newest: Cluster |
     """Return the image builds for a spec's revision. While the registry is not running, the pins do not change."""
     if not images.registry:
         return newest.image_pins if newest else {}
-    recovering = images.recovering
-
-    def look_up(reference: str) -> PlatformImages:
-        inventory = images.expected if normalize_reference(reference) in recovering else images.inventory
-        return inventory.get_platform_images(reference)
-
-    return choose_pins(catalog.get_release(spec.spec.kubernetes), newest, look_up, images.lost)
+    # A lost build keeps its pin, but gets no new pin, because it may never be recovered.
+    lost = images.expected.builds.keys() - images.inventory.builds.keys()
+    return choose_pins(catalog.get_release(spec.spec.kubernetes), newest, images.get_platform_images, lost)
 
 
 def _build_candidate(
