@@ -133,14 +133,17 @@ def _wait_until_forgettable(run: OperationRun, node: nodes_pb2.Node) -> None:
 def _choose_snapshot(run: OperationRun, cluster: str, name: str) -> str:
     """Return the resource name of the named or newest snapshot that does not depend on a lost node."""
     request = snapshots_pb2.ListSnapshotsRequest(cluster=f"clusters/{cluster}")
-    for item in run.call(lambda client: client.snapshots.ListSnapshots, request).snapshots:
+    listed = run.call(lambda client: client.snapshots.ListSnapshots, request)
+    for item in listed.snapshots:
         # These kinds can have another cluster's data, or a state that a user has discarded.
         is_default = not name and item.kind not in ("imported", "pre-restore") and not item.verification.failure
         is_selected = is_default or name in (item.name, get_short_name(item.name))
-        if is_selected and any(not copy.node for copy in item.copies):
+        reachable = (copy for copy in item.copies if copy.node not in listed.unreachable_nodes)
+        if is_selected and any(copy.location != "node" for copy in reachable):
             return str(item.name)
     raise Missing(
-        f"Cluster {cluster} has no {f'snapshot {name}' if name else 'suitable snapshot'} on the controller or in S3.",
+        f"Cluster {cluster} has no {f'snapshot {name}' if name else 'suitable snapshot'} on the controller, in S3 "
+        "or as a replica on a connected node.",
         f"Run `{run.program} snapshot ls {cluster}` or `{run.program} snapshot import`, and set --snapshot.",
     )
 

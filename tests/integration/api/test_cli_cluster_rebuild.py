@@ -188,6 +188,19 @@ def test_preview_token_covers_the_control_plane_names(beside):
     assert len({restore(beside, *names, validate_only=True).preview.token for names in ([], ["a"], ["b"])}) == 3
 
 
+@pytest.mark.parametrize(("holder", "code"), [("other-1", 0), ("lab-2", 1)])
+def test_rebuild_uses_a_replica_only_on_a_connected_node(beside, fairlead, holder, code):
+    beside.do(lose_nodes(beside).connect("other-1", cluster="other"))
+    copies = (SnapshotCopy(CopyLocation.REPLICA, f"id-{holder}", holder),)
+    record = replace(beside.store(lambda stored: stored.snapshots.get(SNAPSHOT)), copies=copies)
+    storage = beside.do(beside.server.storages.open_replicas(f"id-{holder}", None))
+    storage.records[SNAPSHOT] = record
+    storage.contents[SNAPSHOT] = b""  # the controller cannot copy this, so the replica stays the only copy
+    beside.store(lambda stored: stored.snapshots.put(record))
+    result = fairlead(*REBUILD, "--dry-run")
+    assert result.code == code, result.err
+
+
 def test_rebuild_continues_a_waiting_restore(beside, fairlead):
     lose_nodes(beside)
     restore(beside)
