@@ -225,7 +225,7 @@ class SnapshotManager:
         )
 
     async def _copy_off_node(self, record: SnapshotRecord) -> None:
-        """Wait until a snapshot is in one of the storages, if there are any. Raises `FairleadError` if all fail."""
+        """Wait until a snapshot is in a storage, if there is any, or else on two servers. Raises `FairleadError`."""
         loop, locations = self._get_loop(record.cluster), sorted(await self._deps.get_storages())
         loop.retry_now()
         for location in locations:
@@ -233,12 +233,21 @@ class SnapshotManager:
             await loop.wait_for_jobs(partial(operator.eq, job), UPGRADE_COPY_WAIT_SECONDS)
             if (current := await self._records.get(record.name)) and current.off_node_locations:
                 return
-        if locations:
+        if locations and not await self._wait_for_replica(record):
             reason = next((failure.message for failure in loop.failures if failure.step in COPY_STEPS.values()), "")
             message = f"Snapshot {record.name} could not be copied off node {record.node}."
             if reason:
                 raise Unreachable(message, reason)
             raise Refused(message, f"Run `fairlead snapshot ls {record.cluster}` to check its copies.")
+
+    async def _wait_for_replica(self, record: SnapshotRecord) -> bool:
+        """Wait for the attempts to write a snapshot's replica, and return whether two servers store the snapshot."""
+        await self._get_loop(record.cluster).wait_for_jobs(
+            lambda job: job.snapshot == record.name and job.place.location is CopyLocation.REPLICA,
+            UPGRADE_COPY_WAIT_SECONDS,
+        )
+        state = await self._records.read_state(record.cluster)
+        return any(item.name == record.name and item.is_redundant(state.controller_ids) for item in state.records)
 
     def _wake_loop(self, cluster: str) -> None:
         self._get_loop(cluster).wake()

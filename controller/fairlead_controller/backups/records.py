@@ -168,10 +168,11 @@ class SnapshotRecords:
                 for claim in repositories.claims.all()
                 if claim.cluster == cluster and claim.role is NodeRole.CONTROL_PLANE and claim.node_id in nodes
             )
+            period = SnapshotPeriod(revision.first_accepted_at if revision else now, now)
             state = BackupState(
                 repositories.clusters.get(cluster),
-                SnapshotPeriod(revision.first_accepted_at if revision else now, now),
-                repositories.snapshots.all(cluster),
+                period,
+                period.put_future_last(repositories.snapshots.all(cluster)),
                 repositories.snapshots.list_deleted(cluster),
                 nodes,
                 control_plane_ids,
@@ -181,6 +182,7 @@ class SnapshotRecords:
                 is_unconfirmed=fleet is not None and fleet.restored_at > 0,
                 lineage=fleet.lineage if fleet else "",
                 connected_ids=connected_ids,
+                is_history_held=repositories.expiry_clock.get().hold_seconds > 0,
             )
             return _add_placement(repositories, state)
 

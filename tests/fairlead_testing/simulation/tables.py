@@ -11,6 +11,7 @@ from fairlead_controller.model.cluster_spec import ClusterSpec
 from fairlead_controller.model.cluster_state import Cluster, ClusterPhase, ImagePins
 from fairlead_controller.model.edition import LATEST_EDITION, Edition
 from fairlead_controller.model.event import ALL_EVENTS, Event, EventFilter
+from fairlead_controller.model.expiry_clock import ExpiryClock
 from fairlead_controller.model.fleet import CaRecord, FleetRecord, TokenRecord
 from fairlead_controller.model.move import Move
 from fairlead_controller.model.node import Claim, ForgottenNode, Node
@@ -562,6 +563,13 @@ class EmptyFleetCa:
         return None
 
 
+class EmptyExpiryClock:
+    """The expiry clock of a fleet whose maintenance has never run."""
+
+    def get(self) -> ExpiryClock:
+        return ExpiryClock()
+
+
 class TableRepositories:
     """All repositories over one set of tables."""
 
@@ -585,3 +593,4 @@ class TableRepositories:
         self.sso_settings = EmptySsoSettings()
         self.agent_upgrades = EmptyAgentUpgrades()
         self.fleet_ca = EmptyFleetCa()
+        self.expiry_clock = EmptyExpiryClock()

@@ -17,12 +17,14 @@ from fairlead_controller import copy_holders
 from fairlead_controller.backups.storages import FleetSnapshotStorages
 from fairlead_controller.disk_reserve import read_controller_reserve
 from fairlead_controller.model.backups.snapshot import BackupStatus, BackupStep, SnapshotKind, SnapshotRecord
+from fairlead_controller.model.expiry_clock import ExpiryClock
 from fairlead_controller.plan.status.backup_concerns import list_backup_concerns
 from fairlead_testing.controller.api_server import open_user_channel, run_api_server, run_responsive_agent
 from fairlead_testing.controller.cluster_client import SPEC, AdminClient
 from fairlead_testing.controller.fleet_server import FleetServer
 from fairlead_testing.controller.snapshot_agent import CONTENT, run_snapshot_agent
 from fairlead_testing.controller.stored_backups import KEY, join_chunks
+from fairlead_wire.errors import Unreachable
 
 pytestmark = pytest.mark.slow
 
@@ -214,3 +216,36 @@ async def test_disk_that_others_have_filled_gets_no_copy_and_loses_none(servers:
     assert BackupStep.COPY_TO_CONTROLLER in [failure.step for failure in status.failures]
     assert servers.list_stored("lab-1") == before
     assert list_places(status.snapshots[0]) == {"node lab-1", "replica lab-2"}
+
+
+async def test_upgrade_needs_a_replica_if_the_controller_has_no_space(servers: Servers) -> None:
+    servers.capacity = dict.fromkeys(servers.capacity, 16 << 30)
+    backups = servers.server.backups
+    record = (await backups.create("lab", SnapshotKind.PRE_UPGRADE, "anna")).record
+    with pytest.raises(Unreachable):
+        await backups._copy_off_node(record)
+    servers.capacity |= {"lab-2": DISK_BYTES, "lab-3": DISK_BYTES}
+    await backups._copy_off_node(record)
+    assert servers.list_stored("lab-2") + servers.list_stored("lab-3") == [record.name]
+
+
+async def test_snapshot_from_a_wrong_clock_does_not_displace_the_last_replica(servers: Servers) -> None:
+    servers.server.ahead += 86_400
+    await servers.advance()
+    servers.server.ahead -= 86_400
+    await servers.advance(1)
+    replicas = servers.list_stored("lab-2")
+    assert len(replicas) == 2
+    servers.capacity |= {"lab-2": 0, "lab-3": 0}
+    await servers.advance(1)
+    assert servers.list_stored("lab-2") == replicas
+
+
+async def test_upgraded_fleet_keeps_inherited_snapshots_as_long_as_its_history(servers: Servers) -> None:
+    inherited = set(list_names(await servers.advance(1)))
+    store = servers.server.store
+    store.now(lambda tables: tables.expiry_clock.put(ExpiryClock(hold_seconds=1)))
+    store.now(lambda tables: tables.fleets.put(replace(tables.fleets.get(), lineage="new")))
+    assert inherited < set(list_names(await servers.advance(5)))
+    store.now(lambda tables: tables.expiry_clock.put(ExpiryClock()))
+    assert inherited.isdisjoint(list_names(await servers.advance()))

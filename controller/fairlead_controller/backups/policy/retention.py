@@ -33,7 +33,7 @@ def list_outdated(state: BackupState) -> list[SnapshotRecord]:
 
     Their copies in S3 stay, because another controller may own them.
     """
-    if state.is_suspended:
+    if state.is_suspended or state.is_history_held:
         return []
     inherited = [record for record in _list_over_limits(state, state.records) if record.lineage != state.lineage]
     former = state.former_records

@@ -42,6 +42,10 @@ class SnapshotPeriod:
         )
         return sorted(selected, key=lambda record: record.name, reverse=True)
 
+    def put_future_last(self, records: Iterable[SnapshotRecord]) -> tuple[SnapshotRecord, ...]:
+        """Move the snapshots from a clock that was ahead to the end, so that they replace no later snapshot."""
+        return tuple(sorted(records, key=lambda record: record.named_at > self.now + CLOCK_TOLERANCE_SECONDS))
+
 
 def get_schedule(cluster: Cluster) -> BackupSettings | None:
     """Return the settings of the cluster's scheduled snapshots, or None if it has none."""

@@ -44,6 +44,7 @@ class BackupState:
     - `controller_ids`: the nodes on the controller's server.
     - `holder_ids`: the best reachable nodes for a replica. Empty while no snapshot needs one.
     - `disks`: the latest disk usage of the control plane nodes.
+    - `is_history_held`: whether the fleet was recently upgraded from a release in which no history expired.
     """
 
     cluster: Cluster | None
@@ -61,6 +62,7 @@ class BackupState:
     controller_ids: frozenset[str] = frozenset()
     holder_ids: tuple[str, ...] = ()
     disks: Mapping[str, Sequence[Disk]] = field(default_factory=dict)
+    is_history_held: bool = False
 
     @property
     def schedule(self) -> BackupSettings | None:
