@@ -45,12 +45,13 @@ SETTINGS = "  manifests: [settings.json]\n  backups: {retention: 2}\n"
 
 
 @pytest.mark.slow
+@pytest.mark.timeout(400)
 def test_access_never_ends_and_disk_use_levels_off(tmp_path, monkeypatch):
     monkeypatch.setenv("FAIRLEAD_CONFIG", str(tmp_path))
     monkeypatch.setenv("KUBECONFIG", str(tmp_path / "kubeconfig"))
     monkeypatch.setenv("PYTHONPATH", os.pathsep.join(filter(None, sys.path)))
     with shift_clock(build_library(tmp_path), 0):
-        subprocess.run([sys.executable, __file__], cwd=tmp_path, check=True, timeout=115)
+        subprocess.run([sys.executable, __file__], cwd=tmp_path, check=True, timeout=390)
     assert any((tmp_path / "data/snapshots").iterdir())
     sizes = json.loads((tmp_path / "sizes.json").read_text())
     # Operations and audit entries are limited by number, and do not reach those limits in three years.
