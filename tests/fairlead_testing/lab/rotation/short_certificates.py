@@ -14,13 +14,14 @@ from typing import Any
 from fairlead_controller.pki import cluster, signing
 from fairlead_wire.protocol.assignment import CertificateSpec
 
-LIFETIME_SECONDS = 420
+LIFETIME_SECONDS = 450
 """client-go rereads its certificate 5 minutes after a component starts, which must be between renewal and expiry."""
 
 _STARTUP_HOOK = f"""\
 import sys
 
 if "serve" in sys.orig_argv:
+    sys.path.append({str(Path(__file__).parents[3])!r})
     from {__name__} import shorten_first_certificates
 
     shorten_first_certificates()
