@@ -54,12 +54,13 @@ def test_kubectl_works_through_a_survivor(cluster):
     cluster.user.run("fairlead snapshot create main")
     cluster.user.run("fairlead backup show")
     cluster.user.run("fairlead status")
+    cluster.user.run(f"kubectl config use-context fairlead-main@{FIRST}")
     cut_power(FIRST)
 
     def find_advised_context():
-        return re.search(r"fairlead-main@[\w-]+", cluster.user.run("kubectl get nodes --request-timeout=5s", 1))
+        return re.search(r"use-context ([\w@-]+)", cluster.user.run("kubectl get nodes --request-timeout=5s", 1))
 
-    context = wait_for(cluster, "kubectl names another context", find_advised_context)[0]
+    context = wait_for(cluster, "kubectl names another context", find_advised_context)[1]
     cluster.user.run(f"kubectl --context {context} create configmap during-outage")
 
 

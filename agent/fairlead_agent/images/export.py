@@ -70,11 +70,11 @@ class ImageExporter:
             if name or self._find_containerd_blob(image.image_id):
                 await _send(relay, found=image.digest)
         remaining = {}
-        for digest, size in request.blobs.items():
-            if path := self._find_containerd_blob(digest):
+        for blob in request.blobs:
+            if path := self._find_containerd_blob(blob.digest):
                 await _send_file(relay, path.stat().st_size, _read_chunks(path))
             else:
-                remaining[digest] = size
+                remaining[blob.digest] = blob.size
         if names and remaining:
             await self._export_from_docker(relay, sorted(names), remaining)
 

@@ -212,6 +212,8 @@ def _advise(machine: _Machine) -> Iterator[str]:
     if not failed:
         return
     from_servers = [packet for packet in unconfirmed if not is_from_pods(packet)]
+    sources = {packet.source for packet in from_servers}
+    from_servers += (packet for packet in machine.takeover_packets if packet.source in sources)
     hosts = " and ".join(dict.fromkeys(machine.required[packet] for packet in failed))
     yield f"Connections to {hosts} fail. Check the route, and allow this traffic in all firewalls and security groups:"
     for (source, protocol), ports in group_ports(from_servers).items():

@@ -53,7 +53,8 @@ async def copy_missing_blobs(relays: Relays, node_id: str, images: Sequence[Flee
 async def _request_export(
     relays: Relays, node_id: str, images: Sequence[FleetImage], blobs: Mapping[str, int], timeout: float
 ) -> AsyncIterator[RelayPipe]:
-    request = images_pb2.ImageExportRequest(blobs=blobs)
+    requested = [images_pb2.RequestedBlob(digest=digest, size=size) for digest, size in blobs.items()]
+    request = images_pb2.ImageExportRequest(blobs=requested)
     for image in images:
         request.images.add(reference=image.reference, digest=image.digest, image_id=image.image_id)
     pipe = await relays.open(node_id, IMAGES_RELAY_TARGET, QUERY_TIMEOUT_SECONDS)

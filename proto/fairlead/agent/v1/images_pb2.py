@@ -24,15 +24,13 @@ _sym_db = _symbol_database.Default()
 
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1e\x66\x61irlead/agent/v1/images.proto\x12\x11\x66\x61irlead.agent.v1\"A\n\nFleetImage\x12\x11\n\treference\x18\x01 \x01(\t\x12\x0e\n\x06\x64igest\x18\x02 \x01(\t\x12\x10\n\x08image_id\x18\x03 \x01(\t\"x\n\x0eRegistryAccess\x12\x10\n\x08registry\x18\x01 \x01(\t\x12\x0f\n\x07mirrors\x18\x02 \x03(\t\x12\x10\n\x08username\x18\x03 \x01(\t\x12\x10\n\x08password\x18\x04 \x01(\t\x12\x0c\n\x04pods\x18\x05 \x01(\x08\x12\x11\n\tca_bundle\x18\x06 \x01(\t\"N\n\tHttpProxy\x12\x0b\n\x03url\x18\x01 \x01(\t\x12\x10\n\x08username\x18\x02 \x01(\t\x12\x10\n\x08password\x18\x03 \x01(\t\x12\x10\n\x08no_proxy\x18\x04 \x03(\t\"\xa4\x02\n\x0cImageSources\x12\x12\n\nregistries\x18\x01 \x03(\t\x12-\n\x06images\x18\x02 \x03(\x0b\x32\x1d.fairlead.agent.v1.FleetImage\x12\x33\n\x08\x61\x63\x63\x65sses\x18\x03 \x03(\x0b\x32!.fairlead.agent.v1.RegistryAccess\x12+\n\x07seeding\x18\x04 \x01(\x0b\x32\x1a.fairlead.agent.v1.Seeding\x12+\n\x05proxy\x18\n \x01(\x0b\x32\x1c.fairlead.agent.v1.HttpProxy\x12.\n\x06spares\x18\x0b \x01(\x0b\x32\x1e.fairlead.agent.v1.SpareImages\x12\x12\n\nrecovering\x18\x0c \x03(\t\"!\n\x0bSpareImages\x12\x12\n\nreferences\x18\x01 \x03(\t\"\xb2\x01\n\x12ImageExportRequest\x12-\n\x06images\x18\x01 \x03(\x0b\x32\x1d.fairlead.agent.v1.FleetImage\x12?\n\x05\x62lobs\x18\x02 \x03(\x0b\x32\x30.fairlead.agent.v1.ImageExportRequest.BlobsEntry\x1a,\n\nBlobsEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\x03:\x02\x38\x01\"r\n\x10ImageExportFrame\x12\x0f\n\x05\x66ound\x18\x01 \x01(\tH\x00\x12\x13\n\tfile_size\x18\x02 \x01(\x03H\x00\x12\x0e\n\x04\x64\x61ta\x18\x03 \x01(\x0cH\x00\x12\x0e\n\x04\x64one\x18\x04 \x01(\x08H\x00\x12\x0f\n\x05\x65rror\x18\x05 \x01(\tH\x00\x42\x07\n\x05\x66rame\"W\n\x07Seeding\x12\x0e\n\x06wanted\x18\x01 \x01(\x08\x12\r\n\x05image\x18\x02 \x01(\t\x12\x0f\n\x07\x61\x64\x64ress\x18\x03 \x01(\t\x12\x0c\n\x04port\x18\x04 \x01(\x05\x12\x0e\n\x06source\x18\x05 \x01(\t\"(\n\nSeedReport\x12\n\n\x02\x61t\x18\x01 \x01(\t\x12\x0e\n\x06reason\x18\x02 \x01(\t\" \n\nFindImages\x12\x12\n\nreferences\x18\x01 \x03(\t\"!\n\x0b\x46oundImages\x12\x12\n\nreferences\x18\x01 \x03(\t\"\x1f\n\nFetchImage\x12\x11\n\treference\x18\x01 \x01(\tb\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1e\x66\x61irlead/agent/v1/images.proto\x12\x11\x66\x61irlead.agent.v1\"A\n\nFleetImage\x12\x11\n\treference\x18\x01 \x01(\t\x12\x0e\n\x06\x64igest\x18\x02 \x01(\t\x12\x10\n\x08image_id\x18\x03 \x01(\t\"x\n\x0eRegistryAccess\x12\x10\n\x08registry\x18\x01 \x01(\t\x12\x0f\n\x07mirrors\x18\x02 \x03(\t\x12\x10\n\x08username\x18\x03 \x01(\t\x12\x10\n\x08password\x18\x04 \x01(\t\x12\x0c\n\x04pods\x18\x05 \x01(\x08\x12\x11\n\tca_bundle\x18\x06 \x01(\t\"N\n\tHttpProxy\x12\x0b\n\x03url\x18\x01 \x01(\t\x12\x10\n\x08username\x18\x02 \x01(\t\x12\x10\n\x08password\x18\x03 \x01(\t\x12\x10\n\x08no_proxy\x18\x04 \x03(\t\"\xa4\x02\n\x0cImageSources\x12\x12\n\nregistries\x18\x01 \x03(\t\x12-\n\x06images\x18\x02 \x03(\x0b\x32\x1d.fairlead.agent.v1.FleetImage\x12\x33\n\x08\x61\x63\x63\x65sses\x18\x03 \x03(\x0b\x32!.fairlead.agent.v1.RegistryAccess\x12+\n\x07seeding\x18\x04 \x01(\x0b\x32\x1a.fairlead.agent.v1.Seeding\x12+\n\x05proxy\x18\n \x01(\x0b\x32\x1c.fairlead.agent.v1.HttpProxy\x12.\n\x06spares\x18\x0b \x01(\x0b\x32\x1e.fairlead.agent.v1.SpareImages\x12\x12\n\nrecovering\x18\x0c \x03(\t\"!\n\x0bSpareImages\x12\x12\n\nreferences\x18\x01 \x03(\t\"-\n\rRequestedBlob\x12\x0e\n\x06\x64igest\x18\x01 \x01(\t\x12\x0c\n\x04size\x18\x02 \x01(\x03\"t\n\x12ImageExportRequest\x12-\n\x06images\x18\x01 \x03(\x0b\x32\x1d.fairlead.agent.v1.FleetImage\x12/\n\x05\x62lobs\x18\x02 \x03(\x0b\x32 .fairlead.agent.v1.RequestedBlob\"r\n\x10ImageExportFrame\x12\x0f\n\x05\x66ound\x18\x01 \x01(\tH\x00\x12\x13\n\tfile_size\x18\x02 \x01(\x03H\x00\x12\x0e\n\x04\x64\x61ta\x18\x03 \x01(\x0cH\x00\x12\x0e\n\x04\x64one\x18\x04 \x01(\x08H\x00\x12\x0f\n\x05\x65rror\x18\x05 \x01(\tH\x00\x42\x07\n\x05\x66rame\"W\n\x07Seeding\x12\x0e\n\x06wanted\x18\x01 \x01(\x08\x12\r\n\x05image\x18\x02 \x01(\t\x12\x0f\n\x07\x61\x64\x64ress\x18\x03 \x01(\t\x12\x0c\n\x04port\x18\x04 \x01(\x05\x12\x0e\n\x06source\x18\x05 \x01(\t\"(\n\nSeedReport\x12\n\n\x02\x61t\x18\x01 \x01(\t\x12\x0e\n\x06reason\x18\x02 \x01(\t\" \n\nFindImages\x12\x12\n\nreferences\x18\x01 \x03(\t\"!\n\x0b\x46oundImages\x12\x12\n\nreferences\x18\x01 \x03(\t\"\x1f\n\nFetchImage\x12\x11\n\treference\x18\x01 \x01(\tb\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
 _builder.BuildTopDescriptorsAndMessages(DESCRIPTOR, 'fairlead.agent.v1.images_pb2', _globals)
 if not _descriptor._USE_C_DESCRIPTORS:
   DESCRIPTOR._loaded_options = None
-  _globals['_IMAGEEXPORTREQUEST_BLOBSENTRY']._loaded_options = None
-  _globals['_IMAGEEXPORTREQUEST_BLOBSENTRY']._serialized_options = b'8\001'
   _globals['_FLEETIMAGE']._serialized_start=53
   _globals['_FLEETIMAGE']._serialized_end=118
   _globals['_REGISTRYACCESS']._serialized_start=120
@@ -43,20 +41,20 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['_IMAGESOURCES']._serialized_end=615
   _globals['_SPAREIMAGES']._serialized_start=617
   _globals['_SPAREIMAGES']._serialized_end=650
-  _globals['_IMAGEEXPORTREQUEST']._serialized_start=653
-  _globals['_IMAGEEXPORTREQUEST']._serialized_end=831
-  _globals['_IMAGEEXPORTREQUEST_BLOBSENTRY']._serialized_start=787
-  _globals['_IMAGEEXPORTREQUEST_BLOBSENTRY']._serialized_end=831
-  _globals['_IMAGEEXPORTFRAME']._serialized_start=833
-  _globals['_IMAGEEXPORTFRAME']._serialized_end=947
-  _globals['_SEEDING']._serialized_start=949
-  _globals['_SEEDING']._serialized_end=1036
-  _globals['_SEEDREPORT']._serialized_start=1038
-  _globals['_SEEDREPORT']._serialized_end=1078
-  _globals['_FINDIMAGES']._serialized_start=1080
-  _globals['_FINDIMAGES']._serialized_end=1112
-  _globals['_FOUNDIMAGES']._serialized_start=1114
-  _globals['_FOUNDIMAGES']._serialized_end=1147
-  _globals['_FETCHIMAGE']._serialized_start=1149
-  _globals['_FETCHIMAGE']._serialized_end=1180
+  _globals['_REQUESTEDBLOB']._serialized_start=652
+  _globals['_REQUESTEDBLOB']._serialized_end=697
+  _globals['_IMAGEEXPORTREQUEST']._serialized_start=699
+  _globals['_IMAGEEXPORTREQUEST']._serialized_end=815
+  _globals['_IMAGEEXPORTFRAME']._serialized_start=817
+  _globals['_IMAGEEXPORTFRAME']._serialized_end=931
+  _globals['_SEEDING']._serialized_start=933
+  _globals['_SEEDING']._serialized_end=1020
+  _globals['_SEEDREPORT']._serialized_start=1022
+  _globals['_SEEDREPORT']._serialized_end=1062
+  _globals['_FINDIMAGES']._serialized_start=1064
+  _globals['_FINDIMAGES']._serialized_end=1096
+  _globals['_FOUNDIMAGES']._serialized_start=1098
+  _globals['_FOUNDIMAGES']._serialized_end=1131
+  _globals['_FETCHIMAGE']._serialized_start=1133
+  _globals['_FETCHIMAGE']._serialized_end=1164
 # @@protoc_insertion_point(module_scope)

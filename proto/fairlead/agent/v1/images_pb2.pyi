@@ -217,30 +217,36 @@ class SpareImages(_message.Message):
 Global___SpareImages: _TypeAlias = SpareImages  # noqa: Y015
 
 @_typing.final
+class RequestedBlob(_message.Message):
+    """A layer or configuration that the fleet registry is missing."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    DIGEST_FIELD_NUMBER: _builtins.int
+    SIZE_FIELD_NUMBER: _builtins.int
+    digest: _builtins.str
+    """The digest of the blob."""
+    size: _builtins.int
+    """The size of the blob, in bytes."""
+    def __init__(
+        self,
+        *,
+        digest: _builtins.str = ...,
+        size: _builtins.int = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["digest", b"digest", "size", b"size"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___RequestedBlob: _TypeAlias = RequestedBlob  # noqa: Y015
+
+@_typing.final
 class ImageExportRequest(_message.Message):
     """The only message that the controller sends on a relay to the target `images`."""
 
     DESCRIPTOR: _descriptor.Descriptor
-
-    @_typing.final
-    class BlobsEntry(_message.Message):
-        DESCRIPTOR: _descriptor.Descriptor
-
-        KEY_FIELD_NUMBER: _builtins.int
-        VALUE_FIELD_NUMBER: _builtins.int
-        key: _builtins.str
-        value: _builtins.int
-        def __init__(
-            self,
-            *,
-            key: _builtins.str = ...,
-            value: _builtins.int = ...,
-        ) -> None: ...
-        _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
-        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-        _ClearFieldArgType: _TypeAlias = _typing.Literal["key", b"key", "value", b"value"]  # noqa: Y015
-        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-        def WhichOneof(self, oneof_group: _Never) -> None: ...
 
     IMAGES_FIELD_NUMBER: _builtins.int
     BLOBS_FIELD_NUMBER: _builtins.int
@@ -249,14 +255,14 @@ class ImageExportRequest(_message.Message):
         """The images that the fleet registry is missing."""
 
     @_builtins.property
-    def blobs(self) -> _containers.ScalarMap[_builtins.str, _builtins.int]:
-        """The sizes in bytes of the blobs to send, by digest. If empty, the agent only reports which images the node has."""
+    def blobs(self) -> _containers.RepeatedCompositeFieldContainer[Global___RequestedBlob]:
+        """The blobs to send. If empty, the agent only reports which images the node has."""
 
     def __init__(
         self,
         *,
         images: _abc.Iterable[Global___FleetImage] | None = ...,
-        blobs: _abc.Mapping[_builtins.str, _builtins.int] | None = ...,
+        blobs: _abc.Iterable[Global___RequestedBlob] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
