@@ -8,8 +8,7 @@ from dataclasses import replace
 import pytest
 from grpc.aio import AioRpcError
 
-from fairlead.api.v1 import clusters_pb2, nodes_pb2, rollbacks_pb2
-from fairlead.api.v1.clusters_pb2_grpc import ClusterServiceStub
+from fairlead.api.v1 import nodes_pb2, rollbacks_pb2
 from fairlead.api.v1.nodes_pb2_grpc import NodeServiceStub
 from fairlead.api.v1.rollbacks_pb2_grpc import RollbackServiceStub
 from fairlead_controller.model.backups.volumes import VolumePhase
@@ -77,13 +76,11 @@ def test_every_command_that_would_disturb_a_move_is_refused(simulate, staged):
         await user.start_volume_move()
         label = nodes_pb2.LabelNodeRequest(name=SOURCE, labels={"half": "no"})
         undo = rollbacks_pb2.UndoRolloutRequest(cluster=CLUSTER_NAME, revision=2)
-        delete = clusters_pb2.DeleteClusterRequest(name=CLUSTER_NAME)
         for command in (
             lambda: select_workers(user, "no"),
             lambda: user._call(NodeServiceStub, "RemoveNode", nodes_pb2.RemoveNodeRequest(name=SOURCE)),
             lambda: user._call(NodeServiceStub, "LabelNode", label),
             lambda: user._call(RollbackServiceStub, "UndoRollout", undo),
-            lambda: user._call(ClusterServiceStub, "DeleteCluster", delete),
             lambda: user.replace_node("lab-2"),
             user.start_upgrade,
             user.start_conversion,

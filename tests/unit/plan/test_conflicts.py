@@ -15,11 +15,10 @@ from fairlead_controller.model.rolling_operation import RollingKind, RollingOper
 from fairlead_controller.model.security.fleet_ca import FleetCaPhase, FleetCaRotation
 from fairlead_controller.plan.operations import lifecycle
 from fairlead_controller.plan.operations.activities import (
-    STUCK_AFTER_SECONDS,
     list_cluster_activities,
     list_fleet_activities,
 )
-from fairlead_controller.plan.operations.conflicts import Request, check_conflicts, check_deletion_allowed
+from fairlead_controller.plan.operations.conflicts import Request, check_conflicts
 from fairlead_controller.plan.operations.effects import list_revision_effects
 from fairlead_controller.plan.placement.nodes import place_nodes
 from fairlead_testing.planner.world import build_cluster, build_node
@@ -66,7 +65,7 @@ ROTATE            busy    -      -       -       busy      -           confirm
 REBOOT            busy    -      -       -       busy      -           refused
 START_ROLLING     busy    -      -       -       busy      -           -
 RESTORE           -       -      -       -       -         -           refused
-DELETE_CLUSTER    busy    -      -       -       -         -           -
+DELETE_CLUSTER    -       -      -       -       -         -           -
 REPAIR_NODE       -       -      -       -       -         -           -
 REMOVE_NODE       busy    -      -       -       -         -           -
 CHANGE_POOL       busy    -      -       -       -         -           -
@@ -153,19 +152,6 @@ def test_move_holds_only_its_two_nodes():
     nodes = ("lab-1", "lab-2", "lab-3")
     codes = [find_code(check_conflicts, Request.REMOVE_NODE, ACTIVITIES["moving"], node=node) for node in nodes]
     assert codes == ["-", "busy", "busy"]
-
-
-@pytest.mark.parametrize(
-    ("cluster", "phase", "codes"),
-    [
-        (IDLE, "stage", ["busy", "busy"]),
-        (IDLE, "roll-back", ["busy", "-"]),
-        (build_restore("halted"), "stage", ["-", "-"]),
-    ],
-)
-def test_stuck_move_does_not_prevent_a_deletion(cluster, phase, codes):
-    activities = describe(cluster, volumes=[build_move(phase)])
-    assert [find_code(check_deletion_allowed, activities, now) for now in (1, STUCK_AFTER_SECONDS)] == codes
 
 
 @pytest.mark.parametrize(

@@ -204,10 +204,10 @@ def _describe_volume_change(cluster: Cluster, operation: VolumeOperation) -> Act
     if progress.is_running(cluster):
         # It can neither continue nor roll back, so it must not block more than the restore does.
         conditions = frozenset({Condition.CHANGING_VOLUMES})
-        return replace(activity, state="waits for the restore of its cluster", conditions=conditions, stuck_at=0.0)
+        return replace(activity, state="waits for the restore of its cluster", conditions=conditions)
     if can_cancel:
         return replace(activity, next_step=f"{follow}, or cancel it with `fairlead volume undo {arguments}`.")
-    return replace(activity, stuck_at=operation.updated_at + STUCK_AFTER_SECONDS)
+    return activity
 
 
 def _describe_agent_upgrade(upgrade: AgentUpgrade) -> Activity:

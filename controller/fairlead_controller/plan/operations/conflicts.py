@@ -57,7 +57,7 @@ CONFLICTS: Mapping[Request, tuple[Condition, ...]] = {
     Request.REBOOT: (*_BUSY, Condition.PAUSED, Condition.DATABASE_UNCONFIRMED),
     Request.START_ROLLING: (Condition.RESTORING, *_PREVENT_ROLLING),
     Request.RESTORE: (Condition.DATABASE_UNCONFIRMED,),
-    Request.DELETE_CLUSTER: (Condition.RESTORING, Condition.CHANGING_VOLUMES),
+    Request.DELETE_CLUSTER: (Condition.RESTORING,),
     Request.REPAIR_NODE: (Condition.RESTORING,),
     Request.REMOVE_NODE: (Condition.RESTORING, Condition.HOLDING_NODES, Condition.CHANGING_VOLUMES),
     Request.CHANGE_POOL: (Condition.RESTORING, Condition.CHANGING_VOLUMES),
