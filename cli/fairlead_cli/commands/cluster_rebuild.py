@@ -24,6 +24,7 @@ from fairlead_wire.errors import Missing, Refused
 from fairlead_wire.reasons import Reason
 
 RETRY_SECONDS = 10.0
+CLOCK_TOLERANCE_SECONDS = 3_600
 EXAMPLES = format_examples(
     "fairlead cluster rebuild prod", "fairlead cluster rebuild prod --control-plane new-1 --yes prod"
 )
@@ -140,6 +141,11 @@ def _choose_snapshot(run: OperationRun, cluster: str, name: str) -> str:
         is_selected = is_default or name in (item.name, get_short_name(item.name))
         reachable = (copy for copy in item.copies if copy.node not in listed.unreachable_nodes)
         if is_selected and any(copy.location != "node" for copy in reachable):
+            if is_default and item.create_time.seconds > time.time() + CLOCK_TOLERANCE_SECONDS:
+                raise Refused(
+                    f"Snapshot {get_short_name(item.name)} is dated in the future, so it may not be the newest.",
+                    f"Compare the revisions in `{run.program} snapshot ls {cluster}`, and set --snapshot.",
+                )
             return str(item.name)
     raise Missing(
         f"Cluster {cluster} has no {f'snapshot {name}' if name else 'suitable snapshot'} on the controller, in S3 "

@@ -1,6 +1,7 @@
 """`fairlead cluster rebuild` and `node add` after the loss of every server, with fake agents and without SSH."""
 
 import json
+import time
 from contextlib import nullcontext
 from dataclasses import replace
 from pathlib import Path
@@ -281,3 +282,12 @@ def test_new_server_needs_the_images_of_its_platform_from_any_source(beside, fai
     lab.agents["new-1"].images = None if is_preloaded else set()
     with nullcontext() if is_preloaded else pytest.raises(grpc.RpcError, match="fairlead/kubelet"):
         assert restore(beside, "new-1", validate_only=True).preview.token
+
+
+def test_rebuild_uses_a_snapshot_from_a_wrong_clock_only_on_request(beside, fairlead):
+    lose_everything(beside).server.ahead += 61
+    record = beside.store(lambda stored: stored.snapshots.get(SNAPSHOT))
+    snapshot = replace(record.snapshot, created_ms=int(time.time() + 86_400) * 1000)
+    beside.store(lambda stored: stored.snapshots.put(replace(record, snapshot=snapshot)))
+    assert fairlead(*REBUILD, "--dry-run").code == 1
+    assert fairlead(*REBUILD, "--dry-run", "--snapshot", SNAPSHOT).code == 0
