@@ -56,7 +56,8 @@ def _rewrite_yes(ctx: Any, option: Any, parse: Any, args: list[str], index: int)
     before, after = args[:index], args[index + 1 :]
     spelling, equals, name = args[index].partition("=")
     if not equals:
-        if not after or after[0].startswith("-"):
+        is_group = hasattr(ctx.command, "commands")  # the next word then belongs to a subcommand
+        if is_group or not after or after[0].startswith("-"):
             return [*before, "-y", *after]
         name, *after = after
     if ctx.resilient_parsing or (spelling == "--yes" and not option.is_flag):

@@ -79,6 +79,7 @@ def calls(monkeypatch):
     [
         "--host backup --dry-run restore --from s3://b --advertise a",
         "restore --from=s3://b --host=backup --address a -y --dry-run -o json",
+        "--host backup --dry-run -y restore --from s3://b --address a",
         "--dry-run --host backup -- restore --address=a --from s3://b",
     ],
 )
