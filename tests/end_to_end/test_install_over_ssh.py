@@ -223,6 +223,8 @@ def test_four_commands_restore_the_app_and_its_data_on_new_servers(user, cluster
 
         wait_until(is_uploaded, description="the snapshot is in S3", timeout=120, advice=str, period=1)
         docker.run("kill", FIRST, SECOND)
+        run_on_server(THIRD, "ufw --force reset")  # a new server does not have the first installation's rules
+        enable_ufw(THIRD)
 
         fairlead = "FAIRLEAD_CONFIG=$HOME/new fairlead"  # a workstation without contexts
         restore = (
