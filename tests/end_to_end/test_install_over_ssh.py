@@ -201,7 +201,7 @@ def test_destroy_data_leaves_the_servers_as_they_were(user):
 
 def test_four_commands_restore_the_app_and_its_data_on_new_servers(user, cluster, tmp_path):
     install = INSTALL.replace(f" {THIRD}", "")
-    (user.home / "cluster.yaml").unlink()
+    (user.home / "cluster.yaml").unlink(missing_ok=True)
     cluster.adapt_spec_to_full_disk(install)
     installed = user.json(install)
     name, key = installed["cluster"], installed["encryption_key"]
