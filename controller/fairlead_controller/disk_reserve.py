@@ -1,10 +1,12 @@
-"""The disk space that snapshots, database backups and images leave free, so that a kubelet evicts no pods."""
+"""The disk space that snapshots, backups, volume copies and images leave free, so that a kubelet evicts no pods."""
 
 from __future__ import annotations
 
 from dataclasses import dataclass
 
+from fairlead.agent.v1 import volumes_pb2
 from fairlead_controller.copy_holders import find_own_node
+from fairlead_controller.model.cluster_state import ClusterState
 from fairlead_controller.model.node import Node
 from fairlead_controller.model.pools import find_pool_name
 from fairlead_controller.plan.desired.eviction import (
@@ -12,11 +14,11 @@ from fairlead_controller.plan.desired.eviction import (
     compute_threshold_bytes,
     find_eviction_thresholds,
 )
-from fairlead_controller.plan.status.fleet_concerns import EVICTION_MARGIN_PERCENT
 from fairlead_controller.store.port import Repositories
+from fairlead_wire.protocol.disk_margin import MIN_MARGIN_BYTES, compute_margin_bytes
+from fairlead_wire.protocol.inspection import CONTAINERD_DIRECTORY, KUBELET_DIRECTORY
 
-MIN_MARGIN_BYTES = 128 << 20
-MAX_MARGIN_BYTES = 2 << 30
+_LARGEST_DISK_BYTES = 1 << 60
 
 
 @dataclass(frozen=True)
@@ -36,8 +38,7 @@ class DiskReserve:
         """Return the space to leave free on a disk: the threshold, and a margin for the database and the pods."""
         if self.thresholds is None:
             return MIN_MARGIN_BYTES
-        margin = total_bytes * EVICTION_MARGIN_PERCENT // 100
-        return self.compute_threshold_bytes(total_bytes) + min(max(margin, MIN_MARGIN_BYTES), MAX_MARGIN_BYTES)
+        return self.compute_threshold_bytes(total_bytes) + compute_margin_bytes(total_bytes)
 
 
 def read_controller_reserve(repositories: Repositories) -> DiskReserve:
@@ -54,6 +55,25 @@ def read_node_reserve(repositories: Repositories, node: Node) -> DiskReserve:
         return DiskReserve()
     config = cluster.spec.spec
     return DiskReserve(find_eviction_thresholds(config, find_pool_name(config, node, claim.role)))
+
+
+def list_eviction_thresholds(state: ClusterState, node: Node) -> list[volumes_pb2.EvictionThreshold]:
+    """Return the thresholds of a cluster's node for its agent, which knows the disks and adds the margin."""
+    config = state.cluster.spec.spec
+    role = next(claim.role for claim in state.fleet.claims if claim.node_id == node.id)
+    thresholds = find_eviction_thresholds(config, find_pool_name(config, node, role))
+    return [
+        _build_threshold(KUBELET_DIRECTORY, thresholds.nodefs),
+        _build_threshold(node.facts.docker_root, thresholds.imagefs),
+        _build_threshold(CONTAINERD_DIRECTORY, thresholds.imagefs),
+    ]
+
+
+def _build_threshold(path: str, threshold: str) -> volumes_pb2.EvictionThreshold:
+    size = compute_threshold_bytes(threshold, _LARGEST_DISK_BYTES)
+    if threshold.endswith("%"):
+        return volumes_pb2.EvictionThreshold(path=path, free_fraction=size / _LARGEST_DISK_BYTES)
+    return volumes_pb2.EvictionThreshold(path=path, free_bytes=size)
 
 
 async def get_default_reserve() -> DiskReserve:

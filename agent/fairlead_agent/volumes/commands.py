@@ -27,6 +27,7 @@ from fairlead_agent.volumes.containers import JOB_LABEL, remove_container
 from fairlead_agent.volumes.directories import discard_copy, locate_directory, prepare_copy, rename_directory
 from fairlead_agent.volumes.freezer import PodFreezer
 from fairlead_agent.volumes.restic import CACHE_DIRECTORY, JOBS_DIRECTORY, ResticRunner
+from fairlead_agent.volumes.space import measure_space
 from fairlead_wire.protocol.assignment import Assignment
 from fairlead_wire.protocol.task import ProbeKind, compute_digest
 from fairlead_wire.security.channels import MAX_MESSAGE_BYTES
@@ -77,6 +78,9 @@ class VolumeCommands:
                     # The thaw of a canceled backup must not overtake its freeze and remove the watchdog.
                     async with self._locks.setdefault(f"{name}-thaw", asyncio.Lock()):
                         await (self.freezer.thaw(name) if command.thaw else self._freeze(name, command))
+                case "measure_space":
+                    directory = await self._locate(command, command.copy)
+                    return await asyncio.to_thread(measure_space, self.paths, command, directory)
                 case None:
                     return Result(exists=await asyncio.to_thread((await self._locate(command, command.copy)).is_dir))
                 case _:

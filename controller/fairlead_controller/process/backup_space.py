@@ -12,9 +12,10 @@ from pathlib import Path
 
 import structlog
 
-from fairlead_controller.disk_reserve import MIN_MARGIN_BYTES, DiskReserve, read_controller_reserve
+from fairlead_controller.disk_reserve import DiskReserve, read_controller_reserve
 from fairlead_controller.store.port import Store
 from fairlead_controller.store.sqlite.backup import list_superseded_backups
+from fairlead_wire.protocol.disk_margin import MIN_MARGIN_BYTES
 
 _log = structlog.get_logger(__name__)
 

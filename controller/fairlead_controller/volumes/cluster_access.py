@@ -11,6 +11,7 @@ from typing import Any, TypeVar
 from fairlead.agent.v1 import session_pb2, volumes_pb2
 from fairlead_controller.backups.dependencies import BackupDependencies
 from fairlead_controller.backups.members import Member, require_cluster, run_with_failover
+from fairlead_controller.disk_reserve import list_eviction_thresholds
 from fairlead_controller.model.backups.volumes import (
     Volume,
 )
@@ -97,6 +98,7 @@ class ClusterAccess:
         """Send a `VolumeCommand` with these fields to a node."""
         command = volumes_pb2.VolumeCommand(path=volume.path, is_shared=not volume.node, image=RESTIC_IMAGE, **fields)
         node_id = self.require_node(node).id
+        command.eviction_thresholds.extend(list_eviction_thresholds(self.state, self.members[node]))
         try:
             return (
                 await self.deps.instructions.execute(node_id, session_pb2.Instruction(volume=command), seconds)

@@ -15,13 +15,12 @@ from fairlead_controller.plan.desired.eviction import (
 )
 from fairlead_controller.plan.formatting import choose_verb, join_names
 from fairlead_controller.plan.status.concerns import CONFIRM_REMEDY, NODE, UNREACHABLE_REMEDY
+from fairlead_wire.protocol.disk_margin import EVICTION_MARGIN_PERCENT
 from fairlead_wire.protocol.pod_runtimes import CONTAINERD_ROOT
 from fairlead_wire.protocol.usage import CONTAINERD, DOCKER, Disk, Usage
 
 DISK, BACKUP, DATABASE, WAITING = "disk", "backup", "database", "waiting"
 LOW_PERCENT = 10
-EVICTION_MARGIN_PERCENT = 2
-"""The warning about Docker's disk starts this far above the kubelet's eviction threshold."""
 MAX_BACKUP_AGE_SECONDS = 2 * 86_400
 
 

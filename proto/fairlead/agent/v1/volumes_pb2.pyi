@@ -28,9 +28,11 @@ class VolumeCommand(_message.Message):
     IS_SHARED_FIELD_NUMBER: _builtins.int
     IMAGE_FIELD_NUMBER: _builtins.int
     COPY_FIELD_NUMBER: _builtins.int
+    EVICTION_THRESHOLDS_FIELD_NUMBER: _builtins.int
     RUN_RESTIC_FIELD_NUMBER: _builtins.int
     RENAME_TO_FIELD_NUMBER: _builtins.int
     DISCARD_FIELD_NUMBER: _builtins.int
+    MEASURE_SPACE_FIELD_NUMBER: _builtins.int
     FREEZE_FIELD_NUMBER: _builtins.int
     THAW_FIELD_NUMBER: _builtins.int
     RUN_HOOK_FIELD_NUMBER: _builtins.int
@@ -47,8 +49,14 @@ class VolumeCommand(_message.Message):
     """Renames the directory to this copy, or to the volume's directory if empty. Never replaces a directory."""
     discard: _builtins.bool
     """Deletes the copy."""
+    measure_space: _builtins.bool
+    """Measures the free disk space. An agent of version 0.3.0 returns no `usable_bytes`."""
     thaw: _builtins.bool
     """Resumes the pods. Fails if they were resumed earlier."""
+    @_builtins.property
+    def eviction_thresholds(self) -> _containers.RepeatedCompositeFieldContainer[Global___EvictionThreshold]:
+        """The thresholds of the node's kubelet. A step that writes data stops before it reaches them."""
+
     @_builtins.property
     def run_restic(self) -> Global___RunRestic:
         """Runs restic in a container that has only this directory and no network."""
@@ -72,23 +80,55 @@ class VolumeCommand(_message.Message):
         is_shared: _builtins.bool = ...,
         image: _builtins.str = ...,
         copy: _builtins.str = ...,
+        eviction_thresholds: _abc.Iterable[Global___EvictionThreshold] | None = ...,
         run_restic: Global___RunRestic | None = ...,
         rename_to: _builtins.str = ...,
         discard: _builtins.bool = ...,
+        measure_space: _builtins.bool = ...,
         freeze: Global___FreezePods | None = ...,
         thaw: _builtins.bool = ...,
         run_hook: Global___ExecInContainer | None = ...,
         request: Global___KubernetesRequest | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["discard", b"discard", "freeze", b"freeze", "rename_to", b"rename_to", "request", b"request", "run_hook", b"run_hook", "run_restic", b"run_restic", "step", b"step", "thaw", b"thaw"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["discard", b"discard", "freeze", b"freeze", "measure_space", b"measure_space", "rename_to", b"rename_to", "request", b"request", "run_hook", b"run_hook", "run_restic", b"run_restic", "step", b"step", "thaw", b"thaw"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["copy", b"copy", "discard", b"discard", "freeze", b"freeze", "image", b"image", "is_shared", b"is_shared", "path", b"path", "rename_to", b"rename_to", "request", b"request", "run_hook", b"run_hook", "run_restic", b"run_restic", "step", b"step", "thaw", b"thaw"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["copy", b"copy", "discard", b"discard", "eviction_thresholds", b"eviction_thresholds", "freeze", b"freeze", "image", b"image", "is_shared", b"is_shared", "measure_space", b"measure_space", "path", b"path", "rename_to", b"rename_to", "request", b"request", "run_hook", b"run_hook", "run_restic", b"run_restic", "step", b"step", "thaw", b"thaw"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    _WhichOneofReturnType_step: _TypeAlias = _typing.Literal["run_restic", "rename_to", "discard", "freeze", "thaw", "run_hook", "request"]  # noqa: Y015
+    _WhichOneofReturnType_step: _TypeAlias = _typing.Literal["run_restic", "rename_to", "discard", "measure_space", "freeze", "thaw", "run_hook", "request"]  # noqa: Y015
     _WhichOneofArgType_step: _TypeAlias = _typing.Literal["step", b"step"]  # noqa: Y015
     def WhichOneof(self, oneof_group: _WhichOneofArgType_step) -> _WhichOneofReturnType_step | None: ...
 
 Global___VolumeCommand: _TypeAlias = VolumeCommand  # noqa: Y015
+
+@_typing.final
+class EvictionThreshold(_message.Message):
+    """The free space below which the kubelet evicts pods."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    PATH_FIELD_NUMBER: _builtins.int
+    FREE_BYTES_FIELD_NUMBER: _builtins.int
+    FREE_FRACTION_FIELD_NUMBER: _builtins.int
+    path: _builtins.str
+    """A host directory on the file system that the kubelet monitors."""
+    free_bytes: _builtins.int
+    """The threshold, if it is a size."""
+    free_fraction: _builtins.float
+    """The threshold from 0 to 1, if it is relative to the size of the file system."""
+    def __init__(
+        self,
+        *,
+        path: _builtins.str = ...,
+        free_bytes: _builtins.int = ...,
+        free_fraction: _builtins.float = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["free_bytes", b"free_bytes", "free_fraction", b"free_fraction", "path", b"path"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___EvictionThreshold: _TypeAlias = EvictionThreshold  # noqa: Y015
 
 @_typing.final
 class RunRestic(_message.Message):
@@ -229,24 +269,34 @@ class VolumeResult(_message.Message):
     CODE_FIELD_NUMBER: _builtins.int
     OUTPUT_FIELD_NUMBER: _builtins.int
     EXISTS_FIELD_NUMBER: _builtins.int
+    USABLE_BYTES_FIELD_NUMBER: _builtins.int
+    COPY_BYTES_FIELD_NUMBER: _builtins.int
     code: _builtins.int
     """The exit code or HTTP status. Has the field number of the exit code in the CRI's `ExecSyncResponse`."""
     output: _builtins.str
     """The last lines of restic's output, or the HTTP body."""
     exists: _builtins.bool
     """Whether the directory exists. After a rename, whether it exists under the new name."""
+    usable_bytes: _builtins.int
+    """For `measure_space`: the bytes that Fairlead may still write on the directory's file system. Can be negative."""
+    copy_bytes: _builtins.int
+    """For `measure_space`: the disk space that the selected copy uses."""
     def __init__(
         self,
         *,
         code: _builtins.int = ...,
         output: _builtins.str = ...,
         exists: _builtins.bool = ...,
+        usable_bytes: _builtins.int | None = ...,
+        copy_bytes: _builtins.int = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_usable_bytes", b"_usable_bytes", "usable_bytes", b"usable_bytes"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["code", b"code", "exists", b"exists", "output", b"output"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_usable_bytes", b"_usable_bytes", "code", b"code", "copy_bytes", b"copy_bytes", "exists", b"exists", "output", b"output", "usable_bytes", b"usable_bytes"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    def WhichOneof(self, oneof_group: _Never) -> None: ...
+    _WhichOneofReturnType__usable_bytes: _TypeAlias = _typing.Literal["usable_bytes"]  # noqa: Y015
+    _WhichOneofArgType__usable_bytes: _TypeAlias = _typing.Literal["_usable_bytes", b"_usable_bytes"]  # noqa: Y015
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__usable_bytes) -> _WhichOneofReturnType__usable_bytes | None: ...
 
 Global___VolumeResult: _TypeAlias = VolumeResult  # noqa: Y015
 
