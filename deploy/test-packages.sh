@@ -1,11 +1,11 @@
 #!/bin/sh
-# Install the Debian packages that the test suites need in addition to Docker: firewall and namespace tools, a C compiler
+# Install the Debian packages that the test suites need in addition to Docker: firewall, namespace and disk tools, a C compiler
 # for test images and the shifted clock, Chromium for the dashboard, promtool, and the PostgreSQL server.
 # `make test` needs none of them.
 set -eu
 missing=
 for pair in nft:nftables iptables:iptables ip:iproute2 nsenter:util-linux gcc:gcc curl:curl mkfs.ext4:e2fsprogs \
-    chromium:chromium ssh:openssh-client; do
+    mkfs.xfs:xfsprogs chromium:chromium ssh:openssh-client; do
     command -v "${pair%%:*}" >/dev/null || missing="$missing ${pair##*:}"
 done
 ls /usr/lib/postgresql/*/bin/initdb >/dev/null 2>&1 || missing="$missing postgresql"
