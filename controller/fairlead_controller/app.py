@@ -409,8 +409,8 @@ def restore(
         bool,
         typer.Option(
             "--drill",
-            help="Test the backup while the original controller runs. Restores into an empty data directory, without "
-            "the S3 settings, at --address or localhost.",
+            help="Test the backup while the original controller runs. Restores into an empty data directory, with "
+            "read-only access to the volume backups in S3, at --address or localhost.",
         ),
     ] = False,
 ) -> None:

@@ -70,6 +70,8 @@ class Reason(StrEnum):
     """The controller could not read or write its backup directory or the S3 storage."""
     STORAGE_NOT_OWNED = auto()
     """A directory has files of another program, fleet or copy of the controller."""
+    DRILL_READ_ONLY = auto()
+    """A recovery drill cannot change the original's S3 storage or access its shared volumes."""
     VOLUME_NOT_FOUND = auto()
     """The volume does not exist."""
     VOLUME_BACKUP_NOT_FOUND = auto()

@@ -59,6 +59,7 @@ class FleetSnapshotStorages:
         self._directory = DirectoryStore(root, read_reserve=read_reserve)
         self._local = StoredSnapshots(EncryptedStore(LeasedStore(self._directory, check_lease), key))
         self._bucket: FleetBucket | None = None
+        self._drill_bucket: FleetBucket | None = None
         self.guard_s3_deletion: Callable[[], Awaitable[None]] | None = None
         """Raises if another controller may have taken over, and may need the backups in the bucket."""
 
@@ -72,8 +73,8 @@ class FleetSnapshotStorages:
 
     def close(self) -> None:
         """Close the idle connections to S3."""
-        if self._bucket is not None:
-            self._bucket.s3.close()
+        for bucket in filter(None, (self._bucket, self._drill_bucket)):
+            bucket.s3.close()
 
     async def get_all(self) -> Mapping[CopyLocation, SnapshotStorage]:
         storages: dict[CopyLocation, SnapshotStorage] = {CopyLocation.CONTROLLER: self._local}
@@ -103,6 +104,15 @@ class FleetSnapshotStorages:
             self.close()
             self._bucket = self.build_bucket(settings) if settings else None
         return self._bucket
+
+    async def get_volume_bucket(self) -> FleetBucket | None:
+        """Return the configured S3 storage, or else a drill's read-only access to the original's, or None."""
+        if bucket := await self.get_bucket():
+            return bucket
+        source = await self._store.read(lambda repositories: repositories.s3_settings.get_drill_source())
+        if source and self._drill_bucket is None:
+            self._drill_bucket = self.build_bucket(source)
+        return self._drill_bucket
 
     def build_bucket(self, settings: S3Settings, attempts: int = ATTEMPTS) -> FleetBucket:
         """Return the fleet's directory in any bucket, without contacting the server."""

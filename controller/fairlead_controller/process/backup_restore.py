@@ -24,6 +24,7 @@ from fairlead_controller.model.event import Event
 from fairlead_controller.model.fleet import FleetRecord
 from fairlead_controller.model.user import User
 from fairlead_controller.ports import Clock
+from fairlead_controller.process import drill
 from fairlead_controller.process.address import store_address
 from fairlead_controller.process.postgres_restore import PostgresRestore
 from fairlead_controller.process.restored_fleet_ca import FleetCaState, keep_newer_fleet_ca, read_fleet_ca_state
@@ -43,7 +44,7 @@ from fairlead_controller.store.sqlite import backup as sqlite_backup
 from fairlead_controller.store.sqlite import restore as sqlite_restore
 from fairlead_controller.store.sqlite.process_lock import DataDirLock
 from fairlead_controller.store.sqlite_store import SqliteStore, require_database
-from fairlead_wire.errors import Exists, FairleadError, Invalid, Missing, Refused
+from fairlead_wire.errors import Exists, FairleadError, Missing, Refused
 from fairlead_wire.util.cancellation import run_shielded
 
 
@@ -89,6 +90,7 @@ class _Restore:
     scratch_dir: Path
     is_drill: bool
     takeover: Takeover | None
+    downloaded_from: S3Settings | None
 
 
 @dataclass(frozen=True)
@@ -144,7 +146,7 @@ async def restore_backup(
     """Replace the database with the backup at `source`, and keep the previous database in the data directory.
 
     `address` is the controller's new hostname or IP address, or empty to keep it. `url_file` selects PostgreSQL.
-    `is_drill` removes the S3 settings from the restored database.
+    `is_drill` leaves the restored database with read-only access to the volume backups in S3.
 
     Raises `Refused` while a controller uses the data directory or the database, or if the backup belongs to another
     fleet. Also raises `Missing`, `Invalid` or `StorageFault`.
@@ -173,12 +175,13 @@ async def restore_with_lock_held(
     url_file: Path | None = None,
     is_drill: bool = False,
     takeover: Takeover | None = None,
+    downloaded_from: S3Settings | None = None,
 ) -> RestoreResult:
     """Prepare a database backup in a scratch directory, and then replace the controller's database with it."""
     location = locate_database(data_dir, url_file)
     with sqlite_restore.use_scratch_dir(data_dir) as scratch_dir:
         await asyncio.to_thread(sqlite_restore.copy_backup, source, scratch_dir)
-        restore = _Restore(location, source, key, clock, address, scratch_dir, is_drill, takeover)
+        restore = _Restore(location, source, key, clock, address, scratch_dir, is_drill, takeover, downloaded_from)
         if location.is_postgres:
             return await _restore_into_postgres(restore)
         result = await _prepare_backup(restore, [await _read_replaced_state(data_dir, restore)])
@@ -235,23 +238,13 @@ async def _prepare_backup(restore: _Restore, replaced: Sequence[_ReplacedState])
             _reapply_revocations(repositories, state.epochs or {}, now)
             keep_newer_fleet_ca(repositories, state.ca, now)
         if restore.is_drill:
-            _detach_drill(repositories, stored, restore.address)
+            drill.detach_database(repositories, stored, restore.address, restore.downloaded_from)
         clusters = repositories.clusters.all()
         restoring = tuple(cluster.name for cluster in clusters if cluster.phased and cluster.phased.is_running)
         has_revocations = any(state.epochs is not None for state in replaced)
         return RestoreResult(fleet, None, revoked, has_revocations, repositories.s3_settings.get(), restoring)
 
     return await _change_backup(restore, prepare)
-
-
-def _detach_drill(repositories: Repositories, original: FleetRecord, address: str) -> None:
-    """Remove a drill's access to the original's bucket. Raises `Invalid` if it would have the original's address."""
-    if any(endpoint.host.lower() == address.lower() for endpoint in original.known_endpoints):
-        raise Invalid(
-            f"A drill cannot use the address {address}, because the original controller uses it.",
-            "Choose another address with --address.",
-        )
-    repositories.s3_settings.remove()
 
 
 async def _prepare_migration(restore: _Restore) -> RestoreResult:

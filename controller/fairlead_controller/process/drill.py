@@ -1,16 +1,20 @@
-"""Turns a restored data directory into a recovery drill, which has no access to the original fleet's storage."""
+"""Turns a restored data directory into a recovery drill, which cannot change the original fleet's storage."""
 
 from __future__ import annotations
 
 from collections.abc import Callable
 from contextlib import aclosing
+from dataclasses import replace
 from pathlib import Path
 
 from fairlead_controller.backups.objects.directory import DirectoryStore
 from fairlead_controller.backups.objects.encrypted import EncryptedStore
 from fairlead_controller.backups.stored_snapshots import StoredSnapshots
+from fairlead_controller.model.backups.s3_settings import S3Settings
+from fairlead_controller.model.fleet import FleetRecord
 from fairlead_controller.store.encryption import BackupKey
 from fairlead_controller.store.key_sources import KEY_FILE
+from fairlead_controller.store.port import Repositories
 from fairlead_controller.store.sqlite.process_lock import LOCK_FILE
 from fairlead_wire.errors import Invalid, Refused
 from fairlead_wire.reasons import Reason
@@ -28,6 +32,41 @@ def require_separate_storage(data_dir: Path, url_file: Path | None) -> None:
             f"A drill requires an empty data directory, but {data_dir} has files.",
             "Choose a new directory with --data.",
             reason=Reason.STORAGE_NOT_OWNED,
+        )
+
+
+def detach_database(
+    repositories: Repositories, original: FleetRecord, address: str, downloaded_from: S3Settings | None
+) -> None:
+    """Limit a drill to reading the original's bucket. Raises `Invalid` if it would have the original's address.
+
+    The prefix of `downloaded_from` is the fleet's directory. Its credentials, which may be read-only, replace those in
+    the backup.
+    """
+    if any(endpoint.host.lower() == address.lower() for endpoint in original.known_endpoints):
+        raise Invalid(
+            f"A drill cannot use the address {address}, because the original controller uses it.",
+            "Choose another address with --address.",
+        )
+    source = repositories.s3_settings.get()
+    if downloaded_from:
+        source = replace(downloaded_from, prefix=downloaded_from.prefix.rpartition("/")[0])
+    if source:
+        repositories.s3_settings.put_drill_source(source)
+    repositories.s3_settings.remove()
+    # A resumed or confirmed operation would delete the original's copies of a shared volume.
+    for cluster in repositories.clusters.all():
+        for operation in repositories.volume_operations.all(cluster.name):
+            repositories.volume_operations.remove(operation.id)
+
+
+def check_other_storage(source: S3Settings | None, settings: S3Settings) -> None:
+    """Raise `Refused` if a drill would upload to its source. The endpoint is ignored, because it can have aliases."""
+    if source and (source.bucket, source.prefix) == (settings.bucket, settings.prefix):
+        raise Refused(
+            "A recovery drill cannot store backups in the original's S3 storage.",
+            "Use another bucket or prefix. To replace the original controller, restore without --drill.",
+            reason=Reason.DRILL_READ_ONLY,
         )
 
 

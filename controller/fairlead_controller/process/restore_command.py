@@ -169,7 +169,7 @@ def _describe_next_steps(result: RestoreResult, request: RestoreRequest) -> Iter
         )
     if request.is_drill:
         yield (
-            f"This drill has no S3 storage, and its address is {result.fleet.fleet_endpoint}. Create its context with "
+            f"This drill cannot write to S3. Its address is {result.fleet.fleet_endpoint}. Create its context with "
             "`fairlead-controller admin-cert`. Do not point existing agents or contexts to it."
         )
     elif request.address:

@@ -30,7 +30,7 @@ from fairlead_controller.model.disk_usage import ControllerBackup, ControllerBac
 from fairlead_controller.model.event import Event
 from fairlead_controller.plan.status.fleet_concerns import MAX_BACKUP_AGE_SECONDS
 from fairlead_controller.ports import Clock
-from fairlead_controller.process import change_backups, image_backups
+from fairlead_controller.process import change_backups, drill, image_backups
 from fairlead_controller.process.image_sync import ImageSync
 from fairlead_controller.store.port import Repositories
 from fairlead_controller.store.sqlite import backup as sqlite_backup
@@ -76,6 +76,8 @@ class S3Backups:
         return self._status
 
     async def check_storage(self, settings: S3Settings) -> None:
+        source = await self._store.read(lambda repositories: repositories.s3_settings.get_drill_source())
+        drill.check_other_storage(source, settings)
         await check_bucket(self._storages.build_bucket(settings, attempts=1), self._clock.random_bytes(8).hex())
 
     async def reload_settings(self) -> None:

@@ -85,7 +85,7 @@ async def restore_from_s3(
             with sqlite_restore.use_scratch_dir(data_dir, "downloading") as download_dir:
                 path = await _download_database(objects, fleet.names, download_dir)
                 database = await backup_restore.restore_with_lock_held(
-                    data_dir, path, key, clock, address, url_file, is_drill
+                    data_dir, path, key, clock, address, url_file, is_drill, downloaded_from=fleet.settings
                 )
             images = await _restore_images(objects, find_own_dir(data_dir, database.fleet.owner_id), name, report)
             if is_drill:

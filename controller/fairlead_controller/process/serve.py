@@ -148,7 +148,7 @@ async def _run_leader(
             s3_backups,
             leadership.directory.get_status,
             require_lease,
-            files.storages.get_bucket,
+            files.storages.get_volume_bucket,
             get_node_backups=lambda: node_backups.get_status(),
         )
         sessions = subsystems.dispatch.sessions

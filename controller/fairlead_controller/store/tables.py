@@ -425,7 +425,7 @@ class SnapshotRow(Row, table=True):
 
 
 class S3SettingsRow(Row, table=True):
-    """The fleet's S3 storage, including its credentials. The table has at most one row."""
+    """The fleet's S3 storage, including its credentials. A drill stores the original's storage in a second row."""
 
     __tablename__ = "s3_settings"
     row: int = Field(primary_key=True)

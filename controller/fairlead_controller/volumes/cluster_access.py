@@ -14,6 +14,7 @@ from fairlead_controller.backups.members import Member, require_cluster, run_wit
 from fairlead_controller.disk_reserve import list_eviction_thresholds
 from fairlead_controller.model.backups.volumes import (
     Volume,
+    VolumeInventory,
 )
 from fairlead_controller.model.cluster_state import ClusterState
 from fairlead_controller.model.node import Node
@@ -21,6 +22,8 @@ from fairlead_controller.plan.catalog import RESTIC_IMAGE
 from fairlead_controller.plan.operations.restore.volumes import Object
 from fairlead_controller.plan.placement.nodes import list_placed_ids
 from fairlead_controller.reconcile.restored_objects import list_on_node
+from fairlead_controller.volumes import drill
+from fairlead_controller.volumes.coverage import parse_unsupported
 from fairlead_controller.volumes.objects import VolumeUser, parse_users, parse_volumes
 from fairlead_wire.errors import FairleadError, Refused, Unreachable
 from fairlead_wire.protocol.facts import Capability
@@ -42,12 +45,13 @@ class ClusterAccess:
 
     deps: BackupDependencies
     state: ClusterState
+    is_drill: bool = False
 
     @staticmethod
     async def open(deps: BackupDependencies, name: str) -> ClusterAccess:
         """Read a cluster's current state. Raises `Missing`."""
         cluster = require_cluster(name, await deps.store.read(lambda repositories: repositories.clusters.get(name)))
-        return ClusterAccess(deps, await deps.reconciler.read_state(cluster))
+        return ClusterAccess(deps, await deps.reconciler.read_state(cluster), await deps.store.read(drill.is_drill))
 
     @cached_property
     def members(self) -> dict[str, Node]:
@@ -96,6 +100,8 @@ class ClusterAccess:
         self, node: str, volume: Volume, seconds: float = STEP_TIMEOUT_SECONDS, **fields: Any
     ) -> volumes_pb2.VolumeResult:
         """Send a `VolumeCommand` with these fields to a node."""
+        if self.is_drill and not volume.node:
+            raise drill.build_shared_volume_error(volume)
         command = volumes_pb2.VolumeCommand(path=volume.path, is_shared=not volume.node, image=RESTIC_IMAGE, **fields)
         node_id = self.require_node(node).id
         command.eviction_thresholds.extend(list_eviction_thresholds(self.state, self.members[node]))
@@ -118,10 +124,15 @@ class ClusterAccess:
 
     async def list_volumes(self) -> tuple[Volume, ...]:
         """Return the cluster's volumes, sorted by claim."""
-        volumes = parse_volumes(
-            await self.list_objects("persistentvolumes"), await self.list_objects("persistentvolumeclaims")
-        )
-        return tuple(sorted(volumes, key=lambda volume: volume.claim))
+        return (await self.list_claims()).volumes
+
+    async def list_claims(self) -> VolumeInventory:
+        """Return the supported and unsupported volumes of all bound claims, sorted by claim."""
+        volumes = await self.list_objects("persistentvolumes")
+        claims = await self.list_objects("persistentvolumeclaims")
+        supported = sorted(parse_volumes(volumes, claims), key=lambda volume: volume.claim)
+        unsupported = sorted(parse_unsupported(volumes, claims, supported), key=lambda volume: volume.claim)
+        return VolumeInventory(tuple(supported), unsupported=tuple(unsupported))
 
     async def list_users(self, volume: Volume) -> list[VolumeUser]:
         """Return the pods on the cluster's nodes that use a volume."""

@@ -35,6 +35,7 @@ from fairlead_controller.plan.operations.restore.progress import is_running as i
 from fairlead_controller.plan.placement.nodes import list_placed_ids
 from fairlead_controller.ports import SessionOver
 from fairlead_controller.store.port import Repositories
+from fairlead_controller.volumes import drill
 from fairlead_controller.volumes.catalog import VolumeCatalog
 from fairlead_controller.volumes.cluster_access import ClusterAccess
 from fairlead_controller.volumes.phases import PhaseRunner
@@ -112,9 +113,9 @@ class VolumeManager:
         listed_at = self._deps.clock.now()
         access, errors = await ClusterAccess.open(self._deps, cluster), []
         try:
-            listing = VolumeInventory(await access.list_volumes())
+            listing = await access.list_claims()
         except FairleadError as error:
-            listing = VolumeInventory(self._listings.get(cluster, VolumeInventory()).volumes, cluster_error=str(error))
+            listing = replace(self._listings.get(cluster, VolumeInventory()), cluster_error=str(error), bucket_error="")
             errors.append(error)
         try:
             await (await self.require_catalog()).scan(cluster, self._deps.clock.now())
@@ -143,6 +144,10 @@ class VolumeManager:
             self._catalog = VolumeCatalog(bucket)
         return self._catalog
 
+    def lock_repository(self, path: str) -> asyncio.Lock:
+        """Return the lock that grants exclusive use of a repository."""
+        return self._locks.setdefault(path, asyncio.Lock())
+
     async def submit(
         self, operation: VolumeOperation, state: ClusterState, validate_only: bool = False
     ) -> VolumeOperation:
@@ -154,6 +159,7 @@ class VolumeManager:
         def accept(stored: Repositories) -> list[VolumeOperation]:
             cluster = require_cluster(operation.cluster, stored.clusters.get(operation.cluster))
             check_effects(stored, cluster, Effect(request))
+            drill.check_action_allowed(stored, operation.action)
             others = [item for item in stored.volume_operations.all(operation.cluster) if item.claim == operation.claim]
             _check_not_changing(others)
             if not is_backup:
@@ -317,7 +323,7 @@ class VolumeManager:
         self, access: ClusterAccess, operation: VolumeOperation, attempt: Attempt
     ) -> AsyncIterator[ResticRepository]:
         attempt.waits_for = "Waiting for another operation on the same backups."
-        async with self._locks.setdefault(operation.repository, asyncio.Lock()):
+        async with self.lock_repository(operation.repository):
             attempt.waits_for = ""
             repository = ResticRepository(
                 access, await self.require_catalog(), operation.repository, self.grants, attempt.count_bytes

@@ -26,6 +26,8 @@ MODE_ANNOTATION = "fairlead.dev/backup"
 COMMAND_ANNOTATION, CONTAINER_ANNOTATION = "fairlead.dev/pre-backup-command", "fairlead.dev/pre-backup-container"
 _SELECTED_NODE = "local.path.provisioner/selected-node"
 _PROVISIONED_BY = "pv.kubernetes.io/provisioned-by"
+_BINDING_PREFIXES = ("pv.kubernetes.io/", "volume.kubernetes.io/", "volume.beta.kubernetes.io/")
+"""Kubernetes sets these annotations on a claim. With them, a recreated claim would be Lost or tied to its old node."""
 
 
 @dataclass(frozen=True)
@@ -65,6 +67,9 @@ def parse_volumes(volumes: Iterable[Object], claims: Iterable[Object]) -> Iterat
                     {"metadata": {key: metadata.get(key) or {} for key in ("labels", "annotations")}, "spec": spec}
                 ),
                 tuple(get_map(claim, "metadata", "labels").items()),
+                annotations=tuple(
+                    item for item in get_annotations(claim).items() if not item[0].startswith(_BINDING_PREFIXES)
+                ),
             )
 
 
@@ -120,15 +125,24 @@ def is_ephemeral(claim: Object) -> bool:
 
 
 def derive_volume(original: Volume, claim: str, uid: str, cluster: Cluster) -> Volume:
-    """Return a new volume like a backed-up one. Under another name, it must not match the original's selectors."""
+    """Return a new volume like a backed-up one. Under another name, no selector or Helm release may match it."""
     shared_root = (cluster.spec.spec.addons.shared_storage or SharedStorage()).path.rstrip("/")
     path = f"{get_storage_root(cluster) if original.node else shared_root}/pvc-{uid}_{claim.replace('/', '_')[:210]}"
     manifest = json.loads(original.manifest)
     manifest["metadata"] = {
         "annotations": {key: value for key, value in get_annotations(manifest).items() if key == _PROVISIONED_BY}
     }
-    labels = original.labels if claim == original.claim else ()
-    return replace(original, claim=claim, name=f"pvc-{uid}", path=path, manifest=json.dumps(manifest), labels=labels)
+    volume = replace(original, claim=claim, name=f"pvc-{uid}", path=path, manifest=json.dumps(manifest))
+    return volume if claim == original.claim else replace(volume, labels=(), annotations=())
+
+
+def convert_to_local(shared: Volume, node: str) -> Volume:
+    """Return a shared volume as the local storage add-on would have provisioned it, for `derive_volume`."""
+    spec = json.loads(shared.manifest)["spec"]
+    spec["local"] = {"path": spec.pop("hostPath")["path"]}
+    spec["storageClassName"] = "local-path"
+    metadata = {"annotations": {_PROVISIONED_BY: "rancher.io/local-path"}}
+    return replace(shared, node=node, manifest=json.dumps({"metadata": metadata, "spec": spec}))
 
 
 def build_volume(volume: Volume, claim: Object) -> Object:
@@ -152,7 +166,7 @@ def build_claim(volume: Volume) -> Object:
     spec = {key: settings.get(key) for key in ("accessModes", "storageClassName")}
     spec |= {"volumeName": volume.name, "resources": {"requests": {"storage": volume.capacity}}}
     metadata = {"namespace": volume.namespace, "name": volume.claim.partition("/")[2], "labels": dict(volume.labels)}
-    return {
-        "metadata": {**metadata, "annotations": {MODE_ANNOTATION: volume.mode} if volume.mode else {}},
-        "spec": spec,
-    }
+    annotations = dict(volume.annotations)
+    if volume.mode:
+        annotations.setdefault(MODE_ANNOTATION, volume.mode)
+    return {"metadata": {**metadata, "annotations": annotations}, "spec": spec}

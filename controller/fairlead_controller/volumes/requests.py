@@ -21,7 +21,7 @@ from fairlead_controller.plan.operations.volumes import PHASES
 from fairlead_controller.reconcile.restored_objects import list_volume_directories
 from fairlead_controller.volumes.catalog import get_repository_path
 from fairlead_controller.volumes.cluster_access import ClusterAccess, get_claim_path
-from fairlead_controller.volumes.objects import build_claim, derive_volume
+from fairlead_controller.volumes.objects import build_claim, convert_to_local, derive_volume
 from fairlead_controller.volumes.phases import check_pods_return
 from fairlead_wire.display.formatting import format_duration
 from fairlead_wire.errors import FairleadError, Missing, Refused
@@ -218,6 +218,8 @@ class VolumePlanner:
 
     async def _derive_volume(self, original: Volume, claim: str) -> Volume:
         """Return the volume for a claim that does not exist or is not bound yet."""
+        if self.access.is_drill and not original.node:
+            original = convert_to_local(original, min(self.access.members))
         uid = uuid.UUID(bytes=self.access.deps.clock.random_bytes(16), version=4)
         volume, path = derive_volume(original, claim, str(uid), self.access.state.cluster), get_claim_path(claim)
         manifest = build_claim(volume)

@@ -14,6 +14,7 @@ from fairlead_controller.model.backups.volumes import (
     BackupMethod,
     Volume,
     VolumeBackup,
+    VolumeInventory,
     VolumeOperation,
     VolumeRepository,
 )
@@ -47,7 +48,9 @@ class World:
         patch.setattr(VolumeCatalog, "scan", lambda *_: resolve(None))
         patch.setattr(VolumeCatalog, "list_cached", lambda *_: (VolumeRepository("repo", DATA, tuple(self.backups)),))
         patch.setattr(
-            ClusterAccess, "list_volumes", lambda _: resolve(self.outages.pop() if self.outages else self.volumes)
+            ClusterAccess,
+            "list_claims",
+            lambda _: resolve(self.outages.pop() if self.outages else VolumeInventory(tuple(self.volumes))),
         )
         patch.setattr(ClusterAccess, "list_users", lambda *_: resolve([VolumeUser("db-0", "uid", "lab-2")]))
         patch.setattr(ClusterAccess, "has_directory", lambda _, node, *__: resolve(node in self.nodes_with_data))

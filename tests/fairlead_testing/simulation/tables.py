@@ -534,6 +534,9 @@ class EmptyS3Settings:
     def get(self) -> None:
         return None
 
+    def get_drill_source(self) -> None:
+        return None
+
 
 class EmptyKubeconfigs:
     """The records of a fleet that has never issued a static kubeconfig."""

@@ -93,6 +93,8 @@ def create_client(settings: S3Settings, attempts: int) -> S3Client:
         verify=True if ca_descriptor is None else get_descriptor_path(ca_descriptor),
         config=config,
     )
+    if settings.is_read_only:
+        client.meta.events.register("before-parameter-build.s3", _refuse_changes)
     if ca_descriptor is not None:
         weakref.finalize(client, os.close, ca_descriptor)
     return client
@@ -153,6 +155,16 @@ def _explain_connection_error(error: BaseException) -> tuple[str, str]:
     if isinstance(error, ResponseParserError | KeyError):
         return "the response is not from an S3 server", "Check that the endpoint is the URL of an S3 API."
     return f"the request failed ({type(error).__name__})", _CHECK_ENDPOINT
+
+
+def _refuse_changes(model: Any, **_: Any) -> None:
+    """Raise `Refused` before boto3 builds a request that is not a read, whatever the credentials allow."""
+    if model.http["method"] not in ("GET", "HEAD"):
+        raise Refused(
+            "Cannot change the S3 storage: a recovery drill has read-only access.",
+            "Run the command on the original controller.",
+            reason=Reason.DRILL_READ_ONLY,
+        )
 
 
 def _create_isolated_session() -> botocore.session.Session:

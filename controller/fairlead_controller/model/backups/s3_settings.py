@@ -20,3 +20,5 @@ class S3Settings:
     addressing_style: str = ""
     use_proxy: bool = False
     session_token: str = field(default="", repr=False)
+    is_read_only: bool = field(default=False, repr=False)
+    """Whether the client refuses every request that could change the bucket, as in a recovery drill."""

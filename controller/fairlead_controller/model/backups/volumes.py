@@ -5,6 +5,8 @@ from __future__ import annotations
 from dataclasses import dataclass
 from enum import StrEnum
 
+from fairlead_controller.model.backups.volume_coverage import UnsupportedVolume
+
 
 @dataclass(frozen=True)
 class Volume:
@@ -23,6 +25,8 @@ class Volume:
     mode: str = ""
     manifest: str = "{}"
     labels: tuple[tuple[str, str], ...] = ()
+    annotations: tuple[tuple[str, str], ...] = ()
+    """The claim's annotations, except for those that describe its binding."""
 
     @property
     def namespace(self) -> str:
@@ -185,10 +189,17 @@ class VolumeInventory:
     """Oldest first."""
     cluster_error: str = ""
     bucket_error: str = ""
+    unsupported: tuple[UnsupportedVolume, ...] = ()
 
     def find_volume(self, claim: str) -> Volume | None:
         """Return the volume that a claim is bound to."""
         return next((volume for volume in self.volumes if volume.claim == claim), None)
+
+    def find_volume_name(self, claim: str) -> str:
+        """Return the name of a claim's PersistentVolume, also if it is unsupported, or an empty string."""
+        if volume := self.find_volume(claim):
+            return volume.name
+        return next((item.name for item in self.unsupported if item.claim == claim), "")
 
     def list_backups(self, claim: str, volume: str = "") -> list[tuple[VolumeRepository, VolumeBackup]]:
         """Return the backups of a claim, newest first. A recreated claim has had several volumes."""
