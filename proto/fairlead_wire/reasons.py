@@ -76,6 +76,8 @@ class Reason(StrEnum):
     """The volume does not exist."""
     VOLUME_BACKUP_NOT_FOUND = auto()
     """The volume backup does not exist."""
+    VOLUME_BACKUP_UNCERTAIN = auto()
+    """The claim was recently recreated or has shrunk sharply, so a restore requires a backup ID."""
     VOLUME_LOCATION_UNCERTAIN = auto()
     """Another node has the volume's directory, but its contents may be outdated."""
     VOLUME_IN_USE = auto()

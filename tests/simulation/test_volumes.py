@@ -206,6 +206,7 @@ def test_schedule_and_retention_continue_while_a_discard_waits(simulate):
         user.power_off("lab-2")
         await user.confirm_volume()
         await user.apply(change_spec(user.read_spec(), backups={"volumes": {"interval": "5m", "retention": 1}}))
+        await user.wait_until(lambda: any(item.is_finished for item in user.operations), "a backup", 5.0)
         await user.wait_until(lambda: sum(item.is_finished for item in user.operations) == 2, "two backups", 5.0)
         move, first, second = user.operations
         assert second.created_at - first.created_at >= 299

@@ -22,6 +22,7 @@ from pydantic import (
 from pydantic.alias_generators import to_camel
 from pydantic_core import PydanticCustomError, PydanticKnownError
 
+from fairlead_controller.model.backups.window import WINDOW_PATTERN, DailyWindow
 from fairlead_controller.model.chart_entry import ChartEntry
 
 NAME_PATTERN = r"^[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?$"
@@ -339,6 +340,8 @@ _SECONDS_BY_UNIT = {"s": 1, "m": 60, "h": 3600, "d": 86400}
 
 _Interval = Annotated[str, Field(pattern=r"^[0-9]{1,5}[smhd]$"), BeforeValidator(_coerce_to_str)]
 _Retention = Annotated[int, Field(ge=1, le=1000), _NOT_BOOLEAN]
+_PeriodCount = Annotated[int, Field(ge=0, le=1000), _NOT_BOOLEAN]
+_DEFAULT_VOLUME_RETENTION = 14
 
 
 class _Schedule(Addon):
@@ -357,8 +360,32 @@ class VolumeBackupSettings(_Schedule):
     """The spec section for scheduled backups of local and shared volumes."""
 
     interval: _Interval = "24h"
-    retention: _Retention = 14
+    retention: _Retention = _DEFAULT_VOLUME_RETENTION
     max_freeze_seconds: Annotated[int, Field(ge=1, le=600), _NOT_BOOLEAN] = 15
+    # These are omitted if unset, so that stored specs and their pins do not change.
+    keep_daily: _PeriodCount | None = Field(default=None, exclude_if=lambda value: value is None)
+    keep_weekly: _PeriodCount | None = Field(default=None, exclude_if=lambda value: value is None)
+    keep_monthly: _PeriodCount | None = Field(default=None, exclude_if=lambda value: value is None)
+    window: str | None = Field(default=None, pattern=WINDOW_PATTERN, exclude_if=lambda value: value is None)
+
+    @property
+    def kept_periods(self) -> tuple[int, int, int]:
+        """The numbers of daily, weekly and monthly backups to keep.
+
+        A custom `retention` alone is the total, as in version 0.3.0. A stored spec does not show whether a user wrote
+        the default value.
+        """
+        days, weeks, months = (7, 4, 3) if self.retention == _DEFAULT_VOLUME_RETENTION else (0, 0, 0)
+        return (
+            days if self.keep_daily is None else self.keep_daily,
+            weeks if self.keep_weekly is None else self.keep_weekly,
+            months if self.keep_monthly is None else self.keep_monthly,
+        )
+
+    @property
+    def daily_window(self) -> DailyWindow | None:
+        """The window in which scheduled backups start, or None for any time."""
+        return DailyWindow.parse(self.window) if self.window else None
 
 
 class BackupSettings(_Schedule):

@@ -162,7 +162,25 @@ DESCRIPTIONS: Mapping[str, Mapping[str, str]] = {
     "VolumeBackupSettings": {
         "enabled": "Whether volume backups are scheduled. The shorthand is `volumes: true`. Disabling deletes nothing.",
         "interval": "Time between the backups of each volume, from `1m` to `30d`, such as `30m`, `6h` or `1d`.",
-        "retention": "Number of verified backups to keep for each volume, from 1 to 1000. Manual backups count too.",
+        "retention": (
+            "Number of newest verified backups to keep for each volume, from 1 to 1000. Manual backups count too."
+        ),
+        "keepDaily": (
+            "Number of days whose first backup is also kept, from 0 to 1000. "
+            "Default: 7 if `retention` is 14, otherwise 0."
+        ),
+        "keepWeekly": (
+            "Number of weeks whose first backup is also kept, from 0 to 1000. "
+            "Default: 4 if `retention` is 14, otherwise 0."
+        ),
+        "keepMonthly": (
+            "Number of months whose first backup is also kept, from 0 to 1000. "
+            "Default: 3 if `retention` is 14, otherwise 0."
+        ),
+        "window": (
+            "Daily time window in UTC in which scheduled backups start, such as `22:00-04:00`. An `interval` above "
+            "`1d` is then rounded down to whole days. Default: any time."
+        ),
         "maxFreezeSeconds": (
             "Longest time that a volume's pods are frozen for the final pass of a backup, in seconds, from 1 to 600. "
             "After that time, the pods resume and the backup fails."

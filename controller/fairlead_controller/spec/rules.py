@@ -123,6 +123,12 @@ def _check_backups(spec: ClusterSpec, files: Mapping[str, str]) -> Iterator[Prob
                 f"{path}.interval",
                 f"{schedule.interval} is out of range. Use a duration from 1m to 30d, or set `{key}: false`.",
             )
+    window = backups.volumes.daily_window if backups and backups.volumes else None
+    if window and not window.length_seconds:
+        yield Problem(
+            "spec.backups.volumes.window",
+            "The window starts and ends at the same time. To allow backups at any time, remove `window`.",
+        )
 
 
 def _check_network(spec: ClusterSpec, files: Mapping[str, str]) -> Iterator[Problem]:

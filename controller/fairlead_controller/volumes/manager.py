@@ -28,6 +28,7 @@ from fairlead_controller.model.backups.volumes import (
 from fairlead_controller.model.cluster_state import Cluster, ClusterPhase, ClusterState
 from fairlead_controller.model.event import Event
 from fairlead_controller.model.node import Fleet
+from fairlead_controller.plan.operations import volume_schedule
 from fairlead_controller.plan.operations import volumes as transitions
 from fairlead_controller.plan.operations.conflicts import Request, check_nodes_adopted
 from fairlead_controller.plan.operations.effects import Effect
@@ -283,6 +284,8 @@ class VolumeManager:
                 operation = replace(operation, node=access.locate(operation.target, operation.node))
                 if can_stop and access.state.cluster.phase is ClusterPhase.DELETING:
                     return transitions.fail_operation(operation, "The cluster is being deleted.")
+                if volume_schedule.has_missed_window(operation, access.state.cluster, self._deps.clock.now()):
+                    return transitions.fail_operation(operation, volume_schedule.WINDOW_CLOSED)
                 try:
                     if not is_restoring(access.state.cluster):
                         attempt.waits_for = ""
@@ -348,13 +351,19 @@ class VolumeManager:
             await asyncio.sleep(ROUND_SECONDS)
 
     async def _run_round(self, cluster: Cluster) -> None:
-        operations, now = (await self.get_inventory(cluster.name)).operations, self._deps.clock.now()
+        inventory = await self.get_inventory(cluster.name)
+        operations = inventory.operations
+        now = self._deps.clock.now()
         for operation in operations:
             if operation.is_running and operation.id not in self._tasks:
                 self._start_phase(operation.id)
-        if obsolete := transitions.list_obsolete_operations(operations, now):
+        schedule = transitions.get_volume_schedule(cluster)
+        obsolete = transitions.list_obsolete_operations(operations, now)
+        if schedule:
+            obsolete = [item for item in obsolete if not volume_schedule.needs_backup_after(inventory, item, now)]
+        if obsolete:
             await self._deps.store.write(partial(_remove_operations, operations=obsolete))
-        if (schedule := transitions.get_volume_schedule(cluster)) is None:
+        if schedule is None:
             return
         with suppress(FairleadError):  # the inventory has the errors of listings, and a conflict only delays a backup
             planner = await self.open_planner(cluster.name)
@@ -363,10 +372,10 @@ class VolumeManager:
                 for operation in (*operations, *planner.inventory.operations)
                 if operation.is_running and operation.phase is not VolumePhase.DISCARD
             }
-            for volume in planner.inventory.volumes:
-                due_at = transitions.compute_backup_time(planner.inventory, volume, schedule.interval_seconds, now)
-                if due_at <= now and not volume.is_excluded and volume.claim not in busy:
-                    await self.submit(planner.plan_backup(volume.claim), planner.access.state)
+            for due in volume_schedule.list_due_backups(planner.inventory, schedule, now):
+                if due.claim not in busy:
+                    backup = replace(planner.plan_backup(due.claim), needs_window=due.needs_window)
+                    await self.submit(backup, planner.access.state)
 
     async def _read_lineage(self) -> str:
         fleet = await self._deps.store.read(lambda stored: stored.fleets.get())

@@ -14,7 +14,8 @@ from fairlead_controller.model.backups.volumes import (
 )
 from fairlead_controller.model.cluster_spec import VolumeBackupSettings
 from fairlead_controller.plan.operations.restore.volumes import Object, get_volume_node
-from fairlead_controller.plan.operations.volumes import get_volume_schedule, has_new_holes, list_expired_backups
+from fairlead_controller.plan.operations.volume_retention import list_expired_backups
+from fairlead_controller.plan.operations.volumes import get_volume_schedule, has_new_holes
 from fairlead_controller.volumes.cluster_access import VOLUMES_PATH, ClusterAccess, get_claim_path
 from fairlead_controller.volumes.consistency import list_writers
 from fairlead_controller.volumes.objects import VolumeUser, build_claim, build_volume, parse_volumes
@@ -89,7 +90,7 @@ class PhaseRunner:
                 )
                 in_use = {other.backup.id for other in others if other.backup and not other.is_finished}
                 if expired := [
-                    item for item in list_expired_backups(record.backups, schedule.retention) if item.id not in in_use
+                    item for item in list_expired_backups(record.backups, schedule) if item.id not in in_use
                 ]:
                     await repository.expire(operation.node, record, expired)
         return replace(operation, backup=backup)

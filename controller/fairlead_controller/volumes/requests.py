@@ -15,7 +15,12 @@ from fairlead_controller.model.backups.volumes import (
     VolumeInventory,
     VolumeOperation,
     VolumePhase,
-    VolumeRepository,
+)
+from fairlead_controller.plan.operations.volume_choice import (
+    choose_backup,
+    choose_latest_backup,
+    describe_unused_volume,
+    format_restore_command,
 )
 from fairlead_controller.plan.operations.volumes import PHASES
 from fairlead_controller.reconcile.restored_objects import list_volume_directories
@@ -23,7 +28,6 @@ from fairlead_controller.volumes.catalog import get_repository_path
 from fairlead_controller.volumes.cluster_access import ClusterAccess, get_claim_path
 from fairlead_controller.volumes.objects import build_claim, convert_to_local, derive_volume
 from fairlead_controller.volumes.phases import check_pods_return
-from fairlead_wire.display.formatting import format_duration
 from fairlead_wire.errors import FairleadError, Missing, Refused
 from fairlead_wire.kubernetes.object_fields import get_list
 from fairlead_wire.protocol.volumes import get_copy_path
@@ -52,7 +56,8 @@ class VolumePlanner:
 
     async def plan_restore(self, claim: str, backup_id: str = "", into: str = "", node: str = "") -> VolumeOperation:
         """Return the operation that restores a claim's backup, by default into that claim and on its node."""
-        repository, backup = _choose_backup(self.inventory.list_backups(claim), claim, backup_id)
+        command = format_restore_command(self.access.state.cluster.name, claim, into, node)
+        repository, backup = choose_backup(self.inventory.list_backups(claim), claim, command, backup_id)
         source = self.inventory.find_volume(into := into or claim)
         volume = source or await self._derive_volume(repository.volume, into)
         node = node or (
@@ -105,7 +110,9 @@ class VolumePlanner:
                     self._check_not_moved(volume, unlisted, f"{undo.node} has contents that are newer than any backup.")
                     operations.append(undo)
                     continue
-                backup = self._choose_latest_backup(volume)
+                backups = self.inventory.list_backups(volume.claim, volume.name)
+                command = format_restore_command(self.access.state.cluster.name, volume.claim)
+                _, backup = choose_latest_backup(backups, volume.claim, command)
                 await self._check_no_newer_data(volume, backup)
                 self._check_not_moved(volume, unlisted, _USE_BACKUP.format(volume.claim, backup.id))
                 operations.append(await self.plan_restore(volume.claim, backup.id))
@@ -125,19 +132,9 @@ class VolumePlanner:
         used = (*inventory.volumes, *(item.volume for item in inventory.repositories if item.path in restored))
         backed_up = {(item.volume.claim, item.volume.name) for item in inventory.repositories if item.backups}
         for claim, name in sorted(backed_up - {(volume.claim, volume.name) for volume in used}):
-            _, backup = _choose_backup(inventory.list_backups(claim, name), claim)
-            age = format_duration(self.access.deps.clock.now() - backup.created_at)
-            effect = "replace the current contents" if inventory.find_volume(claim) else "recreate the volume"
-            yield (
-                f"PVC {claim} has a backup from {age} ago of a volume that is not in the cluster. To {effect}, run "
-                f"`fairlead volume restore {claim} --backup {backup.id[:12]} --cluster {cluster}`."
-            )
-
-    def _choose_latest_backup(self, volume: Volume) -> VolumeBackup:
-        """Return the newest backup with data. It can be unverified, because a download checks all data too."""
-        backups = self.inventory.list_backups(volume.claim, volume.name)
-        usable = (item for record, item in backups if item.size and (item.verified_at or not record.is_suspect))
-        return next(usable, None) or _choose_backup(backups, volume.claim)[1]
+            command = format_restore_command(cluster, claim)
+            is_bound = inventory.find_volume(claim) is not None
+            yield from describe_unused_volume(inventory.list_backups(claim), name, command, is_bound)
 
     async def _plan_rebind(self, volume: Volume, holders: Sequence[str]) -> VolumeOperation:
         """Return a rebind, unless the directory may be outdated, as on a lost server that has rejoined."""
@@ -306,18 +303,3 @@ async def _find_previous(
         if item.has_previous and not item.is_finished and await access.has_directory(node, volume, item.previous_copy):
             return item
     return None
-
-
-def _choose_backup(
-    backups: Sequence[tuple[VolumeRepository, VolumeBackup]], claim: str, prefix: str = ""
-) -> tuple[VolumeRepository, VolumeBackup]:
-    """Return the backup with this ID prefix, or else the newest. Backups with data, then verified ones, come first."""
-    matching = [pair for pair in backups if pair[1].id.startswith(prefix)]
-    if not matching or (prefix and len(matching) > 1):
-        problem = f"has {len(matching) or 'no'} backups" + (f" whose ID starts with {prefix!r}" if prefix else "")
-        raise Missing(
-            f"Volume {claim} {problem}.",
-            f"Run `fairlead volume ls {claim}` to list its backups.",
-            reason=Reason.VOLUME_BACKUP_NOT_FOUND,
-        )
-    return min(matching, key=lambda pair: (not pair[1].size, not pair[1].verified_at))

@@ -76,7 +76,7 @@ def test_previews_and_invalid_requests_start_nothing(world: World, fairlead: Run
 
 def test_consent_applies_to_the_preview(world: World, fairlead: Run, monkeypatch: pytest.MonkeyPatch) -> None:
     def add_backup(_: str) -> None:
-        world.backups.append(replace(BACKUP, id=str(len(world.backups)), created_at=time.time()))
+        world.backups.insert(0, replace(BACKUP, id=str(len(world.backups)), created_at=time.time()))
 
     monkeypatch.setattr(volume_changes, "require_consent", add_backup)
     world.nodes_with_data.clear()

@@ -1,4 +1,4 @@
-"""The schedule and retention of volume backups."""
+"""The schedule of volume backups."""
 
 from __future__ import annotations
 
@@ -7,30 +7,19 @@ from dataclasses import replace
 import pytest
 
 from fairlead_controller.model.backups import volumes as model
+from fairlead_controller.model.cluster_spec import VolumeBackupSettings
+from fairlead_controller.plan.operations.volume_schedule import plan_next_backup
 from fairlead_controller.plan.operations.volumes import (
-    compute_backup_time,
-    list_expired_backups,
     list_obsolete_operations,
 )
 
 VOLUME = model.Volume("default/data", "pvc-1", "a", "/data")
 GOOD = model.VolumeBackup("good", 100, model.BackupMethod.IDLE, size=1, verified_at=101)
-EMPTY, UNVERIFIED = replace(GOOD, size=0), replace(GOOD, verified_at=0)
+SETTINGS = VolumeBackupSettings(interval="1000s")
+UNVERIFIED = replace(GOOD, verified_at=0)
 FAILED = model.VolumeOperation(
     "1", "prod", model.VolumeAction.BACKUP, model.VolumePhase.FAILED, VOLUME, "a", error="full", updated_at=200
 )
-
-
-@pytest.mark.parametrize(
-    ("backups", "expired"),
-    [
-        ([GOOD, GOOD, GOOD, UNVERIFIED], [GOOD, UNVERIFIED]),
-        ([UNVERIFIED, UNVERIFIED, GOOD, GOOD], []),
-        ([EMPTY, EMPTY, EMPTY, GOOD, GOOD], [EMPTY]),
-    ],
-)
-def test_only_verified_backups_with_data_replace_data(backups, expired):
-    assert list_expired_backups(backups, 2) == expired
 
 
 @pytest.mark.parametrize(
@@ -46,12 +35,12 @@ def test_only_verified_backups_with_data_replace_data(backups, expired):
 )
 def test_next_backup_time(backup, operations, due_at):
     inventory = model.VolumeInventory((VOLUME,), (model.VolumeRepository("", VOLUME, (backup,)),), operations)
-    assert compute_backup_time(inventory, VOLUME, 1000, now=300) == due_at
+    assert plan_next_backup(inventory, VOLUME, SETTINGS, now=300).due_at == due_at
 
 
 def test_volume_from_a_clock_that_was_ahead_is_backed_up():
     volume = replace(VOLUME, created_at=9999)
-    assert compute_backup_time(model.VolumeInventory((volume,), (), ()), volume, 1000, now=300) == 300
+    assert plan_next_backup(model.VolumeInventory((volume,), (), ()), volume, SETTINGS, now=300).due_at == 300
 
 
 def test_history_keeps_the_latest_failure_and_unconfirmed_operations():

@@ -78,14 +78,28 @@ def _describe_volume_change(old: VolumeBackupSettings | None, new: VolumeBackupS
     freeze = f"Each backup briefly freezes the pods that write to the volume, for at most {new.max_freeze_seconds} s."
     deletion = "Older volume backups will be deleted, including manual ones."
     if old is None:
-        return f"Scheduled volume backups will be enabled: {_describe_schedule(new)}. {freeze} {deletion}"
-    change = f"The volume backup schedule will change from {_describe_schedule(old)} to {_describe_schedule(new)}."
+        return f"Scheduled volume backups will be enabled: {_describe_volume_schedule(new)}. {freeze} {deletion}"
+    change = (
+        f"The volume backup schedule will change from {_describe_volume_schedule(old)} "
+        f"to {_describe_volume_schedule(new)}."
+    )
+    old_counts = (old.retention, *old.kept_periods)
+    new_counts = (new.retention, *new.kept_periods)
+    has_new_times = (old.interval_seconds, old.daily_window) != (new.interval_seconds, new.daily_window)
     applies = {
-        change: (old.interval_seconds, old.retention) != (new.interval_seconds, new.retention),
-        deletion: new.retention < old.retention,
+        change: has_new_times or old_counts != new_counts,
+        deletion: any(after < before for before, after in zip(old_counts, new_counts, strict=True)),
         f"The freeze limit of volume backups will change. {freeze}": old.max_freeze_seconds != new.max_freeze_seconds,
     }
     return " ".join(sentence for sentence, is_true in applies.items() if is_true)
+
+
+def _describe_volume_schedule(settings: VolumeBackupSettings) -> str:
+    days, weeks, months = settings.kept_periods
+    details = f"plus {days} daily, {weeks} weekly and {months} monthly"
+    if settings.window:
+        details += f", window {settings.window} UTC"
+    return f"{_describe_schedule(settings)} ({details})"
 
 
 def _describe_change(old: BackupSettings | None, new: BackupSettings | None) -> str:

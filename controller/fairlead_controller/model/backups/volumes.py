@@ -117,6 +117,7 @@ class VolumeOperation:
     - `has_previous`: the source's directory exists, and is kept until a user confirms.
     - `undoes`: the ID of the operation whose previous contents return.
     - `failures`: the number of backups of the volume that failed in a row before this one.
+    - `needs_window`: the backup may start only in the schedule's time window.
     - `verified_backup_id`: the backup with which the staged copy was last compared.
     """
 
@@ -132,6 +133,7 @@ class VolumeOperation:
     has_previous: bool = False
     undoes: str = ""
     failures: int = 0
+    needs_window: bool = False
     error: str = ""
     failed_phase: VolumePhase | None = None
     created_at: float = 0.0

@@ -1,4 +1,4 @@
-"""The phases of volume operations, their transitions, and the schedule and retention of backups.
+"""The phases of volume operations and their transitions.
 
 No workload is scaled. A pod cannot start while its volume's directory is missing, so an operation renames the directory
 and deletes the pods. Their replacements wait until the new directory is in place.
@@ -11,17 +11,14 @@ from dataclasses import replace
 from itertools import pairwise
 
 from fairlead_controller.model.backups.volumes import (
-    Volume,
     VolumeAction,
     VolumeBackup,
-    VolumeInventory,
     VolumeOperation,
     VolumePhase,
 )
 from fairlead_controller.model.cluster_spec import VolumeBackupSettings
 from fairlead_controller.model.cluster_state import Cluster, ClusterPhase
 
-RETRY_SECONDS = 60.0
 HISTORY_SECONDS = 3600.0
 MAX_FILLED_HOLE_BYTES = 16 * 1024**2
 _SWITCH = (VolumePhase.STOP_PODS, VolumePhase.BIND, VolumePhase.INSTALL)
@@ -72,27 +69,6 @@ def get_volume_schedule(cluster: Cluster) -> VolumeBackupSettings | None:
     """Return the settings of scheduled volume backups, or None. They are independent of the snapshot schedule."""
     settings = cluster.spec.spec.backups and cluster.spec.spec.backups.volumes
     return settings if settings and settings.enabled and cluster.phase is ClusterPhase.ACTIVE else None
-
-
-def compute_backup_time(inventory: VolumeInventory, volume: Volume, interval: float, now: float) -> float:
-    """Return when a volume's next backup is due. Retries slow down, because each one can freeze the pods."""
-    if (attempt := inventory.find_last_attempt(volume)) and attempt.error and attempt.updated_at <= now:
-        return attempt.updated_at + min(interval, RETRY_SECONDS * (1 << min(attempt.failures, 20)))
-    times = (backup.created_at for _, backup in inventory.list_backups(volume.claim, volume.name) if backup.verified_at)
-    is_from_wrong_clock = volume.created_at > now + interval
-    first_at = now if is_from_wrong_clock else volume.created_at + RETRY_SECONDS
-    return next((time + interval for time in times if time <= now), first_at)
-
-
-def list_expired_backups(backups: Sequence[VolumeBackup], retention: int) -> list[VolumeBackup]:
-    """Return the backups that enough newer, verified ones have replaced. An empty one replaces only empty ones."""
-    expired, newer, newer_with_data = [], 0, 0
-    for backup in backups:
-        if (newer_with_data if backup.size else newer) >= retention:
-            expired.append(backup)
-        elif backup.verified_at:
-            newer, newer_with_data = newer + 1, newer_with_data + bool(backup.size)
-    return expired
 
 
 def list_obsolete_operations(operations: Sequence[VolumeOperation], now: float) -> list[VolumeOperation]:

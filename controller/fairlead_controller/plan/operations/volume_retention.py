@@ -1,0 +1,102 @@
+"""Decides which backups of one repository expire.
+
+No rule reads the clock or compares two times. The repository's order tells which backup is newer, and a rule counts
+only the days, weeks or months that have a backup. A jump of the clock or a long outage therefore costs one period.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from datetime import UTC, datetime
+
+from fairlead_controller.model.backups.volumes import VolumeBackup
+from fairlead_controller.model.backups.window import DAY_SECONDS
+from fairlead_controller.model.cluster_spec import VolumeBackupSettings
+
+SETTLING_DAYS = 7
+"""After backups on this many days, a smaller or recreated volume no longer counts as a possible accident."""
+MIN_SHRINK_BYTES = 1024**2
+"""A smaller loss is normal for a volume with only a few state files."""
+
+
+def list_expired_backups(backups: Sequence[VolumeBackup], settings: VolumeBackupSettings) -> list[VolumeBackup]:
+    """Return the backups that no rule keeps. `backups` is in the repository's order, newest first."""
+    good = [backup for backup in backups if backup.verified_at and backup.size]
+    days, weeks, months = settings.kept_periods
+    kept = {
+        *_list_newest(backups, settings.retention),
+        *_list_first_of_periods(good, _get_day, days),
+        *_list_first_of_periods(good, _get_week, weeks),
+        *_list_first_of_periods(good, _get_month, months),
+        *list_backups_before_shrinks(good),
+    }
+    for index, backup in enumerate(good):
+        if backup in kept and is_much_smaller(good[0], backup):
+            # Without one backup of each day, the days since the shrink could not be counted.
+            kept.update(_list_first_of_periods(good[:index], _get_day, SETTLING_DAYS))
+            break
+    return [backup for backup in backups if backup not in kept]
+
+
+def is_much_smaller(backup: VolumeBackup, other: VolumeBackup) -> bool:
+    """Return whether a backup has less than half the size of another, and the difference is not trivial."""
+    return 2 * backup.size < other.size and other.size - backup.size >= MIN_SHRINK_BYTES
+
+
+def list_recent_backups(backups: Sequence[VolumeBackup]) -> Sequence[VolumeBackup]:
+    """Return the backups that have newer ones on fewer than `SETTLING_DAYS` days. Both lists are newest first."""
+    days = set()
+    for count, backup in enumerate(backups, start=1):
+        days.add(_get_day(backup))
+        if len(days) == SETTLING_DAYS:
+            return backups[:count]
+    return backups
+
+
+def list_backups_before_shrinks(backups: Sequence[VolumeBackup]) -> list[VolumeBackup]:
+    """Return the last backup before each recent, sharp shrink from which the volume has not recovered.
+
+    Each result has over twice the size of the previous one, so a volume whose size keeps changing has only a few.
+    """
+    steps = list(backups[:1])
+    for backup in list_recent_backups(backups):
+        if is_much_smaller(steps[-1], backup):
+            steps.append(backup)
+    return steps[1:]
+
+
+def _list_newest(backups: Sequence[VolumeBackup], count: int) -> list[VolumeBackup]:
+    """Return the backups that fewer than `count` verified ones have replaced. An empty one replaces only empty ones."""
+    kept = []
+    newer = 0
+    newer_with_data = 0
+    for backup in backups:
+        if (newer_with_data if backup.size else newer) >= count:
+            continue
+        kept.append(backup)
+        if backup.verified_at:
+            newer += 1
+            if backup.size:
+                newer_with_data += 1
+    return kept
+
+
+def _list_first_of_periods(
+    backups: Sequence[VolumeBackup], get_period: Callable[[VolumeBackup], int], count: int
+) -> list[VolumeBackup]:
+    """Return the first backup of the newest periods. Unlike the last, a backup of later damage cannot replace it."""
+    first_by_period = {get_period(backup): backup for backup in backups}
+    return list(first_by_period.values())[:count]
+
+
+def _get_day(backup: VolumeBackup) -> int:
+    return int(backup.created_at // DAY_SECONDS)
+
+
+def _get_week(backup: VolumeBackup) -> int:
+    return (_get_day(backup) + 3) // 7  # Weeks start on Monday, and day 0 was a Thursday.
+
+
+def _get_month(backup: VolumeBackup) -> int:
+    date = datetime.fromtimestamp(backup.created_at, UTC)
+    return 12 * date.year + date.month
