@@ -116,7 +116,7 @@ class FleetSnapshotStorages:
 
     def build_bucket(self, settings: S3Settings, attempts: int = ATTEMPTS) -> FleetBucket:
         """Return the fleet's directory in any bucket, without contacting the server."""
-        s3 = S3Store(settings, self._fleet_id, attempts)
+        s3 = S3Store(settings, self._fleet_id, attempts, self._check_lease)
         leased = LeasedStore(s3, self._check_lease, self._guard_deletion)
         objects = EncryptedStore(leased, self._key)
         return FleetBucket(settings, s3, objects, StoredSnapshots(objects), self._key, leased)

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import base64
 import hashlib
+import secrets
 import threading
 from collections.abc import AsyncIterator, Callable
 from concurrent.futures import Future
@@ -12,9 +13,11 @@ from contextlib import aclosing, suppress
 from functools import partial
 from typing import TYPE_CHECKING, Any, NamedTuple, TypeVar
 
-from fairlead_controller.backups.objects.store import CHUNK_BYTES, Chunks
+from fairlead_controller.backups.objects.outages import get_patience, use_patience
+from fairlead_controller.backups.objects.s3_download import Download
+from fairlead_controller.backups.objects.store import Chunks
 from fairlead_controller.model.backups.s3_settings import S3Settings
-from fairlead_wire.errors import FairleadError, Missing
+from fairlead_wire.errors import FairleadError, Missing, Refused
 
 if TYPE_CHECKING:
     from types_boto3_s3.client import S3Client
@@ -28,6 +31,10 @@ ATTEMPTS = 3
 REQUEST_TIMEOUT_SECONDS = 120.0
 PART_TIMEOUT_SECONDS = 600.0
 ABORT_TIMEOUT_SECONDS = 3.0
+STALL_SECONDS = 60.0
+"""With a `Patience`, a request is repeated after this time without any progress."""
+SLOW_REQUEST_SECONDS = 3600.0
+"""With a `Patience`, the limit of a request that makes progress. A part requires 20 kbit/s."""
 
 
 class StoredObject(NamedTuple):
@@ -41,19 +48,23 @@ class StoredObject(NamedTuple):
 class S3Store:
     """Stores objects under the prefix of `settings`, in the subdirectory `directory`. Implements `store.ObjectStore`.
 
-    `attempts` is how often a request is sent before it fails.
+    `attempts` is how often a request is sent before it fails, unless the caller has an `outages.Patience`.
+    `check_lease()` then runs before each retry, because another controller can become the leader during an outage.
     """
 
-    def __init__(self, settings: S3Settings, directory: str = "", attempts: int = ATTEMPTS) -> None:
+    def __init__(
+        self, settings: S3Settings, directory: str = "", attempts: int = ATTEMPTS, check_lease: Callable[[], None] = lambda: None
+    ) -> None:
+        self._check_lease = check_lease
         self._settings, self._attempts, self._bucket = settings, attempts, settings.bucket
         self._prefix = "".join(f"{part}/" for part in (settings.prefix, directory) if part)
-        self._client: S3Client | None = None
+        self._clients: dict[bool, S3Client] = {}
         self._client_lock = threading.Lock()
 
     def close(self) -> None:
         """Close the idle connections. Running requests continue, and the store stays usable."""
-        if self._client is not None:
-            self._client.close()
+        for client in list(self._clients.values()):
+            client.close()
 
     def locate(self, name: str) -> str:
         return f"s3://{self._bucket}/{self._prefix}{name}"
@@ -80,11 +91,9 @@ class S3Store:
 
     async def open_range(self, name: str, byte_range: str = "") -> tuple[int, Chunks]:
         """Return the length and content of an object, or of the part that an HTTP Range selects. Raises `Missing`."""
-        options: dict[str, Any] = {"Range": byte_range} if byte_range else {}
-        response = await self._call(
-            "read", name, lambda client: client.get_object(Bucket=self._bucket, Key=self._prefix + name, **options)
-        )
-        return response["ContentLength"], self._read_body(name, response["Body"])
+        download = Download(self._bucket, self._prefix + name, byte_range)
+        length = await self._call("read", name, download.start)
+        return length, self._read_body(name, download)
 
     async def iter_objects(self, prefix: str) -> AsyncIterator[StoredObject]:
         """Yield the objects whose names start with `prefix`, also those in subdirectories."""
@@ -99,13 +108,13 @@ class S3Store:
                 return
             options["ContinuationToken"] = page["NextContinuationToken"]
 
-    async def _read_body(self, name: str, body: Any) -> Chunks:
+    async def _read_body(self, name: str, download: Download) -> Chunks:
         try:
-            while chunk := await self._call("read", name, lambda _: body.read(CHUNK_BYTES)):
+            while chunk := await self._call("read", name, download.read_chunk):
                 yield chunk
         finally:
             # Closing blocks while a canceled read still waits for data.
-            _start_daemon_thread(body.close)
+            _start_daemon_thread(download.close)
 
     async def delete(self, name: str) -> None:
         with suppress(Missing):
@@ -150,8 +159,9 @@ class S3Store:
     async def _write_multipart(self, name: str, part: bytes, parts: AsyncIterator[bytes]) -> None:
         """Upload `part` and the remaining parts one at a time. A failed or canceled upload is aborted."""
         bucket, key = self._bucket, self._prefix + name
+        metadata = {"upload": secrets.token_hex(8)}
         upload_id = await self._call(
-            "write", name, lambda client: client.create_multipart_upload(Bucket=bucket, Key=key)["UploadId"]
+            "write", name, lambda client: client.create_multipart_upload(Bucket=bucket, Key=key, Metadata=metadata)["UploadId"]
         )
 
         def upload_part(number: int, content: bytes, client: S3Client) -> CompletedPartTypeDef:
@@ -165,22 +175,25 @@ class S3Store:
             )
             return {"PartNumber": number, "ETag": response["ETag"]}
 
+        def complete_upload(client: S3Client) -> None:
+            try:
+                client.complete_multipart_upload(
+                    Bucket=bucket, Key=key, UploadId=upload_id, MultipartUpload={"Parts": completed}
+                )
+            except client.exceptions.NoSuchUpload:
+                # An earlier attempt may have succeeded, and only its response was lost.
+                if metadata["upload"] not in client.head_object(Bucket=bucket, Key=key)["Metadata"].values():
+                    raise
+
         completed: list[CompletedPartTypeDef] = []
         try:
             while part:
                 request = partial(upload_part, len(completed) + 1, part)
                 completed.append(await self._call("write", name, request, PART_TIMEOUT_SECONDS))
                 part = await anext(parts, b"")
-            await self._call(
-                "write",
-                name,
-                lambda client: client.complete_multipart_upload(
-                    Bucket=bucket, Key=key, UploadId=upload_id, MultipartUpload={"Parts": completed}
-                ),
-                PART_TIMEOUT_SECONDS,
-            )
+            await self._call("write", name, complete_upload, PART_TIMEOUT_SECONDS)
         except BaseException:
-            with suppress(FairleadError):
+            with suppress(FairleadError), use_patience(None):
                 await self._call(
                     "abort the upload of",
                     name,
@@ -194,22 +207,33 @@ class S3Store:
     ) -> T:
         """Run a request in a thread with a deadline, and translate its errors."""
         failure = f"Cannot {verb} {self.locate(name)} at {self._settings.endpoint or 'Amazon S3'}"
+        patience = get_patience()
+        send = partial(self._send, request, failure, is_patient=patience is not None)
+        if patience is None:
+            return await self._call_once(send, failure, seconds)
+        return await patience.retry(partial(self._call_once, send, failure, SLOW_REQUEST_SECONDS), self._check_lease)
+
+    async def _call_once(self, send: Callable[[], T], failure: str, seconds: float) -> T:
         try:
             async with asyncio.timeout(seconds):
-                return await asyncio.wrap_future(_start_daemon_thread(lambda: self._send(request, failure)))
+                return await asyncio.wrap_future(_start_daemon_thread(send))
         except TimeoutError as error:
             from fairlead_controller.backups.objects.s3_client import translate_error
 
-            raise translate_error(error, failure) from None
+            # The thread still runs, so a retry could overtake its request.
+            timeout = translate_error(error, failure)
+            raise Refused(timeout.message, timeout.next_step, reason=timeout.reason) from None
 
-    def _send(self, request: Callable[[S3Client], T], failure: str) -> T:
+    def _send(self, request: Callable[[S3Client], T], failure: str, is_patient: bool) -> T:
         """Run a request with the client, which is created on first use. Blocks."""
         from fairlead_controller.backups.objects import s3_client
 
         try:
             with self._client_lock:
-                client = self._client = self._client or s3_client.create_client(self._settings, self._attempts)
-            return request(client)
+                if is_patient not in self._clients:
+                    limits = (1, STALL_SECONDS) if is_patient else (self._attempts, 0)
+                    self._clients[is_patient] = s3_client.create_client(self._settings, *limits)
+            return request(self._clients[is_patient])
         except s3_client.CLIENT_ERRORS as error:
             raise s3_client.translate_error(error, failure) from None
 

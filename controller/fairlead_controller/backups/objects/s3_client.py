@@ -20,6 +20,7 @@ from botocore.loaders import Loader
 from botocore.parsers import ResponseParserError
 from urllib3.exceptions import HTTPError
 
+from fairlead_controller.backups.objects.outages import TemporaryFailure
 from fairlead_controller.model.backups.s3_settings import S3Settings
 from fairlead_wire.errors import FairleadError, Missing, Refused
 from fairlead_wire.reasons import Reason
@@ -31,6 +32,7 @@ if TYPE_CHECKING:
 DEFAULT_REGION = "us-east-1"
 CONNECT_TIMEOUT_SECONDS = 10
 READ_TIMEOUT_SECONDS = 30
+MAX_IDLE_CONNECTIONS = 32
 # A server that is not an S3 server can omit fields that every S3 response has.
 CLIENT_ERRORS = (exceptions.BotoCoreError, exceptions.ClientError, ResponseParserError, HTTPError, OSError, KeyError)
 
@@ -64,16 +66,28 @@ _EXPLANATIONS_BY_CODE = {
     ),
 }
 _FULL_CODES = ("507", "InsufficientStorage", "QuotaExceeded", "XMinioStorageFull", "XMinioAdminBucketQuotaExceeded")
+_TEMPORARY_CODES = ("SlowDown", "RequestTimeout", "InternalError", "OperationAborted", "IncompleteBody", "BadDigest")
+_CONNECTION_ERRORS = (
+    exceptions.ConnectionError,
+    exceptions.HTTPClientError,
+    exceptions.IncompleteReadError,
+    HTTPError,
+    OSError,
+)
 
 
-def create_client(settings: S3Settings, attempts: int) -> S3Client:
-    """Return a client that sends each request up to `attempts` times. Blocks, but contacts no server."""
+def create_client(settings: S3Settings, attempts: int, stall_seconds: float = 0) -> S3Client:
+    """Return a client that sends each request up to `attempts` times. Blocks, but contacts no server.
+
+    `stall_seconds` replaces both socket timeouts, because the connect timeout also limits each write of an upload.
+    """
     style: Any = settings.addressing_style or ("path" if settings.endpoint else "auto")
     config = Config(
         signature_version="s3v4",
         s3={"addressing_style": style},
-        connect_timeout=CONNECT_TIMEOUT_SECONDS,
-        read_timeout=READ_TIMEOUT_SECONDS,
+        connect_timeout=stall_seconds or CONNECT_TIMEOUT_SECONDS,
+        read_timeout=stall_seconds or READ_TIMEOUT_SECONDS,
+        max_pool_connections=MAX_IDLE_CONNECTIONS,
         retries={"mode": "standard", "total_max_attempts": attempts},
         proxies=None if settings.use_proxy else {},  # With None, boto3 reads the proxy variables.
         ignore_configured_endpoint_urls=True,  # type: ignore[call-arg]  # The stubs omit this option.
@@ -111,12 +125,29 @@ def translate_error(error: BaseException, failure: str) -> FairleadError:
         status = error.response.get("ResponseMetadata", {}).get("HTTPStatusCode", 0)
         if code == "NoSuchKey":
             return Missing(f"{failure}: the object does not exist.")
+        if status == 416:
+            return Missing(f"{failure}: the object is shorter than expected.")
         if code in _FULL_CODES:
             reason = Reason.DISK_FULL
         cause, next_step = _explain_response(code, status)
+        is_temporary = _is_temporary_response(code, status)
     else:
         cause, next_step = _explain_connection_error(error)
-    return Refused(f"{failure}: {cause}.", next_step, reason=reason)
+        is_temporary = _is_temporary_connection_error(error)
+    error_type = TemporaryFailure if is_temporary else Refused
+    return error_type(f"{failure}: {cause}.", next_step, reason=reason)
+
+
+def _is_temporary_response(code: str, status: int) -> bool:
+    if code in _FULL_CODES or status in (501, 505, 507):
+        return False
+    return status >= 500 or status in (408, 429) or code in _TEMPORARY_CODES
+
+
+def _is_temporary_connection_error(error: BaseException) -> bool:
+    if isinstance(error, exceptions.SSLError):  # also raised for a connection that breaks
+        return not re.search("CERTIFICATE|WRONG_VERSION|HANDSHAKE_FAILURE|PROTOCOL_VERSION|doesn't match", str(error))
+    return isinstance(error, _CONNECTION_ERRORS)
 
 
 def _explain_response(code: str, status: int) -> tuple[str, str]:
