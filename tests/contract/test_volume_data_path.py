@@ -178,7 +178,7 @@ async def test_move_keeps_changed_hard_links_and_sparse_files(bench, repository,
     if agent == "0.3.0":
         facts = replace(bench.node.facts, capabilities=(Capability.VOLUMES,))
         monkeypatch.setattr(bench, "node", replace(bench.node, facts=facts))
-        monkeypatch.setattr(directories, "_remove_unsafe_entries", lambda _: None)
+        monkeypatch.setattr(directories, "_remove_unsafe_entries", lambda *_: None)
     script = f"{CREATE_LINKED_FILE}; truncate -s 16M sparse; echo same >one; ln one two; mkfifo pipe"
     operation = await start_move(bench, repository, volume, script)
 
@@ -199,7 +199,7 @@ async def test_move_keeps_the_holes_of_a_file_that_became_sparse(bench, reposito
 
 
 async def test_move_detects_wrong_contents_and_copies_everything_again(bench, repository, volume, monkeypatch):
-    monkeypatch.setattr(directories, "_remove_unsafe_entries", lambda _: None)  # restic now damages the linked file
+    monkeypatch.setattr(directories, "_remove_unsafe_entries", lambda *_: None)  # restic now damages the linked file
     operation = await start_move(bench, repository, volume, CREATE_LINKED_FILE)
     await copy_changes(bench, repository, operation, "date 1<>linked")
 

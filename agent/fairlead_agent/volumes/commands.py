@@ -106,7 +106,9 @@ class VolumeCommands:
         await self.fetch_image(command.image)
         if request.args[0] == "restore":
             await remove_container(self.restic.docker, name)
-            await run_shielded(asyncio.to_thread(prepare_copy, directory, request.required_bytes))
+            await run_shielded(
+                asyncio.to_thread(prepare_copy, directory, request.required_bytes, request.max_file_bytes)
+            )
         mounted = str(directory).removeprefix(self.paths.root) if request.args[0] in ("backup", "restore") else ""
         return await self.restic.run(name, command.image, request, mounted)
 

@@ -6,6 +6,7 @@ import os
 import re
 import shutil
 import stat
+from contextlib import suppress
 from pathlib import Path
 
 from fairlead.agent.v1 import volumes_pb2
@@ -33,12 +34,12 @@ def locate_directory(paths: HostPaths, command: volumes_pb2.VolumeCommand, copy:
     return directory
 
 
-def prepare_copy(directory: Path, required_bytes: int) -> None:
+def prepare_copy(directory: Path, required_bytes: int, max_file_bytes: int = 0) -> None:
     """Create the target of a restore, or prepare the result of an earlier restore for an update."""
     if directory.parent.name != COPIES_DIRECTORY:
         raise HostFailure("refusing to restore into the directory of a volume")
     if directory.exists():
-        _remove_unsafe_entries(directory)
+        _remove_unsafe_entries(directory, max_file_bytes)
         return
     directory.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
     if (missing := required_bytes + RESERVED_BYTES - shutil.disk_usage(directory.parent).free) > 0:
@@ -46,11 +47,11 @@ def prepare_copy(directory: Path, required_bytes: int) -> None:
     directory.mkdir()
 
 
-def _remove_unsafe_entries(directory: Path) -> None:
+def _remove_unsafe_entries(directory: Path, max_file_bytes: int) -> None:
     """Delete the entries of a copy that restic cannot update in place. The restore creates them again.
 
     restic zeroes the unchanged parts of a file with several hard links, and keeps a link that the backup does not have.
-    It also fills the holes of a sparse file, and blocks on a FIFO that has become a regular file.
+    It also blocks on a FIFO that has become a regular file.
 
     The search runs in the reverse of restic's order. A linked file thus keeps the name whose data restic reuses.
     """
@@ -60,8 +61,23 @@ def _remove_unsafe_entries(directory: Path) -> None:
         status = path.lstat()
         if stat.S_ISDIR(status.st_mode):
             pending += sorted(path.iterdir(), key=os.fsencode)
-        elif not stat.S_ISREG(status.st_mode) or status.st_nlink > 1 or _is_sparse(path, status):
+        elif not stat.S_ISREG(status.st_mode) or status.st_nlink > 1:
             path.unlink()
+        elif _is_sparse(path, status):
+            _protect_holes(path, max_file_bytes)
+
+
+def _protect_holes(path: Path, max_file_bytes: int) -> None:
+    """Make a sparse file longer than any file in the backup, or else delete it.
+
+    restic allocates the full length of a file that it updates, unless it must shorten the file. A partly restored
+    database is usually sparse, and deleting it would repeat its download.
+    """
+    if max_file_bytes:
+        with suppress(OSError):  # the file system limits the length
+            os.truncate(path, max_file_bytes + 1)
+            return
+    path.unlink()
 
 
 def _is_sparse(path: Path, status: os.stat_result) -> bool:

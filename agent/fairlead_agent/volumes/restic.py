@@ -13,11 +13,13 @@ import grpc
 
 from fairlead.agent.v1 import volumes_pb2
 from fairlead_agent.effects import HostFailure
+from fairlead_agent.host.commands import run_checked
 from fairlead_agent.host.paths import HostPaths
 from fairlead_agent.host.removal import remove_own_tree
 from fairlead_agent.runtime.temporary import MAX_OOM_SCORE, TemporaryRuntime
 from fairlead_agent.runtime.user_port import EngineRequest, UserEngine
 from fairlead_agent.supervisor import wait_for_first
+from fairlead_agent.volumes import lost_files
 from fairlead_agent.volumes.containers import remove_container, start_container
 from fairlead_wire.errors import Unreachable
 from fairlead_wire.protocol.task import Mount
@@ -30,6 +32,7 @@ CACHE_DIRECTORY = "/var/lib/fairlead/volume-cache"
 MAX_CPUS, CPU_SHARES = 2, 256
 FRAME_BYTES = 512 * 1024
 OUTPUT_LINES = 20
+SYNC_TIMEOUT_SECONDS = 3600.0
 _ENVIRONMENT = (
     "RESTIC_REPOSITORY=rest:http+unix:///job/socket:/",
     "RESTIC_PASSWORD_FILE=/job/password",
@@ -63,17 +66,30 @@ class ResticRunner:
             server = await asyncio.start_unix_server(
                 partial(self._tunnel, request.grant), self.paths.resolve(job) / "socket", limit=FRAME_BYTES
             )
-            await start_container(self.docker, name, await self._build_body(image, request.args), mounts)
+            body = await self._build_body(image, request.args)
+            if request.skip_damaged:
+                body["Entrypoint"] = lost_files.ENTRYPOINT
+            await start_container(self.docker, name, body, mounts)
             async with await self.docker.open(EngineRequest("POST", f"/containers/{name}/wait")) as ending:
                 await ending.read()
             state = await self.runtime.inspect_process(name)
             if state.pid:
                 raise HostFailure("lost the connection to Docker while restic was running")
+            if request.skip_damaged and request.args[0] == "restore" and state.exit_code:
+                return await run_shielded(self._remove_lost_files(directory, cache))
             return volumes_pb2.VolumeResult(code=state.exit_code, output=await self.runtime.logs(name, OUTPUT_LINES))
         finally:
             if server:
                 server.close()
             await run_shielded(self._clean_up(name, (job,) if request.keeps_cache else (job, cache)))
+
+    async def _remove_lost_files(self, directory: str, cache: str) -> volumes_pb2.VolumeResult:
+        copy = self.paths.resolve(directory)
+        errors = self.paths.resolve(cache) / lost_files.ERRORS_FILE
+        result = await asyncio.to_thread(lost_files.remove_lost_files, copy, errors)
+        # The container flushes only a complete restore.
+        await run_checked(("sync", "--file-system", str(copy)), seconds=SYNC_TIMEOUT_SECONDS)
+        return result
 
     async def _build_body(self, image: str, args: Sequence[str]) -> dict[str, Any]:
         info = await self.docker.send(EngineRequest("GET", "/info"))

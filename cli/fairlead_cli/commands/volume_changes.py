@@ -15,7 +15,7 @@ from fairlead_cli.framework.output import exit_with_preview, print_document
 from fairlead_cli.framework.prompts import require_consent
 from fairlead_cli.render.console import print_err
 from fairlead_cli.render.plain_values import to_plain
-from fairlead_cli.render.volumes import describe_backup, describe_change, format_progress
+from fairlead_cli.render.volumes import describe_backup, describe_change, describe_lost_files, format_progress
 from fairlead_wire.display.formatting import get_short_name
 from fairlead_wire.errors import FairleadError, Problem, Refused, Unreachable
 
@@ -156,6 +156,8 @@ def _follow_change(run: OperationRun, cluster: str, change: VolumeChange) -> Non
         if change.cancels or not item.error:
             backup = describe_backup(item, time.time()) if item.action == "backup" else ""
             run.write(f"==> {verb} {subject}{backup and f': {backup}'}.")
+        if item.lost_file_count and not item.error:
+            print_err("\n".join(describe_lost_files(item)))
         if item.phase == "await-confirmation":
             run.write(f"The replaced contents are in {item.previous_path} on {item.previous_node}.")
             run.write(f"  To delete them:    {_format_command(run, cluster, f'confirm {item.claim}')}")

@@ -154,6 +154,10 @@ def restore(
     missing: Annotated[
         bool, typer.Option("--missing", help="Restore all volumes whose directories are missing.")
     ] = False,
+    skip_damaged: Annotated[
+        bool,
+        typer.Option("--skip-damaged", help="Restore only the intact files of a damaged backup. Requires --backup."),
+    ] = False,
 ) -> None:
     """Restore a volume from a backup.
 
@@ -161,7 +165,7 @@ def restore(
     restart. Afterward, run `fairlead volume confirm` to delete the previous contents, or `fairlead volume undo` to
     return to them.
 
-    --missing also uses unverified backups. If one is damaged, restore that volume by name.
+    --missing also uses unverified backups. If one is damaged, the next attempt uses another backup.
 
     Ctrl-C stops watching the progress but does not cancel the restore.
     """
@@ -172,10 +176,19 @@ def restore(
             "Specify either a claim, or --missing without --backup, --to and --node.",
             "Run `fairlead volume ls` to list volumes.",
         )
+    if skip_damaged and not backup_id:
+        raise Invalid(
+            "--skip-damaged requires a claim and --backup.", "Run `fairlead volume ls CLAIM` to list backups."
+        )
     name = options.resolve_cluster()
     request = (
         volumes_pb2.RestoreVolumeRequest(
-            cluster=name, claim=claim, backup_id=backup_id or "", target_claim=into or "", target_node=node or ""
+            cluster=name,
+            claim=claim,
+            backup_id=backup_id or "",
+            target_claim=into or "",
+            target_node=node or "",
+            skip_damaged=skip_damaged,
         )
         if claim
         else volumes_pb2.RestoreMissingVolumesRequest(cluster=name)

@@ -50,7 +50,7 @@ def format_backups(volume: Volume, now: float, wide: bool) -> str:
             item.method,
             format_duration(item.seconds),
             format_duration(item.frozen_seconds) if item.frozen_seconds else "",
-            format_time_ago(item.verify_time, now) or "no",
+            "damaged" if item.damaged else format_time_ago(item.verify_time, now) or "no",
             *[item.repository] * wide,
         )
         for item in volume.backups
@@ -92,8 +92,17 @@ def describe_backup(operation: VolumeOperation, now: float) -> str:
     return backup.id and (
         f"{backup.id[:SHORT_ID_LENGTH]}, created {format_time_ago(backup.create_time, now)}, "
         f"{_format_bytes(backup.size_bytes)}, method {backup.method}{' (not consistent)' * (backup.method == 'live')}, "
-        f"{'verified' if backup.HasField('verify_time') else 'not verified'}"
+        f"{'verified' if backup.HasField('verify_time') else 'damaged' if backup.damaged else 'not verified'}"
     )
+
+
+def describe_lost_files(operation: VolumeOperation) -> Iterator[str]:
+    """Yield the lines of a warning about the files that a restore omitted."""
+    yield f"Warning: these files of volume {operation.claim} are damaged in the backup, and were not restored:"
+    for name in operation.lost_files:
+        yield f"  {name if name.isprintable() else ascii(name)}"
+    if unnamed := operation.lost_file_count - len(operation.lost_files):
+        yield f"  and {unnamed} more"
 
 
 def format_progress(operation: VolumeOperation) -> str:
@@ -101,7 +110,8 @@ def format_progress(operation: VolumeOperation) -> str:
     state = f"in phase {operation.phase}" if operation.running else operation.phase.replace("await-", "awaits ")
     size = format_size(operation.transferred_bytes)
     headline = f"{operation.claim}: {operation.action} {state}{size and f', {size} transferred'}."
-    return " ".join(filter(None, (headline, operation.error, operation.waits_for)))
+    loss = f"Damaged files skipped: {operation.lost_file_count}." if operation.lost_file_count else ""
+    return " ".join(filter(None, (headline, loss, operation.error, operation.waits_for)))
 
 
 def _list_notable_operations(volume: Volume) -> list[VolumeOperation]:

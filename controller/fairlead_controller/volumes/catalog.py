@@ -56,10 +56,14 @@ class VolumeCatalog:
             cached = {record.path for record in self.list_cached(cluster)}
             is_due = not 0 <= now - self._scanned_at.get(cluster, -RESCAN_SECONDS) < RESCAN_SECONDS
             for path in sorted(paths | cached if is_due else paths ^ cached):
+                known = self._records.get(path)  # a write during the read is newer
                 try:
-                    self._records[path] = await self.read(path)
+                    record = await self.read(path)
+                    if self._records.get(path) is known:
+                        self._records[path] = record
                 except (Missing, Invalid) as error:
-                    self._records.pop(path, None)
+                    if self._records.get(path) is known:
+                        self._records.pop(path, None)
                     if is_due and isinstance(error, Invalid):
                         _log.warning("cannot read the record of a volume's backups", error=error.message)
             if is_due:
@@ -70,7 +74,6 @@ class VolumeCatalog:
         return _RECORD.validate_json(await read_bytes(self.bucket.objects, f"{path}/{RECORD_NAME}"))
 
     async def write(self, record: VolumeRepository) -> None:
-        """Replace a repository's record."""
-        async with self._lock:
-            await write_bytes(self.bucket.objects, f"{record.path}/{RECORD_NAME}", _RECORD.dump_json(record))
-            self._records[record.path] = record
+        """Replace a repository's record. This can wait for the end of an outage, and must not block `scan`."""
+        await write_bytes(self.bucket.objects, f"{record.path}/{RECORD_NAME}", _RECORD.dump_json(record))
+        self._records[record.path] = record

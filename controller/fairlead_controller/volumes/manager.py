@@ -18,6 +18,7 @@ from fairlead_controller.activities import check_effects
 from fairlead_controller.background import BackgroundTasks
 from fairlead_controller.backups.dependencies import BackupDependencies
 from fairlead_controller.backups.members import require_cluster
+from fairlead_controller.backups.objects.outages import Patience, use_patience
 from fairlead_controller.backups.storages import FleetBucket
 from fairlead_controller.model.backups.volumes import (
     VolumeAction,
@@ -69,6 +70,10 @@ class Attempt:
     def count_bytes(self, count: int) -> None:
         """Add to the bytes that were sent to or read from the bucket."""
         self.transferred_bytes += count
+
+    def show_wait(self, reason: str) -> None:
+        """Show users why the phase waits. An empty reason ends the wait."""
+        self.waits_for = reason
 
 
 class VolumeManager:
@@ -331,11 +336,12 @@ class VolumeManager:
             repository = ResticRepository(
                 access, await self.require_catalog(), operation.repository, self.grants, attempt.count_bytes
             )
-            try:
-                yield repository
-            finally:
-                if not is_cancelled():
-                    await repository.close()
+            with use_patience(Patience(transitions.get_outage_seconds(operation.phase), attempt.show_wait)):
+                try:
+                    yield repository
+                finally:
+                    if not is_cancelled():
+                        await repository.close()
 
     async def _run_rounds(self) -> None:
         while True:

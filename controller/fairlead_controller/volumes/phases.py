@@ -103,9 +103,11 @@ class PhaseRunner:
                 backup = await repository.copy_live(
                     operation.source_node, operation.source, next(iter(record.backups), None)
                 )
-            await repository.restore(operation.node, operation.target, operation.incoming_copy, backup)
+            lost_files = await repository.restore(
+                operation.node, operation.target, operation.incoming_copy, backup, skips_damaged=operation.skips_damaged
+            )
             repository.keep_snapshot(backup.id)
-        return replace(operation, backup=backup, verified_backup_id=backup.id)
+        return replace(operation, backup=backup, verified_backup_id=backup.id, lost_files=lost_files)
 
     async def _stop_pods(self, operation: VolumeOperation) -> VolumeOperation:
         access, source, node = self.access, operation.source, operation.source_node

@@ -15,6 +15,7 @@ from fairlead.agent.v1 import volumes_pb2
 from fairlead_controller.backups.objects.store import verify_chunks
 from fairlead_controller.model.backups.volumes import (
     BackupMethod,
+    LostFiles,
     Volume,
     VolumeBackup,
     VolumeRepository,
@@ -22,6 +23,7 @@ from fairlead_controller.model.backups.volumes import (
 from fairlead_controller.volumes.catalog import VolumeCatalog, derive_password
 from fairlead_controller.volumes.cluster_access import ClusterAccess
 from fairlead_controller.volumes.consistency import Freeze, list_writers, run_commands
+from fairlead_controller.volumes.damage import build_restore_error, describe_damage, mark_damaged
 from fairlead_controller.volumes.rest_server import Grant
 from fairlead_wire.errors import FairleadError, Missing, Refused
 from fairlead_wire.protocol.facts import Capability
@@ -106,24 +108,61 @@ class ResticRepository:
         return record
 
     async def restore(
-        self, node: str, volume: Volume, copy: str, backup: VolumeBackup, *, may_reuse: bool = True
-    ) -> None:
+        self,
+        node: str,
+        volume: Volume,
+        copy: str,
+        backup: VolumeBackup,
+        *,
+        may_reuse: bool = True,
+        skips_damaged: bool = False,
+    ) -> LostFiles:
         """Make a copy of a volume's directory identical to a backup, and compare each file with the backup.
 
-        An existing copy is updated if the agent can prepare it. Otherwise, or if restic fails, the copy is replaced.
+        An existing copy is updated if the agent can prepare it, which also resumes an interrupted restore. Otherwise,
+        or if restic fails, the copy is replaced. Damage in the bucket raises `Refused`, unless `skips_damaged` is set.
         """
-        # SELinux forbids removing a label, which restic would try for a backup from a node without SELinux.
-        options = ("--target=/restore", "--sparse", "--delete", "--verify", "--no-lock", "--exclude-xattr=*.selinux")
-        arguments = (backup.id, *options)
+        can_update = Capability.INCREMENTAL_RESTORE in self.access.require_node(node).facts.capabilities
+        if skips_damaged and not can_update:
+            raise Refused(
+                f"The agent on {node} is too old to skip damaged files.",
+                "Run `fairlead agents upgrade`.",
+                reason=Reason.AGENT_TOO_OLD,
+            )
         if await self.access.has_directory(node, volume, copy):
-            if may_reuse and Capability.INCREMENTAL_RESTORE in self.access.require_node(node).facts.capabilities:
-                result = await self._run(node, volume, self._build_grant("restore"), arguments, copy)
+            if may_reuse and can_update:
+                result = await self._download(node, volume, copy, backup, skips_damaged)
                 if result.code == 0:
-                    return
+                    return LostFiles(result.lost_file_count, tuple(result.lost_files))
                 error = _build_restic_error("restore", node, result)
                 _log.warning("restoring the whole volume again", claim=volume.claim, error=error.message)
             await self.access.run_step(node, volume, DISCARD_TIMEOUT_SECONDS, copy=copy, discard=True)
-        await self._run_checked(node, volume, "restore", *arguments, copy=copy, required_bytes=backup.disk_bytes)
+        result = await self._download(node, volume, copy, backup, skips_damaged)
+        if result.code:
+            raise _build_restic_error("restore", node, result)
+        return LostFiles(result.lost_file_count, tuple(result.lost_files))
+
+    async def _download(
+        self, node: str, volume: Volume, copy: str, backup: VolumeBackup, skips_damaged: bool
+    ) -> volumes_pb2.VolumeResult:
+        """Run `restic restore`. Raises `Refused` if it fails because of damage in the bucket."""
+        # SELinux forbids removing a label, which restic would try for a backup from a node without SELinux.
+        options = ("--target=/restore", "--sparse", "--delete", "--verify", "--no-lock", "--exclude-xattr=*.selinux")
+        run = partial(self._run, node, volume, copy=copy, required_bytes=backup.disk_bytes, max_file_bytes=backup.size)
+        grant = self._build_grant("restore")
+        result = await run(grant, (backup.id, *options))
+        findings = await describe_damage(self.catalog.bucket.s3, grant.reads.suspects) if result.code else []
+        if not findings:
+            return result
+        with suppress(FairleadError):  # a drill cannot write to the bucket
+            await self.catalog.write(mark_damaged(await self.catalog.read(self.path), backup.id))
+        if skips_damaged:
+            # restic omits `--verify` after an error. This second run compares every file with the backup instead.
+            result = await run(self._build_grant("restore"), (backup.id, *options, "--json"), skip_damaged=True)
+            if result.code == 0:
+                return result
+            findings.append(_build_restic_error("restore", node, result).message.rstrip("."))
+        raise build_restore_error(backup.id, findings, can_skip=not skips_damaged)
 
     async def verify(self, node: str, volume: Volume) -> VolumeRepository:
         """Read back what is new in the bucket, have restic check the repository, and mark the backups as verified."""
@@ -139,16 +178,26 @@ class ResticRepository:
             )
         except Refused as error:
             if error.reason != Reason.STORAGE_FAILED:
-                await self.catalog.write(replace(record, is_suspect=True))
+                is_damaged = record.is_damaged or error.reason == Reason.SNAPSHOT_DAMAGED
+                await self.catalog.write(replace(record, is_suspect=True, is_damaged=is_damaged))
             raise
         existing, now = await self._list_snapshots(), self.access.deps.clock.now()
         backups = tuple(
-            replace(item, verified_at=item.verified_at or now) for item in record.backups if item.id in existing
+            replace(item, verified_at=item.verified_at or now, is_damaged=False)
+            for item in record.backups
+            if item.id in existing
         )
         # Only a new backup with data replaces the snapshots of interrupted backups.
         is_replaced = any(item.size and item.id in existing for item in record.backups[:1])
         leftovers = tuple(snapshot_id for snapshot_id in record.preliminary_ids if snapshot_id in existing)
-        record = replace(record, backups=backups, read_until=read_until, is_suspect=False, preliminary_ids=leftovers)
+        record = replace(
+            record,
+            backups=backups,
+            read_until=read_until,
+            is_suspect=False,
+            is_damaged=False,
+            preliminary_ids=leftovers,
+        )
         await self.catalog.write(record)
         if is_replaced:
             self._unrecorded += leftovers
@@ -243,7 +292,8 @@ class ResticRepository:
     ) -> volumes_pb2.VolumeResult:
         key = self.access.require_node(node).id, self.access.deps.clock.random_bytes(16).hex()
         # Each connection buffers one part of an upload in the controller.
-        args = (grant.command, "--quiet", "--option=rest.connections=3", *arguments)
+        # The controller detects a stalled bucket, and delays its response during an outage.
+        args = (grant.command, "--quiet", "--stuck-request-timeout=2h", "--option=rest.connections=3", *arguments)
         request = volumes_pb2.RunRestic(
             args=args, grant=key[1], password=derive_password(grant.bucket, self.path), **options
         )
@@ -268,9 +318,11 @@ def _merge_json_lines(output: str) -> dict[str, Any]:
 def _build_restic_error(command: str, node: str, result: volumes_pb2.VolumeResult) -> Refused:
     lines = [line for line in result.output.splitlines() if '"disk_bytes"' not in line and '"summary"' not in line]
     detail = " ".join(" ".join(lines[-4:]).split())[-500:].rstrip(".")
+    is_damaged = command == "check" and "repository contains errors" in result.output
     return Refused(
         f"`restic {command}` exited with code {result.code} on {node}: {detail}.",
         "See docs/guides/volume-backups.md#troubleshooting.",
+        reason=Reason.SNAPSHOT_DAMAGED if is_damaged else "",
     )
 
 

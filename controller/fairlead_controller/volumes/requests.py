@@ -26,6 +26,7 @@ from fairlead_controller.plan.operations.volumes import PHASES
 from fairlead_controller.reconcile.restored_objects import list_volume_directories
 from fairlead_controller.volumes.catalog import get_repository_path
 from fairlead_controller.volumes.cluster_access import ClusterAccess, get_claim_path
+from fairlead_controller.volumes.damage import choose_repository
 from fairlead_controller.volumes.objects import build_claim, convert_to_local, derive_volume
 from fairlead_controller.volumes.phases import check_pods_return
 from fairlead_wire.errors import FairleadError, Missing, Refused
@@ -256,7 +257,7 @@ class VolumePlanner:
 
     def _build(self, action: VolumeAction, target: Volume, node: str) -> VolumeOperation:
         clock, cluster = self.access.deps.clock, self.access.state.cluster.name
-        repository = get_repository_path(cluster, target, self.lineage)
+        repository = choose_repository(get_repository_path(cluster, target, self.lineage), self.inventory.repositories)
         return VolumeOperation(
             clock.random_bytes(6).hex(),
             cluster,

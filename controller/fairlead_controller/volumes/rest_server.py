@@ -14,8 +14,10 @@ from dataclasses import dataclass, field
 
 import h11
 
+from fairlead_controller.backups.objects.outages import Patience, get_patience, use_patience
 from fairlead_controller.backups.objects.store import CHUNK_BYTES, Chunks
 from fairlead_controller.backups.storages import FleetBucket
+from fairlead_controller.volumes.damage import ReadLog
 from fairlead_wire.errors import FairleadError, Missing, Refused
 
 _TARGET = re.compile(r"/(?:(config)|(data|index|keys|locks|snapshots)/([0-9a-f]{64})?)")
@@ -45,6 +47,9 @@ class Grant:
     after_reading: Callable[[], Awaitable[None]] = _do_nothing
     locks: dict[str, bytes] = field(default_factory=dict)
     snapshots: list[str] = field(default_factory=list)
+    reads: ReadLog = field(default_factory=ReadLog)
+    patience: Patience | None = field(default_factory=get_patience)
+    """That of the task that created the grant. During an outage of the bucket, restic only sees a slow response."""
     error: FairleadError | None = None
     """Why the grant has ended. All further requests are denied, which makes restic exit without retries."""
 
@@ -60,15 +65,15 @@ class RestConnection:
 
     async def serve(self) -> None:
         """Respond to requests until the connection ends."""
-        with suppress(h11.ProtocolError):
+        with suppress(h11.ProtocolError), use_patience(self._grant.patience if self._grant else None):
             while isinstance(request := await self._read_event(), h11.Request):
                 try:
                     await self._handle(request)
                 except FairleadError as error:
-                    if self._http.our_state is not h11.SEND_RESPONSE:
-                        return  # restic repeats an interrupted download
                     if self._grant and not isinstance(error, Missing):
                         self._grant.error = self._grant.error or error
+                    if self._http.our_state is not h11.SEND_RESPONSE:
+                        return  # restic repeats an interrupted download, and then receives the status
                     await self._respond(404 if isinstance(error, Missing) else 403)
                 self._http.start_next_cycle()
 
@@ -130,7 +135,13 @@ class RestConnection:
         await self._respond(200, b"[" + body[:-1] + b"]")
 
     async def _send_object(self, grant: Grant, path: str, byte_range: str) -> None:
-        length, chunks = await grant.bucket.s3.open_range(path, "" if byte_range == "bytes=0-" else byte_range)
+        if not path.endswith("/config"):
+            grant.reads.add_read(path, byte_range)
+        try:
+            length, chunks = await grant.bucket.s3.open_range(path, "" if byte_range == "bytes=0-" else byte_range)
+        except Missing:
+            grant.reads.add_suspect(path)
+            raise
         async with aclosing(chunks):
             await self._send(await self._encode_head(200, length))
             async for chunk in chunks:

@@ -94,6 +94,7 @@ class VolumeService(volumes_pb2_grpc.VolumeServiceServicer):
         claim, into = _parse_claim(request.claim), _parse_claim(request.target_claim or request.claim)
         planner = await self._manager.open_planner(_parse_cluster(request.cluster))
         operation = await planner.plan_restore(claim, request.backup_id, into, request.target_node)
+        operation = replace(operation, skips_damaged=request.skip_damaged)
         return volumes_pb2.RestoreVolumeResponse(change=await self._start(request, planner, [operation], {}))
 
     async def RestoreMissingVolumes(

@@ -59,6 +59,8 @@ class VolumeMessages:
             transferred_bytes=attempt.transferred_bytes,
             waits_for=attempt.waits_for,
             error=operation.error,
+            lost_files=operation.lost_files.names,
+            lost_file_count=operation.lost_files.count,
             create_time=to_timestamp(operation.created_at),
         )
 
@@ -66,6 +68,7 @@ class VolumeMessages:
         return volumes_pb2.VolumeBackup(
             id=backup.id,
             method=backup.method,
+            damaged=backup.is_damaged,
             size_bytes=backup.size,
             create_time=to_timestamp(backup.created_at),
             verify_time=to_timestamp(backup.verified_at),

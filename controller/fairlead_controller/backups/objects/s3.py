@@ -53,7 +53,11 @@ class S3Store:
     """
 
     def __init__(
-        self, settings: S3Settings, directory: str = "", attempts: int = ATTEMPTS, check_lease: Callable[[], None] = lambda: None
+        self,
+        settings: S3Settings,
+        directory: str = "",
+        attempts: int = ATTEMPTS,
+        check_lease: Callable[[], None] = lambda: None,
     ) -> None:
         self._check_lease = check_lease
         self._settings, self._attempts, self._bucket = settings, attempts, settings.bucket
@@ -161,7 +165,9 @@ class S3Store:
         bucket, key = self._bucket, self._prefix + name
         metadata = {"upload": secrets.token_hex(8)}
         upload_id = await self._call(
-            "write", name, lambda client: client.create_multipart_upload(Bucket=bucket, Key=key, Metadata=metadata)["UploadId"]
+            "write",
+            name,
+            lambda client: client.create_multipart_upload(Bucket=bucket, Key=key, Metadata=metadata)["UploadId"],
         )
 
         def upload_part(number: int, content: bytes, client: S3Client) -> CompletedPartTypeDef:

@@ -61,6 +61,8 @@ class VolumeBackup:
     seconds: float = 0.0
     frozen_seconds: float = 0.0
     verified_at: float = 0.0
+    is_damaged: bool = False
+    """Whether a restore has found damaged or missing data."""
 
 
 @dataclass(frozen=True)
@@ -78,6 +80,16 @@ class VolumeRepository:
     read_until: float = 0.0
     is_suspect: bool = False
     preliminary_ids: tuple[str, ...] = ()
+    is_damaged: bool = False
+    """Whether damage is proven. New backups then use another repository."""
+
+
+@dataclass(frozen=True)
+class LostFiles:
+    """The files that a restore omitted because their data is damaged. `names` has only the first ones."""
+
+    count: int = 0
+    names: tuple[str, ...] = ()
 
 
 class VolumeAction(StrEnum):
@@ -141,6 +153,8 @@ class VolumeOperation:
     principal: str = "fairlead"
     lineage: str = ""
     verified_backup_id: str = ""
+    skips_damaged: bool = False
+    lost_files: LostFiles = LostFiles()
 
     @property
     def claim(self) -> str:

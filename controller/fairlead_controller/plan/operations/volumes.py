@@ -20,6 +20,8 @@ from fairlead_controller.model.cluster_spec import VolumeBackupSettings
 from fairlead_controller.model.cluster_state import Cluster, ClusterPhase
 
 HISTORY_SECONDS = 3600.0
+OUTAGE_SECONDS = 900.0
+STOPPED_OUTAGE_SECONDS = 120.0
 MAX_FILLED_HOLE_BYTES = 16 * 1024**2
 _SWITCH = (VolumePhase.STOP_PODS, VolumePhase.BIND, VolumePhase.INSTALL)
 PHASES: Mapping[VolumeAction, tuple[VolumePhase, ...]] = {
@@ -56,6 +58,12 @@ def abandon_operation(operation: VolumeOperation) -> VolumeOperation:
         f"If the pods cannot start, run `fairlead volume undo {operation.claim}`. Otherwise, confirm the operation."
     )
     return replace(operation, phase=VolumePhase.AWAIT_CONFIRMATION, error=f"{error} {advice}")
+
+
+def get_outage_seconds(phase: VolumePhase) -> float:
+    """Return how long a phase waits for an unavailable bucket. Stopped pods get their previous volume back sooner."""
+    has_stopped_pods = phase in (VolumePhase.COPY_CHANGES, *_SWITCH)
+    return STOPPED_OUTAGE_SECONDS if has_stopped_pods else OUTAGE_SECONDS
 
 
 def has_new_holes(staged: VolumeBackup, final: VolumeBackup) -> bool:

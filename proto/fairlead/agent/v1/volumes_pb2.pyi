@@ -141,6 +141,8 @@ class RunRestic(_message.Message):
     PASSWORD_FIELD_NUMBER: _builtins.int
     KEEPS_CACHE_FIELD_NUMBER: _builtins.int
     REQUIRED_BYTES_FIELD_NUMBER: _builtins.int
+    MAX_FILE_BYTES_FIELD_NUMBER: _builtins.int
+    SKIP_DAMAGED_FIELD_NUMBER: _builtins.int
     grant: _builtins.str
     """The value for `TunnelRepositoryRequest.grant`."""
     password: _builtins.str
@@ -149,6 +151,10 @@ class RunRestic(_message.Message):
     """Whether to keep restic's cache for the next command."""
     required_bytes: _builtins.int
     """The free space that a restore into a new directory requires."""
+    max_file_bytes: _builtins.int
+    """For a restore: no file in the backup is longer. If set, restic updates sparse files in place."""
+    skip_damaged: _builtins.bool
+    """For a restore with `--json`: deletes the files whose data is damaged, and succeeds without them."""
     @_builtins.property
     def args(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """The subcommand and its arguments."""
@@ -161,10 +167,12 @@ class RunRestic(_message.Message):
         password: _builtins.str = ...,
         keeps_cache: _builtins.bool = ...,
         required_bytes: _builtins.int = ...,
+        max_file_bytes: _builtins.int = ...,
+        skip_damaged: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["args", b"args", "grant", b"grant", "keeps_cache", b"keeps_cache", "password", b"password", "required_bytes", b"required_bytes"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["args", b"args", "grant", b"grant", "keeps_cache", b"keeps_cache", "max_file_bytes", b"max_file_bytes", "password", b"password", "required_bytes", b"required_bytes", "skip_damaged", b"skip_damaged"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -271,6 +279,8 @@ class VolumeResult(_message.Message):
     EXISTS_FIELD_NUMBER: _builtins.int
     USABLE_BYTES_FIELD_NUMBER: _builtins.int
     COPY_BYTES_FIELD_NUMBER: _builtins.int
+    LOST_FILES_FIELD_NUMBER: _builtins.int
+    LOST_FILE_COUNT_FIELD_NUMBER: _builtins.int
     code: _builtins.int
     """The exit code or HTTP status. Has the field number of the exit code in the CRI's `ExecSyncResponse`."""
     output: _builtins.str
@@ -281,6 +291,12 @@ class VolumeResult(_message.Message):
     """For `measure_space`: the bytes that Fairlead may still write on the directory's file system. Can be negative."""
     copy_bytes: _builtins.int
     """For `measure_space`: the disk space that the selected copy uses."""
+    lost_file_count: _builtins.int
+    """For `skip_damaged`: the number of all such paths."""
+    @_builtins.property
+    def lost_files(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """For `skip_damaged`: the relative paths of the first files and directories that were not restored."""
+
     def __init__(
         self,
         *,
@@ -289,10 +305,12 @@ class VolumeResult(_message.Message):
         exists: _builtins.bool = ...,
         usable_bytes: _builtins.int | None = ...,
         copy_bytes: _builtins.int = ...,
+        lost_files: _abc.Iterable[_builtins.str] | None = ...,
+        lost_file_count: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_usable_bytes", b"_usable_bytes", "usable_bytes", b"usable_bytes"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_usable_bytes", b"_usable_bytes", "code", b"code", "copy_bytes", b"copy_bytes", "exists", b"exists", "output", b"output", "usable_bytes", b"usable_bytes"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_usable_bytes", b"_usable_bytes", "code", b"code", "copy_bytes", b"copy_bytes", "exists", b"exists", "lost_file_count", b"lost_file_count", "lost_files", b"lost_files", "output", b"output", "usable_bytes", b"usable_bytes"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__usable_bytes: _TypeAlias = _typing.Literal["usable_bytes"]  # noqa: Y015
     _WhichOneofArgType__usable_bytes: _TypeAlias = _typing.Literal["_usable_bytes", b"_usable_bytes"]  # noqa: Y015

@@ -33,6 +33,7 @@ class VolumeBackup(_message.Message):
     SECONDS_FIELD_NUMBER: _builtins.int
     FROZEN_SECONDS_FIELD_NUMBER: _builtins.int
     REPOSITORY_FIELD_NUMBER: _builtins.int
+    DAMAGED_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     """The ID of the restic snapshot."""
     method: _builtins.str
@@ -47,6 +48,8 @@ class VolumeBackup(_message.Message):
     """How long the pods were frozen, in seconds."""
     repository: _builtins.str
     """The URL of the repository, for `restic --repo`."""
+    damaged: _builtins.bool
+    """Whether a restore has found damaged or missing data in the backup."""
     @_builtins.property
     def create_time(self) -> _timestamp_pb2.Timestamp:
         """The time at which the backup was created."""
@@ -66,10 +69,11 @@ class VolumeBackup(_message.Message):
         seconds: _builtins.float = ...,
         frozen_seconds: _builtins.float = ...,
         repository: _builtins.str = ...,
+        damaged: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["create_time", b"create_time", "verify_time", b"verify_time"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["create_time", b"create_time", "frozen_seconds", b"frozen_seconds", "id", b"id", "method", b"method", "repository", b"repository", "seconds", b"seconds", "size_bytes", b"size_bytes", "verify_time", b"verify_time"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["create_time", b"create_time", "damaged", b"damaged", "frozen_seconds", b"frozen_seconds", "id", b"id", "method", b"method", "repository", b"repository", "seconds", b"seconds", "size_bytes", b"size_bytes", "verify_time", b"verify_time"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -95,6 +99,8 @@ class VolumeOperation(_message.Message):
     WAITS_FOR_FIELD_NUMBER: _builtins.int
     ERROR_FIELD_NUMBER: _builtins.int
     CREATE_TIME_FIELD_NUMBER: _builtins.int
+    LOST_FILES_FIELD_NUMBER: _builtins.int
+    LOST_FILE_COUNT_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     """The ID for `WatchVolumeOperations`. Empty if the operation has not been started."""
     claim: _builtins.str
@@ -119,6 +125,8 @@ class VolumeOperation(_message.Message):
     """A human-readable description of what blocks the current phase, if anything."""
     error: _builtins.str
     """Why the operation failed or is being rolled back."""
+    lost_file_count: _builtins.int
+    """The number of all omitted files and directories."""
     @_builtins.property
     def backup(self) -> Global___VolumeBackup:
         """The backup that is restored or was created, if any."""
@@ -132,6 +140,10 @@ class VolumeOperation(_message.Message):
     @_builtins.property
     def create_time(self) -> _timestamp_pb2.Timestamp:
         """The time at which the operation was requested."""
+
+    @_builtins.property
+    def lost_files(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """The files and directories that a restore with `skip_damaged` omitted, relative to the volume. At most 1,000."""
 
     def __init__(
         self,
@@ -150,10 +162,12 @@ class VolumeOperation(_message.Message):
         waits_for: _builtins.str = ...,
         error: _builtins.str = ...,
         create_time: _timestamp_pb2.Timestamp | None = ...,
+        lost_files: _abc.Iterable[_builtins.str] | None = ...,
+        lost_file_count: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["backup", b"backup", "create_time", b"create_time"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["action", b"action", "backup", b"backup", "claim", b"claim", "create_time", b"create_time", "error", b"error", "id", b"id", "node", b"node", "phase", b"phase", "previous_node", b"previous_node", "previous_path", b"previous_path", "restarted_pods", b"restarted_pods", "running", b"running", "transferred_bytes", b"transferred_bytes", "waits_for", b"waits_for"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["action", b"action", "backup", b"backup", "claim", b"claim", "create_time", b"create_time", "error", b"error", "id", b"id", "lost_file_count", b"lost_file_count", "lost_files", b"lost_files", "node", b"node", "phase", b"phase", "previous_node", b"previous_node", "previous_path", b"previous_path", "restarted_pods", b"restarted_pods", "running", b"running", "transferred_bytes", b"transferred_bytes", "waits_for", b"waits_for"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -444,6 +458,7 @@ class RestoreVolumeRequest(_message.Message):
     TARGET_NODE_FIELD_NUMBER: _builtins.int
     VALIDATE_ONLY_FIELD_NUMBER: _builtins.int
     PREVIEW_TOKEN_FIELD_NUMBER: _builtins.int
+    SKIP_DAMAGED_FIELD_NUMBER: _builtins.int
     cluster: _builtins.str
     """Required. The resource name of the cluster, in the format `clusters/NAME`."""
     claim: _builtins.str
@@ -458,6 +473,8 @@ class RestoreVolumeRequest(_message.Message):
     """If true, returns a preview and changes nothing (dry run)."""
     preview_token: _builtins.str
     """The `token` of a preview. If set, the request fails if its volumes, backups or nodes differ from that preview."""
+    skip_damaged: _builtins.bool
+    """If true, omits the files whose data is damaged or missing instead of failing."""
     def __init__(
         self,
         *,
@@ -468,10 +485,11 @@ class RestoreVolumeRequest(_message.Message):
         target_node: _builtins.str = ...,
         validate_only: _builtins.bool = ...,
         preview_token: _builtins.str = ...,
+        skip_damaged: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["backup_id", b"backup_id", "claim", b"claim", "cluster", b"cluster", "preview_token", b"preview_token", "target_claim", b"target_claim", "target_node", b"target_node", "validate_only", b"validate_only"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["backup_id", b"backup_id", "claim", b"claim", "cluster", b"cluster", "preview_token", b"preview_token", "skip_damaged", b"skip_damaged", "target_claim", b"target_claim", "target_node", b"target_node", "validate_only", b"validate_only"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
