@@ -26,8 +26,9 @@ from fairlead_agent.runtime.port import RuntimeFailure
 from fairlead_agent.volumes.containers import JOB_LABEL, remove_container
 from fairlead_agent.volumes.directories import discard_copy, locate_directory, prepare_copy, rename_directory
 from fairlead_agent.volumes.freezer import PodFreezer
-from fairlead_agent.volumes.restic import CACHE_DIRECTORY, JOBS_DIRECTORY, ResticRunner
+from fairlead_agent.volumes.restic import CACHE_DIRECTORY, JOBS_DIRECTORY, ResticRunner, locate_cache
 from fairlead_agent.volumes.space import measure_space
+from fairlead_agent.volumes.space_guard import RestoreReservations, SpaceGuard
 from fairlead_wire.protocol.assignment import Assignment
 from fairlead_wire.protocol.task import ProbeKind, compute_digest
 from fairlead_wire.security.channels import MAX_MESSAGE_BYTES
@@ -52,6 +53,7 @@ class VolumeCommands:
     policy: Policy
     fetch_image: Callable[[str], Awaitable[object]]
     _locks: WeakValueDictionary[str, asyncio.Lock] = field(default_factory=WeakValueDictionary)
+    _reservations: RestoreReservations = field(default_factory=RestoreReservations)
 
     async def remove_leftovers(self) -> None:
         """End the jobs of an earlier agent process. Call this before the first command."""
@@ -102,15 +104,23 @@ class VolumeCommands:
             await remove_container(self.restic.docker, name)
             await run_shielded(asyncio.to_thread(discard_copy, directory))
             return Result()
-        request = command.run_restic
+        return await self._run_restic(name, command, directory)
+
+    async def _run_restic(self, name: str, command: volumes_pb2.VolumeCommand, directory: Path) -> Result:
+        subcommand = command.run_restic.args[0]
         await self.fetch_image(command.image)
-        if request.args[0] == "restore":
-            await remove_container(self.restic.docker, name)
-            await run_shielded(
-                asyncio.to_thread(prepare_copy, directory, request.required_bytes, request.max_file_bytes)
-            )
-        mounted = str(directory).removeprefix(self.paths.root) if request.args[0] in ("backup", "restore") else ""
-        return await self.restic.run(name, command.image, request, mounted)
+        mounted = str(directory).removeprefix(self.paths.root) if subcommand in ("backup", "restore") else ""
+
+        async def run(request: volumes_pb2.RunRestic) -> Result:
+            return await self.restic.run(name, command.image, request, mounted)
+
+        cache = locate_cache(self.paths, name)
+        if subcommand != "restore":
+            return await SpaceGuard(self.paths, command, cache).run(run)
+        await remove_container(self.restic.docker, name)
+        await run_shielded(asyncio.to_thread(prepare_copy, directory, command.run_restic.max_file_bytes))
+        async with self._reservations.reserve(self.paths, command, directory):
+            return await SpaceGuard(self.paths, command, cache, disposable_copy=directory).run(run)
 
     async def _freeze(self, name: str, command: volumes_pb2.VolumeCommand) -> None:
         await self.fetch_image(command.image)

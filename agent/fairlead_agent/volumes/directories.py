@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import os
 import re
-import shutil
 import stat
 from contextlib import suppress
 from pathlib import Path
@@ -17,8 +16,6 @@ from fairlead_wire.protocol.volumes import COPIES_DIRECTORY, SHARED_MARKER, VOLU
 from fairlead_wire.util.atomic_files import sync_directory
 
 _COPY_NAME = re.compile("[a-z0-9-]{0,40}")
-RESERVED_BYTES = 512 * 1024**2
-"""A restore leaves this much space, because etcd and other volumes can be on the same disk."""
 
 
 def locate_directory(paths: HostPaths, command: volumes_pb2.VolumeCommand, copy: str) -> Path:
@@ -34,7 +31,7 @@ def locate_directory(paths: HostPaths, command: volumes_pb2.VolumeCommand, copy:
     return directory
 
 
-def prepare_copy(directory: Path, required_bytes: int, max_file_bytes: int = 0) -> None:
+def prepare_copy(directory: Path, max_file_bytes: int = 0) -> None:
     """Create the target of a restore, or prepare the result of an earlier restore for an update."""
     if directory.parent.name != COPIES_DIRECTORY:
         raise HostFailure("refusing to restore into the directory of a volume")
@@ -42,8 +39,6 @@ def prepare_copy(directory: Path, required_bytes: int, max_file_bytes: int = 0) 
         _remove_unsafe_entries(directory, max_file_bytes)
         return
     directory.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
-    if (missing := required_bytes + RESERVED_BYTES - shutil.disk_usage(directory.parent).free) > 0:
-        raise HostFailure(f"the disk needs {missing // 1024**2 + 1} MiB more free space for the volume")
     directory.mkdir()
 
 

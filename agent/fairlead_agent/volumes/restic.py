@@ -7,6 +7,7 @@ from collections.abc import Callable, Sequence
 from contextlib import closing, suppress
 from dataclasses import dataclass
 from functools import partial
+from pathlib import Path
 from typing import Any
 
 import grpc
@@ -21,6 +22,7 @@ from fairlead_agent.runtime.user_port import EngineRequest, UserEngine
 from fairlead_agent.supervisor import wait_for_first
 from fairlead_agent.volumes import lost_files
 from fairlead_agent.volumes.containers import remove_container, start_container
+from fairlead_agent.volumes.memory import check_not_killed, compute_memory_limit, compute_soft_limit
 from fairlead_wire.errors import Unreachable
 from fairlead_wire.protocol.task import Mount
 from fairlead_wire.util.atomic_files import write_private
@@ -39,6 +41,11 @@ _ENVIRONMENT = (
     "RESTIC_CACHE_DIR=/cache",
     f"GOMAXPROCS={MAX_CPUS}",
 )
+
+
+def locate_cache(paths: HostPaths, name: str) -> Path:
+    """Return the agent's path of a job's cache."""
+    return paths.resolve(f"{CACHE_DIRECTORY}/{name}")
 
 
 @dataclass(frozen=True)
@@ -75,6 +82,7 @@ class ResticRunner:
             state = await self.runtime.inspect_process(name)
             if state.pid:
                 raise HostFailure("lost the connection to Docker while restic was running")
+            check_not_killed(state, body["HostConfig"]["Memory"])
             if request.skip_damaged and request.args[0] == "restore" and state.exit_code:
                 return await run_shielded(self._remove_lost_files(directory, cache))
             return volumes_pb2.VolumeResult(code=state.exit_code, output=await self.runtime.logs(name, OUTPUT_LINES))
@@ -96,10 +104,12 @@ class ResticRunner:
         limits = {
             "NanoCpus": min(MAX_CPUS, info["NCPU"]) * 10**9 if info.get("CpuCfsQuota") else 0,
             "CpuShares": CPU_SHARES,
+            "Memory": compute_memory_limit(info["MemTotal"]) if info.get("MemoryLimit") else 0,
             "OomScoreAdj": MAX_OOM_SCORE,
             "Tmpfs": {"/tmp": "size=512m"},  # noqa: S108 - restic assembles each upload here
         }
-        return {"Image": image, "Cmd": list(args), "Env": _ENVIRONMENT, "HostConfig": limits}
+        environment = (*_ENVIRONMENT, f"GOMEMLIMIT={compute_soft_limit(info['MemTotal'])}")
+        return {"Image": image, "Cmd": list(args), "Env": environment, "HostConfig": limits}
 
     async def _clean_up(self, name: str, directories: Sequence[str]) -> None:
         try:

@@ -8,12 +8,11 @@ from pathlib import Path
 
 from fairlead.agent.v1 import volumes_pb2
 from fairlead_agent.host.paths import HostPaths
-from fairlead_wire.protocol.disk_margin import compute_margin_bytes
+from fairlead_wire.protocol.disk_margin import OUT_OF_INODES, compute_margin_bytes
 
 INODE_EVICTION_PERCENT = 5
 """The kubelet's default for `nodefs.inodesFree` and `imagefs.inodesFree`."""
 INODE_MARGIN_PERCENT = 1
-OUT_OF_INODES = -1
 
 
 def compute_usable_bytes(paths: HostPaths, command: volumes_pb2.VolumeCommand, directory: Path) -> int:
@@ -31,7 +30,7 @@ def compute_usable_bytes(paths: HostPaths, command: volumes_pb2.VolumeCommand, d
         if is_same_file_system(directory, paths.resolve(item.path))
     ]
     inode_percent = INODE_MARGIN_PERCENT + (INODE_EVICTION_PERCENT if thresholds else 0)
-    if 100 * disk.f_favail < inode_percent * disk.f_files:
+    if 0 <= 100 * disk.f_favail < inode_percent * disk.f_files:  # CephFS reports -1
         return OUT_OF_INODES
     return disk.f_bavail * disk.f_frsize - max(thresholds, default=0) - compute_margin_bytes(total_bytes)
 

@@ -46,6 +46,8 @@ class ClusterAccess:
     deps: BackupDependencies
     state: ClusterState
     is_drill: bool = False
+    listings: dict[tuple[str, str], list[Any]] | None = None
+    """If set, caches the objects by resource and namespace. A plan for many claims thus lists them once."""
 
     @staticmethod
     async def open(deps: BackupDependencies, name: str) -> ClusterAccess:
@@ -118,9 +120,12 @@ class ClusterAccess:
 
     async def list_objects(self, resource: str, namespace: str = "") -> list[Any]:
         """Return all objects of a resource."""
-        return await self._use_apiserver(
-            lambda node: list_on_node(self.deps.instructions, node.id, resource, namespace=namespace)
-        )
+        listings = {} if self.listings is None else self.listings
+        if (resource, namespace) not in listings:
+            listings[resource, namespace] = await self._use_apiserver(
+                lambda node: list_on_node(self.deps.instructions, node.id, resource, namespace=namespace)
+            )
+        return listings[resource, namespace]
 
     async def list_volumes(self) -> tuple[Volume, ...]:
         """Return the cluster's volumes, sorted by claim."""

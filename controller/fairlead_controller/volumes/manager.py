@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-from collections import defaultdict
 from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Iterable
 from contextlib import asynccontextmanager, suppress
 from dataclasses import dataclass, replace
@@ -41,6 +40,7 @@ from fairlead_controller.volumes import drill
 from fairlead_controller.volumes.catalog import VolumeCatalog
 from fairlead_controller.volumes.cluster_access import ClusterAccess
 from fairlead_controller.volumes.phases import PhaseRunner
+from fairlead_controller.volumes.queue import VolumeQueue
 from fairlead_controller.volumes.repository import ResticRepository
 from fairlead_controller.volumes.requests import VolumePlanner, check_contents_remain, list_unconfirmed
 from fairlead_controller.volumes.rest_server import Grant
@@ -53,8 +53,6 @@ PATIENCE_SECONDS = 120.0
 """How long a phase is retried while an agent or the API server is unreachable, as during a restart."""
 MAX_OUTAGES = 5
 """How many interrupted transfers of a phase restart that time. A node may disconnect in every transfer."""
-MAX_BACKUPS = 2
-"""The number of concurrent backups in a cluster. All their data passes through the controller."""
 TOPIC = "volumes"
 _REQUESTS = {VolumeAction.BACKUP: Request.BACK_UP_VOLUME, VolumeAction.MOVE: Request.MOVE_VOLUME}
 _log = structlog.get_logger(__name__)
@@ -89,7 +87,7 @@ class VolumeManager:
         self._listings: dict[str, VolumeInventory] = {}
         self._tasks: dict[str, asyncio.Task[None]] = {}
         self._locks: WeakValueDictionary[str, asyncio.Lock] = WeakValueDictionary()
-        self._backup_slots: defaultdict[str, asyncio.Semaphore] = defaultdict(lambda: asyncio.Semaphore(MAX_BACKUPS))
+        self._queue = VolumeQueue()
         self._background = BackgroundTasks()
         self._is_closed = False
 
@@ -117,7 +115,8 @@ class VolumeManager:
     async def open_planner(self, cluster: str, needs_bucket: bool = True) -> VolumePlanner:
         """Return a planner with a fresh inventory. Raises `FairleadError` if a needed listing fails."""
         listed_at = self._deps.clock.now()
-        access, errors = await ClusterAccess.open(self._deps, cluster), []
+        access = replace(await ClusterAccess.open(self._deps, cluster), listings={})
+        errors = []
         try:
             listing = await access.list_claims()
         except FairleadError as error:
@@ -284,7 +283,8 @@ class VolumeManager:
         can_stop = operation.phase not in transitions.UNSTOPPABLE_PHASES
         while True:
             transferred = attempt.transferred_bytes
-            async with self._wait_for_turn(operation, attempt):
+            async with self._queue.wait_for_turn(operation, attempt.show_wait) as waited_seconds:
+                deadline += waited_seconds
                 access = await ClusterAccess.open(self._deps, operation.cluster)
                 operation = replace(operation, node=access.locate(operation.target, operation.node))
                 if can_stop and access.state.cluster.phase is ClusterPhase.DELETING:
@@ -314,17 +314,6 @@ class VolumeManager:
                     if is_permanent:
                         return transitions.fail_operation(operation, attempt.waits_for)
             await asyncio.sleep(RETRY_SECONDS)
-
-    @asynccontextmanager
-    async def _wait_for_turn(self, operation: VolumeOperation, attempt: Attempt) -> AsyncIterator[None]:
-        """Limit concurrent backups. A namespace gets one slot, because its pre-backup commands can be slow."""
-        if operation.action is not VolumeAction.BACKUP:
-            yield
-            return
-        attempt.waits_for = "Waiting for other backups."
-        namespace = self._locks.setdefault(f"{operation.cluster}:{operation.target.namespace}", asyncio.Lock())
-        async with namespace, self._backup_slots[operation.cluster]:
-            yield
 
     @asynccontextmanager
     async def _open_repository(

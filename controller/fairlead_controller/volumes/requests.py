@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 import uuid
-from collections import Counter, defaultdict
+from collections import defaultdict
 from collections.abc import Iterable, Iterator, Sequence
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, replace
+from functools import cached_property
 from itertools import chain
 
 from fairlead_controller.model.backups.volumes import (
@@ -29,8 +30,8 @@ from fairlead_controller.volumes.cluster_access import ClusterAccess, get_claim_
 from fairlead_controller.volumes.damage import choose_repository
 from fairlead_controller.volumes.objects import build_claim, convert_to_local, derive_volume
 from fairlead_controller.volumes.phases import check_pods_return
+from fairlead_controller.volumes.placement import VolumePlacer
 from fairlead_wire.errors import FairleadError, Missing, Refused
-from fairlead_wire.kubernetes.object_fields import get_list
 from fairlead_wire.protocol.volumes import get_copy_path
 from fairlead_wire.reasons import Reason
 
@@ -45,8 +46,11 @@ class VolumePlanner:
     inventory: VolumeInventory
     lineage: str
     listed_at: float = 0.0
-    _successors: dict[str, str] = field(default_factory=dict)
-    """The volumes of one lost node stay together, because a pod can use several."""
+
+    @cached_property
+    def placer(self) -> VolumePlacer:
+        """Chooses the nodes of this request's volumes."""
+        return VolumePlacer(self.access, self.inventory)
 
     def plan_backup(self, claim: str) -> VolumeOperation:
         """Return the operation that backs up and verifies a volume."""
@@ -61,9 +65,12 @@ class VolumePlanner:
         repository, backup = choose_backup(self.inventory.list_backups(claim), claim, command, backup_id)
         source = self.inventory.find_volume(into := into or claim)
         volume = source or await self._derive_volume(repository.volume, into)
-        node = node or (
-            volume.node if source and source.node in self.access.members else await self._choose_node(volume.node)
-        )
+        if not node and source and source.node in self.access.members:
+            node = source.node
+        if node:
+            await self.placer.reserve({volume: backup.disk_bytes}, node)
+        else:
+            node = await self.placer.choose_node({volume: backup.disk_bytes})
         operation = await self._plan_switch(VolumeAction.RESTORE, source, volume, node)
         return replace(operation, repository=repository.path, backup=backup)
 
@@ -99,9 +106,9 @@ class VolumePlanner:
             locations[directory.path].append(directory.node)
         busy = {item.claim for item in self.inventory.operations if item.changes_volume}
         operations, skipped = [], {}
-        for volume in (volume for volume in self.inventory.volumes if volume.claim not in busy):
+        for volume in self.placer.sort_volumes(item for item in self.inventory.volumes if item.claim not in busy):
             try:
-                if await self.access.has_directory(volume.node or await self._choose_node(), volume):
+                if await self.access.has_directory(volume.node or await self.placer.choose_node({volume: 0}), volume):
                     continue
                 if volume.node and volume.path in locations:
                     operations.append(await self._plan_rebind(volume, sorted(locations[volume.path])))
@@ -229,22 +236,6 @@ class VolumePlanner:
         ):
             raise Refused(f"Claim {claim} exists, and uses other storage.", "Delete it, or restore into another claim.")
         return volume
-
-    async def _choose_node(self, preferred: str = "") -> str:
-        """Return the preferred node if it accepts all pods, or else such a node with the fewest volumes."""
-        taints = {
-            item["metadata"]["name"]: get_list(item, "spec", "taints")
-            for item in await self.access.list_objects("nodes")
-        }
-        load = Counter(self._successors.get(volume.node, volume.node) for volume in self.inventory.volumes)
-
-        def rank(name: str) -> tuple[object, ...]:
-            node = self.access.members[name]
-            is_usable = node.id in self.access.state.fleet.reachable and node.id in self.access.placed_ids
-            is_tainted = any(taint["key"] != "node.kubernetes.io/not-ready" for taint in taints.get(name, ()))
-            return not is_usable, is_tainted, name != preferred, load[name], name
-
-        return self._successors.setdefault(preferred, min(self.access.members, key=rank))
 
     def _require_volume(self, claim: str) -> Volume:
         if (volume := self.inventory.find_volume(claim)) is None:

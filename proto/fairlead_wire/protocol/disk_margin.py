@@ -3,6 +3,8 @@
 EVICTION_MARGIN_PERCENT = 2
 MIN_MARGIN_BYTES = 128 << 20
 MAX_MARGIN_BYTES = 2 << 30
+OUT_OF_INODES = -1
+"""The usable bytes of a disk that has too few free inodes."""
 
 
 def compute_margin_bytes(total_bytes: int) -> int:
