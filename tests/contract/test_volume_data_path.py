@@ -23,6 +23,7 @@ from fairlead_controller.backups.storages import FleetSnapshotStorages
 from fairlead_controller.model.backups.volumes import VolumeAction, VolumeOperation, VolumePhase
 from fairlead_controller.store.sqlite_store import SqliteStore
 from fairlead_controller.volumes.catalog import VolumeCatalog, derive_password, get_repository_path
+from fairlead_controller.volumes.cleanup import clean_repository
 from fairlead_controller.volumes.consistency import FREEZE_ADVICE, Freeze
 from fairlead_controller.volumes.phases import PhaseRunner
 from fairlead_controller.volumes.rest_server import Grant
@@ -278,12 +279,13 @@ async def test_outage_and_stale_lock_lose_nothing_and_retention_frees_space(benc
     with closing(bucket.s3), pytest.raises(Refused) as caught:
         await failing.back_up(NODE, replace(volume, mode="live"), 15)
     assert caught.value.reason == Reason.STORAGE_FAILED
-    assert await list_files(repository, "") == before
+    assert (await list_files(repository, "")).keys() == before.keys()
 
     backup = await repository.back_up(NODE, volume, 15)
     record = await repository.verify(NODE, volume)
     assert all(item.verified_at for item in record.backups)
-    await repository.expire(NODE, record, record.backups[1:])
+    await repository.expire(record, record.backups[1:])
+    await clean_repository(bench.catalog, repository.path)
     await bench.catalog.bucket.s3.delete(lock)
     assert sum((await list_files(repository, "data")).values()) < MIB
     assert [item.id for item in (await bench.catalog.read(repository.path)).backups] == [backup.id]
@@ -353,6 +355,8 @@ NAME = hashlib.sha256(b"original").hexdigest()
         (NODE, "backup", "POST /config", 403),
         (NODE, "restore", f"POST /index/{hashlib.sha256(b'new').hexdigest()}", 403),
         (NODE, "prune", f"DELETE /snapshots/{NAME}", 403),
+        (NODE, "prune", f"DELETE /index/{NAME}", 403),
+        (NODE, "prune", f"DELETE /data/{NAME}", 403),
         (NODE, "prune", "DELETE /config", 403),
     ],
 )

@@ -132,6 +132,16 @@ class DataPath:
             cgroup.parent.rmdir()
 
 
+@contextmanager
+def provide_restic(directory: Path) -> Iterator[None]:
+    """Copy restic from its image to a new directory in PATH, as the controller's image has it."""
+    directory.mkdir()
+    command = ["docker", "run", "--rm", "--network=none", "--entrypoint=cp", f"--volume={directory}:/out", RESTIC_IMAGE]
+    subprocess.run([*command, "/usr/bin/restic", "/out"], check=True, timeout=120)
+    with patch.dict(os.environ, PATH=f"{directory}:{os.environ['PATH']}"):
+        yield
+
+
 @asynccontextmanager
 async def run_data_path() -> AsyncIterator[DataPath]:
     """Start all parts. The files are in /var/tmp, because /tmp can be a tmpfs."""
@@ -147,6 +157,7 @@ async def run_data_path() -> AsyncIterator[DataPath]:
         root = Path(enter(tempfile.TemporaryDirectory(dir="/var/tmp")))
         enter(patch.multiple(restic, JOBS_DIRECTORY=f"{root}/jobs", CACHE_DIRECTORY=f"{root}/cache"))
         enter(patch.object(freezer, "RECORDS_DIRECTORY", f"{root}/frozen"))
+        enter(provide_restic(root / "bin"))
         s3 = enter(run_s3_server(directory=root))
         server = await stack.enter_async_context(run_fleet_server(extra=add_service))
         node, credentials = server.node(NODE)

@@ -262,33 +262,6 @@ def test_backups_take_turns_in_a_cluster_and_in_a_namespace(simulate, monkeypatc
     simulate(test)
 
 
-@pytest.mark.parametrize("is_empty", [False, True])
-def test_backup_with_data_deletes_only_the_snapshot_of_an_interrupted_backup(simulate, monkeypatch, is_empty):
-    run = FakeRestic.run
-
-    async def report_no_data(*arguments):
-        result = await run(*arguments)
-        result.output += '\n{"total_bytes_processed": 0}'
-        return result
-
-    async def test(user):
-        await user.finish_volume()
-        await user.start_volume_backup()
-        bucket, directory = user.fleet.controller.bucket.s3, f"{user.operations[-1].repository}/snapshots"
-        await user.wait_until(lambda: any(name.startswith(directory) for name in bucket.files), "the first pass", 0.01)
-        [preliminary] = await bucket.list_names(directory)
-        await user.wait_until(lambda: any(key[1] != preliminary for key in user.manager.grants), "the next pass", 0.01)
-        await user.cancel_volume()
-        bucket.files[f"{directory}/from-plain-restic"] = b"rows"
-        if is_empty:
-            monkeypatch.setattr(FakeRestic, "run", report_no_data)
-        await user.start_volume_backup()
-        expected = {(await user.finish_volume()).backup.id, "from-plain-restic", *([preliminary] if is_empty else [])}
-        assert set(await bucket.list_names(directory)) == expected
-
-    simulate(test)
-
-
 @pytest.mark.parametrize(
     ("later", "actions"), [("nothing", [VolumeAction.UNDO]), ("backup", [VolumeAction.RESTORE]), ("outage", [])]
 )

@@ -47,6 +47,10 @@ class VolumeCatalog:
         """Return a cluster's repositories as last read or written."""
         return tuple(record for path, record in self._records.items() if path.startswith(f"volumes/{cluster}/"))
 
+    def list_all_cached(self) -> tuple[VolumeRepository, ...]:
+        """Return the repositories of all clusters as last read or written."""
+        return tuple(self._records.values())
+
     async def scan(self, cluster: str, now: float) -> None:
         """List a cluster's repositories. Known records are read again every hour. A damaged one hides no other."""
         async with self._lock:

@@ -69,9 +69,14 @@ def mark_damaged(record: VolumeRepository, backup_id: str) -> VolumeRepository:
     return replace(record, backups=backups, is_suspect=True, is_damaged=True)
 
 
+def list_repository_paths(first_path: str) -> list[str]:
+    """Return the path of a volume's first repository, and those of its possible replacements."""
+    return [first_path, *(f"{first_path}_{number}" for number in range(2, MAX_REPOSITORIES + 1))]
+
+
 def choose_repository(first_path: str, repositories: Iterable[VolumeRepository]) -> str:
     """Return the path for a volume's next backup. An intact repository is preferred to a new one."""
-    paths = [first_path, *(f"{first_path}_{number}" for number in range(2, MAX_REPOSITORIES + 1))]
+    paths = list_repository_paths(first_path)
     records = {record.path: record for record in repositories}
     intact = [path for path in paths if path in records and not records[path].is_damaged]
     unused = [path for path in paths if path not in records]

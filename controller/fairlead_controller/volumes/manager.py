@@ -38,6 +38,7 @@ from fairlead_controller.ports import SessionOver
 from fairlead_controller.store.port import Repositories
 from fairlead_controller.volumes import drill
 from fairlead_controller.volumes.catalog import VolumeCatalog
+from fairlead_controller.volumes.cleanup import RepositoryCleaner
 from fairlead_controller.volumes.cluster_access import ClusterAccess
 from fairlead_controller.volumes.phases import PhaseRunner
 from fairlead_controller.volumes.queue import VolumeQueue
@@ -88,6 +89,7 @@ class VolumeManager:
         self._tasks: dict[str, asyncio.Task[None]] = {}
         self._locks: WeakValueDictionary[str, asyncio.Lock] = WeakValueDictionary()
         self._queue = VolumeQueue()
+        self._cleaner = RepositoryCleaner(deps.store, self.lock_repository)
         self._background = BackgroundTasks()
         self._is_closed = False
 
@@ -320,6 +322,8 @@ class VolumeManager:
         self, access: ClusterAccess, operation: VolumeOperation, attempt: Attempt
     ) -> AsyncIterator[ResticRepository]:
         attempt.waits_for = "Waiting for another operation on the same backups."
+        if operation.action is not VolumeAction.BACKUP:
+            self._cleaner.interrupt(operation.repository)
         async with self.lock_repository(operation.repository):
             attempt.waits_for = ""
             repository = ResticRepository(
@@ -341,6 +345,8 @@ class VolumeManager:
                 for cluster in clusters:
                     if (key := f"cluster/{cluster.name}") not in self._tasks:
                         self._start_task(key, self._run_round(cluster))
+                if "cleanup" not in self._tasks:
+                    self._start_task("cleanup", self._clean_repositories())
             except Exception:
                 _log.exception("cannot check the volume backups")
             await asyncio.sleep(ROUND_SECONDS)
@@ -371,6 +377,11 @@ class VolumeManager:
                 if due.claim not in busy:
                     backup = replace(planner.plan_backup(due.claim), needs_window=due.needs_window)
                     await self.submit(backup, planner.access.state)
+
+    async def _clean_repositories(self) -> None:
+        with suppress(FairleadError):  # the bucket's errors have their own warning
+            catalog = await self.require_catalog()
+            await self._cleaner.run_round(catalog, await self._read_lineage(), self._deps.clock.now())
 
     async def _read_lineage(self) -> str:
         fleet = await self._deps.store.read(lambda stored: stored.fleets.get())

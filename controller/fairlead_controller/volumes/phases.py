@@ -92,7 +92,7 @@ class PhaseRunner:
                 if expired := [
                     item for item in list_expired_backups(record.backups, schedule) if item.id not in in_use
                 ]:
-                    await repository.expire(operation.node, record, expired)
+                    await repository.expire(record, expired)
         return replace(operation, backup=backup)
 
     async def _stage(self, operation: VolumeOperation) -> VolumeOperation:

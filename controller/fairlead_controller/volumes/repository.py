@@ -24,6 +24,7 @@ from fairlead_controller.volumes.catalog import VolumeCatalog, derive_password
 from fairlead_controller.volumes.cluster_access import ClusterAccess
 from fairlead_controller.volumes.consistency import Freeze, list_writers, run_commands
 from fairlead_controller.volumes.damage import build_restore_error, describe_damage, mark_damaged
+from fairlead_controller.volumes.garbage import UploadLog
 from fairlead_controller.volumes.rest_server import Grant
 from fairlead_wire.errors import FairleadError, Missing, Refused
 from fairlead_wire.protocol.facts import Capability
@@ -48,6 +49,7 @@ class ResticRepository:
     grants: dict[tuple[str, str], Grant]
     count_bytes: Callable[[int], None]
     _unrecorded: list[str] = field(default_factory=list)
+    _uploads: UploadLog = field(default_factory=UploadLog)
 
     async def back_up(self, node: str, volume: Volume, max_freeze_seconds: int) -> VolumeBackup:
         """Create and record a consistent backup. Passes while the pods run leave little for the final pass."""
@@ -60,7 +62,6 @@ class ResticRepository:
         freeze = None if volume.mode == BackupMethod.LIVE else Freeze(self.access, volume, exempt, max_freeze_seconds)
         for _ in range(MAX_LIVE_PASSES if freeze and len(exempt) < len(writers) else 0):
             parent = await self.copy_live(node, volume, parent)
-            await self.catalog.write(record := replace(record, preliminary_ids=(*record.preliminary_ids, parent.id)))
             if parent.seconds < 2 * max_freeze_seconds:
                 break
         if any(writer.node != node for writer in writers):
@@ -187,46 +188,34 @@ class ResticRepository:
             for item in record.backups
             if item.id in existing
         )
-        # Only a new backup with data replaces the snapshots of interrupted backups.
-        is_replaced = any(item.size and item.id in existing for item in record.backups[:1])
-        leftovers = tuple(snapshot_id for snapshot_id in record.preliminary_ids if snapshot_id in existing)
-        record = replace(
-            record,
-            backups=backups,
-            read_until=read_until,
-            is_suspect=False,
-            is_damaged=False,
-            preliminary_ids=leftovers,
-        )
+        record = replace(record, backups=backups, read_until=read_until, is_suspect=False, is_damaged=False)
         await self.catalog.write(record)
-        if is_replaced:
-            self._unrecorded += leftovers
         return record
 
-    async def expire(self, node: str, record: VolumeRepository, expired: Collection[VolumeBackup]) -> None:
-        """Delete backups and the data that only they use."""
-        await self.catalog.write(replace(record, backups=tuple(item for item in record.backups if item not in expired)))
+    async def expire(self, record: VolumeRepository, expired: Collection[VolumeBackup]) -> None:
+        """Delete backups. `volumes.cleanup` later deletes the data that only they use."""
+        kept = tuple(item for item in record.backups if item not in expired)
+        unwanted = (*record.preliminary_ids, *(item.id for item in expired))
+        await self.catalog.write(replace(record, backups=kept, preliminary_ids=unwanted, needs_prune=True))
         for backup in expired:
             await self.delete_snapshot(backup.id)
-        await self._run_checked(node, record.volume, "prune")
 
     def keep_snapshot(self, snapshot_id: str) -> None:
-        """Exempt a new snapshot from `close`."""
+        """Exempt a new snapshot from `close`. Unless it is recorded, it is deleted after the operation."""
         self._unrecorded = [other for other in self._unrecorded if other != snapshot_id]
 
     async def delete_snapshot(self, snapshot_id: str) -> None:
-        """Delete a snapshot, which no node may do. Its data stays until the next `expire`."""
+        """Delete a snapshot, which no node may do. Its data stays until the next prune."""
         await self.catalog.bucket.unencrypted.delete(f"{self.path}/snapshots/{snapshot_id}")
 
     async def close(self) -> None:
-        """Delete the snapshots of earlier and failed passes, and after `verify` those of interrupted backups."""
+        """Delete the snapshots of earlier and failed passes. Their data stays for the operation's retries."""
         with suppress(FairleadError):
-            recorded = {item.id for item in (await self.catalog.read(self.path)).backups} if self._unrecorded else set()
-            for snapshot_id in set(self._unrecorded) - recorded:
-                await self.delete_snapshot(snapshot_id)
+            await self._uploads.settle(self.catalog, self.path, self._unrecorded)
 
     async def _record(self, record: VolumeRepository, backup: VolumeBackup) -> VolumeBackup:
         self.keep_snapshot(backup.id)
+        record = replace(await self.catalog.read(self.path), volume=record.volume)  # the passes have changed it
         await self.catalog.write(replace(record, backups=(backup, *record.backups)))
         return backup
 
@@ -258,6 +247,7 @@ class ResticRepository:
         grant, started = self._build_grant("backup"), self.access.deps.clock.now()
         if freeze:
             grant.before_reading, grant.after_reading = freeze.start, freeze.finish
+        await self._uploads.begin_pass(self.catalog, grant)
         existing = await self._list_snapshots()
         arguments = [
             "/data",

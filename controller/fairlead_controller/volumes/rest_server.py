@@ -23,12 +23,20 @@ from fairlead_wire.errors import FairleadError, Missing, Refused
 _TARGET = re.compile(r"/(?:(config)|(data|index|keys|locks|snapshots)/([0-9a-f]{64})?)")
 _LIST_TYPE = "application/vnd.x.restic.rest.v2"
 _WRITABLE = {"init": ("config", "keys"), "backup": ("data", "index", "snapshots"), "prune": ("data", "index")}
-"""The files that each restic command may create. Only `prune` may also delete them."""
+"""The files that each restic command may create. No request deletes a file from the bucket."""
 MAX_LOCK_BYTES, MAX_LOCKS = 4096, 8
 
 
-async def _do_nothing() -> None:
+async def _do_nothing(*_: str) -> None:
     pass
+
+
+@dataclass
+class Draft:
+    """The changes of the controller's own prune. A file that restic deletes is only hidden from its listings."""
+
+    created: set[str] = field(default_factory=set)
+    hidden: set[str] = field(default_factory=set)
 
 
 @dataclass
@@ -50,8 +58,20 @@ class Grant:
     reads: ReadLog = field(default_factory=ReadLog)
     patience: Patience | None = field(default_factory=get_patience)
     """That of the task that created the grant. During an outage of the bucket, restic only sees a slow response."""
+    before_snapshot: Callable[[str], Awaitable[None]] = _do_nothing
+    uploaded_bytes: int = 0
+    draft: Draft | None = None
     error: FairleadError | None = None
     """Why the grant has ended. All further requests are denied, which makes restic exit without retries."""
+
+
+async def _admit_snapshot(grant: Grant, name: str) -> None:
+    """Run a grant's callbacks for the upload of its only snapshot, which restic may repeat."""
+    if grant.snapshots not in ([], [name]):
+        raise Refused("The node uploaded a second snapshot in one pass.", "Check whether the node is compromised.")
+    grant.snapshots = [name]
+    await grant.after_reading()
+    await grant.before_snapshot(name)
 
 
 class RestConnection:
@@ -97,12 +117,14 @@ class RestConnection:
             return await self._send_object(grant, path, dict(request.headers).get(b"range", b"").decode("latin-1"))
         if method == "POST" and is_writable:
             if kind == "snapshots":
-                await grant.after_reading()
-                grant.snapshots.append(name)
+                await _admit_snapshot(grant, name)
+            if grant.draft:
+                grant.draft.created.add(path)
+                grant.draft.hidden.discard(path)  # restic deletes a failed upload before its retry
             async with aclosing(self._read_upload(grant, name)) as chunks:
                 await grant.bucket.unencrypted.write(path, chunks, 0)
-        elif method == "DELETE" and is_writable and grant.command == "prune":
-            await grant.bucket.unencrypted.delete(path)
+        elif method == "DELETE" and is_writable and grant.draft:
+            grant.draft.hidden.add(path)
         else:
             return await self._respond(403)
         return await self._respond(200)
@@ -125,7 +147,8 @@ class RestConnection:
                     yield name, len(content)
                 return
             async for item in grant.bucket.s3.iter_objects(f"{grant.repository}/{kind}/"):
-                yield item.name.rpartition("/")[2], item.size
+                if not grant.draft or item.name not in grant.draft.hidden:
+                    yield item.name.rpartition("/")[2], item.size
 
         body = bytearray()
         async for name, size in iter_entries():
@@ -154,6 +177,7 @@ class RestConnection:
         digest = hashlib.sha256()
         async for chunk in self._read_body():
             digest.update(chunk)
+            grant.uploaded_bytes += len(chunk)
             grant.count_bytes(len(chunk))
             yield chunk
         if grant.error or name not in ("", digest.hexdigest()):

@@ -50,6 +50,12 @@ def test_backup_problem(facts, problem):
     assert (status.volumes[0].problem, len(status.concerns)) == (problem, bool(problem))
 
 
+def test_failed_cleanup_is_reported_without_a_schedule():
+    record = model.VolumeRepository("path", VOLUME, needs_prune=True, cleanup_error="No restic.")
+    [concern] = assess_volumes(build_cluster(), model.VolumeInventory((), (record,)), {}, 0.0, NOW).concerns
+    assert (concern.subject, concern.warning) == ("volume-cleanup", True)
+
+
 def test_volumes_with_the_same_problem_share_a_warning():
     [concern] = assess(volumes=[VOLUME, replace(VOLUME, claim="shop/files")]).concerns
     assert "shop/db and shop/files" in concern.reason

@@ -70,8 +70,9 @@ class VolumeRepository:
     """The restic repository of one volume, and its backups, newest first. This record is stored in the repository.
 
     `read_until` is the bucket's time of the newest object that has been read back. `is_suspect` is set after a failed
-    verification, until all data has been read successfully. `preliminary_ids` has the snapshots of the backups' live
-    passes. It proves that Fairlead wrote them, which a tag does not: `restic repair` copies tags.
+    verification, until all data has been read successfully. `preliminary_ids` has the snapshots to delete unless they
+    are in `backups`. It proves that Fairlead wrote them, which a tag does not: `restic repair` copies tags.
+    `preliminary_bytes` is what their passes have uploaded since the last prune.
     """
 
     path: str
@@ -82,6 +83,18 @@ class VolumeRepository:
     preliminary_ids: tuple[str, ...] = ()
     is_damaged: bool = False
     """Whether damage is proven. New backups then use another repository."""
+    preliminary_bytes: int = 0
+    needs_prune: bool = False
+    cleanup_error: str = ""
+
+    @property
+    def cluster(self) -> str:
+        return self.path.split("/")[1]
+
+    @property
+    def needs_cleanup(self) -> bool:
+        """Whether the repository has something to delete. A damaged one keeps everything for its repair."""
+        return (self.needs_prune or bool(self.preliminary_ids)) and not (self.is_suspect or self.is_damaged)
 
 
 @dataclass(frozen=True)

@@ -23,6 +23,7 @@ from fairlead_controller.plan.operations.volumes import get_volume_schedule
 from fairlead_controller.plan.status.backup_concerns import MAX_UNCONFIRMED_SECONDS, OVERDUE_SECONDS
 
 VOLUME_BACKUP, VOLUME_STORAGE, VOLUME = "volume-backup", "volume-storage", "volume"
+VOLUME_CLEANUP = "volume-cleanup"
 """The subjects of these warnings."""
 FIRST_LISTING_SECONDS = 60
 """The time that the agents get to reconnect, and the schedule to replace an outdated listing."""
@@ -91,6 +92,7 @@ def assess_volumes(
     concerns = (
         *(_list_listing_concerns(cluster.name, inventory) if interval and now > since + FIRST_LISTING_SECONDS else ()),
         *_list_backup_concerns(cluster.name, volumes),
+        *_list_cleanup_concerns(inventory),
         *_list_operation_concerns(inventory, waits, now),
     )
     return VolumeStatus(inventory, interval, volumes, concerns)
@@ -129,6 +131,14 @@ def _list_listing_concerns(cluster: str, inventory: VolumeInventory) -> Iterator
         yield Concern((), VOLUME_STORAGE, f"{reason} use the S3 storage.", inventory.bucket_error, warning=True)
     if inventory.cluster_error:
         yield Concern((), VOLUME_BACKUP, f"{reason} list the volumes.", inventory.cluster_error, warning=True)
+
+
+def _list_cleanup_concerns(inventory: VolumeInventory) -> Iterator[Concern]:
+    """Yield one warning for the repositories whose unused data stays in the bucket."""
+    if failed := [record for record in inventory.repositories if record.needs_cleanup and record.cleanup_error]:
+        claims = join_names(sorted({record.volume.claim for record in failed}))
+        reason = f"Cannot free the S3 space of expired or failed backups of {claims}."
+        yield Concern((), VOLUME_CLEANUP, reason, failed[0].cleanup_error, warning=True)
 
 
 def _list_backup_concerns(cluster: str, volumes: tuple[VolumeHealth, ...]) -> Iterator[Concern]:

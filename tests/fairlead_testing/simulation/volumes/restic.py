@@ -64,6 +64,8 @@ class FakeRestic:
                 await self.controller.process.start(grant.before_reading())
                 content = await asyncio.to_thread(data.read_bytes)
                 await self.controller.process.start(grant.after_reading())
+                await self.controller.process.start(grant.before_snapshot(request.grant))
+                grant.uploaded_bytes = len(content)
                 files[f"{snapshots}/{request.grant}"] = content
                 grant.snapshots.append(request.grant)
                 summary = {"snapshot_id": request.grant, "total_bytes_processed": len(content)}
