@@ -74,6 +74,8 @@ class Reason(StrEnum):
     """A recovery drill cannot change the original's S3 storage or access its shared volumes."""
     VOLUME_NOT_FOUND = auto()
     """The volume does not exist."""
+    VOLUME_BACKUP_NEEDED = auto()
+    """The backups cannot be deleted, because an existing PersistentVolumeClaim relies on them."""
     VOLUME_BACKUP_NOT_FOUND = auto()
     """The volume backup does not exist."""
     VOLUME_BACKUP_UNCERTAIN = auto()

@@ -13,6 +13,7 @@ import typer
 
 from fairlead.api.v1 import volumes_pb2
 from fairlead_cli.commands.volume_changes import check_change, follow_operations, run_change, send_request
+from fairlead_cli.commands.volume_deletion import run_deletion
 from fairlead_cli.framework.cluster_argument import find_only_cluster
 from fairlead_cli.framework.operation import OperationRun, format_command, handle_interrupt
 from fairlead_cli.framework.options import DryRunFlag, WaitFlag, YesFlag, create_group_app, format_examples
@@ -91,7 +92,8 @@ def ls(
 ) -> None:
     """List volumes, or the backups of one volume.
 
-    Shows the local and shared volumes, and deleted claims that have backups. SIZE is that of the newest backup.
+    Shows all bound claims, and deleted claims that have backups. NOTE shows why a claim gets no scheduled backups. SIZE
+    is that of the newest backup. `-o name` omits the volumes that Fairlead cannot back up, such as CSI volumes.
     """
     run, name = OperationRun(context), _resolve_cluster(context, cluster)
     listing, followed = _list_volumes(run, name, claim), volumes_pb2.VolumeChange()
@@ -104,7 +106,7 @@ def ls(
         output,
         to_plain(listing),
         (volume.claim for volume in volumes),
-        lambda wide: format_backups(volumes[0], now, wide) if claim else format_volumes(volumes, now),
+        lambda wide: format_backups(listing, now, wide) if claim else format_volumes(listing, now),
     )
     for warning in listing.warnings:
         print_err(f"Warning: {warning}")
@@ -237,6 +239,48 @@ def undo(options: ChangeOptions, claim: Claim) -> None:
     """
     request = volumes_pb2.UndoVolumeRequest(cluster=options.resolve_cluster(), claim=claim)
     options.run_request(request)
+
+
+@app.command(
+    "delete-backups",
+    epilog=format_examples(
+        "fairlead volume delete-backups shop/data",
+        "fairlead volume delete-backups --all --cluster lab --dry-run",
+        "fairlead volume delete-backups --all --before-restore",
+    ),
+)
+def delete_backups(
+    context: typer.Context,
+    claim: OptionalClaim = None,
+    all_volumes: Annotated[bool, typer.Option("--all", help="Delete all unused backups of the cluster.")] = False,
+    volume: Annotated[
+        str | None, typer.Option("--volume", metavar="NAME", help="Delete only the backups of this PersistentVolume.")
+    ] = None,
+    before_restore: Annotated[
+        bool, typer.Option("--before-restore", help="Also delete backups from before a controller restore.")
+    ] = False,
+    cluster: ClusterOption = None,
+    yes: YesFlag = False,
+    dry_run: DryRunFlag = False,
+    output: OutputOption = OutputFormat.TABLE,
+) -> None:
+    """Delete the backups of deleted claims or clusters.
+
+    Also deletes the backups of a recreated claim's earlier volumes, and damaged repositories that were replaced. The
+    current backups of an existing claim always stay. For a deleted cluster, pass its name to --cluster.
+
+    The deletion cannot be undone. Ctrl-C stops it, and the same command deletes the remaining data.
+    """
+    if "" in (claim, volume):  # `--volume "$UNSET"` must not select all volumes
+        raise Invalid("CLAIM and --volume must not be empty.", "Specify a value, or omit the option.")
+    request = volumes_pb2.DeleteVolumeBackupsRequest(
+        cluster=_resolve_cluster(context, cluster),
+        claim=claim or "",
+        all_volumes=all_volumes,
+        volume=volume or "",
+        before_restore=before_restore,
+    )
+    run_deletion(OperationRun(context, output=output), request, yes, dry_run)
 
 
 @app.command(epilog=format_examples("fairlead volume password shop/data", "fairlead volume password shop/data -o json"))

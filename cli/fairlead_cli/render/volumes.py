@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 
-from fairlead.api.v1.volumes_pb2 import Volume, VolumeChange, VolumeOperation
+from fairlead.api.v1.volumes_pb2 import ListVolumesResponse, Volume, VolumeBackup, VolumeChange, VolumeOperation
 from fairlead_cli.render.tables import format_fields, format_table
 from fairlead_wire.display.formatting import format_duration, format_size, format_time_ago
 
@@ -18,29 +18,66 @@ _HEADLINES = {
 }
 
 
-def format_volumes(volumes: Sequence[Volume], now: float) -> str:
-    """Format the table of `volume ls`, followed by the operations that need attention."""
-    rows = [
-        (
-            volume.claim,
-            "(shared)" if volume.shared else volume.node,
-            volume.capacity,
-            _format_bytes(volume.size_bytes) if volume.backups else "",
-            str(len(volume.backups)),
-            next(
-                (format_time_ago(item.create_time, now) for item in volume.backups if item.HasField("verify_time")), ""
-            ),
-            "claim missing" if volume.missing_claim else "excluded" if volume.excluded else "",
+def format_volumes(listing: ListVolumesResponse, now: float) -> str:
+    """Format the table of `volume ls`, followed by its explanations and the operations that need attention."""
+    volumes = {volume.claim: volume for volume in listing.volumes}
+    for item in listing.unsupported_volumes:
+        backups = volumes.get(item.claim, Volume()).backups
+        volumes[item.claim] = Volume(
+            claim=item.claim, node=item.node, capacity=item.capacity, backups=backups, not_backed_up=item.not_backed_up
         )
-        for volume in volumes
-    ]
+    if not volumes:
+        return "No volumes found."
+    rows = [_format_volume_row(volumes[claim], now) for claim in sorted(volumes)]
     table = format_table(("CLAIM", "NODE", "CAPACITY", "SIZE", "BACKUPS", "LAST VERIFIED BACKUP", "NOTE"), rows)
-    notes = (format_progress(item) for volume in volumes for item in _list_notable_operations(volume))
-    return "\n".join((table, "", *notes)).rstrip() if rows else "No local or shared volumes found."
+    gaps = (volume.not_backed_up for volume in volumes.values())
+    legend = sorted({f"{gap.reason}: {gap.message}" for gap in gaps if gap.reason})
+    notes = (format_progress(item) for volume in listing.volumes for item in _list_notable_operations(volume))
+    return "\n".join((table, "", *legend, *notes)).rstrip()
 
 
-def format_backups(volume: Volume, now: float, wide: bool) -> str:
-    """Format a volume and the table of its backups."""
+def _format_volume_row(volume: Volume, now: float) -> tuple[str, ...]:
+    """Format a claim. The backup of an earlier volume is not shown as its last one, because it has other data."""
+    verified = (item for item in volume.backups if item.HasField("verify_time") and not item.earlier_volume)
+    return (
+        volume.claim,
+        "(shared)" if volume.shared else volume.node,
+        volume.capacity,
+        _format_bytes(volume.backups[0].size_bytes) if volume.backups else "",
+        str(len(volume.backups)),
+        next((format_time_ago(item.create_time, now) for item in verified), ""),
+        ", ".join(_list_volume_notes(volume)),
+    )
+
+
+def _list_volume_notes(volume: Volume) -> Iterator[str]:
+    if volume.missing_claim:
+        yield "claim missing"
+    elif volume.excluded:
+        yield "excluded"
+    elif volume.not_backed_up.reason:
+        yield f"not backed up: {volume.not_backed_up.reason}"
+    if any(item.earlier_volume for item in volume.backups):
+        yield "claim recreated"
+
+
+def format_backups(listing: ListVolumesResponse, now: float, wide: bool) -> str:
+    """Format one claim, and a table of backups for each PersistentVolume that it has had."""
+    by_volume: dict[str, list[VolumeBackup]] = {}
+    for item in listing.volumes[0].backups:
+        by_volume.setdefault(item.volume, []).append(item)
+    tables = []
+    for name, backups in by_volume.items():
+        title = ""
+        if backups[0].earlier_volume:
+            title = f"Earlier volume {name}, from before the claim was recreated:\n"
+        elif len(by_volume) > 1:
+            title = f"Volume {name}:\n"
+        tables.append(title + _format_backup_table(backups, now, wide))
+    return "\n\n".join((format_volumes(listing, now), *(tables or ["No backups found."])))
+
+
+def _format_backup_table(backups: Sequence[VolumeBackup], now: float, wide: bool) -> str:
     headers = ("BACKUP", "CREATED", "SIZE", "METHOD", "DURATION", "FROZEN", "VERIFIED", *["REPOSITORY"] * wide)
     rows = [
         (
@@ -53,9 +90,9 @@ def format_backups(volume: Volume, now: float, wide: bool) -> str:
             "damaged" if item.damaged else format_time_ago(item.verify_time, now) or "no",
             *[item.repository] * wide,
         )
-        for item in volume.backups
+        for item in backups
     ]
-    return f"{format_volumes([volume], now)}\n\n{format_table(headers, rows) if rows else 'No backups found.'}"
+    return format_table(headers, rows)
 
 
 def describe_change(change: VolumeChange, now: float) -> Iterator[str]:

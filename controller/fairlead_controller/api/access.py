@@ -172,6 +172,7 @@ _RULES_BY_SERVICE: Mapping[str, Mapping[str, AccessRule]] = {
         "MoveVolume": AccessRule(ADMINS, NAMED, event="volume-move-phase"),
         "ConfirmVolume": AccessRule(ADMINS, NAMED, event="volume-restore-phase"),
         "UndoVolume": AccessRule(ADMINS, NAMED, event="volume-undo-phase"),
+        "DeleteVolumeBackups": AccessRule(ADMINS, NAMED, event="volume-backup-deletion-accepted"),
         "ExportVolumePassword": AccessRule(ADMINS, NAMED, event="volume-password-exported"),
     },
     "fairlead.api.v1.RollbackService": {"UndoRollout": AccessRule(ADMINS, NAMED, event="rollout-undone")},

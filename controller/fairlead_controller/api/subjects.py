@@ -33,7 +33,7 @@ _AUDITED_FIELDS = (
         "groups",
         "read_only",
     ),
-    *("claim", "claims", "all_volumes", "backup_id", "target_claim", "target_node"),
+    *("claim", "claims", "all_volumes", "backup_id", "target_claim", "target_node", "volume", "before_restore"),
 )
 MAX_SUBJECT_LENGTH = 500
 

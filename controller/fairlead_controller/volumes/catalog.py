@@ -73,6 +73,16 @@ class VolumeCatalog:
             if is_due:
                 self._scanned_at[cluster] = now
 
+    def expire_scan(self, cluster: str) -> None:
+        """Make the next scan read all records of a cluster, which another copy of the controller may have changed."""
+        self._scanned_at.pop(cluster, None)
+
+    async def delete(self, path: str) -> None:
+        """Delete a repository's record."""
+        async with self._lock:
+            await self.bucket.objects.delete(f"{path}/{RECORD_NAME}")
+            self._records.pop(path, None)
+
     async def read(self, path: str) -> VolumeRepository:
         """Return a repository's record from the bucket. Raises `Missing` or `Invalid`."""
         return _RECORD.validate_json(await read_bytes(self.bucket.objects, f"{path}/{RECORD_NAME}"))

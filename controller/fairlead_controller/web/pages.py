@@ -26,6 +26,7 @@ from fairlead_controller.api.views.volume_status import load_volume_status
 from fairlead_controller.model.activity import ActivityKind
 from fairlead_controller.model.event import EventFilter
 from fairlead_controller.offload import run_sized
+from fairlead_controller.volumes.coverage import find_schedule_gap
 from fairlead_controller.web.containers import render_containers
 from fairlead_controller.web.event_list import OBJECT_UPKEEP_KINDS, OVERVIEW_HIDDEN_KINDS, ROUTINE_KINDS, EventQuery
 from fairlead_controller.web.fleet_map import FleetMap
@@ -255,7 +256,8 @@ class Pages:
         cluster = await self._deps.store.read(lambda repositories: repositories.clusters.get(name))
         if cluster is None:
             raise build_not_found_error(CLUSTERS, name)
-        html: Markup = _BACKUPS.volumes(name, await load_volume_status(self._deps, cluster), MAX_VOLUMES)
+        gap = find_schedule_gap(cluster, await self._deps.get_bucket() if self._deps.get_bucket else None)
+        html: Markup = _BACKUPS.volumes(name, await load_volume_status(self._deps, cluster), gap, MAX_VOLUMES)
         return html
 
     def build_revision_page(self, view: PageRequest) -> Page:

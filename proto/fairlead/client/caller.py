@@ -28,6 +28,7 @@ _TIMEOUT_OVERRIDES = {
     "RestoreSnapshot": 1800.0,
     "UndoRestore": 1800.0,
     "RebootNodes": 90.0,
+    "DeleteVolumeBackups": 3600.0,
     **dict.fromkeys(("ListVolumes", "BackUpVolumes", "ConfirmVolume", "ExportVolumePassword"), 600.0),
     **dict.fromkeys(("RestoreVolume", "RestoreMissingVolumes", "MoveVolume", "UndoVolume"), 600.0),
 }

@@ -632,6 +632,10 @@ class VolumeService(Service[Way]):
         "ExportVolumePassword", volumes_pb2.ExportVolumePasswordRequest, volumes_pb2.ExportVolumePasswordResponse
     )
     """Returns the restic password of a backup's repository, also for a deleted cluster."""
+    delete_volume_backups = Call(
+        "DeleteVolumeBackups", volumes_pb2.DeleteVolumeBackupsRequest, volumes_pb2.DeleteVolumeBackupsResponse
+    )
+    """Permanently deletes unused backups, such as those of a deleted PVC or cluster. Repeat an interrupted call."""
 
 
 class WebService(Service[Way]):

@@ -141,13 +141,13 @@ async def test_overlapping_lineages_cause_a_warning_and_require_a_choice(root: P
     assert await list_images(await restore(root, "third", backup.url)) == [APP]
 
 
-async def test_drill_has_the_data_but_no_access_to_the_bucket(root: Path) -> None:
+async def test_drill_has_the_data_but_cannot_write_to_the_bucket(root: Path) -> None:
     async def run_drill(name: str, *options: str) -> int:
         source = ("--from", "s3://bucket", "--s3-credentials-file", f"{root}/credentials")
         target = ("--data", str(root / name), "--key-file", f"{root}/data/seal.key")
         return await asyncio.to_thread(main, ["restore", "--drill", *source, *target, *options])
 
-    write_private(root / "credentials", b"[default]\naws_access_key_id = id\naws_secret_access_key = secret\n")
+    write_private(root / "credentials", b"[default]\naws_access_key_id = reader\naws_secret_access_key = secret\n")
     before = read_files(root)
     assert await run_drill("data") != 0
     assert await run_drill("drill", "--address", "old.test") != 0
@@ -157,6 +157,11 @@ async def test_drill_has_the_data_but_no_access_to_the_bucket(root: Path) -> Non
         assert (location, await join_chunks(storage.read(SNAPSHOT))) == (CopyLocation.CONTROLLER, b"etcd")
         assert APP in drill.images.all()
         await drill.s3_backups.back_up_if_due()
+        source = (await drill.storages.get_volume_bucket()).settings
+        assert (source.is_read_only, source.access_key_id, source.prefix) == (True, "reader", SETTINGS.prefix)
+        with pytest.raises(Refused) as caught:
+            await drill.s3_backups.check_storage(SETTINGS)
+        assert caught.value.reason == Reason.DRILL_READ_ONLY
     assert read_files(root) - read_files(root / "drill") == before
 
 

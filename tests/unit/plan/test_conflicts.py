@@ -54,6 +54,7 @@ LIST_VOLUMES      -     busy       busy    -         -           -      -       
 BACK_UP_VOLUME    -     busy       busy    -         -           -      -         -           -         -         -
 RESTORE_VOLUME    -     busy       busy    -         -           -      -         -           -         -         -
 MOVE_VOLUME       -     busy       busy    -         -           -      -         -           -         -         -
+DELETE_BACKUPS    -     busy       busy    confirm   -           -      -         -           -         -         -
 """
 OTHER_CONFLICTS = """\
 request           moving  moved  backup  agents  fleet-ca  await-drop  database
@@ -78,6 +79,7 @@ LIST_VOLUMES      -       -      -       -       -         -           -
 BACK_UP_VOLUME    -       -      -       -       -         -           confirm
 RESTORE_VOLUME    -       -      -       -       -         -           confirm
 MOVE_VOLUME       -       -      -       -       busy      -           confirm
+DELETE_BACKUPS    -       -      -       -       -         -           confirm
 """
 IDLE = build_cluster()
 VOLUME = Volume("shop/data", "pv-1", "lab-2", "/data")

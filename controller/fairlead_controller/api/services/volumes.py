@@ -12,14 +12,20 @@ from typing import Any, Protocol
 
 from fairlead.api.v1 import volumes_pb2, volumes_pb2_grpc
 from fairlead_controller.api.access import get_caller
+from fairlead_controller.api.actions.volume_deletion import delete_volume_backups
 from fairlead_controller.api.dependencies import ApiDependencies
 from fairlead_controller.api.mutations import commit_change, record_event
 from fairlead_controller.api.pagination import paginate
 from fairlead_controller.api.resource_names import CLUSTERS, parse_resource_name
-from fairlead_controller.api.views.volume_messages import VolumeMessages, format_repository_url
+from fairlead_controller.api.views.volume_messages import (
+    VolumeMessages,
+    build_unsupported_message,
+    format_repository_url,
+)
 from fairlead_controller.model.backups.volumes import VolumeOperation
 from fairlead_controller.plan.operations.volumes import UNSTOPPABLE_PHASES
 from fairlead_controller.volumes.catalog import derive_password
+from fairlead_controller.volumes.coverage import describe_unsupported, find_schedule_gap
 from fairlead_controller.volumes.manager import TOPIC
 from fairlead_controller.volumes.requests import VolumePlanner
 from fairlead_wire.errors import FairleadError, Invalid, Missing, Refused
@@ -52,13 +58,19 @@ class VolumeService(volumes_pb2_grpc.VolumeServiceServicer):
         claims = {item.claim for item in inventory.volumes} | {item.claim for item in inventory.operations}
         claims |= {item.volume.claim for item in inventory.repositories if item.backups}
         warnings = [*filter(None, (inventory.cluster_error, inventory.bucket_error))]
+        unsupported = [item for item in inventory.unsupported if selected in ("", item.claim)]
         if selected and not (claims := claims & {selected}):
-            message = " ".join((f"Volume {selected} not found in cluster {cluster}.", *warnings))
+            causes = describe_unsupported(unsupported) or [f"Volume {selected} not found in cluster {cluster}."]
+            message = " ".join((*causes, *warnings))
             raise Missing(message, _LIST_HINT, reason=Reason.VOLUME_NOT_FOUND)
         page, token = paginate(sorted(claims), str, "volumes", request.page_size, request.page_token)
         messages, is_current = await self._open_messages(), not (request.cached or inventory.cluster_error)
+        gap = find_schedule_gap(
+            await self._deps.store.read(lambda stored: stored.clusters.get(cluster)), messages.bucket
+        )
         return volumes_pb2.ListVolumesResponse(
-            volumes=[messages.build_volume(inventory, claim, is_current) for claim in page],
+            volumes=[messages.build_volume(inventory, claim, is_current, gap) for claim in page],
+            unsupported_volumes=() if request.page_token else map(build_unsupported_message, unsupported),
             next_page_token=token,
             warnings=warnings,
             has_s3_storage=messages.bucket is not None,
@@ -82,6 +94,8 @@ class VolumeService(volumes_pb2_grpc.VolumeServiceServicer):
                 else:
                     claims.append(volume.claim)
         change = await self._start(request, planner, [planner.plan_backup(claim) for claim in claims], skipped)
+        if request.all_volumes:
+            change.notes.extend(describe_unsupported(planner.inventory.unsupported))
         if claims and not request.validate_only:
             subject = f"{len(claims)} volumes" if claims[1:] else f"volume {claims[0]}"
             await self._record_event("volume-backup-accepted", f"Started a backup of {subject}.", cluster)
@@ -200,6 +214,13 @@ class VolumeService(volumes_pb2_grpc.VolumeServiceServicer):
                     backup_id=backup.id,
                 )
         raise Missing(f"Volume {claim} has no matching backup.", _LIST_HINT, reason=Reason.VOLUME_BACKUP_NOT_FOUND)
+
+    async def DeleteVolumeBackups(
+        self, request: volumes_pb2.DeleteVolumeBackupsRequest, context: Any
+    ) -> volumes_pb2.DeleteVolumeBackupsResponse:
+        """Delete unused backups from the bucket."""
+        claim = request.claim and _parse_claim(request.claim)
+        return await delete_volume_backups(self._deps, _parse_cluster(request.cluster), claim, request)
 
     async def _start(
         self,

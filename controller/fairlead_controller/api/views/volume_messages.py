@@ -8,6 +8,7 @@ from dataclasses import dataclass
 from fairlead.api.v1 import volumes_pb2
 from fairlead_controller.api.views.messages import to_timestamp
 from fairlead_controller.backups.storages import FleetBucket
+from fairlead_controller.model.backups.volume_coverage import NoBackupReason, UnsupportedVolume
 from fairlead_controller.model.backups.volumes import VolumeBackup, VolumeInventory, VolumeOperation
 from fairlead_controller.volumes.manager import Attempt
 from fairlead_wire.protocol.volumes import get_copy_path
@@ -19,6 +20,17 @@ def format_repository_url(bucket: FleetBucket, path: str) -> str:
     return f"s3:{endpoint.rstrip('/')}/{bucket.s3.locate(path).removeprefix('s3://')}"
 
 
+def build_unsupported_message(volume: UnsupportedVolume) -> volumes_pb2.UnsupportedVolume:
+    """Describe a claim whose volume cannot be backed up."""
+    return volumes_pb2.UnsupportedVolume(
+        claim=volume.claim, node=volume.node, capacity=volume.capacity, not_backed_up=_build_reason(volume.reason)
+    )
+
+
+def _build_reason(reason: NoBackupReason) -> volumes_pb2.NotBackedUp:
+    return volumes_pb2.NotBackedUp(reason=reason, message=reason.description)
+
+
 @dataclass(frozen=True)
 class VolumeMessages:
     """Builds messages with the fleet's bucket, if any, and the progress of the running operations."""
@@ -26,7 +38,9 @@ class VolumeMessages:
     bucket: FleetBucket | None
     attempts: Mapping[str, Attempt]
 
-    def build_volume(self, inventory: VolumeInventory, claim: str, is_current: bool) -> volumes_pb2.Volume:
+    def build_volume(
+        self, inventory: VolumeInventory, claim: str, is_current: bool, schedule_gap: NoBackupReason | None
+    ) -> volumes_pb2.Volume:
         """Describe a claim. Only a current listing proves that the claim is missing."""
         backups, volume = inventory.list_backups(claim), inventory.find_volume(claim)
         message = volumes_pb2.Volume(
@@ -40,6 +54,12 @@ class VolumeMessages:
         if volume:
             message.node, message.shared = volume.node, not volume.node
             message.capacity, message.excluded = volume.capacity, volume.is_excluded
+            if reason := NoBackupReason.EXCLUDED if volume.is_excluded else schedule_gap:
+                message.not_backed_up.CopyFrom(_build_reason(reason))
+        current_name = inventory.find_volume_name(claim)
+        for item, (repository, _) in zip(message.backups, backups, strict=True):
+            item.volume = repository.volume.name
+            item.earlier_volume = current_name not in ("", item.volume)
         return message
 
     def build_operation(self, operation: VolumeOperation, is_started: bool = True) -> volumes_pb2.VolumeOperation:

@@ -43,6 +43,7 @@ class Request(Enum):
     BACK_UP_VOLUME = "back up a volume"
     RESTORE_VOLUME = "restore a volume"
     MOVE_VOLUME = "move a volume"
+    DELETE_BACKUPS = "delete volume backups"
 
 
 _PREVENT_ROLLING = (Condition.CHANGING_VOLUMES, Condition.RECONNECTING_AGENTS)
@@ -77,6 +78,8 @@ CONFLICTS: Mapping[Request, tuple[Condition, ...]] = {
     Request.RESTORE_VOLUME: (Condition.RESTORING, Condition.DATABASE_UNCONFIRMED),
     # A drain can wait for a volume to move, so rolling operations do not refuse this.
     Request.MOVE_VOLUME: (Condition.RESTORING, Condition.DATABASE_UNCONFIRMED, Condition.RECONNECTING_AGENTS),
+    # Undoing a restore of etcd brings back the claims that now appear to be deleted.
+    Request.DELETE_BACKUPS: (Condition.RESTORING, Condition.RESTORE_UNCONFIRMED, Condition.DATABASE_UNCONFIRMED),
 }
 _REASONS = {
     Condition.RESTORE_UNCONFIRMED: Reason.RESTORE_UNCONFIRMED,

@@ -34,6 +34,8 @@ class VolumeBackup(_message.Message):
     FROZEN_SECONDS_FIELD_NUMBER: _builtins.int
     REPOSITORY_FIELD_NUMBER: _builtins.int
     DAMAGED_FIELD_NUMBER: _builtins.int
+    VOLUME_FIELD_NUMBER: _builtins.int
+    EARLIER_VOLUME_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     """The ID of the restic snapshot."""
     method: _builtins.str
@@ -50,6 +52,10 @@ class VolumeBackup(_message.Message):
     """The URL of the repository, for `restic --repo`."""
     damaged: _builtins.bool
     """Whether a restore has found damaged or missing data in the backup."""
+    volume: _builtins.str
+    """The name of the PersistentVolume that was backed up. Set only in `Volume.backups`."""
+    earlier_volume: _builtins.bool
+    """Whether the PVC was recreated, and now has another PersistentVolume. Set only in `Volume.backups`."""
     @_builtins.property
     def create_time(self) -> _timestamp_pb2.Timestamp:
         """The time at which the backup was created."""
@@ -70,10 +76,12 @@ class VolumeBackup(_message.Message):
         frozen_seconds: _builtins.float = ...,
         repository: _builtins.str = ...,
         damaged: _builtins.bool = ...,
+        volume: _builtins.str = ...,
+        earlier_volume: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["create_time", b"create_time", "verify_time", b"verify_time"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["create_time", b"create_time", "damaged", b"damaged", "frozen_seconds", b"frozen_seconds", "id", b"id", "method", b"method", "repository", b"repository", "seconds", b"seconds", "size_bytes", b"size_bytes", "verify_time", b"verify_time"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["create_time", b"create_time", "damaged", b"damaged", "earlier_volume", b"earlier_volume", "frozen_seconds", b"frozen_seconds", "id", b"id", "method", b"method", "repository", b"repository", "seconds", b"seconds", "size_bytes", b"size_bytes", "verify_time", b"verify_time", "volume", b"volume"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -188,6 +196,7 @@ class Volume(_message.Message):
     BACKUPS_FIELD_NUMBER: _builtins.int
     OPERATIONS_FIELD_NUMBER: _builtins.int
     SHARED_FIELD_NUMBER: _builtins.int
+    NOT_BACKED_UP_FIELD_NUMBER: _builtins.int
     claim: _builtins.str
     """The PersistentVolumeClaim (PVC), as `NAMESPACE/NAME`."""
     node: _builtins.str
@@ -210,6 +219,10 @@ class Volume(_message.Message):
     def operations(self) -> _containers.RepeatedCompositeFieldContainer[Global___VolumeOperation]:
         """The running, unconfirmed and recent operations, oldest first."""
 
+    @_builtins.property
+    def not_backed_up(self) -> Global___NotBackedUp:
+        """Why the volume gets no scheduled backups. Unset if it gets them, and if the PVC has no volume."""
+
     def __init__(
         self,
         *,
@@ -222,14 +235,79 @@ class Volume(_message.Message):
         backups: _abc.Iterable[Global___VolumeBackup] | None = ...,
         operations: _abc.Iterable[Global___VolumeOperation] | None = ...,
         shared: _builtins.bool = ...,
+        not_backed_up: Global___NotBackedUp | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["not_backed_up", b"not_backed_up"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["backups", b"backups", "capacity", b"capacity", "claim", b"claim", "excluded", b"excluded", "missing_claim", b"missing_claim", "node", b"node", "operations", b"operations", "shared", b"shared", "size_bytes", b"size_bytes"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["backups", b"backups", "capacity", b"capacity", "claim", b"claim", "excluded", b"excluded", "missing_claim", b"missing_claim", "node", b"node", "not_backed_up", b"not_backed_up", "operations", b"operations", "shared", b"shared", "size_bytes", b"size_bytes"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___Volume: _TypeAlias = Volume  # noqa: Y015
+
+@_typing.final
+class NotBackedUp(_message.Message):
+    """The reason why a PVC gets no scheduled backups."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    REASON_FIELD_NUMBER: _builtins.int
+    MESSAGE_FIELD_NUMBER: _builtins.int
+    reason: _builtins.str
+    """One of `excluded`, `no-s3`, `no-schedule` and `drill`. For an unsupported volume, one of `csi`, `ephemeral`,
+    `not-provisioned` (not from a storage add-on) and `lost` (the PersistentVolume is missing).
+    """
+    message: _builtins.str
+    """A human-readable description of the cause, with the next step."""
+    def __init__(
+        self,
+        *,
+        reason: _builtins.str = ...,
+        message: _builtins.str = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["message", b"message", "reason", b"reason"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___NotBackedUp: _TypeAlias = NotBackedUp  # noqa: Y015
+
+@_typing.final
+class UnsupportedVolume(_message.Message):
+    """A PVC with a volume that Fairlead cannot back up."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    CLAIM_FIELD_NUMBER: _builtins.int
+    NODE_FIELD_NUMBER: _builtins.int
+    CAPACITY_FIELD_NUMBER: _builtins.int
+    NOT_BACKED_UP_FIELD_NUMBER: _builtins.int
+    claim: _builtins.str
+    """The PersistentVolumeClaim (PVC), as `NAMESPACE/NAME`."""
+    node: _builtins.str
+    """The name of the node that stores the volume, if it is a local volume."""
+    capacity: _builtins.str
+    """The storage that the PVC requests, such as `10Gi`."""
+    @_builtins.property
+    def not_backed_up(self) -> Global___NotBackedUp:
+        """Why the volume is not backed up."""
+
+    def __init__(
+        self,
+        *,
+        claim: _builtins.str = ...,
+        node: _builtins.str = ...,
+        capacity: _builtins.str = ...,
+        not_backed_up: Global___NotBackedUp | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["not_backed_up", b"not_backed_up"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["capacity", b"capacity", "claim", b"claim", "node", b"node", "not_backed_up", b"not_backed_up"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___UnsupportedVolume: _TypeAlias = UnsupportedVolume  # noqa: Y015
 
 @_typing.final
 class SkippedVolume(_message.Message):
@@ -286,7 +364,7 @@ class VolumeChange(_message.Message):
 
     @_builtins.property
     def notes(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
-        """Human-readable notes about backups that the request does not restore. A note is not a failure."""
+        """Human-readable notes about backups or PVCs that the request leaves out. A note is not a failure."""
 
     def __init__(
         self,
@@ -353,6 +431,7 @@ class ListVolumesResponse(_message.Message):
     NEXT_PAGE_TOKEN_FIELD_NUMBER: _builtins.int
     WARNINGS_FIELD_NUMBER: _builtins.int
     HAS_S3_STORAGE_FIELD_NUMBER: _builtins.int
+    UNSUPPORTED_VOLUMES_FIELD_NUMBER: _builtins.int
     next_page_token: _builtins.str
     """The token for the next page. Empty on the last page."""
     has_s3_storage: _builtins.bool
@@ -365,6 +444,10 @@ class ListVolumesResponse(_message.Message):
     def warnings(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """Why the volumes or backups could not be listed. The result is then incomplete or out of date."""
 
+    @_builtins.property
+    def unsupported_volumes(self) -> _containers.RepeatedCompositeFieldContainer[Global___UnsupportedVolume]:
+        """The PVCs with volumes that Fairlead cannot back up, sorted by PVC. Set only on the first page."""
+
     def __init__(
         self,
         *,
@@ -372,10 +455,11 @@ class ListVolumesResponse(_message.Message):
         next_page_token: _builtins.str = ...,
         warnings: _abc.Iterable[_builtins.str] | None = ...,
         has_s3_storage: _builtins.bool = ...,
+        unsupported_volumes: _abc.Iterable[Global___UnsupportedVolume] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["has_s3_storage", b"has_s3_storage", "next_page_token", b"next_page_token", "volumes", b"volumes", "warnings", b"warnings"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["has_s3_storage", b"has_s3_storage", "next_page_token", b"next_page_token", "unsupported_volumes", b"unsupported_volumes", "volumes", b"volumes", "warnings", b"warnings"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -862,3 +946,177 @@ class ExportVolumePasswordResponse(_message.Message):
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___ExportVolumePasswordResponse: _TypeAlias = ExportVolumePasswordResponse  # noqa: Y015
+
+@_typing.final
+class UnusedVolumeBackups(_message.Message):
+    """The backups in a repository that receives no new backups."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    CLAIM_FIELD_NUMBER: _builtins.int
+    VOLUME_FIELD_NUMBER: _builtins.int
+    CAUSE_FIELD_NUMBER: _builtins.int
+    REPOSITORY_FIELD_NUMBER: _builtins.int
+    BACKUP_IDS_FIELD_NUMBER: _builtins.int
+    OLDEST_TIME_FIELD_NUMBER: _builtins.int
+    NEWEST_TIME_FIELD_NUMBER: _builtins.int
+    STORED_BYTES_FIELD_NUMBER: _builtins.int
+    OTHER_SNAPSHOTS_FIELD_NUMBER: _builtins.int
+    claim: _builtins.str
+    """The PersistentVolumeClaim (PVC), as `NAMESPACE/NAME`."""
+    volume: _builtins.str
+    """The name of the PersistentVolume that was backed up."""
+    cause: _builtins.str
+    """One of `deleted-cluster`, `deleted-claim`, `earlier-volume` (the PVC was recreated), `damaged`, and `superseded` (a
+    restored controller uses another repository).
+    """
+    repository: _builtins.str
+    """The URL of the repository, for `restic --repo`."""
+    stored_bytes: _builtins.int
+    """The size of the repository in the bucket, in bytes."""
+    other_snapshots: _builtins.int
+    """The number of snapshots that only restic lists, such as those from `restic repair`. They are deleted too."""
+    @_builtins.property
+    def backup_ids(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """The IDs of the backups, newest first. Empty after an interrupted deletion."""
+
+    @_builtins.property
+    def oldest_time(self) -> _timestamp_pb2.Timestamp:
+        """The time at which the oldest backup was created."""
+
+    @_builtins.property
+    def newest_time(self) -> _timestamp_pb2.Timestamp:
+        """The time at which the newest backup was created."""
+
+    def __init__(
+        self,
+        *,
+        claim: _builtins.str = ...,
+        volume: _builtins.str = ...,
+        cause: _builtins.str = ...,
+        repository: _builtins.str = ...,
+        backup_ids: _abc.Iterable[_builtins.str] | None = ...,
+        oldest_time: _timestamp_pb2.Timestamp | None = ...,
+        newest_time: _timestamp_pb2.Timestamp | None = ...,
+        stored_bytes: _builtins.int = ...,
+        other_snapshots: _builtins.int = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["newest_time", b"newest_time", "oldest_time", b"oldest_time"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["backup_ids", b"backup_ids", "cause", b"cause", "claim", b"claim", "newest_time", b"newest_time", "oldest_time", b"oldest_time", "other_snapshots", b"other_snapshots", "repository", b"repository", "stored_bytes", b"stored_bytes", "volume", b"volume"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___UnusedVolumeBackups: _TypeAlias = UnusedVolumeBackups  # noqa: Y015
+
+@_typing.final
+class KeptVolumeBackups(_message.Message):
+    """Unused backups that cannot be deleted."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    BACKUPS_FIELD_NUMBER: _builtins.int
+    REASON_FIELD_NUMBER: _builtins.int
+    MESSAGE_FIELD_NUMBER: _builtins.int
+    reason: _builtins.str
+    """The reason code, such as `OPERATION_IN_PROGRESS`."""
+    message: _builtins.str
+    """A human-readable description of the cause, with the next step."""
+    @_builtins.property
+    def backups(self) -> Global___UnusedVolumeBackups:
+        """The backups."""
+
+    def __init__(
+        self,
+        *,
+        backups: Global___UnusedVolumeBackups | None = ...,
+        reason: _builtins.str = ...,
+        message: _builtins.str = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["backups", b"backups"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["backups", b"backups", "message", b"message", "reason", b"reason"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___KeptVolumeBackups: _TypeAlias = KeptVolumeBackups  # noqa: Y015
+
+@_typing.final
+class DeleteVolumeBackupsRequest(_message.Message):
+    """Request message for `VolumeService.DeleteVolumeBackups`."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    CLUSTER_FIELD_NUMBER: _builtins.int
+    CLAIM_FIELD_NUMBER: _builtins.int
+    ALL_VOLUMES_FIELD_NUMBER: _builtins.int
+    VOLUME_FIELD_NUMBER: _builtins.int
+    BEFORE_RESTORE_FIELD_NUMBER: _builtins.int
+    VALIDATE_ONLY_FIELD_NUMBER: _builtins.int
+    PREVIEW_TOKEN_FIELD_NUMBER: _builtins.int
+    cluster: _builtins.str
+    """Required. The resource name of an existing or deleted cluster, in the format `clusters/NAME`."""
+    claim: _builtins.str
+    """The PVC, as `NAMESPACE/NAME`. Set either `claim` or `all_volumes`."""
+    all_volumes: _builtins.bool
+    """If true, selects the unused backups of all PVCs."""
+    volume: _builtins.str
+    """If set, selects only the backups of the PersistentVolume with this name."""
+    before_restore: _builtins.bool
+    """If true, also deletes backups from before a controller restore, once that controller has stopped for 2 days."""
+    validate_only: _builtins.bool
+    """If true, returns a preview and changes nothing (dry run)."""
+    preview_token: _builtins.str
+    """The `token` of a preview. If set, the request fails if it would delete other backups than that preview."""
+    def __init__(
+        self,
+        *,
+        cluster: _builtins.str = ...,
+        claim: _builtins.str = ...,
+        all_volumes: _builtins.bool = ...,
+        volume: _builtins.str = ...,
+        before_restore: _builtins.bool = ...,
+        validate_only: _builtins.bool = ...,
+        preview_token: _builtins.str = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["all_volumes", b"all_volumes", "before_restore", b"before_restore", "claim", b"claim", "cluster", b"cluster", "preview_token", b"preview_token", "validate_only", b"validate_only", "volume", b"volume"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___DeleteVolumeBackupsRequest: _TypeAlias = DeleteVolumeBackupsRequest  # noqa: Y015
+
+@_typing.final
+class DeleteVolumeBackupsResponse(_message.Message):
+    """Response message for `VolumeService.DeleteVolumeBackups`."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    DELETED_FIELD_NUMBER: _builtins.int
+    KEPT_FIELD_NUMBER: _builtins.int
+    TOKEN_FIELD_NUMBER: _builtins.int
+    token: _builtins.str
+    """The value to send as `preview_token`, so that the request fails if this preview is out of date."""
+    @_builtins.property
+    def deleted(self) -> _containers.RepeatedCompositeFieldContainer[Global___UnusedVolumeBackups]:
+        """The backups that were deleted, or that a dry run would delete."""
+
+    @_builtins.property
+    def kept(self) -> _containers.RepeatedCompositeFieldContainer[Global___KeptVolumeBackups]:
+        """The selected, unused backups that stay."""
+
+    def __init__(
+        self,
+        *,
+        deleted: _abc.Iterable[Global___UnusedVolumeBackups] | None = ...,
+        kept: _abc.Iterable[Global___KeptVolumeBackups] | None = ...,
+        token: _builtins.str = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["deleted", b"deleted", "kept", b"kept", "token", b"token"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___DeleteVolumeBackupsResponse: _TypeAlias = DeleteVolumeBackupsResponse  # noqa: Y015

@@ -80,6 +80,11 @@ class VolumeServiceStub:
                 request_serializer=fairlead_dot_api_dot_v1_dot_volumes__pb2.ExportVolumePasswordRequest.SerializeToString,
                 response_deserializer=fairlead_dot_api_dot_v1_dot_volumes__pb2.ExportVolumePasswordResponse.FromString,
                 _registered_method=True)
+        self.DeleteVolumeBackups = channel.unary_unary(
+                '/fairlead.api.v1.VolumeService/DeleteVolumeBackups',
+                request_serializer=fairlead_dot_api_dot_v1_dot_volumes__pb2.DeleteVolumeBackupsRequest.SerializeToString,
+                response_deserializer=fairlead_dot_api_dot_v1_dot_volumes__pb2.DeleteVolumeBackupsResponse.FromString,
+                _registered_method=True)
 
 
 class VolumeServiceServicer:
@@ -150,6 +155,13 @@ class VolumeServiceServicer:
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def DeleteVolumeBackups(self, request, context):
+        """Permanently deletes unused backups, such as those of a deleted PVC or cluster. Repeat an interrupted call.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
 
 def add_VolumeServiceServicer_to_server(servicer, server):
     rpc_method_handlers = {
@@ -197,6 +209,11 @@ def add_VolumeServiceServicer_to_server(servicer, server):
                     servicer.ExportVolumePassword,
                     request_deserializer=fairlead_dot_api_dot_v1_dot_volumes__pb2.ExportVolumePasswordRequest.FromString,
                     response_serializer=fairlead_dot_api_dot_v1_dot_volumes__pb2.ExportVolumePasswordResponse.SerializeToString,
+            ),
+            'DeleteVolumeBackups': grpc.unary_unary_rpc_method_handler(
+                    servicer.DeleteVolumeBackups,
+                    request_deserializer=fairlead_dot_api_dot_v1_dot_volumes__pb2.DeleteVolumeBackupsRequest.FromString,
+                    response_serializer=fairlead_dot_api_dot_v1_dot_volumes__pb2.DeleteVolumeBackupsResponse.SerializeToString,
             ),
     }
     generic_handler = grpc.method_handlers_generic_handler(
@@ -443,6 +460,33 @@ class VolumeService:
             '/fairlead.api.v1.VolumeService/ExportVolumePassword',
             fairlead_dot_api_dot_v1_dot_volumes__pb2.ExportVolumePasswordRequest.SerializeToString,
             fairlead_dot_api_dot_v1_dot_volumes__pb2.ExportVolumePasswordResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def DeleteVolumeBackups(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/fairlead.api.v1.VolumeService/DeleteVolumeBackups',
+            fairlead_dot_api_dot_v1_dot_volumes__pb2.DeleteVolumeBackupsRequest.SerializeToString,
+            fairlead_dot_api_dot_v1_dot_volumes__pb2.DeleteVolumeBackupsResponse.FromString,
             options,
             channel_credentials,
             insecure,

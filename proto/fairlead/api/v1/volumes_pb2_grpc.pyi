@@ -53,6 +53,8 @@ class VolumeServiceStub:
     """Streams the state of operations after each change, until none is running."""
     ExportVolumePassword: _grpc.UnaryUnaryMultiCallable[_volumes_pb2.ExportVolumePasswordRequest, _volumes_pb2.ExportVolumePasswordResponse]
     """Returns the restic password of a backup's repository, also for a deleted cluster."""
+    DeleteVolumeBackups: _grpc.UnaryUnaryMultiCallable[_volumes_pb2.DeleteVolumeBackupsRequest, _volumes_pb2.DeleteVolumeBackupsResponse]
+    """Permanently deletes unused backups, such as those of a deleted PVC or cluster. Repeat an interrupted call."""
 
 @_typing.type_check_only
 class VolumeServiceAsyncStub(VolumeServiceStub):
@@ -79,6 +81,8 @@ class VolumeServiceAsyncStub(VolumeServiceStub):
     """Streams the state of operations after each change, until none is running."""
     ExportVolumePassword: _aio.UnaryUnaryMultiCallable[_volumes_pb2.ExportVolumePasswordRequest, _volumes_pb2.ExportVolumePasswordResponse]  # type: ignore[assignment]
     """Returns the restic password of a backup's repository, also for a deleted cluster."""
+    DeleteVolumeBackups: _aio.UnaryUnaryMultiCallable[_volumes_pb2.DeleteVolumeBackupsRequest, _volumes_pb2.DeleteVolumeBackupsResponse]  # type: ignore[assignment]
+    """Permanently deletes unused backups, such as those of a deleted PVC or cluster. Repeat an interrupted call."""
 
 class VolumeServiceServicer(metaclass=_abc_1.ABCMeta):
     """Backs up, restores and moves the data of PersistentVolumeClaims (PVCs)."""
@@ -156,5 +160,13 @@ class VolumeServiceServicer(metaclass=_abc_1.ABCMeta):
         context: _ServicerContext,
     ) -> _typing.Union[_volumes_pb2.ExportVolumePasswordResponse, _abc.Awaitable[_volumes_pb2.ExportVolumePasswordResponse]]:
         """Returns the restic password of a backup's repository, also for a deleted cluster."""
+
+    @_abc_1.abstractmethod
+    def DeleteVolumeBackups(
+        self,
+        request: _volumes_pb2.DeleteVolumeBackupsRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_volumes_pb2.DeleteVolumeBackupsResponse, _abc.Awaitable[_volumes_pb2.DeleteVolumeBackupsResponse]]:
+        """Permanently deletes unused backups, such as those of a deleted PVC or cluster. Repeat an interrupted call."""
 
 def add_VolumeServiceServicer_to_server(servicer: VolumeServiceServicer, server: _typing.Union[_grpc.Server, _aio.Server]) -> None: ...
