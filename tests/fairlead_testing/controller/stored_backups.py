@@ -19,7 +19,7 @@ KEY = derive_backup_key(bytes(KEY_BYTES), bytes(SALT_BYTES))
 class DirectoryBucket(DirectoryStore):
     """Replaces `S3Store` with a directory."""
 
-    def __init__(self, bucket: Path, settings: S3Settings, directory: str = "", attempts: int = 1) -> None:
+    def __init__(self, bucket: Path, settings: S3Settings, directory: str = "", *options: object) -> None:
         super().__init__(bucket / settings.prefix / directory, lambda total_bytes: 0)
 
     async def list_directories(self, directory: str) -> tuple[str, ...]:

@@ -145,4 +145,8 @@ def test_confirmed_drill_leaves_the_bucket_unchanged(
     assert IMAGE.removeprefix("docker.io/") in fairlead("images", "ls").out
     assert fairlead("fleet", "confirm", "--yes").code == 0
     assert fairlead("backup", "create").code != 0
+    fairlead("backup", "set-s3", url, "--endpoint", s3.endpoint, "--credentials-file", credentials).expect_error(
+        "drill"
+    )
+    fairlead("volume", "delete-backups", "--all", "--cluster", "lab", "-y").expect_error("drill")
     assert s3.list_keys(prefix) == keys
