@@ -167,6 +167,8 @@ def restore(
     restart. Afterward, run `fairlead volume confirm` to delete the previous contents, or `fairlead volume undo` to
     return to them.
 
+    If the claim was recently recreated or has shrunk sharply, the command lists the candidates and requires --backup.
+
     --missing also uses unverified backups. If one is damaged, the next attempt uses another backup.
 
     Ctrl-C stops watching the progress but does not cancel the restore.

@@ -38,6 +38,7 @@ def assess(hours=None, verified_at=1.0, is_suspect=False, scheduled=True, since=
         ({"hours": 1, "volumes": [replace(VOLUME, name="recreated")]}, "missing"),
         ({"hours": 24.5}, None),
         ({"hours": 26}, "old"),
+        ({"hours": -1000}, "old"),
         ({"hours": 26, "since": NOW - 1800}, None),
         ({"hours": 2, "verified_at": 0.0}, "unverified"),
         ({"hours": 1, "is_suspect": True}, "suspect"),

@@ -308,6 +308,12 @@ def _collect_volume_metrics(statuses: Mapping[str, VolumeStatus]) -> Iterator[Me
         values = ((labels, get_value(item.backup)) for labels, item in volumes.items() if item.backup)
         yield _build_metric_family(metric, help_text, "cluster claim", values)
     yield _build_metric_family(
+        "volume_backup_deadline_timestamp_seconds",
+        "Unix time after which a scheduled volume's next backup is overdue, given the interval and the window.",
+        "cluster claim",
+        ((labels, item.overdue_at) for labels, item in volumes.items()),
+    )
+    yield _build_metric_family(
         "volume_backup_problem",
         "1 if a scheduled volume's backup is suspect, failed, unverified, missing or old. Otherwise absent.",
         "cluster claim problem",

@@ -13,10 +13,14 @@ from fairlead_controller.plan.status.volume_concerns import VolumeStatus, assess
 async def load_volume_status(deps: ApiDependencies, cluster: Cluster) -> VolumeStatus:
     """Return the health of each volume, and the warnings."""
     since = max((leader.since for leader in deps.get_availability().list_with_role(ControllerRole.LEADER)), default=0.0)
+    enabled_at = 0.0
     if get_volume_schedule(cluster) and (
         revision := await deps.store.read(lambda stored: stored.clusters.get_revision(cluster.name, cluster.revision))
     ):
-        since = max(since, await deps.volume_schedules.read_enabled_at(revision))
+        enabled_at = await deps.volume_schedules.read_enabled_at(revision)
+        since = max(since, enabled_at)
     inventory = await deps.volumes.get_inventory(cluster.name)
     waits = {key: attempt.waits_for for key, attempt in deps.volumes.attempts.items()}
-    return await run_sized(len(inventory.volumes), assess_volumes, cluster, inventory, waits, since, deps.clock.now())
+    return await run_sized(
+        len(inventory.volumes), assess_volumes, cluster, inventory, waits, since, deps.clock.now(), enabled_at
+    )

@@ -96,10 +96,10 @@ def _describe_volume_change(old: VolumeBackupSettings | None, new: VolumeBackupS
 
 def _describe_volume_schedule(settings: VolumeBackupSettings) -> str:
     days, weeks, months = settings.kept_periods
-    details = f"plus {days} daily, {weeks} weekly and {months} monthly"
+    details = f"keeping the newest {settings.retention}, {days} daily, {weeks} weekly and {months} monthly"
     if settings.window:
         details += f", window {settings.window} UTC"
-    return f"{_describe_schedule(settings)} ({details})"
+    return f"every {settings.interval} ({details})"
 
 
 def _describe_change(old: BackupSettings | None, new: BackupSettings | None) -> str:
@@ -118,5 +118,5 @@ def _describe_change(old: BackupSettings | None, new: BackupSettings | None) -> 
     )
 
 
-def _describe_schedule(schedule: BackupSettings | VolumeBackupSettings) -> str:
+def _describe_schedule(schedule: BackupSettings) -> str:
     return f"every {schedule.interval} (keeping {schedule.retention})"

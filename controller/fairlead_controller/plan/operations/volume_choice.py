@@ -14,11 +14,13 @@ from fairlead_controller.plan.operations.volume_retention import (
     list_backups_before_shrinks,
     list_recent_backups,
 )
-from fairlead_wire.display.formatting import format_size
+from fairlead_controller.plan.validation.preflight.context import MIB, format_size
 from fairlead_wire.errors import Missing, Refused
 from fairlead_wire.reasons import Reason
 
 StoredBackup = tuple[VolumeRepository, VolumeBackup]
+MAX_DOUBT_SECONDS = 35 * 86_400
+"""How long an earlier repository supplies a candidate. This exceeds the longest backup interval."""
 
 
 def format_restore_command(cluster: str, claim: str, into: str = "", node: str = "") -> str:
@@ -43,7 +45,8 @@ def choose_backup(backups: Sequence[StoredBackup], claim: str, command: str, pre
 
 def choose_latest_backup(backups: Sequence[StoredBackup], claim: str, command: str) -> StoredBackup:
     """Return the backup for a lost directory, like `choose_backup`. It can be unverified: a download checks it too."""
-    usable = [(record, item) for record, item in backups if item.size and (item.verified_at or not record.is_suspect)]
+    intact = [(record, item) for record, item in backups if item.size and not item.is_damaged]
+    usable = [(record, item) for record, item in intact if item.verified_at or not record.is_suspect]
     if not usable:
         return choose_backup(backups, claim, command)
     return _require_one_candidate(_sort_as_recorded(usable), claim, command)
@@ -80,15 +83,15 @@ def _sort_as_recorded(backups: Sequence[StoredBackup]) -> list[StoredBackup]:
 
 
 def _list_from_best(backups: Sequence[StoredBackup]) -> list[StoredBackup]:
-    """Return the default backup and the older ones. Backups with data, then verified ones, are preferred."""
+    """Return the default backup and the older ones. The order of preference is: with data, undamaged, verified."""
     ordered = _sort_as_recorded(backups)
-    ranks = [(not backup.size, not backup.verified_at) for _, backup in ordered]
+    ranks = [(not backup.size, backup.is_damaged, not backup.verified_at) for _, backup in ordered]
     return ordered[ranks.index(min(ranks)) :]
 
 
 def _list_candidates(backups: Sequence[StoredBackup]) -> list[StoredBackup]:
     """Return the first backup, and the last one before each recent recreation or shrink."""
-    with_data = [pair for pair in backups if pair[1].size]
+    with_data = [pair for pair in backups if pair[1].size and not _is_long_replaced(pair, backups[0])]
     recent = list_recent_backups([backup for _, backup in with_data])
     before_shrinks = list_backups_before_shrinks(recent)
     candidates = [backups[0]]
@@ -97,6 +100,14 @@ def _list_candidates(backups: Sequence[StoredBackup]) -> list[StoredBackup]:
         if is_other_volume or backup in before_shrinks:
             candidates.append((record, backup))
     return candidates
+
+
+def _is_long_replaced(older: StoredBackup, newest: StoredBackup) -> bool:
+    """Return whether a backup's repository was replaced long ago. A short retention keeps too few days to count."""
+    old_record, old_backup = older
+    record, backup = newest
+    replaced_at = max(old_backup.created_at, record.volume.created_at)
+    return old_record.path != record.path and backup.created_at - replaced_at > MAX_DOUBT_SECONDS
 
 
 def _require_one_candidate(backups: Sequence[StoredBackup], claim: str, command: str) -> StoredBackup:
@@ -115,5 +126,8 @@ def _require_one_candidate(backups: Sequence[StoredBackup], claim: str, command:
 
 def _describe_backup(backup: VolumeBackup) -> str:
     time = datetime.fromtimestamp(backup.created_at, UTC)
-    description = f"{time:%Y-%m-%d %H:%M} UTC, {format_size(backup.size) if backup.size else 'empty'}"
+    size = format_size(backup.size) if backup.size >= MIB else f"{backup.size} bytes"
+    description = f"{time:%Y-%m-%d %H:%M} UTC, {size}"
+    if backup.is_damaged:
+        return f"{description}, damaged"
     return description if backup.verified_at else f"{description}, unverified"

@@ -14,7 +14,7 @@ from fairlead_controller.model.backups.window import DAY_SECONDS
 from fairlead_controller.model.cluster_spec import VolumeBackupSettings
 
 SETTLING_DAYS = 7
-"""After backups on this many days, a smaller or recreated volume no longer counts as a possible accident."""
+"""After backups on this many later days, a smaller or recreated volume no longer counts as a possible accident."""
 MIN_SHRINK_BYTES = 1024**2
 """A smaller loss is normal for a volume with only a few state files."""
 
@@ -23,32 +23,32 @@ def list_expired_backups(backups: Sequence[VolumeBackup], settings: VolumeBackup
     """Return the backups that no rule keeps. `backups` is in the repository's order, newest first."""
     good = [backup for backup in backups if backup.verified_at and backup.size]
     days, weeks, months = settings.kept_periods
-    kept = {
+    retained = {
         *_list_newest(backups, settings.retention),
         *_list_first_of_periods(good, _get_day, days),
         *_list_first_of_periods(good, _get_week, weeks),
         *_list_first_of_periods(good, _get_month, months),
         *list_backups_before_shrinks(good),
     }
-    for index, backup in enumerate(good):
-        if backup in kept and is_much_smaller(good[0], backup):
-            # Without one backup of each day, the days since the shrink could not be counted.
-            kept.update(_list_first_of_periods(good[:index], _get_day, SETTLING_DAYS))
-            break
-    return [backup for backup in backups if backup not in kept]
+    larger = [backup for backup in good if backup in retained and _is_much_smaller(good[0], backup)]
+    if larger:
+        # Without one backup of each day, the days since the shrink could not be counted.
+        since_shrink = set(good[: good.index(larger[-1])])
+        retained.update(since_shrink.intersection(_list_first_of_periods(good, _get_day, SETTLING_DAYS)))
+    return [backup for backup in backups if backup not in retained]
 
 
-def is_much_smaller(backup: VolumeBackup, other: VolumeBackup) -> bool:
+def _is_much_smaller(backup: VolumeBackup, other: VolumeBackup) -> bool:
     """Return whether a backup has less than half the size of another, and the difference is not trivial."""
     return 2 * backup.size < other.size and other.size - backup.size >= MIN_SHRINK_BYTES
 
 
 def list_recent_backups(backups: Sequence[VolumeBackup]) -> Sequence[VolumeBackup]:
-    """Return the backups that have newer ones on fewer than `SETTLING_DAYS` days. Both lists are newest first."""
+    """Return the backups of the newest `SETTLING_DAYS` days that have a backup. Both lists are newest first."""
     days = set()
-    for count, backup in enumerate(backups, start=1):
+    for count, backup in enumerate(backups):
         days.add(_get_day(backup))
-        if len(days) == SETTLING_DAYS:
+        if len(days) > SETTLING_DAYS:
             return backups[:count]
     return backups
 
@@ -60,25 +60,25 @@ def list_backups_before_shrinks(backups: Sequence[VolumeBackup]) -> list[VolumeB
     """
     steps = list(backups[:1])
     for backup in list_recent_backups(backups):
-        if is_much_smaller(steps[-1], backup):
+        if _is_much_smaller(steps[-1], backup):
             steps.append(backup)
     return steps[1:]
 
 
 def _list_newest(backups: Sequence[VolumeBackup], count: int) -> list[VolumeBackup]:
     """Return the backups that fewer than `count` verified ones have replaced. An empty one replaces only empty ones."""
-    kept = []
+    retained = []
     newer = 0
     newer_with_data = 0
     for backup in backups:
         if (newer_with_data if backup.size else newer) >= count:
             continue
-        kept.append(backup)
+        retained.append(backup)
         if backup.verified_at:
             newer += 1
             if backup.size:
                 newer_with_data += 1
-    return kept
+    return retained
 
 
 def _list_first_of_periods(

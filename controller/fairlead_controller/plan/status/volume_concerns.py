@@ -15,10 +15,12 @@ from fairlead_controller.model.backups.volumes import (
     VolumeOperation,
     VolumePhase,
 )
+from fairlead_controller.model.cluster_spec import VolumeBackupSettings
 from fairlead_controller.model.cluster_state import Cluster, ClusterPhase
 from fairlead_controller.model.concern import Concern
 from fairlead_controller.plan.formatting import join_names
 from fairlead_controller.plan.operations.restore.progress import is_running
+from fairlead_controller.plan.operations.volume_schedule import compute_latest_start
 from fairlead_controller.plan.operations.volumes import get_volume_schedule
 from fairlead_controller.plan.status.backup_concerns import MAX_UNCONFIRMED_SECONDS, OVERDUE_SECONDS
 
@@ -61,6 +63,8 @@ class VolumeHealth:
     operation: VolumeOperation | None
     problem: BackupProblem | None
     error: str
+    overdue_at: float = inf
+    """The Unix time after which the next scheduled backup is overdue."""
 
 
 @dataclass(frozen=True)
@@ -74,17 +78,23 @@ class VolumeStatus:
 
 
 def assess_volumes(
-    cluster: Cluster, inventory: VolumeInventory, waits: Mapping[str, str], since: float, now: float
+    cluster: Cluster,
+    inventory: VolumeInventory,
+    waits: Mapping[str, str],
+    since: float,
+    now: float,
+    enabled_at: float = 0.0,
 ) -> VolumeStatus:
     """Return the status of a cluster's volumes.
 
-    `since` is the Unix time since which this controller has run the schedule. `waits` has the reasons why operations
-    wait, by ID. There are no warnings during an etcd restore, which suspends all volume operations.
+    `since` is the Unix time since which this controller has run the schedule, and `enabled_at` since which the spec
+    has had it. `waits` has the reasons why operations wait, by ID. There are no warnings during an etcd restore, which
+    suspends all volume operations.
     """
     schedule = get_volume_schedule(cluster)
     interval = schedule.interval_seconds if schedule else 0
     volumes = tuple(
-        _assess_volume(inventory, volume, 0 if volume.is_excluded else interval, since, now)
+        _assess_volume(inventory, volume, None if volume.is_excluded else schedule, since, now, enabled_at)
         for volume in inventory.volumes
     )
     if cluster.phase is ClusterPhase.DELETING or is_running(cluster):
@@ -98,14 +108,28 @@ def assess_volumes(
     return VolumeStatus(inventory, interval, volumes, concerns)
 
 
-def _assess_volume(inventory: VolumeInventory, volume: Volume, interval: int, since: float, now: float) -> VolumeHealth:
+def _assess_volume(
+    inventory: VolumeInventory,
+    volume: Volume,
+    schedule: VolumeBackupSettings | None,
+    since: float,
+    now: float,
+    enabled_at: float,
+) -> VolumeHealth:
     backups = inventory.list_backups(volume.claim, volume.name)
-    verified = next((backup for _, backup in backups if backup.verified_at), None)
+    # A backup from a clock that was ahead must not hide that later backups are overdue.
+    past = (backup for _, backup in backups if backup.created_at <= now + OVERDUE_SECONDS)
+    verified = next((backup for backup in past if backup.verified_at), None)
     attempt = inventory.find_last_attempt(volume)
-    error = attempt.error if attempt and _has_failed(attempt, -inf if interval else now - FAILURE_SECONDS) else ""
-    due_at = max(since, verified.created_at + interval if verified else volume.created_at)
+    error = attempt.error if attempt and _has_failed(attempt, -inf if schedule else now - FAILURE_SECONDS) else ""
+    overdue_at = inf
+    if schedule:
+        backed_up_at = verified.created_at if verified else None
+        scheduled_since = enabled_at if verified else max(enabled_at, volume.created_at)
+        # A restart does not wait for the next window, which would hide a missed backup for up to a day.
+        overdue_at = max(since, compute_latest_start(schedule, backed_up_at, scheduled_since)) + OVERDUE_SECONDS
     # While the bucket cannot be listed, the backups are unknown. That has its own warning.
-    is_overdue = interval > 0 and not inventory.bucket_error and now > due_at + OVERDUE_SECONDS
+    is_overdue = not inventory.bucket_error and now > overdue_at
     applies = {
         BackupProblem.SUSPECT: backups and backups[0][0].is_suspect,
         BackupProblem.FAILED: error,
@@ -115,7 +139,7 @@ def _assess_volume(inventory: VolumeInventory, volume: Volume, interval: int, si
     }
     problem = next((problem for problem in BackupProblem if applies[problem]), None)
     active = (item for item in reversed(inventory.operations) if item.claim == volume.claim and not item.is_finished)
-    return VolumeHealth(volume, verified, next(active, None), problem, error)
+    return VolumeHealth(volume, verified, next(active, None), problem, error, overdue_at)
 
 
 def _has_failed(operation: VolumeOperation, after: float) -> bool:
