@@ -18,6 +18,7 @@ MODULE_CPU_SECONDS = {
     "cri-dockerd": 120.0,
     "etcd": 50.0,
     "registry": 30.0,
+    "restic": 30.0,
     "image-service": 5.0,
 }
 """The cost of compiling a Go module with an empty Go cache, on a typical virtual machine."""
