@@ -195,11 +195,11 @@ def run_checked(
     return result.output.rstrip("\n")
 
 
-def start_detached(command: Sequence[str | Path], log: Path) -> int:
+def start_detached(command: Sequence[str | Path], log: Path, env: Mapping[str, str] | None = None) -> int:
     """Start a process in its own session, so that it survives the CLI, and return its PID. It writes to `log`."""
     log.parent.mkdir(parents=True, exist_ok=True)
     with log.open("ab") as out:
-        process = start_process(command, cwd=Path("/"), stdout=out, stderr=out, new_session=True)
+        process = start_process(command, env=env, cwd=Path("/"), stdout=out, stderr=out, new_session=True)
     # Reap the process if it exits before the CLI does. Otherwise it would remain a zombie.
     Thread(target=process.wait, daemon=True, name=f"reap-{process.pid}").start()
     return process.pid

@@ -6,14 +6,16 @@ Each `check_` function returns a short status if its step is already done, and N
 from __future__ import annotations
 
 from collections.abc import Callable, Collection, Sequence
+from contextlib import suppress
 from functools import partial
 from pathlib import Path
 
 from fairlead_cli.bringup.kubectl import find_kubectl
 from fairlead_cli.bringup.steps import ReportStatus, SetupStep, StepAction, StepCheck
 from fairlead_cli.builder.estimate import BuildCost
+from fairlead_cli.bundle.release import RESTIC
 from fairlead_cli.lab import cluster, first_pod, install, ipv6, kubectl, network, product_cli, servers
-from fairlead_cli.lab.controller import group, postgres, process, registry_binary
+from fairlead_cli.lab.controller import group, postgres, process, registry_binary, restic_binary
 from fairlead_cli.lab.host import docker, engine, machine
 from fairlead_cli.lab.images import image_source as image_sources
 from fairlead_cli.lab.images import mirror, unpacked
@@ -23,6 +25,7 @@ from fairlead_cli.lab.names import Lab
 from fairlead_cli.lab.preflight.checks import HostCheck
 from fairlead_cli.lab.preflight.inspection import require_suitable_host
 from fairlead_cli.lab.spec import prepare_spec
+from fairlead_wire.errors import Invalid
 
 NOT_SHARED = "each server loads its own copy, because sharing requires root and a local Docker Engine"
 
@@ -307,11 +310,12 @@ def check_controller(lab: Lab) -> str | None:
 
 
 def create_registry_binary_callbacks(lab: Lab, image_source: ImageSource) -> tuple[StepCheck, StepAction]:
-    """Return the check and the action of the step that extracts the registry binary, which is optional for the
-    controller.
-    """
+    """Return the check and the action of the step that provides the controller's optional registry and restic."""
 
     def extract(report: ReportStatus) -> str:
+        if image_source.list_available([RESTIC]):
+            with suppress(Invalid):  # a bundle has only the image, so the controller uses the host's restic
+                restic_binary.install_binary(lab, image_source.get_program(RESTIC, report))
         [image] = image_source.get(image_sources.REGISTRY)
         failure = registry_binary.install_binary(lab, image)
         return f"unavailable: {failure}" if failure else "binary extracted from the registry image"

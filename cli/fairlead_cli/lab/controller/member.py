@@ -14,7 +14,7 @@ from pathlib import Path
 from fairlead_cli.bringup.processes import StepError, read_log_tail, start_detached
 from fairlead_cli.bringup.wait import STALL_TIMEOUT_SECONDS, wait_until
 from fairlead_cli.lab import product_cli
-from fairlead_cli.lab.controller import process, registry_binary
+from fairlead_cli.lab.controller import process, registry_binary, restic_binary
 from fairlead_cli.lab.host import process_table
 from fairlead_cli.lab.names import Lab
 from fairlead_cli.lab.network import LabAddresses
@@ -121,7 +121,8 @@ class Member:
         if pid is None:
             stop_member(self.data)  # a controller whose supervisor was killed would not be restarted
             process.check_ports_free(self.address, (process.ENROLL_PORT, process.FLEET_PORT, HEALTH_PORT))
-            pid = start_detached(["sh", "-c", SUPERVISOR_SCRIPT, SUPERVISOR_NAME, *self._build_command()], self.log)
+            command = ["sh", "-c", SUPERVISOR_SCRIPT, SUPERVISOR_NAME, *self._build_command()]
+            pid = start_detached(command, self.log, restic_binary.build_environment(self.lab))
 
         def is_ready() -> bool:
             if process_table.read_status(pid) is None:

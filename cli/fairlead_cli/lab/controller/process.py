@@ -12,7 +12,7 @@ from pathlib import Path
 from fairlead_cli.bringup.processes import CommandResult, StepError, read_log_tail, start_detached, try_command
 from fairlead_cli.bringup.wait import STALL_TIMEOUT_SECONDS, wait_until
 from fairlead_cli.lab import product_cli
-from fairlead_cli.lab.controller import registry_binary
+from fairlead_cli.lab.controller import registry_binary, restic_binary
 from fairlead_cli.lab.names import Lab
 from fairlead_cli.lab.network import LabAddresses
 
@@ -145,7 +145,7 @@ def start_controller(lab: Lab, addresses: LabAddresses) -> None:
             arguments += ["--registry", str(registry), "--registry-port", str(REGISTRY_PORT)]
         if not lab.controller_data.exists():
             arguments += ["--init-address", str(addresses.host), "--init-context-file", str(lab.context)]
-        pid = start_detached(arguments, get_log_path(lab))
+        pid = start_detached(arguments, get_log_path(lab), restic_binary.build_environment(lab))
         get_pidfile_path(lab).write_text(f"{pid}\n", encoding="ascii")
     wait_until(
         lambda: require_running(lab) and is_up(lab, addresses),
