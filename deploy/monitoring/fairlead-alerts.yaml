@@ -93,6 +93,13 @@ groups:
         annotations:
           summary: "Backups of volume {{ $labels.claim }} in cluster {{ $labels.cluster }} cannot be created or verified."
           description: "Run `fairlead status` to see the error and the fix."
+      - alert: FairleadVolumePruneFailing
+        expr: fairlead_concerns{subject="volume-cleanup"} > 0
+        for: 6h
+        labels: {severity: warning}
+        annotations:
+          summary: "Unused volume backup data of cluster {{ $labels.cluster }} cannot be deleted."
+          description: "Run `fairlead status` to see the error and the fix."
       - alert: FairleadVolumeStorageFailing
         expr: fairlead_concerns{subject="volume-storage"} > 0
         for: 30m
