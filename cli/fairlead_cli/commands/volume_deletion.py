@@ -24,7 +24,7 @@ def run_deletion(run: OperationRun, request: DeleteVolumeBackupsRequest, yes: bo
     request.validate_only = True
     result = send_request(run, request)
     lines = list(_describe_deletion(result, time.time()))
-    kept = [Problem(f"{item.backups.claim} ({item.backups.volume})", item.message) for item in result.kept]
+    problems = [Problem(f"{item.backups.claim} ({item.backups.volume})", item.message) for item in result.kept]
     if dry_run:
         notes = (
             f"Keep the backups of {item.backups.claim} ({item.backups.volume}). {item.message}" for item in result.kept
@@ -40,8 +40,8 @@ def run_deletion(run: OperationRun, request: DeleteVolumeBackupsRequest, yes: bo
         run.call(lambda client: client.volumes.DeleteVolumeBackups, request, DELETE_TIMEOUT_SECONDS)
         run.write("==> Deleted the backups.")
     print_document(run.output, to_plain(result))
-    if kept:
-        raise Refused("These backups were kept:", "Fix the cause, and run the command again.", kept)
+    if problems:
+        raise Refused("These backups were kept:", "Fix the cause, and run the command again.", problems)
 
 
 def _describe_deletion(preview: DeleteVolumeBackupsResponse, now: float) -> Iterator[str]:

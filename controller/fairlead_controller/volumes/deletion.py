@@ -45,7 +45,7 @@ class DeletionPlan:
     """The selected repositories that are deleted, and those that must stay."""
 
     deleted: list[UnusedRepository] = field(default_factory=list)
-    kept: list[tuple[UnusedRepository, Refused]] = field(default_factory=list)
+    refusals: list[tuple[UnusedRepository, Refused]] = field(default_factory=list)
 
 
 @dataclass(frozen=True)
@@ -73,8 +73,8 @@ class RepositoryDeleter:
                     policy.check_deletion(record, before_restore)
                     plan.deleted.append(unused)
                 except Refused as error:
-                    plan.kept.append((unused, error))
-        if claim and selected and not (plan.deleted or plan.kept):
+                    plan.refusals.append((unused, error))
+        if claim and selected and not (plan.deleted or plan.refusals):
             raise Refused(
                 f"Cannot delete the backups of {claim}: they belong to the PVC's current volume.",
                 "Delete the PVC first, or lower the retention in `spec.backups.volumes`.",

@@ -29,7 +29,7 @@ async def delete_volume_backups(
         deleted=[_build_message(catalog.bucket, unused) for unused in plan.deleted]
     )
     response.token = compute_digest(response.SerializeToString(deterministic=True))[:16]
-    for unused, error in plan.kept:
+    for unused, error in plan.refusals:
         response.kept.add(backups=_build_message(catalog.bucket, unused), reason=error.reason, message=str(error))
     if request.preview_token not in ("", response.token):
         raise Refused(
