@@ -89,7 +89,7 @@ class RepositoryDeleter:
                 current = await self.catalog.read(record.path)
             except Missing:
                 return  # a concurrent request has deleted it
-            if current != record:
+            if current.backups != record.backups:
                 raise Refused(
                     f"The backups of {record.volume.claim} have changed during the request, and were kept.",
                     "Run the command again.",
