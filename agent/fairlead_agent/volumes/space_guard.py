@@ -16,6 +16,7 @@ from pathlib import Path
 from fairlead.agent.v1.volumes_pb2 import RunRestic, VolumeCommand, VolumeResult
 from fairlead_agent.effects import DiskFull
 from fairlead_agent.host.paths import HostPaths
+from fairlead_agent.host.removal import remove_own_tree
 from fairlead_agent.volumes.directories import discard_copy
 from fairlead_agent.volumes.space import compute_usable_bytes, is_same_file_system, measure_tree
 from fairlead_wire.display.formatting import format_size
@@ -73,18 +74,18 @@ class SpaceGuard:
     disposable_copy: Path | None = None
 
     async def run(self, run_restic: Callable[[RunRestic], Awaitable[VolumeResult]]) -> VolumeResult:
-        """Run restic. Raises `DiskFull` after stopping it and deleting the disposable copy."""
+        """Run restic. Raises `DiskFull` after stopping it and deleting its cache and the disposable copy."""
         request = RunRestic()
         request.CopyFrom(self.command.run_restic)
         if await asyncio.to_thread(self._measure, self.cache) < MIN_CACHE_SPACE_BYTES:
             request.args.insert(1, "--no-cache")
+            await run_shielded(asyncio.to_thread(remove_own_tree, self.cache))
         try:
             result = await self._watch(asyncio.ensure_future(run_restic(request)))
             if request.args[0] == "restore":  # restic can allocate a large file between two polls
                 await asyncio.to_thread(self._check_space)
         except DiskFull:
-            if self.disposable_copy:
-                await run_shielded(asyncio.to_thread(discard_copy, self.disposable_copy))
+            await run_shielded(asyncio.to_thread(self._free_space))
             raise
         return result
 
@@ -98,6 +99,11 @@ class SpaceGuard:
         finally:
             if job.cancel():
                 await run_shielded(asyncio.wait([job]))
+
+    def _free_space(self) -> None:
+        remove_own_tree(self.cache)  # also a cache that the next command would have reused
+        if self.disposable_copy:
+            discard_copy(self.disposable_copy)
 
     def _check_space(self) -> None:
         if self.disposable_copy and self._measure(self.disposable_copy) < 0:

@@ -96,8 +96,8 @@ class VolumePlacer:
         members = self._access.members
         if self._layout is None:
             objects = {resource: await self._access.list_objects(resource) for resource in RESOURCES}
-            known = (*inventory.volumes, *(item.volume for item in inventory.repositories))
-            self._layout = await asyncio.to_thread(parse_layout, objects, members, {item.claim for item in known})
+            managed = (*inventory.volumes, *(item.volume for item in inventory.repositories))
+            self._layout = await asyncio.to_thread(parse_layout, objects, members, {item.claim for item in managed})
         incoming = (item.target for item in inventory.operations if item.changes_volume and not item.error)
         locations = {item.claim: item.node for item in (*inventory.volumes, *incoming) if item.node in members}
         locations |= {claim: item.node for claim, item in self._placements.items() if item.volume.node}
