@@ -12,11 +12,13 @@ from contextlib import closing, contextmanager
 from dataclasses import replace
 from http.server import BaseHTTPRequestHandler, HTTPServer
 from pathlib import Path
+from unittest.mock import Mock
 
 import pytest
 
 from fairlead_controller.app import main as controller_main
-from fairlead_controller.backups.objects import s3
+from fairlead_controller.backups.objects import outages, s3
+from fairlead_controller.backups.objects.outages import Patience, TemporaryFailure, use_patience
 from fairlead_controller.backups.objects.s3 import S3Store
 from fairlead_controller.backups.objects.store import read_bytes, write_bytes
 from fairlead_controller.model.backups.s3_settings import S3Settings
@@ -24,7 +26,7 @@ from fairlead_controller.pki.fleet_ca import issue_registry_certificate
 from fairlead_controller.store.key_sources import ensure_key_file
 from fairlead_testing.certificates import FleetCa
 from fairlead_testing.ports import reserve_port
-from fairlead_wire.errors import Refused
+from fairlead_wire.errors import Refused, Unreachable
 from fairlead_wire.reasons import Reason
 from fairlead_wire.security.identity import encode_key_pem, generate_key
 
@@ -180,3 +182,41 @@ async def test_rejection_names_the_setting_to_change(code: str, term: str) -> No
     body = f"<Error><Code>{code}</Code></Error>".encode()
     with run_stub(403, body) as (settings, _), pytest.raises(Refused, match=term):
         await read_object(settings)
+
+
+@pytest.mark.parametrize(
+    ("status", "code", "is_temporary"),
+    [
+        (503, "SlowDown", True),
+        (500, "InternalError", True),
+        (502, "", True),
+        (429, "", True),
+        (400, "RequestTimeout", True),
+        (403, "AccessDenied", False),
+        (404, "NoSuchBucket", False),
+        (501, "NotImplemented", False),
+        (507, "XMinioStorageFull", False),
+    ],
+)
+async def test_only_temporary_errors_are_retried(status: int, code: str, is_temporary: bool) -> None:
+    with (
+        run_stub(status, f"<Error><Code>{code}</Code></Error>".encode()) as (settings, _),
+        pytest.raises(Refused) as caught,
+    ):
+        await read_object(settings)
+    assert isinstance(caught.value, TemporaryFailure) == is_temporary
+
+
+@pytest.mark.parametrize("fault", ["refused", "stalled"])
+async def test_write_is_retried_until_the_lease_ends(fault: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(s3, "STALL_SECONDS", 0.01)
+    monkeypatch.setattr(outages, "FIRST_DELAY_SECONDS", 0)
+    check_lease = Mock(side_effect=[None, None, Unreachable("Another controller is the leader.")])
+    with socket.socket() as server:
+        server.bind(("127.0.0.1", 0))
+        if fault == "stalled":
+            server.listen()
+        settings = S3Settings("bucket", "id", SECRET, f"http://127.0.0.1:{server.getsockname()[1]}")
+        store = S3Store(settings, check_lease=check_lease)
+        with closing(store), use_patience(Patience(900)), pytest.raises(Unreachable):
+            await write_bytes(store, "name", b"content")
