@@ -4,6 +4,7 @@ import asyncio
 import os
 from contextlib import closing
 from dataclasses import replace
+from functools import partial
 from itertools import count, cycle
 from pathlib import Path
 from unittest.mock import patch
@@ -115,36 +116,42 @@ async def test_interrupted_restore_resumes_inside_a_sparse_file(bench, repositor
     assert measure_staged() < 66 * MIB
 
 
-@pytest.mark.parametrize("fault", ["modified", "missing", pytest.param("truncated", marks=pytest.mark.matrix)])
-async def test_damaged_pack_costs_only_its_files(bench, fault):
+async def add_pack(repository, volume):
+    """Back up a volume, and return the backup and the pack with its new data."""
+    list_packs = partial(repository.catalog.bucket.s3.iter_objects, f"{repository.path}/data/")
+    old = {item.name async for item in list_packs()}
+    backup = await back_up(repository, volume)
+    return backup, max([(item.size, item.name) async for item in list_packs() if item.name not in old])[1]
+
+
+async def test_damaged_packs_cost_only_their_files(bench):
     repository = bench.open_repository("damaged")
     s3 = bench.catalog.bucket.s3
     volume = bench.create_volume()
     write_file(volume, "intact", b"rows")
     write_file(volume, "partly", start := os.urandom(9 * MIB))
     await back_up(repository, volume)
-    old = {item.name async for item in s3.iter_objects(f"{repository.path}/data/")}
     write_file(volume, "partly", start + os.urandom(MIB))
+    _, modified = await add_pack(repository, volume)
+    write_file(volume, "short", os.urandom(MIB))
+    _, truncated = await add_pack(repository, volume)
     for name in ("a\n*\udcff", *map(str, range(30))):  # more errors than the agent's log excerpt has lines
-        write_file(volume, name, os.urandom(100))
+        write_file(volume, name, os.urandom(1000))
     os.link(f"{volume.path}/partly", f"{volume.path}/second-name")
     os.link(f"{volume.path}/0", f"{volume.path}/zero")
-    backup = await back_up(repository, volume)
-    packs = [item async for item in s3.iter_objects(f"{repository.path}/data/") if item.name not in old]
-    pack = max(packs, key=lambda item: item.size)
-    content = await read_bytes(s3, pack.name)
-    if fault == "missing":
-        await s3.delete(pack.name)
-    else:
-        await write_bytes(s3, pack.name, content[:10] if fault == "truncated" else content[::-1])
+    backup, missing = await add_pack(repository, volume)
+    await write_bytes(s3, modified, (await read_bytes(s3, modified))[::-1])
+    await write_bytes(s3, truncated, b"short")
+    await s3.delete(missing)
 
-    with pytest.raises(Refused, match=pack.name) as caught:
+    with pytest.raises(Refused) as caught:
         await bench.restore(repository, volume, backup)
     lost = await repository.restore(NODE, volume, "staged", backup, skips_damaged=True)
 
     assert caught.value.reason == Reason.SNAPSHOT_DAMAGED
+    assert all(pack in caught.value.message for pack in (modified, truncated, missing))
     assert read_tree(get_copy_path(volume.path, "staged")) == {"intact": hash(b"rows")}
-    assert lost == LostFiles(34, (*sorted(map(str, range(30))), "a\n*\ufffd", "partly", "second-name", "zero"))
+    assert lost == LostFiles(35, (*sorted(map(str, range(30))), "a\n*\ufffd", "partly", "second-name", "short", "zero"))
     record = await bench.catalog.read(repository.path)
     assert [item.is_damaged for item in record.backups[:2]] == [True, False]
     assert choose_repository(record.path, [record]) != record.path

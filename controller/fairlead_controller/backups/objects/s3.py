@@ -246,13 +246,19 @@ class S3Store:
 
 async def _split_into_parts(chunks: AsyncIterator[bytes]) -> Chunks:
     """Yield parts of exactly `PART_BYTES`, which some servers require, and then the possibly empty remainder."""
-    buffer = bytearray()
+    pieces: list[bytes] = []  # a growing buffer would be copied many times
+    missing = PART_BYTES
     async for chunk in chunks:
-        buffer += chunk
-        while len(buffer) >= PART_BYTES:
-            yield bytes(memoryview(buffer)[:PART_BYTES])
-            del buffer[:PART_BYTES]
-    yield bytes(buffer)
+        rest = chunk
+        while len(rest) >= missing:
+            part = b"".join((*pieces, rest[:missing]))
+            rest = rest[missing:]
+            pieces.clear()
+            missing = PART_BYTES
+            yield part
+        pieces.append(rest)
+        missing -= len(rest)
+    yield b"".join(pieces)
 
 
 def _compute_md5(content: bytes) -> str:
