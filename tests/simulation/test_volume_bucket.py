@@ -33,7 +33,9 @@ def test_only_stopped_pods_end_the_wait_for_a_short_outage(simulate, monkeypatch
                 raise TemporaryFailure("The server is unreachable.", reason=Reason.STORAGE_FAILED)
 
         async def write_after_outage(*arguments, write=MemoryBucket.write):
-            await get_patience().retry(connect, lambda: None)
+            # The fake restic calls a grant's callbacks without the REST server, which applies the grant's patience.
+            patience = get_patience() or next(iter(user.manager.grants.values())).patience
+            await patience.retry(connect, lambda: None)
             await write(*arguments)
 
         is_down = True
