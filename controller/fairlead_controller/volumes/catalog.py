@@ -60,13 +60,13 @@ class VolumeCatalog:
             cached = {record.path for record in self.list_cached(cluster)}
             is_due = not 0 <= now - self._scanned_at.get(cluster, -RESCAN_SECONDS) < RESCAN_SECONDS
             for path in sorted(paths | cached if is_due else paths ^ cached):
-                known = self._records.get(path)  # a write during the read is newer
+                before_read = self._records.get(path)  # a write during the read is newer
                 try:
                     record = await self.read(path)
-                    if self._records.get(path) is known:
+                    if self._records.get(path) is before_read:
                         self._records[path] = record
                 except (Missing, Invalid) as error:
-                    if self._records.get(path) is known:
+                    if self._records.get(path) is before_read:
                         self._records.pop(path, None)
                     if is_due and isinstance(error, Invalid):
                         _log.warning("cannot read the record of a volume's backups", error=error.message)

@@ -146,7 +146,7 @@ def _is_temporary_response(code: str, status: int) -> bool:
 
 def _is_temporary_connection_error(error: BaseException) -> bool:
     if isinstance(error, exceptions.SSLError):  # also raised for a connection that breaks
-        return not re.search("CERTIFICATE|WRONG_VERSION|HANDSHAKE_FAILURE|PROTOCOL_VERSION|doesn't match", str(error))
+        return not re.search("CERTIFICATE|WRONG_VERSION|HANDSHAKE_FAILURE|PROTOCOL_VERSION|hostname", str(error))
     return isinstance(error, _CONNECTION_ERRORS)
 
 
