@@ -25,6 +25,7 @@ from fairlead_controller.model.backups.s3_settings import S3Settings
 from fairlead_controller.pki.fleet_ca import issue_registry_certificate
 from fairlead_controller.store.key_sources import ensure_key_file
 from fairlead_testing.certificates import FleetCa
+from fairlead_testing.faulty_link import FaultyLink
 from fairlead_testing.ports import reserve_port
 from fairlead_wire.errors import Refused, Unreachable
 from fairlead_wire.reasons import Reason
@@ -220,3 +221,15 @@ async def test_write_is_retried_until_the_lease_ends(fault: str, monkeypatch: py
         store = S3Store(settings, check_lease=check_lease)
         with closing(store), use_patience(Patience(900)), pytest.raises(Unreachable):
             await write_bytes(store, "name", b"content")
+
+
+async def test_buffered_upload_on_a_slow_link_is_not_a_stall(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(s3, "STALL_SECONDS", 0.01)
+    with run_stub() as (settings, requests):
+        link = FaultyLink(settings.endpoint)
+        link.bytes_per_second = 5 * s3.LARGE_UPLOAD_BYTES
+        store = S3Store(replace(settings, endpoint=f"http://{await link.open()}"))
+        with closing(store), use_patience(Patience(900, pytest.fail)):
+            await write_bytes(store, "name", bytes(s3.LARGE_UPLOAD_BYTES))
+        await link.close()
+    assert len(requests) == 1

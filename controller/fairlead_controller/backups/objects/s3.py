@@ -33,6 +33,9 @@ PART_TIMEOUT_SECONDS = 600.0
 ABORT_TIMEOUT_SECONDS = 3.0
 STALL_SECONDS = 60.0
 """With a `Patience`, a request is repeated after this time without any progress."""
+UPLOAD_STALL_SECONDS = 300.0
+"""The same for a large upload. A proxy can buffer a whole part, whose slow transfer then looks like a stall."""
+LARGE_UPLOAD_BYTES = 1024 * 1024
 SLOW_REQUEST_SECONDS = 3600.0
 """With a `Patience`, the limit of a request that makes progress. A part requires 20 kbit/s."""
 
@@ -62,7 +65,7 @@ class S3Store:
         self._check_lease = check_lease
         self._settings, self._attempts, self._bucket = settings, attempts, settings.bucket
         self._prefix = "".join(f"{part}/" for part in (settings.prefix, directory) if part)
-        self._clients: dict[bool, S3Client] = {}
+        self._clients: dict[float, S3Client] = {}
         self._client_lock = threading.Lock()
 
     def close(self) -> None:
@@ -86,6 +89,7 @@ class S3Store:
                 Bucket=self._bucket, Key=self._prefix + name, Body=first, ContentMD5=_compute_md5(first)
             ),
             PART_TIMEOUT_SECONDS,
+            len(first),
         )
 
     async def read(self, name: str) -> Chunks:
@@ -195,7 +199,7 @@ class S3Store:
         try:
             while part:
                 request = partial(upload_part, len(completed) + 1, part)
-                completed.append(await self._call("write", name, request, PART_TIMEOUT_SECONDS))
+                completed.append(await self._call("write", name, request, PART_TIMEOUT_SECONDS, len(part)))
                 part = await anext(parts, b"")
             await self._call("write", name, complete_upload, PART_TIMEOUT_SECONDS)
         except BaseException:
@@ -209,14 +213,22 @@ class S3Store:
             raise
 
     async def _call(
-        self, verb: str, name: str, request: Callable[[S3Client], T], seconds: float = REQUEST_TIMEOUT_SECONDS
+        self,
+        verb: str,
+        name: str,
+        request: Callable[[S3Client], T],
+        seconds: float = REQUEST_TIMEOUT_SECONDS,
+        upload_bytes: int = 0,
     ) -> T:
         """Run a request in a thread with a deadline, and translate its errors."""
         failure = f"Cannot {verb} {self.locate(name)} at {self._settings.endpoint or 'Amazon S3'}"
         patience = get_patience()
-        send = partial(self._send, request, failure, is_patient=patience is not None)
         if patience is None:
-            return await self._call_once(send, failure, seconds)
+            return await self._call_once(partial(self._send, request, failure), failure, seconds)
+        stall_seconds = STALL_SECONDS
+        if upload_bytes >= LARGE_UPLOAD_BYTES:
+            stall_seconds = max(STALL_SECONDS, min(UPLOAD_STALL_SECONDS, patience.seconds))
+        send = partial(self._send, request, failure, stall_seconds)
         return await patience.retry(partial(self._call_once, send, failure, SLOW_REQUEST_SECONDS), self._check_lease)
 
     async def _call_once(self, send: Callable[[], T], failure: str, seconds: float) -> T:
@@ -230,16 +242,16 @@ class S3Store:
             timeout = translate_error(error, failure)
             raise Refused(timeout.message, timeout.next_step, reason=timeout.reason) from None
 
-    def _send(self, request: Callable[[S3Client], T], failure: str, is_patient: bool) -> T:
+    def _send(self, request: Callable[[S3Client], T], failure: str, stall_seconds: float = 0) -> T:
         """Run a request with the client, which is created on first use. Blocks."""
         from fairlead_controller.backups.objects import s3_client
 
         try:
             with self._client_lock:
-                if is_patient not in self._clients:
-                    limits = (1, STALL_SECONDS) if is_patient else (self._attempts, 0)
-                    self._clients[is_patient] = s3_client.create_client(self._settings, *limits)
-            return request(self._clients[is_patient])
+                if stall_seconds not in self._clients:
+                    attempts = 1 if stall_seconds else self._attempts  # a `Patience` does its own retries
+                    self._clients[stall_seconds] = s3_client.create_client(self._settings, attempts, stall_seconds)
+            return request(self._clients[stall_seconds])
         except s3_client.CLIENT_ERRORS as error:
             raise s3_client.translate_error(error, failure) from None
 
