@@ -117,6 +117,16 @@ remove_pod_cgroups() {
   find "$@" -depth -type d -exec rmdir {} + 2>/dev/null || true
 }
 
+# Delete the generation and the backup index of a volume's directory or copy.
+remove_sidecars() {
+  case $1 in
+    */.fairlead/pvc-*) rm -f "$1.generation" ;;
+    */pvc-*)
+      sidecar="${1%/*}/.fairlead/$(printf %.200s "${1##*/}")"
+      [ -L "${sidecar%/*}" ] || { rm -f "$sidecar.generation" "$sidecar.index"; remove_if_empty "${sidecar%/*}"; } ;;
+  esac
+}
+
 # The argument is "destroy" to also delete the cluster data.
 remove_agent() {
   ! has_components || fail "the server still runs Kubernetes components"
@@ -140,7 +150,11 @@ remove_agent() {
   remove_paths /run/fairlead /etc/fairlead/join.sh /etc/fairlead/agent.env "$work_dir"
   remove_if_empty /etc/fairlead /run/netns
   if [ "$1" = destroy ]; then
-    list_data | sed -n 's/^own [0-9]* //p' | while IFS= read -r data; do remove_paths "$data"; remove_if_empty "${data%/*}"; done
+    list_data | sed -n 's/^own [0-9]* //p' | while IFS= read -r data; do
+      remove_paths "$data"
+      remove_sidecars "$data"
+      remove_if_empty "${data%/*}"
+    done
     [ ! -e "$kept_list" ] || remove_if_empty /var/lib/etcd /var/log/kubernetes /opt/local-path-provisioner
     remove_paths "$agent_dir"
   else

@@ -81,7 +81,9 @@ class Reason(StrEnum):
     VOLUME_BACKUP_UNCERTAIN = auto()
     """The claim was recently recreated or has shrunk sharply, so a restore requires a backup ID."""
     VOLUME_LOCATION_UNCERTAIN = auto()
-    """Another node has the volume's directory, but its contents may be outdated."""
+    """Another directory may have the volume's newest contents, so a user must choose."""
+    FREEZE_TOO_LONG = auto()
+    """A backup would freeze a pod for longer than the spec or the pod's liveness probe allows."""
     VOLUME_IN_USE = auto()
     """A pod that uses the volume must stop, but no workload controller would recreate it."""
     CONTROLLER_SERVING = auto()

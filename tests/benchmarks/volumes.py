@@ -49,7 +49,7 @@ async def _measure_volume(bench: DataPath, size: int, count: int, freeze_budget:
     plain_restore = await time_plain("restore", "latest", "--target=plain")
     shutil.rmtree(bench.root / "plain")
     with bench.run_pod(volume):
-        backup_seconds = await time_step(repository.back_up(NODE, volume, 600))
+        backup_seconds = await time_step(bench.back_up(repository, volume, 600))
         await repository.close()
         verify_seconds = await time_step(repository.verify(NODE, volume))
         # The files change between the passes, so that the frozen pass must upload them.
@@ -61,7 +61,7 @@ async def _measure_volume(bench: DataPath, size: int, count: int, freeze_budget:
             return snapshot
 
         with patch.object(repository, "copy_live", copy_and_change):
-            backup = await repository.back_up(NODE, volume, 600)
+            backup = await bench.back_up(repository, volume, 600)
     restore_seconds = await time_step(bench.restore(repository, volume, backup))
     for directory in (Path(volume.path), bench.root / ".fairlead"):
         shutil.rmtree(directory)

@@ -24,11 +24,12 @@ from fairlead_controller.model.backups.volumes import VolumeAction, VolumeOperat
 from fairlead_controller.store.sqlite_store import SqliteStore
 from fairlead_controller.volumes.catalog import VolumeCatalog, derive_password, get_repository_path
 from fairlead_controller.volumes.cleanup import clean_repository
-from fairlead_controller.volumes.consistency import FREEZE_ADVICE, Freeze
+from fairlead_controller.volumes.consistency import FREEZE_ADVICE, Freeze, FreezeLimit
 from fairlead_controller.volumes.phases import PhaseRunner
 from fairlead_controller.volumes.rest_server import Grant
 from fairlead_testing.controller.fleet_server import open_test_channel
 from fairlead_testing.controller.tcp_proxy import TcpProxy
+from fairlead_testing.file_trees import describe_tree
 from fairlead_testing.released import each_release_with
 from fairlead_testing.volume_data_path import KEY, NODE, run_data_path
 from fairlead_wire.errors import Refused
@@ -86,18 +87,6 @@ def repository(bench):
     return bench.open_repository("shop_data")
 
 
-def describe_tree(root):
-    """Return the metadata and the checksum of each entry, including the root."""
-
-    def describe_entry(path):
-        status = path.lstat()
-        content = path.readlink() if path.is_symlink() else path.is_file() and hash(path.read_bytes())
-        xattrs = {name: os.getxattr(path, name) for name in os.listxattr(path, follow_symlinks=False)}
-        return status.st_mode, status.st_uid, status.st_gid, status.st_nlink, status.st_mtime_ns, xattrs, content
-
-    return {path.relative_to(root): describe_entry(path) for path in (root, *root.rglob("*"))}
-
-
 def is_thawed(control):
     return control.read_text().strip() in ("0", "THAWED")
 
@@ -140,7 +129,7 @@ async def test_fairlead_and_plain_restic_restore_all_metadata_and_follow_no_link
     for name in ("nested", "deleted"):
         (copy / name).symlink_to(outside)
 
-    backup = await repository.back_up(NODE, volume, 15)
+    backup = await bench.back_up(repository, volume, 15)
     await bench.restore(repository, volume, backup)
     password = derive_password_offline(repository.path)
     await bench.run_plain_restic(
@@ -227,7 +216,7 @@ async def test_final_pass_sees_a_write_to_a_dirty_mapped_page(bench, repository,
 
 async def test_busy_sqlite_database_is_consistent(bench, repository, volume):
     with bench.run_pod(volume, SQLITE_WRITER) as control:
-        backup = await repository.back_up(NODE, volume, 60)
+        backup = await bench.back_up(repository, volume, 60)
         assert is_thawed(control)
     await repository.close()
 
@@ -242,7 +231,7 @@ async def test_busy_sqlite_database_is_consistent(bench, repository, volume):
 async def test_watchdog_thaws_without_the_agent(bench, volume, cgroups, monkeypatch):
     monkeypatch.setattr(freezer, "CGROUPS", cgroups)
     with bench.run_pod(volume) as control:
-        await Freeze(bench, volume, (), SHORT_FREEZE_SECONDS).start()
+        await Freeze(bench, [volume], (), FreezeLimit(SHORT_FREEZE_SECONDS)).start()
         bench.commands.freezer._timers.popitem()[1].cancel()
         assert not is_thawed(control)
         await wait_for_thaw(control)
@@ -258,17 +247,17 @@ async def test_exceeded_freeze_leaves_no_snapshot(bench, repository, volume, mon
     monkeypatch.setattr(Freeze, "start", start_and_stall)
     record, snapshots = await repository.prepare(NODE, volume), await list_files(repository, "snapshots")
     with bench.run_pod(volume) as control, pytest.raises(Refused) as caught:
-        await repository.back_up(NODE, volume, SHORT_FREEZE_SECONDS)
+        await bench.back_up(repository, volume, SHORT_FREEZE_SECONDS)
     await repository.close()
 
-    assert caught.value.next_step == FREEZE_ADVICE
+    assert FREEZE_ADVICE in caught.value.next_step
     assert await list_files(repository, "snapshots") == snapshots
     assert (await bench.catalog.read(repository.path)).backups == record.backups
 
 
 async def test_outage_and_stale_lock_lose_nothing_and_retention_frees_space(bench, repository, volume, directory):
     (directory / "file").write_bytes(os.urandom(MIB))
-    await repository.back_up(NODE, volume, 15)
+    await bench.back_up(repository, volume, 15)
     (directory / "file").write_text("kept")
     await write_bytes(bench.catalog.bucket.s3, lock := f"{repository.path}/locks/{'a' * 64}", b"stale")
     before, proxy = await list_files(repository, ""), TcpProxy(bench.s3.endpoint.removeprefix("http://"))
@@ -277,11 +266,11 @@ async def test_outage_and_stale_lock_lose_nothing_and_retention_frees_space(benc
     failing._build_grant = lambda command: Grant(bucket, repository.path, command, before_reading=proxy.close)
 
     with closing(bucket.s3), pytest.raises(Refused) as caught:
-        await failing.back_up(NODE, replace(volume, mode="live"), 15)
+        await bench.back_up(failing, replace(volume, mode="live"), 15)
     assert caught.value.reason == Reason.STORAGE_FAILED
     assert (await list_files(repository, "")).keys() == before.keys()
 
-    backup = await repository.back_up(NODE, volume, 15)
+    backup = await bench.back_up(repository, volume, 15)
     record = await repository.verify(NODE, volume)
     assert all(item.verified_at for item in record.backups)
     await repository.expire(record, record.backups[1:])
@@ -296,7 +285,7 @@ async def test_damaged_pack_is_found_and_can_be_repaired(bench, repository, volu
     s3, password = bench.catalog.bucket.s3, derive_password(bench.catalog.bucket, repository.path)
     (directory / "file").write_bytes(os.urandom(MIB))
     old = await list_files(repository, "data")
-    damaged = await repository.back_up(NODE, volume, 15)
+    damaged = await bench.back_up(repository, volume, 15)
     [pack] = [name for name, size in (await list_files(repository, "data")).items() if size > MIB and name not in old]
     await write_bytes(s3, pack, bytes(64) + (await read_bytes(s3, pack))[64:])
 
@@ -309,7 +298,7 @@ async def test_damaged_pack_is_found_and_can_be_repaired(bench, repository, volu
 
     await bench.run_plain_restic(repository.path, password, "repair", "packs", pack.rpartition("/")[2])
     await bench.run_plain_restic(repository.path, password, "repair", "snapshots", "--forget")
-    backup = await repository.back_up(NODE, volume, 15)
+    backup = await bench.back_up(repository, volume, 15)
     record = await repository.verify(NODE, volume)
     assert {backup.id, damaged.id} & {item.id for item in record.backups} == {backup.id}
     assert not record.is_suspect
@@ -336,7 +325,7 @@ async def test_released_repository_is_restored_and_continued(bench, release, vol
         assert (directory / "hard").samefile(directory / "rows")
         assert (directory / "rows").stat().st_uid == 999
 
-        await repository.back_up(NODE, volume, 15)
+        await bench.back_up(repository, volume, 15)
         assert (await repository.verify(NODE, volume)).backups[1:] == record.backups
 
 

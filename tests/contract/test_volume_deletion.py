@@ -20,7 +20,7 @@ async def test_partly_deleted_repository_accepts_a_backup_that_a_drill_restores(
         volume = bench.create_volume()
         (Path(volume.path) / "rows").write_text("data")
         repository = bench.open_repository("deleted")
-        await repository.back_up(NODE, volume, 15)
+        await bench.back_up(repository, volume, 15)
         manager = MagicMock(get_inventory=AsyncMock(return_value=VolumeInventory()))
         deleter = RepositoryDeleter(bench.deps.store, manager, bench.catalog, "prod")
 
@@ -31,7 +31,7 @@ async def test_partly_deleted_repository_accepts_a_backup_that_a_drill_restores(
 
         with patch.object(bench.catalog.bucket.unencrypted, "delete", keep_data), pytest.raises(Refused):
             await deleter.delete(await bench.catalog.read(repository.path))
-        backup = await repository.back_up(NODE, volume, 15)
+        backup = await bench.back_up(repository, volume, 15)
         record = await repository.verify(NODE, volume)
 
         read_only = bench.storages.build_bucket(replace(bench.s3.settings, is_read_only=True))

@@ -23,8 +23,9 @@ from fairlead_agent.effects import HostFailure
 from fairlead_agent.host.facts import CAPABILITIES
 from fairlead_agent.host.paths import HostPaths
 from fairlead_agent.runtime.docker_engine import DockerEngine
+from fairlead_agent.runtime.port import RuntimeFailure
 from fairlead_agent.runtime.user_engine import DockerUserEngine
-from fairlead_agent.volumes import freezer, restic
+from fairlead_agent.volumes import backup_copies, freezer, restic
 from fairlead_agent.volumes.commands import VolumeCommands
 from fairlead_cli.builder.builder import ImageBuilder
 from fairlead_controller.backups.storages import FleetSnapshotStorages
@@ -33,6 +34,8 @@ from fairlead_controller.model.backups.volumes import Volume, VolumeBackup
 from fairlead_controller.model.node import Node
 from fairlead_controller.plan.catalog import RESTIC_IMAGE
 from fairlead_controller.store.encryption import derive_backup_key
+from fairlead_controller.volumes.backup import back_up_group
+from fairlead_controller.volumes.backup_source import BackupSource
 from fairlead_controller.volumes.catalog import VolumeCatalog
 from fairlead_controller.volumes.cluster_access import ClusterAccess
 from fairlead_controller.volumes.objects import VolumeUser
@@ -42,6 +45,7 @@ from fairlead_testing.controller.fleet_server import FleetServer, run_fleet_serv
 from fairlead_testing.images.engine_image import get_docker_socket
 from fairlead_testing.s3_server import S3Server, run_s3_server
 from fairlead_wire.errors import Refused
+from fairlead_wire.protocol.facts import Capability
 from fairlead_wire.protocol.volumes import get_copy_path
 from fairlead_wire.security.channels import open_channel
 
@@ -65,6 +69,9 @@ class DataPath:
     def require_node(self, name: str) -> Node:
         return self.node
 
+    def supports_copies(self, *nodes: str) -> bool:
+        return Capability.VOLUME_COPIES in self.node.facts.capabilities
+
     async def list_users(self, volume: Volume) -> list[VolumeUser]:
         return self.pods
 
@@ -75,17 +82,22 @@ class DataPath:
         command = volumes_pb2.VolumeCommand(path=volume.path, image=RESTIC_IMAGE, **fields)
         try:
             return await self.commands.execute(command, Mock())
-        except HostFailure as failure:
+        except (HostFailure, RuntimeFailure) as failure:
             raise Refused(str(failure)) from None
 
-    def create_volume(self) -> Volume:
+    def create_volume(self, root: Path | None = None, claim: str = "data") -> Volume:
         name = f"pvc-{uuid4()}"
-        (directory := self.root / f"{name}_shop_data").mkdir()
-        return Volume("shop/data", name, NODE, str(directory))
+        (directory := (root or self.root) / f"{name}_shop_{claim}").mkdir()
+        return Volume(f"shop/{claim}", name, NODE, str(directory))
 
     def open_repository(self, name: str) -> ResticRepository:
         access = cast(ClusterAccess, self)
         return ResticRepository(access, self.catalog, f"volumes/prod/{name}", self.grants, lambda _: None)
+
+    async def back_up(self, repository: ResticRepository, volume: Volume, max_freeze_seconds: int) -> VolumeBackup:
+        [backup] = await back_up_group([await BackupSource.open(repository, volume, NODE)], max_freeze_seconds)
+        assert isinstance(backup, VolumeBackup)
+        return backup
 
     async def restore(self, repository: ResticRepository, volume: Volume, backup: VolumeBackup) -> Path:
         """Restore a backup into a copy of the volume, and return the copy's directory."""
@@ -158,6 +170,7 @@ async def run_data_path() -> AsyncIterator[DataPath]:
         enter(patch.multiple(restic, JOBS_DIRECTORY=f"{root}/jobs", CACHE_DIRECTORY=f"{root}/cache"))
         enter(patch.object(freezer, "RECORDS_DIRECTORY", f"{root}/frozen"))
         enter(provide_restic(root / "bin"))
+        enter(patch.object(backup_copies, "RECORDS_DIRECTORY", f"{root}/copies"))
         s3 = enter(run_s3_server(directory=root))
         server = await stack.enter_async_context(run_fleet_server(extra=add_service))
         node, credentials = server.node(NODE)

@@ -26,7 +26,8 @@ REGRESSIONS = {
     "conversion-follows-older-backup": "start_conversion settle restore_controller",
     "restore-reverts-volume-binding": "start_volume_move @bind restore_newest",
     "backup-does-not-repeat-volume-move": "start_volume_move @stop-pods restore_controller_later",
-    "abandoned-volume-move-can-be-undone": "start_volume_move @copy-changes restore_controller",
+    "abandoned-volume-move-is-undone": "start_volume_move @copy-changes save_backup restore_controller",
+    "unknown-volume-move-is-undone": "start_volume_backup settle start_volume_move @copy-changes restore_controller",
 }
 
 

@@ -8,10 +8,10 @@ from types import SimpleNamespace
 import pytest
 
 from fairlead_controller.model.backups.volumes import VolumePhase
-from fairlead_controller.volumes import manager
+from fairlead_controller.volumes import attempts
+from fairlead_controller.volumes.group_phases import GroupRunner
 from fairlead_controller.volumes.phases import PhaseRunner
 from fairlead_testing.simulation.restore.scenario import run_scenario
-from fairlead_testing.simulation.volumes.kubernetes import CLAIM
 from fairlead_testing.simulation.volumes.restic import FakeRestic
 from fairlead_testing.simulation.volumes.scenario import VolumeScenario
 from fairlead_wire.errors import Unreachable
@@ -53,15 +53,16 @@ def test_wait_in_the_queue_does_not_use_up_the_time_for_retries(tmp_path, monkey
         if runner.operation.id == "retried" and outages:
             raise outages.pop()
         if runner.operation.id == "slow":
-            await asyncio.sleep(2 * manager.PATIENCE_SECONDS)
+            await asyncio.sleep(2 * attempts.PATIENCE_SECONDS)
         return runner.operation
 
     async def test(user):
-        monkeypatch.setattr(manager, "PATIENCE_SECONDS", 10.0)
+        monkeypatch.setattr(attempts, "PATIENCE_SECONDS", 10.0)
         monkeypatch.setattr(PhaseRunner, "run", run_phase)
-        backup = (await user.open_planner()).plan_backup(CLAIM)
+        monkeypatch.setattr(GroupRunner, "_back_up", GroupRunner._run_in_turn)
+        [backup] = await user.plan_backup()
         for name in ("retried", "slow"):
-            await user.submit(replace(backup, id=name, target=replace(backup.target, claim=f"shop/{name}")))
+            await user.submit([replace(backup, id=name, target=replace(backup.target, claim=f"shop/{name}"))])
             await user.fleet.advance_time(1.0)
         await user.wait_for_volume_operations()
         assert [item.phase for item in user.operations] == [VolumePhase.SUCCEEDED] * 2

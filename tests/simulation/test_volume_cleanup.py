@@ -7,6 +7,7 @@ from unittest.mock import AsyncMock
 import pytest
 
 from fairlead_controller.volumes import cleanup, garbage
+from fairlead_controller.volumes.cluster_access import ClusterAccess
 from fairlead_controller.volumes.manager import ROUND_SECONDS
 from fairlead_testing.simulation.restore.scenario import run_scenario
 from fairlead_testing.simulation.volumes.restic import FakeRestic
@@ -69,6 +70,8 @@ def test_uploads_stay_during_an_operation_and_are_deleted_after_its_cancellation
 
 
 def test_successful_backups_are_pruned_only_after_large_preliminary_passes(simulate, monkeypatch):
+    monkeypatch.setattr(ClusterAccess, "supports_copies", lambda *_: False)  # only then do these passes upload data
+
     async def test(user):
         await back_up(user)
         await back_up(user)

@@ -11,7 +11,6 @@ from fairlead_controller.model.backups.volumes import VolumeAction, VolumePhase
 from fairlead_controller.plan.operations import volumes as transitions
 from fairlead_testing.simulation.restore.scenario import run_scenario
 from fairlead_testing.simulation.upgrade.scenario import change_spec
-from fairlead_testing.simulation.volumes.kubernetes import CLAIM
 from fairlead_testing.simulation.volumes.scenario import VolumeScenario
 
 pytestmark = pytest.mark.slow
@@ -24,8 +23,8 @@ def test_closed_window_allows_only_manual_backups_and_the_backup_after_a_restore
         await user.fleet.advance_time(120.0)
         assert not user.operations
 
-        queued = replace((await user.open_planner()).plan_backup(CLAIM), needs_window=True)
-        await user.submit(queued)
+        queued = replace((await user.plan_backup())[0], needs_window=True)
+        await user.submit([queued])
         canceled = await user.finish_volume()
         assert (canceled.phase, canceled.backup) == (VolumePhase.FAILED, None)
 

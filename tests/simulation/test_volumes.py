@@ -12,7 +12,9 @@ import pytest
 
 from fairlead_controller.model.backups.volumes import VolumeAction, VolumePhase
 from fairlead_controller.plan.operations.volumes import PHASES, UNSTOPPABLE_PHASES
-from fairlead_controller.volumes import manager
+from fairlead_controller.volumes import attempts
+from fairlead_controller.volumes.group_phases import GroupRunner
+from fairlead_controller.volumes.missing import plan_missing
 from fairlead_controller.volumes.phases import PhaseRunner
 from fairlead_testing.simulation.logs import collect_unexpected_errors
 from fairlead_testing.simulation.restore.scenario import run_scenario
@@ -30,8 +32,8 @@ ACTIONS = [VolumeAction.BACKUP, VolumeAction.MOVE, VolumeAction.RESTORE, VolumeA
 
 @pytest.fixture
 def simulate(tmp_path):
-    def run(test, servers=2, is_shared=False):
-        run_scenario(lambda: VolumeScenario(tmp_path, servers, 1, 1, is_shared), test, tmp_path)
+    def run(test, servers=2, is_shared=False, has_log=False):
+        run_scenario(lambda: VolumeScenario(tmp_path, servers, 1, 1, is_shared, has_log), test, tmp_path)
 
     return run
 
@@ -65,7 +67,7 @@ def test_crash_after_each_step(simulate, action, victim):
             if next(steps) <= step:
                 break
 
-    simulate(test)
+    simulate(test, has_log=True)
 
 
 @pytest.mark.parametrize("action", ACTIONS)
@@ -84,7 +86,7 @@ def test_cancel_in_each_phase(simulate, action):
                 assert (user.fleet.list_files(), user.fleet.unconfirmed) == (files, [])
         await user.settle_volume()
 
-    simulate(test)
+    simulate(test, has_log=True)
 
 
 @pytest.mark.parametrize("cause", ["bug", "admission", "deleted-claim", "unreachable-target"])
@@ -220,19 +222,19 @@ def test_schedule_and_retention_continue_while_a_discard_waits(simulate):
 
 @pytest.mark.parametrize(("outages", "size", "succeeds"), [(5, 1, True), (6, 1, False), (2, 0, False)])
 def test_transfer_survives_a_limited_number_of_outages(simulate, monkeypatch, outages, size, succeeds):
-    run, attempts = FakeRestic.run, count()
+    run, runs = FakeRestic.run, count()
 
     async def test(user):
         async def disconnect(restic, *arguments):
-            if next(attempts) < outages:
-                await asyncio.sleep(manager.PATIENCE_SECONDS + 1)
+            if next(runs) < outages:
+                await asyncio.sleep(attempts.PATIENCE_SECONDS + 1)
                 next(iter(user.manager.grants.values())).count_bytes(size)
                 loop, agent = asyncio.get_running_loop(), restic.node.server
                 loop.call_soon(agent.kill, context=Context())
                 loop.call_later(0.5, agent.start, context=Context())
             return await run(restic, *arguments)
 
-        monkeypatch.setattr(manager, "PATIENCE_SECONDS", 10.0)
+        monkeypatch.setattr(attempts, "PATIENCE_SECONDS", 10.0)
         monkeypatch.setattr(FakeRestic, "run", disconnect)
         await user.start_volume_backup()
         assert (await user.finish_volume()).phase is (VolumePhase.SUCCEEDED if succeeds else VolumePhase.FAILED)
@@ -250,9 +252,10 @@ def test_backups_take_turns_in_a_cluster_and_in_a_namespace(simulate, monkeypatc
             return runner.operation
 
         monkeypatch.setattr(PhaseRunner, "run", block)
-        backup = (await user.open_planner()).plan_backup(CLAIM)
+        monkeypatch.setattr(GroupRunner, "_back_up", GroupRunner._run_in_turn)
+        [backup] = await user.plan_backup()
         for claim in ("a/one", "a/two", "b/one", "c/one"):
-            await user.submit(replace(backup, id=claim, target=replace(backup.target, claim=claim)))
+            await user.submit([replace(backup, id=claim, target=replace(backup.target, claim=claim))])
             await user.fleet.advance_time(1.0)
         assert started == ["a/one", "b/one"]
         release.set()
@@ -279,8 +282,8 @@ def test_contents_of_a_missed_rollback_return_only_if_they_are_the_newest(simula
             await user.forget("lab-3")
         planner = await user.open_planner()
         inventory = replace(planner.inventory, volumes=(volume,), operations=(failed,))
-        operations, _ = await replace(planner, inventory=inventory).plan_missing()
-        assert [item.action for item in operations] == actions
+        operations, _ = await plan_missing(replace(planner, inventory=inventory))
+        assert [item.action for [item] in operations] == actions
 
     simulate(test, servers=3)
 
@@ -294,11 +297,13 @@ def test_move_to_a_lost_node_is_restored_from_its_final_backup(simulate):
         await user.settle_volume()
         await user.forget("lab-3")
         planner = await user.open_planner()
-        [restore], _ = await planner.plan_missing()
+        [[restore]], _ = await plan_missing(planner)
         assert restore.backup.id == move.backup.id
 
         damaged = tuple(replace(item, is_suspect=True) for item in planner.inventory.repositories)
-        [restore], _ = await replace(planner, inventory=replace(planner.inventory, repositories=damaged)).plan_missing()
+        [[restore]], _ = await plan_missing(
+            replace(planner, inventory=replace(planner.inventory, repositories=damaged))
+        )
         assert restore.backup.verified_at
 
     simulate(test, servers=3)
@@ -316,7 +321,7 @@ def test_only_a_user_binds_a_directory_that_may_be_outdated(simulate, has_backup
             shutil.copytree(file.parent, user.get_node(name).root / path)
         await user.forget("lab-2")
         planner = await user.open_planner()
-        operations, skipped = await planner.plan_missing()
+        operations, skipped = await plan_missing(planner)
         assert (operations, skipped[CLAIM].reason) == ([], Reason.VOLUME_LOCATION_UNCERTAIN)
         user.fleet.may_go_back = True
         await user.start_volume_move("lab-3")
@@ -333,7 +338,7 @@ def test_newer_contents_on_a_former_member_are_reported(simulate):
         await user.forget("lab-3")
         planner = await user.open_planner()
         del planner.access.members["lab-2"]
-        operations, skipped = await planner.plan_missing()
+        operations, skipped = await plan_missing(planner)
         assert not operations
         assert restore.previous_copy in skipped[CLAIM].message
         assert f"--backup {restore.backup.id[:12]}`" in skipped[CLAIM].next_step

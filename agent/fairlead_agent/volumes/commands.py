@@ -7,6 +7,7 @@ import re
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from dataclasses import dataclass, field
+from functools import cached_property, partial
 from pathlib import Path
 from typing import Any
 from weakref import WeakValueDictionary
@@ -23,14 +24,24 @@ from fairlead_agent.host.disk_errors import format_disk_error
 from fairlead_agent.host.paths import HostPaths
 from fairlead_agent.host.removal import remove_own_tree
 from fairlead_agent.runtime.port import RuntimeFailure
+from fairlead_agent.volumes.backup_copies import BackupCopies
 from fairlead_agent.volumes.containers import JOB_LABEL, remove_container
-from fairlead_agent.volumes.directories import discard_copy, locate_directory, prepare_copy, rename_directory
+from fairlead_agent.volumes.directories import (
+    check_mounted,
+    discard_copy,
+    locate_directory,
+    prepare_copy,
+    rename_directory,
+)
 from fairlead_agent.volumes.freezer import PodFreezer
+from fairlead_agent.volumes.generations import list_copies, read_generation, remove_orphaned_sidecars
 from fairlead_agent.volumes.restic import CACHE_DIRECTORY, JOBS_DIRECTORY, ResticRunner, locate_cache
-from fairlead_agent.volumes.space import measure_space
+from fairlead_agent.volumes.space import compute_usable_bytes, measure_space
 from fairlead_agent.volumes.space_guard import RestoreReservations, SpaceGuard
+from fairlead_agent.volumes.tree_walk import compute_tree_digest
 from fairlead_wire.protocol.assignment import Assignment
 from fairlead_wire.protocol.task import ProbeKind, compute_digest
+from fairlead_wire.protocol.volumes import BACKUP_COPY
 from fairlead_wire.security.channels import MAX_MESSAGE_BYTES
 from fairlead_wire.util.cancellation import run_shielded
 
@@ -55,6 +66,11 @@ class VolumeCommands:
     _locks: WeakValueDictionary[str, asyncio.Lock] = field(default_factory=WeakValueDictionary)
     _reservations: RestoreReservations = field(default_factory=RestoreReservations)
 
+    @cached_property
+    def backup_copies(self) -> BackupCopies:
+        """The local copies of the running backups."""
+        return BackupCopies(self.paths, partial(remove_container, self.restic.docker))
+
     async def remove_leftovers(self) -> None:
         """End the jobs of an earlier agent process. Call this before the first command."""
         with suppress(RuntimeFailure, OSError):
@@ -63,6 +79,8 @@ class VolumeCommands:
                 await self.restic.runtime.remove_labelled(f"{JOB_LABEL}=true")
                 for path in (JOBS_DIRECTORY, CACHE_DIRECTORY):
                     await asyncio.to_thread(remove_own_tree, self.paths.resolve(path))
+        with suppress(OSError):
+            await asyncio.to_thread(self.backup_copies.remove_leftovers)
 
     async def execute(self, command: volumes_pb2.VolumeCommand, assignment: Assignment) -> Result:
         """Perform one step. Raises `HostFailure` or `RuntimeFailure`."""
@@ -84,7 +102,12 @@ class VolumeCommands:
                     directory = await self._locate(command, command.copy)
                     return await asyncio.to_thread(measure_space, self.paths, command, directory)
                 case None:
-                    return Result(exists=await asyncio.to_thread((await self._locate(command, command.copy)).is_dir))
+                    return await asyncio.to_thread(_inspect_directory, await self._locate(command, command.copy))
+                case "list_copies":
+                    return await asyncio.to_thread(self._list_copies, command)
+                case _ if command.copy == BACKUP_COPY:
+                    with self.backup_copies.keep_alive():
+                        return await self._use_backup_copy(f"{name}-copy", command)
                 case _:
                     async with self._locks.setdefault(name, asyncio.Lock()):
                         return await self._use_directory(name, command)
@@ -95,11 +118,34 @@ class VolumeCommands:
     async def _locate(self, command: volumes_pb2.VolumeCommand, copy: str) -> Path:
         return await asyncio.to_thread(locate_directory, self.paths, command, copy)
 
+    def _list_copies(self, command: volumes_pb2.VolumeCommand) -> Result:
+        if command.is_shared:
+            check_mounted(self.paths, command.path)
+        root = self.paths.resolve(command.path)
+        remove_orphaned_sidecars(root)
+        return Result(copies=list(list_copies(root)))
+
+    async def _use_backup_copy(self, name: str, command: volumes_pb2.VolumeCommand) -> Result:
+        directory = await self._locate(command, BACKUP_COPY)
+        if command.HasField("discard"):
+            await self.backup_copies.discard(name)
+            await asyncio.to_thread(remove_own_tree, locate_cache(self.paths, name))
+            return Result()
+        async with self._locks.setdefault(name, asyncio.Lock()):
+            if command.HasField("run_restic"):
+                return await self._run_restic(name, command, directory)
+            source = await self._locate(command, "")
+            measure = partial(compute_usable_bytes, self.paths, command, source.parent)
+            return Result(backup_copy=await self.backup_copies.execute(name, source, command.backup_copy, measure))
+
     async def _use_directory(self, name: str, command: volumes_pb2.VolumeCommand) -> Result:
         directory = await self._locate(command, command.copy)
         if command.HasField("rename_to"):
             target = await self._locate(command, command.rename_to)
-            return Result(exists=await run_shielded(asyncio.to_thread(rename_directory, directory, target)))
+            renaming = asyncio.to_thread(rename_directory, directory, target, command.generation)
+            return Result(exists=await run_shielded(renaming))
+        if command.HasField("compute_digest"):
+            return Result(output=await asyncio.to_thread(compute_tree_digest, directory))
         if command.HasField("discard"):
             await remove_container(self.restic.docker, name)
             await run_shielded(asyncio.to_thread(discard_copy, directory))
@@ -152,3 +198,7 @@ class VolumeCommands:
                     f"cannot run the pre-backup command: {shorten_to_line(error.details() or '')}"
                 ) from None
         return Result(code=Result.FromString(response).code)
+
+
+def _inspect_directory(directory: Path) -> Result:
+    return Result(exists=directory.is_dir(), generation=read_generation(directory))

@@ -12,6 +12,7 @@ from fairlead.agent.v1 import volumes_pb2
 from fairlead_agent.effects import HostFailure
 from fairlead_agent.host.paths import HostPaths
 from fairlead_agent.host.removal import remove_own_tree
+from fairlead_agent.volumes.generations import GENERATION_SUFFIX, get_sidecar_path, write_generation
 from fairlead_wire.protocol.volumes import COPIES_DIRECTORY, SHARED_MARKER, VOLUME_DIRECTORY, get_copy_path
 from fairlead_wire.util.atomic_files import sync_directory
 
@@ -23,12 +24,18 @@ def locate_directory(paths: HostPaths, command: volumes_pb2.VolumeCommand, copy:
     volume = paths.locate(command.path)
     if not VOLUME_DIRECTORY.fullmatch(volume.name) or not _COPY_NAME.fullmatch(copy):
         raise HostFailure(f"{command.path} is not the directory of a volume")
-    if command.is_shared and not volume.with_name(SHARED_MARKER).exists():
-        raise HostFailure(f"the shared file system is not mounted at {Path(command.path).parent}")
+    if command.is_shared:
+        check_mounted(paths, str(Path(command.path).parent))
     directory = Path(get_copy_path(str(volume), copy))
     if directory.is_symlink() or directory.parent.is_symlink():
         raise HostFailure(f"{get_copy_path(command.path, copy)} is a symbolic link")
     return directory
+
+
+def check_mounted(paths: HostPaths, root: str) -> None:
+    """Raise `HostFailure` unless the shared file system is mounted at a host path."""
+    if not (paths.resolve(root) / SHARED_MARKER).exists():
+        raise HostFailure(f"the shared file system is not mounted at {root}")
 
 
 def prepare_copy(directory: Path, max_file_bytes: int = 0) -> None:
@@ -82,16 +89,31 @@ def _is_sparse(path: Path, status: os.stat_result) -> bool:
         return os.lseek(file.fileno(), 0, os.SEEK_HOLE) < status.st_size
 
 
-def rename_directory(source: Path, target: Path) -> bool:
-    """Rename a directory if it exists, and return whether the target exists now."""
-    if source.exists():
-        if target.exists():
-            raise HostFailure(f"cannot rename {source.name} to {target.name}, because both exist")
+def rename_directory(source: Path, target: Path, generation: int = 0) -> bool:
+    """Rename a directory if it exists, and return whether the target exists now.
+
+    Without a new generation, this writes no data, so that a rollback works on a full disk.
+    """
+    needs_rename = source != target and source.exists()
+    if needs_rename and target.exists():
+        raise HostFailure(f"cannot rename {source.name} to {target.name}, because both exist")
+    if not needs_rename and not target.exists():
+        return False
+    if generation:
+        write_generation(target, generation)
+    if needs_rename:
         target.parent.mkdir(mode=0o700, exist_ok=True)
         source.rename(target)
+    previous = get_sidecar_path(source, GENERATION_SUFFIX)
+    if source != target and previous.exists():
+        if generation:
+            previous.unlink()
+        else:
+            previous.replace(get_sidecar_path(target, GENERATION_SUFFIX))
+    if needs_rename:
         sync_directory(source.parent)
         sync_directory(target.parent)
-    return target.exists()
+    return True
 
 
 def discard_copy(directory: Path) -> None:
@@ -101,3 +123,4 @@ def discard_copy(directory: Path) -> None:
     trash = directory.with_name(f"{directory.name}.deleted")
     if rename_directory(directory, trash) and (problem := remove_own_tree(trash)):
         raise HostFailure(problem)
+    get_sidecar_path(trash, GENERATION_SUFFIX).unlink(missing_ok=True)

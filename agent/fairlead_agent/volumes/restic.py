@@ -25,6 +25,7 @@ from fairlead_agent.volumes.containers import remove_container, start_container
 from fairlead_agent.volumes.memory import check_not_killed, compute_memory_limit, compute_soft_limit
 from fairlead_wire.errors import Unreachable
 from fairlead_wire.protocol.task import Mount
+from fairlead_wire.protocol.volumes import BACKUP_COPY, COPIES_DIRECTORY
 from fairlead_wire.util.atomic_files import write_private
 from fairlead_wire.util.cancellation import run_shielded
 
@@ -41,6 +42,22 @@ _ENVIRONMENT = (
     "RESTIC_CACHE_DIR=/cache",
     f"GOMAXPROCS={MAX_CPUS}",
 )
+_LOW_PRIORITY = ("ionice", "--ignore", "--class=2", "--classdata=7")
+_BACK_UP_COPY = (*_LOW_PRIORITY, "restic")
+"""The image's script would touch new files, and restic would then read the copy's placeholders."""
+_BACK_UP_DIRECTORY = (
+    *_LOW_PRIORITY,
+    "/bin/sh",
+    "-c",
+    """{ sh /usr/local/bin/run-restic "$@"; echo $? >/tmp/code; } 2>&1 |
+    grep -av '"message_type":"error".*: no such file or directory"'; exit "$(cat /tmp/code)" """,
+    "backup",
+)
+"""Omits the errors about files that a pod has deleted. They would push other errors out of the last lines."""
+
+
+def _is_backup_copy(directory: str) -> bool:
+    return Path(directory).match(f"{COPIES_DIRECTORY}/*.{BACKUP_COPY}")
 
 
 def locate_cache(paths: HostPaths, name: str) -> Path:
@@ -76,6 +93,8 @@ class ResticRunner:
             body = await self._build_body(image, request.args)
             if request.skip_damaged:
                 body["Entrypoint"] = lost_files.ENTRYPOINT
+            elif request.args[0] == "backup":
+                body["Entrypoint"] = _BACK_UP_COPY if _is_backup_copy(directory) else _BACK_UP_DIRECTORY
             await start_container(self.docker, name, body, mounts)
             async with await self.docker.open(EngineRequest("POST", f"/containers/{name}/wait")) as ending:
                 await ending.read()

@@ -124,6 +124,7 @@ def backup(
 ) -> None:
     """Back up volumes to S3 now, and verify the backups.
 
+    The claims of one pod are backed up together.
     Pods that write to a volume are frozen briefly, unless they have a pre-backup command. On a terminal, --all prompts
     first. To schedule backups, see `spec.backups.volumes`.
     """
@@ -160,8 +161,17 @@ def restore(
         bool,
         typer.Option("--skip-damaged", help="Restore only the intact files of a damaged backup. Requires --backup."),
     ] = False,
+    only: Annotated[bool, typer.Option("--only", help="Do not restore the other claims of the volume's pods.")] = False,
+    ignore_unreachable: Annotated[
+        bool,
+        typer.Option(
+            "--ignore-unreachable", help="With --missing: continue if an unreachable node may have newer data."
+        ),
+    ] = False,
 ) -> None:
     """Restore a volume from a backup.
+
+    The other claims of its pods, such as a database's log, return to the same instant, unless you use --only or --to.
 
     The default is the newest verified backup that is not empty. The pods keep running during the download, and then
     restart. Afterward, run `fairlead volume confirm` to delete the previous contents, or `fairlead volume undo` to
@@ -169,17 +179,20 @@ def restore(
 
     If the claim was recently recreated or has shrunk sharply, the command lists the candidates and requires --backup.
 
-    --missing also uses unverified backups. If one is damaged, the next attempt uses another backup.
+    --missing searches all nodes for the newest contents, and otherwise uses a backup, even an unverified one.
+    If one is damaged, the next attempt uses another backup.
 
     Ctrl-C stops watching the progress but does not cancel the restore.
     """
     if "" in (claim, backup_id, into, node):  # `--to "$UNSET"` must not replace the original volume
         raise Invalid("CLAIM, --backup, --to and --node must not be empty.", "Specify a value, or omit the option.")
-    if any((claim, backup_id, into, node)) if missing else not claim:
+    if any((claim, backup_id, into, node, only)) if missing else not claim:
         raise Invalid(
-            "Specify either a claim, or --missing without --backup, --to and --node.",
+            "Specify either a claim, or --missing without --backup, --to, --node and --only.",
             "Run `fairlead volume ls` to list volumes.",
         )
+    if ignore_unreachable and not missing:
+        raise Invalid("--ignore-unreachable requires --missing.", "Omit the option to restore one claim.")
     if skip_damaged and not backup_id:
         raise Invalid(
             "--skip-damaged requires a claim and --backup.", "Run `fairlead volume ls CLAIM` to list backups."
@@ -193,9 +206,10 @@ def restore(
             target_claim=into or "",
             target_node=node or "",
             skip_damaged=skip_damaged,
+            only_this_claim=only,
         )
         if claim
-        else volumes_pb2.RestoreMissingVolumesRequest(cluster=name)
+        else volumes_pb2.RestoreMissingVolumesRequest(cluster=name, ignore_unreachable=ignore_unreachable)
     )
     options.run_request(request)
 
@@ -212,7 +226,7 @@ def move(
     The data is copied through the fleet's S3 storage. The pods stop only while the last changes are copied. The old
     node keeps its copy until you run `fairlead volume confirm`.
 
-    If only the target has the volume's directory, nothing is copied. That directory is used even if it is outdated.
+    The other local volumes of its pods move too. If the target already has the newest contents, nothing is copied.
 
     Ctrl-C stops watching the progress but does not cancel the move.
     """
@@ -225,7 +239,8 @@ def move(
 def confirm(options: ChangeOptions, claim: Claim) -> None:
     """Confirm a restore or move, and delete the previous data.
 
-    Confirms all restores, moves and undos of the volume. They can no longer be undone. Backups are kept.
+    Confirms all restores, moves and undos of the volume, including the other claims that took part.
+    They can no longer be undone. Backups are kept.
     """
     request = volumes_pb2.ConfirmVolumeRequest(cluster=options.resolve_cluster(), claim=claim)
     options.run_request(request)

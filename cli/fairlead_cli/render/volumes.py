@@ -14,7 +14,7 @@ _HEADLINES = {
     "restore": "Restore volume {claim} on {node}.",
     "move": "Move volume {claim} to {node}.",
     "undo": "Return volume {claim} to its previous contents on {node}.",
-    "rebind": "Bind volume {claim} to its existing directory on {node}. Newer data elsewhere is not copied.",
+    "rebind": "Bind volume {claim} to its existing directory on {node}.",
 }
 
 
@@ -100,6 +100,9 @@ def describe_change(change: VolumeChange, now: float) -> Iterator[str]:
     for item in change.operations:
         if change.cancels:
             yield f"Cancel the {item.action} of volume {item.claim}. The volume keeps the contents that it had before."
+        elif item.phase == "discard" and item.action == "recovery":
+            yield f"Permanently delete a copy of volume {item.claim}, which may have data that no backup has:"
+            yield f"  {item.previous_path} on {item.previous_node}"
         elif item.phase == "discard":
             yield f"Permanently delete the contents of volume {item.claim} from before the {item.action}:"
             yield f"  {item.previous_path} on {item.previous_node}"
@@ -120,6 +123,7 @@ def describe_change(change: VolumeChange, now: float) -> Iterator[str]:
         yield f"{label} volume {skipped.claim}. {skipped.message}"
     if not change.operations and not change.skipped:
         yield "No volume needs this operation."
+    yield from (f"Warning: {warning}" for warning in change.warnings)
     yield from (f"Note: {note}" for note in change.notes)
 
 

@@ -29,6 +29,7 @@ from fairlead_controller.plan.operations.restore.volumes import (
     list_findings,
 )
 from fairlead_controller.ports import Instructions
+from fairlead_controller.reconcile.volume_copies import set_aside_superseded
 from fairlead_controller.store.port import Repositories, Store
 from fairlead_wire.errors import FairleadError
 from fairlead_wire.protocol.facts import Capability
@@ -98,7 +99,10 @@ class RestoreInspector:
                     state.fleet.list_claims(state.cluster.name)
                 ):
                     directories |= await list_volume_directories(self._instructions, state)  # after a timeout
-                return add_directories(restore, chain(*directories.values()))
+                current = list(chain(*directories.values()))
+                if self._instructions is not None:
+                    current = await set_aside_superseded(self._instructions, state, current)
+                return add_directories(restore, current)
             volumes, jobs = await list_objects("persistentvolumes"), await list_objects("jobs")
             restore = replace(restore, findings=tuple(list_findings(state, directories, volumes, jobs)))
         pod_cidrs = {

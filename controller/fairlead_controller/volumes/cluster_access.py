@@ -98,6 +98,11 @@ class ClusterAccess:
             )
         return node
 
+    def supports_copies(self, *nodes: str) -> bool:
+        """Return whether the agents of these nodes support local copies, generations and digests."""
+        members = (self.members[name] for name in nodes if name in self.members)
+        return all(Capability.VOLUME_COPIES in node.facts.capabilities for node in members)
+
     async def run_step(
         self, node: str, volume: Volume, seconds: float = STEP_TIMEOUT_SECONDS, **fields: Any
     ) -> volumes_pb2.VolumeResult:

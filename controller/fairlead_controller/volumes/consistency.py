@@ -1,22 +1,52 @@
-"""Keeps a volume consistent while restic reads it, with pre-backup commands and a freeze of the other writers."""
+"""Keeps volumes consistent while they are read, with pre-backup commands and a freeze of the other writers."""
 
 from __future__ import annotations
 
-import asyncio
-from collections.abc import Awaitable, Collection, Iterable
+from collections.abc import Collection, Iterable, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, field
 
 from fairlead.agent.v1 import volumes_pb2
 from fairlead_controller.model.backups.volumes import Volume
 from fairlead_controller.volumes.cluster_access import STEP_TIMEOUT_SECONDS, ClusterAccess
+from fairlead_controller.volumes.concurrency import run_all
 from fairlead_controller.volumes.objects import COMMAND_ANNOTATION, VolumeUser, parse_command
-from fairlead_wire.errors import Refused, Unreachable
+from fairlead_wire.errors import FairleadError, Refused, Unreachable
+from fairlead_wire.reasons import Reason
 
 COMMAND_TIMEOUT_SECONDS = 3600
 FREEZE_ADVICE = (
-    f"Raise spec.backups.volumes.maxFreezeSeconds, or give the pod the annotation {COMMAND_ANNOTATION}. See "
-    "docs/guides/volume-backups.md."
+    "Store the volumes on XFS or Btrfs with free space, which shortens the freeze, or give the pod the annotation "
+    f"{COMMAND_ANNOTATION}."
 )
+
+
+@dataclass(frozen=True)
+class FreezeLimit:
+    """The longest allowed freeze. `pod` is set if that pod's liveness probe allows less than the spec."""
+
+    seconds: int
+    pod: str = ""
+
+    @property
+    def remedies(self) -> str:
+        setting = "the probe's failureThreshold" if self.pod else "spec.backups.volumes.maxFreezeSeconds"
+        return f"{FREEZE_ADVICE} To allow a longer freeze, raise {setting}. See docs/guides/volume-backups.md."
+
+    def build_error(self, estimate: float, cause: str = "") -> Refused:
+        """Return the error for a freeze that is not attempted."""
+        origin = f"the liveness probe of pod {self.pod}" if self.pod else "the spec"
+        return Refused(
+            f"The freeze would take about {estimate:.0f} s, but {origin} allows {self.seconds} s. {cause}".rstrip(),
+            self.remedies,
+            reason=Reason.FREEZE_TOO_LONG,
+        )
+
+
+def compute_freeze_limit(max_seconds: int, pods: Iterable[VolumeUser]) -> FreezeLimit:
+    """Return the limit for freezing these pods."""
+    limits = [FreezeLimit(pod.probe_seconds, pod.name) for pod in pods if pod.probe_seconds is not None]
+    return min([FreezeLimit(max_seconds), *limits], key=lambda limit: limit.seconds)
 
 
 async def list_writers(access: ClusterAccess, volume: Volume) -> list[VolumeUser]:
@@ -46,15 +76,27 @@ class Freeze:
     """The freeze around the final pass. `exempt` has the UIDs of the pods whose pre-backup command has run."""
 
     access: ClusterAccess
-    volume: Volume
+    volumes: Sequence[Volume]
     exempt: Collection[str]
-    max_seconds: int
+    limit: FreezeLimit
     pods: list[VolumeUser] | None = None
     seconds: float = 0.0
     is_complete: bool = False
     _has_ended: bool = False
     _started_at: float = 0.0
     _frozen_nodes: set[str] = field(default_factory=set)
+
+    @property
+    def volume(self) -> Volume:
+        """The volume that names the freeze. A shared one is preferred, because the agents then flush their writes."""
+        return min(self.volumes, key=lambda volume: volume.node)
+
+    async def __aenter__(self) -> None:
+        """Enter a block after which no pod stays frozen."""
+
+    async def __aexit__(self, *_: object) -> None:
+        with suppress(FairleadError):
+            await self.thaw()
 
     async def start(self) -> None:
         """Freeze the current writers."""
@@ -63,15 +105,17 @@ class Freeze:
         pods = await self._list_pods()
         if self._has_ended:  # canceling a backup does not cancel restic's request
             raise Refused("The backup has ended.")
+        if compute_freeze_limit(self.limit.seconds, pods).pod:
+            raise Unreachable("A pod with a stricter liveness probe has started.", "Run the backup again.")
         self._frozen_nodes = {pod.node for pod in pods}
         requests = {
             node: volumes_pb2.FreezePods(
-                uids=[pod.uid for pod in pods if pod.node == node], max_seconds=self.max_seconds
+                uids=[pod.uid for pod in pods if pod.node == node], max_seconds=self.limit.seconds
             )
             for node in self._frozen_nodes
         }
-        seconds = STEP_TIMEOUT_SECONDS + self.max_seconds  # a pod can be frozen for another of its volumes
-        await _run_all(self.access.run_step(node, self.volume, seconds, freeze=item) for node, item in requests.items())
+        seconds = STEP_TIMEOUT_SECONDS + self.limit.seconds  # a pod can be frozen for another of its volumes
+        await run_all(self.access.run_step(node, self.volume, seconds, freeze=item) for node, item in requests.items())
         self.pods, self._started_at = pods, self.access.deps.clock.now()
 
     async def finish(self) -> None:
@@ -84,22 +128,20 @@ class Freeze:
         try:
             await self.thaw()
         except Refused as error:
-            raise Refused(error.message, FREEZE_ADVICE) from None
-        if self.pods is None or {pod.uid for pod in await self._list_pods()} - {pod.uid for pod in self.pods}:
-            raise Unreachable("A pod started to use the volume during the final pass.", "Run the backup again.")
+            raise Refused(error.message, self.limit.remedies) from None
+        await self.check_no_new_writers()
         self.is_complete = True
+
+    async def check_no_new_writers(self) -> None:
+        """Raise `Unreachable`, which repeats the backup, if a pod can write that was not frozen."""
+        if {pod.uid for pod in await self._list_pods()} - {pod.uid for pod in self.pods or ()}:
+            raise Unreachable("A pod started to use the volume during the final pass.", "Run the backup again.")
 
     async def thaw(self) -> None:
         """Thaw the pods that are still frozen."""
         nodes, self._frozen_nodes, self._has_ended = self._frozen_nodes, set(), True
-        await _run_all(self.access.run_step(node, self.volume, thaw=True) for node in nodes)
+        await run_all(self.access.run_step(node, self.volume, thaw=True) for node in nodes)
 
     async def _list_pods(self) -> list[VolumeUser]:
-        return [pod for pod in await list_writers(self.access, self.volume) if pod.uid not in self.exempt]
-
-
-async def _run_all(steps: Iterable[Awaitable[object]]) -> None:
-    """Run all steps to their end, and then raise the first error."""
-    for result in await asyncio.gather(*steps, return_exceptions=True):
-        if isinstance(result, BaseException):
-            raise result
+        pods = {pod.uid: pod for volume in self.volumes for pod in await list_writers(self.access, volume)}
+        return [pod for pod in pods.values() if pod.uid not in self.exempt]

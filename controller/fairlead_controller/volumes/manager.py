@@ -1,11 +1,17 @@
-"""The only writer of volume operations. It schedules backups, and drives each stored operation to its end."""
+"""The only writer of volume operations. It schedules backups, and drives each stored operation to its end.
+
+The stored phase is the only state that matters, so the next leader can resume any operation. One task drives the
+operations of a group through one phase. Every stored change replaces that task, after the old one has ended: this is
+how a phase follows another, and how a cancellation interrupts one. A task stores its result only if the operations are
+still as it read them. A round every 30 seconds starts missing tasks, due backups and surveys of the disks.
+"""
 
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Iterable
+from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Iterable, Sequence
 from contextlib import asynccontextmanager, suppress
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from functools import partial
 from math import inf
 from typing import Any
@@ -33,46 +39,29 @@ from fairlead_controller.plan.operations import volumes as transitions
 from fairlead_controller.plan.operations.conflicts import Request, check_nodes_adopted
 from fairlead_controller.plan.operations.effects import Effect
 from fairlead_controller.plan.operations.restore.progress import is_running as is_restoring
+from fairlead_controller.plan.operations.volume_groups import list_group
 from fairlead_controller.plan.placement.nodes import list_placed_ids
-from fairlead_controller.ports import SessionOver
 from fairlead_controller.store.port import Repositories
-from fairlead_controller.volumes import drill
+from fairlead_controller.volumes import drill, survey
+from fairlead_controller.volumes.attempts import Attempt, RetryPolicy
 from fairlead_controller.volumes.catalog import VolumeCatalog
 from fairlead_controller.volumes.cleanup import RepositoryCleaner
 from fairlead_controller.volumes.cluster_access import ClusterAccess
+from fairlead_controller.volumes.confirmation import check_contents_remain, list_confirmed_together
+from fairlead_controller.volumes.group_phases import GroupRunner
 from fairlead_controller.volumes.phases import PhaseRunner
 from fairlead_controller.volumes.queue import VolumeQueue
 from fairlead_controller.volumes.repository import ResticRepository
-from fairlead_controller.volumes.requests import VolumePlanner, check_contents_remain, list_unconfirmed
+from fairlead_controller.volumes.requests import VolumePlanner
 from fairlead_controller.volumes.rest_server import Grant
 from fairlead_wire.errors import FairleadError, Missing, Refused, Unreachable
 from fairlead_wire.reasons import Reason
 from fairlead_wire.util.cancellation import is_cancelled, run_shielded
 
 ROUND_SECONDS, RETRY_SECONDS = 30.0, 3.0
-PATIENCE_SECONDS = 120.0
-"""How long a phase is retried while an agent or the API server is unreachable, as during a restart."""
-MAX_OUTAGES = 5
-"""How many interrupted transfers of a phase restart that time. A node may disconnect in every transfer."""
 TOPIC = "volumes"
 _REQUESTS = {VolumeAction.BACKUP: Request.BACK_UP_VOLUME, VolumeAction.MOVE: Request.MOVE_VOLUME}
 _log = structlog.get_logger(__name__)
-
-
-@dataclass
-class Attempt:
-    """The progress of an operation's current phase, and the error that it retries."""
-
-    transferred_bytes: int = 0
-    waits_for: str = ""
-
-    def count_bytes(self, count: int) -> None:
-        """Add to the bytes that were sent to or read from the bucket."""
-        self.transferred_bytes += count
-
-    def show_wait(self, reason: str) -> None:
-        """Show users why the phase waits. An empty reason ends the wait."""
-        self.waits_for = reason
 
 
 class VolumeManager:
@@ -86,6 +75,7 @@ class VolumeManager:
         self.attempts: dict[str, Attempt] = {}
         self._catalog: VolumeCatalog | None = None
         self._listings: dict[str, VolumeInventory] = {}
+        self._surveys: dict[str, survey.Survey] = {}
         self._tasks: dict[str, asyncio.Task[None]] = {}
         self._locks: WeakValueDictionary[str, asyncio.Lock] = WeakValueDictionary()
         self._queue = VolumeQueue()
@@ -106,7 +96,13 @@ class VolumeManager:
         """Return a cluster's last listing with its current operations. This contacts neither a node nor the bucket."""
         operations = await self._deps.store.read(lambda stored: stored.volume_operations.all(cluster))
         repositories = self._catalog.list_cached(cluster) if self._catalog else ()
-        return replace(self._listings.get(cluster, VolumeInventory()), repositories=repositories, operations=operations)
+        inventory = replace(
+            self._listings.get(cluster, VolumeInventory()), repositories=repositories, operations=operations
+        )
+        surveyed = self._surveys.get(cluster)
+        if surveyed and surveyed.changes == survey.list_changes(operations):
+            return replace(inventory, misplaced=tuple(surveyed.misplaced))
+        return inventory
 
     async def refresh(self, cluster: str) -> VolumeInventory:
         """List a cluster's volumes and repositories. A failed listing keeps its last result. Raises `Missing`."""
@@ -155,30 +151,33 @@ class VolumeManager:
         """Return the lock that grants exclusive use of a repository."""
         return self._locks.setdefault(path, asyncio.Lock())
 
-    async def submit(
-        self, operation: VolumeOperation, state: ClusterState, validate_only: bool = False
-    ) -> VolumeOperation:
-        """Store and start a planned operation. Any other kind cancels a running backup of its claim."""
-        is_backup = operation.action is VolumeAction.BACKUP
-        request = _REQUESTS.get(operation.action, Request.RESTORE_VOLUME)
+    def _lock_directories(self, cluster: str) -> asyncio.Lock:
+        """Return the lock that keeps operations from starting while a survey renames directories."""
+        return self._locks.setdefault(f"directories/{cluster}", asyncio.Lock())
+
+    async def submit(self, group: Sequence[VolumeOperation], state: ClusterState, validate_only: bool = False) -> None:
+        """Store and start a planned group of operations. Any other kind cancels the running backups of its claims."""
+        first = group[0]
+        request = _REQUESTS.get(first.action, Request.RESTORE_VOLUME)
         check_nodes_adopted(request, state)
 
         def accept(stored: Repositories) -> list[VolumeOperation]:
-            cluster = require_cluster(operation.cluster, stored.clusters.get(operation.cluster))
+            cluster = require_cluster(first.cluster, stored.clusters.get(first.cluster))
             check_effects(stored, cluster, Effect(request))
-            drill.check_action_allowed(stored, operation.action)
-            others = [item for item in stored.volume_operations.all(operation.cluster) if item.claim == operation.claim]
-            _check_not_changing(others)
-            if not is_backup:
-                _check_plan_current(stored, cluster, operation, others, self._deps.clock.now())
-            backups = (
-                item for item in others if item.is_running and item.action is VolumeAction.BACKUP and not is_backup
-            )
-            canceled = [transitions.fail_operation(item, f"Canceled for {operation.subject}.") for item in backups]
-            return [] if validate_only else [*canceled, operation]
+            drill.check_action_allowed(stored, first.action)
+            existing = stored.volume_operations.all(first.cluster)
+            backups: dict[str, VolumeOperation] = {}
+            for operation in group:
+                others = [item for item in existing if item.claim == operation.claim]
+                _check_not_changing(others)
+                if operation.action is not VolumeAction.BACKUP:
+                    _check_plan_current(stored, cluster, operation, others, self._deps.clock.now())
+                    for backup in (item for item in others if item.action is VolumeAction.BACKUP):
+                        backups |= {item.id: item for item in list_group(existing, backup) if item.is_running}
+            return [] if validate_only else [*_fail_all(backups.values(), f"Canceled for {first.subject}."), *group]
 
-        await self._commit(accept)
-        return operation
+        async with self._lock_directories(first.cluster):
+            await self._commit(accept)
 
     async def confirm(
         self, cluster: str, claim: str, principal: str, validate_only: bool = False
@@ -188,20 +187,20 @@ class VolumeManager:
         check_nodes_adopted(Request.RESTORE_VOLUME, access.state)
 
         def accept(stored: Repositories) -> list[VolumeOperation]:
-            operations = [item for item in stored.volume_operations.all(cluster) if item.claim == claim]
-            _check_not_changing(operations)
-            return [
-                replace(item, phase=VolumePhase.DISCARD, principal=principal, error="")
-                for item in list_unconfirmed(operations, claim)
-            ]
+            operations = stored.volume_operations.all(cluster)
+            _check_not_changing(item for item in operations if item.claim == claim)
+            confirmed = list_confirmed_together(operations, claim)
+            claims = {item.claim for item in confirmed}
+            _check_not_changing(item for item in operations if item.claim in claims)
+            return [replace(item, phase=VolumePhase.DISCARD, principal=principal, error="") for item in confirmed]
 
         await check_contents_remain(access, unconfirmed := await self._deps.store.read(accept))
         if validate_only:
             return unconfirmed
         return await self._commit(lambda stored: [item for item in accept(stored) if item in unconfirmed])
 
-    async def cancel(self, operation_id: str, principal: str) -> VolumeOperation:
-        """Roll back a running operation. Raises `Refused` after its point of no return."""
+    async def cancel(self, operation_id: str, principal: str) -> list[VolumeOperation]:
+        """Roll back a running operation and its group. Raises `Refused` after its point of no return."""
 
         def accept(stored: Repositories) -> list[VolumeOperation]:
             operation = stored.volume_operations.get(operation_id)
@@ -211,9 +210,9 @@ class VolumeManager:
                     "Run `fairlead volume ls` to see its state.",
                     reason=Reason.OPERATION_IN_PROGRESS,
                 )
-            return [transitions.fail_operation(operation, f"Canceled by {principal}.")]
+            return _fail_all(_read_running_group(stored, operation), f"Canceled by {principal}.")
 
-        return (await self._commit(accept))[0]
+        return await self._commit(accept)
 
     async def _commit(self, decide: Callable[[Repositories], list[VolumeOperation]]) -> list[VolumeOperation]:
         """Store changed operations with their events, and replace the task of each."""
@@ -228,8 +227,8 @@ class VolumeManager:
 
         async def write_and_start() -> list[VolumeOperation]:
             changed = await self._deps.store.write(write)
-            for operation in changed:
-                self._start_phase(operation.id)
+            for operation in {_get_task_key(item): item for item in changed}.values():
+                self._start_phase(operation)
                 if operation.action is not VolumeAction.BACKUP and not operation.changes_volume:
                     self._deps.reconciler.wake(operation.cluster)  # A node may have been waiting to leave.
             self._deps.feed.publish(TOPIC)
@@ -238,98 +237,104 @@ class VolumeManager:
 
         return await run_shielded(write_and_start())
 
-    def _start_phase(self, operation_id: str) -> None:
-        """Run an operation's stored phase, after the task of its previous phase has ended."""
-        previous = self._tasks.get(operation_id)
+    def _start_phase(self, member: VolumeOperation) -> None:
+        """Run the stored phase of an operation's group, after the task of its previous phase has ended."""
+        key = _get_task_key(member)
+        previous = self._tasks.get(key)
 
         async def run_after_previous() -> None:
             if previous:
                 previous.cancel()
                 await run_shielded(asyncio.wait([previous]))
-            operation = await self._deps.store.read(lambda stored: stored.volume_operations.get(operation_id))
-            if operation and operation.is_running:
+            if group := await self._deps.store.read(lambda stored: _read_running_group(stored, member)):
+                self.attempts.update({item.id: Attempt() for item in group})
                 try:
                     with suppress(Missing):  # the cluster was deleted with its operations
-                        await self._advance(operation)
+                        await self._advance(group)
                 finally:
-                    self.attempts.pop(operation_id, None)
+                    for item in group:
+                        self.attempts.pop(item.id, None)
 
         if not self._is_closed:  # a commit continues while `close` waits
-            self._start_task(operation_id, run_after_previous())
+            self._start_task(key, run_after_previous())
 
     def _start_task(self, key: str, work: Coroutine[Any, Any, None]) -> None:
         task = self._tasks[key] = self._background.start(work, f"volumes: {key}")
         task.add_done_callback(lambda _: self._tasks.pop(key) if self._tasks.get(key) is task else None)
 
-    async def _advance(self, operation: VolumeOperation) -> None:
-        attempt = self.attempts[operation.id] = Attempt()
-        if operation.lineage != await self._read_lineage() and operation.phase is not VolumePhase.DISCARD:
-            result = transitions.abandon_operation(operation)
+    async def _advance(self, group: Sequence[VolumeOperation]) -> None:
+        phase = group[0].phase
+        if group[0].lineage != await self._read_lineage() and phase is not VolumePhase.DISCARD:
+            results = [transitions.abandon_operation(item) for item in group]
         else:
-            result = await self._retry_phase(operation, attempt)
+            results = await self._retry_phase(group)
 
-        def store_result(stored: Repositories) -> list[VolumeOperation]:
-            if stored.volume_operations.get(operation.id) != operation:
+        def store_results(stored: Repositories) -> list[VolumeOperation]:
+            if any(stored.volume_operations.get(item.id) != item for item in group):
                 return []
-            is_installed = operation.phase is VolumePhase.INSTALL and not result.error
-            undone = stored.volume_operations.get(result.undoes) if is_installed else None
-            if undone is None or undone.is_finished:
-                return [result]
-            return [result, replace(undone, phase=VolumePhase.SUCCEEDED, error="")]
+            installed = (item for item in results if phase is VolumePhase.INSTALL and not item.error)
+            undone = (stored.volume_operations.get(item.undoes) for item in installed)
+            unconfirmed = (item for item in undone if item and not item.is_finished)
+            return [*results, *(replace(item, phase=VolumePhase.SUCCEEDED, error="") for item in unconfirmed)]
 
-        await self._commit(store_result)
+        await self._commit(store_results)
 
-    async def _retry_phase(self, operation: VolumeOperation, attempt: Attempt) -> VolumeOperation:
-        """Run a phase until it succeeds or fails permanently, and return the operation in its next phase."""
-        deadline, outages, now = inf, 0, asyncio.get_running_loop().time
-        can_stop = operation.phase not in transitions.UNSTOPPABLE_PHASES
+    async def _retry_phase(self, group: Sequence[VolumeOperation]) -> list[VolumeOperation]:
+        """Run a phase until it succeeds or fails permanently, and return the operations in their next phase."""
+        now = asyncio.get_running_loop().time
+        show_wait = partial(self._show_wait, group)
+        policy = RetryPolicy(group[0].phase)
+        results: dict[str, VolumeOperation] = {}
         while True:
-            transferred = attempt.transferred_bytes
-            async with self._queue.wait_for_turn(operation, attempt.show_wait) as waited_seconds:
-                deadline += waited_seconds
-                access = await ClusterAccess.open(self._deps, operation.cluster)
-                operation = replace(operation, node=access.locate(operation.target, operation.node))
-                if can_stop and access.state.cluster.phase is ClusterPhase.DELETING:
-                    return transitions.fail_operation(operation, "The cluster is being deleted.")
-                if volume_schedule.has_missed_window(operation, access.state.cluster, self._deps.clock.now()):
-                    return transitions.fail_operation(operation, volume_schedule.WINDOW_CLOSED)
+            async with self._queue.wait_for_turn(group[0], show_wait) as waited_seconds:
+                policy.deadline += waited_seconds
+                access = await ClusterAccess.open(self._deps, group[0].cluster)
+                group = [replace(item, node=access.locate(item.target, item.node)) for item in group]
+                if reason := _find_reason_to_stop(group[0], access.state.cluster, self._deps.clock.now()):
+                    return _fail_all(group, reason)
                 try:
                     if not is_restoring(access.state.cluster):
-                        attempt.waits_for = ""
-                        open_repository = partial(self._open_repository, access, operation, attempt)
-                        runner = PhaseRunner(access, operation, open_repository, now() > deadline)
-                        return transitions.complete_phase(await runner.run())
-                    attempt.waits_for, deadline = "Waiting for the restore of the cluster.", inf
-                except Exception as error:  # even after a bug, the pods must get their volume back
-                    is_outage = isinstance(error, SessionOver) or getattr(error, "reason", "") == Reason.NODE_AWAY
-                    if is_outage and attempt.transferred_bytes > transferred:
-                        outages += 1
-                        deadline = inf if outages <= MAX_OUTAGES else deadline
-                    attempt.waits_for, deadline = str(error), min(deadline, now() + PATIENCE_SECONDS)
-                    if not isinstance(error, FairleadError):
-                        _log.exception("unexpected error in a volume operation", claim=operation.claim)
-                        attempt.waits_for = f"Internal error: {type(error).__name__}. See the controller's log."
-                    if not can_stop:
-                        is_permanent = operation.phase is VolumePhase.INSTALL and isinstance(error, Missing)
-                    else:
-                        is_permanent = not isinstance(error, Unreachable) or now() > deadline
-                    if is_permanent:
-                        return transitions.fail_operation(operation, attempt.waits_for)
+                        show_wait("")
+                        runners = [self._build_runner(access, group, item, now() > policy.deadline) for item in group]
+                        return await GroupRunner(access, runners, results).run()
+                    show_wait("Waiting for the restore of the cluster.")
+                    policy.deadline = inf
+                    results.clear()  # the restore can revert them
+                except Exception as error:  # even after a bug, the pods must get their volumes back
+                    reason = _describe_error(error, group[0])
+                    show_wait(reason)
+                    transferred_bytes = sum(self.attempts[item.id].transferred_bytes for item in group)
+                    if not policy.should_retry(error, transferred_bytes, now()):
+                        return _fail_all(group, reason)
             await asyncio.sleep(RETRY_SECONDS)
+
+    def _build_runner(
+        self, access: ClusterAccess, group: Sequence[VolumeOperation], operation: VolumeOperation, is_overdue: bool
+    ) -> PhaseRunner:
+        open_repository = partial(self._open_repository, access, operation, partial(self._show_wait, group))
+        partners = tuple(item.claim for item in group if item is not operation)
+        return PhaseRunner(access, operation, open_repository, is_overdue, partners)
+
+    def _show_wait(self, group: Iterable[VolumeOperation], reason: str) -> None:
+        """Show users why a phase waits. An empty reason ends the wait."""
+        for item in group:
+            if attempt := self.attempts.get(item.id):
+                attempt.waits_for = reason
 
     @asynccontextmanager
     async def _open_repository(
-        self, access: ClusterAccess, operation: VolumeOperation, attempt: Attempt
+        self, access: ClusterAccess, operation: VolumeOperation, show_wait: Callable[[str], None]
     ) -> AsyncIterator[ResticRepository]:
-        attempt.waits_for = "Waiting for another operation on the same backups."
+        attempt = self.attempts[operation.id]
+        show_wait("Waiting for another operation on the same backups.")
         if operation.action is not VolumeAction.BACKUP:
             self._cleaner.interrupt(operation.repository)
         async with self.lock_repository(operation.repository):
-            attempt.waits_for = ""
+            show_wait("")
             repository = ResticRepository(
                 access, await self.require_catalog(), operation.repository, self.grants, attempt.count_bytes
             )
-            with use_patience(Patience(transitions.get_outage_seconds(operation.phase), attempt.show_wait)):
+            with use_patience(Patience(transitions.get_outage_seconds(operation.phase), show_wait)):
                 try:
                     yield repository
                 finally:
@@ -342,9 +347,12 @@ class VolumeManager:
                 clusters = await self._deps.store.read(lambda stored: stored.clusters.all())
                 for name in self._listings.keys() - {cluster.name for cluster in clusters}:
                     del self._listings[name]
+                    self._surveys.pop(name, None)
                 for cluster in clusters:
                     if (key := f"cluster/{cluster.name}") not in self._tasks:
                         self._start_task(key, self._run_round(cluster))
+                    if (key := f"survey/{cluster.name}") not in self._tasks:
+                        self._start_task(key, self._survey_disks(cluster))
                 if "cleanup" not in self._tasks:
                     self._start_task("cleanup", self._clean_repositories())
             except Exception:
@@ -356,8 +364,8 @@ class VolumeManager:
         operations = inventory.operations
         now = self._deps.clock.now()
         for operation in operations:
-            if operation.is_running and operation.id not in self._tasks:
-                self._start_phase(operation.id)
+            if operation.is_running and _get_task_key(operation) not in self._tasks:
+                self._start_phase(operation)
         schedule = transitions.get_volume_schedule(cluster)
         obsolete = transitions.list_obsolete_operations(operations, now)
         if schedule:
@@ -373,10 +381,40 @@ class VolumeManager:
                 for operation in (*operations, *planner.inventory.operations)
                 if operation.is_running and operation.phase is not VolumePhase.DISCARD
             }
-            for due in volume_schedule.list_due_backups(planner.inventory, schedule, now):
-                if due.claim not in busy:
-                    backup = replace(planner.plan_backup(due.claim), needs_window=due.needs_window)
-                    await self.submit(backup, planner.access.state)
+            backups = volume_schedule.list_due_backups(planner.inventory, schedule, now)
+            due = {backup.claim: backup for backup in backups if backup.claim not in busy}
+            for group in await planner.plan_backups(list(due)):
+                if busy.isdisjoint(item.claim for item in group):
+                    needs_window = all(due[item.claim].needs_window for item in group if item.claim in due)
+                    await self.submit(
+                        [replace(item, needs_window=needs_window) for item in group], planner.access.state
+                    )
+
+    async def _survey_disks(self, cluster: Cluster) -> None:
+        name = cluster.name
+        if not survey.may_have_volumes(cluster, self._listings.get(name, VolumeInventory())):
+            self._surveys.pop(name, None)
+            return
+        with suppress(FairleadError):  # the next round tries again
+            operations = (await self.get_inventory(name)).operations
+            previous = self._surveys.get(name)
+            if previous and previous.is_current(await ClusterAccess.open(self._deps, name), operations):
+                return
+            planner = await self.open_planner(name, needs_bucket=False)
+            check_nodes_adopted(Request.RESTORE_VOLUME, planner.access.state)
+            findings = await survey.survey_disks(planner)
+
+            def is_unchanged(stored: Repositories) -> bool:
+                check_effects(stored, require_cluster(name, stored.clusters.get(name)), Effect(Request.RESTORE_VOLUME))
+                return survey.list_changes(stored.volume_operations.all(name)) == survey.list_changes(operations)
+
+            async with self._lock_directories(name):
+                if not await self._deps.store.read(is_unchanged):
+                    return
+                await survey.repair_disks(planner.access, findings)
+                if findings.recoveries:
+                    await self._commit(lambda stored: findings.recoveries if is_unchanged(stored) else [])
+            self._surveys[name] = findings
 
     async def _clean_repositories(self) -> None:
         with suppress(FairleadError):  # the bucket's errors have their own warning
@@ -386,6 +424,38 @@ class VolumeManager:
     async def _read_lineage(self) -> str:
         fleet = await self._deps.store.read(lambda stored: stored.fleets.get())
         return fleet.lineage if fleet else ""
+
+
+def _get_task_key(operation: VolumeOperation) -> str:
+    """Return the name of an operation's task. Discards run alone, because each can wait for another node."""
+    is_together = operation.group and operation.phase is not VolumePhase.DISCARD
+    return f"group/{operation.group}" if is_together else operation.id
+
+
+def _read_running_group(stored: Repositories, member: VolumeOperation) -> list[VolumeOperation]:
+    """Return the running operations that share a task with this one."""
+    candidates = (
+        stored.volume_operations.all(member.cluster) if member.group else [stored.volume_operations.get(member.id)]
+    )
+    group = (item for item in candidates if item and item.is_running and _get_task_key(item) == _get_task_key(member))
+    return sorted(group, key=lambda item: item.claim)
+
+
+def _fail_all(operations: Iterable[VolumeOperation], error: str) -> list[VolumeOperation]:
+    return [transitions.fail_operation(item, error) for item in operations]
+
+
+def _find_reason_to_stop(operation: VolumeOperation, cluster: Cluster, now: float) -> str:
+    if cluster.phase is ClusterPhase.DELETING and operation.phase not in transitions.UNSTOPPABLE_PHASES:
+        return "The cluster is being deleted."
+    return volume_schedule.WINDOW_CLOSED if volume_schedule.has_missed_window(operation, cluster, now) else ""
+
+
+def _describe_error(error: Exception, operation: VolumeOperation) -> str:
+    if isinstance(error, FairleadError):
+        return str(error)
+    _log.error("unexpected error in a volume operation", claim=operation.claim, exc_info=error)
+    return f"Internal error: {type(error).__name__}. See the controller's log."
 
 
 def _remove_operations(stored: Repositories, operations: Iterable[VolumeOperation]) -> None:
@@ -409,7 +479,10 @@ def _check_plan_current(
     node = stored.nodes.get_by_name(operation.node)
     placed_ids = list_placed_ids(cluster, Fleet(stored.nodes.all(), stored.claims.all()))
     is_leaving = node is not None and node.id not in placed_ids
-    changes = (item for item in others if item.action is not VolumeAction.BACKUP)
+    # A new recovery only records a copy, but its confirmation deletes that copy.
+    changes = (
+        item for item in survey.list_changes(others) if item.action is not VolumeAction.RECOVERY or item.is_running
+    )
     # The end of a discard changes nothing that a plan depends on.
     times = (item.updated_at for item in changes if not (item.has_previous and item.phase is VolumePhase.SUCCEEDED))
     if is_leaving or any(operation.created_at < time <= now for time in times):

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Iterable, Iterator
+from collections.abc import Container, Iterable, Iterator
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from datetime import datetime
@@ -24,6 +24,8 @@ from fairlead_wire.protocol.volumes import VOLUME_DIRECTORY
 
 MODE_ANNOTATION = "fairlead.dev/backup"
 COMMAND_ANNOTATION, CONTAINER_ANNOTATION = "fairlead.dev/pre-backup-command", "fairlead.dev/pre-backup-container"
+PROBE_MARGIN_SECONDS = 1
+"""The time that a thawed pod gets to respond."""
 _SELECTED_NODE = "local.path.provisioner/selected-node"
 _PROVISIONED_BY = "pv.kubernetes.io/provisioned-by"
 _BINDING_PREFIXES = ("pv.kubernetes.io/", "volume.kubernetes.io/", "volume.beta.kubernetes.io/")
@@ -41,6 +43,9 @@ class VolumeUser:
     can_write: bool = True
     command: str = ""
     container_id: str = ""
+    command_can_write: bool = True
+    probe_seconds: int | None = None
+    """The longest freeze that the pod's liveness probes tolerate."""
 
 
 def parse_volumes(volumes: Iterable[Object], claims: Iterable[Object]) -> Iterator[Volume]:
@@ -85,14 +90,7 @@ def parse_users(pods: Iterable[Object], claim: str) -> Iterator[VolumeUser]:
         }
         if not sources or not spec.get("nodeName") or phase in ("Succeeded", "Failed"):
             continue
-        writers = [
-            container["name"]
-            for kind in ("containers", "initContainers", "ephemeralContainers")
-            for container in get_list(spec, kind)
-            if any(
-                mount["name"] in sources and not mount.get("readOnly") for mount in get_list(container, "volumeMounts")
-            )
-        ]
+        writers = _list_writers(spec, sources)
         selected = get_annotations(pod).get(CONTAINER_ANNOTATION) or next(iter(writers), "")
         statuses = (
             item for kind in ("containerStatuses", "initContainerStatuses") for item in get_list(pod, "status", kind)
@@ -108,7 +106,40 @@ def parse_users(pods: Iterable[Object], claim: str) -> Iterator[VolumeUser]:
             bool(writers),
             get_annotations(pod).get(COMMAND_ANNOTATION, "").strip(),
             next(ids, "").rpartition("/")[2],
+            selected in writers,
+            min(_list_probe_limits(spec), default=None),
         )
+
+
+def parse_pod_claims(pods: Iterable[Object], namespace: str, writable_only: bool) -> Iterator[set[str]]:
+    """Yield the claims of each unfinished pod in a namespace, even if it has no node."""
+    for pod in pods:
+        if get_field(pod, "status", "phase") not in ("Succeeded", "Failed"):
+            yield {
+                f"{namespace}/{name}"
+                for source in get_list(pod, "spec", "volumes")
+                if (name := get_field(source, "persistentVolumeClaim", "claimName"))
+                and (not writable_only or _list_writers(pod["spec"], {source["name"]}))
+            }
+
+
+def _list_writers(spec: Object, sources: Container[str]) -> list[str]:
+    """Return the names of the containers that have a writable mount of one of a pod's volumes."""
+    return [
+        container["name"]
+        for kind in ("containers", "initContainers", "ephemeralContainers")
+        for container in get_list(spec, kind)
+        if any(mount["name"] in sources and not mount.get("readOnly") for mount in get_list(container, "volumeMounts"))
+    ]
+
+
+def _list_probe_limits(spec: Object) -> Iterator[int]:
+    """Yield the longest safe freeze for each liveness probe, assuming that the first probe starts with the freeze."""
+    for container in (*get_list(spec, "containers"), *get_list(spec, "initContainers")):
+        probe = get_map(container, "livenessProbe")
+        if probe and "tcpSocket" not in probe:  # the kernel accepts connections for a frozen process
+            last_probe_at = (probe.get("failureThreshold", 3) - 1) * probe.get("periodSeconds", 10)
+            yield max(1, last_probe_at + probe.get("timeoutSeconds", 1) - PROBE_MARGIN_SECONDS)
 
 
 def parse_command(text: str) -> list[str]:

@@ -1,4 +1,4 @@
-"""Performs the phases of a volume operation. Each can be interrupted anywhere and repeated."""
+"""Performs the phases of an operation on one volume. Each can be interrupted anywhere and repeated."""
 
 from __future__ import annotations
 
@@ -6,18 +6,19 @@ import asyncio
 from collections.abc import Awaitable, Callable, Iterable, Mapping
 from contextlib import AbstractAsyncContextManager
 from dataclasses import dataclass, replace
+from functools import partial
 
 from fairlead_controller.model.backups.volumes import (
+    PREVIOUS_PREFIX,
     Volume,
+    VolumeAction,
     VolumeOperation,
     VolumePhase,
 )
-from fairlead_controller.model.cluster_spec import VolumeBackupSettings
 from fairlead_controller.plan.operations.restore.volumes import Object, get_volume_node
-from fairlead_controller.plan.operations.volume_retention import list_expired_backups
-from fairlead_controller.plan.operations.volumes import get_volume_schedule, has_new_holes
+from fairlead_controller.plan.operations.volumes import has_new_holes
 from fairlead_controller.volumes.cluster_access import VOLUMES_PATH, ClusterAccess, get_claim_path
-from fairlead_controller.volumes.consistency import list_writers
+from fairlead_controller.volumes.concurrency import run_together
 from fairlead_controller.volumes.objects import VolumeUser, build_claim, build_volume, parse_volumes
 from fairlead_controller.volumes.repository import DISCARD_TIMEOUT_SECONDS, ResticRepository
 from fairlead_wire.errors import FairleadError, Missing, Refused, Unreachable
@@ -26,6 +27,7 @@ from fairlead_wire.protocol.volumes import get_copy_path
 from fairlead_wire.reasons import Reason
 
 POLL_SECONDS = 0.5
+DIGEST_TIMEOUT_SECONDS = 3600.0
 STOP_TIMEOUT_SECONDS, BIND_TIMEOUT_SECONDS = 600.0, 60.0
 
 
@@ -48,11 +50,12 @@ class PhaseRunner:
     open_repository: Callable[[], AbstractAsyncContextManager[ResticRepository]]
     is_overdue: bool = False
     """Whether the phase has been retried for so long that it skips optional cleanup."""
+    partners: tuple[str, ...] = ()
+    """The other claims of the operation's group."""
 
     async def run(self) -> VolumeOperation:
         """Run the phase, and return the operation with its results. Raises `FairleadError`."""
         handlers: Mapping[VolumePhase, Callable[[VolumeOperation], Awaitable[VolumeOperation | None]]] = {
-            VolumePhase.BACK_UP: self._back_up,
             VolumePhase.VERIFY: self._verify,
             VolumePhase.STAGE: self._stage,
             VolumePhase.STOP_PODS: self._stop_pods,
@@ -64,35 +67,12 @@ class PhaseRunner:
         }
         return await handlers[self.operation.phase](self.operation) or self.operation
 
-    async def _back_up(self, operation: VolumeOperation) -> VolumeOperation:
-        section = self.access.state.cluster.spec.spec.backups
-        settings, node = (section and section.volumes) or VolumeBackupSettings(), operation.node
-        if not operation.target.node:
-            node = next((pod.node for pod in await list_writers(self.access, operation.target)), node)
-        async with self.open_repository() as repository:
-            return replace(
-                operation,
-                node=node,
-                backup=await repository.back_up(node, operation.target, settings.max_freeze_seconds),
-            )
-
     async def _verify(self, operation: VolumeOperation) -> VolumeOperation:
         async with self.open_repository() as repository:
             record = await repository.verify(operation.node, operation.target)
-            backup = next(
-                (item for item in record.backups if operation.backup and item.id == operation.backup.id), None
-            )
-            if backup is None:
-                raise Refused("The new backup is not in the bucket.", "Check the bucket's lifecycle rules.")
-            if schedule := get_volume_schedule(self.access.state.cluster):
-                others = await self.access.deps.store.read(
-                    lambda stored: stored.volume_operations.all(operation.cluster)
-                )
-                in_use = {other.backup.id for other in others if other.backup and not other.is_finished}
-                if expired := [
-                    item for item in list_expired_backups(record.backups, schedule) if item.id not in in_use
-                ]:
-                    await repository.expire(record, expired)
+        backup = next((item for item in record.backups if operation.backup and item.id == operation.backup.id), None)
+        if backup is None:
+            raise Refused("The new backup is not in the bucket.", "Check the bucket's lifecycle rules.")
         return replace(operation, backup=backup)
 
     async def _stage(self, operation: VolumeOperation) -> VolumeOperation:
@@ -112,13 +92,15 @@ class PhaseRunner:
     async def _stop_pods(self, operation: VolumeOperation) -> VolumeOperation:
         access, source, node = self.access, operation.source, operation.source_node
         if source is None:
+            await self._clear_target(operation)
             return operation
         # Staging can take hours, in which a user may have changed the reclaim policy.
         manifest, has_previous = await self._read_manifest(source), False
         if operation.has_previous and node in access.members:
-            has_previous = (await access.run_step(node, source, rename_to=operation.previous_copy)).exists
+            has_previous = await self._rename(node, source, "", operation.previous_copy, operation.generation)
         elif await access.has_directory(node, source):
             raise Refused(f"The directory {source.path} has returned on {node}.", "Check its contents, and try again.")
+        await self._clear_target(operation)
         users = await access.list_users(source)
         if has_previous:
             check_pods_return(source, users)
@@ -135,6 +117,28 @@ class PhaseRunner:
             target=replace(operation.target, manifest=manifest),
         )
 
+    async def _clear_target(self, operation: VolumeOperation) -> None:
+        """Set aside an outdated directory on the new node. Pods would start on it as soon as the claim is bound."""
+        is_new_node = operation.source is None or operation.node != operation.source_node
+        if is_new_node and operation.action is not VolumeAction.REBIND:
+            await self._set_aside(operation.node, operation.target)
+
+    async def _set_aside(self, node: str, volume: Volume) -> bool:
+        """Keep a directory that is in the way, if there is one. The next survey offers it to the user."""
+        return await self._rename(node, volume, "", PREVIOUS_PREFIX + self.access.deps.clock.random_bytes(6).hex())
+
+    async def _rename(self, node: str, volume: Volume, copy: str, new_name: str, generation: int = 0) -> bool:
+        return (await self.access.run_step(node, volume, copy=copy, rename_to=new_name, generation=generation)).exists
+
+    async def _put_in_place(self, node: str, volume: Volume, copy: str, generation: int) -> bool:
+        """Make a copy the volume's directory, and return whether that directory exists now."""
+        if node not in self.access.members:
+            return False
+        # Docker can recreate a missing directory. In a group's rollback, the new contents can be in place already.
+        if await self.access.has_directory(node, volume, copy) and await self._set_aside(node, volume):
+            await self._delete_pods(await self.access.list_users(volume))
+        return await self._rename(node, volume, copy, "", generation)
+
     async def _read_manifest(self, volume: Volume) -> str:
         """Return a volume's current manifest. Raises `Refused` if its claim is gone, or would be without its pods."""
         claim = await self.access.request("GET", get_claim_path(volume.claim))
@@ -149,14 +153,36 @@ class PhaseRunner:
         assert operation.backup is not None
         async with self.open_repository() as repository:
             backup = await repository.back_up_copy(
-                operation.source_node, operation.source, operation.previous_copy, operation.backup
+                operation.source_node,
+                operation.source,
+                operation.previous_copy,
+                operation.backup,
+                group=operation.group,
+                partners=self.partners,
+                generation=operation.generation,
             )
             await repository.delete_snapshot(operation.backup.id)
-            may_reuse = not has_new_holes(operation.backup, backup)
-            await repository.restore(
-                operation.node, operation.target, operation.incoming_copy, backup, may_reuse=may_reuse
-            )
+            restore = partial(repository.restore, operation.node, operation.target, operation.incoming_copy, backup)
+            await restore(may_reuse=not has_new_holes(operation.backup, backup))
+            if not await self._matches_source(operation):
+                await restore(may_reuse=False)
+                if not await self._matches_source(operation):
+                    raise Refused(
+                        f"The copy on {operation.node} differs from the volume in its files or their metadata.",
+                        "Check that the node's file system supports hard links, extended attributes and ACLs.",
+                    )
         return replace(operation, backup=backup, verified_backup_id=backup.id)
+
+    async def _matches_source(self, operation: VolumeOperation) -> bool:
+        """Compare the two directories of a move. restic compares only data, and ignores some metadata errors."""
+        if not self.access.supports_copies(*operation.nodes):
+            return True
+        directories = ((operation.source_node, operation.previous_copy), (operation.node, operation.incoming_copy))
+        original, moved = await run_together(
+            self.access.run_step(node, operation.target, DIGEST_TIMEOUT_SECONDS, copy=copy, compute_digest=True)
+            for node, copy in directories
+        )
+        return original.output == moved.output
 
     async def _bind(self, operation: VolumeOperation) -> None:
         access, target, path = self.access, operation.target, get_claim_path(operation.claim)
@@ -176,16 +202,21 @@ class PhaseRunner:
         await _wait_until(is_bound, BIND_TIMEOUT_SECONDS, "Kubernetes to bind the claim")
         await self._restart_waiting_pods(operation.target)
 
-    async def _install(self, operation: VolumeOperation) -> None:
-        access, node = self.access, operation.node
+    async def check_installable(self) -> None:
+        """Raise `Missing`, which rolls back, unless the new contents exist and are verified."""
+        operation = self.operation
         await self._ensure_copy_is_verified(operation)
-        if (
-            node not in access.members
-            or not (await access.run_step(node, operation.target, copy=operation.incoming_copy, rename_to="")).exists
+        for copy in (operation.incoming_copy, ""):
+            if await self.access.has_directory(operation.node, operation.target, copy):
+                return
+        raise _build_lost_copy_error(operation.node)
+
+    async def _install(self, operation: VolumeOperation) -> None:
+        node = operation.node
+        if not await self._put_in_place(
+            node, operation.target, operation.incoming_copy, operation.installed_generation
         ):
-            raise Missing(
-                f"The new contents of the volume are no longer available on {node}.", "Run the command again."
-            )
+            raise _build_lost_copy_error(node)
         await self._point_claim_to(operation.target)  # a restore of etcd can have reverted the binding
 
     async def _ensure_copy_is_verified(self, operation: VolumeOperation) -> None:
@@ -208,9 +239,8 @@ class PhaseRunner:
     async def _roll_back(self, operation: VolumeOperation) -> VolumeOperation:
         access, source, node = self.access, operation.source, operation.source_node
         if source and operation.failed_phase is not VolumePhase.STAGE:
-            has_returned = (
-                node in access.members
-                and (await access.run_step(node, source, copy=operation.previous_copy, rename_to="")).exists
+            has_returned = await self._put_in_place(
+                node, source, operation.previous_copy, operation.returned_generation
             )
             await self._point_claim_to(source)
             if operation.has_previous and not has_returned:  # the staged copy may now be the only one
@@ -280,6 +310,10 @@ class PhaseRunner:
             path = f"/api/v1/namespaces/{self.operation.target.namespace}/pods/{user.name}"
             await self.access.request("DELETE", path, {"preconditions": {"uid": user.uid}})
         return {user.uid for user in controlled}
+
+
+def _build_lost_copy_error(node: str) -> Missing:
+    return Missing(f"The new contents of the volume are no longer available on {node}.", "Run the command again.")
 
 
 def _build_claim_error(claim: str) -> Refused:

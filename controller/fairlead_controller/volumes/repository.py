@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Callable, Collection, Sequence
+from collections.abc import Awaitable, Callable, Collection, Sequence
 from contextlib import aclosing, suppress
 from dataclasses import dataclass, field, replace
 from functools import partial
@@ -22,7 +22,6 @@ from fairlead_controller.model.backups.volumes import (
 )
 from fairlead_controller.volumes.catalog import VolumeCatalog, derive_password
 from fairlead_controller.volumes.cluster_access import ClusterAccess
-from fairlead_controller.volumes.consistency import Freeze, list_writers, run_commands
 from fairlead_controller.volumes.damage import build_restore_error, describe_damage, mark_damaged
 from fairlead_controller.volumes.garbage import UploadLog
 from fairlead_controller.volumes.rest_server import Grant
@@ -33,10 +32,30 @@ from fairlead_wire.reasons import Reason
 MAX_COMMAND_SECONDS = 48 * 3600.0
 DISCARD_TIMEOUT_SECONDS = 3600.0
 SOME_FILES_UNREADABLE = 3
-MAX_LIVE_PASSES = 3
 SAMPLE = "5%"
 """The share of all data that each verification decrypts, in addition to reading back the new data."""
 _log = structlog.get_logger(__name__)
+
+
+@dataclass(frozen=True)
+class PassOptions:
+    """How `restic backup` runs. The callbacks are those of its `Grant`."""
+
+    copy: str = ""
+    is_final: bool = True
+    has_running_writers: bool = False
+    ignores_inodes: bool = False
+    before_reading: Callable[[], Awaitable[None]] | None = None
+    after_reading: Callable[[], Awaitable[None]] | None = None
+
+
+@dataclass(frozen=True)
+class Snapshot:
+    """The result of a pass. `has_read_data` is False if restic reports neither new data nor an error."""
+
+    backup: VolumeBackup
+    unmodified_files: int
+    has_read_data: bool
 
 
 @dataclass
@@ -51,42 +70,16 @@ class ResticRepository:
     _unrecorded: list[str] = field(default_factory=list)
     _uploads: UploadLog = field(default_factory=UploadLog)
 
-    async def back_up(self, node: str, volume: Volume, max_freeze_seconds: int) -> VolumeBackup:
-        """Create and record a consistent backup. Passes while the pods run leave little for the final pass."""
-        clock = self.access.deps.clock
-        started, record = clock.now(), await self.prepare(node, volume)
-        # After a repair, restic reports an error for each file whose data the parent has lost.
-        parent = None if record.is_suspect else next(iter(record.backups), None)
-        writers = await list_writers(self.access, volume)
-        exempt = await run_commands(self.access, volume, writers)
-        freeze = None if volume.mode == BackupMethod.LIVE else Freeze(self.access, volume, exempt, max_freeze_seconds)
-        for _ in range(MAX_LIVE_PASSES if freeze and len(exempt) < len(writers) else 0):
-            parent = await self.copy_live(node, volume, parent)
-            if parent.seconds < 2 * max_freeze_seconds:
-                break
-        if any(writer.node != node for writer in writers):
-            parent = None  # a network file system caches the timestamps of other nodes' writes
-        try:
-            backup = await self._run_pass(node, volume, parent, freeze=freeze)
-        finally:
-            if freeze:
-                with suppress(FairleadError):
-                    await freeze.thaw()
-        if exempt or freeze:
-            method = (
-                BackupMethod.COMMAND if exempt else BackupMethod.FREEZE if freeze and freeze.pods else BackupMethod.IDLE
-            )
-            backup = replace(backup, method=method, frozen_seconds=freeze.seconds if freeze else 0.0)
-        return await self._record(record, replace(backup, created_at=started, seconds=clock.now() - started))
-
-    async def back_up_copy(self, node: str, volume: Volume, copy: str, parent: VolumeBackup | None) -> VolumeBackup:
-        """Create and record a backup of a copy, which no pod uses."""
-        backup = replace(await self._run_pass(node, volume, parent, copy=copy), method=BackupMethod.IDLE)
-        return await self._record(await self.catalog.read(self.path), backup)
+    async def back_up_copy(
+        self, node: str, volume: Volume, copy: str, parent: VolumeBackup | None, **details: Any
+    ) -> VolumeBackup:
+        """Create and record a backup of a copy, which no pod uses. `details` are fields of the backup."""
+        snapshot = await self.run_pass(node, volume, parent, PassOptions(copy))
+        return await self.record_backup(volume, replace(snapshot.backup, method=BackupMethod.IDLE, **details))
 
     async def copy_live(self, node: str, volume: Volume, parent: VolumeBackup | None) -> VolumeBackup:
         """Create a snapshot that may be inconsistent. `close` deletes it, unless `keep_snapshot` is called."""
-        return await self._run_pass(node, volume, parent, is_final=False)
+        return (await self.run_pass(node, volume, parent, PassOptions(is_final=False))).backup
 
     async def prepare(self, node: str, volume: Volume) -> VolumeRepository:
         """Check that a volume's directory exists, create the repository if it is new, and return its record."""
@@ -194,9 +187,9 @@ class ResticRepository:
 
     async def expire(self, record: VolumeRepository, expired: Collection[VolumeBackup]) -> None:
         """Delete backups. `volumes.cleanup` later deletes the data that only they use."""
-        kept = tuple(item for item in record.backups if item not in expired)
+        remaining = tuple(item for item in record.backups if item not in expired)
         unwanted = (*record.preliminary_ids, *(item.id for item in expired))
-        await self.catalog.write(replace(record, backups=kept, preliminary_ids=unwanted, needs_prune=True))
+        await self.catalog.write(replace(record, backups=remaining, preliminary_ids=unwanted, needs_prune=True))
         for backup in expired:
             await self.delete_snapshot(backup.id)
 
@@ -213,11 +206,21 @@ class ResticRepository:
         with suppress(FairleadError):
             await self._uploads.settle(self.catalog, self.path, self._unrecorded)
 
-    async def _record(self, record: VolumeRepository, backup: VolumeBackup) -> VolumeBackup:
+    async def record_backup(self, volume: Volume, backup: VolumeBackup) -> VolumeBackup:
+        """Turn a final snapshot into a backup."""
         self.keep_snapshot(backup.id)
-        record = replace(await self.catalog.read(self.path), volume=record.volume)  # the passes have changed it
-        await self.catalog.write(replace(record, backups=(backup, *record.backups)))
+        record = await self.catalog.read(self.path)
+        await self.catalog.write(replace(record, volume=volume, backups=(backup, *record.backups)))
         return backup
+
+    async def record_restore(self, backup_id: str, generation: int) -> None:
+        """Record which backup the volume's directory has been replaced with. After an undo, the ID is empty."""
+        record = await self.catalog.read(self.path)
+        backups = tuple(
+            replace(item, restored_generation=generation if item.id == backup_id else 0) for item in record.backups
+        )
+        if backups != record.backups:
+            await self.catalog.write(replace(record, backups=backups))
 
     async def _list_snapshots(self) -> tuple[str, ...]:
         return await self.catalog.bucket.s3.list_names(f"{self.path}/snapshots")
@@ -234,41 +237,31 @@ class ResticRepository:
                 newest = max(newest, item.modified_at)
         return newest
 
-    async def _run_pass(
-        self,
-        node: str,
-        volume: Volume,
-        parent: VolumeBackup | None,
-        *,
-        copy: str = "",
-        freeze: Freeze | None = None,
-        is_final: bool = True,
-    ) -> VolumeBackup:
-        grant, started = self._build_grant("backup"), self.access.deps.clock.now()
-        if freeze:
-            grant.before_reading, grant.after_reading = freeze.start, freeze.finish
+    async def run_pass(self, node: str, volume: Volume, parent: VolumeBackup | None, options: PassOptions) -> Snapshot:
+        """Run `restic backup`. `close` deletes the snapshot, unless it is recorded or kept."""
+        clock = self.access.deps.clock
+        started = clock.now()
+        grant = self._build_grant("backup")
+        grant.before_reading = options.before_reading or grant.before_reading
+        grant.after_reading = options.after_reading or grant.after_reading
         await self._uploads.begin_pass(self.catalog, grant)
         existing = await self._list_snapshots()
-        arguments = [
-            "/data",
-            "--json",
-            "--no-scan",
-            f"--host={node}",
-            f"--tag={'final' if is_final else 'preliminary'}",
-        ]
+        tag = "final" if options.is_final else "preliminary"
+        arguments = ["/data", "--json", "--no-scan", f"--host={node}", f"--tag={tag}"]
         arguments.append(f"--parent={parent.id}" if parent and parent.id in existing else "--force")
+        if options.ignores_inodes:
+            arguments.append("--ignore-inode")
         try:
-            result = await self._run(node, volume, grant, arguments, copy, keeps_cache=not is_final)
+            result = await self._run(node, volume, grant, arguments, options.copy, keeps_cache=not options.is_final)
         finally:
             self._unrecorded += (name for name in grant.snapshots if name not in existing)
         summary = _merge_json_lines(result.output)
-        is_accepted = result.code == 0 or (result.code == SOME_FILES_UNREADABLE and not is_final)
-        if not is_accepted or summary.get("snapshot_id") not in self._unrecorded:
+        if not _is_accepted(result, options) or summary.get("snapshot_id") not in self._unrecorded:
             raise _build_restic_error("backup", node, result)
         sizes = int(summary["total_bytes_processed"]), int(summary.get("disk_bytes", 0))
-        return VolumeBackup(
-            summary["snapshot_id"], started, BackupMethod.LIVE, *sizes, self.access.deps.clock.now() - started
-        )
+        backup = VolumeBackup(summary["snapshot_id"], started, BackupMethod.LIVE, *sizes, clock.now() - started)
+        has_read_data = result.code != 0 or summary.get("data_blobs") != 0
+        return Snapshot(backup, summary.get("files_unmodified", 0), has_read_data)
 
     async def _run_checked(self, node: str, volume: Volume, command: str, *arguments: str, **options: Any) -> None:
         if (result := await self._run(node, volume, self._build_grant(command), arguments, **options)).code:
@@ -295,6 +288,16 @@ class ResticRepository:
             return result
         finally:
             self.grants.pop(key).error = Refused("The command has ended.")
+
+
+def _is_accepted(result: volumes_pb2.VolumeResult, options: PassOptions) -> bool:
+    """Return whether a pass succeeded. A final one may miss only the files that running pods have deleted."""
+    if result.code != SOME_FILES_UNREADABLE:
+        return result.code == 0
+    if not options.is_final:
+        return True
+    errors = (line for line in result.output.splitlines() if '"message_type":"error"' in line)
+    return options.has_running_writers and all(': no such file or directory"' in line for line in errors)
 
 
 def _merge_json_lines(output: str) -> dict[str, Any]:

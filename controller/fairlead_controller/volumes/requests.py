@@ -3,42 +3,43 @@
 from __future__ import annotations
 
 import uuid
-from collections import defaultdict
-from collections.abc import Iterable, Iterator, Sequence
-from dataclasses import dataclass, replace
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field, replace
 from functools import cached_property
-from itertools import chain
 
 from fairlead_controller.model.backups.volumes import (
+    BackupMethod,
     Volume,
     VolumeAction,
-    VolumeBackup,
+    VolumeCopy,
     VolumeInventory,
     VolumeOperation,
     VolumePhase,
 )
+from fairlead_controller.plan.operations import volume_groups
 from fairlead_controller.plan.operations.volume_choice import (
+    StoredBackup,
     choose_backup,
-    choose_latest_backup,
-    describe_unused_volume,
     format_restore_command,
 )
+from fairlead_controller.plan.operations.volume_locations import Newest, compute_next_generation, locate_newest
 from fairlead_controller.plan.operations.volumes import PHASES
-from fairlead_controller.reconcile.restored_objects import list_volume_directories
+from fairlead_controller.volumes import disks
 from fairlead_controller.volumes.catalog import get_repository_path
 from fairlead_controller.volumes.cluster_access import ClusterAccess, get_claim_path
+from fairlead_controller.volumes.confirmation import find_previous, list_unconfirmed
 from fairlead_controller.volumes.damage import choose_repository
-from fairlead_controller.volumes.objects import build_claim, convert_to_local, derive_volume
+from fairlead_controller.volumes.objects import build_claim, convert_to_local, derive_volume, parse_pod_claims
 from fairlead_controller.volumes.phases import check_pods_return
 from fairlead_controller.volumes.placement import VolumePlacer
-from fairlead_wire.errors import FairleadError, Missing, Refused
-from fairlead_wire.protocol.volumes import get_copy_path
+from fairlead_wire.errors import Missing, Refused
 from fairlead_wire.reasons import Reason
 
-_USE_BACKUP = "To use the backup anyway, run `fairlead volume restore {} --backup {:.12}`."
+Group = list[VolumeOperation]
+"""The operations on a pod's claims. That of the requested claim comes first."""
 
 
-@dataclass(frozen=True)
+@dataclass
 class VolumePlanner:
     """Checks requests against a fresh inventory and the nodes. It changes nothing, and raises `FairleadError`."""
 
@@ -46,176 +47,192 @@ class VolumePlanner:
     inventory: VolumeInventory
     lineage: str
     listed_at: float = 0.0
+    lost_claims: frozenset[str] = frozenset()
+    """The claims in the inventory whose PersistentVolume no longer exists."""
+    searches_fleet: bool = False
+    """Whether the disks of nodes outside the cluster are listed too."""
+    _disks: disks.DiskListing | None = field(default=None, init=False)
+    _groups: dict[tuple[str, bool], dict[str, tuple[Volume, ...]]] = field(default_factory=dict, init=False)
 
     @cached_property
     def placer(self) -> VolumePlacer:
         """Chooses the nodes of this request's volumes."""
         return VolumePlacer(self.access, self.inventory)
 
-    def plan_backup(self, claim: str) -> VolumeOperation:
-        """Return the operation that backs up and verifies a volume."""
-        volume = self._require_volume(claim)
-        attempt, node = self.inventory.find_last_attempt(volume), self.access.locate(volume)
+    async def list_disks(self) -> disks.DiskListing:
+        """Return the copies on the nodes, which are listed once."""
+        if self._disks is None:
+            nodes = self.access.state.fleet.nodes if self.searches_fleet else self.access.members.values()
+            self._disks = await disks.list_disks(self.access, self.inventory.volumes, nodes, self.inventory.operations)
+        return self._disks
+
+    async def list_group(self, volume: Volume, writable_only: bool = True) -> tuple[Volume, ...]:
+        """Return a volume and its partners, sorted by claim."""
+        key = volume.namespace, writable_only
+        if key not in self._groups:
+            volumes = tuple(item for item in self.inventory.volumes if item.namespace == volume.namespace)
+            pods = list(parse_pod_claims(await self.access.list_objects("pods", volume.namespace), *key))
+            stopped = volume_groups.recall_stopped_pods(replace(self.inventory, volumes=volumes), pods)
+            self._groups[key] = volume_groups.group_volumes(volumes, [*pods, *stopped])
+        return self._groups[key][volume.claim]
+
+    async def plan_backups(self, claims: Sequence[str]) -> list[Group]:
+        """Return the operations that back up and verify volumes, with their partners unless those are excluded."""
+        groups: list[Group] = []
+        planned = set[str]()
+        for volume in map(self._require_volume, claims):
+            if volume.claim in planned:
+                continue
+            partners = [
+                other
+                for other in await self._list_partners(volume)
+                if BackupMethod.LIVE not in (volume.mode, other.mode)
+                and (other.claim in claims or not other.is_excluded)
+            ]
+            groups.append(_form_group([self._plan_backup(member) for member in (volume, *partners)]))
+            planned |= {item.claim for item in groups[-1]}
+        return groups
+
+    def _plan_backup(self, volume: Volume) -> VolumeOperation:
+        attempt = self.inventory.find_last_attempt(volume)
         failures = attempt.failures + 1 if attempt and attempt.error else 0
-        return replace(self._build(VolumeAction.BACKUP, volume, node), failures=failures)
+        return replace(self.build(VolumeAction.BACKUP, volume, self.access.locate(volume)), failures=failures)
 
-    async def plan_restore(self, claim: str, backup_id: str = "", into: str = "", node: str = "") -> VolumeOperation:
-        """Return the operation that restores a claim's backup, by default into that claim and on its node."""
+    async def plan_restore(
+        self, claim: str, backup_id: str = "", into: str = "", node: str = "", is_alone: bool = False
+    ) -> Group:
+        """Return the operations that restore a backup, by default in place and with the partners' backups."""
+        into = into or claim
+        is_alone = is_alone or into != claim
+        backups: Sequence[StoredBackup] = self.inventory.list_backups(claim)
+        if not backup_id and not is_alone:
+            backups = volume_groups.prefer_complete(self.inventory, backups)
         command = format_restore_command(self.access.state.cluster.name, claim, into, node)
-        repository, backup = choose_backup(self.inventory.list_backups(claim), claim, command, backup_id)
-        source = self.inventory.find_volume(into := into or claim)
-        volume = source or await self._derive_volume(repository.volume, into)
-        if not node and source and source.node in self.access.members:
-            node = source.node
-        if node:
-            await self.placer.reserve({volume: backup.disk_bytes}, node)
-        else:
-            node = await self.placer.choose_node({volume: backup.disk_bytes})
-        operation = await self._plan_switch(VolumeAction.RESTORE, source, volume, node)
-        return replace(operation, repository=repository.path, backup=backup)
+        record, backup = choose_backup(backups, claim, command, backup_id)
+        chosen = {into: (record, backup)}
+        if not is_alone:
+            partners = volume_groups.find_partner_backups(self.inventory, backup).items()
+            chosen |= {name: pair for name, pair in partners if not await self._have_separate_pods(claim, name)}
+        return await self.join(await self.plan_downloads(chosen, node))
 
-    async def plan_move(self, claim: str, node: str) -> VolumeOperation:
-        """Return the operation that moves a local volume, or binds it if only the target has its directory."""
+    async def _have_separate_pods(self, claim: str, partner: str) -> bool:
+        """Return whether a partner belongs to another application. A Job may have mounted both during the backup."""
+        if (volume := self.inventory.find_volume(partner)) is None:
+            return False
+        objects = await self.access.list_objects("pods", volume.namespace)
+        pods = [claims for claims in parse_pod_claims(objects, volume.namespace, True) if partner in claims]
+        linked = set[str]().union(*pods, (member.claim for member in await self.list_group(volume)))
+        return bool(pods) and claim not in linked
+
+    async def plan_downloads(self, backups: Mapping[str, StoredBackup], node: str = "") -> list[VolumeOperation]:
+        """Return the operations that restore a backup into each claim, all on one node."""
+        sizes = {}
+        for claim, (record, backup) in backups.items():
+            existing = self.inventory.find_volume(claim)
+            sizes[existing or await self._derive_volume(record.volume, claim)] = backup.disk_bytes
+            if not node and existing and existing.node in self.access.members:
+                node = existing.node
+        if node:
+            await self.placer.reserve(sizes, node)
+        elif sizes:
+            node = await self.placer.choose_node(sizes)
+        return [
+            replace(await self._plan_switch(VolumeAction.RESTORE, volume, node), repository=record.path, backup=backup)
+            for volume, (record, backup) in zip(sizes, backups.values(), strict=True)
+        ]
+
+    async def plan_move(self, claim: str, node: str) -> Group:
+        """Return the operations that bring a local volume, and the others of its pods, to a node."""
         volume = self._require_volume(claim)
-        if volume.node in ("", node):
+        if (first := await self._plan_arrival(volume, node)) is None:
             raise Refused(
                 f"Volume {claim} is already available on {node}.", "Run `fairlead volume ls` to see its node."
             )
-        if not await self.access.has_directory(volume.node, volume) and await self.access.has_directory(node, volume):
-            return await self._plan_switch(VolumeAction.REBIND, volume, volume, node)
-        self.access.require_node(volume.node)
-        return await self._plan_switch(VolumeAction.MOVE, volume, volume, node)
+        operations = [first]
+        for partner in await self._list_partners(volume, writable_only=False):
+            operation = await self._plan_arrival(partner, node)
+            # A partner that needs other phases takes another request. The preview warns that the pod cannot start.
+            if operation and operation.phase is first.phase:
+                operations.append(operation)
+        return await self.join(operations)
 
-    async def plan_undo(self, claim: str) -> VolumeOperation:
-        """Return the operation that brings back the contents from before the latest unconfirmed operation."""
-        volume, unconfirmed = self._require_volume(claim), list_unconfirmed(self.inventory.operations, claim)
-        if (undone := await _find_previous(self.access, volume, unconfirmed)) is None:
-            raise Refused(
-                f"The previous contents of volume {claim} are not available on {unconfirmed[-1].source_node}.",
-                f"Run `fairlead volume confirm {claim}`, and restore a backup instead.",
-                reason=Reason.NO_RESTORE,
-            )
-        node = self.access.locate(undone.source or volume, undone.node)
-        return replace(await self._plan_switch(VolumeAction.UNDO, volume, volume, node), undoes=undone.id)
+    async def _plan_arrival(self, volume: Volume, node: str) -> VolumeOperation | None:
+        """Return a move, or the return to a copy on that node which may be the newest. None if nothing is needed."""
+        if not volume.node:
+            return None
+        listing = await self.list_disks()
+        for name in sorted({volume.node, node} & listing.errors.keys()):
+            raise listing.errors[name]
+        backups = self.inventory.list_backups(volume.claim, volume.name)
+        location = locate_newest(volume, listing.list_copies(volume), backups)
+        if location.newest is Newest.IN_PLACE:
+            return None if volume.node == node else await self._plan_switch(VolumeAction.MOVE, volume, node)
+        if location.newest is Newest.DIVERGED and volume.node == node:
+            # The user keeps the directory in use, which only needs a new generation.
+            return replace(self.build(VolumeAction.REBIND, volume, node), phase=VolumePhase.INSTALL)
+        if candidates := [copy for copy in location.copies if copy.node == node]:
+            return await self.plan_return(volume, max(candidates, key=lambda copy: (not copy.name, copy.changed_at)))
+        raise Refused(
+            f"The newest contents of volume {volume.claim} are neither in its directory nor on {node}.",
+            "Run `fairlead volume restore --missing` to find them.",
+            reason=Reason.VOLUME_LOCATION_UNCERTAIN,
+        )
 
-    async def plan_missing(self) -> tuple[list[VolumeOperation], dict[str, FairleadError]]:
-        """Return the operations for all volumes without a directory, and why each other such claim is skipped."""
-        directories = await list_volume_directories(self.access.deps.instructions, self.access.state)
-        locations = defaultdict(list)
-        for directory in chain.from_iterable(directories.values()):
-            locations[directory.path].append(directory.node)
-        busy = {item.claim for item in self.inventory.operations if item.changes_volume}
-        operations, skipped = [], {}
-        for volume in self.placer.sort_volumes(item for item in self.inventory.volumes if item.claim not in busy):
-            try:
-                if await self.access.has_directory(volume.node or await self.placer.choose_node({volume: 0}), volume):
-                    continue
-                if volume.node and volume.path in locations:
-                    operations.append(await self._plan_rebind(volume, sorted(locations[volume.path])))
-                    continue
-                unlisted = self.access.members.keys() - directories.keys()
-                if undo := await self._plan_missed_rollback(volume):
-                    self._check_not_moved(volume, unlisted, f"{undo.node} has contents that are newer than any backup.")
-                    operations.append(undo)
-                    continue
-                backups = self.inventory.list_backups(volume.claim, volume.name)
-                command = format_restore_command(self.access.state.cluster.name, volume.claim)
-                _, backup = choose_latest_backup(backups, volume.claim, command)
-                await self._check_no_newer_data(volume, backup)
-                self._check_not_moved(volume, unlisted, _USE_BACKUP.format(volume.claim, backup.id))
-                operations.append(await self.plan_restore(volume.claim, backup.id))
-            except FairleadError as error:
-                skipped[volume.claim] = error
-        return operations, skipped
-
-    def describe_unused_backups(self) -> Iterator[str]:
-        """Yield a note for each volume that has backups, is not in the cluster, and was not restored recently.
-
-        Only a user knows whether such a volume was deleted on purpose, or is newer than a restored etcd snapshot.
-        """
-        inventory, cluster = self.inventory, self.access.state.cluster.name
-        restored = {
-            item.repository for item in inventory.operations if item.action is VolumeAction.RESTORE and not item.error
-        }
-        used = (*inventory.volumes, *(item.volume for item in inventory.repositories if item.path in restored))
-        backed_up = {(item.volume.claim, item.volume.name) for item in inventory.repositories if item.backups}
-        for claim, name in sorted(backed_up - {(volume.claim, volume.name) for volume in used}):
-            command = format_restore_command(cluster, claim)
-            is_bound = inventory.find_volume(claim) is not None
-            yield from describe_unused_volume(inventory.list_backups(claim), name, command, is_bound)
-
-    async def _plan_rebind(self, volume: Volume, holders: Sequence[str]) -> VolumeOperation:
-        """Return a rebind, unless the directory may be outdated, as on a lost server that has rejoined."""
-        if len(holders) > 1 or self.inventory.find_last_node(volume) not in (None, holders[0]):
-            raise Refused(
-                f"Volume {volume.claim} has a directory that may be outdated: {volume.path} on {', '.join(holders)}.",
-                f"If it has the current data, run `fairlead volume move {volume.claim} --to NODE`. Otherwise, move the "
-                "directory away, and try again.",
-                reason=Reason.VOLUME_LOCATION_UNCERTAIN,
-            )
-        return await self._plan_switch(VolumeAction.REBIND, volume, volume, holders[0])
-
-    async def _plan_missed_rollback(self, volume: Volume) -> VolumeOperation | None:
-        """Return an undo if a failed operation left the contents set aside, because their node was lost at the time."""
-        backups = [backup for _, backup in self.inventory.list_backups(volume.claim, volume.name) if backup.size]
-        for item in reversed(self.inventory.operations):
-            if item.target.name != volume.name or item.action is VolumeAction.BACKUP:
+    async def plan_undo(self, claim: str) -> Group:
+        """Return the operations that bring back the contents from before the latest unconfirmed operation."""
+        requested = self._require_volume(claim)
+        unconfirmed = list_unconfirmed(self.inventory.operations, claim)
+        undone = await find_previous(self.access, requested, unconfirmed)
+        operations = {}
+        for member in volume_groups.list_group(self.inventory.operations, undone or unconfirmed[-1]):
+            volume = self.inventory.find_volume(member.claim)
+            if volume is None or member.phase is not VolumePhase.AWAIT_CONFIRMATION:
                 continue
-            # The record of a later success expires before that of a failure, but its backups remain.
-            if item.phase is not VolumePhase.FAILED or any(backup.created_at > item.updated_at for backup in backups):
-                break  # the volume has had other contents since
-            if item.has_previous and await self.access.has_directory(item.source_node, volume, item.previous_copy):
-                undo = await self._plan_switch(VolumeAction.UNDO, volume, volume, item.source_node)
-                return replace(undo, undoes=item.id)
-        return None
-
-    async def _check_no_newer_data(self, volume: Volume, backup: VolumeBackup) -> None:
-        """Raise `Refused` if an operation has set aside contents that are newer than the backup."""
-        operations = [item for item in self.inventory.operations if item.target.name == volume.name]
-        newer = [item for item in operations if item.created_at > backup.created_at and not item.is_running]
-        if previous := await _find_previous(self.access, volume, newer):
-            raise Refused(
-                f"{previous.source_node} has contents of volume {volume.claim} that are newer than its backup.",
-                f"Run `fairlead volume undo {volume.claim}`. {_USE_BACKUP.format(volume.claim, backup.id)}",
-            )
-        outsiders = {node.name for node in self.access.state.fleet.nodes} - self.access.members.keys()
-        for item in reversed(newer):
-            has_copy = item.has_previous and item.phase is not VolumePhase.SUCCEEDED
-            if volume.node and has_copy and item.source_node in outsiders:
+            if member.source is None or not await find_previous(self.access, volume, [member]):
                 raise Refused(
-                    f"{item.source_node} has left the cluster, but may have contents of volume {volume.claim} that are "
-                    f"newer than its backup, in {get_copy_path(volume.path, item.previous_copy)}.",
-                    f"Add the node to the cluster, and try again. {_USE_BACKUP.format(volume.claim, backup.id)}",
+                    f"The previous contents of volume {member.claim} are not available on {member.source_node}.",
+                    f"Run `fairlead volume restore --missing`, or restore a backup of {claim} instead.",
+                    reason=Reason.NO_RESTORE,
                 )
+            copy = VolumeCopy(volume.directory_id, member.source.node, member.previous_copy)
+            operations[member.claim] = await self.plan_return(volume, copy)
+        return await self.join(list(operations.values()))
 
-    def _check_not_moved(self, volume: Volume, unlisted: set[str], advice: str) -> None:
-        """Raise `Refused` if a volume's directory may be on a node whose directories could not be listed."""
-        # A lost node explains a missing directory. Then, only the nodes that are known to have had the volume count.
-        holders = {item.node for item in self.inventory.operations if item.target.name == volume.name} | {
-            item.volume.node for item in self.inventory.repositories if item.volume.name == volume.name
-        }
-        if volume.node and (nodes := unlisted if volume.node in self.access.members else unlisted & holders):
-            raise Refused(
-                f"Volume {volume.claim} may have been moved to {min(nodes)}, whose directories cannot be listed.",
-                f"Try again when the node is connected or forgotten. {advice}",
-                reason=Reason.NODE_AWAY,
-            )
+    async def plan_return(self, volume: Volume, copy: VolumeCopy) -> VolumeOperation:
+        """Return the operation that binds a claim to an existing copy."""
+        node = copy.node or self.access.locate(volume)
+        await self.placer.reserve({volume: 0}, node)  # the pod's other volumes follow
+        action = VolumeAction.UNDO if copy.name else VolumeAction.REBIND
+        return replace(await self._plan_switch(action, volume, node), undoes=copy.operation_id)
 
-    async def _plan_switch(
-        self, action: VolumeAction, source: Volume | None, volume: Volume, node: str
-    ) -> VolumeOperation:
+    async def join(self, operations: Sequence[VolumeOperation]) -> Group:
+        """Make changes into one group, with a generation above those of all their copies and backups."""
+        listing = await self.list_disks()
+        generations = []
+        for volume in (item.target for item in operations):
+            generations += [copy.generation for copy in listing.list_copies(volume)]
+            for _, backup in self.inventory.list_backups(volume.claim, volume.name):
+                generations += [backup.generation, backup.restored_generation]
+        generation = compute_next_generation(generations, self.access.deps.clock.now())
+        for node in sorted(item.node for item in operations if not self.access.supports_copies(item.node)):
+            if any(generations):  # the new directory would look older than the one that it replaces
+                raise Refused(
+                    f"The agent on {node} is too old to receive volume {operations[0].claim}.",
+                    "Run `fairlead agents upgrade`.",
+                    reason=Reason.AGENT_TOO_OLD,
+                )
+            generation = 0
+        return _form_group([replace(item, generation=generation) for item in operations])
+
+    async def _list_partners(self, volume: Volume, writable_only: bool = True) -> list[Volume]:
+        return [other for other in await self.list_group(volume, writable_only) if other.claim != volume.claim]
+
+    async def _plan_switch(self, action: VolumeAction, volume: Volume, node: str) -> VolumeOperation:
         if self.access.require_node(node).id not in self.access.placed_ids:
             raise Refused(f"Node {node} is leaving the cluster.", "Choose another node.")
-        operation = replace(self._build(action, replace(volume, node=volume.node and node), node), source=source)
-        if (
-            operation.source_node != node
-            and action is not VolumeAction.REBIND
-            and await self.access.has_directory(node, volume)
-        ):
-            raise Refused(
-                f"The directory {volume.path} already exists on {node}.",
-                "Move it away, or run `fairlead volume restore --missing` if it has the volume's current data.",
-            )
+        source = None if volume.claim in self.lost_claims else self.inventory.find_volume(volume.claim)
+        target = replace(volume, node=node) if volume.node else volume
+        operation = replace(self.build(action, target, node), source=source)
         if source is None or not await self.access.has_directory(operation.source_node, source):
             return operation
         check_pods_return(source, await self.access.list_users(source))
@@ -246,7 +263,8 @@ class VolumePlanner:
             )
         return volume
 
-    def _build(self, action: VolumeAction, target: Volume, node: str) -> VolumeOperation:
+    def build(self, action: VolumeAction, target: Volume, node: str) -> VolumeOperation:
+        """Return a new operation in its first phase."""
         clock, cluster = self.access.deps.clock, self.access.state.cluster.name
         repository = choose_repository(get_repository_path(cluster, target, self.lineage), self.inventory.repositories)
         return VolumeOperation(
@@ -262,36 +280,8 @@ class VolumePlanner:
         )
 
 
-def list_unconfirmed(operations: Iterable[VolumeOperation], claim: str) -> list[VolumeOperation]:
-    """Return the operations that keep previous contents of a claim, oldest first. Raises `Refused` if none does."""
-    if unconfirmed := [
-        item for item in operations if item.claim == claim and item.phase is VolumePhase.AWAIT_CONFIRMATION
-    ]:
-        return unconfirmed
-    raise Refused(
-        f"Volume {claim} has no restore or move that awaits confirmation.",
-        "Run `fairlead volume ls` to see the state of each volume.",
-        reason=Reason.NO_RESTORE,
-    )
-
-
-async def check_contents_remain(access: ClusterAccess, unconfirmed: Sequence[VolumeOperation]) -> None:
-    """Raise `FairleadError` if a confirmation may delete the only contents that a claim has left."""
-    for volume in (item for item in await access.list_volumes() if item.claim == unconfirmed[-1].claim):
-        node = access.locate(volume, unconfirmed[-1].node)
-        if not await access.has_directory(node, volume) and await _find_previous(access, volume, unconfirmed):
-            raise Refused(
-                f"Volume {volume.claim} has no directory on {node}, so its previous contents may be the only copy.",
-                f"Run `fairlead volume restore --missing` or `fairlead volume undo {volume.claim}` first.",
-            )
-
-
-async def _find_previous(
-    access: ClusterAccess, volume: Volume, operations: Sequence[VolumeOperation]
-) -> VolumeOperation | None:
-    """Return the newest unconfirmed operation whose previous contents still exist."""
-    for item in reversed(operations):
-        node = access.locate(item.source or volume, item.node)
-        if item.has_previous and not item.is_finished and await access.has_directory(node, volume, item.previous_copy):
-            return item
-    return None
+def _form_group(operations: Sequence[VolumeOperation]) -> Group:
+    first, *partners = operations
+    if not partners:
+        return [first]
+    return [replace(first, group=first.id), *(replace(item, group=first.id, is_partner=True) for item in partners)]

@@ -618,8 +618,9 @@ class VolumeService(Service[Way]):
     """Starts restoring all volumes whose directories are missing. Also returns the restores that are already
     running."""
     move_volume = Call("MoveVolume", volumes_pb2.MoveVolumeRequest, volumes_pb2.MoveVolumeResponse)
-    """Starts moving a local volume to another node. The previous contents are kept until `ConfirmVolume`. If the
-    volume's directory is missing and the target has it, the operation is a `rebind`."""
+    """Starts moving a local volume to another node. The previous contents are kept until `ConfirmVolume`. The other
+    local volumes of its pods move too. If the target already has the volume's newest contents, the operation is a
+    `rebind` or an `undo`."""
     confirm_volume = Call("ConfirmVolume", volumes_pb2.ConfirmVolumeRequest, volumes_pb2.ConfirmVolumeResponse)
     """Starts deleting the previous contents that a volume's restores, moves and undos have kept."""
     undo_volume = Call("UndoVolume", volumes_pb2.UndoVolumeRequest, volumes_pb2.UndoVolumeResponse)

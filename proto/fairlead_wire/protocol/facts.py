@@ -54,6 +54,8 @@ class Capability(StrEnum):
     """Containers that run as a non-root user, and snapshots with encrypted Secrets."""
     VOLUMES = "volumes"
     """`VolumeCommand`."""
+    VOLUME_COPIES = "volume-copies"
+    """Local copies for backups, the generations of volume directories, and their digests."""
 
 
 @dataclass(frozen=True)

@@ -6,6 +6,8 @@ VOLUME_DIRECTORY = re.compile("pvc-[0-9a-f-]{35}[0-9a-f]_[a-z0-9-]+_[a-z0-9.-]+"
 SHARED_MARKER = ".fairlead-shared"
 """Users create this file on the shared file system, to distinguish it from an empty mount point."""
 COPIES_DIRECTORY = ".fairlead"
+BACKUP_COPY = "backup"
+"""The temporary copy from which a backup is uploaded."""
 
 
 def get_copy_path(path: str, copy: str) -> str:

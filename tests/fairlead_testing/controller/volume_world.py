@@ -14,13 +14,16 @@ from fairlead_controller.model.backups.volumes import (
     BackupMethod,
     Volume,
     VolumeBackup,
+    VolumeCopy,
     VolumeInventory,
     VolumeOperation,
     VolumeRepository,
 )
 from fairlead_controller.store.encryption import BackupKey
+from fairlead_controller.volumes import disks, group_phases
 from fairlead_controller.volumes.catalog import VolumeCatalog
 from fairlead_controller.volumes.cluster_access import ClusterAccess
+from fairlead_controller.volumes.group_phases import GroupRunner
 from fairlead_controller.volumes.objects import VolumeUser
 from fairlead_controller.volumes.phases import PhaseRunner
 from fairlead_testing.controller.api_server import ThreadedServer
@@ -57,7 +60,18 @@ class World:
         patch.setattr(
             PhaseRunner, "run", lambda runner: resolve(self.errors.get(runner.operation.phase, runner.operation))
         )
+        patch.setattr(PhaseRunner, "check_installable", lambda _: resolve(None))
+        patch.setattr(GroupRunner, "_back_up", GroupRunner._run_in_turn)
+        patch.setattr(GroupRunner, "_expire_backups", lambda _: resolve(None))
+        patch.setattr(group_phases, "_record_restore", lambda _: resolve(None))
+        patch.setattr(disks, "list_disks", self._list_disks)
         patch.setattr("sys.stdin", io.StringIO())
+
+    async def _list_disks(self, *_: object) -> disks.DiskListing:
+        listing = disks.DiskListing()
+        for name in {volume.directory_id for volume in self.volumes}:
+            listing.copies[name] = [VolumeCopy(name, node) for node in self.nodes_with_data]
+        return listing
 
     def list_operations(self) -> list[VolumeOperation]:
         return list(self.lab.server.store.now(lambda stored: stored.volume_operations.all("lab")))

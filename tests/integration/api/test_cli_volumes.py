@@ -167,3 +167,16 @@ def test_restore_missing_names_backups_without_a_volume(world: World, fairlead: 
     if volumes:
         assert read_json(fairlead, f"{command} -y")["operations"][0]["backup"]["id"] == BACKUP.id
         assert list_suggestions() == []
+
+
+def test_script_that_names_each_claim_of_a_pod_changes_them_once(world: World, fairlead: Run) -> None:
+    world.volumes = [DATA, replace(DATA, claim="shop/wal", name="pv-3")]
+    world.backups = [replace(BACKUP, partners=("shop/wal",))]
+    assert "shop/wal" in read_json(fairlead, "restore shop/data --only --dry-run")["warnings"][0]
+    for command in ("move {} --to lab-3", "undo {}", "confirm {}"):
+        first, second = (
+            read_json(fairlead, f"{command.format(item.claim)} -y")["operations"] for item in world.volumes
+        )
+        assert [item["claim"] for item in first] == ["shop/data", "shop/wal"]
+        assert [item["id"] for item in second] == [first[1]["id"]]
+    assert len(world.list_operations()) == 4

@@ -22,12 +22,16 @@ from fairlead_controller.api.views.volume_messages import (
     build_unsupported_message,
     format_repository_url,
 )
-from fairlead_controller.model.backups.volumes import VolumeOperation
+from fairlead_controller.model.backups.volumes import VolumeAction, VolumeOperation
+from fairlead_controller.plan.operations.volume_groups import find_partner_operation, list_group
 from fairlead_controller.plan.operations.volumes import UNSTOPPABLE_PHASES
 from fairlead_controller.volumes.catalog import derive_password
+from fairlead_controller.volumes.confirmation import find_confirmed_with_partner
 from fairlead_controller.volumes.coverage import describe_unsupported, find_schedule_gap
 from fairlead_controller.volumes.manager import TOPIC
-from fairlead_controller.volumes.requests import VolumePlanner
+from fairlead_controller.volumes.missing import describe_unused_backups, plan_missing
+from fairlead_controller.volumes.requests import Group, VolumePlanner
+from fairlead_controller.volumes.risks import list_warnings
 from fairlead_wire.errors import FairleadError, Invalid, Missing, Refused
 from fairlead_wire.reasons import Reason
 
@@ -89,11 +93,11 @@ class VolumeService(volumes_pb2_grpc.VolumeServiceServicer):
             for volume in planner.inventory.volumes:
                 if volume.is_excluded:
                     skipped[volume.claim] = Refused("Name the claim to back it up anyway.")
-                elif volume.claim in busy:
+                elif not busy.isdisjoint(member.claim for member in await planner.list_group(volume)):
                     skipped[volume.claim] = Refused("The volume is being restored or moved.", "Back it up afterward.")
                 else:
                     claims.append(volume.claim)
-        change = await self._start(request, planner, [planner.plan_backup(claim) for claim in claims], skipped)
+        change = await self._start(request, planner, await planner.plan_backups(claims), skipped)
         if request.all_volumes:
             change.notes.extend(describe_unsupported(planner.inventory.unsupported))
         if claims and not request.validate_only:
@@ -107,9 +111,12 @@ class VolumeService(volumes_pb2_grpc.VolumeServiceServicer):
         """Start restoring a backup into its own claim or another one."""
         claim, into = _parse_claim(request.claim), _parse_claim(request.target_claim or request.claim)
         planner = await self._manager.open_planner(_parse_cluster(request.cluster))
-        operation = await planner.plan_restore(claim, request.backup_id, into, request.target_node)
-        operation = replace(operation, skips_damaged=request.skip_damaged)
-        return volumes_pb2.RestoreVolumeResponse(change=await self._start(request, planner, [operation], {}))
+        done = find_partner_operation(planner.inventory.operations, claim, VolumeAction.RESTORE, self._deps.clock.now())
+        if done and into == claim and _is_same_restore(done, request):
+            return volumes_pb2.RestoreVolumeResponse(change=await self._report_done(request, done))
+        group = await planner.plan_restore(claim, request.backup_id, into, request.target_node, request.only_this_claim)
+        group = [replace(item, skips_damaged=request.skip_damaged) for item in group]
+        return volumes_pb2.RestoreVolumeResponse(change=await self._start(request, planner, [group], {}))
 
     async def RestoreMissingVolumes(
         self, request: volumes_pb2.RestoreMissingVolumesRequest, context: Any
@@ -117,13 +124,13 @@ class VolumeService(volumes_pb2_grpc.VolumeServiceServicer):
         """Start restoring the volumes without a directory. A repeated call also returns the running operations."""
         planner = await self._manager.open_planner(_parse_cluster(request.cluster))
         change, messages = (
-            await self._start(request, planner, *await planner.plan_missing()),
+            await self._start(request, planner, *await plan_missing(planner, request.ignore_unreachable)),
             await self._open_messages(),
         )
         change.operations.extend(
             messages.build_operation(item) for item in planner.inventory.operations if item.changes_volume
         )
-        change.notes.extend(planner.describe_unused_backups())
+        change.notes.extend(describe_unused_backups(planner))
         return volumes_pb2.RestoreMissingVolumesResponse(change=change)
 
     async def MoveVolume(self, request: volumes_pb2.MoveVolumeRequest, context: Any) -> volumes_pb2.MoveVolumeResponse:
@@ -132,14 +139,19 @@ class VolumeService(volumes_pb2_grpc.VolumeServiceServicer):
         if not request.target_node:
             raise Invalid("A move requires a target node.", "Run `fairlead node ls` to list nodes.")
         planner = await self._manager.open_planner(_parse_cluster(request.cluster))
-        operation = await planner.plan_move(claim, request.target_node)
-        return volumes_pb2.MoveVolumeResponse(change=await self._start(request, planner, [operation], {}))
+        done = find_partner_operation(planner.inventory.operations, claim, VolumeAction.MOVE, self._deps.clock.now())
+        if done and done.node == request.target_node:
+            return volumes_pb2.MoveVolumeResponse(change=await self._report_done(request, done))
+        group = await planner.plan_move(claim, request.target_node)
+        return volumes_pb2.MoveVolumeResponse(change=await self._start(request, planner, [group], {}))
 
     async def ConfirmVolume(
         self, request: volumes_pb2.ConfirmVolumeRequest, context: Any
     ) -> volumes_pb2.ConfirmVolumeResponse:
         """Start deleting the previous contents of a volume."""
         cluster, claim = _parse_cluster(request.cluster), _parse_claim(request.claim)
+        if done := find_confirmed_with_partner((await self._manager.get_inventory(cluster)).operations, claim):
+            return volumes_pb2.ConfirmVolumeResponse(change=await self._report_done(request, done))
         operations = await self._manager.confirm(cluster, claim, get_caller().name, validate_only=True)
         change = _begin_change(request, (item.id for item in operations))
         if not request.validate_only:
@@ -151,6 +163,8 @@ class VolumeService(volumes_pb2_grpc.VolumeServiceServicer):
         """Cancel a running operation, or start swapping the previous contents back."""
         cluster, claim = _parse_cluster(request.cluster), _parse_claim(request.claim)
         operations = (await self._manager.get_inventory(cluster)).operations
+        if done := find_partner_operation(operations, claim, VolumeAction.UNDO, self._deps.clock.now()):
+            return volumes_pb2.UndoVolumeResponse(change=await self._report_done(request, done))
         unfinished = (item for item in operations if item.claim == claim and not item.is_finished)
         # A scheduled backup must not absorb the undo of an unconfirmed restore.
         undone = min(unfinished, key=lambda item: (not item.changes_volume, item.is_running), default=None)
@@ -165,10 +179,12 @@ class VolumeService(volumes_pb2_grpc.VolumeServiceServicer):
                 reason=Reason.OPERATION_IN_PROGRESS,
             )
         change = _begin_change(request, [undone.id])
+        canceled = [item for item in list_group(operations, undone) if item.is_running]
         if not request.validate_only:
-            undone = await self._manager.cancel(undone.id, get_caller().name)
+            canceled = await self._manager.cancel(undone.id, get_caller().name)
         change.cancels = True
-        change.operations.append((await self._open_messages()).build_operation(undone))
+        canceled.sort(key=lambda item: item.claim != claim)
+        change.operations.extend(map((await self._open_messages()).build_operation, canceled))
         return volumes_pb2.UndoVolumeResponse(change=change)
 
     async def WatchVolumeOperations(
@@ -226,23 +242,37 @@ class VolumeService(volumes_pb2_grpc.VolumeServiceServicer):
         self,
         request: _ChangeRequest,
         planner: VolumePlanner,
-        operations: Sequence[VolumeOperation],
+        groups: Sequence[Group],
         skipped: Mapping[str, FairleadError],
     ) -> volumes_pb2.VolumeChange:
         """Check and describe all planned operations, and then start them unless the request is a dry run."""
+        operations = [item for group in groups for item in group]
         change, messages = _begin_change(request, map(_summarize_effects, operations)), await self._open_messages()
         excluded = {volume.claim for volume in planner.inventory.volumes if volume.is_excluded}
         for claim, error in skipped.items():
             change.skipped.add(claim=claim, message=str(error), excluded=claim in excluded)
+        for group in groups:
+            await self._manager.submit(group, planner.access.state, validate_only=True)
+            change.warnings.extend([warning async for warning in list_warnings(planner, group)])
         for operation in operations:
-            await self._manager.submit(operation, planner.access.state, validate_only=True)
             message = messages.build_operation(operation, is_started=not request.validate_only)
             if source := operation.source:
                 users = await planner.access.list_users(source)
                 message.restarted_pods.extend(f"{source.namespace}/{user.name}" for user in users if user.is_controlled)
             change.operations.append(message)
-        for operation in () if request.validate_only else operations:
-            await self._manager.submit(replace(operation, principal=get_caller().name), planner.access.state)
+        for group in () if request.validate_only else groups:
+            await self._manager.submit(
+                [replace(item, principal=get_caller().name) for item in group], planner.access.state
+            )
+        return change
+
+    async def _report_done(self, request: _ChangeRequest, operation: VolumeOperation) -> volumes_pb2.VolumeChange:
+        """Respond with the operation that a request for another claim of the same pod has started."""
+        change = _begin_change(request, [operation.id])
+        change.operations.append((await self._open_messages()).build_operation(operation))
+        change.notes.append(
+            f"The request for another volume of its pod has already included {operation.claim}. Nothing is repeated."
+        )
         return change
 
     async def _open_messages(self) -> VolumeMessages:
@@ -267,6 +297,12 @@ def _parse_claim(text: str) -> str:
             reason=Reason.RESOURCE_NAME_INVALID,
         )
     return text
+
+
+def _is_same_restore(operation: VolumeOperation, request: volumes_pb2.RestoreVolumeRequest) -> bool:
+    has_backup = operation.backup is not None and operation.backup.id.startswith(request.backup_id)
+    has_node = request.target_node in ("", operation.node)
+    return has_backup and has_node and not operation.is_finished and not request.only_this_claim
 
 
 def _summarize_effects(item: VolumeOperation) -> object:

@@ -10,7 +10,7 @@ from fairlead_controller.api.views.messages import to_timestamp
 from fairlead_controller.backups.storages import FleetBucket
 from fairlead_controller.model.backups.volume_coverage import NoBackupReason, UnsupportedVolume
 from fairlead_controller.model.backups.volumes import VolumeBackup, VolumeInventory, VolumeOperation
-from fairlead_controller.volumes.manager import Attempt
+from fairlead_controller.volumes.attempts import Attempt
 from fairlead_wire.protocol.volumes import get_copy_path
 
 
@@ -93,6 +93,7 @@ class VolumeMessages:
             create_time=to_timestamp(backup.created_at),
             verify_time=to_timestamp(backup.verified_at),
             seconds=backup.seconds,
+            partner_claims=backup.partners,
             frozen_seconds=backup.frozen_seconds,
             repository=format_repository_url(self.bucket, path) if self.bucket else "",
         )

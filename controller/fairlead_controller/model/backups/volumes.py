@@ -7,6 +7,9 @@ from enum import StrEnum
 
 from fairlead_controller.model.backups.volume_coverage import UnsupportedVolume
 
+PREVIOUS_PREFIX = "before-"
+STAGED_PREFIX = "staged-"
+
 
 @dataclass(frozen=True)
 class Volume:
@@ -31,6 +34,11 @@ class Volume:
     @property
     def namespace(self) -> str:
         return self.claim.partition("/")[0]
+
+    @property
+    def directory_id(self) -> str:
+        """The start of the directory's name. It differs from `name` only if a user has written the PersistentVolume."""
+        return self.path.rpartition("/")[2].partition("_")[0]
 
     @property
     def is_excluded(self) -> bool:
@@ -63,6 +71,37 @@ class VolumeBackup:
     verified_at: float = 0.0
     is_damaged: bool = False
     """Whether a restore has found damaged or missing data."""
+    group: str = ""
+    """The same for all backups from one instant."""
+    partners: tuple[str, ...] = ()
+    """The other claims of the volume's pods."""
+    generation: int = 0
+    restored_generation: int = 0
+    """The generation of the directory into which this backup was last restored."""
+
+
+@dataclass(frozen=True)
+class VolumeCopy:
+    """A directory with contents of a volume, as a node reports it. `volume` is a `Volume.directory_id`.
+
+    `name` is empty if the directory has the volume's own path. `node` is empty on the shared file system.
+    """
+
+    volume: str
+    node: str
+    name: str = ""
+    generation: int = 0
+    changed_at: float = 0.0
+    is_in_cluster: bool = True
+
+    @property
+    def is_staged(self) -> bool:
+        return self.name.startswith(STAGED_PREFIX)
+
+    @property
+    def operation_id(self) -> str:
+        """The ID of the operation that keeps this copy until a user confirms."""
+        return self.name.removeprefix(PREVIOUS_PREFIX)
 
 
 @dataclass(frozen=True)
@@ -114,6 +153,8 @@ class VolumeAction(StrEnum):
     UNDO = "undo"
     REBIND = "rebind"
     """Points a restored PersistentVolume to the node to which its directory was moved after the etcd snapshot."""
+    RECOVERY = "recovery"
+    """Keeps a copy that no stored operation explains, so that a user can return to it or delete it."""
 
 
 class VolumePhase(StrEnum):
@@ -143,6 +184,9 @@ class VolumeOperation:
     - `undoes`: the ID of the operation whose previous contents return.
     - `failures`: the number of backups of the volume that failed in a row before this one.
     - `needs_window`: the backup may start only in the schedule's time window.
+    - `group`: the same for the operations on one pod's claims, which pass each phase together.
+    - `is_partner`: the request named another claim of the group.
+    - `generation`: the first of three generations for this operation, or 0 if an agent is too old for them.
     - `verified_backup_id`: the backup with which the staged copy was last compared.
     """
 
@@ -168,6 +212,19 @@ class VolumeOperation:
     verified_backup_id: str = ""
     skips_damaged: bool = False
     lost_files: LostFiles = LostFiles()
+    group: str = ""
+    is_partner: bool = False
+    generation: int = 0
+
+    @property
+    def installed_generation(self) -> int:
+        """The generation of the new contents. The previous contents get `generation`."""
+        return self.generation + 1 if self.generation else 0
+
+    @property
+    def returned_generation(self) -> int:
+        """The generation of the previous contents after a rollback, or 0 if they are still the newest."""
+        return self.generation + 2 if self.generation and self.failed_phase is VolumePhase.INSTALL else 0
 
     @property
     def claim(self) -> str:
@@ -201,11 +258,16 @@ class VolumeOperation:
 
     @property
     def incoming_copy(self) -> str:
-        return f"before-{self.undoes}" if self.undoes else f"staged-{self.id}"
+        return f"{PREVIOUS_PREFIX}{self.undoes}" if self.undoes else f"{STAGED_PREFIX}{self.id}"
+
+    @property
+    def keeps_staged_copy(self) -> bool:
+        """Whether this is the recovery of a download that may be incomplete. It can only be deleted."""
+        return self.id.startswith(STAGED_PREFIX)
 
     @property
     def previous_copy(self) -> str:
-        return f"before-{self.id}"
+        return self.id if self.keeps_staged_copy else f"{PREVIOUS_PREFIX}{self.id}"
 
 
 @dataclass(frozen=True)
@@ -219,6 +281,8 @@ class VolumeInventory:
     cluster_error: str = ""
     bucket_error: str = ""
     unsupported: tuple[UnsupportedVolume, ...] = ()
+    misplaced: tuple[str, ...] = ()
+    """The claims that are not bound to their newest contents, according to the last survey of the disks."""
 
     def find_volume(self, claim: str) -> Volume | None:
         """Return the volume that a claim is bound to."""
@@ -245,16 +309,3 @@ class VolumeInventory:
             item for item in reversed(self.operations) if item.action is VolumeAction.BACKUP and item.is_finished
         )
         return next((item for item in finished if item.target.name == volume.name), None)
-
-    def find_last_node(self, volume: Volume) -> str | None:
-        """Return the node that had a local volume last, according to its backups and recent operations."""
-        sightings = [
-            # A move's final backup is from the old node. The operation comes first here, so it wins that tie.
-            (max(item.created_at, item.backup.created_at if item.backup else 0.0), item.node)
-            for item in self.operations
-            if item.target.name == volume.name and not item.error and item.action is not VolumeAction.BACKUP
-        ]
-        sightings += [
-            (item.created_at, record.volume.node) for record, item in self.list_backups(volume.claim, volume.name)
-        ]
-        return max(sightings, key=lambda pair: pair[0])[1] if sightings else None

@@ -30,6 +30,7 @@ PHASES: Mapping[VolumeAction, tuple[VolumePhase, ...]] = {
     VolumeAction.MOVE: (VolumePhase.STAGE, VolumePhase.STOP_PODS, VolumePhase.COPY_CHANGES, *_SWITCH[1:]),
     VolumeAction.UNDO: _SWITCH,
     VolumeAction.REBIND: _SWITCH,
+    VolumeAction.RECOVERY: (VolumePhase.AWAIT_CONFIRMATION,),
 }
 UNSTOPPABLE_PHASES = (VolumePhase.INSTALL, VolumePhase.ROLL_BACK, VolumePhase.DISCARD)
 """These are retried until they succeed or their node has left. After an install, a pod may already write new data."""
@@ -54,9 +55,7 @@ def abandon_operation(operation: VolumeOperation) -> VolumeOperation:
     error = "The controller's database was restored during the operation."
     if not operation.has_previous:
         return replace(operation, phase=VolumePhase.FAILED, error=error)
-    advice = (
-        f"If the pods cannot start, run `fairlead volume undo {operation.claim}`. Otherwise, confirm the operation."
-    )
+    advice = "Run `fairlead volume restore --missing` to find the newest contents, and then confirm the operation."
     return replace(operation, phase=VolumePhase.AWAIT_CONFIRMATION, error=f"{error} {advice}")
 
 

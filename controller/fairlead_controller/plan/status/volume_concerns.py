@@ -20,9 +20,11 @@ from fairlead_controller.model.cluster_state import Cluster, ClusterPhase
 from fairlead_controller.model.concern import Concern
 from fairlead_controller.plan.formatting import join_names
 from fairlead_controller.plan.operations.restore.progress import is_running
+from fairlead_controller.plan.operations.volume_groups import is_complete
 from fairlead_controller.plan.operations.volume_schedule import compute_latest_start
 from fairlead_controller.plan.operations.volumes import get_volume_schedule
 from fairlead_controller.plan.status.backup_concerns import MAX_UNCONFIRMED_SECONDS, OVERDUE_SECONDS
+from fairlead_wire.protocol.volumes import get_copy_path
 
 VOLUME_BACKUP, VOLUME_STORAGE, VOLUME = "volume-backup", "volume-storage", "volume"
 VOLUME_CLEANUP = "volume-cleanup"
@@ -43,6 +45,7 @@ class BackupProblem(StrEnum):
     UNVERIFIED = "unverified"
     MISSING = "missing"
     OLD = "old"
+    SEPARATE = "separate"
 
 
 _REASONS = {
@@ -51,6 +54,7 @@ _REASONS = {
     BackupProblem.UNVERIFIED: "The newest backup of {volumes} is not verified.",
     BackupProblem.MISSING: "There is no backup of {volumes}.",
     BackupProblem.OLD: "The scheduled backup of {volumes} is overdue.",
+    BackupProblem.SEPARATE: "The newest backup of {volumes} is not from the same instant as the pod's other volumes.",
 }
 
 
@@ -103,6 +107,7 @@ def assess_volumes(
         *(_list_listing_concerns(cluster.name, inventory) if interval and now > since + FIRST_LISTING_SECONDS else ()),
         *_list_backup_concerns(cluster.name, volumes),
         *_list_cleanup_concerns(inventory),
+        *_list_location_concerns(cluster.name, inventory),
         *_list_operation_concerns(inventory, waits, now),
     )
     return VolumeStatus(inventory, interval, volumes, concerns)
@@ -136,6 +141,7 @@ def _assess_volume(
         BackupProblem.UNVERIFIED: is_overdue and backups and not backups[0][1].verified_at,
         BackupProblem.MISSING: is_overdue and not backups,
         BackupProblem.OLD: is_overdue,
+        BackupProblem.SEPARATE: verified and not inventory.bucket_error and not is_complete(inventory, verified),
     }
     problem = next((problem for problem in BackupProblem if applies[problem]), None)
     active = (item for item in reversed(inventory.operations) if item.claim == volume.claim and not item.is_finished)
@@ -173,9 +179,19 @@ def _list_backup_concerns(cluster: str, volumes: tuple[VolumeHealth, ...]) -> It
             reason = template.format(volumes=f"volume{'s' if len(claims) > 1 else ''} {join_names(claims)}")
             cause = f"{claims[0]}: {first.error}" if first.error and len(claims) > 1 else first.error
             remedy = f"Run `fairlead volume backup {claims[0]} --cluster {cluster}` to create and verify a backup."
-            if first.operation and first.operation.is_running:
+            if problem is BackupProblem.SEPARATE:
+                cause = "One freeze for all volumes would take too long. A database may not start from these backups."
+                remedy = "Shorten the freeze, or allow a longer one. See docs/guides/volume-backups.md."
+            elif first.operation and first.operation.is_running:
                 remedy = f"Run `fairlead volume ls --cluster {cluster}` to follow {first.operation.subject}."
             yield Concern((), VOLUME_BACKUP, reason, cause, remedy, warning=True)
+
+
+def _list_location_concerns(cluster: str, inventory: VolumeInventory) -> Iterator[Concern]:
+    if inventory.misplaced:
+        reason = f"These volumes have no directory, or an outdated one: {join_names(inventory.misplaced)}."
+        remedy = f"Run `fairlead volume restore --missing --cluster {cluster}` to find their newest contents."
+        yield Concern((), VOLUME, reason, "", remedy, warning=True)
 
 
 def _list_operation_concerns(inventory: VolumeInventory, waits: Mapping[str, str], now: float) -> Iterator[Concern]:
@@ -190,6 +206,10 @@ def _list_operation_concerns(inventory: VolumeInventory, waits: Mapping[str, str
             state, cause = "failed", item.error
         elif item.is_running and age > limit:
             state, cause = f"is still in phase {item.phase}", waits.get(item.id) or item.error
+        elif item.phase is VolumePhase.AWAIT_CONFIRMATION and item.action is VolumeAction.RECOVERY:
+            state = "is not confirmed"
+            cause = f"{item.source_node} has another copy in {get_copy_path(item.target.path, item.previous_copy)}."
+            remedy = f"Save the data that you need, and run `fairlead volume confirm {arguments}` to delete the copy."
         elif item.phase is VolumePhase.AWAIT_CONFIRMATION and item.error:
             state, cause = "was interrupted", item.error
         elif item.phase is VolumePhase.AWAIT_CONFIRMATION and age > MAX_UNCONFIRMED_SECONDS:

@@ -24,7 +24,7 @@ _sym_db = _symbol_database.Default()
 
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1f\x66\x61irlead/agent/v1/volumes.proto\x12\x11\x66\x61irlead.agent.v1\"\xbf\x03\n\rVolumeCommand\x12\x0c\n\x04path\x18\x01 \x01(\t\x12\x11\n\tis_shared\x18\x02 \x01(\x08\x12\r\n\x05image\x18\x03 \x01(\t\x12\x0c\n\x04\x63opy\x18\x04 \x01(\t\x12\x41\n\x13\x65viction_thresholds\x18\x14 \x03(\x0b\x32$.fairlead.agent.v1.EvictionThreshold\x12\x32\n\nrun_restic\x18\x05 \x01(\x0b\x32\x1c.fairlead.agent.v1.RunResticH\x00\x12\x13\n\trename_to\x18\x06 \x01(\tH\x00\x12\x11\n\x07\x64iscard\x18\x07 \x01(\x08H\x00\x12\x17\n\rmeasure_space\x18\x15 \x01(\x08H\x00\x12/\n\x06\x66reeze\x18\x08 \x01(\x0b\x32\x1d.fairlead.agent.v1.FreezePodsH\x00\x12\x0e\n\x04thaw\x18\t \x01(\x08H\x00\x12\x36\n\x08run_hook\x18\n \x01(\x0b\x32\".fairlead.agent.v1.ExecInContainerH\x00\x12\x37\n\x07request\x18\x0b \x01(\x0b\x32$.fairlead.agent.v1.KubernetesRequestH\x00\x42\x06\n\x04step\"L\n\x11\x45victionThreshold\x12\x0c\n\x04path\x18\x01 \x01(\t\x12\x12\n\nfree_bytes\x18\x02 \x01(\x03\x12\x15\n\rfree_fraction\x18\x03 \x01(\x01\"\x95\x01\n\tRunRestic\x12\x0c\n\x04\x61rgs\x18\x01 \x03(\t\x12\r\n\x05grant\x18\x02 \x01(\t\x12\x10\n\x08password\x18\x03 \x01(\t\x12\x13\n\x0bkeeps_cache\x18\x04 \x01(\x08\x12\x16\n\x0erequired_bytes\x18\x05 \x01(\x03\x12\x16\n\x0emax_file_bytes\x18\x32 \x01(\x03\x12\x14\n\x0cskip_damaged\x18\x33 \x01(\x08\"/\n\nFreezePods\x12\x0c\n\x04uids\x18\x01 \x03(\t\x12\x13\n\x0bmax_seconds\x18\x02 \x01(\x05\"Q\n\x0f\x45xecInContainer\x12\x14\n\x0c\x63ontainer_id\x18\x01 \x01(\t\x12\x0f\n\x07\x63ommand\x18\x02 \x03(\t\x12\x17\n\x0ftimeout_seconds\x18\x03 \x01(\x03\"A\n\x11KubernetesRequest\x12\x0e\n\x06method\x18\x01 \x01(\t\x12\x0e\n\x06target\x18\x02 \x01(\t\x12\x0c\n\x04\x62ody\x18\x03 \x01(\t\"\xb5\x01\n\x0cVolumeResult\x12\x0c\n\x04\x63ode\x18\x03 \x01(\x05\x12\x0e\n\x06output\x18\x04 \x01(\t\x12\x0e\n\x06\x65xists\x18\x05 \x01(\x08\x12\x19\n\x0cusable_bytes\x18\x14 \x01(\x03H\x00\x88\x01\x01\x12\x12\n\ncopy_bytes\x18\x15 \x01(\x03\x12\x12\n\nlost_files\x18\x32 \x03(\t\x12\x17\n\x0flost_file_count\x18\x33 \x01(\x03\x42\x0f\n\r_usable_bytesJ\x04\x08\x01\x10\x02J\x04\x08\x02\x10\x03\"6\n\x17TunnelRepositoryRequest\x12\r\n\x05grant\x18\x01 \x01(\t\x12\x0c\n\x04\x64\x61ta\x18\x02 \x01(\x0c\"(\n\x18TunnelRepositoryResponse\x12\x0c\n\x04\x64\x61ta\x18\x01 \x01(\x0c\x32\x8a\x01\n\x17VolumeRepositoryService\x12o\n\x10TunnelRepository\x12*.fairlead.agent.v1.TunnelRepositoryRequest\x1a+.fairlead.agent.v1.TunnelRepositoryResponse(\x01\x30\x01\x62\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1f\x66\x61irlead/agent/v1/volumes.proto\x12\x11\x66\x61irlead.agent.v1\"\xbe\x04\n\rVolumeCommand\x12\x0c\n\x04path\x18\x01 \x01(\t\x12\x11\n\tis_shared\x18\x02 \x01(\x08\x12\r\n\x05image\x18\x03 \x01(\t\x12\x0c\n\x04\x63opy\x18\x04 \x01(\t\x12\x41\n\x13\x65viction_thresholds\x18\x14 \x03(\x0b\x32$.fairlead.agent.v1.EvictionThreshold\x12\x12\n\ngeneration\x18\x0c \x01(\x03\x12\x32\n\nrun_restic\x18\x05 \x01(\x0b\x32\x1c.fairlead.agent.v1.RunResticH\x00\x12\x13\n\trename_to\x18\x06 \x01(\tH\x00\x12\x11\n\x07\x64iscard\x18\x07 \x01(\x08H\x00\x12\x17\n\rmeasure_space\x18\x15 \x01(\x08H\x00\x12/\n\x06\x66reeze\x18\x08 \x01(\x0b\x32\x1d.fairlead.agent.v1.FreezePodsH\x00\x12\x0e\n\x04thaw\x18\t \x01(\x08H\x00\x12\x36\n\x08run_hook\x18\n \x01(\x0b\x32\".fairlead.agent.v1.ExecInContainerH\x00\x12\x37\n\x07request\x18\x0b \x01(\x0b\x32$.fairlead.agent.v1.KubernetesRequestH\x00\x12\x38\n\x0b\x62\x61\x63kup_copy\x18\r \x01(\x0b\x32!.fairlead.agent.v1.BackupCopyStepH\x00\x12\x15\n\x0blist_copies\x18\x0e \x01(\x08H\x00\x12\x18\n\x0e\x63ompute_digest\x18\x0f \x01(\x08H\x00\x42\x06\n\x04step\"\x87\x01\n\x0e\x42\x61\x63kupCopyStep\x12\x14\n\nstart_from\x18\x01 \x01(\tH\x00\x12\x10\n\x06update\x18\x02 \x01(\x08H\x00\x12\x11\n\x07\x63\x61pture\x18\x03 \x01(\x08H\x00\x12\x14\n\nsave_index\x18\x04 \x01(\tH\x00\x12\x1a\n\x12has_remote_writers\x18\x05 \x01(\x08\x42\x08\n\x06\x61\x63tion\"\x8d\x01\n\x0f\x42\x61\x63kupCopyState\x12\x12\n\nis_unknown\x18\x01 \x01(\x08\x12\x0f\n\x07\x66\x61ilure\x18\x02 \x01(\t\x12\x15\n\rmissing_bytes\x18\x03 \x01(\x03\x12\x14\n\x0cplaceholders\x18\x04 \x01(\x03\x12\x12\n\ndisk_bytes\x18\x05 \x01(\x03\x12\x14\n\x0cpass_seconds\x18\x06 \x01(\x01\"P\n\nVolumeCopy\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x0c\n\x04\x63opy\x18\x02 \x01(\t\x12\x12\n\ngeneration\x18\x03 \x01(\x03\x12\x12\n\nchanged_at\x18\x04 \x01(\x01\"L\n\x11\x45victionThreshold\x12\x0c\n\x04path\x18\x01 \x01(\t\x12\x12\n\nfree_bytes\x18\x02 \x01(\x03\x12\x15\n\rfree_fraction\x18\x03 \x01(\x01\"\x95\x01\n\tRunRestic\x12\x0c\n\x04\x61rgs\x18\x01 \x03(\t\x12\r\n\x05grant\x18\x02 \x01(\t\x12\x10\n\x08password\x18\x03 \x01(\t\x12\x13\n\x0bkeeps_cache\x18\x04 \x01(\x08\x12\x16\n\x0erequired_bytes\x18\x05 \x01(\x03\x12\x16\n\x0emax_file_bytes\x18\x32 \x01(\x03\x12\x14\n\x0cskip_damaged\x18\x33 \x01(\x08\"/\n\nFreezePods\x12\x0c\n\x04uids\x18\x01 \x03(\t\x12\x13\n\x0bmax_seconds\x18\x02 \x01(\x05\"Q\n\x0f\x45xecInContainer\x12\x14\n\x0c\x63ontainer_id\x18\x01 \x01(\t\x12\x0f\n\x07\x63ommand\x18\x02 \x03(\t\x12\x17\n\x0ftimeout_seconds\x18\x03 \x01(\x03\"A\n\x11KubernetesRequest\x12\x0e\n\x06method\x18\x01 \x01(\t\x12\x0e\n\x06target\x18\x02 \x01(\t\x12\x0c\n\x04\x62ody\x18\x03 \x01(\t\"\xb1\x02\n\x0cVolumeResult\x12\x0c\n\x04\x63ode\x18\x03 \x01(\x05\x12\x0e\n\x06output\x18\x04 \x01(\t\x12\x0e\n\x06\x65xists\x18\x05 \x01(\x08\x12\x12\n\ngeneration\x18\x06 \x01(\x03\x12\x37\n\x0b\x62\x61\x63kup_copy\x18\x07 \x01(\x0b\x32\".fairlead.agent.v1.BackupCopyState\x12-\n\x06\x63opies\x18\x08 \x03(\x0b\x32\x1d.fairlead.agent.v1.VolumeCopy\x12\x19\n\x0cusable_bytes\x18\x14 \x01(\x03H\x00\x88\x01\x01\x12\x12\n\ncopy_bytes\x18\x15 \x01(\x03\x12\x12\n\nlost_files\x18\x32 \x03(\t\x12\x17\n\x0flost_file_count\x18\x33 \x01(\x03\x42\x0f\n\r_usable_bytesJ\x04\x08\x01\x10\x02J\x04\x08\x02\x10\x03\"6\n\x17TunnelRepositoryRequest\x12\r\n\x05grant\x18\x01 \x01(\t\x12\x0c\n\x04\x64\x61ta\x18\x02 \x01(\x0c\"(\n\x18TunnelRepositoryResponse\x12\x0c\n\x04\x64\x61ta\x18\x01 \x01(\x0c\x32\x8a\x01\n\x17VolumeRepositoryService\x12o\n\x10TunnelRepository\x12*.fairlead.agent.v1.TunnelRepositoryRequest\x1a+.fairlead.agent.v1.TunnelRepositoryResponse(\x01\x30\x01\x62\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -32,23 +32,29 @@ _builder.BuildTopDescriptorsAndMessages(DESCRIPTOR, 'fairlead.agent.v1.volumes_p
 if not _descriptor._USE_C_DESCRIPTORS:
   DESCRIPTOR._loaded_options = None
   _globals['_VOLUMECOMMAND']._serialized_start=55
-  _globals['_VOLUMECOMMAND']._serialized_end=502
-  _globals['_EVICTIONTHRESHOLD']._serialized_start=504
-  _globals['_EVICTIONTHRESHOLD']._serialized_end=580
-  _globals['_RUNRESTIC']._serialized_start=583
-  _globals['_RUNRESTIC']._serialized_end=732
-  _globals['_FREEZEPODS']._serialized_start=734
-  _globals['_FREEZEPODS']._serialized_end=781
-  _globals['_EXECINCONTAINER']._serialized_start=783
-  _globals['_EXECINCONTAINER']._serialized_end=864
-  _globals['_KUBERNETESREQUEST']._serialized_start=866
-  _globals['_KUBERNETESREQUEST']._serialized_end=931
-  _globals['_VOLUMERESULT']._serialized_start=934
-  _globals['_VOLUMERESULT']._serialized_end=1115
-  _globals['_TUNNELREPOSITORYREQUEST']._serialized_start=1117
-  _globals['_TUNNELREPOSITORYREQUEST']._serialized_end=1171
-  _globals['_TUNNELREPOSITORYRESPONSE']._serialized_start=1173
-  _globals['_TUNNELREPOSITORYRESPONSE']._serialized_end=1213
-  _globals['_VOLUMEREPOSITORYSERVICE']._serialized_start=1216
-  _globals['_VOLUMEREPOSITORYSERVICE']._serialized_end=1354
+  _globals['_VOLUMECOMMAND']._serialized_end=629
+  _globals['_BACKUPCOPYSTEP']._serialized_start=632
+  _globals['_BACKUPCOPYSTEP']._serialized_end=767
+  _globals['_BACKUPCOPYSTATE']._serialized_start=770
+  _globals['_BACKUPCOPYSTATE']._serialized_end=911
+  _globals['_VOLUMECOPY']._serialized_start=913
+  _globals['_VOLUMECOPY']._serialized_end=993
+  _globals['_EVICTIONTHRESHOLD']._serialized_start=995
+  _globals['_EVICTIONTHRESHOLD']._serialized_end=1071
+  _globals['_RUNRESTIC']._serialized_start=1074
+  _globals['_RUNRESTIC']._serialized_end=1223
+  _globals['_FREEZEPODS']._serialized_start=1225
+  _globals['_FREEZEPODS']._serialized_end=1272
+  _globals['_EXECINCONTAINER']._serialized_start=1274
+  _globals['_EXECINCONTAINER']._serialized_end=1355
+  _globals['_KUBERNETESREQUEST']._serialized_start=1357
+  _globals['_KUBERNETESREQUEST']._serialized_end=1422
+  _globals['_VOLUMERESULT']._serialized_start=1425
+  _globals['_VOLUMERESULT']._serialized_end=1730
+  _globals['_TUNNELREPOSITORYREQUEST']._serialized_start=1732
+  _globals['_TUNNELREPOSITORYREQUEST']._serialized_end=1786
+  _globals['_TUNNELREPOSITORYRESPONSE']._serialized_start=1788
+  _globals['_TUNNELREPOSITORYRESPONSE']._serialized_end=1828
+  _globals['_VOLUMEREPOSITORYSERVICE']._serialized_start=1831
+  _globals['_VOLUMEREPOSITORYSERVICE']._serialized_end=1969
 # @@protoc_insertion_point(module_scope)

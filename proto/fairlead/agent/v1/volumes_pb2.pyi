@@ -29,6 +29,7 @@ class VolumeCommand(_message.Message):
     IMAGE_FIELD_NUMBER: _builtins.int
     COPY_FIELD_NUMBER: _builtins.int
     EVICTION_THRESHOLDS_FIELD_NUMBER: _builtins.int
+    GENERATION_FIELD_NUMBER: _builtins.int
     RUN_RESTIC_FIELD_NUMBER: _builtins.int
     RENAME_TO_FIELD_NUMBER: _builtins.int
     DISCARD_FIELD_NUMBER: _builtins.int
@@ -37,6 +38,9 @@ class VolumeCommand(_message.Message):
     THAW_FIELD_NUMBER: _builtins.int
     RUN_HOOK_FIELD_NUMBER: _builtins.int
     REQUEST_FIELD_NUMBER: _builtins.int
+    BACKUP_COPY_FIELD_NUMBER: _builtins.int
+    LIST_COPIES_FIELD_NUMBER: _builtins.int
+    COMPUTE_DIGEST_FIELD_NUMBER: _builtins.int
     path: _builtins.str
     """The host path of the volume's directory. Its name must have the form `pvc-UID_NAMESPACE_CLAIM`."""
     is_shared: _builtins.bool
@@ -45,6 +49,8 @@ class VolumeCommand(_message.Message):
     """The restic image."""
     copy: _builtins.str
     """Selects the copy `.fairlead/NAME.COPY` next to the directory, which no pod can mount. Empty for the directory."""
+    generation: _builtins.int
+    """For `rename_to`: the directory's new generation. With 0, it keeps its generation."""
     rename_to: _builtins.str
     """Renames the directory to this copy, or to the volume's directory if empty. Never replaces a directory."""
     discard: _builtins.bool
@@ -53,6 +59,10 @@ class VolumeCommand(_message.Message):
     """Measures the free disk space. An agent of version 0.3.0 returns no `usable_bytes`."""
     thaw: _builtins.bool
     """Resumes the pods. Fails if they were resumed earlier."""
+    list_copies: _builtins.bool
+    """Lists all volumes' directories and copies. For this step, `path` is the directory of a storage add-on."""
+    compute_digest: _builtins.bool
+    """Returns a digest of the names, types, sizes, owners, permissions, links and extended attributes as `output`."""
     @_builtins.property
     def eviction_thresholds(self) -> _containers.RepeatedCompositeFieldContainer[Global___EvictionThreshold]:
         """The thresholds of the node's kubelet. A step that writes data stops before it reaches them."""
@@ -73,6 +83,10 @@ class VolumeCommand(_message.Message):
     def request(self) -> Global___KubernetesRequest:
         """Sends a request about pods or volumes to the node's API server. Needs no `path`."""
 
+    @_builtins.property
+    def backup_copy(self) -> Global___BackupCopyStep:
+        """Works on the copy `backup`, from which a backup is uploaded."""
+
     def __init__(
         self,
         *,
@@ -81,6 +95,7 @@ class VolumeCommand(_message.Message):
         image: _builtins.str = ...,
         copy: _builtins.str = ...,
         eviction_thresholds: _abc.Iterable[Global___EvictionThreshold] | None = ...,
+        generation: _builtins.int = ...,
         run_restic: Global___RunRestic | None = ...,
         rename_to: _builtins.str = ...,
         discard: _builtins.bool = ...,
@@ -89,16 +104,135 @@ class VolumeCommand(_message.Message):
         thaw: _builtins.bool = ...,
         run_hook: Global___ExecInContainer | None = ...,
         request: Global___KubernetesRequest | None = ...,
+        backup_copy: Global___BackupCopyStep | None = ...,
+        list_copies: _builtins.bool = ...,
+        compute_digest: _builtins.bool = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["discard", b"discard", "freeze", b"freeze", "measure_space", b"measure_space", "rename_to", b"rename_to", "request", b"request", "run_hook", b"run_hook", "run_restic", b"run_restic", "step", b"step", "thaw", b"thaw"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["backup_copy", b"backup_copy", "compute_digest", b"compute_digest", "discard", b"discard", "freeze", b"freeze", "list_copies", b"list_copies", "measure_space", b"measure_space", "rename_to", b"rename_to", "request", b"request", "run_hook", b"run_hook", "run_restic", b"run_restic", "step", b"step", "thaw", b"thaw"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["copy", b"copy", "discard", b"discard", "eviction_thresholds", b"eviction_thresholds", "freeze", b"freeze", "image", b"image", "is_shared", b"is_shared", "measure_space", b"measure_space", "path", b"path", "rename_to", b"rename_to", "request", b"request", "run_hook", b"run_hook", "run_restic", b"run_restic", "step", b"step", "thaw", b"thaw"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["backup_copy", b"backup_copy", "compute_digest", b"compute_digest", "copy", b"copy", "discard", b"discard", "eviction_thresholds", b"eviction_thresholds", "freeze", b"freeze", "generation", b"generation", "image", b"image", "is_shared", b"is_shared", "list_copies", b"list_copies", "measure_space", b"measure_space", "path", b"path", "rename_to", b"rename_to", "request", b"request", "run_hook", b"run_hook", "run_restic", b"run_restic", "step", b"step", "thaw", b"thaw"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    _WhichOneofReturnType_step: _TypeAlias = _typing.Literal["run_restic", "rename_to", "discard", "measure_space", "freeze", "thaw", "run_hook", "request"]  # noqa: Y015
+    _WhichOneofReturnType_step: _TypeAlias = _typing.Literal["run_restic", "rename_to", "discard", "measure_space", "freeze", "thaw", "run_hook", "request", "backup_copy", "list_copies", "compute_digest"]  # noqa: Y015
     _WhichOneofArgType_step: _TypeAlias = _typing.Literal["step", b"step"]  # noqa: Y015
     def WhichOneof(self, oneof_group: _WhichOneofArgType_step) -> _WhichOneofReturnType_step | None: ...
 
 Global___VolumeCommand: _TypeAlias = VolumeCommand  # noqa: Y015
+
+@_typing.final
+class BackupCopyStep(_message.Message):
+    """One step in the life of a backup's local copy."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    START_FROM_FIELD_NUMBER: _builtins.int
+    UPDATE_FIELD_NUMBER: _builtins.int
+    CAPTURE_FIELD_NUMBER: _builtins.int
+    SAVE_INDEX_FIELD_NUMBER: _builtins.int
+    HAS_REMOTE_WRITERS_FIELD_NUMBER: _builtins.int
+    start_from: _builtins.str
+    """Starts a copy with placeholders for the files that are unchanged since this snapshot. Can be empty."""
+    update: _builtins.bool
+    """Copies the changes while the pods run."""
+    capture: _builtins.bool
+    """Copies the last changes while the pods are frozen."""
+    save_index: _builtins.str
+    """Records that this snapshot has the files of the last pass, for a later `start_from`."""
+    has_remote_writers: _builtins.bool
+    """For `start_from`: whether other nodes write to the volume. Its timestamps then prove nothing."""
+    def __init__(
+        self,
+        *,
+        start_from: _builtins.str = ...,
+        update: _builtins.bool = ...,
+        capture: _builtins.bool = ...,
+        save_index: _builtins.str = ...,
+        has_remote_writers: _builtins.bool = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["action", b"action", "capture", b"capture", "save_index", b"save_index", "start_from", b"start_from", "update", b"update"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["action", b"action", "capture", b"capture", "has_remote_writers", b"has_remote_writers", "save_index", b"save_index", "start_from", b"start_from", "update", b"update"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    _WhichOneofReturnType_action: _TypeAlias = _typing.Literal["start_from", "update", "capture", "save_index"]  # noqa: Y015
+    _WhichOneofArgType_action: _TypeAlias = _typing.Literal["action", b"action"]  # noqa: Y015
+    def WhichOneof(self, oneof_group: _WhichOneofArgType_action) -> _WhichOneofReturnType_action | None: ...
+
+Global___BackupCopyStep: _TypeAlias = BackupCopyStep  # noqa: Y015
+
+@_typing.final
+class BackupCopyState(_message.Message):
+    """The state of a backup's local copy."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    IS_UNKNOWN_FIELD_NUMBER: _builtins.int
+    FAILURE_FIELD_NUMBER: _builtins.int
+    MISSING_BYTES_FIELD_NUMBER: _builtins.int
+    PLACEHOLDERS_FIELD_NUMBER: _builtins.int
+    DISK_BYTES_FIELD_NUMBER: _builtins.int
+    PASS_SECONDS_FIELD_NUMBER: _builtins.int
+    is_unknown: _builtins.bool
+    """Whether the agent has no such copy, as after its restart."""
+    failure: _builtins.str
+    """Why the agent has given up the copy. Empty while the copy is intact."""
+    missing_bytes: _builtins.int
+    """The additional disk space that the changed files need."""
+    placeholders: _builtins.int
+    """The number of files that have no data, because an earlier snapshot has it."""
+    disk_bytes: _builtins.int
+    """The disk space that the volume uses."""
+    pass_seconds: _builtins.float
+    """The duration of the last `update` or `capture`."""
+    def __init__(
+        self,
+        *,
+        is_unknown: _builtins.bool = ...,
+        failure: _builtins.str = ...,
+        missing_bytes: _builtins.int = ...,
+        placeholders: _builtins.int = ...,
+        disk_bytes: _builtins.int = ...,
+        pass_seconds: _builtins.float = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["disk_bytes", b"disk_bytes", "failure", b"failure", "is_unknown", b"is_unknown", "missing_bytes", b"missing_bytes", "pass_seconds", b"pass_seconds", "placeholders", b"placeholders"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___BackupCopyState: _TypeAlias = BackupCopyState  # noqa: Y015
+
+@_typing.final
+class VolumeCopy(_message.Message):
+    """A volume's directory, or a copy of it."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    NAME_FIELD_NUMBER: _builtins.int
+    COPY_FIELD_NUMBER: _builtins.int
+    GENERATION_FIELD_NUMBER: _builtins.int
+    CHANGED_AT_FIELD_NUMBER: _builtins.int
+    name: _builtins.str
+    """The name of the volume's directory. That of a copy is cut to 200 characters."""
+    copy: _builtins.str
+    """The value for `VolumeCommand.copy`."""
+    generation: _builtins.int
+    """The generation, or 0 if the directory has none."""
+    changed_at: _builtins.float
+    """The Unix time at which the directory itself was last changed or renamed."""
+    def __init__(
+        self,
+        *,
+        name: _builtins.str = ...,
+        copy: _builtins.str = ...,
+        generation: _builtins.int = ...,
+        changed_at: _builtins.float = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["changed_at", b"changed_at", "copy", b"copy", "generation", b"generation", "name", b"name"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___VolumeCopy: _TypeAlias = VolumeCopy  # noqa: Y015
 
 @_typing.final
 class EvictionThreshold(_message.Message):
@@ -277,6 +411,9 @@ class VolumeResult(_message.Message):
     CODE_FIELD_NUMBER: _builtins.int
     OUTPUT_FIELD_NUMBER: _builtins.int
     EXISTS_FIELD_NUMBER: _builtins.int
+    GENERATION_FIELD_NUMBER: _builtins.int
+    BACKUP_COPY_FIELD_NUMBER: _builtins.int
+    COPIES_FIELD_NUMBER: _builtins.int
     USABLE_BYTES_FIELD_NUMBER: _builtins.int
     COPY_BYTES_FIELD_NUMBER: _builtins.int
     LOST_FILES_FIELD_NUMBER: _builtins.int
@@ -287,12 +424,22 @@ class VolumeResult(_message.Message):
     """The last lines of restic's output, or the HTTP body."""
     exists: _builtins.bool
     """Whether the directory exists. After a rename, whether it exists under the new name."""
+    generation: _builtins.int
+    """Without a step: the directory's generation."""
     usable_bytes: _builtins.int
     """For `measure_space`: the bytes that Fairlead may still write on the directory's file system. Can be negative."""
     copy_bytes: _builtins.int
     """For `measure_space`: the disk space that the selected copy uses."""
     lost_file_count: _builtins.int
     """For `skip_damaged`: the number of all such paths."""
+    @_builtins.property
+    def backup_copy(self) -> Global___BackupCopyState:
+        """The result of `backup_copy`."""
+
+    @_builtins.property
+    def copies(self) -> _containers.RepeatedCompositeFieldContainer[Global___VolumeCopy]:
+        """The result of `list_copies`."""
+
     @_builtins.property
     def lost_files(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """For `skip_damaged`: the relative paths of the first files and directories that were not restored."""
@@ -303,14 +450,17 @@ class VolumeResult(_message.Message):
         code: _builtins.int = ...,
         output: _builtins.str = ...,
         exists: _builtins.bool = ...,
+        generation: _builtins.int = ...,
+        backup_copy: Global___BackupCopyState | None = ...,
+        copies: _abc.Iterable[Global___VolumeCopy] | None = ...,
         usable_bytes: _builtins.int | None = ...,
         copy_bytes: _builtins.int = ...,
         lost_files: _abc.Iterable[_builtins.str] | None = ...,
         lost_file_count: _builtins.int = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["_usable_bytes", b"_usable_bytes", "usable_bytes", b"usable_bytes"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_usable_bytes", b"_usable_bytes", "backup_copy", b"backup_copy", "usable_bytes", b"usable_bytes"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_usable_bytes", b"_usable_bytes", "code", b"code", "copy_bytes", b"copy_bytes", "exists", b"exists", "lost_file_count", b"lost_file_count", "lost_files", b"lost_files", "output", b"output", "usable_bytes", b"usable_bytes"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_usable_bytes", b"_usable_bytes", "backup_copy", b"backup_copy", "code", b"code", "copies", b"copies", "copy_bytes", b"copy_bytes", "exists", b"exists", "generation", b"generation", "lost_file_count", b"lost_file_count", "lost_files", b"lost_files", "output", b"output", "usable_bytes", b"usable_bytes"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__usable_bytes: _TypeAlias = _typing.Literal["usable_bytes"]  # noqa: Y015
     _WhichOneofArgType__usable_bytes: _TypeAlias = _typing.Literal["_usable_bytes", b"_usable_bytes"]  # noqa: Y015

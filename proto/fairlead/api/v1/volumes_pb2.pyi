@@ -33,6 +33,7 @@ class VolumeBackup(_message.Message):
     SECONDS_FIELD_NUMBER: _builtins.int
     FROZEN_SECONDS_FIELD_NUMBER: _builtins.int
     REPOSITORY_FIELD_NUMBER: _builtins.int
+    PARTNER_CLAIMS_FIELD_NUMBER: _builtins.int
     DAMAGED_FIELD_NUMBER: _builtins.int
     VOLUME_FIELD_NUMBER: _builtins.int
     EARLIER_VOLUME_FIELD_NUMBER: _builtins.int
@@ -64,6 +65,10 @@ class VolumeBackup(_message.Message):
     def verify_time(self) -> _timestamp_pb2.Timestamp:
         """The time at which the backup was read back. Unset if it is not verified."""
 
+    @_builtins.property
+    def partner_claims(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """The other PVCs of the volume's pods, as `NAMESPACE/NAME`. They are backed up and restored together."""
+
     def __init__(
         self,
         *,
@@ -75,13 +80,14 @@ class VolumeBackup(_message.Message):
         seconds: _builtins.float = ...,
         frozen_seconds: _builtins.float = ...,
         repository: _builtins.str = ...,
+        partner_claims: _abc.Iterable[_builtins.str] | None = ...,
         damaged: _builtins.bool = ...,
         volume: _builtins.str = ...,
         earlier_volume: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["create_time", b"create_time", "verify_time", b"verify_time"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["create_time", b"create_time", "damaged", b"damaged", "earlier_volume", b"earlier_volume", "frozen_seconds", b"frozen_seconds", "id", b"id", "method", b"method", "repository", b"repository", "seconds", b"seconds", "size_bytes", b"size_bytes", "verify_time", b"verify_time", "volume", b"volume"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["create_time", b"create_time", "damaged", b"damaged", "earlier_volume", b"earlier_volume", "frozen_seconds", b"frozen_seconds", "id", b"id", "method", b"method", "partner_claims", b"partner_claims", "repository", b"repository", "seconds", b"seconds", "size_bytes", b"size_bytes", "verify_time", b"verify_time", "volume", b"volume"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -114,7 +120,9 @@ class VolumeOperation(_message.Message):
     claim: _builtins.str
     """The PersistentVolumeClaim (PVC), as `NAMESPACE/NAME`."""
     action: _builtins.str
-    """One of `backup`, `restore`, `move`, `undo`, and `rebind`, which binds the PVC to the node that has its directory."""
+    """One of `backup`, `restore`, `move`, `undo`, and `rebind`, which binds the PVC to the node that has its directory.
+    A `recovery` keeps other contents that were found on a node, such as a lost server that has returned.
+    """
     phase: _builtins.str
     """One of `back-up`, `verify`, `stage`, `stop-pods`, `copy-changes`, `bind`, `install`, `roll-back`, `await-
     confirmation`, `discard`, `succeeded` and `failed`.
@@ -350,6 +358,7 @@ class VolumeChange(_message.Message):
     CANCELS_FIELD_NUMBER: _builtins.int
     TOKEN_FIELD_NUMBER: _builtins.int
     NOTES_FIELD_NUMBER: _builtins.int
+    WARNINGS_FIELD_NUMBER: _builtins.int
     cancels: _builtins.bool
     """Whether the request cancels `operations`, which then end in the phase `failed`."""
     token: _builtins.str
@@ -366,6 +375,10 @@ class VolumeChange(_message.Message):
     def notes(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """Human-readable notes about backups or PVCs that the request leaves out. A note is not a failure."""
 
+    @_builtins.property
+    def warnings(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """Human-readable risks of the change, such as restoring only some of a pod's PVCs."""
+
     def __init__(
         self,
         *,
@@ -374,10 +387,11 @@ class VolumeChange(_message.Message):
         cancels: _builtins.bool = ...,
         token: _builtins.str = ...,
         notes: _abc.Iterable[_builtins.str] | None = ...,
+        warnings: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["cancels", b"cancels", "notes", b"notes", "operations", b"operations", "skipped", b"skipped", "token", b"token"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["cancels", b"cancels", "notes", b"notes", "operations", b"operations", "skipped", b"skipped", "token", b"token", "warnings", b"warnings"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -543,6 +557,7 @@ class RestoreVolumeRequest(_message.Message):
     VALIDATE_ONLY_FIELD_NUMBER: _builtins.int
     PREVIEW_TOKEN_FIELD_NUMBER: _builtins.int
     SKIP_DAMAGED_FIELD_NUMBER: _builtins.int
+    ONLY_THIS_CLAIM_FIELD_NUMBER: _builtins.int
     cluster: _builtins.str
     """Required. The resource name of the cluster, in the format `clusters/NAME`."""
     claim: _builtins.str
@@ -559,6 +574,8 @@ class RestoreVolumeRequest(_message.Message):
     """The `token` of a preview. If set, the request fails if its volumes, backups or nodes differ from that preview."""
     skip_damaged: _builtins.bool
     """If true, omits the files whose data is damaged or missing instead of failing."""
+    only_this_claim: _builtins.bool
+    """If true, restores only this PVC. By default, the other PVCs of its pods return to the same instant."""
     def __init__(
         self,
         *,
@@ -570,10 +587,11 @@ class RestoreVolumeRequest(_message.Message):
         validate_only: _builtins.bool = ...,
         preview_token: _builtins.str = ...,
         skip_damaged: _builtins.bool = ...,
+        only_this_claim: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["backup_id", b"backup_id", "claim", b"claim", "cluster", b"cluster", "preview_token", b"preview_token", "skip_damaged", b"skip_damaged", "target_claim", b"target_claim", "target_node", b"target_node", "validate_only", b"validate_only"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["backup_id", b"backup_id", "claim", b"claim", "cluster", b"cluster", "only_this_claim", b"only_this_claim", "preview_token", b"preview_token", "skip_damaged", b"skip_damaged", "target_claim", b"target_claim", "target_node", b"target_node", "validate_only", b"validate_only"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -612,22 +630,26 @@ class RestoreMissingVolumesRequest(_message.Message):
     CLUSTER_FIELD_NUMBER: _builtins.int
     VALIDATE_ONLY_FIELD_NUMBER: _builtins.int
     PREVIEW_TOKEN_FIELD_NUMBER: _builtins.int
+    IGNORE_UNREACHABLE_FIELD_NUMBER: _builtins.int
     cluster: _builtins.str
     """Required. The resource name of the cluster, in the format `clusters/NAME`."""
     validate_only: _builtins.bool
     """If true, returns a preview and changes nothing (dry run)."""
     preview_token: _builtins.str
     """The `token` of a preview. If set, the request fails if its volumes, backups or nodes differ from that preview."""
+    ignore_unreachable: _builtins.bool
+    """If true, continues even if an unreachable node may have newer contents."""
     def __init__(
         self,
         *,
         cluster: _builtins.str = ...,
         validate_only: _builtins.bool = ...,
         preview_token: _builtins.str = ...,
+        ignore_unreachable: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["cluster", b"cluster", "preview_token", b"preview_token", "validate_only", b"validate_only"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["cluster", b"cluster", "ignore_unreachable", b"ignore_unreachable", "preview_token", b"preview_token", "validate_only", b"validate_only"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -121,7 +121,8 @@ class VolumeServiceServicer:
 
     def MoveVolume(self, request, context):
         """Starts moving a local volume to another node. The previous contents are kept until `ConfirmVolume`.
-        If the volume's directory is missing and the target has it, the operation is a `rebind`.
+        The other local volumes of its pods move too. If the target already has the volume's newest contents, the
+        operation is a `rebind` or an `undo`.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')

@@ -43,7 +43,8 @@ class VolumeServiceStub:
     """Starts restoring all volumes whose directories are missing. Also returns the restores that are already running."""
     MoveVolume: _grpc.UnaryUnaryMultiCallable[_volumes_pb2.MoveVolumeRequest, _volumes_pb2.MoveVolumeResponse]
     """Starts moving a local volume to another node. The previous contents are kept until `ConfirmVolume`.
-    If the volume's directory is missing and the target has it, the operation is a `rebind`.
+    The other local volumes of its pods move too. If the target already has the volume's newest contents, the
+    operation is a `rebind` or an `undo`.
     """
     ConfirmVolume: _grpc.UnaryUnaryMultiCallable[_volumes_pb2.ConfirmVolumeRequest, _volumes_pb2.ConfirmVolumeResponse]
     """Starts deleting the previous contents that a volume's restores, moves and undos have kept."""
@@ -71,7 +72,8 @@ class VolumeServiceAsyncStub(VolumeServiceStub):
     """Starts restoring all volumes whose directories are missing. Also returns the restores that are already running."""
     MoveVolume: _aio.UnaryUnaryMultiCallable[_volumes_pb2.MoveVolumeRequest, _volumes_pb2.MoveVolumeResponse]  # type: ignore[assignment]
     """Starts moving a local volume to another node. The previous contents are kept until `ConfirmVolume`.
-    If the volume's directory is missing and the target has it, the operation is a `rebind`.
+    The other local volumes of its pods move too. If the target already has the volume's newest contents, the
+    operation is a `rebind` or an `undo`.
     """
     ConfirmVolume: _aio.UnaryUnaryMultiCallable[_volumes_pb2.ConfirmVolumeRequest, _volumes_pb2.ConfirmVolumeResponse]  # type: ignore[assignment]
     """Starts deleting the previous contents that a volume's restores, moves and undos have kept."""
@@ -126,7 +128,8 @@ class VolumeServiceServicer(metaclass=_abc_1.ABCMeta):
         context: _ServicerContext,
     ) -> _typing.Union[_volumes_pb2.MoveVolumeResponse, _abc.Awaitable[_volumes_pb2.MoveVolumeResponse]]:
         """Starts moving a local volume to another node. The previous contents are kept until `ConfirmVolume`.
-        If the volume's directory is missing and the target has it, the operation is a `rebind`.
+        The other local volumes of its pods move too. If the target already has the volume's newest contents, the
+        operation is a `rebind` or an `undo`.
         """
 
     @_abc_1.abstractmethod

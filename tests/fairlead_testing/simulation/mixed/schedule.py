@@ -27,7 +27,9 @@ _DRAWN_OPERATIONS = (*PHASES_BY_OPERATION, "start_upgrade", "start_rotation")
 """Later kinds have seeds of their own, so that a seed that once found a defect keeps its schedule."""
 PHASES_BY_OPERATION["start_conversion"] = ("convert",)
 _VOLUME_OPERATIONS = {
-    f"start_volume_{action}": phases for action, phases in volumes.PHASES.items() if action is not VolumeAction.REBIND
+    f"start_volume_{action}": phases
+    for action, phases in volumes.PHASES.items()
+    if action not in (VolumeAction.REBIND, VolumeAction.RECOVERY)
 }
 PHASES_BY_OPERATION |= _VOLUME_OPERATIONS
 _ON_ANY_CLUSTER = (

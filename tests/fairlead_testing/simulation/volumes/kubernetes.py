@@ -10,6 +10,7 @@ from fairlead_controller.model.backups.volumes import Volume
 from fairlead_controller.volumes.objects import build_claim, build_volume
 
 CLAIM, VOLUME_NAME = "default/data", "pvc-00000000-0000-4000-8000-000000000001"
+LOG_CLAIM, LOG_NAME = "default/log", "pvc-00000000-0000-4000-8000-000000000002"
 VOLUMES, CLAIMS, PODS = "persistentvolumes", "persistentvolumeclaims", "pods"
 
 
@@ -26,7 +27,8 @@ class FakeKubernetes:
         source = {"local": {}} if node else {"hostPath": {"type": "Directory"}}
         spec = {**source, "accessModes": ["ReadWriteOnce"], "persistentVolumeReclaimPolicy": "Delete"}
         manifest = json.dumps({"metadata": {"annotations": {}}, "spec": spec})
-        volume = Volume(CLAIM, VOLUME_NAME, node, path, "1Gi", manifest=manifest)
+        name, namespace, claim = path.rpartition("/")[2].split("_")
+        volume = Volume(f"{namespace}/{claim}", name, node, path, "1Gi", manifest=manifest)
         self.create(VOLUMES, build_volume(volume, self.create(CLAIMS, build_claim(volume))))
 
     def create(self, resource: str, item: Any) -> Any:

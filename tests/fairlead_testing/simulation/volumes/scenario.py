@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import re
 from collections.abc import Awaitable, Callable, Coroutine
 from pathlib import Path
 from typing import Any
@@ -11,13 +12,14 @@ from fairlead.api.v1 import nodes_pb2
 from fairlead.api.v1.nodes_pb2_grpc import NodeServiceStub
 from fairlead_controller.model.backups.volumes import VolumeOperation, VolumePhase
 from fairlead_controller.volumes.manager import VolumeManager
-from fairlead_controller.volumes.requests import VolumePlanner
+from fairlead_controller.volumes.missing import plan_missing
+from fairlead_controller.volumes.requests import Group, VolumePlanner
 from fairlead_testing.simulation.database import TableStore
 from fairlead_testing.simulation.mixed.scenario import MixedScenario
 from fairlead_testing.simulation.schedule import Schedule
 from fairlead_testing.simulation.user import CLUSTER
 from fairlead_testing.simulation.volumes.fleet import VolumeFleet
-from fairlead_testing.simulation.volumes.kubernetes import CLAIM
+from fairlead_testing.simulation.volumes.kubernetes import CLAIM, LOG_CLAIM
 from fairlead_wire.errors import FairleadError, Unreachable
 from fairlead_wire.reasons import Reason
 
@@ -27,9 +29,17 @@ class VolumeScenario(MixedScenario):
 
     fleet: VolumeFleet
 
-    def __init__(self, directory: Path, servers: int, control_planes: int, seed: int, is_shared: bool = False) -> None:
+    def __init__(
+        self,
+        directory: Path,
+        servers: int,
+        control_planes: int,
+        seed: int,
+        is_shared: bool = False,
+        has_log: bool | None = None,
+    ) -> None:
         super().__init__(directory, servers, control_planes, seed)
-        self.fleet.provision(self.get_node("lab-2"), is_shared)
+        self.fleet.provision(self.get_node("lab-2"), is_shared, seed % 3 == 0 if has_log is None else has_log)
 
     def _create_fleet(self, schedule: Schedule, directory: Path) -> VolumeFleet:
         return VolumeFleet(schedule, TableStore(), directory=directory)
@@ -54,16 +64,20 @@ class VolumeScenario(MixedScenario):
                 await self.fleet.advance_time(1.0)
         raise AssertionError("the cluster stays unreachable")
 
-    async def submit(self, operation: VolumeOperation) -> None:
+    async def submit(self, group: Group) -> None:
         state = await self.fleet.controller.subsystems.deps.reconciler.read_state(self.fleet.read_cluster())
-        await self._run_in_controller(self.manager.submit(operation, state))
+        await self._run_in_controller(self.manager.submit(group, state))
 
     async def _run_in_controller(self, work: Coroutine[Any, Any, object]) -> None:
         """Run a request so that the tasks that it starts are killed with the controller."""
         await self.fleet.controller.process.start(work)
 
     async def start_volume_backup(self) -> None:
-        await self.submit((await self.open_planner()).plan_backup(CLAIM))
+        await self.submit(await self.plan_backup())
+
+    async def plan_backup(self) -> Group:
+        [group] = await self._plan(lambda planner: planner.plan_backups([CLAIM]))
+        return group
 
     async def start_volume_move(self, node: str = "") -> None:
         node = node or await self._find_other_node()
@@ -87,14 +101,14 @@ class VolumeScenario(MixedScenario):
     async def cancel_volume(self) -> None:
         await self._run_in_controller(self.manager.cancel(self.operations[-1].id, "admin"))
 
-    async def confirm_volume(self) -> None:
-        await self._run_in_controller(self.manager.confirm(CLUSTER, CLAIM, "admin"))
+    async def confirm_volume(self, claim: str = CLAIM) -> None:
+        await self._run_in_controller(self.manager.confirm(CLUSTER, claim, "admin"))
         self.fleet.unconfirmed.clear()
 
     async def restore_missing(self) -> dict[str, FairleadError]:
-        operations, skipped = await (await self.open_planner()).plan_missing()
-        for operation in operations:
-            await self.submit(operation)
+        groups, skipped = await self._plan(plan_missing)
+        for group in groups:
+            await self.submit(group)
         return skipped
 
     async def forget(self, name: str) -> None:
@@ -124,30 +138,25 @@ class VolumeScenario(MixedScenario):
     async def settle_volume(self) -> None:
         """Follow the advice of the messages until the pod writes, and confirm."""
         await self.wait_for_volume_operations()
-        refusal = (await self.restore_missing()).get(CLAIM)
-        if refusal and refusal.reason == Reason.VOLUME_LOCATION_UNCERTAIN:
-            [holder] = (node.name for node in self.fleet.nodes if node.name in refusal.message)
-            await self.start_volume_move(holder)
+        refusal = next(iter((await self.restore_missing()).values()), None)
+        if refusal and (holder := re.search(r"--to (lab-\d+)", refusal.next_step)):
+            await self.start_volume_move(holder[1])
         elif refusal:
+            await self.wait_until(self._awaits_confirmation, str(refusal), 1.0)
             await self.start_volume_undo()
         await self.finish_volume()
-        if self._awaits_confirmation():
-            await self.confirm_volume()
-            await self.finish_volume()
+        for claim in (CLAIM, LOG_CLAIM) * 2:  # a survey can find more copies meanwhile
+            if self._awaits_confirmation(claim):
+                await self.confirm_volume(claim)
+                await self.finish_volume()
         assert all(item.is_finished for item in self.operations)
 
     async def settle(self) -> None:
         await super().settle()
         await self.settle_volume()
 
-    async def restore_controller(self) -> None:
-        """Restore a database that knows the running operation. Otherwise, the user must rename a directory by hand."""
-        if any(item.changes_volume for item in self.operations):
-            await self.save_backup()
-        await super().restore_controller()
-
-    def _awaits_confirmation(self) -> bool:
-        return any(item.phase is VolumePhase.AWAIT_CONFIRMATION for item in self.operations)
+    def _awaits_confirmation(self, claim: str = CLAIM) -> bool:
+        return any(item.phase is VolumePhase.AWAIT_CONFIRMATION for item in self.operations if item.claim == claim)
 
     async def _find_other_node(self) -> str:
         return "lab-2" if (await self.open_planner()).inventory.find_volume(CLAIM).node == "lab-1" else "lab-1"

@@ -69,7 +69,7 @@ def add_directories(restore: RestoreSettings, directories: Iterable[VolumeDirect
         for item in sorted(directories)
         if item.changed_at >= restore.volumes_listed_at - CLOCK_SKEW_SECONDS
     }
-    added = (_build_volume(item) for claim, item in newest.items() if claim not in claims)
+    added = (build_found_volume(item) for claim, item in newest.items() if claim not in claims)
     return replace(restore, reconciliation=replace(settings, volumes=(*settings.volumes, *added)), has_directories=True)
 
 
@@ -122,7 +122,8 @@ def list_findings(
     yield from ((f"{text}: {join_names(sorted(names))}.", next_step) for text, names, next_step in findings if names)
 
 
-def _build_volume(directory: VolumeDirectory) -> str:
+def build_found_volume(directory: VolumeDirectory) -> str:
+    """Return the manifest of a PersistentVolume about which only its directory is known."""
     name, namespace, claim = directory.parts
     spec = {
         "accessModes": ["ReadWriteOnce"],

@@ -1,0 +1,43 @@
+"""One volume during a backup."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import dataclass
+
+from fairlead_controller.model.backups.volumes import Volume, VolumeBackup
+from fairlead_controller.volumes.consistency import list_writers
+from fairlead_controller.volumes.objects import VolumeUser
+from fairlead_controller.volumes.repository import ResticRepository
+
+
+@dataclass
+class BackupSource:
+    """A volume with its open repository. `parent` is the latest snapshot that has all its files."""
+
+    repository: ResticRepository
+    volume: Volume
+    node: str
+    writers: Sequence[VolumeUser]
+    generation: int
+    parent: VolumeBackup | None
+
+    @staticmethod
+    async def open(repository: ResticRepository, volume: Volume, node: str) -> BackupSource:
+        """Prepare the repository. A shared volume is read on a writer's node, if it has one."""
+        writers = await list_writers(repository.access, volume)
+        node = next((pod.node for pod in writers), node)
+        record = await repository.prepare(node, volume)
+        # After a repair, restic reports an error for each file whose data the parent has lost.
+        parent = None if record.is_suspect else next(iter(record.backups), None)
+        generation = (await repository.access.run_step(node, volume)).generation
+        return BackupSource(repository, volume, node, writers, generation, parent)
+
+    @property
+    def has_remote_writers(self) -> bool:
+        """Whether timestamps can miss a change. A network file system caches those of other nodes' writes."""
+        return any(pod.node != self.node for pod in self.writers)
+
+    @property
+    def trusted_parent(self) -> VolumeBackup | None:
+        return None if self.has_remote_writers else self.parent

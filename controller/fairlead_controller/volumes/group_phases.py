@@ -1,0 +1,124 @@
+"""Takes the operations on a pod's claims through one phase together.
+
+All operations of a group are in the same phase, and the manager stores their results in one transaction. If one fails,
+all roll back. No pod starts on a mix of old and new contents, because all directories are set aside before any is
+installed, and a pod cannot start while one of its directories is missing.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Sequence
+from contextlib import AsyncExitStack, suppress
+from dataclasses import dataclass, replace
+from functools import partial
+
+from fairlead_controller.model.backups.volumes import VolumeAction, VolumeOperation, VolumePhase
+from fairlead_controller.model.cluster_spec import VolumeBackupSettings
+from fairlead_controller.plan.operations.volume_groups import list_expired_together, list_group
+from fairlead_controller.plan.operations.volume_retention import list_expired_backups
+from fairlead_controller.plan.operations.volumes import complete_phase, fail_operation, get_volume_schedule
+from fairlead_controller.volumes.backup import back_up_group
+from fairlead_controller.volumes.backup_source import BackupSource
+from fairlead_controller.volumes.catalog import get_repository_path
+from fairlead_controller.volumes.cluster_access import ClusterAccess
+from fairlead_controller.volumes.concurrency import run_all
+from fairlead_controller.volumes.damage import list_repository_paths
+from fairlead_controller.volumes.phases import PhaseRunner
+from fairlead_wire.errors import FairleadError, Missing
+
+RECORD_TIMEOUT_SECONDS = 30.0
+
+
+@dataclass(frozen=True)
+class GroupRunner:
+    """One attempt at a phase. `results` outlasts it, so that a retry skips the operations that are done."""
+
+    access: ClusterAccess
+    runners: Sequence[PhaseRunner]
+    results: dict[str, VolumeOperation]
+
+    async def run(self) -> list[VolumeOperation]:
+        """Run the phase, and return the operations in their next phase. Raises `FairleadError`."""
+        match self.runners[0].operation.phase:
+            case VolumePhase.BACK_UP:
+                await self._back_up()
+            case VolumePhase.VERIFY:
+                await self._run_in_turn()
+                await self._expire_backups()
+            case VolumePhase.INSTALL:
+                for runner in self.runners:
+                    await runner.check_installable()
+                await self._run_in_turn()
+                await run_all(map(_record_restore, self.runners))
+            case VolumePhase.ROLL_BACK:
+                # A slow cleanup for one claim must not keep the pods from another.
+                await run_all(map(self._run_member, self.runners))
+            case _:
+                await self._run_in_turn()
+        return [self.results[runner.operation.id] for runner in self.runners]
+
+    async def _run_in_turn(self) -> None:
+        for runner in self.runners:
+            await self._run_member(runner)
+
+    async def _run_member(self, runner: PhaseRunner) -> None:
+        if runner.operation.id not in self.results:
+            self.results[runner.operation.id] = complete_phase(await runner.run())
+
+    async def _back_up(self) -> None:
+        section = self.access.state.cluster.spec.spec.backups
+        settings = (section and section.volumes) or VolumeBackupSettings()
+        # Groups can overlap when pods change. With one order of locks, they cannot deadlock.
+        runners = sorted(self.runners, key=lambda runner: runner.operation.repository)
+        async with AsyncExitStack() as stack:
+            repositories = [await stack.enter_async_context(runner.open_repository()) for runner in runners]
+            sources = [
+                await BackupSource.open(repository, runner.operation.target, runner.operation.node)
+                for runner, repository in zip(runners, repositories, strict=True)
+            ]
+            outcomes = await back_up_group(sources, settings.max_freeze_seconds)
+        for runner, source, outcome in zip(runners, sources, outcomes, strict=True):
+            operation = replace(runner.operation, node=source.node)
+            if isinstance(outcome, FairleadError):
+                self.results[operation.id] = fail_operation(operation, str(outcome))
+            else:
+                self.results[operation.id] = complete_phase(replace(operation, backup=outcome))
+
+    async def _expire_backups(self) -> None:
+        if (schedule := get_volume_schedule(self.access.state.cluster)) is None:
+            return
+        first = self.runners[0].operation
+        backups = {}
+        async with self.runners[0].open_repository() as repository:
+            # A partner whose backup has just failed still needs the counterparts of its older backups.
+            for member in list_group(await self._read_operations(), first):
+                with suppress(Missing):
+                    backups[member.claim] = (await repository.catalog.read(member.repository)).backups
+        expired = list_expired_together(backups, partial(list_expired_backups, settings=schedule))
+        for runner in self.runners:
+            if ids := {backup.id for backup in expired.get(runner.operation.claim, ())}:
+                await self._delete_backups(runner, ids)
+
+    async def _delete_backups(self, runner: PhaseRunner, ids: set[str]) -> None:
+        async with runner.open_repository() as repository:
+            record = await repository.catalog.read(repository.path)
+            in_use = {item.backup.id for item in await self._read_operations() if item.backup and not item.is_finished}
+            if unused := [backup for backup in record.backups if backup.id in ids - in_use]:
+                await repository.expire(record, unused)
+
+    async def _read_operations(self) -> Sequence[VolumeOperation]:
+        cluster = self.access.state.cluster.name
+        return await self.access.deps.store.read(lambda stored: stored.volume_operations.all(cluster))
+
+
+async def _record_restore(runner: PhaseRunner) -> None:
+    """Keep the loss of the node from bringing back rejected contents. The next backup has the same effect."""
+    operation = runner.operation
+    own_paths = list_repository_paths(get_repository_path(operation.cluster, operation.target, operation.lineage))
+    if operation.action not in (VolumeAction.RESTORE, VolumeAction.UNDO) or operation.repository not in own_paths:
+        return
+    backup_id = operation.backup.id if operation.backup else ""
+    with suppress(FairleadError, TimeoutError):
+        async with asyncio.timeout(RECORD_TIMEOUT_SECONDS), runner.open_repository() as repository:
+            await repository.record_restore(backup_id, operation.installed_generation)

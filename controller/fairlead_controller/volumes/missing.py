@@ -1,0 +1,202 @@
+"""Plans `volume restore --missing`, which binds each claim without a directory to its newest contents."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass, replace
+
+from fairlead_controller.model.backups.volumes import Volume, VolumeAction, VolumeCopy
+from fairlead_controller.plan.operations.restore.volumes import VolumeDirectory, build_found_volume, get_storage_root
+from fairlead_controller.plan.operations.volume_choice import (
+    StoredBackup,
+    choose_latest_backup,
+    describe_unused_volume,
+    format_restore_command,
+)
+from fairlead_controller.plan.operations.volume_groups import find_partner_backups, prefer_complete
+from fairlead_controller.plan.operations.volume_locations import Location, Newest, find_current, locate_newest
+from fairlead_controller.volumes.disks import DiskListing
+from fairlead_controller.volumes.requests import Group, VolumePlanner
+from fairlead_wire.errors import FairleadError, Missing, Refused
+from fairlead_wire.protocol.volumes import VOLUME_DIRECTORY, get_copy_path
+from fairlead_wire.reasons import Reason
+
+
+async def plan_missing(
+    planner: VolumePlanner, ignores_unreachable: bool = False
+) -> tuple[list[Group], dict[str, FairleadError]]:
+    """Return the operations for all volumes without their newest contents, and why each other such claim is skipped."""
+    lost = await list_lost_volumes(planner)
+    planner = replace(
+        planner,
+        inventory=replace(planner.inventory, volumes=(*planner.inventory.volumes, *lost)),
+        lost_claims=frozenset(volume.claim for volume in lost),
+        searches_fleet=True,
+    )
+    recovery = _Recovery(planner, await planner.list_disks(), ignores_unreachable, [], {})
+    handled = {item.claim for item in planner.inventory.operations if item.changes_volume}
+    for volume in planner.placer.sort_volumes(planner.inventory.volumes):
+        if volume.claim not in handled and not recovery.is_in_place(volume):
+            group = [member for member in await planner.list_group(volume) if member.claim not in handled]
+            handled |= {member.claim for member in group}
+            await recovery.plan_group(group)
+    return recovery.groups, recovery.skipped
+
+
+async def list_lost_volumes(planner: VolumePlanner) -> list[Volume]:
+    """Return the volumes whose PersistentVolume is gone. A move deletes it for a moment, and can be interrupted."""
+    access = planner.access
+    existing = {item["metadata"]["name"] for item in await access.list_objects("persistentvolumes")}
+    recorded = {(item.volume.claim, item.volume.name): item.volume for item in planner.inventory.repositories}
+    volumes = []
+    for item in await access.list_objects("persistentvolumeclaims"):
+        claim = f"{item['metadata']['namespace']}/{item['metadata']['name']}"
+        name = item["spec"].get("volumeName")
+        if not name or name in existing or "deletionTimestamp" in item["metadata"]:
+            continue
+        directory = f"{name}_{claim.replace('/', '_')}"
+        is_local = (item["spec"].get("storageClassName") or "").startswith("local-path")
+        if (claim, name) in recorded:
+            volumes.append(recorded[claim, name])
+        elif is_local and VOLUME_DIRECTORY.fullmatch(directory):
+            guess = VolumeDirectory(0.0, min(access.members), f"{get_storage_root(access.state.cluster)}/{directory}")
+            volumes.append(Volume(claim, name, guess.node, guess.path, manifest=build_found_volume(guess)))
+    return volumes
+
+
+def describe_unused_backups(planner: VolumePlanner) -> Iterator[str]:
+    """Yield a note for each volume that has backups, is not in the cluster, and was not restored recently.
+
+    Only a user knows whether such a volume was deleted on purpose, or is newer than a restored etcd snapshot.
+    """
+    inventory = planner.inventory
+    restored = {
+        item.repository for item in inventory.operations if item.action is VolumeAction.RESTORE and not item.error
+    }
+    used = (*inventory.volumes, *(item.volume for item in inventory.repositories if item.path in restored))
+    backed_up = {(item.volume.claim, item.volume.name) for item in inventory.repositories if item.backups}
+    for claim, name in sorted(backed_up - {(volume.claim, volume.name) for volume in used}):
+        command = format_restore_command(planner.access.state.cluster.name, claim)
+        is_bound = inventory.find_volume(claim) is not None
+        yield from describe_unused_volume(inventory.list_backups(claim), name, command, is_bound)
+
+
+@dataclass(frozen=True)
+class _Recovery:
+    """Collects the planned groups and the skipped claims."""
+
+    planner: VolumePlanner
+    disks: DiskListing
+    ignores_unreachable: bool
+    groups: list[Group]
+    skipped: dict[str, FairleadError]
+
+    def is_in_place(self, volume: Volume) -> bool:
+        return volume.claim not in self.planner.lost_claims and self._locate(volume).newest is Newest.IN_PLACE
+
+    async def plan_group(self, group: Sequence[Volume]) -> None:
+        """Plan the claims of one pod. If the contents of one are in doubt, the user decides for all."""
+        missing = [volume for volume in group if not self.is_in_place(volume)]
+        try:
+            copies = {volume: copy for volume in missing if (copy := self._choose_copy(volume))}
+            self._check_partners_unchanged(copies, [volume for volume in group if volume not in missing])
+            backups = self._choose_backups([volume for volume in missing if volume not in copies])
+            returns = [await self.planner.plan_return(volume, copy) for volume, copy in copies.items()]
+            restores = await self.planner.plan_downloads(backups)
+            self.groups.extend([await self.planner.join(part) for part in (returns, restores) if part])
+        except FairleadError as error:
+            for volume in missing:
+                self.skipped.setdefault(volume.claim, error)
+
+    def _locate(self, volume: Volume) -> Location:
+        has_unlisted_nodes = bool(self._list_unlisted_nodes(volume)) and not self.ignores_unreachable
+        return locate_newest(volume, self.disks.list_copies(volume), self._list_backups(volume), has_unlisted_nodes)
+
+    def _list_unlisted_nodes(self, volume: Volume) -> set[str]:
+        """Return the unlisted nodes that may have the volume: any member, and the former members that have had it."""
+        former = {volume.node, *(record.volume.node for record, _ in self._list_backups(volume)[:1])}
+        return self.disks.errors.keys() & {*self.planner.access.members, *former} if volume.node else set()
+
+    def _list_backups(self, volume: Volume) -> list[StoredBackup]:
+        return self.planner.inventory.list_backups(volume.claim, volume.name)
+
+    def _choose_copy(self, volume: Volume) -> VolumeCopy | None:
+        """Return the copy with the newest contents, or None if a backup has them. Raises `Refused` if in doubt."""
+        if volume.node in self.disks.errors and volume.node in ("", *self.planner.access.members):
+            raise self.disks.errors[volume.node]
+        location = self._locate(volume)
+        match location.newest:
+            case Newest.IN_PLACE:
+                return find_current(volume, self.disks.list_copies(volume))
+            case Newest.IN_BACKUP:
+                return None
+            case Newest.IN_COPY if location.copies[0].is_in_cluster:
+                return location.copies[0]
+            case Newest.UNREACHABLE:
+                raise Refused(
+                    f"Node {min(self._list_unlisted_nodes(volume))} may have the newest contents of volume "
+                    f"{volume.claim}, but its directories cannot be listed.",
+                    "Try again when the node is connected or forgotten. To continue without it, run "
+                    "`fairlead volume restore --missing --ignore-unreachable`.",
+                    reason=Reason.NODE_AWAY,
+                )
+        raise self._build_choice_error(volume, location)
+
+    def _build_choice_error(self, volume: Volume, location: Location) -> Refused:
+        copy = location.copies[0]
+        cluster = self.planner.access.state.cluster.name
+        move = f"fairlead volume move {volume.claim} --cluster {cluster} --to"
+        if not copy.is_in_cluster:
+            steps = [f"To use them, add {copy.node} to the cluster, and try again."]
+        elif not copy.node or (location.newest is Newest.DIVERGED and copy.node == volume.node):
+            steps = [f"To use them, run `fairlead volume undo {volume.claim} --cluster {cluster}`."]
+        else:
+            steps = [f"To use them, run `{move} {'NODE' if location.copies[1:] else copy.node}`."]
+        if location.newest is Newest.DIVERGED and volume.node:
+            steps.append(f"To keep the contents that are in use, run `{move} {volume.node}`.")
+        elif backups := self._list_backups(volume):
+            command = format_restore_command(cluster, volume.claim)
+            steps.append(f"To use a backup instead, run `{command} --backup {backups[0][1].id[:12]}`.")
+        places = (f"{get_copy_path(volume.path, item.name)} on {item.node or 'the share'}" for item in location.copies)
+        return Refused(
+            f"The newest contents of volume {volume.claim} may be in {' or '.join(places)}.",
+            " ".join(steps),
+            reason=Reason.VOLUME_LOCATION_UNCERTAIN,
+        )
+
+    def _check_partners_unchanged(self, copies: Mapping[Volume, VolumeCopy], partners: Sequence[Volume]) -> None:
+        """Raise `Refused` if an interrupted operation has installed the new contents of only some claims."""
+        generations = {copy.generation for copy in copies.values() if copy.name and copy.generation}
+        for partner in partners:
+            if any(copy.name and copy.generation in generations for copy in self.disks.list_copies(partner)):
+                raise Refused(
+                    f"An interrupted operation has replaced volume {partner.claim}, but not all volumes of its pod.",
+                    f"Run `fairlead volume undo {partner.claim}` to return all of them to their previous contents.",
+                    reason=Reason.VOLUME_LOCATION_UNCERTAIN,
+                )
+
+    def _choose_backups(self, volumes: Sequence[Volume]) -> dict[str, StoredBackup]:
+        """Return a backup for each claim. The largest volume chooses the instant, because a log often shrinks."""
+        chosen: dict[str, StoredBackup] = {}
+        for volume in sorted(volumes, key=self._find_largest_size, reverse=True):
+            if volume.claim in chosen:
+                continue
+            try:
+                chosen[volume.claim] = self._choose_backup(volume)
+            except Missing as error:  # a claim without backups, such as a cache, does not hold up its partners
+                self.skipped[volume.claim] = error
+                continue
+            chosen = find_partner_backups(self.planner.inventory, chosen[volume.claim][1]) | chosen
+        return {volume.claim: chosen[volume.claim] for volume in volumes if volume.claim in chosen}
+
+    def _find_largest_size(self, volume: Volume) -> int:
+        return max((backup.size for _, backup in self._list_backups(volume)), default=0)
+
+    def _choose_backup(self, volume: Volume) -> StoredBackup:
+        backups = prefer_complete(self.planner.inventory, self._list_backups(volume))
+        generation = max((backup.generation for _, backup in self._list_backups(volume)), default=0)
+        for record, backup in backups:
+            if backup.restored_generation > generation and not backup.is_damaged:
+                return record, backup  # a user has rejected the later backups
+        command = format_restore_command(self.planner.access.state.cluster.name, volume.claim)
+        return choose_latest_backup(backups, volume.claim, command)

@@ -1,0 +1,57 @@
+"""Derives the warnings of a preview from the planned operations."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator, Iterator, Sequence
+
+from fairlead_controller.model.backups.volumes import BackupMethod, VolumeAction, VolumeOperation
+from fairlead_controller.plan.formatting import join_names
+from fairlead_controller.plan.operations.volume_groups import is_complete
+from fairlead_controller.volumes.requests import VolumePlanner
+
+
+async def list_warnings(planner: VolumePlanner, group: Sequence[VolumeOperation]) -> AsyncIterator[str]:
+    """Yield what a user should know before a group of operations starts."""
+    first = group[0]
+    if first.action is VolumeAction.RESTORE:
+        for warning in _describe_backups(planner, group):
+            yield warning
+        if others := await _list_other_instants(planner, group):
+            yield (
+                f"Volume {first.claim} shares a pod with {join_names(others)}, whose contents will not be from the "
+                "same instant. A database may then fail to start, or lose data."
+            )
+    is_relocated = first.action is not VolumeAction.BACKUP and first.node != first.source_node
+    if is_relocated and (
+        warning := await planner.placer.explain_unsuitable([item.target for item in group], first.node)
+    ):
+        yield warning
+
+
+def _describe_backups(planner: VolumePlanner, group: Sequence[VolumeOperation]) -> Iterator[str]:
+    for operation in group:
+        assert operation.backup is not None
+        if operation.backup.method is BackupMethod.COMMAND:
+            yield (
+                f"In the backup of {operation.claim}, only the dump of the pre-backup command is consistent. The other "
+                "files were copied while the pod was writing. Import the dump after the restore."
+            )
+        for _, newest in planner.inventory.list_backups(operation.claim)[:1]:
+            if newest.id != operation.backup.id and not is_complete(planner.inventory, newest):
+                yield (
+                    f"Volume {operation.claim} has the newer backup {newest.id[:12]}, but the other volumes of its pod "
+                    "have none from that instant."
+                )
+
+
+async def _list_other_instants(planner: VolumePlanner, group: Sequence[VolumeOperation]) -> list[str]:
+    """Return the partners of the first claim that do not get a backup from the same instant."""
+    first = group[0]
+    assert first.backup is not None
+    if first.source:
+        partners = {volume.claim for volume in await planner.list_group(first.source) if not volume.is_excluded}
+    else:
+        partners = set(first.backup.partners)
+    instant = first.backup.group
+    together = {item.claim for item in group if instant and item.backup and item.backup.group == instant}
+    return sorted(partners - together - {first.claim})

@@ -1,0 +1,146 @@
+"""The disks decide where a volume's newest contents are. `VolumeFleet` checks on which rows the pod starts."""
+
+import asyncio
+from contextvars import Context
+from itertools import count
+
+import pytest
+
+from fairlead_controller.model.backups.volumes import VolumeAction, VolumePhase
+from fairlead_controller.volumes import survey
+from fairlead_controller.volumes.missing import plan_missing
+from fairlead_testing.simulation.restore.scenario import run_scenario
+from fairlead_testing.simulation.user import CLUSTER
+from fairlead_testing.simulation.volumes.fleet import VOLUME_PATH
+from fairlead_testing.simulation.volumes.kubernetes import CLAIM
+from fairlead_testing.simulation.volumes.restic import DATA_FILE
+from fairlead_testing.simulation.volumes.scenario import VolumeScenario
+from fairlead_wire.errors import Refused
+from fairlead_wire.reasons import Reason
+
+pytestmark = pytest.mark.slow
+
+
+@pytest.fixture
+def simulate(tmp_path):
+    def run(test, servers=2, has_log=False):
+        run_scenario(lambda: VolumeScenario(tmp_path, servers, 1, 1, has_log=has_log), test, tmp_path)
+
+    return run
+
+
+def leave_outdated_directory(user, node):
+    """Create what a lost server brings back when it rejoins."""
+    (directory := user.get_node(node).resolve(VOLUME_PATH)).mkdir(parents=True)
+    (directory / DATA_FILE).write_bytes(b"outdated")
+    return directory
+
+
+def list_recoveries(user):
+    return [item for item in user.operations if item.action is VolumeAction.RECOVERY and not item.is_finished]
+
+
+@pytest.mark.matrix
+@pytest.mark.parametrize("step", range(28))
+@pytest.mark.parametrize("action", ["move", "restore"])
+def test_controller_backup_from_before_the_operation_is_enough(simulate, action, step):
+    async def test(user):
+        steps = count()
+        is_lost = asyncio.Event()
+
+        def lose_controller(node):
+            if next(steps) == step:
+                asyncio.get_running_loop().call_soon(user.fleet.controller.kill, context=Context())
+                is_lost.set()
+
+        await user.start_volume_backup()
+        await user.finish_volume()
+        await user.save_backup()
+        await getattr(user, f"start_volume_{action}")()
+        user.fleet.on_step = lose_controller
+        await user.wait_until(lambda: is_lost.is_set() or not user.operations[-1].is_running, "the step")
+        user.fleet.on_step = lambda node: None
+        await user.restore_controller()
+        await user.settle()
+        if len(user.fleet.list_files()) > 1:
+            await user.wait_until(lambda: list_recoveries(user), "a survey", 1.0)
+            await user.settle_volume()
+        assert len(user.fleet.list_files()) == 1
+
+    simulate(test, has_log=True)
+
+
+@pytest.mark.parametrize("is_surveyed", [True, False])
+def test_etcd_restore_does_not_bind_the_directory_of_a_returned_server(simulate, monkeypatch, is_surveyed):
+    async def test(user):
+        await user.save_snapshot()
+        await user.start_volume_move("lab-1")
+        await user.settle_volume()
+        monkeypatch.setattr(survey, "may_have_volumes", lambda *_: is_surveyed)
+        monkeypatch.setattr(survey.Survey, "is_current", lambda *_: False)
+        outdated = leave_outdated_directory(user, "lab-2")
+        if is_surveyed:
+            await user.wait_until(lambda: list_recoveries(user), "a survey", 1.0)
+        await user.restore_newest()
+        assert not outdated.exists()
+        assert b"outdated" in {path.read_bytes() for path in user.fleet.list_files()}
+        await user.settle()
+        assert user.fleet.writer.node.name == "lab-1"
+
+    simulate(test)
+
+
+@pytest.mark.parametrize("choice", ["lab-1", "lab-2"])
+def test_user_chooses_between_diverged_directories(simulate, choice):
+    async def test(user):
+        await user.save_snapshot()
+        await user.start_volume_move("lab-1")
+        await user.finish_volume()
+        await user.restore_newest()
+        user.fleet.may_go_back = True
+        leave_outdated_directory(user, "lab-2")
+        await user.fleet.advance_time(65.0)
+        assert (await user.manager.get_inventory(CLUSTER)).misplaced == (CLAIM,)
+        assert (await user.restore_missing())[CLAIM].reason == Reason.VOLUME_LOCATION_UNCERTAIN
+        with pytest.raises(Refused):
+            await user.confirm_volume()
+        await user.start_volume_move(choice)
+        await user.finish_volume()
+        assert user.fleet.newest.startswith(b"outdated") == (choice == "lab-2")
+        assert await user.restore_missing() == {}
+
+    simulate(test)
+
+
+def test_move_sets_aside_an_outdated_directory_and_never_binds_one(simulate):
+    async def test(user):
+        leave_outdated_directory(user, "lab-3")
+        await user.start_volume_move("lab-3")
+        assert (await user.finish_volume()).phase is VolumePhase.AWAIT_CONFIRMATION
+        assert b"outdated" in {path.read_bytes() for path in user.fleet.list_files()}
+        await user.forget("lab-3")
+        leave_outdated_directory(user, "lab-1")
+        with pytest.raises(Refused) as caught:
+            await user.start_volume_move("lab-1")
+        assert caught.value.reason == Reason.VOLUME_LOCATION_UNCERTAIN
+
+    simulate(test, servers=3)
+
+
+def test_lost_node_does_not_bring_back_rejected_contents(simulate):
+    async def test(user):
+        backups = []
+        for _ in range(2):
+            await user.finish_volume()
+            await user.start_volume_backup()
+            backups.append((await user.finish_volume()).backup)
+        user.fleet.may_go_back = True
+        await user.submit(await (await user.open_planner()).plan_restore(CLAIM, backups[0].id))
+        await user.settle_volume()
+        await user.forget("lab-2")
+        user.power_off("lab-3")
+        assert (await user.restore_missing())[CLAIM].reason == Reason.NODE_AWAY
+        [[restore]], _ = await plan_missing(await user.open_planner(), ignores_unreachable=True)
+        assert restore.backup.id == backups[0].id
+
+    simulate(test, servers=3)
