@@ -56,7 +56,9 @@ def test_crash_after_each_step(simulate, action, victim):
             steps, user.fleet.on_step = count(), lambda node: None
             if action == "rollback":
                 await user.start_volume_move()
-                await user.wait_until(lambda: not user.fleet.kubernetes.objects[VOLUMES], "a Lost claim", 0.001)
+                await user.wait_until(
+                    lambda: VOLUME_NAME not in user.fleet.kubernetes.objects[VOLUMES], "a Lost claim", 0.001
+                )
                 await user.cancel_volume()
             else:
                 await getattr(user, f"start_volume_{action}")()

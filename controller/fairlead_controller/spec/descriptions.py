@@ -183,7 +183,7 @@ DESCRIPTIONS: Mapping[str, Mapping[str, str]] = {
         ),
         "maxFreezeSeconds": (
             "Longest time that a volume's pods are frozen for the final pass of a backup, in seconds, from 1 to 600. "
-            "After that time, the pods resume and the backup fails."
+            "A pod's liveness probe can lower the limit. A backup that needs more time fails."
         ),
     },
     "Security": {

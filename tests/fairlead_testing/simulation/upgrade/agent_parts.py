@@ -14,7 +14,7 @@ from fairlead_testing.simulation.restore.agent_parts import NodeLister
 from fairlead_testing.simulation.schedule import FAILING_VERBOSITY
 from fairlead_wire.protocol import draining
 from fairlead_wire.protocol.assignment import ObjectSpec
-from fairlead_wire.protocol.verification import RehearsalProblem, RehearsalReport, RehearsalRequest
+from fairlead_wire.protocol.verification import RehearsalProblem, RehearsalReport, RehearsalRequest, VerificationReport
 
 EVICTION_SECONDS, REHEARSAL_SECONDS = 4.0, 3.0
 _DRAIN_PATH = f"/{draining.build_drain_name('')}"
@@ -65,6 +65,9 @@ class SimulatedRehearsal(SnapshotVerifier):
 
     def __init__(self) -> None:
         pass
+
+    async def verify(self, *_: object) -> VerificationReport:
+        return VerificationReport(1)
 
     async def rehearse(self, request: RehearsalRequest) -> RehearsalReport:
         await asyncio.sleep(REHEARSAL_SECONDS)
