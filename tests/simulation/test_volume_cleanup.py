@@ -8,6 +8,7 @@ import pytest
 
 from fairlead_controller.volumes import cleanup, garbage
 from fairlead_controller.volumes.cluster_access import ClusterAccess
+from fairlead_controller.volumes.deletion import RepositoryDeleter
 from fairlead_controller.volumes.manager import ROUND_SECONDS
 from fairlead_testing.simulation.restore.scenario import run_scenario
 from fairlead_testing.simulation.volumes.restic import FakeRestic
@@ -26,6 +27,10 @@ def simulate(tmp_path):
 def prune(monkeypatch):
     monkeypatch.setattr(cleanup, "prune_repository", mock := AsyncMock())
     return mock
+
+
+async def hang(*_):
+    await asyncio.Event().wait()
 
 
 async def read_record(user):
@@ -96,9 +101,6 @@ def test_damaged_or_foreign_repository_is_not_cleaned(simulate, prune, kind):
 
 
 def test_restore_interrupts_a_prune_and_a_failed_prune_is_recorded_and_retried(simulate, prune, monkeypatch):
-    async def hang(*_):
-        await asyncio.Event().wait()
-
     async def test(user):
         prune.side_effect = hang
         await back_up(user, needs_prune=True)
@@ -114,4 +116,19 @@ def test_restore_interrupts_a_prune_and_a_failed_prune_is_recorded_and_retried(s
         assert (record.needs_cleanup, record.cleanup_error) == (False, "")
 
     monkeypatch.setattr(cleanup, "FIRST_RETRY_SECONDS", 1.0)
+    simulate(test)
+
+
+def test_deletion_interrupts_a_prune(simulate, prune):
+    async def test(user):
+        prune.side_effect = hang
+        await back_up(user, needs_prune=True)
+        await user.wait_until(lambda: prune.called, "the prune")
+        record = await read_record(user)
+        catalog = await user.manager.require_catalog()
+        store = user.fleet.controller.subsystems.deps.store
+        async with asyncio.timeout(ROUND_SECONDS):
+            await RepositoryDeleter(store, user.manager, catalog, record.cluster).delete(record)
+        assert not catalog.list_all_cached()
+
     simulate(test)

@@ -84,6 +84,7 @@ class RepositoryDeleter:
 
     async def delete(self, record: VolumeRepository) -> None:
         """Delete a planned repository, unless it has changed or come into use. Files that are not restic's stay."""
+        self.manager.interrupt_cleanup(record.path)
         async with self.manager.lock_repository(record.path):
             try:
                 current = await self.catalog.read(record.path)

@@ -147,6 +147,10 @@ class VolumeManager:
             self._catalog = VolumeCatalog(bucket)
         return self._catalog
 
+    def interrupt_cleanup(self, path: str) -> None:
+        """Stop a repository's running prune, which can hold its lock for hours."""
+        self._cleaner.interrupt(path)
+
     def lock_repository(self, path: str) -> asyncio.Lock:
         """Return the lock that grants exclusive use of a repository."""
         return self._locks.setdefault(path, asyncio.Lock())
