@@ -53,13 +53,16 @@ class DeletionPolicy:
         if not self._is_own(record):
             return UnusedCause.SUPERSEDED
         current_path = choose_repository(self._get_first_path(record), self.inventory.repositories)
-        return UnusedCause.DAMAGED if record.is_damaged and record.path != current_path else None
+        is_replaced = record.is_damaged and record.path != current_path
+        return UnusedCause.DAMAGED if is_replaced or self._blocks_replacement(record) else None
 
     def check_deletion(self, record: VolumeRepository, before_restore: bool) -> None:
         """Raise `Refused` if an unused repository must stay. `before_restore` allows those of other lineages."""
         check_not_in_use(record, self.inventory.operations)
         if not self._is_own(record):
             self._check_writer_stopped(record, before_restore)
+        if self._blocks_replacement(record):
+            return
         if record.backups and self._needs_replacement(record) and not self._has_replacement(record):
             raise Refused(
                 "The PVC's current volume has no verified backup with data that replaces these backups.",
@@ -73,6 +76,13 @@ class DeletionPolicy:
 
     def _get_first_path(self, record: VolumeRepository) -> str:
         return get_repository_path(self.cluster, record.volume, self.lineage)
+
+    def _blocks_replacement(self, record: VolumeRepository) -> bool:
+        """Return whether all paths of a claim's current volume are damaged, and this repository is the least useful."""
+        paths = list_repository_paths(self._get_first_path(record))
+        damaged = [other for other in self.inventory.repositories if other.path in paths and other.is_damaged]
+        is_current = self.inventory.find_volume_name(record.volume.claim) == record.volume.name
+        return is_current and len(damaged) == len(paths) and min(damaged, key=_rank_usefulness) == record
 
     def _check_writer_stopped(self, record: VolumeRepository, before_restore: bool) -> None:
         """Raise `Refused` while the original may still run. A running controller uploads a backup every day."""
@@ -105,6 +115,12 @@ class DeletionPolicy:
             for other, backup in self.inventory.list_backups(record.volume.claim)
             if self.find_cause(other) is None and not other.is_suspect
         )
+
+
+def _rank_usefulness(record: VolumeRepository) -> tuple[tuple[bool, float], str]:
+    """Rank a repository by its best backup with data. A verified backup beats a newer one."""
+    ranks = ((bool(backup.verified_at), backup.created_at) for backup in record.backups if backup.size)
+    return max(ranks, default=(False, 0.0)), record.path
 
 
 def check_not_in_use(record: VolumeRepository, operations: Iterable[VolumeOperation]) -> None:

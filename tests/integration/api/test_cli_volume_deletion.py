@@ -203,3 +203,13 @@ def test_interrupted_deletion_offers_no_backup_and_can_be_repeated(world):
     world.s3.protected = "nothing"
     assert world.delete("default/gone") == (["deleted-claim"], [])
     assert world.s3.files == {}
+
+
+def test_least_useful_repository_can_be_deleted_if_all_are_damaged(world):
+    world.add_repository(is_damaged=True)
+    world.add_repository(suffix="2", backup=replace(OLD, created_at=OLD.created_at + 1), is_damaged=True)
+    assert world.delete(CLAIM) == ([], [Reason.VOLUME_BACKUP_NEEDED] * 2)
+    needed = dict(world.s3.files)
+    world.add_repository(suffix="3", backup=replace(OLD, created_at=time.time(), verified_at=0), is_damaged=True)
+    assert world.delete(CLAIM) == (["damaged"], [Reason.VOLUME_BACKUP_NEEDED] * 2)
+    assert world.s3.files == needed
