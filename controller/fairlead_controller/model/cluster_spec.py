@@ -372,10 +372,10 @@ class VolumeBackupSettings(_Schedule):
     def kept_periods(self) -> tuple[int, int, int]:
         """The numbers of daily, weekly and monthly backups to keep.
 
-        A custom `retention` alone is the total, as in version 0.3.0. A stored spec does not show whether a user wrote
-        the default value.
+        A `retention` below the default is the total, as in version 0.3.0. A higher one keeps the periods, because
+        raising a number must not delete backups.
         """
-        days, weeks, months = (7, 4, 3) if self.retention == _DEFAULT_VOLUME_RETENTION else (0, 0, 0)
+        days, weeks, months = (7, 4, 3) if self.retention >= _DEFAULT_VOLUME_RETENTION else (0, 0, 0)
         return (
             days if self.keep_daily is None else self.keep_daily,
             weeks if self.keep_weekly is None else self.keep_weekly,

@@ -167,15 +167,15 @@ DESCRIPTIONS: Mapping[str, Mapping[str, str]] = {
         ),
         "keepDaily": (
             "Number of days whose first backup is also kept, from 0 to 1000. "
-            "Default: 7 if `retention` is 14, otherwise 0."
+            "Default: 7 if `retention` is at least 14, otherwise 0."
         ),
         "keepWeekly": (
             "Number of weeks whose first backup is also kept, from 0 to 1000. "
-            "Default: 4 if `retention` is 14, otherwise 0."
+            "Default: 4 if `retention` is at least 14, otherwise 0."
         ),
         "keepMonthly": (
             "Number of months whose first backup is also kept, from 0 to 1000. "
-            "Default: 3 if `retention` is 14, otherwise 0."
+            "Default: 3 if `retention` is at least 14, otherwise 0."
         ),
         "window": (
             "Daily time window in UTC in which scheduled backups start, such as `22:00-04:00`. An `interval` above "

@@ -104,7 +104,7 @@ def test_boolean_is_not_a_number(path: str, value: str) -> None:
         ("false", "true", ["15 s"]),
         ("true", "false", ["kept"]),
         ("true", "{retention: 3}", ["deleted"]),
-        ("true", "{retention: 30}", ["deleted"]),
+        ("true", "{retention: 30}", ["30, 7 daily"]),
         ("true", "{keepMonthly: 1}", ["deleted"]),
         ("true", "{window: 22:00-04:00}", ["22:00-04:00 UTC"]),
         ("true", "{maxFreezeSeconds: 40}", ["40 s"]),

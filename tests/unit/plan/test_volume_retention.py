@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 from dataclasses import replace
+from itertools import pairwise
 
 import pytest
 
@@ -144,3 +145,9 @@ def test_notes_suggest_no_command_for_the_backup_of_an_accident():
     [original] = describe_unused_volume(pairs, "old", "restore", is_bound=True)
     assert "--backup" not in accident
     assert "--backup h0x" in original
+
+
+def test_higher_retention_deletes_no_more_backups():
+    backups = [build_backup(24 * day) for day in reversed(range(100))]
+    expired = [set(list_expired_backups(backups, VolumeBackupSettings(retention=count))) for count in range(1, 40)]
+    assert all(after <= before for before, after in pairwise(expired))
