@@ -11,7 +11,7 @@ from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 
 from fairlead_controller.plan.impact.pod_fit import Pod, Rejections, SchedulerView
-from fairlead_controller.plan.impact.scheduling import Object, matches_terms
+from fairlead_controller.plan.impact.scheduling import Object, accepts_pod, matches_pod, matches_terms
 from fairlead_controller.volumes.expected_pods import POD_RESOURCES, list_expected_pods
 from fairlead_wire.kubernetes.object_fields import get_field, get_list, get_map
 
@@ -23,6 +23,7 @@ _STARTUP_TAINTS = (
     "node.cloudprovider.kubernetes.io/uninitialized",
     "node.cilium.io/agent-not-ready",
 )
+_CORDON_TAINT = "node.kubernetes.io/unschedulable"
 _UNKNOWN_POD = Pod("", "", {}, {})
 
 
@@ -72,7 +73,8 @@ class ClusterLayout:
         volume_counts = Counter(self.locations.values())
 
         def rank(name: str) -> tuple[object, ...]:
-            suitability = (name in separated, doubts[name], name not in wanted, name not in preferred)
+            is_excluded = any(_is_permanently_excluded(view.nodes[name], pod) for pod in pods)
+            suitability = (name in separated, is_excluded, doubts[name], name not in wanted, name not in preferred)
             is_starting = any(map(_is_startup_taint, get_list(self.nodes[name], "spec", "taints")))
             return *suitability, is_starting, -spare_bytes[name] / (volume_counts[name] + 1), volume_counts[name], name
 
@@ -117,6 +119,12 @@ def _build_starting_node(name: str) -> Object:
     """Return the Node object that a kubelet is about to register."""
     labels = {"kubernetes.io/hostname": name, "kubernetes.io/os": "linux"}
     return {"metadata": {"name": name, "labels": labels}, "spec": {"taints": [{"key": _STARTUP_TAINTS[0]}]}}
+
+
+def _is_permanently_excluded(node: Object, pod: Pod) -> bool:
+    """Return whether a node would reject a pod even if it were empty and uncordoned."""
+    taints = [taint for taint in get_list(node, "spec", "taints") if taint["key"] != _CORDON_TAINT]
+    return not (matches_pod(node, pod.spec) and accepts_pod({"spec": {"taints": taints}}, pod.spec))
 
 
 def _is_startup_taint(taint: Object) -> bool:

@@ -55,21 +55,22 @@ class VolumePlacer:
         return sorted(volumes, key=lambda item: (item.node not in self._access.members, -self._estimate_size(item)))
 
     async def choose_node(self, sizes: Mapping[Volume, int]) -> str:
-        """Return the best node for volumes, and reserve their space. Raises `FairleadError` if no node is suitable.
+        """Return the best node for volumes, and reserve their space. Raises `FairleadError` if none can store them.
 
         A volume's own node is preferred. The choice leaves space for the other lost volumes of the same pods.
+        Scheduling rules that cannot be met do not keep data from being restored: `explain_unsuitable` reports them.
         """
         layout = await self._read_layout()
         sizes = {**self._list_lost_partners(layout, sizes), **sizes}
         claims = {volume.claim for volume in sizes if volume.node}
         # A drill checks the data, usually on fewer servers than the pods require.
         rejections = {} if self._access.is_drill else await asyncio.to_thread(layout.find_rejections, claims)
-        candidates = [name for name in self._access.members if name not in rejections]
-        disks = await asyncio.gather(*(self._compute_remainder(sizes, name) for name in candidates))
-        errors = {name: disk.error for name, disk in zip(candidates, disks, strict=True) if disk.error}
-        spare = {name: disk.usable_bytes or 0 for name, disk in zip(candidates, disks, strict=True) if not disk.error}
+        spare, errors = await self._measure_nodes(sizes, self._access.members.keys() - rejections.keys())
+        may_return = any(isinstance(error, Unreachable) for error in errors.values())
+        if not spare and not may_return:
+            spare, errors = await self._measure_nodes(sizes, self._access.members)
         if not spare:
-            raise _build_no_node_error(sizes, rejections, errors)
+            raise _build_no_node_error(sizes, errors)
         node = await asyncio.to_thread(layout.choose_best, claims, spare, self._list_preferred_nodes(layout, sizes))
         self._record(sizes, node)
         return node
@@ -81,11 +82,19 @@ class VolumePlacer:
             raise error
         self._record(sizes, node)
 
-    async def explain_unsuitable(self, volumes: Iterable[Volume], node: str) -> str:
-        """Return a warning if the volumes' pods cannot be scheduled on a node, or else an empty string."""
+    async def explain_unsuitable(self, volumes: Collection[Volume], node: str) -> str:
+        """Return a warning if volumes may not fit on a node, or their pods cannot run there. Otherwise it is empty."""
         layout = await self._read_layout()
         rejections = await asyncio.to_thread(layout.find_rejections, {item.claim for item in volumes if item.node})
-        return f"Node {node} {rejections[node]}. The pod may stay Pending." if node in rejections else ""
+        warnings = []
+        if node in rejections:
+            warnings.append(f"Node {node} {rejections[node]}. The pod may stay Pending.")
+        # A move reserves nothing and is not refused, because its volume may have shrunk since the newest backup.
+        sizes = {item: self._estimate_size(item) or 1 for item in volumes if item.claim not in self._placements}
+        error = (await self._compute_remainder(sizes, node)).error if sizes else None
+        if error and error.reason == Reason.DISK_FULL:
+            warnings.append(f"{error.message} This is an estimate. If the data does not fit, the move rolls back.")
+        return " ".join(warnings)
 
     def _record(self, sizes: Mapping[Volume, int], node: str) -> None:
         for volume, size in sizes.items():
@@ -123,6 +132,16 @@ class VolumePlacer:
 
     def _estimate_size(self, volume: Volume) -> int:
         return next((backup.disk_bytes for _, backup in self._inventory.list_backups(volume.claim, volume.name)), 0)
+
+    async def _measure_nodes(
+        self, sizes: Mapping[Volume, int], nodes: Collection[str]
+    ) -> tuple[dict[str, int], dict[str, FairleadError]]:
+        """Return the spare bytes of each node that can store the volumes, and the error of each other node."""
+        names = sorted(nodes)
+        disks = await asyncio.gather(*(self._compute_remainder(sizes, name) for name in names))
+        spare = {name: disk.usable_bytes or 0 for name, disk in zip(names, disks, strict=True) if not disk.error}
+        errors = {name: disk.error for name, disk in zip(names, disks, strict=True) if disk.error}
+        return spare, errors
 
     async def _compute_remainder(self, sizes: Mapping[Volume, int], node: str) -> _Disk:
         """Estimate the space that would remain on a node's fullest disk, or why the node cannot store the volumes."""
@@ -188,12 +207,9 @@ def _build_space_error(node: str, root: str, amount: str) -> Refused:
     )
 
 
-def _build_no_node_error(
-    volumes: Iterable[Volume], rejections: Mapping[str, str], errors: Mapping[str, FairleadError]
-) -> FairleadError:
+def _build_no_node_error(volumes: Iterable[Volume], errors: Mapping[str, FairleadError]) -> FairleadError:
     claims = sorted(volume.claim for volume in volumes)
     causes = [errors[name].message for name in sorted(errors)]
-    causes += [f"Node {name} {rejections[name]}." for name in sorted(rejections)]
     message = " ".join((f"No node is suitable for {', '.join(claims)}.", *causes[:MAX_LISTED_NODES]))
     for error in errors.values():
         if isinstance(error, Unreachable):
@@ -201,8 +217,4 @@ def _build_no_node_error(
     if errors:
         error = errors[min(errors)]
         return Refused(message, error.next_step, reason=error.reason)
-    return Refused(
-        message,
-        f"Add a suitable node, or choose one with `fairlead volume restore {claims[0]} --node NODE`.",
-        reason=Reason.NODES_LACKING,
-    )
+    return Refused(message, "Add a node to the cluster.", reason=Reason.NODES_LACKING)

@@ -154,14 +154,45 @@ async def test_absent_replicas_get_separate_nodes(rule, replicas):
     assert await cluster.place() == "abc"
 
 
-async def test_only_a_wanted_replica_is_refused_and_never_in_a_drill():
+async def test_replica_without_a_suitable_node_is_restored_with_a_warning():
     cluster = Cluster()
     cluster.add_stateful_set(3, 4, APART)
     assert await cluster.place() == "abca"
     cluster.objects["statefulsets"][0]["spec"]["replicas"] = 4
-    assert await cluster.find_refusal() == Reason.NODES_LACKING
-    cluster.is_drill = True
-    assert await cluster.place() == "abca"
+    placer = cluster.open_placer()
+    assert [await placer.choose_node({volume: 1}) for volume in cluster.sizes] == list("abca")
+    assert await placer.explain_unsuitable(list(cluster.sizes)[-1:], "a")
+
+
+async def test_busy_or_cordoned_node_is_better_than_one_that_never_accepts_the_pod():
+    cluster = Cluster(a=1000, b=100)
+    cordon = {"key": "node.kubernetes.io/unschedulable", "effect": "NoSchedule"}
+    cluster.objects["nodes"][0]["spec"] = {"taints": TAINTS}
+    cluster.objects["nodes"][1]["spec"] = {"unschedulable": True, "taints": [cordon]}
+    cluster.add_volume("data")
+    cluster.add_pod("data", **LARGE)
+    cluster.add_pod(nodeName="b", **LARGE)
+    assert await cluster.place() == "b"
+
+
+async def test_only_suitable_node_is_replaced_if_full_but_not_if_unreachable():
+    cluster = Cluster(a=100, b=0)
+    cluster.add_volume("data")
+    cluster.add_pod("data", nodeSelector={HOST: "b"})
+    assert await cluster.place() == "a"
+    cluster.space["b"] = Unreachable("No response.")
+    with pytest.raises(Unreachable):
+        await cluster.place()
+
+
+async def test_move_warns_about_space_but_a_return_to_an_existing_copy_does_not():
+    cluster = Cluster()
+    volumes = [cluster.add_volume(name, 60, node="a") for name in ("data", "wal")]
+    placer = cluster.open_placer()
+    assert not await placer.explain_unsuitable(volumes, "b")
+    assert await placer.explain_unsuitable(volumes, "c")
+    await placer.reserve(dict.fromkeys(volumes, 0), "c")
+    assert not await placer.explain_unsuitable(volumes, "c")
 
 
 async def test_volume_follows_the_other_volume_of_its_pod():
