@@ -93,6 +93,13 @@ groups:
         annotations:
           summary: "Backups of volume {{ $labels.claim }} in cluster {{ $labels.cluster }} cannot be created or verified."
           description: "Run `fairlead status` to see the error and the fix."
+      - alert: FairleadVolumeBackupInconsistent
+        expr: fairlead_volume_backup_problem{problem="separate"} == 1
+        for: 1h
+        labels: {severity: warning}
+        annotations:
+          summary: "Volume {{ $labels.claim }} in cluster {{ $labels.cluster }} is not backed up together with its pod's other volumes."
+          description: "A database may not start from these backups. Run `fairlead status` to see the fix."
       - alert: FairleadVolumePruneFailing
         expr: fairlead_concerns{subject="volume-cleanup"} > 0
         for: 6h

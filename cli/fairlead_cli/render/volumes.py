@@ -78,8 +78,8 @@ def format_backups(listing: ListVolumesResponse, now: float, wide: bool) -> str:
 
 
 def _format_backup_table(backups: Sequence[VolumeBackup], now: float, wide: bool) -> str:
-    headers = ("BACKUP", "CREATED", "SIZE", "METHOD", "DURATION", "FROZEN", "VERIFIED", *["REPOSITORY"] * wide)
-    rows = [
+    headers = ["BACKUP", "CREATED", "SIZE", "METHOD", "DURATION", "FROZEN", "VERIFIED", *["REPOSITORY"] * wide]
+    rows: list[tuple[str, ...]] = [
         (
             item.id[:SHORT_ID_LENGTH],
             format_time_ago(item.create_time, now),
@@ -92,6 +92,9 @@ def _format_backup_table(backups: Sequence[VolumeBackup], now: float, wide: bool
         )
         for item in backups
     ]
+    if any(item.partner_claims for item in backups):
+        headers.append("OTHER CLAIMS OF POD")
+        rows = [(*row, ",".join(item.partner_claims)) for row, item in zip(rows, backups, strict=True)]
     return format_table(headers, rows)
 
 

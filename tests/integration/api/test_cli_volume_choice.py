@@ -25,3 +25,9 @@ def test_restore_after_a_shrink_suggests_working_commands(beside, monkeypatch, t
     for command, backup in zip(commands, world.backups, strict=True):
         [operation] = json.loads(fairlead(*command.split(), "--dry-run", "-o", "json").out)["operations"]
         assert (operation["backup"]["id"], operation["node"]) == (backup.id, node)
+
+
+def test_listing_shows_the_partners_of_a_backup(beside, monkeypatch, tmp_path, fairlead):
+    world = World(beside, monkeypatch, tmp_path)
+    world.backups[:] = [replace(BACKUP, group="instant", partners=("shop/wal",))]
+    assert "shop/wal" in fairlead("volume", "ls", DATA.claim).out

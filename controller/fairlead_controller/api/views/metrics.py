@@ -315,7 +315,7 @@ def _collect_volume_metrics(statuses: Mapping[str, VolumeStatus]) -> Iterator[Me
     )
     yield _build_metric_family(
         "volume_backup_problem",
-        "1 if a scheduled volume's backup is suspect, failed, unverified, missing or old. Otherwise absent.",
+        "1 if a scheduled volume's backup is suspect, failed, unverified, missing, old or separate. Otherwise absent.",
         "cluster claim problem",
         (((*labels, item.problem.value), 1) for labels, item in volumes.items() if item.problem),
     )
