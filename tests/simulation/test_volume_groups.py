@@ -1,5 +1,6 @@
 """A pod with two claims. `VolumeFleet` checks that it never starts on contents from different instants."""
 
+import asyncio
 import shutil
 
 import pytest
@@ -141,7 +142,12 @@ def test_loss_of_one_staged_copy_rolls_back_the_installed_one(simulate, monkeypa
                 shutil.rmtree(user.get_node("lab-2").resolve(get_copy_path(LOG_PATH, operation.incoming_copy)))
             await install(runner, operation)
 
+        async def delay_data(runner, operation, roll_back=PhaseRunner._roll_back):
+            await asyncio.sleep(5 if operation.claim == CLAIM else 0)
+            return await roll_back(runner, operation)
+
         monkeypatch.setattr(PhaseRunner, "_install", lose_log)
+        monkeypatch.setattr(PhaseRunner, "_roll_back", delay_data)
         await user.start_volume_restore("lab-2")
         user.fleet.may_go_back = False
         assert (await user.finish_volume()).failed_phase is VolumePhase.INSTALL

@@ -1,21 +1,26 @@
 """The disks decide where a volume's newest contents are. `VolumeFleet` checks on which rows the pod starts."""
 
 import asyncio
+import shutil
 from contextvars import Context
+from dataclasses import replace
 from itertools import count
 
 import pytest
 
+from fairlead_agent.volumes.generations import write_generation
 from fairlead_controller.model.backups.volumes import VolumeAction, VolumePhase
 from fairlead_controller.volumes import survey
 from fairlead_controller.volumes.missing import plan_missing
+from fairlead_controller.volumes.objects import build_claim, build_volume
 from fairlead_testing.simulation.restore.scenario import run_scenario
 from fairlead_testing.simulation.user import CLUSTER
 from fairlead_testing.simulation.volumes.fleet import VOLUME_PATH
-from fairlead_testing.simulation.volumes.kubernetes import CLAIM
+from fairlead_testing.simulation.volumes.kubernetes import CLAIM, CLAIMS, VOLUMES
 from fairlead_testing.simulation.volumes.restic import DATA_FILE
 from fairlead_testing.simulation.volumes.scenario import VolumeScenario
-from fairlead_wire.errors import Refused
+from fairlead_wire.errors import Refused, Unreachable
+from fairlead_wire.protocol.volumes import get_copy_path
 from fairlead_wire.reasons import Reason
 
 pytestmark = pytest.mark.slow
@@ -34,6 +39,12 @@ def leave_outdated_directory(user, node):
     (directory := user.get_node(node).resolve(VOLUME_PATH)).mkdir(parents=True)
     (directory / DATA_FILE).write_bytes(b"outdated")
     return directory
+
+
+async def run_surveys(user, monkeypatch):
+    await user.open_planner()  # without a storage add-on, only known volumes start a survey
+    monkeypatch.setattr(survey.Survey, "is_current", lambda *_: False)
+    await user.fleet.advance_time(95.0)
 
 
 def list_recoveries(user):
@@ -142,5 +153,62 @@ def test_lost_node_does_not_bring_back_rejected_contents(simulate):
         assert (await user.restore_missing())[CLAIM].reason == Reason.NODE_AWAY
         [[restore]], _ = await plan_missing(await user.open_planner(), ignores_unreachable=True)
         assert restore.backup.id == backups[0].id
+
+    simulate(test, servers=3)
+
+
+@pytest.mark.parametrize("is_moved", [False, True])
+def test_survey_ignores_a_users_copy_beside_the_directory(simulate, monkeypatch, is_moved):
+    async def test(user):
+        if is_moved:
+            await user.start_volume_move("lab-1")
+        await user.settle_volume()
+        directory = user.fleet.writer.node.resolve(VOLUME_PATH)
+        shutil.copytree(directory, f"{directory}{'.bak' if is_moved else '-old'}")
+        await run_surveys(user, monkeypatch)
+        assert directory.exists()
+        assert (await user.manager.get_inventory(CLUSTER)).misplaced == ()
+
+    simulate(test)
+
+
+def test_survey_keeps_the_same_path_of_another_claim(simulate, monkeypatch):
+    async def test(user):
+        await user.finish_volume()
+        directory = leave_outdated_directory(user, "lab-1")
+        [original] = (await user.open_planner()).inventory.volumes
+        clone = replace(original, claim="default/clone", name="clone", node="lab-1")
+        kubernetes = user.fleet.kubernetes
+        kubernetes.create(VOLUMES, build_volume(clone, kubernetes.create(CLAIMS, build_claim(clone))))
+        await run_surveys(user, monkeypatch)
+        assert directory.exists()
+        assert user.get_node("lab-2").resolve(VOLUME_PATH).exists()
+        assert (await user.manager.get_inventory(CLUSTER)).misplaced == ()
+
+    simulate(test)
+
+
+def test_survey_leaves_the_copies_of_another_clusters_operation(simulate, monkeypatch):
+    async def test(user):
+        await user.start_volume_move("lab-1")
+        foreign = replace(await user.finish_volume(), cluster="original")
+        rows = {foreign.id: foreign}
+        user.fleet.database.now(lambda stored: stored.volume_operations.tables.volume_operations.update(rows))
+        user.get_node("lab-1").resolve(get_copy_path(VOLUME_PATH, foreign.incoming_copy)).mkdir()
+        await run_surveys(user, monkeypatch)
+        assert user.operations == ()
+
+    simulate(test)
+
+
+def test_confirm_keeps_a_newer_copy_on_an_unreachable_node(simulate, monkeypatch):
+    async def test(user):
+        await user.finish_volume()
+        (newer := user.get_node("lab-3").resolve(get_copy_path(VOLUME_PATH, "before-1"))).mkdir(parents=True)
+        write_generation(newer, 5)
+        await run_surveys(user, monkeypatch)
+        user.power_off("lab-3")
+        with pytest.raises(Unreachable):
+            await user.confirm_volume()
 
     simulate(test, servers=3)

@@ -6,10 +6,11 @@ import hashlib
 from collections import defaultdict
 from collections.abc import Iterable
 from contextlib import suppress
+from posixpath import split
 
 from fairlead.agent.v1.session_pb2 import Instruction
 from fairlead.agent.v1.volumes_pb2 import VolumeCommand
-from fairlead_controller.model.backups.volumes import PREVIOUS_PREFIX, VolumeCopy
+from fairlead_controller.model.backups.volumes import PREVIOUS_PREFIX, VolumeCopy, get_directory_id
 from fairlead_controller.model.cluster_state import ClusterState
 from fairlead_controller.model.node import Node
 from fairlead_controller.plan.operations.restore.volumes import VolumeDirectory
@@ -27,7 +28,7 @@ async def list_copies_on_node(instructions: Instructions, node: Node, root: str,
     result = await instructions.execute(node.id, Instruction(volume=command), TIMEOUT_SECONDS)
     owner = "" if is_shared else node.name
     return [
-        VolumeCopy(item.name.partition("_")[0], owner, item.copy, item.generation, item.changed_at)
+        VolumeCopy(get_directory_id(root, item.name), owner, item.copy, item.generation, item.changed_at)
         for item in result.volume.copies
     ]
 
@@ -64,4 +65,5 @@ async def _inspect(instructions: Instructions, node: Node, directory: VolumeDire
     result = await instructions.execute(
         node.id, Instruction(volume=VolumeCommand(path=directory.path)), TIMEOUT_SECONDS
     )
-    return VolumeCopy(directory.parts[0], node.name, "", result.volume.generation, directory.changed_at)
+    directory_id = get_directory_id(*split(directory.path))
+    return VolumeCopy(directory_id, node.name, "", result.volume.generation, directory.changed_at)

@@ -65,7 +65,14 @@ async def _is_at_risk(access: ClusterAccess, volume: Volume, operations: Sequenc
         return any([await _has_previous(access, volume, item) for item in operations])
     names = {node, *(item.source_node for item in operations)} & access.members.keys()
     listing = await disks.list_disks(access, [volume], [access.members[name] for name in sorted(names)], operations)
-    return locate_newest(volume, listing.list_copies(volume), ()).newest is Newest.DIVERGED
+    if error := listing.errors.get(volume.node):
+        raise error
+    copies = listing.list_copies(volume)
+    generation = max((copy.generation for copy in copies), default=0)
+    for item in operations:
+        if item.source_node in listing.errors and item.generation > generation:
+            raise listing.errors[item.source_node]  # the node would delete the newer copy when it returns
+    return locate_newest(volume, copies, ()).newest is Newest.DIVERGED
 
 
 async def find_previous(

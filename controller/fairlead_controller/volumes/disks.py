@@ -8,7 +8,7 @@ from collections.abc import Collection, Iterable
 from dataclasses import dataclass, field, replace
 from posixpath import dirname
 
-from fairlead_controller.model.backups.volumes import Volume, VolumeCopy, VolumeOperation
+from fairlead_controller.model.backups.volumes import Volume, VolumeCopy, VolumeOperation, get_directory_id
 from fairlead_controller.model.node import Node
 from fairlead_controller.reconcile.restored_objects import list_on_node
 from fairlead_controller.reconcile.volume_copies import list_copies_on_node
@@ -23,22 +23,25 @@ MAX_CONCURRENT_NODES = 64
 
 @dataclass(frozen=True)
 class DiskListing:
-    """The copies by PersistentVolume, and why a node was not listed. The shared file system has an empty node name."""
+    """The copies by directory ID, and why a node was not listed. The shared file system has an empty node name."""
 
     copies: defaultdict[str, list[VolumeCopy]] = field(default_factory=lambda: defaultdict(list))
     errors: dict[str, FairleadError] = field(default_factory=dict)
+    bound: frozenset[tuple[str, str]] = frozenset()
+    """The directory ID and node of each volume. A user can give two volumes the same path on different nodes."""
 
     def list_copies(self, volume: Volume) -> list[VolumeCopy]:
         """Return a volume's directories and copies, sorted by node."""
         copies = (copy for copy in self.copies.get(volume.directory_id, ()) if bool(copy.node) == bool(volume.node))
-        return sorted(copies, key=lambda copy: (copy.node, copy.name))
+        own = (copy for copy in copies if copy.node == volume.node or (copy.volume, copy.node) not in self.bound)
+        return sorted(own, key=lambda copy: (copy.node, copy.name))
 
 
 async def list_disks(
     access: ClusterAccess, volumes: Collection[Volume], nodes: Iterable[Node], operations: Collection[VolumeOperation]
 ) -> DiskListing:
     """List the storage directories of volumes. Agents of version 0.3.0 report only the copies of `operations`."""
-    listing = DiskListing()
+    listing = DiskListing(bound=frozenset((volume.directory_id, volume.node) for volume in volumes))
     slots = asyncio.Semaphore(MAX_CONCURRENT_NODES)
 
     async def add(node: Node, root: str, owner: str) -> None:
@@ -73,7 +76,9 @@ async def _list_directory(
     if Capability.VOLUME_COPIES in node.facts.capabilities:
         return await list_copies_on_node(access.deps.instructions, node, root, is_shared=not owner)
     entries = await list_on_node(access.deps.instructions, node.id, "volumedirectories", root)
-    copies = [VolumeCopy(entry["name"].partition("_")[0], owner, changed_at=entry["changed"]) for entry in entries]
+    copies = [
+        VolumeCopy(get_directory_id(root, entry["name"]), owner, changed_at=entry["changed"]) for entry in entries
+    ]
     for item in operations:
         source = item.source
         is_here = source is not None and source.node == owner and dirname(source.path) == root

@@ -52,6 +52,8 @@ class GroupRunner:
                 await self._run_in_turn()
                 await run_all(map(_record_restore, self.runners))
             case VolumePhase.ROLL_BACK:
+                for runner in self.runners:
+                    await runner.uninstall()
                 # A slow cleanup for one claim must not keep the pods from another.
                 await run_all(map(self._run_member, self.runners))
             case _:

@@ -9,7 +9,7 @@ still as it read them. A round every 30 seconds starts missing tasks, due backup
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Iterable, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Container, Coroutine, Iterable, Sequence
 from contextlib import asynccontextmanager, suppress
 from dataclasses import replace
 from functools import partial
@@ -184,16 +184,19 @@ class VolumeManager:
             await self._commit(accept)
 
     async def confirm(
-        self, cluster: str, claim: str, principal: str, validate_only: bool = False
+        self, cluster: str, claim: str, principal: str, validate_only: bool = False, ids: Container[str] | None = None
     ) -> list[VolumeOperation]:
-        """Start deleting the previous contents that a claim's operations keep, and return those operations."""
+        """Start deleting the previous contents that a claim's operations keep, and return those operations.
+
+        `ids` limits them to those of a preview. A survey can have found another copy since.
+        """
         access = await ClusterAccess.open(self._deps, cluster)
         check_nodes_adopted(Request.RESTORE_VOLUME, access.state)
 
         def accept(stored: Repositories) -> list[VolumeOperation]:
             operations = stored.volume_operations.all(cluster)
             _check_not_changing(item for item in operations if item.claim == claim)
-            confirmed = list_confirmed_together(operations, claim)
+            confirmed = [item for item in list_confirmed_together(operations, claim) if ids is None or item.id in ids]
             claims = {item.claim for item in confirmed}
             _check_not_changing(item for item in operations if item.claim in claims)
             return [replace(item, phase=VolumePhase.DISCARD, principal=principal, error="") for item in confirmed]
@@ -417,7 +420,9 @@ class VolumeManager:
                     return
                 await survey.repair_disks(planner.access, findings)
                 if findings.recoveries:
-                    await self._commit(lambda stored: findings.recoveries if is_unchanged(stored) else [])
+                    await self._commit(
+                        lambda stored: survey.list_own_recoveries(stored, findings) if is_unchanged(stored) else []
+                    )
             self._surveys[name] = findings
 
     async def _clean_repositories(self) -> None:

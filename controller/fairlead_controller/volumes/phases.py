@@ -134,10 +134,18 @@ class PhaseRunner:
         """Make a copy the volume's directory, and return whether that directory exists now."""
         if node not in self.access.members:
             return False
-        # Docker can recreate a missing directory. In a group's rollback, the new contents can be in place already.
+        await self._clear_path_for(node, volume, copy)  # Docker can recreate a missing directory
+        return await self._rename(node, volume, copy, "", generation)
+
+    async def _clear_path_for(self, node: str, volume: Volume, copy: str) -> None:
         if await self.access.has_directory(node, volume, copy) and await self._set_aside(node, volume):
             await self._delete_pods(await self.access.list_users(volume))
-        return await self._rename(node, volume, copy, "", generation)
+
+    async def uninstall(self) -> None:
+        """Set aside new contents that a failed install has left in the place of the previous contents."""
+        operation = self.operation
+        if operation.source and operation.failed_phase is VolumePhase.INSTALL:
+            await self._clear_path_for(operation.source_node, operation.source, operation.previous_copy)
 
     async def _read_manifest(self, volume: Volume) -> str:
         """Return a volume's current manifest. Raises `Refused` if its claim is gone, or would be without its pods."""

@@ -21,7 +21,8 @@ async def list_warnings(planner: VolumePlanner, group: Sequence[VolumeOperation]
                 f"Volume {first.claim} shares a pod with {join_names(others)}, whose contents will not be from the "
                 "same instant. A database may then fail to start, or lose data."
             )
-    is_relocated = first.action is not VolumeAction.BACKUP and first.node != first.source_node
+    is_new_node = first.source is None or first.node != first.source_node
+    is_relocated = first.action is not VolumeAction.BACKUP and is_new_node
     if is_relocated and (
         warning := await planner.placer.explain_unsuitable([item.target for item in group], first.node)
     ):

@@ -15,6 +15,7 @@ from dataclasses import dataclass, field, replace
 
 from fairlead_controller.model.addons import LOCAL_STORAGE, SHARED_STORAGE, get_enabled_addons
 from fairlead_controller.model.backups.volumes import (
+    STAGED_PREFIX,
     Volume,
     VolumeAction,
     VolumeCopy,
@@ -29,6 +30,7 @@ from fairlead_controller.plan.operations.volume_locations import (
     locate_newest,
 )
 from fairlead_controller.reconcile.volume_copies import set_aside
+from fairlead_controller.store.port import Repositories
 from fairlead_controller.volumes.cluster_access import ClusterAccess
 from fairlead_controller.volumes.missing import list_lost_volumes
 from fairlead_controller.volumes.requests import VolumePlanner
@@ -109,6 +111,16 @@ async def repair_disks(access: ClusterAccess, survey: Survey) -> None:
         await access.run_step(volume.node, volume, rename_to="", generation=generation)
 
 
+def list_own_recoveries(stored: Repositories, survey: Survey) -> list[VolumeOperation]:
+    """Omit the copies of another cluster's operations. A cloned cluster sees the original's shared file system."""
+    recoveries = []
+    for recovery in survey.recoveries:
+        owners = map(stored.volume_operations.get, {recovery.id, recovery.id.removeprefix(STAGED_PREFIX)})
+        if all(owner.cluster == recovery.cluster for owner in owners if owner):
+            recoveries.append(recovery)
+    return recoveries
+
+
 def _list_unexplained(copies: Iterable[VolumeCopy], operations: Iterable[VolumeOperation]) -> Iterator[VolumeCopy]:
     explained = {"", *(item.previous_copy for item in operations if not item.is_finished)}
     return (copy for copy in copies if copy.name not in explained)
@@ -125,6 +137,7 @@ async def _build_recovery(planner: VolumePlanner, volume: Volume, copy: VolumeCo
         # An undo prefers the latest operation, and takes the copies that a pod has used together.
         created_at=copy.generation / 1000,
         group=f"{group[0].claim}:{origin}",
+        generation=copy.generation,
     )
 
 

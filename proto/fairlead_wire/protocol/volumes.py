@@ -8,9 +8,11 @@ SHARED_MARKER = ".fairlead-shared"
 COPIES_DIRECTORY = ".fairlead"
 BACKUP_COPY = "backup"
 """The temporary copy from which a backup is uploaded."""
+COPY_NAME_LENGTH = 200
+"""How much of a directory's name its copies keep."""
 
 
 def get_copy_path(path: str, copy: str) -> str:
     """Return the path of a copy of a volume's directory, or of the directory itself if `copy` is empty."""
     root, _, name = path.rpartition("/")
-    return f"{root}/{COPIES_DIRECTORY}/{name[:200]}.{copy}" if copy else path
+    return f"{root}/{COPIES_DIRECTORY}/{name[:COPY_NAME_LENGTH]}.{copy}" if copy else path

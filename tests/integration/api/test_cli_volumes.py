@@ -180,3 +180,17 @@ def test_script_that_names_each_claim_of_a_pod_changes_them_once(world: World, f
         assert [item["claim"] for item in first] == ["shop/data", "shop/wal"]
         assert [item["id"] for item in second] == [first[1]["id"]]
     assert len(world.list_operations()) == 4
+
+
+def test_confirm_keeps_a_copy_that_is_found_during_the_request(
+    world: World, fairlead: Run, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    read_json(fairlead, "restore shop/data -y")
+    found = replace(world.list_operations()[0], id="found")
+
+    async def find_copy(*_: object) -> None:
+        await world.lab.server.store.write(lambda stored: stored.volume_operations.put(found))
+
+    monkeypatch.setattr("fairlead_controller.volumes.manager.check_contents_remain", find_copy)
+    read_json(fairlead, "confirm shop/data -y")
+    assert found in world.list_operations()

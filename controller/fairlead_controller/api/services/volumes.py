@@ -153,9 +153,10 @@ class VolumeService(volumes_pb2_grpc.VolumeServiceServicer):
         if done := find_confirmed_with_partner((await self._manager.get_inventory(cluster)).operations, claim):
             return volumes_pb2.ConfirmVolumeResponse(change=await self._report_done(request, done))
         operations = await self._manager.confirm(cluster, claim, get_caller().name, validate_only=True)
-        change = _begin_change(request, (item.id for item in operations))
+        ids = [item.id for item in operations]
+        change = _begin_change(request, ids)
         if not request.validate_only:
-            operations = await self._manager.confirm(cluster, claim, get_caller().name)
+            operations = await self._manager.confirm(cluster, claim, get_caller().name, ids=ids)
         change.operations.extend(map((await self._open_messages()).build_operation, operations))
         return volumes_pb2.ConfirmVolumeResponse(change=change)
 

@@ -4,11 +4,18 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 from enum import StrEnum
+from posixpath import split
 
 from fairlead_controller.model.backups.volume_coverage import UnsupportedVolume
+from fairlead_wire.protocol.volumes import COPY_NAME_LENGTH
 
 PREVIOUS_PREFIX = "before-"
 STAGED_PREFIX = "staged-"
+
+
+def get_directory_id(root: str, name: str) -> str:
+    """Return the key of a volume's directory and its copies. A user's own copy, such as NAME.bak, has another key."""
+    return f"{root}/{name[:COPY_NAME_LENGTH]}"
 
 
 @dataclass(frozen=True)
@@ -37,8 +44,7 @@ class Volume:
 
     @property
     def directory_id(self) -> str:
-        """The start of the directory's name. It differs from `name` only if a user has written the PersistentVolume."""
-        return self.path.rpartition("/")[2].partition("_")[0]
+        return get_directory_id(*split(self.path))
 
     @property
     def is_excluded(self) -> bool:

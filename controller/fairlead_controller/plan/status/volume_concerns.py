@@ -191,6 +191,8 @@ def _list_location_concerns(cluster: str, inventory: VolumeInventory) -> Iterato
     if inventory.misplaced:
         reason = f"These volumes have no directory, or an outdated one: {join_names(inventory.misplaced)}."
         remedy = f"Run `fairlead volume restore --missing --cluster {cluster}` to find their newest contents."
+        if not inventory.repositories:
+            remedy += " That requires S3 storage. If a volume's data is permanently lost, delete its claim and pods."
         yield Concern((), VOLUME, reason, "", remedy, warning=True)
 
 
