@@ -117,7 +117,7 @@ def list_expired_together(
 ) -> dict[str, list[VolumeBackup]]:
     """Apply a retention policy to the backups of a group's claims, and return the expired backups by claim.
 
-    A backup stays while a partner keeps its backup of that instant. One that lacks a partner replaces no complete one.
+    A backup stays while a partner keeps its backup of that instant. One without a partner replaces no complete one.
     """
     existing = {(claim, backup.group) for claim, items in backups.items() for backup in items}
     expired_ids = set()
