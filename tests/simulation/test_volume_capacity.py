@@ -64,6 +64,7 @@ def test_wait_in_the_queue_does_not_use_up_the_time_for_retries(tmp_path, monkey
         for name in ("retried", "slow"):
             await user.submit([replace(backup, id=name, target=replace(backup.target, claim=f"shop/{name}"))])
             await user.fleet.advance_time(1.0)
+        assert user.manager.attempts["retried"].started_at < user.manager.attempts["slow"].started_at
         await user.wait_for_volume_operations()
         assert [item.phase for item in user.operations] == [VolumePhase.SUCCEEDED] * 2
 

@@ -23,6 +23,8 @@ class Attempt:
 
     transferred_bytes: int = 0
     waits_for: str = ""
+    started_at: float = inf
+    """The Unix time at which the phase first left the queue."""
 
     def count_bytes(self, count: int) -> None:
         """Add to the bytes that were sent to or read from the bucket."""

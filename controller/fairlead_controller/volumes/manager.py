@@ -295,6 +295,8 @@ class VolumeManager:
         while True:
             async with self._queue.wait_for_turn(group[0], show_wait) as waited_seconds:
                 policy.deadline += waited_seconds
+                for attempt in (self.attempts[item.id] for item in group):
+                    attempt.started_at = min(attempt.started_at, self._deps.clock.now())
                 access = await ClusterAccess.open(self._deps, group[0].cluster)
                 group = [replace(item, node=access.locate(item.target, item.node)) for item in group]
                 if reason := _find_reason_to_stop(group[0], access.state.cluster, self._deps.clock.now()):

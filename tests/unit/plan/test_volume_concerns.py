@@ -1,11 +1,14 @@
 """The warnings about volume backups, restores and moves."""
 
+import re
 from dataclasses import replace
+from math import inf
+from pathlib import Path
 
 import pytest
 
 from fairlead_controller.model.backups import volumes as model
-from fairlead_controller.plan.status.volume_concerns import assess_volumes
+from fairlead_controller.plan.status.volume_concerns import BackupProblem, assess_volumes
 from fairlead_testing.planner.world import build_cluster
 
 NOW, HOUR = 1_800_000_000.0, 3600
@@ -85,3 +88,16 @@ def test_unusable_bucket_is_reported_instead_of_missing_backups_once_the_schedul
 def test_operation_warning_needs_no_schedule(moves, warns):
     status = assess(scheduled=False, operations=[build_operation("move", *move) for move in moves])
     assert [concern.subject for concern in status.concerns] == ["volume"] * warns
+
+
+@pytest.mark.parametrize(("started_at", "warns"), [(inf, False), (NOW - HOUR, False), (NOW - 7 * HOUR, True)])
+def test_time_in_the_queue_is_not_a_stuck_restore(started_at, warns):
+    inventory = model.VolumeInventory(operations=(build_operation("restore", "stage", 10),))
+    status = assess_volumes(build_cluster(), inventory, {}, 0.0, NOW, start_times={"op": started_at})
+    assert bool(status.concerns) == warns
+
+
+def test_each_backup_problem_has_an_alert():
+    rules = (Path(__file__).parents[3] / "deploy/monitoring/fairlead-alerts.yaml").read_text()
+    patterns = re.findall(r'fairlead_volume_backup_problem{problem=~?"(.*?)"', rules)
+    assert set("|".join(patterns).split("|")) == set(BackupProblem)

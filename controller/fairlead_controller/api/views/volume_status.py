@@ -21,6 +21,8 @@ async def load_volume_status(deps: ApiDependencies, cluster: Cluster) -> VolumeS
         since = max(since, enabled_at)
     inventory = await deps.volumes.get_inventory(cluster.name)
     waits = {key: attempt.waits_for for key, attempt in deps.volumes.attempts.items()}
+    start_times = {key: attempt.started_at for key, attempt in deps.volumes.attempts.items()}
+    now = deps.clock.now()
     return await run_sized(
-        len(inventory.volumes), assess_volumes, cluster, inventory, waits, since, deps.clock.now(), enabled_at
+        len(inventory.volumes), assess_volumes, cluster, inventory, waits, since, now, enabled_at, start_times
     )

@@ -88,12 +88,13 @@ def assess_volumes(
     since: float,
     now: float,
     enabled_at: float = 0.0,
+    start_times: Mapping[str, float] | None = None,
 ) -> VolumeStatus:
     """Return the status of a cluster's volumes.
 
     `since` is the Unix time since which this controller has run the schedule, and `enabled_at` since which the spec
-    has had it. `waits` has the reasons why operations wait, by ID. There are no warnings during an etcd restore, which
-    suspends all volume operations.
+    has had it. `waits` has the reasons why operations wait, by ID, and `start_times` when they left the queue.
+    There are no warnings during an etcd restore, which suspends all volume operations.
     """
     schedule = get_volume_schedule(cluster)
     interval = schedule.interval_seconds if schedule else 0
@@ -108,7 +109,7 @@ def assess_volumes(
         *_list_backup_concerns(cluster.name, volumes),
         *_list_cleanup_concerns(inventory),
         *_list_location_concerns(cluster.name, inventory),
-        *_list_operation_concerns(inventory, waits, now),
+        *_list_operation_concerns(inventory, waits, start_times or {}, now),
     )
     return VolumeStatus(inventory, interval, volumes, concerns)
 
@@ -196,12 +197,16 @@ def _list_location_concerns(cluster: str, inventory: VolumeInventory) -> Iterato
         yield Concern((), VOLUME, reason, "", remedy, warning=True)
 
 
-def _list_operation_concerns(inventory: VolumeInventory, waits: Mapping[str, str], now: float) -> Iterator[Concern]:
+def _list_operation_concerns(
+    inventory: VolumeInventory, waits: Mapping[str, str], start_times: Mapping[str, float], now: float
+) -> Iterator[Concern]:
     """Yield a warning for each restore or move that has failed, is stuck, or keeps old previous contents."""
     changes = [item for item in inventory.operations if item.action is not VolumeAction.BACKUP]
     latest = {(item.claim, item.action): item for item in changes}
     for item in changes:
         age, arguments = now - item.updated_at, f"{item.claim} --cluster {item.cluster}"
+        if item.phase is VolumePhase.STAGE:  # a stuck operation ahead in the queue has its own warning
+            age = now - start_times.get(item.id, item.updated_at)
         limit = MAX_COPY_SECONDS if item.phase in (VolumePhase.STAGE, VolumePhase.DISCARD) else MAX_SWITCH_SECONDS
         remedy = f"Run `fairlead volume ls {arguments}` to see the volume's state."
         if item is latest[item.claim, item.action] and _has_failed(item, now - FAILURE_SECONDS):
