@@ -112,6 +112,10 @@ def test_user_chooses_between_diverged_directories(simulate, choice):
         leave_outdated_directory(user, "lab-2")
         await user.fleet.advance_time(65.0)
         assert (await user.manager.get_inventory(CLUSTER)).misplaced == (CLAIM,)
+        await user.start_volume_move("lab-1")
+        await user.reach("bind")
+        await user.cancel_volume()  # must not turn the outdated directory into the newest
+        await user.finish_volume()
         assert (await user.restore_missing())[CLAIM].reason == Reason.VOLUME_LOCATION_UNCERTAIN
         with pytest.raises(Refused):
             await user.confirm_volume()
@@ -136,6 +140,19 @@ def test_move_sets_aside_an_outdated_directory_and_never_binds_one(simulate):
         assert caught.value.reason == Reason.VOLUME_LOCATION_UNCERTAIN
 
     simulate(test, servers=3)
+
+
+def test_confirming_a_move_keeps_the_copy_of_a_returned_server(simulate):
+    async def test(user):
+        leave_outdated_directory(user, "lab-1")
+        await user.start_volume_move("lab-1")
+        await user.wait_until(lambda: list_recoveries(user), "a survey", 1.0)
+        for is_kept in (True, False):
+            await user.confirm_volume()
+            await user.finish_volume()
+            assert (b"outdated" in {path.read_bytes() for path in user.fleet.list_files()}) == is_kept
+
+    simulate(test)
 
 
 def test_lost_node_does_not_bring_back_rejected_contents(simulate):

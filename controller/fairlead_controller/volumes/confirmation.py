@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
 
-from fairlead_controller.model.backups.volumes import Volume, VolumeOperation, VolumePhase
+from fairlead_controller.model.backups.volumes import Volume, VolumeAction, VolumeOperation, VolumePhase
 from fairlead_controller.plan.operations.volume_groups import list_group
 from fairlead_controller.plan.operations.volume_locations import Newest, locate_newest
 from fairlead_controller.volumes import disks
@@ -28,8 +28,13 @@ def list_unconfirmed(operations: Iterable[VolumeOperation], claim: str) -> list[
 
 
 def list_confirmed_together(operations: Sequence[VolumeOperation], claim: str) -> list[VolumeOperation]:
-    """Return a claim's unconfirmed operations with those of its partners, whose contents are useless alone."""
-    members = (member for item in list_unconfirmed(operations, claim) for member in list_group(operations, item))
+    """Return a claim's unconfirmed operations with those of its partners, whose contents are useless alone.
+
+    The copy of a returned server needs its own confirmation. A script that confirms its move must not delete it.
+    """
+    unconfirmed = list_unconfirmed(operations, claim)
+    requested = [item for item in unconfirmed if item.action is not VolumeAction.RECOVERY]
+    members = (member for item in requested or unconfirmed for member in list_group(operations, item))
     return [item for item in dict.fromkeys(members) if item.phase is VolumePhase.AWAIT_CONFIRMATION]
 
 

@@ -420,7 +420,11 @@ class VolumeManager:
             async with self._lock_directories(name):
                 if not await self._deps.store.read(is_unchanged):
                     return
-                await survey.repair_disks(planner.access, findings)
+                try:
+                    await survey.repair_disks(planner.access, findings)
+                except FairleadError as error:
+                    _log.warning("cannot set aside an outdated volume directory", error=error.message)
+                    findings.interval = survey.FOLLOW_UP_SECONDS
                 if findings.recoveries:
                     await self._commit(
                         lambda stored: survey.list_own_recoveries(stored, findings) if is_unchanged(stored) else []

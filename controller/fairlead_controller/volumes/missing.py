@@ -143,26 +143,30 @@ class _Recovery:
         raise self._build_choice_error(volume, location)
 
     def _build_choice_error(self, volume: Volume, location: Location) -> Refused:
-        copy = location.copies[0]
-        cluster = self.planner.access.state.cluster.name
-        move = f"fairlead volume move {volume.claim} --cluster {cluster} --to"
-        if not copy.is_in_cluster:
-            steps = [f"To use them, add {copy.node} to the cluster, and try again."]
-        elif not copy.node or (location.newest is Newest.DIVERGED and copy.node == volume.node):
-            steps = [f"To use them, run `fairlead volume undo {volume.claim} --cluster {cluster}`."]
-        else:
-            steps = [f"To use them, run `{move} {'NODE' if location.copies[1:] else copy.node}`."]
-        if location.newest is Newest.DIVERGED and volume.node:
-            steps.append(f"To keep the contents that are in use, run `{move} {volume.node}`.")
-        elif backups := self._list_backups(volume):
-            command = format_restore_command(cluster, volume.claim)
-            steps.append(f"To use a backup instead, run `{command} --backup {backups[0][1].id[:12]}`.")
-        places = (f"{get_copy_path(volume.path, item.name)} on {item.node or 'the share'}" for item in location.copies)
+        places = [f"{get_copy_path(volume.path, item.name)} on {item.node or 'the share'}" for item in location.copies]
         return Refused(
-            f"The newest contents of volume {volume.claim} may be in {' or '.join(places)}.",
-            " ".join(steps),
+            f"The newest contents of volume {volume.claim} may be in {' or '.join(places) or 'a backup'}.",
+            " ".join(self._list_choices(volume, location)),
             reason=Reason.VOLUME_LOCATION_UNCERTAIN,
         )
+
+    def _list_choices(self, volume: Volume, location: Location) -> Iterator[str]:
+        cluster = self.planner.access.state.cluster.name
+        move = f"fairlead volume move {volume.claim} --cluster {cluster} --to"
+        is_in_use = location.newest is Newest.DIVERGED
+        for copy in location.copies[:1]:
+            if not copy.is_in_cluster:
+                yield f"To use them, add {copy.node} to the cluster, and try again."
+            elif not copy.node or (is_in_use and copy.node == volume.node):
+                yield f"To use them, run `fairlead volume undo {volume.claim} --cluster {cluster}`."
+            else:
+                yield f"To use them, run `{move} {'NODE' if location.copies[1:] else copy.node}`."
+        if backups := [backup for _, backup in self._list_backups(volume) if backup.size]:
+            newest = max(backups, key=lambda backup: backup.generation)
+            command = format_restore_command(cluster, volume.claim)
+            yield f"To use the backup, run `{command} --backup {newest.id[:12]}`."
+        if is_in_use and volume.node:
+            yield f"To keep the contents that are in use, run `{move} {volume.node}`."
 
     def _check_partners_unchanged(self, copies: Mapping[Volume, VolumeCopy], partners: Sequence[Volume]) -> None:
         """Raise `Refused` if an interrupted operation has installed the new contents of only some claims."""

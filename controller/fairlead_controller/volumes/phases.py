@@ -97,7 +97,10 @@ class PhaseRunner:
         # Staging can take hours, in which a user may have changed the reclaim policy.
         manifest, has_previous = await self._read_manifest(source), False
         if operation.has_previous and node in access.members:
-            has_previous = await self._rename(node, source, "", operation.previous_copy, operation.generation)
+            # A return to another copy can replace outdated contents, which a rollback must not turn into the newest.
+            is_return = operation.action in (VolumeAction.UNDO, VolumeAction.REBIND)
+            generation = 0 if is_return else operation.generation
+            has_previous = await self._rename(node, source, "", operation.previous_copy, generation)
         elif await access.has_directory(node, source):
             raise Refused(f"The directory {source.path} has returned on {node}.", "Check its contents, and try again.")
         await self._clear_target(operation)

@@ -88,7 +88,8 @@ async def survey_disks(planner: VolumePlanner) -> Survey:
         copies = disks.list_copies(volume)
         for copy in _list_unexplained(copies, changes):
             survey.recoveries.append(await _build_recovery(planner, volume, copy))
-        if locate_newest(volume, copies, ()).newest is not Newest.IN_PLACE:
+        backups = planner.inventory.list_backups(volume.claim, volume.name)
+        if locate_newest(volume, copies, backups).newest is not Newest.IN_PLACE:
             survey.misplaced.append(volume.claim)
         elif access.supports_copies(*(copy.node for copy in copies)):
             survey.superseded += [(volume, copy) for copy in list_superseded(copies)]

@@ -52,6 +52,7 @@ def test_backup_stays_while_its_partner_does():
     [
         ([("one", "", 5), ("two", "", 0)], {}, Newest.IN_PLACE),
         ([("one", "", 0), ("two", "", 5)], {}, Newest.DIVERGED),
+        ([("one", "", 0)], {"generation": 5}, Newest.DIVERGED),
         ([("one", "before-1", 5)], {"generation": 5}, Newest.IN_COPY),
         ([("one", "before-1", 5)], {"generation": 6}, Newest.IN_BACKUP),
         ([("one", "before-1", 5)], {"generation": 6, "size": 0}, Newest.IN_COPY),

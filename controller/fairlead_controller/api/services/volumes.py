@@ -166,7 +166,11 @@ class VolumeService(volumes_pb2_grpc.VolumeServiceServicer):
         operations = (await self._manager.get_inventory(cluster)).operations
         if done := find_partner_operation(operations, claim, VolumeAction.UNDO, self._deps.clock.now()):
             return volumes_pb2.UndoVolumeResponse(change=await self._report_done(request, done))
-        unfinished = (item for item in operations if item.claim == claim and not item.is_finished)
+        unfinished = (
+            item
+            for item in operations
+            if item.claim == claim and not item.is_finished and item.action is not VolumeAction.RECOVERY
+        )
         # A scheduled backup must not absorb the undo of an unconfirmed restore.
         undone = min(unfinished, key=lambda item: (not item.changes_volume, item.is_running), default=None)
         if undone is None or not undone.is_running:

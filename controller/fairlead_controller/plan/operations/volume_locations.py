@@ -25,7 +25,7 @@ class Newest(Enum):
     IN_COPY = auto()
     IN_BACKUP = auto()
     DIVERGED = auto()
-    """A copy is newer than the directory in use, to which pods may have written since."""
+    """A copy or a backup is newer than the directory in use, to which pods may have written since."""
     UNCERTAIN = auto()
     """One of the copies may be the newest."""
     UNREACHABLE = auto()
@@ -51,13 +51,16 @@ def locate_newest(
     used = [copy for copy in copies if not copy.is_staged]
     generation = max((copy.generation for copy in used), default=0)
     newest = tuple(copy for copy in used if copy.generation == generation)
+    with_data = [(record, backup) for record, backup in backups if backup.size]
+    has_newer_backup = any(backup.generation > generation for _, backup in with_data)
 
     if current := find_current(volume, used):
-        return Location(Newest.IN_PLACE) if current in newest else Location(Newest.DIVERGED, newest)
+        if current not in newest:
+            return Location(Newest.DIVERGED, newest)
+        return Location(Newest.DIVERGED if has_newer_backup else Newest.IN_PLACE)
     if has_unlisted_nodes:
         return Location(Newest.UNREACHABLE)
-    with_data = [(record, backup) for record, backup in backups if backup.size]
-    if not newest or any(backup.generation > generation for _, backup in with_data):
+    if not newest or has_newer_backup:
         return Location(Newest.IN_BACKUP)
     if any(backup.restored_generation > generation for _, backup in with_data):
         # The copy has later writes than the backup, but a user had decided to replace it with that backup.
