@@ -7,6 +7,7 @@ from contextlib import nullcontext
 from dataclasses import replace
 from pathlib import Path
 from random import Random
+from unittest.mock import AsyncMock
 
 import pytest
 import pytest_asyncio
@@ -161,6 +162,29 @@ async def test_placeholder_never_becomes_a_backup(bench, repository, final_passe
         monkeypatch.setattr(repository, "run_pass", lose_parent)
         backup = await bench.back_up(repository, volume, 60)
     assert describe_tree(await bench.restore(repository, volume, backup)) == describe_tree(Path(volume.path))
+
+
+@pytest.mark.parametrize("damage", [Path.unlink, Path.touch])
+async def test_damaged_copy_leaves_no_final_snapshot(bench, repository, final_passes, monkeypatch, damage):
+    volume = bench.create_volume()
+    (Path(volume.path) / "static").write_bytes(os.urandom(100_000))
+    placeholder = Path(get_copy_path(volume.path, BACKUP_COPY), "static")
+    monkeypatch.setattr("fairlead_controller.volumes.backup.upload_frozen", AsyncMock(side_effect=InterruptedError))
+    with bench.run_pod(volume):
+        await bench.back_up(repository, volume, 60)
+        existing = await repository._list_snapshots()
+        run_around_freeze(monkeypatch, lambda: None, lambda: damage(placeholder))
+        with pytest.raises(InterruptedError):
+            await bench.back_up(repository, volume, 60)
+    assert len(await repository._list_snapshots()) == len(existing) + 1  # the preliminary base
+
+
+async def test_shared_volume_with_a_slow_copy_is_uploaded_frozen(bench, repository, final_passes, monkeypatch):
+    monkeypatch.setattr("fairlead_controller.volumes.local_copy._copy_while_running", AsyncMock(return_value=1000))
+    volume = replace(bench.create_volume(), node="")
+    with bench.run_pod(volume):
+        await bench.back_up(repository, volume, 60)
+    assert final_passes == [("", 0)]
 
 
 async def test_only_the_changing_files_need_space(bench, repository, final_passes, monkeypatch):

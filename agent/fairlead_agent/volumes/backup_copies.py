@@ -14,6 +14,7 @@ import asyncio
 import os
 import time
 from collections.abc import Awaitable, Callable, Iterator
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -39,6 +40,8 @@ MAX_IDLE_SECONDS = 1800.0
 SYNC_TIMEOUT_SECONDS = 900.0
 _CALLS_PER_SPACE_CHECK = 256
 _DISK_IS_FULL = "the disk is nearly full"
+_THREADS = ThreadPoolExecutor(64, thread_name_prefix="volume-copy")
+"""All claims of a pod are copied at once, which could occupy the agent's few default threads for hours."""
 
 
 async def sync_file_system(directory: Path) -> None:
@@ -97,6 +100,7 @@ class _BackupCopy:
 
     def delete(self) -> None:
         """Delete the copy's files."""
+        self.tree.forget_entries()
         if problem := remove_own_tree(self.tree.target):
             raise HostFailure(problem)
 
@@ -117,6 +121,7 @@ class BackupCopies:
     stop_restic: Callable[[str], Awaitable[None]]
     sync: Callable[[Path], Awaitable[None]] = sync_file_system
     _copies: dict[str, _BackupCopy] = field(default_factory=dict)
+    _leftovers: dict[str, asyncio.Future[None]] = field(default_factory=dict)
     _running_commands: int = 0
 
     @contextmanager
@@ -129,10 +134,10 @@ class BackupCopies:
             self._running_commands -= 1
 
     def remove_leftovers(self) -> None:
-        """Delete the copies of an earlier agent process."""
+        """Start to delete the copies of an earlier agent process. On a shared file system, that can hang."""
+        loop = asyncio.get_running_loop()
         for record in self.paths.resolve(RECORDS_DIRECTORY).glob("[!.]*"):
-            remove_own_tree(Path(get_copy_path(record.read_text(), BACKUP_COPY)))
-            record.unlink()
+            self._leftovers[record.name] = loop.run_in_executor(_THREADS, _remove_leftover, record)
 
     async def execute(
         self, name: str, source: Path, step: BackupCopyStep, measure_space: Callable[[], int]
@@ -162,6 +167,8 @@ class BackupCopies:
 
     async def discard(self, name: str) -> None:
         """End a copy's pass or upload, and wait until the copy is deleted."""
+        if leftover := self._leftovers.get(name):
+            await asyncio.wait([leftover])
         if (copy := self._copies.get(name)) and copy.guard:
             copy.failure = copy.failure or "the backup has ended"
             await asyncio.wait([copy.guard])
@@ -183,9 +190,12 @@ class BackupCopies:
                 await _run_pass(copy, lambda: copy.update(is_frozen=step.capture))
             case "save_index":
                 await _run_pass(copy, lambda: copy.save_index(step.save_index))
+            case None:
+                await _run_pass(copy, copy.tree.check_complete)
 
     async def _guard(self, name: str, copy: _BackupCopy) -> None:
         """Wait until a copy has failed or is no longer needed, and delete it."""
+        loop = asyncio.get_running_loop()
         idle_seconds = 0.0
         while not copy.failure:
             await asyncio.sleep(GUARD_SECONDS)
@@ -194,22 +204,28 @@ class BackupCopies:
             if idle_seconds > MAX_IDLE_SECONDS:
                 copy.failure = "the controller did not continue the backup"
             with suppress(OSError, HostFailure):
-                if await asyncio.to_thread(copy.measure_space) < 0:
+                if await loop.run_in_executor(_THREADS, copy.measure_space) < 0:
                     copy.failure = _DISK_IS_FULL
         async with copy.lock:
             with suppress(RuntimeFailure):
                 await self.stop_restic(name)
             with suppress(OSError, HostFailure):  # the record stays for the next agent process
-                await asyncio.to_thread(copy.delete)
+                await loop.run_in_executor(_THREADS, copy.delete)
                 self._get_record(name).unlink(missing_ok=True)
 
     def _get_record(self, name: str) -> Path:
         return self.paths.resolve(RECORDS_DIRECTORY) / name
 
 
+def _remove_leftover(record: Path) -> None:
+    with suppress(OSError):  # the record stays for the next agent process
+        if not remove_own_tree(Path(get_copy_path(record.read_text(), BACKUP_COPY))):
+            record.unlink()
+
+
 async def _run_pass(copy: _BackupCopy, work: Callable[[], None]) -> None:
     """Run work in a thread. A cancellation stops it, and waits until it no longer writes."""
-    thread = asyncio.ensure_future(asyncio.to_thread(work))
+    thread = asyncio.get_running_loop().run_in_executor(_THREADS, work)
     try:
         await asyncio.shield(thread)
     except asyncio.CancelledError:

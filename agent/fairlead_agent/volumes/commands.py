@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import re
 from collections.abc import Awaitable, Callable
-from contextlib import suppress
+from contextlib import nullcontext, suppress
 from dataclasses import dataclass, field
 from functools import cached_property, partial
 from pathlib import Path
@@ -80,7 +80,7 @@ class VolumeCommands:
                 for path in (JOBS_DIRECTORY, CACHE_DIRECTORY):
                     await asyncio.to_thread(remove_own_tree, self.paths.resolve(path))
         with suppress(OSError):
-            await asyncio.to_thread(self.backup_copies.remove_leftovers)
+            self.backup_copies.remove_leftovers()
 
     async def execute(self, command: volumes_pb2.VolumeCommand, assignment: Assignment) -> Result:
         """Perform one step. Raises `HostFailure` or `RuntimeFailure`."""
@@ -110,7 +110,8 @@ class VolumeCommands:
                         return await self._use_backup_copy(f"{name}-copy", command)
                 case _:
                     async with self._locks.setdefault(name, asyncio.Lock()):
-                        return await self._use_directory(name, command)
+                        with self.backup_copies.keep_alive():  # without enough space, static files are uploaded first
+                            return await self._use_directory(name, command)
         except OSError as error:
             raise HostFailure(format_disk_error(error, command.path)) from None
         return Result()
@@ -131,7 +132,9 @@ class VolumeCommands:
             await self.backup_copies.discard(name)
             await asyncio.to_thread(remove_own_tree, locate_cache(self.paths, name))
             return Result()
-        async with self._locks.setdefault(name, asyncio.Lock()):
+        # The controller queries the state while restic waits to store its snapshot.
+        is_query = command.HasField("backup_copy") and not command.backup_copy.WhichOneof("action")
+        async with nullcontext() if is_query else self._locks.setdefault(name, asyncio.Lock()):
             if command.HasField("run_restic"):
                 return await self._run_restic(name, command, directory)
             source = await self._locate(command, "")

@@ -22,6 +22,8 @@ from fairlead_wire.util.atomic_files import read_or_empty
 RECORDS_DIRECTORY = "/run/fairlead/frozen"
 CGROUPS = "/sys/fs/cgroup"
 FREEZE_TIMEOUT_SECONDS = 5.0
+MIN_WATCHDOG_SECONDS = 5
+"""Docker must start the watchdog before it expires. The agent enforces a shorter limit, such as a liveness probe's."""
 _VALUES = {"cgroup.freeze": ("0", "1"), "freezer.state": ("THAWED", "FROZEN")}
 """The thawed and the frozen value of the control file, for cgroup v2 and v1."""
 _WATCHDOG = 'trap : TERM; sleep "$1" & wait; for file in /pods/*/"$2"; do echo "$3" >"$file"; done'
@@ -54,19 +56,22 @@ class PodFreezer:
 
     async def _freeze_group(self, name: str, image: str, controls: list[Path], seconds: int) -> None:
         thawed, frozen = _VALUES[controls[0].name]
-        script = ["/bin/sh", "-c", _WATCHDOG, "watchdog", str(seconds), controls[0].name, thawed]
+        watchdog_seconds = max(seconds, MIN_WATCHDOG_SECONDS)
+        script = ["/bin/sh", "-c", _WATCHDOG, "watchdog", str(watchdog_seconds), controls[0].name, thawed]
         body = {"Image": image, "Entrypoint": script, "HostConfig": {"CgroupnsMode": "host"}}
         mounts = (
             Mount(str(path.parent).removeprefix(self.host_root), f"/pods/{index}")
             for index, path in enumerate(controls)
         )
         loop = asyncio.get_running_loop()
-        latest_start = seconds + await start_container(self.docker, f"{name}-thaw", body, mounts)
+        latest_start = watchdog_seconds + await start_container(self.docker, f"{name}-thaw", body, mounts)
         if loop.time() > latest_start:
-            raise HostFailure("Docker took longer than spec.backups.volumes.maxFreezeSeconds to start the watchdog")
-        # The watchdog acts first, so that it cannot thaw a pod that the next group has frozen.
-        self._timers[name] = loop.call_later(seconds + 1, self._thaw_group, name)
-        deadline = min(latest_start, loop.time() + FREEZE_TIMEOUT_SECONDS)
+            raise HostFailure(f"Docker took longer than {watchdog_seconds} s to start the watchdog of the freeze")
+        # If possible, the watchdog acts first, so that it cannot thaw a pod that the next group has frozen.
+        timer_seconds = seconds + 1 if seconds == watchdog_seconds else seconds
+        # The deadline precedes the timer, so that no pod is frozen again after its record is deleted.
+        deadline = min(latest_start, loop.time() + min(seconds, FREEZE_TIMEOUT_SECONDS))
+        self._timers[name] = loop.call_later(timer_seconds, self._thaw_group, name)
         # cgroup v1 can miss a process that is forking, unless the request is repeated.
         while running := [path for path in controls if not _is_frozen(path)]:
             if loop.time() > deadline:

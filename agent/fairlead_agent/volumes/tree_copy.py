@@ -90,15 +90,24 @@ class TreeCopy:
         for path, modified_ns in directories if is_frozen else ():
             os.utime(self.target / path, ns=(modified_ns, modified_ns))
 
+    def check_complete(self) -> None:
+        """Raise `OSError` if entries are missing. Another node can delete a shared volume's copy as its leftover."""
+        if sum(entry.path in self._copied for entry in walk_tree(self.target)) < len(self._copied):
+            raise OSError(errno.ENOENT, "another process has deleted files of the copy")
+
+    def forget_entries(self) -> None:
+        """Free the memory of a copy that is no longer used."""
+        self._copied.clear()
+        self.placeholders.clear()
+        self.signatures.clear()
+
     def _walk(self, settled_before_ns: int) -> Iterator[tuple[Entry, bytes, str]]:
         """Yield each entry with its signature, and with the path under which the walk first met its inode."""
         first_names: dict[tuple[int, int], str] = {}
         self.signatures.clear()
         self.disk_bytes = 0
-        with closing(walk_tree(self.source)) as entries:
-            for count, entry in enumerate(entries):
-                if count >= MAX_ENTRIES:
-                    raise OSError(errno.E2BIG, f"more than {MAX_ENTRIES:,} files")
+        with closing(walk_tree(self.source, MAX_ENTRIES)) as entries:
+            for entry in entries:
                 self.check()
                 status = entry.status
                 signature = _compute_signature(entry) if status.st_ctime_ns < settled_before_ns else b""

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import errno
 import hashlib
+import math
 import os
 import stat
 from collections.abc import Generator, Iterator
@@ -16,6 +17,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 MAX_DEPTH = 256
+LONG_PATH_LENGTH = 256
 _DIRECTORY_FLAGS = os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW
 _PORTABLE_ATTRIBUTES = ("user.", "system.posix_acl_", "security.capability")
 
@@ -59,7 +61,20 @@ class Entry:
             return read_attributes(path)
 
 
-def walk_tree(root: Path) -> Generator[Entry, None, None]:
+@dataclass
+class _EntryLimit:
+    """Bounds the memory of a walk and its caller. An entry with a long path counts several times."""
+
+    maximum: float
+    count: int = 1
+
+    def add(self, path: str) -> None:
+        self.count += 1 + len(path) // LONG_PATH_LENGTH
+        if self.count > self.maximum:
+            raise OSError(errno.E2BIG, "too many files")
+
+
+def walk_tree(root: Path, max_entries: float = math.inf) -> Generator[Entry, None, None]:
     """Yield the root as ".", and then all entries in a fixed order, each directory before its contents.
 
     Entries that vanish are skipped. So are sockets, which restic does not store.
@@ -67,12 +82,12 @@ def walk_tree(root: Path) -> Generator[Entry, None, None]:
     fd = os.open(root, _DIRECTORY_FLAGS)
     try:
         yield Entry(".", ".", fd, os.fstat(fd))
-        yield from _walk_directory(".", ".", fd)
+        yield from _walk_directory(".", ".", fd, _EntryLimit(max_entries))
     finally:
         os.close(fd)
 
 
-def _walk_directory(path: str, name: str, parent_fd: int) -> Iterator[Entry]:
+def _walk_directory(path: str, name: str, parent_fd: int, limit: _EntryLimit) -> Iterator[Entry]:
     if path.count("/") > MAX_DEPTH:
         raise OSError(errno.ENAMETOOLONG, f"more than {MAX_DEPTH} levels of directories")
     try:
@@ -80,7 +95,7 @@ def _walk_directory(path: str, name: str, parent_fd: int) -> Iterator[Entry]:
     except (FileNotFoundError, NotADirectoryError):
         return
     try:
-        for child in sorted(os.listdir(fd), key=os.fsencode):  # noqa: PTH208 - a path could lead through a link
+        for child in _list_names(path, fd, limit):
             try:
                 entry = Entry(f"{path}/{child}", child, fd, os.lstat(child, dir_fd=fd))
             except FileNotFoundError:
@@ -88,9 +103,23 @@ def _walk_directory(path: str, name: str, parent_fd: int) -> Iterator[Entry]:
             if not stat.S_ISSOCK(entry.status.st_mode):
                 yield entry
             if stat.S_ISDIR(entry.status.st_mode):
-                yield from _walk_directory(entry.path, child, fd)
+                yield from _walk_directory(entry.path, child, fd, limit)
     finally:
         os.close(fd)
+
+
+def _list_names(path: str, fd: int, limit: _EntryLimit) -> list[str]:
+    """Return each name once.
+
+    The kernel can list a recreated entry twice. A second visit could turn a copied directory into a symbolic link,
+    while the pass still uses the paths of its files for hard links.
+    """
+    names = set()
+    with os.scandir(fd) as children:
+        for child in children:
+            limit.add(f"{path}/{child.name}")
+            names.add(child.name)
+    return sorted(names, key=os.fsencode)
 
 
 def read_attributes(path: str | Path) -> dict[str, bytes]:

@@ -50,7 +50,9 @@ async def back_up_through_copies(sources: Sequence[BackupSource], freeze: Freeze
         for copy in copies:
             await copy.start()
         estimate = await _copy_while_running(copies)
-        if estimate > MAX_COMPARISON_COST * freeze.limit.seconds:
+        # On a network file system, each copied file costs many more round trips than restic needs.
+        is_local = all(source.volume.node for source in sources)
+        if is_local and estimate > MAX_COMPARISON_COST * freeze.limit.seconds:
             raise freeze.limit.build_error(estimate)
         if estimate > freeze.limit.seconds:
             raise NoLocalCopy(f"its update takes {estimate:.0f} s")
@@ -101,10 +103,18 @@ class _LocalCopy:
             raise NoLocalCopy(f"{source.node} needs {format_size(state.missing_bytes)} more free space")
 
     async def upload(self) -> VolumeBackup:
-        """Create the final snapshot."""
-        snapshot = await self._run_restic(self.base, PassOptions(BACKUP_COPY))
-        state = await self.send()  # the agent can have deleted the copy during the upload
+        """Create the final snapshot. A wrong one must not stay in the bucket, where plain restic would select it."""
+        state = BackupCopyState()
+
+        async def check_copy() -> None:
+            try:
+                state.CopyFrom(await self.send())
+            except NoLocalCopy as failure:  # only a `FairleadError` denies restic's request
+                raise Refused(str(failure)) from None
+
+        snapshot = await self._run_restic(self.base, PassOptions(BACKUP_COPY, after_reading=check_copy))
         if snapshot.unmodified_files != state.placeholders:
+            await self.source.repository.delete_snapshot(snapshot.backup.id)
             raise NoLocalCopy("restic did not recognize its unchanged files")
         with suppress(NoLocalCopy):  # without an index, the next backup only takes longer
             await self.send(save_index=snapshot.backup.id)

@@ -109,3 +109,14 @@ async def test_thaw_does_not_overtake_its_freeze(freezer, create_cgroup):
     steps = VolumeCommand(freeze=REQUEST), VolumeCommand(thaw=True)
     await asyncio.gather(*(commands.execute(step, Mock()) for step in steps))
     assert not is_frozen()
+
+
+async def test_short_limit_does_not_include_the_start_of_the_watchdog(freezer, create_cgroup, monkeypatch):
+    is_frozen = create_cgroup()
+    monkeypatch.setattr(
+        freezer_module, "start_container", AsyncMock(return_value=asyncio.get_running_loop().time() - 1.1)
+    )
+    await freezer.freeze("data", "restic", FreezePods(uids=[UID], max_seconds=1))
+    assert is_frozen()
+    assert freezer._timers["data"].when() <= asyncio.get_running_loop().time() + 1
+    await freezer.thaw("data")

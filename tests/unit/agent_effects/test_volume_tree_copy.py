@@ -2,6 +2,7 @@
 
 import os
 import shutil
+from contextlib import nullcontext
 from random import Random
 
 import pytest
@@ -10,7 +11,7 @@ from fairlead_agent.volumes import tree_copy
 from fairlead_agent.volumes.directories import discard_copy, rename_directory
 from fairlead_agent.volumes.generations import list_copies
 from fairlead_agent.volumes.tree_copy import TreeCopy
-from fairlead_agent.volumes.tree_walk import compute_tree_digest
+from fairlead_agent.volumes.tree_walk import compute_tree_digest, walk_tree
 from fairlead_testing.file_trees import change_tree, describe_tree
 
 ALL_SETTLED = 2**63
@@ -108,3 +109,19 @@ def test_generation_follows_its_directory(tmp_path):
     discard_copy(previous)
     assert not rename_directory(previous, volume, 11)
     assert list(previous.parent.iterdir()) == []
+
+
+def test_long_paths_count_toward_the_limit(copy, monkeypatch):
+    monkeypatch.setattr(tree_copy, "MAX_ENTRIES", 10)
+    copy.source.joinpath(*["x" * 250] * 8).mkdir(parents=True)
+    with pytest.raises(OSError, match="files"):
+        copy.create_placeholders((), 0)
+
+
+def test_name_that_a_directory_lists_twice_is_visited_once(copy, monkeypatch):
+    (copy.source / "recreated").touch()
+    with monkeypatch.context() as patch:
+        patch.setattr(os, "listdir", lambda fd, original=os.listdir: original(fd) * 2)
+        patch.setattr(os, "scandir", lambda fd, original=os.scandir: nullcontext(list(original(fd)) * 2))
+        paths = [entry.path for entry in walk_tree(copy.source)]
+    assert paths == [".", "./recreated"]
