@@ -34,7 +34,7 @@ SHORT_FREEZE_SECONDS = 0.5
 MAX_COMPARISON_COST = 3
 """How much slower a comparison can be than an upload. It reads two files, which matters on a slow disk."""
 DISCARD_WAIT_SECONDS = 10.0
-"""The agent completes a longer deletion by itself."""
+"""The agent completes a longer deletion in the background."""
 
 
 class NoLocalCopy(Exception):
