@@ -26,7 +26,7 @@ from fairlead_wire.protocol.volumes import BACKUP_COPY, get_copy_path
 
 pytestmark = [pytest.mark.engine, pytest.mark.root, pytest.mark.timeout(300), pytest.mark.asyncio(loop_scope="module")]
 
-SEEDS = [0, *(pytest.param(seed, marks=pytest.mark.external) for seed in range(1, 12))]
+SEEDS = [0, *(pytest.param(seed, marks=pytest.mark.exhaustive) for seed in range(1, 12))]
 COUNTER = """
 import itertools, os, time
 files = [os.open(path + "/counter", os.O_WRONLY | os.O_CREAT) for path in {}]

@@ -20,7 +20,6 @@ from fairlead_agent.components.http_errors import extract_error_message, shorten
 from fairlead_agent.components.manifest_objects import JSON_TYPE, MERGE_TYPE
 from fairlead_agent.effects import HostFailure, Policy
 from fairlead_agent.host.commands import run_checked
-from fairlead_agent.host.disk_errors import format_disk_error
 from fairlead_agent.host.paths import HostPaths
 from fairlead_agent.host.removal import remove_own_tree
 from fairlead_agent.runtime.port import RuntimeFailure
@@ -113,7 +112,8 @@ class VolumeCommands:
                         with self.backup_copies.keep_alive():  # without enough space, static files are uploaded first
                             return await self._use_directory(name, command)
         except OSError as error:
-            raise HostFailure(format_disk_error(error, command.path)) from None
+            path = str(error.filename or command.path).removeprefix(self.paths.root)
+            raise HostFailure(f"{path}: {error.strerror or error}") from None
         return Result()
 
     async def _locate(self, command: volumes_pb2.VolumeCommand, copy: str) -> Path:

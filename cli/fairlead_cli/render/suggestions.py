@@ -9,6 +9,7 @@ DESTRUCTIVE_COMMANDS = frozenset(
     (
         "cancel",
         "delete",
+        "delete-backups",
         "down",
         "drain",
         "forget",
