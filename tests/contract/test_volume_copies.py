@@ -26,7 +26,6 @@ from fairlead_wire.protocol.volumes import BACKUP_COPY, get_copy_path
 
 pytestmark = [pytest.mark.engine, pytest.mark.root, pytest.mark.timeout(300), pytest.mark.asyncio(loop_scope="module")]
 
-SEEDS = [0, *(pytest.param(seed, marks=pytest.mark.exhaustive) for seed in range(1, 12))]
 COUNTER = """
 import itertools, os, time
 files = [os.open(path + "/counter", os.O_WRONLY | os.O_CREAT) for path in {}]
@@ -88,7 +87,7 @@ def run_around_freeze(monkeypatch, before, after):
     monkeypatch.setattr(Freeze, "finish", finish)
 
 
-@pytest.mark.parametrize("seed", SEEDS)
+@pytest.mark.parametrize("seed", [0])
 async def test_incremental_backup_has_a_random_tree_as_it_was_frozen(
     bench, repository, final_passes, monkeypatch, seed
 ):
@@ -112,7 +111,7 @@ async def test_incremental_backup_has_a_random_tree_as_it_was_frozen(
     assert [copy for copy, _ in final_passes] == [BACKUP_COPY] * 2
 
 
-@pytest.mark.parametrize("seed", SEEDS)
+@pytest.mark.parametrize("seed", [0])
 async def test_move_keeps_a_random_tree(bench, repository, seed):
     random = Random(seed)
     volume = bench.create_volume()
@@ -124,6 +123,12 @@ async def test_move_keeps_a_random_tree(bench, repository, seed):
     await bench.run_step(NODE, volume, rename_to=operation.previous_copy)
     await PhaseRunner(bench, replace(operation, phase=VolumePhase.COPY_CHANGES), lambda: nullcontext(repository)).run()
     assert describe_tree(Path(get_copy_path(volume.path, operation.incoming_copy))) == expected
+
+
+@pytest.mark.parametrize("seed", range(1, 12))
+async def test_more_random_trees(bench, repository, final_passes, monkeypatch, seed):
+    await test_incremental_backup_has_a_random_tree_as_it_was_frozen(bench, repository, final_passes, monkeypatch, seed)
+    await test_move_keeps_a_random_tree(bench, repository, seed)
 
 
 async def test_unchanged_file_is_not_read_and_hidden_writes_are_found(bench, repository, final_passes, monkeypatch):
