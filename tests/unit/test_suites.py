@@ -97,9 +97,10 @@ def test_a_test_in_two_parts_is_reported() -> None:
 
 def test_every_entry_of_a_part_matches_a_test(lab_test_ids: list[str]) -> None:
     known = {*DIRECTORIES_WITHOUT_LAB, *lab_test_ids, *(test_id.partition("::")[0] for test_id in lab_test_ids)}
-    assert [
-        entry for part in PARTS for entry in part.tests if entry not in known and not (TESTS / entry).is_file()
-    ] == []
+    for entry in {entry for part in PARTS for entry in part.tests} - known:
+        file, _, name = entry.partition("::")
+        source = (TESTS / file).read_text(encoding="utf-8")
+        assert not name or f"def {name}(" in source, entry
 
 
 def test_no_name_hides_another_suite_or_part() -> None:
