@@ -45,15 +45,16 @@ def read_resident_mib(process: int) -> float:
 
 def _sample_cpu_percent(processes: list[int]) -> list[float]:
     """Return each process's CPU use over `IDLE_SECONDS`, in percent of a core."""
-    before = [_read_cpu_ticks(pid) for pid in processes]
+    before = [read_cpu_ticks(pid) for pid in processes]
     time.sleep(IDLE_SECONDS)
     ticks = os.sysconf("SC_CLK_TCK")
     return [
-        100 * (_read_cpu_ticks(pid) - earlier) / ticks / IDLE_SECONDS
+        100 * (read_cpu_ticks(pid) - earlier) / ticks / IDLE_SECONDS
         for pid, earlier in zip(processes, before, strict=True)
     ]
 
 
-def _read_cpu_ticks(process: int) -> int:
+def read_cpu_ticks(process: int) -> int:
+    """Return the CPU time that a process has used, in clock ticks."""
     fields = Path(f"/proc/{process}/stat").read_text().rpartition(")")[2].split()
     return int(fields[11]) + int(fields[12])

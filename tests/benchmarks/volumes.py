@@ -1,88 +1,154 @@
-"""Compares volume backups and restores with plain restic. The agent's and the controller's code share this process."""
+"""Measures volume backups and restores through the CLI, while a pod writes to random pages of one large file."""
 
 from __future__ import annotations
 
-import asyncio
+import hashlib
 import os
-import shutil
+import subprocess
 import time
-from collections.abc import Awaitable
-from pathlib import Path
-from unittest.mock import patch
+from collections.abc import Callable
+from typing import Any
 
+from benchmarks.idle_usage import read_cpu_ticks
 from benchmarks.support.measurement import Measurement
-from fairlead_controller.model.backups.volumes import Volume, VolumeBackup
-from fairlead_testing.volume_data_path import NODE, DataPath, run_data_path
+from fairlead_cli.builder.builder import ImageBuilder
+from fairlead_cli.lab.controller import process
+from fairlead_cli.lab.names import Lab
+from fairlead_controller.plan.catalog import RESTIC_IMAGE
+from fairlead_controller.volumes.repository import SAMPLE
+from fairlead_testing.lab.bucket_link import run_bucket_link
+from fairlead_testing.lab.history_lab import HistoryLab, build_stateful_set
+from fairlead_testing.lab.volume_lab import (
+    VOLUMES_DIRECTORY,
+    Disk,
+    change_volumes,
+    delete_workloads,
+    run_volume_lab,
+    set_bucket,
+    start_on_node,
+)
+from fairlead_testing.s3_server import BUCKET, S3Server, run_s3_server
 
-MIB = 1024**2
+LAB = Lab("freezes", 2)
+XFS = Disk(LAB.nodes[0], "xfs", 24)
+EXT4 = Disk(LAB.nodes[1], "ext4", 6)
+LABELS = {XFS: "XFS", EXT4: "ext4"}
+FREEZE_BUDGET_SECONDS = {XFS: 1, EXT4: 3}
+POD = "writer-0"
+CLAIM = f"default/data-{POD}"
+SLOW_BYTES_PER_SECOND = 10e6 / 8
+RANDOM_DATA = "cat /dev/urandom"
+# The contents do not affect a freeze, and random data would take hours on the slow link.
+COMPRESSIBLE_DATA = "yes"
+# Writes 100 pages per second without syncing them, and prints each pause that is the longest so far.
+WRITER = """
+$| = 1;
+sub now { open my $uptime, "/proc/uptime"; <$uptime> + 0 }
+open $file, "+<", "/data/file" or die;
+for ($last = now(); ; $last += $pause) {
+    sysseek $file, 8192 * int rand((-s $file) / 8192), 0;
+    syswrite $file, pack("d", rand) x 1024 or die;
+    select undef, undef, undef, 0.01;
+    $pause = now() - $last;
+    print $longest = $pause, "\\n" if $pause > $longest;
+}
+"""
 
 
-def measure(size: int = 1024 * MIB, files: int = 10_000) -> list[Measurement]:
-    """Measure a volume of random data, and the same size in ten times the files."""
+def measure() -> list[Measurement]:
+    """Compare the durations with plain restic on a fast bucket, and measure the freezes on a slow bucket."""
+    ImageBuilder().load(["restic"])
+    with run_s3_server() as s3, run_bucket_link(s3.endpoint) as link, run_volume_lab(LAB, (XFS, EXT4)) as lab:
+        set_bucket(lab, s3)
+        durations = [*_measure_durations(lab, s3, XFS), *_measure_durations(lab, s3, EXT4)]
+        set_bucket(lab, s3, link.endpoint)
+        link.bytes_per_second = SLOW_BYTES_PER_SECOND
+        freezes = [_measure_freeze(lab, disk, size) for disk, size in ((XFS, 1), (XFS, 10), (EXT4, 1))]
+    return [*freezes, *durations]
 
-    async def measure_both() -> list[Measurement]:
-        async with run_data_path() as bench:
-            return [*await _measure_volume(bench, size, files, 3), *await _measure_volume(bench, size, 10 * files, 0)]
 
-    return asyncio.run(measure_both())
+def _start_writer(lab: HistoryLab, disk: Disk, gibibytes: int, source: str) -> None:
+    delete_workloads(lab)
+    script = f"{source} | head -c {gibibytes}G >/data/file; sync /data/file; touch /tmp/ready; exec perl -e '{WRITER}'"
+    probe = {"exec": {"command": ["test", "-e", "/tmp/ready"]}, "periodSeconds": 2, "failureThreshold": 300}
+    start_on_node(lab, disk.node, build_stateful_set("writer", script=script, container={"startupProbe": probe}))
 
 
-async def _measure_volume(bench: DataPath, size: int, count: int, freeze_budget: float) -> list[Measurement]:
-    volume, repository, label = bench.create_volume(), bench.open_repository(str(count)), f"{count:,} files"
-    paths = [f"{volume.path}/{index // 100}/{index}" for index in range(count)]
-    _write_files(paths, size // count)
-    peaks: list[float] = []
+def _back_up(lab: HistoryLab) -> Any:
+    [operation] = change_volumes(lab, "backup", CLAIM)
+    print(operation["backup"], flush=True)
+    assert operation["backup"]["method"] == "freeze"
+    return operation["backup"]
 
-    async def time_step(step: Awaitable[object]) -> float:
-        os.sync()
-        started, task = time.perf_counter(), asyncio.ensure_future(step)
-        while (await asyncio.wait([task], timeout=0.1))[1]:
-            peaks.append(_read_memory())
-        task.result()
-        os.sync()  # plain restic does not flush a restore
-        return time.perf_counter() - started
 
-    async def time_plain(*arguments: str) -> float:
-        return await time_step(bench.run_plain_restic(f"plain-{count}", "password", *arguments))
+def _measure_freeze(lab: HistoryLab, disk: Disk, gibibytes: int) -> Measurement:
+    """Measure several backups, because writes to a cloned file fragment it, which slows the next clone."""
+    _start_writer(lab, disk, gibibytes, COMPRESSIBLE_DATA)
+    freezes = tuple(_back_up(lab)["frozen_seconds"] for _ in range(3))
+    remark = f"Longest write pause {float(lab.kube('logs', POD, '--tail=1')):.2f} s"
+    return Measurement(f"Freeze, {LABELS[disk]}, {gibibytes} GiB", "s", FREEZE_BUDGET_SECONDS[disk], freezes, remark)
 
-    plain_backup = await time_plain("init") + await time_plain("backup", volume.path)
-    plain_restore = await time_plain("restore", "latest", "--target=plain")
-    shutil.rmtree(bench.root / "plain")
-    with bench.run_pod(volume):
-        backup_seconds = await time_step(bench.back_up(repository, volume, 600))
-        await repository.close()
-        verify_seconds = await time_step(repository.verify(NODE, volume))
-        # The files change between the passes, so that the frozen pass must upload them.
-        copy_live = repository.copy_live
 
-        async def copy_and_change(node: str, source: Volume, parent: VolumeBackup | None) -> VolumeBackup:
-            snapshot = await copy_live(node, source, parent)
-            _write_files(paths[::100], size // count)
-            return snapshot
+def _measure_durations(lab: HistoryLab, s3: S3Server, disk: Disk) -> list[Measurement]:
+    """Measure a first backup of 1 GiB with its verification, and a restore into a new claim."""
+    _start_writer(lab, disk, 1, RANDOM_DATA)
+    plain_backup, plain_restore = _time_plain_restic(lab, s3, disk)
+    backups = []
 
-        with patch.object(repository, "copy_live", copy_and_change):
-            backup = await bench.back_up(repository, volume, 600)
-    restore_seconds = await time_step(bench.restore(repository, volume, backup))
-    for directory in (Path(volume.path), bench.root / ".fairlead"):
-        shutil.rmtree(directory)
+    def restore() -> None:
+        change_volumes(lab, "restore", CLAIM, "--backup", backups[0]["id"], "--to", "default/copy", "--node", disk.node)
+
     return [
-        _compare(f"First backup, {label}", backup_seconds, plain_backup),
-        Measurement(f"Verification, {label}", "s", 0, (verify_seconds,)),
-        _compare(f"Restore, {label}", restore_seconds, plain_restore),
-        Measurement(f"Freeze with 1% changed, {label}", "s", freeze_budget, (backup.frozen_seconds,)),
-        Measurement(f"Peak memory, {label}", "MiB", 0, (max(peaks),), f"{peaks[0]:.0f} MiB before"),
+        _compare(lab, f"Backup, {LABELS[disk]}", lambda: backups.append(_back_up(lab)), plain_backup),
+        _compare(lab, f"Restore, {LABELS[disk]}", restore, plain_restore),
     ]
 
 
-def _compare(name: str, seconds: float, plain: float) -> Measurement:
-    return Measurement(name, "s", 1.2 * plain + 5, (seconds,), f"Plain restic {plain:.1f} s")
+def _compare(lab: HistoryLab, name: str, action: Callable[[], object], plain_seconds: float) -> Measurement:
+    controller = process.find_pid(lab.lab)
+    assert controller is not None
+    ticks = read_cpu_ticks(controller)
+    seconds = _time_action(action)
+    cpu_seconds = (read_cpu_ticks(controller) - ticks) / os.sysconf("SC_CLK_TCK")
+    remark = f"Plain restic {plain_seconds:.1f} s, controller CPU {cpu_seconds:.1f} s/GiB"
+    return Measurement(name, "s", 1.3 * plain_seconds + 15, (seconds,), remark)
 
 
-def _read_memory() -> float:
-    return int(Path("/proc/self/statm").read_text().split()[1]) * os.sysconf("SC_PAGE_SIZE") / MIB
+def _time_plain_restic(lab: HistoryLab, s3: S3Server, disk: Disk) -> tuple[float, float]:
+    """Return the seconds in which restic backs up and restores a disk's volume, with the same checks as Fairlead."""
+    repository = f"plain-{disk.kind}"
+    device = lab.shell(disk.node, f"findmnt --noheadings --first-only --output=SOURCE {VOLUMES_DIRECTORY}").strip()
+    environment = {
+        "RESTIC_REPOSITORY": f"s3:{s3.endpoint}/{BUCKET}/{repository}",
+        "RESTIC_PASSWORD": "password",
+        "AWS_ACCESS_KEY_ID": s3.settings.access_key_id,
+        "AWS_SECRET_ACCESS_KEY": s3.settings.secret_access_key,
+    }
+
+    def run_script(script: str) -> None:
+        command = ["docker", "run", "--rm", "--network=host", "--entrypoint=sh"]
+        command.append(f"--mount=type=volume,target=/disk,volume-opt=type={disk.kind},volume-opt=device={device}")
+        command += [f"--env={name}" for name in environment]
+        subprocess.run([*command, RESTIC_IMAGE, "-ec", script], env=os.environ | environment, check=True, timeout=900)
+
+    def back_up() -> None:
+        run_script(f"restic -q init; restic -q backup /disk/pvc-*; restic -q check --read-data-subset={SAMPLE}")
+        with s3.open_client() as client:
+            for key in s3.list_keys(f"{repository}/data/"):
+                assert key.endswith(
+                    hashlib.sha256(client.get_object(Bucket=BUCKET, Key=key)["Body"].read()).hexdigest()
+                )
+
+    def restore() -> None:
+        run_script("restic -q restore latest --target=/disk/plain --sparse --verify; sync --file-system /disk")
+
+    seconds = _time_action(back_up), _time_action(restore)
+    run_script("rm -r /disk/plain")
+    return seconds
 
 
-def _write_files(paths: list[str], size: int) -> None:
-    for path in map(Path, paths):
-        path.parent.mkdir(exist_ok=True)
-        path.write_bytes(os.urandom(size))
+def _time_action(action: Callable[[], object]) -> float:
+    os.sync()
+    started = time.perf_counter()
+    action()
+    return time.perf_counter() - started
