@@ -1,7 +1,5 @@
 """Backups, restores and moves of volumes, with a busy PostgreSQL on a containerd cluster with a Docker worker."""
 
-import subprocess
-
 import pytest
 
 from fairlead_cli.builder.builder import ImageBuilder
@@ -9,11 +7,14 @@ from fairlead_cli.lab.host import docker
 from fairlead_cli.lab.names import Lab
 from fairlead_controller.volumes.objects import COMMAND_ANNOTATION, MODE_ANNOTATION
 from fairlead_testing.lab import postgres_image
+from fairlead_testing.lab.busy_postgres import AMCHECK, IS_BALANCED, POD, START, build_server_script, query, record_rows
 from fairlead_testing.lab.history_lab import build_stateful_set, retry, run_history_lab
 from fairlead_testing.lab.plain_control_plane import read_secret_from_export
 from fairlead_testing.lab.pod_runtime import DOCKER_LABEL, DOCKER_POOLS
-from fairlead_testing.lab.workloads import build_pod, build_pvc, eventually
+from fairlead_testing.lab.volume_lab import change_volumes, mount_device, set_bucket
+from fairlead_testing.lab.workloads import build_pod, build_pvc
 from fairlead_testing.s3_server import run_s3_server
+from fairlead_testing.small_disk import create_loop_device
 
 pytestmark = [pytest.mark.filterwarnings("ignore:subprocess .* is still running:ResourceWarning")]
 
@@ -24,32 +25,23 @@ SPEC = {
     "pools": DOCKER_POOLS,
     "addons": {"sharedStorage": True},
 }
-POD, PVC, CLAIM = "db-0", "data-db-0", "default/data-db-0"
+PVC = f"data-{POD}"
+CLAIM = f"default/{PVC}"
 POSTGRES = {"image": postgres_image.IMAGE}
-START = "rm -f $PGDATA/postmaster.pid; pg_ctl start --silent --log /tmp/log || { cat /tmp/log >&2; exit 1; }"
-# With one client, rows are committed in the order of their IDs.
-SERVE = f"""set -e
-[ -d $PGDATA ] || initdb --data-checksums --no-sync -c unix_socket_directories=/tmp -c jit=off \
-    -c shared_buffers=2MB -c checkpoint_timeout=30s
-{START}
-psql -c 'select from pgbench_history limit 0' || {{ pgbench -i; psql -c 'alter table pgbench_history add id serial'; }}
-pgbench --no-vacuum --rate 100 --time 86400
-"""
+SERVE = build_server_script("-c shared_buffers=2MB")
 CHANGE_LINKED_FILES = """set -e; cd /data
 [ -e b ] || { truncate -s 100M sparse; head -c 20M /dev/urandom >a; ln a b; }
 while sleep 1; do date 1<>a; date 1<>sparse; done
 """
-AMCHECK = "pg_amcheck --install-missing --heapallindexed postgres >&2"
-IS_BALANCED = "select (select sum(abalance) from pgbench_accounts) = (select sum(delta) from pgbench_history)"
 
 
 @pytest.fixture(scope="module")
-def lab(tmp_path_factory):
+def lab():
     """A cluster with the database, and on each node a pod and a claim that are named after the node."""
     archive = postgres_image.ensure_image_archive()
     ImageBuilder().build(["restic"])  # a lab includes optional images only if they are cached
     with run_s3_server() as s3, run_history_lab(LAB) as lab:
-        mount_shared_disk(lab, tmp_path_factory.mktemp("shared") / "disk")
+        mount_shared_disk(lab)
         lab.join()
         for node in LAB.nodes:
             docker.load_archive(node, archive, timeout=300)
@@ -57,8 +49,7 @@ def lab(tmp_path_factory):
         lab.apply_file(lab.write_spec(**SPEC))
         lab.refresh_kubeconfig()
         assert lab.kube.list_runtimes() == ["containerd", "docker"]
-        options = ("--endpoint", s3.endpoint, "--credentials-file", str(s3.credentials_file))
-        lab.run("backup", "set-s3", s3.build_url("fleet"), *options)
+        set_bucket(lab, s3)
         lab.kube.apply_objects(
             build_stateful_set("db", script=SERVE, container=POSTGRES),
             *map(build_pvc, (*LAB.nodes, "scheduled", "excluded")),
@@ -77,16 +68,12 @@ def diagnostics(request, lab):
         lab.print_diagnostics()
 
 
-def mount_shared_disk(lab, image):
-    """Mount one file system on all nodes, which share a kernel. The device is freed with its last mount."""
-    subprocess.run(["mkfs.ext4", "-q", image, "1G"], check=True, timeout=30)
-    device = subprocess.check_output(["losetup", "--find", "--show", image], text=True, timeout=30).strip()
-    try:
+def mount_shared_disk(lab):
+    """Mount one file system on all nodes, which share a kernel."""
+    with create_loop_device("ext4", 1024) as device:
         for node in LAB.nodes:
-            lab.shell(node, f"[ -e {device} ] || mknod {device} b 7 {device.removeprefix('/dev/loop')}")
-            lab.shell(node, f"mount --mkdir {device} /mnt/shared; touch /mnt/shared/.fairlead-shared")
-    finally:
-        subprocess.run(["losetup", "--detach", device], check=True, timeout=30)
+            mount_device(lab, node, device, "/mnt/shared")
+    lab.shell(DOCKER, "touch /mnt/shared/.fairlead-shared")
 
 
 def build_reader(name, claims):
@@ -103,7 +90,7 @@ def get_volume(lab, claim=CLAIM):
 
 def change_volume(lab, *args):
     """Run a `fairlead volume` command, and return its operation."""
-    [operation] = lab.run_json("volume", *args, "--yes")["operations"]
+    [operation] = change_volumes(lab, *args)
     return operation
 
 
@@ -120,18 +107,6 @@ def read_from_backup(lab, name, script):
     change_volume(lab, "restore", f"default/{name}", "--to", f"default/{name}-copy")
     lab.kube.apply_objects(build_pod(f"{name}-copy", claim=f"{name}-copy"))
     return lab.kube.run_in(f"{name}-copy", f"cd /data; {script}")
-
-
-def query(lab, sql):
-    """Run a statement as soon as the database is available."""
-    return retry(lambda: lab.kube("exec", POD, "--", "psql", "-Atc", sql), 180)
-
-
-def record_rows(lab):
-    """Return a query for the rows that are committed now, and its result. A restore reuses the IDs of lost rows."""
-    last = eventually(lambda: query(lab, "select max(id) from pgbench_history"), "the database has rows")
-    sql = f"select count(*), max(mtime) from pgbench_history where id <= {last}"
-    return sql, query(lab, sql)
 
 
 def test_ten_backups_of_a_busy_database_are_consistent_and_complete(lab):

@@ -29,13 +29,17 @@ class FaultyLink(TcpProxy):
 
     async def _copy(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter, is_response: bool) -> None:
         with suppress(OSError):
-            while chunk := await reader.read(65_536):
-                if is_response:
-                    if self.should_drop(chunk):
-                        break
-                    self.downloaded_bytes += len(chunk)
+            while (chunk := await reader.read(65_536)) and self._admit_chunk(chunk, is_response):
                 async with self._wire:
                     await asyncio.sleep(len(chunk) / self.bytes_per_second)
                 writer.write(chunk)
                 await writer.drain()
         writer.close()
+
+    def _admit_chunk(self, chunk: bytes, is_response: bool) -> bool:
+        """Count a chunk, and return whether it is forwarded."""
+        if is_response:
+            if self.should_drop(chunk):
+                return False
+            self.downloaded_bytes += len(chunk)
+        return True
