@@ -12,6 +12,7 @@ from pathlib import Path
 
 BLOCK_BYTES = 256 * 1024
 """Two blocks fit in a CPU's cache, which makes their comparison several times faster."""
+CLONE_PART_BYTES = 16 * 1024**2
 _FICLONERANGE = 0x4020940D
 _NO_REFLINKS = (errno.EOPNOTSUPP, errno.EXDEV, errno.EINVAL, errno.ENOTTY, errno.ENOSYS)
 
@@ -23,15 +24,26 @@ def has_reflinks(directory: Path) -> bool:
         return clone_data(source.fileno(), target.fileno())
 
 
-def clone_data(source_fd: int, target_fd: int, length: int = 0) -> bool:
-    """Share a file's first bytes, by default all, with a file that is not longer. Return whether that worked."""
+def clone_data(source_fd: int, target_fd: int, offset: int = 0, length: int = 0) -> bool:
+    """Share a file's bytes, by default up to its end, with a file that is not longer. Return whether that worked."""
     try:
-        fcntl.ioctl(target_fd, _FICLONERANGE, struct.pack("qQQQ", source_fd, 0, length, 0))
+        fcntl.ioctl(target_fd, _FICLONERANGE, struct.pack("qQQQ", source_fd, offset, length, offset))
     except OSError as error:
         if error.errno not in _NO_REFLINKS:
             raise
         return False
     return True
+
+
+def clone_in_parts(source_fd: int, target_fd: int, size: int, check: Callable[[], None]) -> bool:
+    """Like `clone_data`, for a file in use. A clone blocks the file's writers, which continue between the parts."""
+    offset = 0
+    while size - offset > CLONE_PART_BYTES:
+        check()
+        if not clone_data(source_fd, target_fd, offset, CLONE_PART_BYTES):
+            return False
+        offset += CLONE_PART_BYTES
+    return clone_data(source_fd, target_fd, offset)
 
 
 def copy_changed_blocks(source_fd: int, target_fd: int, size: int, check: Callable[[], None]) -> None:

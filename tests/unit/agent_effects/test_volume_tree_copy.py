@@ -1,5 +1,6 @@
 """The local copy of a volume, while a pod changes the volume at any point of a pass."""
 
+import filecmp
 import os
 import shutil
 from contextlib import nullcontext
@@ -9,10 +10,12 @@ import pytest
 
 from fairlead_agent.volumes import tree_copy
 from fairlead_agent.volumes.directories import discard_copy, rename_directory
+from fairlead_agent.volumes.file_data import CLONE_PART_BYTES
 from fairlead_agent.volumes.generations import list_copies
 from fairlead_agent.volumes.tree_copy import TreeCopy
 from fairlead_agent.volumes.tree_walk import compute_tree_digest, walk_tree
 from fairlead_testing.file_trees import change_tree, describe_tree
+from fairlead_testing.small_disk import mount_file_system
 
 ALL_SETTLED = 2**63
 
@@ -125,3 +128,29 @@ def test_name_that_a_directory_lists_twice_is_visited_once(copy, monkeypatch):
         patch.setattr(os, "scandir", lambda fd, original=os.scandir: nullcontext(list(original(fd)) * 2))
         paths = [entry.path for entry in walk_tree(copy.source)]
     assert paths == [".", "./recreated"]
+
+
+@pytest.mark.root
+@pytest.mark.parametrize("final_size", [5, CLONE_PART_BYTES, 3 * CLONE_PART_BYTES + 5])
+def test_busy_file_is_cloned_before_the_freeze_and_may_change_its_size(tmp_path, final_size):
+    with mount_file_system(tmp_path / "disk", "xfs") as disk:
+        copy = TreeCopy(disk / "volume", disk / "copy", lambda: None, uses_reflinks=True)
+        copy.source.mkdir()
+        (copy.source / "file").write_bytes(os.urandom(2 * CLONE_PART_BYTES + 5))
+        free_bytes = shutil.disk_usage(disk).free
+        copy.update(0, is_frozen=False)
+        assert filecmp.cmp(copy.source / "file", copy.target / "file", shallow=False)
+        assert free_bytes - shutil.disk_usage(disk).free < CLONE_PART_BYTES
+
+        calls = iter(range(1000))
+
+        def resize_after_first_part():
+            if next(calls) == 3:
+                os.truncate(copy.source / "file", 1)
+                os.truncate(copy.source / "file", final_size)
+
+        copy.check = resize_after_first_part
+        copy.update(0, is_frozen=False)
+        copy.update(0, is_frozen=True)
+        assert (copy.target / "file").stat().st_size == final_size
+        assert describe_tree(copy.target) == describe_tree(copy.source)
