@@ -41,7 +41,12 @@ from fairlead_testing.shifted_clock import build_library, shift_clock
 MONTHS = 38
 MONTH_SECONDS = 29 * 86_400  # A longer jump would skip the renewal of the agent's certificate.
 PAYLOAD_BYTES = 30_000
-SETTINGS = "  manifests: [settings.json]\n  backups: {retention: 2}\n"
+SETTINGS = """\
+  manifests: [settings.json]
+  backups: {retention: 2}
+  # With the default thresholds, the controller would store no snapshot if this machine's disk is 85% full.
+  components: {kubelet: {config: {evictionHard: {nodefs.available: 100Mi, imagefs.available: 100Mi}}}}
+"""
 
 
 @pytest.mark.slow
