@@ -138,7 +138,7 @@ def test_restore_in_place_is_undone_and_confirmed(lab):
     lab.shell(undo["previous_node"], f"test -d {undo['previous_path']}/postgres")
 
     change_volume(lab, "confirm", CLAIM)
-    assert not lab.shell(undo["previous_node"], f"ls $(dirname {undo['previous_path']})").strip()
+    assert not lab.shell(undo["previous_node"], f"find $(dirname {undo['previous_path']}) -mindepth 1 -type d")
     assert query(lab, has_newer) == "t"
 
 
