@@ -5,8 +5,8 @@ import pytest
 from fairlead_cli.lab import servers
 from fairlead_cli.lab.host import docker
 from fairlead_testing.lab.history_lab import build_stateful_set, retry
-from fairlead_testing.lab.volume_lab import SPEC, VOLUMES_DIRECTORY, add_claim, change_volumes, start_on_node
-from fairlead_testing.lab.workloads import build_pod, eventually
+from fairlead_testing.lab.volume_lab import VOLUMES_DIRECTORY, add_claim, change_volumes, start_on_node
+from fairlead_testing.lab.workloads import build_pod, eventually, wait_for_ready_cluster
 
 pytestmark = [pytest.mark.filterwarnings("ignore:subprocess .* is still running:ResourceWarning")]
 
@@ -34,7 +34,8 @@ def rejoin(lab, node):
     servers.start_server(node)
     lab.join(node)
     lab.run("fleet", "confirm", "--yes")
-    lab.apply_file(lab.write_spec(**SPEC))
+    retry(lambda: lab.kube("wait", "--for=condition=Ready", f"node/{node}"))
+    wait_for_ready_cluster(lab.lab)
 
 
 def build_replicas(name, replicas, **options):
