@@ -1,11 +1,13 @@
 """A restore compares PersistentVolumes with the live ones and with the directories on the nodes."""
 
 import json
+from unittest.mock import Mock
 
 import pytest
 
 from fairlead_controller.model.phased_operation import RestoreSettings
 from fairlead_controller.plan.operations.restore import volumes
+from fairlead_controller.plan.operations.restore.volumes import build_found_volume
 from fairlead_testing.planner.world import build_cluster, build_converged_world
 from fairlead_wire.kubernetes.annotations import SUSPENDED_BY_RESTORE
 from fairlead_wire.protocol.actions import Reconciliation
@@ -68,3 +70,13 @@ def test_findings_name_each_difference():
     assert list_subjects({"lab-1": [directory]}, []) == [f"lab-1:{directory.path}."]
     job = {"metadata": {**metadata, "annotations": {SUSPENDED_BY_RESTORE: "true"}}, "spec": {"suspend": True}}
     assert list_subjects({"lab-1": []}, [], [job, {**job, "spec": {}}, {**job, "metadata": metadata}]) == ["shop/init."]
+
+
+def test_directory_of_a_moved_volume_is_not_offered_for_deletion():
+    state = Mock(**{"cluster.spec.spec.addons.local_storage": None, "fleet.list_claims.return_value": ()})
+    path = "/opt/local-path-provisioner/pvc-1_shop_data"
+    volume = json.loads(build_found_volume(VolumeDirectory(0.0, "old", path)))
+    directories = {"old": [], "new": [VolumeDirectory(0.0, "new", path), VolumeDirectory(0.0, "new", "/orphan")]}
+    findings = " ".join(text for text, _ in list_findings(state, directories, [volume], ()))
+    assert "new:/orphan" in findings
+    assert path not in findings

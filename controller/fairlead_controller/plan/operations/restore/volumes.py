@@ -91,6 +91,8 @@ def list_findings(
     unbound = (
         item for item in volumes if get_map(item, "spec", "claimRef") and not get_field(item, "spec", "claimRef", "uid")
     )
+    # On another node, such a directory can have the newest contents of a volume that has moved since the snapshot.
+    bound_paths = {path for _, path in local}
     findings = (
         (
             "The volume directories on these nodes could not be listed, so a newer app may have an empty volume",
@@ -110,7 +112,7 @@ def list_findings(
         ),
         (
             "No PersistentVolume uses these directories",
-            [f"{node}:{path}" for node, path in existing - local.keys()],
+            [f"{node}:{path}" for node, path in existing if path not in bound_paths],
             "Copy the data that you need, and delete the directories.",
         ),
         (
