@@ -7,7 +7,7 @@ import pytest
 
 from fairlead_controller.model.phased_operation import RestoreSettings
 from fairlead_controller.plan.operations.restore import volumes
-from fairlead_controller.plan.operations.restore.volumes import build_found_volume
+from fairlead_controller.plan.operations.restore.volumes import VolumeDirectory, build_found_volume, list_findings
 from fairlead_testing.planner.world import build_cluster, build_converged_world
 from fairlead_wire.kubernetes.annotations import SUSPENDED_BY_RESTORE
 from fairlead_wire.protocol.actions import Reconciliation
