@@ -140,7 +140,8 @@ def build_pytest_command(part: Part, extra_args: Sequence[str] = ()) -> list[str
     return [
         *(sys.executable, "-m", "pytest", "-p", "suites", "--durations=10", "-m", part.marker_expression),
         *(f"--junitxml={REPORTS / part.name}.xml", "-o", f"junit_suite_name={part.name}"),
-        *(f"--ignore={TESTS / entry}" for entry in part.except_tests),
+        *(f"--ignore={TESTS / entry}" for entry in part.except_tests if "::" not in entry),
+        *(f"--deselect=tests/{entry}" for entry in part.except_tests if "::" in entry),
         *part.pytest_args,
         *extra_args,
         *(str(TESTS / entry) for entry in part.tests),

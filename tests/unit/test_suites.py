@@ -71,7 +71,8 @@ def test_a_deferred_file_is_in_one_part_and_ci_runs_only_its_fast_tests() -> Non
             if "exhaustive" not in markers:
                 selected = [part.name for part in TIERS if part.selects(f"{file}::test_something", markers)]
                 assert selected == ["deferred" if markers else "fast"]
-        assert f"--ignore={TESTS / file}" in suites.build_pytest_command(*TARGETS["merge"].parts)
+        command = suites.build_pytest_command(*TARGETS["merge"].parts)
+        assert (f"--deselect=tests/{file}" if "::" in file else f"--ignore={TESTS / file}") in command
 
 
 def test_only_simulations_are_exhaustive() -> None:
