@@ -19,7 +19,7 @@ from fairlead_controller.plan.operations.restore.volumes import Object, get_volu
 from fairlead_controller.plan.operations.volumes import has_new_holes
 from fairlead_controller.volumes.cluster_access import VOLUMES_PATH, ClusterAccess, get_claim_path
 from fairlead_controller.volumes.concurrency import run_together
-from fairlead_controller.volumes.objects import VolumeUser, build_claim, build_volume, parse_volumes
+from fairlead_controller.volumes.objects import VolumeUser, build_claim, build_volume, parse_users, parse_volumes
 from fairlead_controller.volumes.repository import DISCARD_TIMEOUT_SECONDS, ResticRepository
 from fairlead_wire.errors import FairleadError, Missing, Refused, Unreachable
 from fairlead_wire.kubernetes.object_fields import get_field
@@ -309,10 +309,9 @@ class PhaseRunner:
         await request("POST", VOLUMES_PATH, build_volume(volume, claim))
 
     async def _restart_waiting_pods(self, volume: Volume) -> None:
-        """Delete the pods that wait for a volume on the wrong node."""
-        await self._delete_pods(
-            user for user in await self.access.list_users(volume) if volume.node not in ("", user.node)
-        )
+        """Delete the pods that wait for a volume on the wrong node. Even a node that has left can return with one."""
+        users = parse_users(await self.access.list_objects("pods", volume.namespace), volume.claim)
+        await self._delete_pods(user for user in users if volume.node not in ("", user.node))
 
     async def _delete_pods(self, users: Iterable[VolumeUser]) -> set[str]:
         """Delete the pods that a controller recreates, and return their UIDs."""
