@@ -1,7 +1,7 @@
 """Keeps the local copies from which backups are uploaded.
 
 The controller starts a copy, updates it while the pods run, captures the last changes during the freeze, runs restic on
-it, has its index saved, and discards it. The index stays, and tells the next backup which files are unchanged.
+it, has its index saved, and discards it. The index stays, and shows the next backup which files are unchanged.
 
 A copy is never worth an eviction. A guard deletes it when the disk fills up, or when the controller has been silent for
 too long. The copy then has a `failure`, which every further step reports, and the controller continues without a copy.

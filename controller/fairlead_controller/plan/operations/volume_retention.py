@@ -1,6 +1,6 @@
 """Decides which backups of one repository expire.
 
-No rule reads the clock or compares two times. The repository's order tells which backup is newer, and a rule counts
+No rule reads the clock or compares two times. The repository's order shows which backup is newer, and a rule counts
 only the days, weeks or months that have a backup. A jump of the clock or a long outage therefore costs one period.
 """
 
