@@ -67,7 +67,7 @@ class FleetSnapshotStorages:
         self._bucket: FleetBucket | None = None
         self._drill_bucket: FleetBucket | None = None
         self.guard_s3_deletion: Callable[[], Awaitable[None]] | None = None
-        """Raises if another controller may have taken over, and may need the backups in the bucket."""
+        """Raises if another controller may be the active one, and may need the backups in the bucket."""
 
     async def open(self) -> None:
         """Delete the partial copies of an earlier process. A failure is logged, because the controller still works."""

@@ -296,6 +296,15 @@ async def test_drill_on_a_holder_attracts_no_agent_and_stops_no_controller(serve
     assert (await servers.read_fleet(2)).connected_nodes == 0
 
 
+def write_old_backups(servers, bucket):
+    directory = bucket / servers.first.load_context().fleet_id / "controller"
+    directory.mkdir(parents=True)
+    backups = [directory / f"{number:06}-20260101T000000Z-abc.db.enc" for number in range(1, 13)]
+    for path in backups:
+        path.touch()
+    return backups
+
+
 async def test_controller_without_its_holders_deletes_nothing_in_s3(servers, tmp_path, monkeypatch):
     monkeypatch.setattr(storages, "S3Store", partial(DirectoryBucket, tmp_path / "bucket"))
     monkeypatch.setattr(fencing, "HOLDER_WAIT_SECONDS", 0)
@@ -303,11 +312,7 @@ async def test_controller_without_its_holders_deletes_nothing_in_s3(servers, tmp
     await servers.agents[3].stop()
     await servers.stop_controller(1)
     await servers.start_controller(1)
-    directory = tmp_path / "bucket" / servers.first.load_context().fleet_id / "controller"
-    directory.mkdir(parents=True)
-    backups = [directory / f"{number:06}-20260101T000000Z-abc.db.enc" for number in range(1, 13)]
-    for path in backups:
-        path.touch()
+    backups = write_old_backups(servers, tmp_path / "bucket")
 
     async with servers.connect(1) as client:
         await client.backups.set_s3_storage(s3={"url": "s3://bucket", "access_key_id": "id"}, secret_access_key="key")
@@ -317,5 +322,25 @@ async def test_controller_without_its_holders_deletes_nothing_in_s3(servers, tmp
 
         servers.agents[2].start()
         await servers.wait_for_agents(1, 2)
+        await client.backups.create_controller_backup()
+        assert not backups[0].exists()
+
+
+async def test_clone_of_a_single_server_deletes_nothing_in_s3(single, tmp_path, monkeypatch):
+    monkeypatch.setattr(storages, "S3Store", partial(DirectoryBucket, tmp_path / "bucket"))
+    monkeypatch.setattr(fencing, "HOLDER_WAIT_SECONDS", 0)
+    await single.agents[1].stop()
+    await single.stop_controller(1)
+    await single.start_controller(1)
+    backups = write_old_backups(single, tmp_path / "bucket")
+
+    async with single.connect(1) as client:
+        await client.backups.set_s3_storage(s3={"url": "s3://bucket", "access_key_id": "id"}, secret_access_key="key")
+        with pytest.raises(Refused):
+            await client.backups.create_controller_backup()
+        assert all(path.exists() for path in backups)
+
+        single.agents[1].start()
+        await single.wait_for_agents(1, 1)
         await client.backups.create_controller_backup()
         assert not backups[0].exists()

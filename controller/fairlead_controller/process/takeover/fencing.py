@@ -8,6 +8,9 @@ old server has not seen it, and neither has a bucket. The old controller must th
 2. Once it finds one, it records that on disk, and stays idle with its ports closed. Its agent then finds the new
    controller like any other agent. An exit would only make Docker start the process again.
 3. The new controller may be unreachable. A controller that has lost all holders therefore deletes nothing in S3.
+
+The last rule also stops a clone from a disk image, which has the original's lineage but none of its agents. A fleet
+with one server or with standbys has no holders, so any node counts as a witness that the controller is the active one.
 """
 
 from __future__ import annotations
@@ -63,20 +66,25 @@ class ControllerFencing:
             await asyncio.sleep(PROBE_INTERVAL_SECONDS)
             await self.check_holders(sessions.get_reachable_ids())
 
-    async def require_holder(self, sessions: Sessions) -> None:
-        """Wait until a holder accepts this controller's commands, if there are holders. Raises `Refused`."""
+    async def require_witness(self, sessions: Sessions, uses_holders: bool) -> None:
+        """Wait until a holder accepts this controller's commands, or any node if there is none. Raises `Refused`."""
         try:
             async with asyncio.timeout(HOLDER_WAIT_SECONDS):
-                while self._is_isolated(sessions):  # noqa: ASYNC110
+                while await self._is_isolated(sessions, uses_holders):  # noqa: ASYNC110
                     await asyncio.sleep(1)
         except TimeoutError:
             raise Refused(
-                "The controller deletes no backup in S3 while the other nodes are disconnected, because another "
-                "controller may have taken over.",
+                "The controller deletes no backup in S3 while its nodes are disconnected, because another controller "
+                "may have taken over, or this one may be a clone.",
                 "Reconnect a node, or run `fairlead node forget` for the nodes that are permanently lost.",
                 reason=Reason.STORAGE_FAILED,
             ) from None
 
-    def _is_isolated(self, sessions: Sessions) -> bool:
-        holders = read_state(self._data_dir).holders
-        return bool(holders) and sessions.get_reachable_ids().isdisjoint(holders)
+    async def _is_isolated(self, sessions: Sessions, uses_holders: bool) -> bool:
+        reachable_ids = sessions.get_reachable_ids()
+        if uses_holders and (holders := read_state(self._data_dir).holders):
+            return reachable_ids.isdisjoint(holders)
+        if reachable_ids:
+            return False
+        # A fleet without nodes has no witness, and its backups must still expire.
+        return await self._store.read(lambda stored: any(not node.revoked for node in stored.nodes.all()))
