@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Awaitable, Callable
 from contextvars import Context
+from dataclasses import replace
 from itertools import count
 
 import pytest
@@ -15,7 +16,13 @@ from fairlead_controller.plan.validation.upgrade import removed_apis
 from fairlead_testing.simulation.mixed.schedule import run_steps
 from fairlead_testing.simulation.releases.apiserver import BINDING, LEASE
 from fairlead_testing.simulation.releases.node import HelmNode, Write
-from fairlead_testing.simulation.releases.scenario import APP, DATABASE, TIMEOUT_SECONDS, ReleaseScenario
+from fairlead_testing.simulation.releases.scenario import (
+    APP,
+    DATABASE,
+    TIMEOUT_SECONDS,
+    ReleaseScenario,
+    build_chart_files,
+)
 from fairlead_testing.simulation.restore.scenario import run_scenario
 from fairlead_wire.kubernetes.helm_releases import RUN_HOOKS, SKIP_HOOKS
 from fairlead_wire.protocol.assignment import ObservationReason
@@ -335,7 +342,7 @@ def test_older_controller_database_reverts_no_change(simulate, action):
 
 
 @pytest.mark.slow
-def test_older_controller_database_catches_up_with_an_upgrade_after_a_chart_change(simulate):
+def test_older_controller_database_catches_up_with_an_upgrade_only_with_known_chart_changes(simulate):
     async def test(scenario: ReleaseScenario) -> None:
         await prepare(scenario, "upgrade")
         await scenario.save_backup()
@@ -347,6 +354,10 @@ def test_older_controller_database_catches_up_with_an_upgrade_after_a_chart_chan
 
         scenario.fleet.replace_database(scenario.backups[-1])
         await scenario.wait_until(scenario._have_agents_reported, "the agents")
+        files = dict(spec.files) | build_chart_files({APP: "3"})
+        with pytest.raises(AioRpcError) as caught:
+            await scenario.apply(replace(spec, files=tuple(files.items())))
+        assert from_rpc_error(caught.value).reason == Reason.RELEASE_REFUSED
         await scenario.apply(spec)
         assert await scenario._confirm_fleet()
         await scenario.settle()

@@ -44,7 +44,11 @@ from fairlead_controller.plan.rollout.release_changes import ReleaseInputs, add_
 from fairlead_controller.plan.status.releases import compute_release_statuses
 from fairlead_controller.plan.validation import address_conflicts, immutable_fields
 from fairlead_controller.plan.validation.object_conflicts import find_object_conflicts
-from fairlead_controller.plan.validation.release_rules import check_moved_charts, check_rolling_operation
+from fairlead_controller.plan.validation.release_rules import (
+    check_adopted_releases,
+    check_moved_charts,
+    check_rolling_operation,
+)
 from fairlead_controller.ports import FleetImages
 from fairlead_controller.spec.own_security_files import list_group_prefix_notes
 from fairlead_controller.spec.parse import NEXT_STEP, add_line_numbers
@@ -185,8 +189,10 @@ def _complete_plan(draft: Plan, last_applied: Cluster | None, others: Sequence[C
     check_helm_support(candidate, state.fleet)
     if newest is not None:
         check_moved_charts(candidate, newest)
-    if newest is not None and not lifecycle.adopts_running_version(newest, state):
-        check_rolling_operation(candidate, newest)
+        if lifecycle.adopts_running_version(newest, state):
+            check_adopted_releases(state, newest)
+        else:
+            check_rolling_operation(candidate, newest)
     network_notes = (*list_network_notes(candidate), *list_firewall_notes(newest, candidate, state.fleet))
     source = replace(source, notes=(*source.notes, *list_pool_notes(newest, candidate, state.fleet), *network_notes))
     state, encryption_notes = preview_encryption(newest, state)

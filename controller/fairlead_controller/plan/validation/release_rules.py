@@ -6,15 +6,16 @@ import json
 from collections.abc import Iterable, Mapping
 
 from fairlead_controller.model.chart_entry import ChartEntry
-from fairlead_controller.model.cluster_state import Cluster
+from fairlead_controller.model.cluster_state import Cluster, ClusterState
+from fairlead_controller.model.node import NodeRole
 from fairlead_controller.plan.desired.releases import read_chart
 from fairlead_controller.plan.observations import NOT_OBSERVED, ObservedStatus
 from fairlead_controller.plan.rolling_tables import awaits_approval
 from fairlead_controller.plan.rollout.release_changes import list_changed_releases
 from fairlead_wire.errors import Problem, Refused
-from fairlead_wire.kubernetes.helm_releases import Chart, Release
+from fairlead_wire.kubernetes.helm_releases import Chart, Release, get_release, is_release
 from fairlead_wire.kubernetes.object_fields import get_field
-from fairlead_wire.protocol.assignment import ObservationReason
+from fairlead_wire.protocol.assignment import Assignment, ObservationReason
 from fairlead_wire.reasons import Reason
 
 HOOKS_NEXT_STEP = "Add `--chart-hooks run` to run these hooks, or `--chart-hooks skip` to omit them."
@@ -65,6 +66,41 @@ def check_rolling_operation(candidate: Cluster, previous: Cluster) -> None:
     problems = [Problem(release.key, "would be changed by Helm") for release in changed]
     message = f"Helm releases cannot change together with the {rolling.kind}. Nothing was changed."
     raise Refused(message, next_step, problems, Reason.RELEASE_REFUSED)
+
+
+def check_adopted_releases(planned: ClusterState, previous: Cluster) -> None:
+    """Raise `Refused` if a restored database catches up with an unfinished operation, and also makes Helm run.
+
+    The spec may repeat the chart changes that the database has missed, because Helm does not run for them again.
+    """
+    rolling = planned.cluster.rolling
+    if rolling is None:
+        return
+    assigned = {(release.key, release.digest) for release in _list_assigned_releases(planned)}
+    problems = [
+        Problem(release.key, "would be changed by Helm")
+        for release in list_changed_releases(planned.cluster, previous)
+        if (release.key, release.digest) not in assigned
+    ]
+    if problems:
+        raise Refused(
+            f"Helm releases cannot change together with the unfinished {rolling.kind}. Nothing was changed.",
+            "Apply the spec with the charts and values that the cluster already runs. Change them after the "
+            f"{rolling.kind}.",
+            problems,
+            Reason.RELEASE_REFUSED,
+        )
+
+
+def _list_assigned_releases(state: ClusterState) -> list[Release]:
+    """Return the releases of the control plane nodes. After a restore of the database, their agents report them."""
+    return [
+        get_release(spec)
+        for claim in state.fleet.list_claims(state.cluster.name)
+        if claim.role is NodeRole.CONTROL_PLANE
+        for spec in state.assignments.get(claim.node_id, Assignment()).objects
+        if is_release(spec.name)
+    ]
 
 
 def list_held_releases(statuses: Mapping[str, ObservedStatus]) -> list[str]:

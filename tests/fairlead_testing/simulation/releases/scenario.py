@@ -54,9 +54,7 @@ class ReleaseScenario(MixedScenario):
         files = {
             path: text for path, text in intent.files if not path.startswith((CHART_FILE_PREFIX, RELEASE_FILE_PREFIX))
         }
-        for name, version in versions.items():
-            upload = {"archive": _build_archive(), "values": [json.dumps({"version": version})]}
-            files[f"{CHART_FILE_PREFIX}{NAMESPACE}/{name}"] = json.dumps(upload)
+        files |= build_chart_files(versions)
         request = clusters_pb2.ApplyClusterRequest(
             source=clusters_pb2.ClusterSource(spec_yaml=intent.spec_yaml, files=files),
             request_id=self._next_id(),
@@ -167,6 +165,15 @@ class ReleaseScenario(MixedScenario):
     def _find_object_mismatches(self, powered: list[EtcdNode]) -> Iterator[str]:
         """Leave the pseudo-objects of releases to `settle_charts`."""
         return (mismatch for mismatch in super()._find_object_mismatches(powered) if f" {KIND}/" not in mismatch)
+
+
+def build_chart_files(versions: Mapping[str, str]) -> dict[str, str]:
+    """Return the files that the CLI uploads for releases with these versions."""
+    files = {}
+    for name, version in versions.items():
+        upload = {"archive": _build_archive(), "values": [json.dumps({"version": version})]}
+        files[f"{CHART_FILE_PREFIX}{NAMESPACE}/{name}"] = json.dumps(upload)
+    return files
 
 
 @cache
