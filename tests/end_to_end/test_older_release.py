@@ -15,6 +15,7 @@ from fairlead_cli.builder.builder import ImageBuilder
 from fairlead_cli.lab.host import docker
 from fairlead_cli.lab.names import PodRuntime
 from fairlead_controller.model.edition import Edition, list_edition_changes
+from fairlead_controller.plan.desired.components.kubelet_shutdown import LOGIND_CONFIG_PATH
 from fairlead_testing.lab.fault_lab import COMPONENTS, get_container_ids
 from fairlead_testing.lab.released_lab import (
     BUILD_TIMEOUT_SECONDS,
@@ -59,10 +60,14 @@ def test_no_container_is_replaced_while_one_side_is_newer(lab: MixedLab) -> None
     assert (get_container_ids(lab.wait_for_health()), lab.created_since(since)) == (containers, [])
 
     lab.run_agent(lab.newer_agent)
-    load_images(lab, "cri-dockerd")
+    load_images(lab, "coredns", "cri-dockerd")
     apply_spec(lab.lab)  # the current edition replaces components, and no pod
     assert lab.script_succeeds(f"docker ps -q --no-trunc | grep {pod_container_id.removeprefix('docker://')}")
     assert (get_addon_states(lab.lab), user("get", "pods,storageclasses", "-A", "-o=name")) == ({}, "pod/stays")
+
+    # The default policy of this older agent does not allow it to delete a file that the current kubelet creates.
+    policy = {"docker": "full", "paths": {LOGIND_CONFIG_PATH: "remove"}}
+    lab.on_server(f"echo '{json.dumps(policy)}' > /var/lib/fairlead/policy.json")
 
     # A cluster that the current controller creates gets the default add-ons once its agents support them.
     lab.run_agent(lab.older_agent)
@@ -112,7 +117,7 @@ def test_an_upgrade_keeps_containers_and_the_objects_of_manifests(lab: MixedLab,
 
     # The older release would have deleted this claim, because its prune annotation is not exactly "false".
     file.write_text("# own" + MANIFESTS.rpartition("---")[0].replace(", password: b", ""))
-    load_images(lab, "cri-dockerd", "network-policies", "traefik", "gateway-api")
+    load_images(lab, "coredns", "cri-dockerd", "network-policies", "traefik", "gateway-api")
     apply_spec(lab.lab, **overrides)
     replaced = {name for name, _ in get_container_ids(lab.wait_for_health()).items() - containers.items()}
     announced = {name for name in COMPONENTS if list_edition_changes(name, Edition.LIGHT_ADDONS)}
