@@ -242,7 +242,8 @@ def test_pod_firewall_closes_etcd_the_kubelets_and_the_controller(lab, family, o
 
 def test_change_to_single_stack_is_refused(lab):
     ipv4_pool = {"loadBalancer": {"addresses": [network.require_addresses(LAB).load_balancer_range]}}
-    path = write_spec(LAB, **SPEC, network={"pods": "10.244.0.0/16", "services": "10.96.0.0/12"}, addons=ipv4_pool)
+    ipv4_network = SPEC["network"] | {"pods": "10.244.0.0/16", "services": "10.96.0.0/12"}
+    path = write_spec(LAB, **{**SPEC, "network": ipv4_network}, addons=ipv4_pool)
     result = lab.fairlead("apply", "-f", str(path))
     assert not result.ok
     assert "spec.network.pods" in result.errors
