@@ -14,6 +14,7 @@ from fairlead_cli.bringup.wait import wait_until
 from fairlead_cli.lab import install
 from fairlead_cli.lab.host import docker
 from fairlead_cli.lab.walkthrough import wait_for_service_account
+from fairlead_controller.dispatch.admission import MAX_HOSTNAME_LENGTH
 from fairlead_testing.lab.bare_servers import BareServers
 
 UPDATE_TIMEOUT_SECONDS = 60.0
@@ -77,19 +78,20 @@ def cluster(conditions_lab: BareServers) -> Iterator[BareServers]:
     servers.boot()
 
 
-def test_uppercase_hostname_is_rejected_and_token_works_after_the_fix(servers: BareServers) -> None:
+def test_long_hostname_is_rejected_and_token_works_with_an_uppercase_one(servers: BareServers) -> None:
     """The server gets a temporary identity, because its enrolled node is never forgotten."""
     server = servers.nodes[1]
     join_command = servers.json("token", "create", "--cluster", "elsewhere")["command"]
-    servers.shell(server, f"{SAVE_IDENTITY_SCRIPT}hostname Web-09\n{join_command}\n")
+    long_name = "w" * (MAX_HOSTNAME_LENGTH + 1)
+    servers.shell(server, f"{SAVE_IDENTITY_SCRIPT}hostname {long_name}\n{join_command}\n")
     try:
-        refused = "'Web-09' is not a valid"
+        refused = f"'{long_name}' is not a valid"
         wait_for(
             lambda: refused in servers.shell(server, "docker logs fairlead-agent 2>&1"),
             "the agent logs the invalid hostname",
         )
         [remove] = re.findall(r"`(docker rm [^`]*)`", servers.shell(server, "docker logs fairlead-agent 2>&1"))
-        servers.shell(server, f"hostname web-09\n{remove}\n{join_command}\n")
+        servers.shell(server, f"hostname Web-09\n{remove}\n{join_command}\n")
         wait_for(lambda: "web-09" in install.list_connected_nodes(servers.lab), "the server joins with its new name")
     finally:
         servers.shell(server, f"{RESTORE_IDENTITY_SCRIPT}hostname {server}\n")
