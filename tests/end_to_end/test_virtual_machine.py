@@ -50,6 +50,7 @@ docker inspect --format 'CONTROLLER={{{{index .Args 2}}}}' fairlead-agent > /etc
 systemctl enable --now fairlead-agent.service
 """
 # Ignores the empty chains that iptables creates and the modules that the kernel loads, because they have no owner.
+# The kubelet creates logind.conf.d, which other programs share, so only the files in that directory count.
 HOST_STATE_SCRIPT = r"""
 docker ps --all --format '{{.Names}}'; docker volume ls --quiet; docker network ls --format '{{.Name}}'
 findmnt --raw --noheadings --output TARGET | grep -v -e ^/var/lib/docker/ -e ^/run/credentials/
@@ -58,7 +59,8 @@ ls /sys/class/net; ip route
 cd /proc/sys; grep . vm/overcommit_memory kernel/panic kernel/panic_on_oops net/netfilter/nf_conntrack_max
 grep . net/netfilter/nf_conntrack_tcp_timeout_*
 find /etc /opt /root /srv /usr /var/lib -xdev -path /var/lib/docker -prune -o -path /var/lib/containerd -prune \
-  -o -path /var/lib/fairlead -prune -o -path /var/lib/systemd -prune -o -path /var/lib/cloud -prune -o -print
+  -o -path /var/lib/fairlead -prune -o -path /var/lib/systemd -prune -o -path /var/lib/cloud -prune \
+  -o -path /etc/systemd/logind.conf.d -o -print
 """
 
 
