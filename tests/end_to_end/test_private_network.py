@@ -155,6 +155,13 @@ def test_quick_start_serves_a_volume_over_https(user, tmp_path):
     assert "https" not in user.json(INSTALL)["remaining"]
 
 
+def wait_for_all_agents(cluster):
+    def are_connected():
+        return cluster.user.json("fairlead fleet show")["connected_nodes"] == len(LAB.nodes)
+
+    wait_for(cluster, "all agents are connected", are_connected)
+
+
 def test_takeover_uses_the_private_address_for_nodes_and_the_public_one_for_the_workstation(user, cluster):
     wait_for(cluster, f"{SECOND} can take over", lambda: can_take_over(SECOND))
     run_on_server(FIRST, "docker stop fairlead-controller")
@@ -165,10 +172,15 @@ def test_takeover_uses_the_private_address_for_nodes_and_the_public_one_for_the_
     assert user.json("fairlead context show")["endpoint"] == f"{get_server_address(LAB, SECOND)}:7071"
     check_kubeconfig(user, ".kube/config")
     assert read_node_addresses(user) == {node: get_private_address(node) for node in LAB.nodes}
+    wait_for_all_agents(cluster)
 
 
-def test_restore_keeps_the_private_address(user):
+def test_restore_keeps_the_private_address(user, cluster):
     controller = f"fairlead controller --host {SECOND} --sudo-password-file password -y"
     user.run(f"{controller} backup --out fleet.db")
     user.run(f"{controller} restore --from fleet.db")
     assert user.json("fairlead fleet show")["fleet_endpoint"] == f"{get_private_address(SECOND)}:7071"
+    wait_for_all_agents(cluster)
+    user.run("fairlead fleet confirm -y")
+    assert user.json("fairlead fleet show")["restore_time"] is None
+    check_kubeconfig(user, ".kube/config")
