@@ -175,7 +175,7 @@ def test_undo_warns_if_a_partner_has_no_previous_contents(simulate, is_log_lost)
     simulate(test)
 
 
-def test_restore_of_a_live_backup_warns(simulate):
+def test_restore_of_a_live_or_damaged_backup_warns(simulate):
     async def test(user):
         await back_up(user)
         planner = await user.open_planner()
@@ -183,5 +183,7 @@ def test_restore_of_a_live_backup_warns(simulate):
         live = [replace(item, backup=replace(item.backup, method=BackupMethod.LIVE)) for item in group]
         assert [warning async for warning in list_warnings(planner, group)] == []
         assert len([warning async for warning in list_warnings(planner, live)]) == len(group)
+        partial = [replace(item, skips_damaged=True) for item in group]
+        assert len([warning async for warning in list_warnings(planner, partial)]) == 1
 
     simulate(test)

@@ -32,6 +32,10 @@ SCOPE_NOTE = (
     "This backup contains no Kubernetes objects and no volumes. "
     "To back up those, run `fairlead snapshot create` and `fairlead volume backup --all`."
 )
+REMOVAL_WARNING = (
+    "Warning: Volumes can no longer be backed up, restored or moved, and no new backup survives the loss of all "
+    "servers. To resume, run `fairlead backup set-s3` with the same URL."
+)
 KEY_NOTE = (
     "The test passed. The controller now uploads its own backup and all snapshots in the background.\n"
     "Keep the controller's encryption key (seal.key) on another machine. Backups cannot be restored without it."
@@ -162,6 +166,8 @@ def unset_s3(context: typer.Context, output: OutputOption = OutputFormat.TABLE) 
     response = run_with_client(context, lambda client: client.call(client.backups.DeleteS3Storage, request))
     message = "Removed the S3 settings. Nothing in the bucket was deleted."
     print_result(output, to_plain(response), lambda: message if response.deleted else "The fleet has no S3 storage.")
+    if response.deleted:
+        print_err(REMOVAL_WARNING)
 
 
 @app.command("create", epilog=format_examples("fairlead backup create", "fairlead backup create -o json"))

@@ -71,6 +71,11 @@ def provision(
     else:
         write_user_data(Path(out), text)
         print_err(f"Wrote {out}. {describe_token_limits(response, time.time())}")
+    if not approve:
+        print_err(
+            "Warning: Anyone who can read this user data can add a server, which then receives pods and their Secrets. "
+            "Pods can often read user data from the metadata service. To review each server first, add --approve."
+        )
     if missing := get_image_advice(response):
         print_err(f"Servers cannot join until they have the agent image. {missing}")
 

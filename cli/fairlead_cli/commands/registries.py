@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import sys
 import time
+from collections.abc import Iterator
 from pathlib import Path
 from typing import Annotated
 
@@ -22,6 +23,7 @@ from fairlead_cli.framework.output import (
     print_result,
 )
 from fairlead_cli.framework.prompts import confirm_on_terminal
+from fairlead_cli.render.console import print_err
 from fairlead_cli.render.plain_values import to_plain
 from fairlead_cli.render.tables import format_table
 from fairlead_wire.display.formatting import format_time_ago, get_short_name
@@ -225,12 +227,30 @@ async def _set_registry(
     client: Client, request: registries_pb2.SetRegistryRequest, only_ca: bool
 ) -> registries_pb2.Registry:
     """Store a registry's settings and return them. With `only_ca`, its mirrors and credentials stay unchanged."""
+    name = request.registry.name
+    stored = {registry.name: registry for registry in await _list_registries(client)}
+    previous = stored.get(name, registries_pb2.Registry(name=name))
     if only_ca:
-        for stored in await _list_registries(client):
-            if stored.name == request.registry.name:
-                request.registry.CopyFrom(stored)
+        request.registry.CopyFrom(previous)
     response: registries_pb2.SetRegistryResponse = await client.call(client.registries.SetRegistry, request)
+    for warning in _list_change_warnings(previous, response.registry):
+        print_err(f"Warning: {warning}")
     return response.registry
+
+
+def _list_change_warnings(old: registries_pb2.Registry, new: registries_pb2.Registry) -> Iterator[str]:
+    """Yield the settings that were lost by omitting their option, and who gains the use of the credentials."""
+    if old.mirrors and not new.mirrors:
+        yield f"Removed the mirrors {', '.join(old.mirrors)}. To keep them, repeat the command with --mirror."
+    if old.username and not new.username:
+        yield (
+            f"Removed the credentials of {old.username}. To keep them, repeat the command with --username and "
+            "--password-file."
+        )
+    if old.pods and not new.pods:
+        yield "Pods can no longer pull with the credentials. To allow that, repeat the command with --pods."
+    if new.pods and not old.pods:
+        yield "Every pod in every cluster can now pull with these credentials, including the pods of tenants."
 
 
 async def _list_registries(client: Client) -> list[registries_pb2.Registry]:

@@ -52,6 +52,10 @@ from fairlead_wire.reasons import Reason
 CREATE_TIMEOUT_SECONDS = 630.0
 VERIFY_TIMEOUT_SECONDS = 3600.0
 IDLE_TIMEOUT_SECONDS = 60.0
+PLAIN_TEXT_WARNING = (
+    "Warning: The file contains all Kubernetes objects in plain text, except Secrets that are encrypted at rest. "
+    "Store it securely."
+)
 OutFileOption = Annotated[
     Path | None, typer.Option("--out", metavar="FILE", help="Also download the snapshot to FILE (mode 0600).")
 ]
@@ -87,6 +91,7 @@ def create(
                 f"Downloading it to {out}."
             )
             await download_snapshot(client, snapshot.name, out)
+            print_err(PLAIN_TEXT_WARNING)
         return snapshot
 
     snapshot = run_with_client(context, work)
@@ -160,6 +165,7 @@ def export(
     )
     text = f"Wrote {out} ({format_size(snapshot.size_bytes)}, SHA-256 {snapshot.sha256})."
     print_result(output, to_plain(snapshot), lambda: text)
+    print_err(PLAIN_TEXT_WARNING)
     if keys_out is not None and keys_out.exists():
         choose_writer(output)(f"Wrote {keys_out}. Anyone who has both files can read the snapshot's Secrets.")
     elif keys_out is not None:

@@ -123,6 +123,8 @@ def describe_change(change: VolumeChange, now: float) -> Iterator[str]:
             )
             if item.action != "backup":
                 yield format_fields(fields)
+                if item.restarted_pods:
+                    yield "  Fairlead deletes these pods regardless of PodDisruptionBudgets."
     for skipped in change.skipped:
         label = "Note: skipping the excluded" if skipped.excluded else "Warning: skipping"
         yield f"{label} volume {skipped.claim}. {skipped.message}"

@@ -15,7 +15,12 @@ from fairlead_controller.process.address import check_host, describe_new_address
 from fairlead_controller.process.backup_restore import RestoreResult, restore_backup
 from fairlead_controller.process.image_backups import IMAGES_DIR, RestoredImages
 from fairlead_controller.process.s3_restore import restore_from_s3
-from fairlead_controller.process.shared_dir import find_own_dir, find_shared_dir, format_release_command
+from fairlead_controller.process.shared_dir import (
+    RELEASE_WARNING,
+    find_own_dir,
+    find_shared_dir,
+    format_release_command,
+)
 from fairlead_controller.store.key_sources import KeySource
 from fairlead_controller.store.location import locate_database
 from fairlead_wire.errors import Invalid
@@ -165,7 +170,7 @@ def _describe_next_steps(result: RestoreResult, request: RestoreRequest) -> Iter
     if (shared_dir := find_shared_dir(request.data_dir)) != find_own_dir(request.data_dir, result.fleet.owner_id):
         yield (
             f"The restored controller does not own the shared directory {shared_dir} yet. If the previous controllers "
-            f"are permanently stopped, run `{format_release_command(shared_dir)}`."
+            f"are permanently stopped, run `{format_release_command(shared_dir)}`. {RELEASE_WARNING}"
         )
     if request.is_drill:
         yield (

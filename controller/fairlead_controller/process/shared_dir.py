@@ -26,6 +26,7 @@ PATH_FILE = "shared-dir.path"
 """In the data directory. It keeps a controller that is started without --shared-dir from losing its images."""
 ID_FILE = "shared-dir.id"
 """In the shared directory. Controllers that read the same ID see the same directory."""
+RELEASE_WARNING = "This controller then deletes the images that its database does not use, and expired snapshots."
 FLEET_FILE = "fleet.id"
 """In the shared directory. It contains a `FleetRecord.owner_id`. If it is empty, the next leader is the owner."""
 _ID_BYTES = 8
@@ -169,7 +170,7 @@ def _require_no_foreign_files(data_dir: Path, shared_dir: Path) -> None:
             raise Refused(
                 f"{directory} already has files, and no {FLEET_FILE} shows that this fleet wrote them.",
                 "Choose an empty directory with --shared-dir. If only this fleet uses the files, run "
-                f"`{format_release_command(shared_dir)}`.",
+                f"`{format_release_command(shared_dir)}`. {RELEASE_WARNING}",
                 reason=Reason.STORAGE_NOT_OWNED,
             )
 
@@ -185,7 +186,7 @@ def _require_owner(shared_dir: Path, owner_id: str) -> None:
         raise Refused(
             f"The shared directory {shared_dir} belongs to {user}.",
             "Choose another directory with --shared-dir. If the controllers that used the directory are permanently "
-            f"stopped, run `{format_release_command(shared_dir)}`.",
+            f"stopped, run `{format_release_command(shared_dir)}`. {RELEASE_WARNING}",
             reason=Reason.STORAGE_NOT_OWNED,
         )
 

@@ -16,6 +16,8 @@ async def list_warnings(planner: VolumePlanner, group: Sequence[VolumeOperation]
     if first.action is VolumeAction.RESTORE:
         for warning in _describe_backups(planner, group):
             yield warning
+        if first.skips_damaged:
+            yield "Damaged files are omitted, and a database without them can be unusable. Check before you confirm."
         if others := await _list_other_instants(planner, group):
             yield (
                 f"Volume {first.claim} shares a pod with {join_names(others)}, whose contents will not be from the "

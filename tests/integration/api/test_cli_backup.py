@@ -55,6 +55,7 @@ def test_storage_is_set_shown_and_removed(fairlead: Run, backups: FakeController
     outputs += [fairlead("audit", "ls"), fairlead("events", "-o", "json")]
     assert [result.code for result in outputs] == [0] * 6
     assert SECRET not in repr(outputs)
+    assert "set-s3" in outputs[3].err
     settings = json.loads(outputs[1].out)
     assert (settings["s3"]["url"], settings["latest_backup"]["url"]) == ("s3://bucket/a", BACKUP.url)
     assert "SetS3Storage" in outputs[4].out

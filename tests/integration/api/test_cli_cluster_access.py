@@ -398,3 +398,10 @@ def test_records_are_bounded_without_hiding_the_longest_access(beside, fairlead,
     assert len(list_static(fairlead)) == 1
     assert fairlead("kubeconfig", "lab", "--ttl", "1h").code == 0
     assert list_stored() == [("anna", 1), ("anna", 9)]
+
+
+def test_kubeconfig_warns_of_access_that_cannot_be_revoked_or_includes_logs(fairlead, cluster):
+    static = fairlead("kubeconfig", "lab").err
+    read_only = fairlead("kubeconfig", "lab", "--exec", "--read-only").err
+    assert ("certs rotate lab --ca cluster" in static, "logs" in static) == (True, False)
+    assert ("certs rotate" in read_only, "logs" in read_only) == (False, True)

@@ -39,6 +39,7 @@ def test_push_prints_the_name_that_pods_use_and_sends_layers_once(
     pushed = fairlead("images", "push", image)
     assert (pushed.code, pushed.out) == (0, f"{REGISTRY_ENDPOINT}/docker.io/{image}\n"), pushed.err
     assert "2 blobs" in pushed.err
+    assert "every cluster" in pushed.err
     [[stored]] = (tag.values() for tag in beside.server.images.all().values())
     inspected = subprocess.run(["docker", "image", "inspect", image], capture_output=True, check=True, timeout=20)
     [local_image] = json.loads(inspected.stdout)

@@ -45,3 +45,9 @@ def test_provision_warns_if_the_agent_image_is_unavailable(fairlead: Run, beside
 def test_invalid_provision_arguments_create_no_token(fairlead: Run, words: tuple[str, ...]) -> None:
     assert fairlead("provision", *words).code != 0
     assert json.loads(fairlead("token", "ls", "-o", "json").out) == []
+
+
+def test_provision_warns_of_a_token_that_needs_no_approval(fairlead: Run) -> None:
+    assert "--approve" in fairlead("provision", "script").err
+    approved = fairlead("provision", "script", "--approve")
+    assert (approved.code, "--approve" in approved.err) == (0, False)

@@ -79,6 +79,15 @@ def test_pods_get_credentials_only_with_the_pods_option(beside: ThreadedServer, 
         assert registry["pods"] == pods
 
 
+def test_registry_set_warns_of_each_setting_that_it_removes(fairlead: Run, secret: str) -> None:
+    command = ("registry", "set", "r.example.com")
+    options = ("-u", "robot", "--password-file", secret, "--pods", "--mirror", "m.example.com")
+    assert "every cluster" in fairlead(*command, *options).err
+    assert fairlead(*command, *options).err == ""
+    removed = fairlead(*command).err
+    assert all(term in removed for term in ("m.example.com", "robot", "--pods"))
+
+
 def test_registry_rm_deletes_the_settings(beside: ThreadedServer, fairlead: Run) -> None:
     assert fairlead("registry", "set", "r.example.com:5000", "--mirror", "m.example.com").code == 0
     assert fairlead("registry", "rm", "r.example.com:5000").code == 0

@@ -191,6 +191,10 @@ def test_dashboard_signs_in_only_the_browser_that_started_the_login(fairlead, da
 
 @pytest.mark.slow
 class TestSettings:
+    def test_only_groups_with_more_than_the_viewer_role_get_a_warning(self, configure):
+        result = configure("--group", "staff=viewer", "--group", "platform=admin")
+        assert (result.code, "platform" in result.err, "staff" in result.err) == (0, True, False)
+
     def test_secret_is_encrypted_and_never_shown(self, beside, fairlead, issuer, address):
         shown = json.loads(fairlead("sso", "show", "-o", "json").out)["settings"]
         assert (shown["scopes"], shown["has_client_secret"]) == (["openid", "email", "groups"], True)

@@ -42,6 +42,22 @@ def test_an_invitation_for_an_unknown_cluster_gets_a_note(fairlead, cluster):
     assert (invited.code, "labb" in note, note in invited.err) == (0, True, True)
 
 
+@pytest.mark.parametrize(
+    ("options", "term"), [("operator", "logs"), ("admin", "all nodes"), ("admin --cluster lab", "registry")]
+)
+def test_invitation_warns_of_the_reach_of_its_role(fairlead, options, term):
+    invited = fairlead("user", "invite", "ben", "--role", *options.split(), "-o", "json")
+    assert term in json.loads(invited.out)["notes"][-1]
+
+
+def test_revocation_names_the_invited_users_who_keep_their_access(fairlead, log_in):
+    log_in(fairlead("user", "invite", "ben", "--role", "admin").out, "ben")
+    log_in(fairlead("--context", "ben", "user", "invite", "carl").out, "carl")
+    assert fairlead("--context", "ben", "user", "invite", "dora").code == 0
+    revoked = fairlead("user", "revoke", "ben")
+    assert (revoked.code, "carl" in revoked.err, "dora" in revoked.err) == (0, True, False)
+
+
 def test_invitation_works_once_and_grants_its_role(fairlead, log_in, cluster):
     invitation = fairlead("user", "invite", "ben", "--role", "operator", "--cluster", "lab").out
     assert get_user_states(fairlead) == {"people/anna": "active", "people/ben": "invited"}

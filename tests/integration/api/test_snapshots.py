@@ -60,7 +60,8 @@ def test_a_snapshot_is_made_listed_and_exported(
     row = fairlead("snapshot", "ls", "lab").out.splitlines()[1].split()
     assert (row[:2], row[5:8]) == ([name, "lab-1"], ["manual", "node,controller", "never"])
     out = tmp_path / "lab.db"
-    assert fairlead("snapshot", "export", name, "--out", str(out)).code == 0
+    exported = fairlead("snapshot", "export", name, "--out", str(out))
+    assert (exported.code, "plain text" in exported.err) == (0, True)
     assert out.read_bytes() == CONTENT
     assert out.stat().st_mode & 0o777 == 0o600
     assert keeper.targets == [f"snapshot/{name}"]

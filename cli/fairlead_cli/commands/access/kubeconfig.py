@@ -33,6 +33,8 @@ from fairlead_wire.errors import FairleadError, Invalid
 from fairlead_wire.reasons import Reason
 from fairlead_wire.util.text_files import read_text
 
+READ_ONLY_NOTE = "Note: Read-only access includes pod logs, ConfigMaps and the environment variables in pod specs."
+
 app = create_command_app()
 
 
@@ -138,6 +140,8 @@ def kubeconfig(
         print_document(
             output, {"file": str(get_default_path()) if merge else out, "context": config["current-context"]}
         )
+    if read_only:
+        print_err(READ_ONLY_NOTE)
     if len(config["contexts"]) > 1:
         print_err(describe_failover(name, config))
 
@@ -176,6 +180,10 @@ async def _create_static_kubeconfig(client: Client, access: AccessRequest, secon
         elif error.reason == Reason.CLUSTER_NOT_FOUND and access.cluster in ("ls", "list"):
             error.next_step = "Run `fairlead kubeconfigs` to list static kubeconfigs."
         raise
+    print_err(
+        "Warning: A static kubeconfig cannot be revoked, so store it like a password. To invalidate it before it "
+        f"expires, you must rotate the CA with `fairlead certs rotate {access.cluster} --ca cluster`."
+    )
     return config, f"static, expires at {format_local_time(expiry)}"
 
 

@@ -142,12 +142,18 @@ def revoke(
         table = _format_users_table(users, time.time())
         exit_with_preview(output, data, f"This will revoke all credentials and join tokens of user {name}.", table)
     confirm_on_terminal(f"Revoke all credentials of user {name}?", yes)
+    # Listed first, because a failure after the revocation would hide its result.
+    invitees = [
+        get_short_name(user.name) for user in _list_users(context) if user.inviter == name and user.state == "active"
+    ]
     request = pb.RevokePersonRequest(name=f"people/{name}", unseen=unseen)
     response = run_with_client(context, lambda client: client.call(client.people.RevokePerson, request))
     canceled_note = f" Active API calls canceled: {response.ended_calls}." if response.ended_calls else ""
     print_result(output, to_plain(response), lambda: f"Revoked user {name}.{canceled_note}")
     for remark in _list_revocation_notes(response, name, get_global_options(context).program):
         print_err(remark)
+    if others := [invitee for invitee in invitees if invitee != name]:
+        print_err(f"Warning: These users, whom {name} invited, keep their access: {', '.join(others)}.")
 
 
 def _list_users(context: typer.Context) -> list[pb.Person]:

@@ -116,6 +116,10 @@ def push(
     else:
         result = _push_image(context, docker, name, reference)
     [image] = result.images
+    print_err(
+        "Note: Every node and user of the fleet can pull this image. For pods on containerd, it takes precedence over "
+        "a public image with the same name and tag, in every cluster."
+    )
     if output is not OutputFormat.TABLE:
         print_out(format_document(output, upload_result_to_plain(result)))
         return

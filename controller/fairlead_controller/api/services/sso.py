@@ -22,6 +22,7 @@ from fairlead_controller.api.views.endpoints import announce_endpoints, format_e
 from fairlead_controller.api.views.messages import to_timestamp
 from fairlead_controller.grpc_server.caller import get_peer_address
 from fairlead_controller.model.security.sso import ROLES, SsoSettings
+from fairlead_controller.model.user import list_role_warnings
 from fairlead_controller.pki.csr import extract_public_key
 from fairlead_controller.pki.signing import IssueStamp, read_expiry
 from fairlead_controller.pki.users import certify_user, read_issuer
@@ -70,6 +71,8 @@ class SsoService(sso_pb2_grpc.SsoServiceServicer):
         notes += [
             f"Cluster {name} does not exist. Its groups get access once it is created." for name in sorted(unknown)
         ]
+        for mapping in settings.mappings:
+            notes += list_role_warnings(f"each member of group {mapping.group}", mapping.role, mapping.clusters)
         return pb.SetSsoSettingsResponse(
             settings=await self._build_message(settings), notes=notes, logged_out_users=len(names)
         )

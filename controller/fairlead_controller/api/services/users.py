@@ -27,7 +27,7 @@ from fairlead_controller.api.views.messages import to_timestamp
 from fairlead_controller.grpc_server.caller import get_peer_address, get_peer_issuer_id
 from fairlead_controller.model.cluster_spec import NAME_PATTERN
 from fairlead_controller.model.security.issued_kubeconfig import KubeconfigState
-from fairlead_controller.model.user import User, validate_user_name
+from fairlead_controller.model.user import User, list_role_warnings, validate_user_name
 from fairlead_controller.pki.csr import extract_public_key
 from fairlead_controller.pki.signing import IssueStamp
 from fairlead_controller.pki.users import certify_user, read_issuer
@@ -91,7 +91,10 @@ class UserService(people_pb2_grpc.PeopleServiceServicer):
             person=_build_user_message(user, now),
             invitation=invitation,
             expire_time=to_timestamp(expires_at),
-            notes=_warn_of_unknown_clusters(clusters, [cluster.name for cluster in existing]),
+            notes=(
+                *_warn_of_unknown_clusters(clusters, [cluster.name for cluster in existing]),
+                *list_role_warnings(name, request.role, clusters),
+            ),
         )
 
     async def ListPeople(self, request: pb.ListPeopleRequest, context: Any) -> pb.ListPeopleResponse:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from fairlead_controller.model.cluster_state import ClusterState
+from fairlead_controller.model.cluster_state import Cluster, ClusterState
 from fairlead_controller.model.node import Node
 from fairlead_controller.plan.catalog import KUBELET
 from fairlead_controller.plan.desired.connectivity_checks import DNS
@@ -31,9 +31,14 @@ def awaits_cni(state: ClusterState) -> bool:
     """Return whether no node has a CNI, and the spec installs none. Operations then do not wait for pods."""
     if not find_nodes_without_cni(state) or any(_reports_cni(state, id) for id in list_reachable_members(state)):
         return False
-    files = state.cluster.files
-    has_cni_chart = any(read_chart(files, entry.key).has_cni for entry in state.cluster.spec.spec.charts)
-    return not has_cni_chart and not any(marker in content for content in files.values() for marker in CNI_MARKERS)
+    return not installs_cni(state.cluster)
+
+
+def installs_cni(cluster: Cluster) -> bool:
+    """Return whether a chart or a file of the spec appears to install a CNI."""
+    files = cluster.files
+    has_cni_chart = any(read_chart(files, entry.key).has_cni for entry in cluster.spec.spec.charts)
+    return has_cni_chart or any(marker in content for content in files.values() for marker in CNI_MARKERS)
 
 
 def _reports_cni(state: ClusterState, node_id: str) -> bool:
