@@ -208,6 +208,8 @@ def check(file: BundleFile, digest: DigestOption = "", output: OutputOption = Ou
     bundle = verify_with_progress(file, digest)
     data = render.bundle_to_plain(bundle.digest, bundle.document, bundle.document.images)
     print_result(output, data, lambda: f"{file} is valid: {bundle.digest}, {render.format_summary(bundle.document)}")
+    if not digest:
+        print_err("Note: Bundles are not signed. To detect tampering, add --digest with a digest that you trust.")
 
 
 @app.command(

@@ -131,6 +131,7 @@ def test_paused_rotation_shows_its_dependents_and_can_be_undone(fairlead: Run, f
     fairlead("rollout", "undo", "lab", "--to", "1", "--yes").expect_error("not finished")
     undone = read_json(fairlead, "rollout", "undo", "lab", "--yes")
     assert list_dependents(undone["preview"]["rotation"]["dependents"]) == {"kubeconfigs": ["after"]}
+    assert len(undone["preview"]["rotation"]["dependents"]["warnings"]) == 1
     assert (undone["operation"]["state"], fleet.read_rings()[KeyName.CLUSTER].trusted) == ("succeeded", before)
     fairlead("certs", "dependents", "lab").expect_error("no rotation", "--dry-run")
 

@@ -203,6 +203,7 @@ async def test_share_with_another_registry_is_refused(root: Path) -> None:
     with pytest.raises(Refused) as caught:
         await list_images(root / "data", root / "share")
     assert (caught.value.reason, read_files(root / "share")) == (Reason.STORAGE_NOT_OWNED, foreign)
+    assert "deletes" in caught.value.next_step
     assert await list_images(root / "data") == [APP]
 
 

@@ -21,7 +21,8 @@ from fairlead_wire.images.build_tags import add_build_tag
 def test_verify_accepts_valid_bundle(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     path = small_bundle.write_bundle(tmp_path)
     assert main.main(["bundle", "verify", str(path)]) == 0
-    stdout = capsys.readouterr().out
+    stdout, stderr = capsys.readouterr()
+    assert "--digest" in stderr
     assert str(path) in stdout
     assert open_bundle(path).digest in stdout
     assert "v0.0.1 for linux/amd64, 2 images" in stdout

@@ -2,9 +2,10 @@
 
 import pytest
 
-from fairlead.api.v1 import fleet_ca_pb2, volumes_pb2
+from fairlead.api.v1 import fleet_ca_pb2, restores_pb2, volumes_pb2
 from fairlead_cli.commands.fleet_ca.report import format_plan
 from fairlead_cli.render.volumes import describe_change
+from fairlead_controller.api.actions.restore.preview import _describe_access_effects
 
 
 @pytest.mark.parametrize("pods", [[], ["shop/web"]])
@@ -16,3 +17,12 @@ def test_volume_move_warns_that_it_ignores_disruption_budgets(pods):
 
 def test_fleet_ca_rotation_names_the_s3_key_that_must_be_replaced_first():
     assert "backup set-s3" in format_plan(fleet_ca_pb2.FleetCa())
+
+
+def test_restore_names_the_rbac_bindings_that_return():
+    changes = restores_pb2.RestoreChanges()
+    changes.recreated.add(resource="rolebindings", count=1, names=["shop/former"])
+    changes.recreated.add(resource="configmaps", count=1, names=["shop/settings"])
+    changes.deleted.add(resource="rolebindings", count=1, names=["shop/newer"])
+    [effect] = _describe_access_effects(changes)
+    assert [name in effect for name in ("shop/former", "shop/settings", "shop/newer")] == [True, False, False]

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from functools import cached_property
 
@@ -24,6 +24,7 @@ from fairlead_controller.plan.operations.restore import progress, restore_member
 from fairlead_wire.protocol.task import compute_digest, to_canonical_json
 
 _VOLUME_KINDS = {"persistentvolumeclaims": "PersistentVolumeClaims", "persistentvolumes": "PersistentVolumes"}
+_BINDING_KINDS = {"clusterrolebindings": "ClusterRoleBindings", "rolebindings": "RoleBindings"}
 
 
 @dataclass(frozen=True)
@@ -105,6 +106,7 @@ def build_preview(
             *_describe_lost_images(planned),
             *(describe_key_effects(planned.state, planned.keys) if planned.keys else ()),
             *(_describe_volume_effects(changes) if changes is not None else ()),
+            *(_describe_access_effects(changes) if changes is not None else ()),
             *_describe_reconciliation(planned.phased.restore),
             *effects,
             *_describe_node_effects(planned.state, details),
@@ -192,10 +194,19 @@ def _describe_newer_images(planned: PlannedRestore) -> Iterator[str]:
 def _describe_volume_effects(changes: restores_pb2.RestoreChanges) -> Iterator[str]:
     """Yield the consequences for volumes, whose data is not part of a snapshot."""
     yield "The contents of volumes are not in an etcd snapshot and are not restored."
-    if deleted := _list_volumes(changes.deleted):
+    if deleted := _list_objects(changes.deleted, _VOLUME_KINDS):
         yield f"The restore deletes {deleted}. Their data stays on the storage."
-    if recreated := _list_volumes(changes.recreated):
+    if recreated := _list_objects(changes.recreated, _VOLUME_KINDS):
         yield f"The restore recreates {recreated}. If their data was deleted, their pods cannot start."
+
+
+def _describe_access_effects(changes: restores_pb2.RestoreChanges) -> Iterator[str]:
+    """Yield the RBAC bindings that return, because they can grant access that was revoked after the snapshot."""
+    if bindings := _list_objects(changes.recreated, _BINDING_KINDS):
+        yield (
+            f"The snapshot has {bindings}, which were deleted later. If you revoked that access, delete them again "
+            "after the restore."
+        )
 
 
 def _describe_reconciliation(restore: RestoreSettings) -> Iterator[str]:
@@ -213,13 +224,13 @@ def _describe_reconciliation(restore: RestoreSettings) -> Iterator[str]:
         )
 
 
-def _list_volumes(groups: Iterable[restores_pb2.ChangedObjects]) -> str:
-    """Return a phrase that names the PersistentVolumeClaims and PersistentVolumes in these groups."""
+def _list_objects(groups: Iterable[restores_pb2.ChangedObjects], kinds: Mapping[str, str]) -> str:
+    """Return a phrase that names the objects of some kinds. `kinds` maps each resource to its name in the phrase."""
     return " and ".join(
-        f"the {_VOLUME_KINDS[group.resource]} {', '.join(group.names)}"
+        f"the {kinds[group.resource]} {', '.join(group.names)}"
         + (f" ({group.count - len(group.names)} more are not listed)" if group.count > len(group.names) else "")
         for group in groups
-        if group.resource in _VOLUME_KINDS
+        if group.resource in kinds
     )
 
 

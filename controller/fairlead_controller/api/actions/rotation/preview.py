@@ -52,6 +52,10 @@ _TOKEN_SECRETS = Group(
     title="Service account token Secrets",
     advice="The last phase updates these. Every system with a copy of `token` or `ca.crt` then needs a new copy.",
 )
+_UNRECORDED_IN_UNDO = {
+    KeyName.CLUSTER: "Certificates from CertificateSigningRequests that the new CA signed stop working too.",
+    KeyName.SERVICE_ACCOUNT: "Tokens from `kubectl create token` that the new key signed stop working too.",
+}
 _UNRECORDED = {
     KeyName.CLUSTER: "Kubeconfigs from older Fairlead versions, other copies of the CA certificate, and certificates "
     "from CertificateSigningRequests are not recorded. They stop working too.",
@@ -77,7 +81,8 @@ async def find_dependents(
         groups.append(_fill_group(_NODES, sources.list_unswitched_nodes(state, rolling)))
     if retirement.affects_tokens:
         groups += await _query_cluster(deps, cluster, retirement)
-    warnings = () if retirement.is_undo else filter(None, map(_UNRECORDED.get, retirement.key_ids))
+    unrecorded = _UNRECORDED_IN_UNDO if retirement.is_undo else _UNRECORDED
+    warnings = filter(None, map(unrecorded.get, retirement.key_ids))
     return certificates_pb2.KeyDependents(
         keys=list(retirement.key_ids), groups=groups, warnings=warnings, undoing=retirement.is_undo
     )
