@@ -130,6 +130,8 @@ def test_a_tenant_gets_a_certificate_but_no_key(site: Site) -> None:
     tenant = f"--as={get_tenant_user_name('shop', 'alice')}"
     permissions = [user.attempt("auth", "can-i", "get", "secrets", tenant).output.strip() for user in (ISSUER, shop)]
     assert permissions == ["no", "yes"]
+    with_secret = ("create", "ingress", "own", f"--rule={SHOP}/*=web:80,tls=own", "--dry-run=server")
+    assert "tlsSecrets" in shop.attempt(*with_secret, tenant).errors
     shop("delete", "ingress", "web")
 
 

@@ -132,6 +132,8 @@ TOKEN_SECRET = {
 }
 FOREIGN_TLS = build_ingress("x", {"shop.example.internal": "far"})
 FOREIGN_TLS["spec"]["tls"] = [{"hosts": ["blog.example.internal"]}]
+OWN_CERTIFICATE = build_ingress("own", {"own.shop.example.internal": "far"})
+OWN_CERTIFICATE["spec"]["tls"] = [{"hosts": ["own.shop.example.internal"], "secretName": "own"}]
 BINDINGS_POLICY = "fairlead-tenant-role-bindings"
 FORBIDDEN_OBJECTS = {
     "no memory limit": (build_pod("x", container=NO_LIMIT), "fairlead-tenant-new-pods"),
@@ -149,6 +151,7 @@ FORBIDDEN_OBJECTS = {
     "the admins' binding": (build_role_binding("ServiceAccount", "default", "tenant-admins"), BINDINGS_POLICY),
     "a token that never expires": (TOKEN_SECRET, "fairlead-tenant-secrets"),
     "another tenant's TLS host": (FOREIGN_TLS, "fairlead-tenant-ingresses"),
+    "a TLS Secret": (OWN_CERTIFICATE, "fairlead-tenant-ingresses.*tlsSecrets"),
     "a privileged pod": (
         build_pod("x", container={"securityContext": {"privileged": True}}),
         "PodSecurity.*privileged",
@@ -273,6 +276,28 @@ def test_tenant_is_reachable_by_node_port_ingress_and_route(lab, alice):
         (f"{network.require_addresses(lab.lab).get_server_address(position)}:{port}", "") for position in range(3)
     ]
     eventually(lambda: {fetch_page(*route) for route in routes} == {"far"}, "all routes reach the pod")
+
+
+def test_tls_secrets_setting_allows_a_secret_that_outlasts_the_setting(lab, alice):
+    def is_admitted(secret):
+        tls = [{"hosts": ["own.shop.example.internal"], "secretName": secret}]
+        patch = json.dumps({"spec": {"tls": tls}})
+        return (
+            "patched" in alice.attempt("patch", "ingress/own", "--type=merge", "--dry-run=server", "-p", patch).output
+        )
+
+    apply_spec(lab.lab, tenants={**TENANTS, "shop": {**TENANTS["shop"], "tlsSecrets": True}})
+    try:
+        eventually(
+            lambda: "created" in alice.attempt("create", "-f", "-", stdin=json.dumps(OWN_CERTIFICATE)).output,
+            "the policy allows the Secret",
+        )
+    finally:
+        apply_spec(lab.lab, tenants=TENANTS)
+    eventually(lambda: not is_admitted("another"), "the policy rejects another Secret")
+    assert is_admitted("")
+    alice("annotate", "ingress/own", "updated=true")
+    alice("delete", "ingress/own")
 
 
 def test_tenant_can_use_volumes_secrets_workloads_roles_and_metrics(alice):

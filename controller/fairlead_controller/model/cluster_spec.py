@@ -498,7 +498,7 @@ class Tenant(_Part):
     """The admins, quota and network permissions of one team.
 
     Its Ingresses may use `domains` and their subdomains. Its pods may connect to the private networks in `reach`.
-    `runtime` is the Docker runtime that runs its pods.
+    `runtime` is the Docker runtime that runs its pods. With `tls_secrets`, its Ingresses may name TLS Secrets.
     """
 
     admins: tuple[Annotated[str, Field(pattern=r"^(sso:)?[A-Za-z0-9][A-Za-z0-9._@+'-]*$")], ...] = ()
@@ -512,6 +512,8 @@ class Tenant(_Part):
     domains: tuple[Annotated[str, Field(pattern=DOMAIN_PATTERN)], ...] = ()
     reach: tuple[_Cidr, ...] = ()
     runtime: Annotated[str, Field(pattern=f"^$|{NAME_PATTERN}")] = ""
+    # This is omitted if unset, so that stored specs and their pins do not change.
+    tls_secrets: bool = Field(default=False, exclude_if=lambda value: not value)
 
 
 class ManifestEntry(_Part):

@@ -38,6 +38,8 @@ class Edition(IntEnum):
     """
     NODE_FIREWALL = 11
     """Agents close the components' ports to untrusted clients. No container changes."""
+    TENANT_TLS_SECRETS = 12
+    """A tenant's Ingresses can name a TLS Secret only if the spec allows it. No container changes."""
 
 
 LATEST_EDITION = max(Edition)

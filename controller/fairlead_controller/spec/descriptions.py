@@ -432,6 +432,11 @@ DESCRIPTIONS: Mapping[str, Mapping[str, str]] = {
             "Domains, including their subdomains, that the tenant's Ingresses and Gateway API routes can use as "
             "hostnames. The domains of different tenants must not overlap."
         ),
+        "tlsSecrets": (
+            "Whether the tenant can set `tls[].secretName` in Ingresses while the ingress add-on is enabled. Traefik "
+            "can serve such a certificate for any hostname in the cluster, so allow this only for a trusted tenant. "
+            "Certificates from `ingress.acme` do not require this setting."
+        ),
         "reach": (
             "Private networks that the tenant's pods can connect to (egress allow list), as CIDRs such as "
             "`[10.20.0.0/24]`. IPv6 CIDRs require dual stack. Traffic to nodes, and to pods in other namespaces, stays "

@@ -193,6 +193,7 @@ _ADVICE_BY_PATH: Mapping[str, str] = {
     "spec.tenants.*.memory": "Use a quantity with a unit, such as 16Gi or 512Mi.",
     "spec.tenants.*.storage": "Use a quantity with a unit, such as 100Gi.",
     "spec.tenants.*.domains.*": f"{_DOMAIN_ADVICE} Subdomains are included automatically.",
+    "spec.tenants.*.tlsSecrets": "Use true or false.",
     "spec.tenants.*.runtime": "Use a runtime name from `docker info`, such as runsc.",
 }
 

@@ -165,6 +165,31 @@ def test_unprotected_ingresses_are_named_by_the_first_plan_after_an_upgrade(fair
     assert "Ingress a/open" in fairlead("plan", "-f", "cluster.yaml").out
 
 
+OWN_CERTIFICATE = {"tls": [{"secretName": "own"}]}
+TLS_TENANTS = "tenants: {team: {}, trusted: {tlsSecrets: true}}"
+
+
+def test_tls_secrets_of_tenants_are_named_by_the_first_plan_after_an_upgrade(fairlead, spec, agent, monkeypatch):
+    spec.write_text(f"{SPEC}  {WITH_INGRESS}\n  {TLS_TENANTS}\n")
+    with monkeypatch.context() as earlier:
+        earlier.setattr(planning, "LATEST_EDITION", Edition.NODE_FIREWALL)
+        assert fairlead("apply", "-f", "cluster.yaml").code == 0
+    with_secrets = [make_object(f"{namespace}/own", OWN_CERTIFICATE) for namespace in ("team", "trusted", "default")]
+    agent.objects = {"ingresses": [*with_secrets, make_object("team/automatic", {"tls": [{"hosts": []}]})]}
+    impacts = json.loads(fairlead("plan", "-f", "cluster.yaml", "-o", "json").out)["impacts"]
+    assert [(impact["kind"], impact["subject"]) for impact in impacts] == [("access-remains", "ingress/team/own")]
+
+
+@pytest.mark.parametrize(
+    ("tenant", "expected"), [("team", {("access-remains", "ingress/team/own")}), ("trusted", set())]
+)
+def test_plan_names_a_tls_secret_of_a_tenant_in_the_manifests(plan_change, spec, tenant, expected):
+    ingress = make_object(f"{tenant}/own", OWN_CERTIFICATE, apiVersion="networking.k8s.io/v1", kind="Ingress")
+    (spec.parent / "ingress.json").write_text(json.dumps(ingress))
+    before = f"{WITH_INGRESS}\n  {TLS_TENANTS}"
+    assert plan_change(before, f"{before}\n  manifests: [ingress.json]") == expected
+
+
 @pytest.mark.parametrize(
     ("default", "expected"), [("local-path", {("several-default-classes", "storageclass/fast")}), ("none", set())]
 )

@@ -19,6 +19,8 @@ from fairlead_controller.spec.parse import parse_spec
 from fairlead_testing.planner.world import build_cluster
 
 TENANTS = {"tenants": {"shop": {}}}
+INGRESS = {"addons": {"reserves": True, "ingress": {"hostPorts": True}}}
+TRUSTED_TENANTS = {"tenants": {"shop": {"tlsSecrets": True}}}
 
 
 def apply(newest, **fields):
@@ -91,6 +93,7 @@ def test_spec_is_stored_as_written_if_it_loses_nothing(newest):
         ({"network": {"firewall": {"apiServer": []}}}, {}, "network.firewall.apiServer"),
         ({"network": {"firewall": {"nodePorts": []}}}, {}, "network.firewall.nodePorts"),
         (TENANTS, {}, "addons.networkPolicies"),
+        (INGRESS | TENANTS, INGRESS | TRUSTED_TENANTS, "tlsSecrets"),
     ],
 )
 def test_plan_warns_about_a_removed_protection_but_not_about_an_added_one(before, after, key):
@@ -105,11 +108,26 @@ def test_rollback_to_a_revision_without_the_firewall_warns():
     assert "`network.firewall`" in impact.message
 
 
+def test_plan_shows_when_an_edition_adds_or_removes_the_rule_for_tls_secrets():
+    latest = build_cluster(**INGRESS, **TENANTS)
+    earlier = replace(latest, edition=Edition.NODE_FIREWALL)
+    assert [len(list_tenant_notes(old, latest)) for old in (earlier, latest)] == [1, 0]
+    [impact] = list_removed_protections(latest, earlier)
+    assert "`tlsSecrets`" in impact.message
+
+
+@pytest.mark.parametrize("after", [INGRESS, {"addons": {"reserves": True}, **TENANTS}])
+def test_removing_a_tenant_or_the_ingress_addon_allows_no_tls_secrets(after):
+    old, new = (replace(build_cluster(**fields), born_with_addons=True) for fields in (INGRESS | TENANTS, after))
+    assert not [*list_removed_protections(old, new)]
+
+
 def test_gaps_in_tenant_isolation_are_reported_when_they_open():
     limited = build_cluster(addons={"reserves": True}, **TENANTS)
     unlimited = build_cluster(**TENANTS)
-    with_ingress = build_cluster(addons={"reserves": True, "ingress": {"hostPorts": True}}, **TENANTS)
-    assert [len(list_tenant_notes(limited, new)) for new in (limited, unlimited, with_ingress)] == [0, 1, 1]
+    assert [len(list_tenant_notes(limited, new)) for new in (limited, unlimited)] == [0, 1]
+    with_ingress = (build_cluster(**INGRESS, **tenants) for tenants in (TENANTS, TRUSTED_TENANTS))
+    assert [len(list_tenant_notes(None, new)) for new in with_ingress] == [0, 1]
     assert list_tenant_notes(unlimited, unlimited) == list_tenant_notes(None, build_cluster()) == []
 
 

@@ -55,6 +55,7 @@ async def find_impacts(deps: ApiDependencies, plan: Plan) -> Sequence[Impact]:
         *pools.list_eviction_impacts(plan.previous, plan.state.cluster, plan.state.fleet),
         *addons.list_impacts(plan.previous, plan.state.cluster),
         *addons.find_default_class_conflict(desired_objects),
+        *tenants.find_tls_secrets_in_manifests(plan.state.cluster, desired_objects),
     ]
     return sorted(dict.fromkeys(impacts), key=lambda impact: not impact.outage)
 

@@ -9,7 +9,9 @@ from fairlead_controller.model.cluster_spec import Addon, ClusterSpec, Security
 from fairlead_controller.model.cluster_state import Cluster
 from fairlead_controller.model.impact import Impact, ImpactKind
 from fairlead_controller.model.security.settings import SecuritySettings, resolve_security
+from fairlead_controller.plan.desired.addons.tenant_rules import find_tenants_without_tls_secrets
 from fairlead_controller.plan.desired.node_firewall import has_node_firewall
+from fairlead_controller.plan.formatting import join_names
 
 _POD_SECURITY_LEVELS = ("privileged", "baseline", "restricted")
 
@@ -64,9 +66,19 @@ def list_removed_protections(old: Cluster | None, new: Cluster) -> Iterator[Impa
 
 
 def list_tenant_notes(old: Cluster | None, new: Cluster) -> list[str]:
-    """Return a note for each gap in the isolation of tenants that a revision opens."""
+    """Return a note for each gap in the isolation of tenants that a revision opens, and for a new restriction."""
     reported = set(_list_tenant_gaps(old)) if old else set()
-    return [note for note in _list_tenant_gaps(new) if note not in reported]
+    notes = [note for note in _list_tenant_gaps(new) if note not in reported]
+    if old is None:
+        return notes
+    restricted = find_tenants_without_tls_secrets(new) - find_tenants_without_tls_secrets(old)
+    if existing := sorted(restricted.intersection(old.spec.spec.tenants)):
+        notes.append(
+            f"Security: these tenants can no longer add `tls[].secretName` to an Ingress: {join_names(existing)}. "
+            "Existing Ingresses and certificates from `ingress.acme` keep working. To allow a trusted tenant its own "
+            "certificates, set its `tlsSecrets: true`."
+        )
+    return notes
 
 
 def _list_tenant_gaps(cluster: Cluster) -> Iterator[str]:
@@ -78,11 +90,12 @@ def _list_tenant_gaps(cluster: Cluster) -> Iterator[str]:
             "Security: without the `reserves` add-on, a tenant's pod can exhaust the process IDs of its node. To limit "
             "them, set `addons: {reserves: true}`."
         )
-    if INGRESS in addons:
-        yield (
-            "Security: Traefik selects TLS certificates by hostname, so a tenant's TLS Secret can replace the "
-            "certificate of another namespace's hostname. Give untrusted users a separate cluster."
-        )
+    for name, tenant in cluster.spec.spec.tenants.items():
+        if tenant.tls_secrets and INGRESS in addons:
+            yield (
+                f"Security: with `tlsSecrets`, tenant {name} can replace the certificate of any hostname in the "
+                "cluster, because Traefik selects certificates by the names in them."
+            )
 
 
 def _list_security_losses(old: SecuritySettings, new: SecuritySettings) -> Iterator[str]:
@@ -129,3 +142,7 @@ def _list_firewall_losses(old: Cluster, new: Cluster) -> Iterator[str]:
 def _list_isolation_losses(old: Cluster, new: Cluster) -> Iterator[str]:
     if NETWORK_POLICIES in get_enabled_addons(old) - get_enabled_addons(new):
         yield "NetworkPolicies are no longer enforced, so every pod can reach every other (`addons.networkPolicies`)."
+    unrestricted = find_tenants_without_tls_secrets(old) - find_tenants_without_tls_secrets(new)
+    remaining = sorted(unrestricted.intersection(new.spec.spec.tenants))
+    if remaining and INGRESS in get_enabled_addons(new):
+        yield f"These tenants can add their own TLS certificates to Traefik (`tlsSecrets`): {join_names(remaining)}."

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 from collections import defaultdict
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from decimal import Decimal
@@ -11,11 +12,12 @@ from fairlead_controller.model.cluster_spec import Tenant
 from fairlead_controller.model.cluster_state import Cluster
 from fairlead_controller.model.edition import Edition
 from fairlead_controller.model.impact import Impact, ImpactKind
-from fairlead_controller.plan.desired.addons.tenant_rules import ADMINS_BINDING
+from fairlead_controller.plan.desired.addons.tenant_rules import ADMINS_BINDING, find_tenants_without_tls_secrets
 from fairlead_controller.plan.impact.tenant_pods import compute_usage, find_violations
 from fairlead_controller.plan.impact_check import ImpactCheck, Objects, format_name
 from fairlead_controller.plan.k8s_objects import Document
 from fairlead_controller.plan.quantities import parse_quantity
+from fairlead_wire.protocol.assignment import ObjectSpec
 
 _WORKLOADS = {
     "deployments": "Deployment",
@@ -48,6 +50,13 @@ def plan_checks(old: Cluster, new: Cluster) -> Iterator[ImpactCheck]:
             _RESOURCES,
             _find_conflicts,
         )
+    if restricted := find_tenants_without_tls_secrets(new) - find_tenants_without_tls_secrets(old):
+        yield _build_tenant_check(
+            {name: after[name] for name in sorted(restricted)},
+            "which Ingresses in tenant namespaces have their own TLS Secret",
+            ("ingresses",),
+            _find_tls_secrets,
+        )
     losing_admins = {
         name: tenant
         for name, tenant in before.items()
@@ -60,6 +69,14 @@ def plan_checks(old: Cluster, new: Cluster) -> Iterator[ImpactCheck]:
             ("rolebindings",),
             _find_remaining_access,
         )
+
+
+def find_tls_secrets_in_manifests(cluster: Cluster, objects: Iterable[ObjectSpec]) -> Iterator[Impact]:
+    """Yield an impact for each Ingress in the manifests whose TLS Secret a tenant without `tlsSecrets` can write."""
+    prefixes = tuple(f"ingress/{name}/" for name in find_tenants_without_tls_secrets(cluster))
+    for spec in objects:
+        if spec.name.startswith(prefixes):
+            yield from _check_tls_secret(json.loads(spec.manifest))
 
 
 def _omit_admins(tenant: Tenant) -> Tenant:
@@ -166,6 +183,28 @@ def _find_exposed_objects(name: str, tenant: Tenant, objects: Objects) -> Iterat
         hosts += [host for tls in spec.get("tls") or () for host in tls.get("hosts") or ()]
         if "defaultBackend" in spec or not all(f".{host}".endswith(allowed_suffixes) for host in hosts):
             yield reject("Ingress", ingress, "serves hosts outside the tenant's `domains`")
+
+
+def _find_tls_secrets(name: str, tenant: Tenant, objects: Objects) -> Iterator[Impact]:
+    """Yield an impact for each existing Ingress with a TLS Secret, which the admission policy does not remove."""
+    for ingress in objects["ingresses"]:
+        yield from _check_tls_secret(ingress)
+
+
+def _check_tls_secret(ingress: Document) -> Iterator[Impact]:
+    """Yield an impact if an Ingress in a tenant's namespace names a TLS Secret. A manifest can be malformed."""
+    spec = ingress.get("spec")
+    entries = spec.get("tls") if isinstance(spec, dict) else None
+    if not isinstance(entries, list):
+        return
+    if any(isinstance(entry, dict) and entry.get("secretName") for entry in entries):
+        tenant = ingress["metadata"]["namespace"]
+        message = (
+            f"Ingress {format_name(ingress)} names a TLS Secret, with which tenant {tenant} can replace the "
+            "certificate of any hostname in the cluster. Remove its `secretName`, or set "
+            f"spec.tenants.{tenant}.tlsSecrets to true if you trust the tenant."
+        )
+        yield Impact(ImpactKind.ACCESS_REMAINS, f"ingress/{format_name(ingress)}", message)
 
 
 def _find_excess_usage(name: str, tenant: Tenant, objects: Objects) -> Iterator[Impact]:

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
+from fairlead_controller.model.addons import INGRESS, get_enabled_addons
+from fairlead_controller.model.cluster_state import Cluster
 from fairlead_controller.model.edition import Edition
 from fairlead_controller.plan.desired.addons import metrics
 from fairlead_controller.plan.desired.addons.admission import (
@@ -27,6 +29,8 @@ from fairlead_controller.plan.k8s_objects import (
 ROLE, ADMINS_BINDING = "fairlead:tenant", "tenant-admins"
 TENANT_LABEL, RUNTIME_LABEL = "fairlead.dev/tenant", "fairlead.dev/runtime"
 """Labels of a tenant's namespace, which the tenant cannot change."""
+TLS_SECRETS_LABEL = "fairlead.dev/tls-secrets"
+"""A label that is "true" on the namespace of a tenant with `tlsSecrets`."""
 DOMAINS_ANNOTATION = "fairlead.dev/domains"
 """An annotation of a tenant's namespace, with a comma-separated list of domains."""
 
@@ -132,6 +136,18 @@ _INGRESSES: tuple[Validation, ...] = (
         "with the allowLists and forwardAuth of the cluster spec",
     ),
 )
+# Traefik selects among the certificates of all namespaces by the names in them, and ignores `tls[].hosts`. A policy
+# cannot read a certificate, so it rejects the reference. Gateways need no rule, because tenants cannot create them.
+_NO_NEW_TLS_SECRETS: Validation = (
+    f"namespaceObject.metadata.labels[?'{TLS_SECRETS_LABEL}'].orValue('') == 'true' || "
+    # Agents apply the manifests of the spec as members of this group. The plan warns about those Ingresses.
+    "'system:masters' in request.userInfo.groups || "
+    "object.spec.?tls.orValue([]).all(t, t.?secretName.orValue('') == '' || "
+    # Rejecting updates of an existing reference would protect nothing, because Traefik already loads that Secret.
+    "(oldObject != null && oldObject.spec.?tls.orValue([]).exists(o, o.?secretName.orValue('') == t.secretName)))",
+    "a tenant cannot set tls.secretName; remove it to get an automatic certificate from ingress.acme, or ask a cluster "
+    "admin to set the tenant's `tlsSecrets: true` in the cluster spec",
+)
 _ROUTES: tuple[Validation, ...] = (
     (
         "size(object.spec.?hostnames.orValue([])) > 0 && object.spec.hostnames.all(h, "
@@ -182,11 +198,25 @@ _NO_FAIRLEAD_IMAGE_PULLS: Validation = (
 )
 
 
-def build(edition: Edition) -> Iterator[Document]:
+def has_tls_secret_rule(cluster: Cluster) -> bool:
+    """Return whether tenants need `tlsSecrets` to name a TLS Secret in an Ingress."""
+    return cluster.edition >= Edition.TENANT_TLS_SECRETS and INGRESS in get_enabled_addons(cluster)
+
+
+def find_tenants_without_tls_secrets(cluster: Cluster) -> set[str]:
+    """Return the names of the tenants that cannot name a TLS Secret in an Ingress."""
+    if not has_tls_secret_rule(cluster):
+        return set()
+    return {name for name, tenant in cluster.spec.spec.tenants.items() if not tenant.tls_secrets}
+
+
+def build(edition: Edition, *, restricts_tls_secrets: bool = False) -> Iterator[Document]:
     """Yield the ClusterRole and admission policies that all tenants share."""
     is_strict = edition >= Edition.STRICTER_ADDONS
     new_pods = (*_NEW_PODS, _MEMORY_LIMITS) if is_strict else _NEW_PODS
     ingresses = _INGRESSES if is_strict else _LEGACY_INGRESSES
+    if restricts_tls_secrets:
+        ingresses = (*ingresses, _NO_NEW_TLS_SECRETS)
     yield build_role(ROLE, *_RBAC_RULES)
     for name, constraints, validations in (
         (

@@ -72,7 +72,7 @@ MAX_DOMAIN_LENGTH = 253
 def build(cluster: ClusterContext, nodes: Sequence[NodeContext]) -> Iterator[Document]:
     """Yield the Kubernetes objects of all tenants."""
     edition = cluster.cluster.edition
-    retained = [*tenant_rules.build(edition)]
+    retained = [*tenant_rules.build(edition, restricts_tls_secrets=tenant_rules.has_tls_secret_rule(cluster.cluster))]
     cluster_networks = _list_cluster_networks(cluster, nodes)
     internet = [*_build_internet_blocks(cluster, nodes, cluster_networks)]
     for name, tenant in cluster.spec.spec.tenants.items():
@@ -101,6 +101,7 @@ def _build_namespace(name: str, tenant: Tenant) -> Document:
     labels = {
         tenant_rules.TENANT_LABEL: name,
         **({tenant_rules.RUNTIME_LABEL: tenant.runtime} if tenant.runtime else {}),
+        **({tenant_rules.TLS_SECRETS_LABEL: "true"} if tenant.tls_secrets else {}),
     }
     return add_annotations(
         build_namespace(name, labels=labels), {tenant_rules.DOMAINS_ANNOTATION: ",".join(tenant.domains)}
