@@ -142,6 +142,11 @@ def show(
     cluster = run_with_client(context, lambda client: get_cluster(client, name))
     if spec:
         print_out(cluster.spec_yaml.rstrip())
+        for setting in cluster.inherited_settings:
+            print_err(
+                f"Warning: cluster {name} keeps `{setting}` from an earlier revision, but this spec omits it. Add it "
+                "before you create another cluster from this spec."
+            )
     else:
         printing.print_result(output, to_plain(cluster), lambda: format_cluster(cluster, time.time()))
 

@@ -17,6 +17,7 @@ from cryptography import x509
 from cryptography.hazmat.primitives.serialization import load_pem_private_key
 
 from fairlead_cli import contexts
+from fairlead_controller.store.repositories import clusters as cluster_repository
 from fairlead_testing.controller.api_server import ThreadedServer
 from fairlead_testing.controller.cli_runner import SPEC, Run
 from fairlead_testing.controller.fake_agent import report_all_healthy
@@ -142,6 +143,19 @@ def test_malformed_spec_is_reported_without_a_traceback(fairlead: Run, spec: Pat
 
 def test_missing_spec_file_is_reported(fairlead: Run) -> None:
     fairlead("plan", "-f", "nowhere.yaml").expect_error("nowhere.yaml not found", "-f FILE")
+
+
+def test_show_spec_warns_about_a_protection_that_the_spec_omits(fairlead: Run, spec, beside, monkeypatch) -> None:
+    beside.agent("lab-1")
+    monkeypatch.setattr(cluster_repository, "has_always_pull_images", lambda config: True)  # no default add-ons
+    warnings = []
+    for text in (f"{SPEC}  tenants: {{shop: {{}}}}\n", SPEC):
+        spec.write_text(text)
+        assert fairlead("apply", "-f", "cluster.yaml").code == 0
+        shown = fairlead("cluster", "show", "lab", "--spec")
+        assert shown.out == text
+        warnings.append("spec.addons.networkPolicies" in shown.err)
+    assert warnings == [False, True]
 
 
 def test_cluster_ls_and_show_print_cluster_details(fairlead: Run, cluster: str) -> None:

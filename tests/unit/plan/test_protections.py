@@ -8,12 +8,14 @@ import yaml
 from fairlead_controller.api.actions.export_cluster import _render_spec_files
 from fairlead_controller.api.actions.restore.control_plane import rename_control_plane
 from fairlead_controller.model.addons import NETWORK_POLICIES, get_enabled_addons
+from fairlead_controller.model.cluster_spec import Security
 from fairlead_controller.model.cluster_state import ClusterState
 from fairlead_controller.model.edition import Edition
 from fairlead_controller.model.impact import ImpactKind
 from fairlead_controller.model.node import Fleet
 from fairlead_controller.model.security.settings import resolve_security
 from fairlead_controller.plan.impact.protections import keep_protections, list_removed_protections, list_tenant_notes
+from fairlead_controller.spec.inherited_protections import list_inherited_settings
 from fairlead_controller.spec.own_security_files import list_dropped_keys, list_group_prefix_notes
 from fairlead_controller.spec.parse import parse_spec
 from fairlead_testing.planner.world import build_cluster
@@ -66,6 +68,10 @@ def test_export_has_the_protections_that_the_yaml_omits(security, addons):
     exported = files["cluster.yaml"].decode()
     assert parse_spec(exported, {}, "cluster.yaml") == kept.spec
     assert files["cluster.original.yaml"] == written.encode()
+    settings = yaml.safe_load("\n".join(list_inherited_settings(kept, written)))
+    assert Security.model_validate(settings.pop("spec.security")) == kept.spec.spec.security
+    assert settings == {"spec.addons.networkPolicies": True}
+    assert [list_inherited_settings(kept, text) for text in (exported, "", "{")] == [[], [], []]
     complete = f"# A comment.\n{exported}"
     assert _render_spec_files(kept, complete) == {"cluster.yaml": complete.encode()}
 

@@ -14,12 +14,12 @@ import yaml
 from fairlead_controller.api import mutations
 from fairlead_controller.api.actions.cluster_lookup import read_cluster
 from fairlead_controller.api.dependencies import ApiDependencies
-from fairlead_controller.model.cluster_spec import ClusterConfig
 from fairlead_controller.model.cluster_state import Cluster
 from fairlead_controller.model.security.keys import KeyName, KeyRing
 from fairlead_controller.pki.key_rings import read_rings
 from fairlead_controller.plan.desired.addons.manifests import list_manifest_files
 from fairlead_controller.plan.desired.releases import read_chart
+from fairlead_controller.spec.inherited_protections import find_inherited_protections
 from fairlead_controller.spec.line_numbers import load_yaml_with_lines
 from fairlead_controller.store.port import Repositories
 from fairlead_wire.kubernetes.helm_releases import CHART_FILE_PREFIX, RELEASE_FILE_PREFIX
@@ -59,7 +59,7 @@ def _render_spec_files(cluster: Cluster, spec_yaml: str) -> dict[str, bytes]:
     if not cluster.files and not may_inherit:
         return {"cluster.yaml": spec_yaml.encode()}
     document, _ = load_yaml_with_lines(spec_yaml, "cluster.yaml")
-    inherited = _find_inherited_protections(document["spec"], config)
+    inherited = find_inherited_protections(document["spec"], config)
     if not cluster.files and not inherited:
         return {"cluster.yaml": spec_yaml.encode()}
     spec = document["spec"]
@@ -76,21 +76,6 @@ def _render_spec_files(cluster: Cluster, spec_yaml: str) -> dict[str, bytes]:
         spec["charts"], chart_files = _export_charts(cluster)
         files |= chart_files
     return files | {"cluster.yaml": _dump_spec(document), "cluster.original.yaml": spec_yaml.encode()}
-
-
-def _find_inherited_protections(spec: Any, config: ClusterConfig) -> dict[str, Any]:
-    """Return the sections that a YAML spec needs for the protections that its revision kept from an earlier one.
-
-    A new cluster has no earlier revision, so it would lose them.
-    """
-    sections: dict[str, Any] = {}
-    if config.security is not None and spec.get("security") is None:
-        sections["security"] = config.security.model_dump(mode="json", by_alias=True, exclude_defaults=True)
-    addons = spec.get("addons") or {}
-    sets_policies = any(addons.get(key) is not None for key in ("networkPolicies", "network_policies"))
-    if config.addons.network_policies is not None and not sets_policies:
-        sections["addons"] = {**addons, "networkPolicies": config.addons.network_policies.enabled}
-    return sections
 
 
 def _choose_export_paths(cluster: Cluster, manifests: set[str]) -> dict[str, str]:

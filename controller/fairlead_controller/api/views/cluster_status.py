@@ -37,6 +37,7 @@ from fairlead_controller.plan.observations import NOT_OBSERVED, ObservedStatus, 
 from fairlead_controller.plan.status.addon_health import compute_addon_statuses
 from fairlead_controller.plan.status.api_endpoints import list_api_endpoints
 from fairlead_controller.plan.status.backup_concerns import find_failed_verification, find_newest_verified
+from fairlead_controller.spec.inherited_protections import list_inherited_settings
 from fairlead_controller.store.port import Revision
 from fairlead_wire.display.component_counts import UNKNOWN
 from fairlead_wire.protocol.assignment import Assignment, Observation, Subject
@@ -72,6 +73,7 @@ class ClusterView:
         )
         if not brief:
             message.spec_yaml = self.revision.spec_yaml
+            message.inherited_settings.extend(list_inherited_settings(self.state.cluster, message.spec_yaml))
             for node in with_pauses(nodes):
                 message.components.extend(list_component_statuses(node.name, *self._get_node_state(node.id)))
         return message

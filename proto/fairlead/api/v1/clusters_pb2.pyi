@@ -421,6 +421,7 @@ class Cluster(_message.Message):
     PHASED_OPERATION_FIELD_NUMBER: _builtins.int
     SECURITY_FIELD_NUMBER: _builtins.int
     RELEASES_FIELD_NUMBER: _builtins.int
+    INHERITED_SETTINGS_FIELD_NUMBER: _builtins.int
     name: _builtins.str
     """The resource name of the cluster, in the format `clusters/NAME`."""
     spec_yaml: _builtins.str
@@ -485,6 +486,12 @@ class Cluster(_message.Message):
     def releases(self) -> _containers.RepeatedCompositeFieldContainer[Global___ReleaseStatus]:
         """The status of the Helm releases, in the order in which they change."""
 
+    @_builtins.property
+    def inherited_settings(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """The protections that the latest revision kept from an earlier one and that `spec_yaml` omits, each as
+        `PATH: VALUE`. Empty if `spec_yaml` is empty.
+        """
+
     def __init__(
         self,
         *,
@@ -507,10 +514,11 @@ class Cluster(_message.Message):
         phased_operation: _operations_pb2.Operation | None = ...,
         security: _cluster_security_pb2.SecuritySummary | None = ...,
         releases: _abc.Iterable[Global___ReleaseStatus] | None = ...,
+        inherited_settings: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["backups", b"backups", "component_counts", b"component_counts", "create_time", b"create_time", "last_snapshot_time", b"last_snapshot_time", "phased_operation", b"phased_operation", "security", b"security", "update_time", b"update_time"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["addons", b"addons", "backups", b"backups", "component_counts", b"component_counts", "components", b"components", "concerns", b"concerns", "create_time", b"create_time", "endpoint", b"endpoint", "kubernetes_version", b"kubernetes_version", "last_snapshot_time", b"last_snapshot_time", "name", b"name", "nodes", b"nodes", "paused", b"paused", "phased_operation", b"phased_operation", "releases", b"releases", "revision", b"revision", "security", b"security", "spec_yaml", b"spec_yaml", "state", b"state", "update_time", b"update_time"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["addons", b"addons", "backups", b"backups", "component_counts", b"component_counts", "components", b"components", "concerns", b"concerns", "create_time", b"create_time", "endpoint", b"endpoint", "inherited_settings", b"inherited_settings", "kubernetes_version", b"kubernetes_version", "last_snapshot_time", b"last_snapshot_time", "name", b"name", "nodes", b"nodes", "paused", b"paused", "phased_operation", b"phased_operation", "releases", b"releases", "revision", b"revision", "security", b"security", "spec_yaml", b"spec_yaml", "state", b"state", "update_time", b"update_time"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
