@@ -87,6 +87,7 @@ from fairlead_agent.loop import AgentLoop, Clock
 from fairlead_agent.machine.restore.stopping import APISERVER
 from fairlead_agent.machine.view import PersistentState
 from fairlead_agent.pod_network.attachments import AttachmentReader
+from fairlead_agent.pod_network.boot_firewall import BootFirewall
 from fairlead_agent.pod_network.endpoint import PodNetworkEndpoint
 from fairlead_agent.pod_network.ingress_check import IngressMonitor
 from fairlead_agent.pod_network.node_firewall import NodeFirewallReconciler
@@ -223,6 +224,7 @@ def _list_background_tasks(agent: _Agent, config: AgentSettings) -> dict[str, Ca
         "snapshot sandbox cleanup": agent.verifier.remove_leftovers_forever,
         "file ownership": agent.ownership.run,
         "node firewall": agent.node_firewall.run,
+        "boot firewall": partial(agent.node_firewall.keep_saved, agent.boot_firewall),
         "pod firewall": agent.pod_firewall.run,
         "pod network repair": agent.network_repair.run,
         "ingress check": agent.ingress.run,
@@ -251,6 +253,7 @@ class _Agent:
     verifier: SnapshotVerifier
     ownership: OwnershipReconciler
     node_firewall: NodeFirewallReconciler
+    boot_firewall: BootFirewall
     pod_firewall: PodFirewallReconciler
     containerd: HostContainerd
     network_repair: PodNetworkRepair
@@ -483,6 +486,7 @@ async def _build_agent(config: AgentSettings, exit_stack: AsyncExitStack) -> _Ag
         verifier,
         ownership,
         NodeFirewallReconciler(loop.get_persistent_state, loop.report_condition),
+        BootFirewall(host, paths),
         firewall,
         containerd,
         PodNetworkRepair(paths, loop, partial(find_portmap, user_docker)),

@@ -21,6 +21,15 @@ def assert_ufw_filters():
         assert "-P INPUT DROP" in run_on_server(node, "iptables -S INPUT")
 
 
+def assert_node_firewall_was_loaded_before_docker():
+    for node in LAB.nodes:
+        assert run_on_server(node, "systemctl is-active fairlead-node-firewall") == "active"
+        loaded = run_on_server(node, "systemctl show --value -p ActiveEnterTimestampMonotonic fairlead-node-firewall")
+        started = run_on_server(node, "systemctl show --value -p ExecMainStartTimestampMonotonic docker.service")
+        assert 0 < int(loaded) <= int(started)
+        assert "tcp dport 10250" in run_on_server(node, "cat /etc/fairlead-node-firewall.nft")
+
+
 def test_sample_pod_runs(cluster):
     cluster.run_sample_pod()
 
@@ -41,6 +50,7 @@ def test_ingress_and_dns_return_after_nftables_flushes_all_rules(cluster):
 
 def test_ingress_and_dns_return_after_all_servers_reboot(cluster):
     reboot(*LAB.nodes)
+    assert_node_firewall_was_loaded_before_docker()
     assert_ufw_filters()
     cluster.wait_for_app()
     cluster.wait_for_dns()

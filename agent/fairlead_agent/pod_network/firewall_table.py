@@ -54,9 +54,7 @@ class FirewallTable:
                 return
             _log.warning("another program changed the nftables table %s, so the agent restores it", self._name)
         self._written = self._checked_generation = None
-        # One transaction replaces the table, so no packet sees it missing.
-        script = f"add table {self._name}\ndelete table {self._name}\ntable {self._name} {{\n{rules}}}\n"
-        await run_checked((*self._prefix, "nft", "--file", "-"), script)
+        await run_checked((*self._prefix, "nft", "--file", "-"), render_script(self._name, rules))
         self._listed = await self._list_rules()
         if " drop" in self._listed:  # otherwise, a flush came between the two commands
             self._written = rules
@@ -105,6 +103,11 @@ async def reconcile_forever(
             report(condition, error)
         last_error = error
         await asyncio.sleep(RETRY_INTERVAL_SECONDS if error else POLL_INTERVAL_SECONDS)
+
+
+def render_script(table: str, rules: str) -> str:
+    """Return the input for `nft` that replaces a table in one transaction, so that no packet sees it missing."""
+    return f"add table {table}\ndelete table {table}\ntable {table} {{\n{rules}}}\n"
 
 
 def render_block(header: str, lines: Iterable[str]) -> str:

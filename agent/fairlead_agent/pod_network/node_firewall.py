@@ -4,14 +4,15 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from contextlib import suppress
-from functools import lru_cache
+from functools import lru_cache, partial
 
 from fairlead_agent.effects import HostFailure
 from fairlead_agent.machine.view import PersistentState
+from fairlead_agent.pod_network.boot_firewall import BootFirewall
 from fairlead_agent.pod_network.firewall_table import FirewallTable, reconcile_forever
 from fairlead_agent.pod_network.node_firewall_rules import TABLE, render_rules
 from fairlead_wire.protocol.assignment import FileSpec
-from fairlead_wire.protocol.conditions import NODE_FIREWALL
+from fairlead_wire.protocol.conditions import BOOT_FIREWALL, NODE_FIREWALL
 from fairlead_wire.protocol.node_firewall import decode_node_addresses, decode_node_firewall, find_firewall_files
 
 
@@ -32,7 +33,7 @@ class NodeFirewallReconciler:
     async def restore_after_boot(self) -> None:
         """Write the rules before the agent does other work, because Docker starts the components at boot.
 
-        `run` reports a failure.
+        systemd may have loaded outdated rules, or none. `run` reports a failure.
         """
         with suppress(HostFailure, ValueError):
             await self.reconcile()
@@ -43,11 +44,22 @@ class NodeFirewallReconciler:
 
     async def reconcile(self) -> None:
         """Write, repair or remove the rules. Raises `HostFailure`, or `ValueError` for a malformed file."""
+        await self._apply_assignment(self._table)
+
+    async def keep_saved(self, boot: BootFirewall) -> None:
+        """Reconcile the rules for the next boot until canceled. A slow or full disk must not delay `run`."""
+        await reconcile_forever(partial(self.save, boot), BOOT_FIREWALL, self._report)
+
+    async def save(self, boot: BootFirewall) -> None:
+        """Write, repair or remove the rules for the next boot. Raises the same errors as `reconcile`."""
+        await self._apply_assignment(boot)
+
+    async def _apply_assignment(self, target: FirewallTable | BootFirewall) -> None:
         assignment = self._get_state().assignment
         if files := find_firewall_files(assignment):
-            await self._table.ensure(_render_files(*files))
+            await target.ensure(_render_files(*files))
         elif assignment.revision:  # an agent that has lost its journal may still run components
-            await self._table.remove()
+            await target.remove()
 
 
 @lru_cache(maxsize=1)

@@ -40,6 +40,9 @@ POD_FIREWALL = "pod-firewall"
 NODE_FIREWALL = "node-firewall"
 """The message is the error that keeps the agent from writing the rules of the node firewall. Pods still start."""
 
+BOOT_FIREWALL = "boot-firewall"
+"""The message is the error that keeps the agent from saving the node firewall for the next boot. Pods still start."""
+
 POD_NETWORK_REPAIR = "pod-network-repair"
 """The message lists the rules, routes and sysctls that are still missing after several repairs, and any error."""
 

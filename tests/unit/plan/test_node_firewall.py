@@ -17,7 +17,7 @@ from fairlead_controller.spec.rules import find_problems
 from fairlead_controller.spec.traffic import list_public_ports
 from fairlead_testing.planner.world import FILES, ONE_SERVER, World, build_cluster, build_node, build_spec
 from fairlead_wire.errors import Refused
-from fairlead_wire.protocol.conditions import NODE_FIREWALL, observe_condition
+from fairlead_wire.protocol.conditions import BOOT_FIREWALL, NODE_FIREWALL, observe_condition
 from fairlead_wire.protocol.facts import Capability, Facts
 from fairlead_wire.protocol.node_firewall import decode_node_addresses, find_firewall_files
 from fairlead_wire.reasons import Reason
@@ -178,6 +178,13 @@ def test_unprotected_node_with_an_older_agent_is_a_warning_if_it_is_exposed(fact
 def test_failure_to_write_the_rules_is_a_warning():
     world = run_world([build_public_node(1)])
     world.record_observation("id-lab-1", observe_condition(NODE_FIREWALL, "not supported"))
+    assert list_warned_nodes(world) == ["lab-1"]
+
+
+def test_failure_to_save_the_rules_for_the_boot_is_a_warning_only_with_a_public_address():
+    world = run_world([build_public_node(1), build_node(2)])
+    for node in world.nodes:
+        world.record_observation(node.id, observe_condition(BOOT_FIREWALL, "no nft"))
     assert list_warned_nodes(world) == ["lab-1"]
 
 

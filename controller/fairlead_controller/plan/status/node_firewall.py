@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 
 from fairlead_controller.model.cluster_spec import Cidr, Firewall
 from fairlead_controller.model.cluster_state import ClusterState
@@ -12,7 +12,7 @@ from fairlead_controller.plan.addresses import is_public_address, parse_reported
 from fairlead_controller.plan.desired.node_firewall import can_enforce_firewall, has_node_firewall
 from fairlead_controller.plan.formatting import join_names
 from fairlead_controller.plan.observations import get_active_condition
-from fairlead_wire.protocol.conditions import NODE_FIREWALL
+from fairlead_wire.protocol.conditions import BOOT_FIREWALL, NODE_FIREWALL
 
 
 def list_firewall_warnings(state: ClusterState) -> Iterator[Concern]:
@@ -50,6 +50,25 @@ def list_firewall_warnings(state: ClusterState) -> Iterator[Concern]:
                 f"The node firewall on {node.name} is missing or outdated.",
                 f"The agent cannot update the rules: {observation.message.rstrip('.')}.",
                 f"Check that the kernel of {node.name} supports nftables with the `inet` family. The agent retries "
+                "automatically.",
+                observation.observed_ms / 1000,
+                warning=True,
+            )
+    yield from _list_boot_warnings(state, nodes)
+
+
+def _list_boot_warnings(state: ClusterState, nodes: Iterable[Node]) -> Iterator[Concern]:
+    """Yield a warning for each node with a public IP address that cannot load the node firewall at boot."""
+    pod_cidrs = state.cluster.spec.spec.network.pod_cidrs
+    for node in nodes:
+        observation = get_active_condition(state.get_observations(node.id), BOOT_FIREWALL)
+        if observation and node.id in state.fleet.reachable and _has_public_address(node, pod_cidrs):
+            yield Concern(
+                (node.name,),
+                NODE_FIREWALL,
+                f"After a reboot, the node firewall on {node.name} is missing or outdated until the agent starts.",
+                f"The agent cannot save the rules: {observation.message.rstrip('.')}.",
+                f"Install the package `nftables` on {node.name}, and check that /etc is writable. The agent retries "
                 "automatically.",
                 observation.observed_ms / 1000,
                 warning=True,
