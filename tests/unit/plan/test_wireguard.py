@@ -122,7 +122,10 @@ def test_failed_connectivity_check_names_the_port_of_wireguard(check):
     assert "IPv6 addresses" not in concern.cause
 
 
-@pytest.mark.parametrize(("network", "deleted"), [(ENCRYPTED, ("lab-2", "removed")), ({}, ("removed",))])
+@pytest.mark.parametrize(
+    ("network", "deleted"),
+    [(ENCRYPTED, ("lab-2", "removed")), ({}, ("lab-2", "removed")), ({"plugin": "none"}, ("removed",))],
+)
 def test_restore_registers_a_node_again_that_reuses_the_pod_cidr_of_a_deleted_node(network, deleted):
     restored = {"lab-1": "10.244.0.0/24", "removed": "10.244.1.0/24", "lab-3": "10.244.2.0/24"}
     assert find_stale_nodes(build_world(network, 3).snapshot(), restored) == deleted

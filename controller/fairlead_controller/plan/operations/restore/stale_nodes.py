@@ -25,12 +25,13 @@ def find_stale_nodes(state: ClusterState, pod_cidrs: Mapping[str, str]) -> tuple
 
     A Node with another pod CIDR describes an earlier server of the same name, and its CIDR cannot be changed.
 
-    When a Node is deleted, flannel removes the WireGuard peer that has its pod CIDR, even if that peer is a newer node.
-    The newer node's object is therefore deleted too, which makes that node register again.
+    When a Node is deleted, flannel removes the VXLAN route or the WireGuard peer for its pod CIDR, even if a newer node
+    has already registered with that CIDR. The newer node's object is therefore deleted too, which makes that node
+    register again.
     """
     current = _get_pod_cidrs(state)
     stale = {name: cidr for name, cidr in pod_cidrs.items() if name not in current or cidr not in ("", current[name])}
-    reused = set(stale.values()) if state.cluster.spec.spec.network.encryption == "wireguard" else set()
+    reused = set() if state.cluster.spec.spec.network.has_custom_cni else set(stale.values())
     return tuple(sorted({*stale, *(name for name, cidr in current.items() if cidr in reused)}))
 
 
