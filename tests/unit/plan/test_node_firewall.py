@@ -10,6 +10,8 @@ from fairlead_controller.api.actions.agent_support import check_firewall_support
 from fairlead_controller.model.edition import Edition
 from fairlead_controller.model.move import MoveAction
 from fairlead_controller.model.node import Fleet, NodeRecovery
+from fairlead_controller.model.rolling_operation import RollingKind, RollingOperation, RotationSettings
+from fairlead_controller.model.security.keys import KeyName
 from fairlead_controller.plan.desired.components.coredns import COREFILE
 from fairlead_controller.plan.impact.network import list_firewall_notes
 from fairlead_controller.plan.status.node_firewall import list_firewall_warnings
@@ -132,6 +134,26 @@ def test_cleanly_removed_control_plane_node_loses_access_to_etcd():
     world.nodes = tuple(replace(node, leaves=node.name == "lab-3") for node in world.nodes)
     world.run()
     assert read_addresses(world, "etcd_hosts") == {"203.0.113.1", "203.0.113.2", "203.0.113.4"}
+
+
+@pytest.mark.parametrize(
+    ("key", "phase", "is_allowed"),
+    [(KeyName.ETCD, "drop", False), (KeyName.ETCD, "await-drop", True), (KeyName.CLUSTER, "drop", True)],
+)
+def test_forgotten_control_plane_node_loses_access_to_etcd_when_its_ca_is_dropped(key, phase, is_allowed):
+    world = run_world(map(build_public_node, range(1, 5)), controlPlane={"count": 3})
+    world.nodes = tuple(node for node in world.nodes if node.name != "lab-3")
+    world.claims = tuple(claim for claim in world.claims if claim.node_id != "id-lab-3")
+    del world.assignments["id-lab-3"]
+    world.run()
+    rolling = RollingOperation("id", RollingKind.ROTATION, phase, rotation=RotationSettings(keys=(key,)))
+
+    for operation in (rolling, None):
+        world.cluster = replace(world.cluster, rolling=operation)
+        world.run()
+        etcd_hosts = read_addresses(world, "etcd_hosts")
+        assert ("203.0.113.3" in etcd_hosts) is is_allowed
+        assert etcd_hosts >= {"203.0.113.1", "203.0.113.2", "203.0.113.4"}
 
 
 def test_only_addresses_that_a_node_can_send_from_are_listed():

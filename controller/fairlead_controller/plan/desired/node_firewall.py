@@ -14,7 +14,8 @@ from fairlead_controller.model.cluster_spec import Address, Cidr, ClusterConfig,
 from fairlead_controller.model.cluster_state import Cluster, ClusterState
 from fairlead_controller.model.edition import Edition
 from fairlead_controller.model.node import Claim, Node, NodeRecovery, NodeRole
-from fairlead_controller.plan import catalog, ports
+from fairlead_controller.model.security.keys import KeyName
+from fairlead_controller.plan import catalog, ports, rolling_tables
 from fairlead_controller.plan.addresses import (
     NON_PUBLIC_NETWORKS,
     is_public_address,
@@ -181,6 +182,8 @@ def find_kept_addresses(state: ClusterState, planned_claims: Sequence[Claim]) ->
     members = [fleet.nodes_by_id[claim.node_id] for claim in claims if claim.node_id in fleet.nodes_by_id]
 
     recorded = {str(address) for addresses in current for address in addresses.etcd_hosts}
+    if _is_dropping_etcd_ca(state.cluster):  # a forgotten server can no longer authenticate, so it needs no access
+        recorded &= {node.address for node in members}
     cleaned = {node.address for node in members if node.address in recorded and not _has_etcd(state, node)}
     planned = {fleet.get_node(claim.node_id).address for claim in planned_claims if claim.has_etcd_member}
     etcd_hosts = (*planned, *sorted(recorded - cleaned - planned)[:MAX_FORMER_ETCD_HOSTS])
@@ -205,6 +208,12 @@ def _read_assigned_addresses(state: ClusterState, claims: Iterable[Claim]) -> It
         if assignment is not None and (files := find_firewall_files(assignment)):
             with suppress(ValueError):  # an adopted assignment comes from an agent
                 yield decode_node_addresses(files[1])
+
+
+def _is_dropping_etcd_ca(cluster: Cluster) -> bool:
+    """Return whether a rotation of the etcd CA is in its last phase, which cannot be undone."""
+    rolling = cluster.rolling
+    return rolling is not None and KeyName.ETCD in rolling.rotation.keys and rolling.phase == rolling_tables.DROP.name
 
 
 def _has_etcd(state: ClusterState, node: Node) -> bool:
