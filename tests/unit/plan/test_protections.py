@@ -128,6 +128,14 @@ def test_removing_a_tenant_or_the_ingress_addon_allows_no_tls_secrets(after):
     assert not [*list_removed_protections(old, new)]
 
 
+@pytest.mark.parametrize(("plugin", "count"), [("none", 1), ("flannel", 0)])
+def test_removing_the_only_cni_warns(plugin, count):
+    without = build_cluster(network={"plugin": plugin})
+    with_cni = replace(without, files={**without.files, "cni.yaml": "hostPath: {path: /etc/cni/net.d}"})
+    assert len([*list_removed_protections(with_cni, without)]) == count
+    assert not [*list_removed_protections(with_cni, with_cni), *list_removed_protections(without, without)]
+
+
 def test_gaps_in_tenant_isolation_are_reported_when_they_open():
     limited = build_cluster(addons={"reserves": True}, **TENANTS)
     unlimited = build_cluster(**TENANTS)

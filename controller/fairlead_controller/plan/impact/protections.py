@@ -12,6 +12,7 @@ from fairlead_controller.model.security.settings import SecuritySettings, resolv
 from fairlead_controller.plan.desired.addons.tenant_rules import find_tenants_without_tls_secrets
 from fairlead_controller.plan.desired.node_firewall import has_node_firewall
 from fairlead_controller.plan.formatting import join_names
+from fairlead_controller.plan.rollout.custom_cni import installs_cni
 
 _POD_SECURITY_LEVELS = ("privileged", "baseline", "restricted")
 
@@ -146,3 +147,8 @@ def _list_isolation_losses(old: Cluster, new: Cluster) -> Iterator[str]:
     remaining = sorted(unrestricted.intersection(new.spec.spec.tenants))
     if remaining and INGRESS in get_enabled_addons(new):
         yield f"These tenants can add their own TLS certificates to Traefik (`tlsSecrets`): {join_names(remaining)}."
+    if new.spec.spec.network.has_custom_cni and installs_cni(old) and not installs_cni(new):
+        yield (
+            "The spec no longer installs a CNI. Without one, pods lose their network, and NetworkPolicies are not "
+            "enforced. Keep the CNI's entry in `charts` or `manifests`."
+        )
