@@ -44,7 +44,11 @@ class NodeFirewallReconciler:
 
     async def reconcile(self) -> None:
         """Write, repair or remove the rules. Raises `HostFailure`, or `ValueError` for a malformed file."""
-        await self._apply_assignment(self._table)
+        assignment = self._get_state().assignment
+        if files := find_firewall_files(assignment):
+            await self._table.ensure(_render_files(*files))
+        elif assignment.revision:  # an agent that has lost its journal may still run components
+            await self._table.remove()
 
     async def keep_saved(self, boot: BootFirewall) -> None:
         """Reconcile the rules for the next boot until canceled. A slow or full disk must not delay `run`."""
@@ -52,14 +56,11 @@ class NodeFirewallReconciler:
 
     async def save(self, boot: BootFirewall) -> None:
         """Write, repair or remove the rules for the next boot. Raises the same errors as `reconcile`."""
-        await self._apply_assignment(boot)
-
-    async def _apply_assignment(self, target: FirewallTable | BootFirewall) -> None:
         assignment = self._get_state().assignment
         if files := find_firewall_files(assignment):
-            await target.ensure(_render_files(*files))
-        elif assignment.revision:  # an agent that has lost its journal may still run components
-            await target.remove()
+            await boot.ensure(_render_files(*files), files)
+        elif assignment.revision:
+            await boot.remove()
 
 
 @lru_cache(maxsize=1)

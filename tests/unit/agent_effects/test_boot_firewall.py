@@ -2,14 +2,28 @@
 
 from __future__ import annotations
 
+import shlex
+import subprocess
+from ipaddress import ip_address
+
 import pytest
 
 from fairlead_agent.effects import HostFailure
 from fairlead_agent.host.facts import FactsReader
 from fairlead_agent.host.linux_host import LinuxHost
 from fairlead_agent.host.paths import HostPaths
+from fairlead_agent.journal import Journal
+from fairlead_agent.machine.view import PersistentState
 from fairlead_agent.pod_network import boot_firewall
 from fairlead_agent.pod_network.boot_firewall import DROP_IN_FILE, RULES_FILE, UNIT_FILE, BootFirewall
+from fairlead_agent.pod_network.node_firewall import NodeFirewallReconciler
+from fairlead_wire.protocol.assignment import Assignment
+from fairlead_wire.protocol.node_firewall import (
+    NodeAddresses,
+    NodeFirewall,
+    encode_node_addresses,
+    encode_node_firewall,
+)
 
 
 @pytest.fixture
@@ -30,13 +44,46 @@ def list_settings(paths):
     return set(paths.resolve("/etc").rglob("*"))
 
 
+def read_unit(paths):
+    return dict(line.split("=", 1) for line in paths.resolve(UNIT_FILE).read_text().splitlines() if "=" in line)
+
+
+def is_loaded_at_boot(paths):
+    """Run the unit's condition on the files below the test's root."""
+    command = read_unit(paths)["ExecCondition"].replace("$$", "$")
+    for path in (RULES_FILE, "/var/lib/fairlead"):
+        command = command.replace(path, str(paths.resolve(path)))
+    return subprocess.run(shlex.split(command), check=False).returncode == 0
+
+
+def build_state(*files):
+    return PersistentState(Assignment(revision=1, files=files))
+
+
+RULES = encode_node_firewall(NodeFirewall((), (), (), None, None, ()))
+ADDRESSES = encode_node_addresses(NodeAddresses())
+MORE_ADDRESSES = encode_node_addresses(NodeAddresses(frozenset([ip_address("203.0.113.4")])))
+
+
+@pytest.mark.parametrize(
+    ("files", "is_loaded"),
+    [((RULES, ADDRESSES), True), ((RULES, MORE_ADDRESSES), False), ((ADDRESSES,), False), ((), False)],
+    ids=["unchanged", "new node", "other rules", "disabled"],
+)
+async def test_rules_are_not_loaded_after_an_older_agent_has_journaled_a_change(paths, files, is_loaded):
+    reconciler = NodeFirewallReconciler(lambda: build_state(RULES, ADDRESSES), lambda name, message: None)
+    await reconciler.save(start_agent(paths))
+    Journal(paths.resolve("/var/lib/fairlead")).save(build_state(*files))
+    assert is_loaded_at_boot(paths) is is_loaded
+
+
 async def test_latest_rules_are_saved_and_a_restarted_agent_removes_all_files(paths):
     before = list_settings(paths)
     firewall = start_agent(paths)
     await firewall.ensure("first\n")
     await firewall.ensure("second\n")
     assert "second" in paths.resolve(RULES_FILE).read_text()
-    unit = dict(line.split("=", 1) for line in paths.resolve(UNIT_FILE).read_text().splitlines() if "=" in line)
+    unit = read_unit(paths)
     assert unit["ExecStart"] == f"/usr/bin/nft --file {RULES_FILE}"
     assert paths.resolve(unit["ConditionPathExists"]).exists()
 
