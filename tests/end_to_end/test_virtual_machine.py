@@ -35,6 +35,7 @@ from fairlead_testing.lab.virtual_machine import (
     prepare_ignition_boot,
     run_virtual_machine,
 )
+from fairlead_testing.lab.workloads import wait_for_value
 
 pytestmark = pytest.mark.timeout(5400)
 
@@ -50,7 +51,6 @@ docker inspect --format 'CONTROLLER={{{{index .Args 2}}}}' fairlead-agent > /etc
 systemctl enable --now fairlead-agent.service
 """
 # Ignores the empty chains that iptables creates and the modules that the kernel loads, because they have no owner.
-# The kubelet creates logind.conf.d, which other programs share, so only the files in that directory count.
 HOST_STATE_SCRIPT = r"""
 docker ps --all --format '{{.Names}}'; docker volume ls --quiet; docker network ls --format '{{.Name}}'
 findmnt --raw --noheadings --output TARGET | grep -v -e ^/var/lib/docker/ -e ^/run/credentials/
@@ -59,8 +59,7 @@ ls /sys/class/net; ip route
 cd /proc/sys; grep . vm/overcommit_memory kernel/panic kernel/panic_on_oops net/netfilter/nf_conntrack_max
 grep . net/netfilter/nf_conntrack_tcp_timeout_*
 find /etc /opt /root /srv /usr /var/lib -xdev -path /var/lib/docker -prune -o -path /var/lib/containerd -prune \
-  -o -path /var/lib/fairlead -prune -o -path /var/lib/systemd -prune -o -path /var/lib/cloud -prune \
-  -o -path /etc/systemd/logind.conf.d -o -print
+  -o -path /var/lib/fairlead -prune -o -path /var/lib/systemd -prune -o -path /var/lib/cloud -prune -o -print
 """
 
 
@@ -145,7 +144,8 @@ def test_vm_runs_pods_survives_a_reboot_and_leaves_cleanly(fleet: BareServers, m
     with fleet.pods():
         wait(partial(is_healthy, fleet), description="the cluster is healthy again")
     fleet.delete_cluster()
-    assert read_host_state(machine) == before
+    # The agent deletes the saved node firewall in the background.
+    wait_for_value(lambda: read_host_state(machine) ^ before, set(), 15)
 
 
 def test_vm_joins_at_first_boot_with_ignition(tmp_path_factory: pytest.TempPathFactory) -> None:

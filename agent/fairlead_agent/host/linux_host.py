@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import errno
+import os
 import secrets
 from collections.abc import AsyncIterator, Callable, Iterator
 from contextlib import contextmanager, suppress
@@ -31,6 +32,8 @@ from fairlead_wire.util.atomic_files import read_or_empty, replace_file, sync_di
 
 STATE_DIRECTORY = Path("/var/lib/fairlead")
 BOOT_MARKER = "/run/fairlead/boot"
+LOGIND_DIRECTORY = "/etc/systemd/logind.conf.d"
+"""The kubelet creates this directory. Other programs share it, so it cannot be part of a footprint."""
 PROPAGATION, PRIVATE_MODE = "rshared", "0700"
 """The suffixes that a directory of a task can have."""
 CERTIFICATE_MODE = 0o644
@@ -179,12 +182,15 @@ class LinuxHost:
         return await self._run_in_thread(CONFLIST, lambda: read_or_empty(self._paths.resolve(CONFLIST)))
 
     def _get_ledger(self, cluster: str) -> Ledger:
-        """Return a cluster's ledger, recording the original sysctls if the ledger is new."""
+        """Return a cluster's ledger, recording the host state that components change if the ledger is new."""
         if cluster not in self._ledgers:
             ledger = self._ledgers[cluster] = Ledger(self._state, cluster)
             # An empty ledger means that no component has run yet. A name with a dot is not a cluster.
             if "." not in cluster and not ledger.read_entries():
                 ledger.record_settings(kernel_settings.read_settings(self._proc_sys))
+                logind_directory = self._paths.locate(LOGIND_DIRECTORY)
+                if os.access(logind_directory.parent, os.W_OK) and not logind_directory.exists():
+                    ledger.record_directory(LOGIND_DIRECTORY)
         return self._ledgers[cluster]
 
     async def _run_in_thread(self, path: str, function: Callable[[], Result]) -> Result:

@@ -14,7 +14,7 @@ from fairlead_agent.effects import HostFailure
 from fairlead_agent.host.facts import FactsReader
 from fairlead_agent.host.files import append_line
 from fairlead_agent.host.ledger import Ledger, list_ledgers
-from fairlead_agent.host.linux_host import LinuxHost
+from fairlead_agent.host.linux_host import LOGIND_DIRECTORY, LinuxHost
 from fairlead_agent.host.paths import HostPaths
 from fairlead_testing.agent.mount_namespace import NamespaceHost
 from fairlead_wire.protocol.assignment import CertificateSpec, FileSpec
@@ -102,6 +102,20 @@ async def test_kernel_settings_changed_by_components_are_restored(other_host: Na
         assert overcommit.read_text() == "1\n", "the cluster lives on"
         await restarted_host.undo_ledger(CLUSTER)
         assert (overcommit.read_text(), panic.read_text()) == ("0", "0\n")
+
+
+@pytest.mark.parametrize("existed", [False, True])
+async def test_logind_directory_is_removed_only_if_the_kubelet_created_it(tmp_path: Path, existed: bool) -> None:
+    paths = HostPaths(str(tmp_path))
+    directory = paths.resolve(LOGIND_DIRECTORY)
+    directory.parent.mkdir(parents=True)
+    if existed:
+        directory.mkdir()
+    host = LinuxHost(FactsReader("", ""), lambda path: "", paths, state=tmp_path)
+    await host.make_directory("/var/lib/kubelet", CLUSTER)
+    directory.mkdir(exist_ok=True)  # The kubelet does this when it starts.
+    await host.undo_ledger(CLUSTER)
+    assert directory.exists() is existed
 
 
 async def test_revert_resumes_after_restart_or_crash(
