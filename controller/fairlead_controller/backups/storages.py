@@ -68,6 +68,8 @@ class FleetSnapshotStorages:
         self._drill_bucket: FleetBucket | None = None
         self.guard_s3_deletion: Callable[[], Awaitable[None]] | None = None
         """Raises if another controller may be the active one, and may need the backups in the bucket."""
+        self.is_isolated: Callable[[], Awaitable[bool]] | None = None
+        """Returns at once whether `guard_s3_deletion` would have to wait for a node."""
 
     async def open(self) -> None:
         """Delete the partial copies of an earlier process. A failure is logged, because the controller still works."""
@@ -123,6 +125,10 @@ class FleetSnapshotStorages:
         if source and self._drill_bucket is None:
             self._drill_bucket = self.build_bucket(source)
         return self._drill_bucket
+
+    async def can_delete_in_s3(self) -> bool:
+        """Return whether a deletion in S3 is allowed now, without waiting for a node to connect."""
+        return self.is_isolated is None or not await self.is_isolated()
 
     def build_bucket(self, settings: S3Settings, attempts: int = ATTEMPTS) -> FleetBucket:
         """Return the fleet's directory in any bucket, without contacting the server."""

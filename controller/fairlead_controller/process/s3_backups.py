@@ -70,6 +70,7 @@ class S3Backups:
         self._completed: BackupName | None = None
         # The fingerprint is public, so it does not cover a changed secret access key.
         self._has_new_settings = False
+        self._is_expiry_postponed = False
         self._lock, self._wake = asyncio.Lock(), asyncio.Event()
 
     def get_status(self) -> ControllerBackupStatus:
@@ -137,14 +138,19 @@ class S3Backups:
             if (bucket := await self._load_bucket()) is None:
                 return None
             fingerprint = await self._read_fingerprint(bucket.settings)
-            if not force and not is_backup_due(self._completed, fingerprint, self._clock.now()):
+            is_due = force or is_backup_due(self._completed, fingerprint, self._clock.now())
+            if not is_due and not await self._can_resume_expiry():
                 return self._status.latest
             self._completed = None
+            self._is_expiry_postponed = False
             try:
                 return await self._synchronize(bucket, fingerprint, force)
             except FairleadError as error:
                 await self._report_failure(bucket, error)
                 raise
+
+    async def _can_resume_expiry(self) -> bool:
+        return self._is_expiry_postponed and await self._storages.can_delete_in_s3()
 
     async def _synchronize(self, bucket: FleetBucket, fingerprint: str, force: bool) -> ControllerBackup | None:
         """Upload the database and images that the bucket is missing, and then delete the expired backups."""
@@ -173,7 +179,11 @@ class S3Backups:
                 await self._image_sync.record(latest, index)
         backup = self._publish(bucket, latest, latest in with_images)
 
-        await _delete_expired(bucket, own, now)
+        if await self._storages.can_delete_in_s3():
+            await _delete_expired(bucket, own, now)
+        else:  # The backup is stored, so this is not a failure.
+            self._is_expiry_postponed = True
+            _log.info("keeping expired backups in S3 until a node connects")
         self._clear_failure(bucket, latest, _find_other_writer(bucket, listed, lineage, now))
         return backup
 

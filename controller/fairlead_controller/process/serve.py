@@ -166,9 +166,9 @@ async def _run_leader(
         )
         sessions = subsystems.dispatch.sessions
         node_backups: NodeBackups = NodeBackups(store, subsystems.dispatch, config, await store.read_backup_key())
-        files.storages.guard_s3_deletion = partial(
-            fencing.require_witness, sessions, uses_holders=not leadership.has_standbys
-        )
+        uses_holders = not leadership.has_standbys
+        files.storages.guard_s3_deletion = partial(fencing.require_witness, sessions, uses_holders)
+        files.storages.is_isolated = partial(fencing.is_isolated, sessions, uses_holders)
         stack.push_async_callback(subsystems.close)
         await subsystems.start()
         enroll_port = config.enroll_port or fleet.listen_ports[0]

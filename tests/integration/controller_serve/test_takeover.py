@@ -4,13 +4,14 @@ import asyncio
 import json
 from contextlib import nullcontext
 from functools import partial
+from unittest.mock import AsyncMock
 
 import pytest
 
 from fairlead_agent.identity.store import IdentityStore
 from fairlead_controller.backups import storages
 from fairlead_controller.plan.status import node_backup_concerns
-from fairlead_controller.process import backup_restore, setup
+from fairlead_controller.process import backup_restore, s3_backups, setup
 from fairlead_controller.process.takeover import fencing, node_backups, restore
 from fairlead_controller.process.takeover.state import read_state
 from fairlead_testing.controller.restartable_controller import wait_until
@@ -316,8 +317,11 @@ async def test_controller_without_its_holders_deletes_nothing_in_s3(servers, tmp
 
     async with servers.connect(1) as client:
         await client.backups.set_s3_storage(s3={"url": "s3://bucket", "access_key_id": "id"}, secret_access_key="key")
-        with pytest.raises(Refused):
-            await client.backups.create_controller_backup()
+        await client.backups.create_controller_backup()
+        with monkeypatch.context() as patch:  # other deletions do not check first, and rely on the guard
+            patch.setattr(storages.FleetSnapshotStorages, "can_delete_in_s3", AsyncMock(return_value=True))
+            with pytest.raises(Refused):
+                await client.backups.create_controller_backup()
         assert all(path.exists() for path in backups)
 
         servers.agents[2].start()
@@ -328,7 +332,7 @@ async def test_controller_without_its_holders_deletes_nothing_in_s3(servers, tmp
 
 async def test_clone_of_a_single_server_deletes_nothing_in_s3(single, tmp_path, monkeypatch):
     monkeypatch.setattr(storages, "S3Store", partial(DirectoryBucket, tmp_path / "bucket"))
-    monkeypatch.setattr(fencing, "HOLDER_WAIT_SECONDS", 0)
+    monkeypatch.setattr(s3_backups, "CHECK_INTERVAL_SECONDS", 0.1)
     await single.agents[1].stop()
     await single.stop_controller(1)
     await single.start_controller(1)
@@ -336,11 +340,8 @@ async def test_clone_of_a_single_server_deletes_nothing_in_s3(single, tmp_path, 
 
     async with single.connect(1) as client:
         await client.backups.set_s3_storage(s3={"url": "s3://bucket", "access_key_id": "id"}, secret_access_key="key")
-        with pytest.raises(Refused):
-            await client.backups.create_controller_backup()
+        await client.backups.create_controller_backup()
         assert all(path.exists() for path in backups)
 
         single.agents[1].start()
-        await single.wait_for_agents(1, 1)
-        await client.backups.create_controller_backup()
-        assert not backups[0].exists()
+        await wait_until(lambda: not backups[0].exists())

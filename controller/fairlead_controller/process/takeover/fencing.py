@@ -70,7 +70,7 @@ class ControllerFencing:
         """Wait until a holder accepts this controller's commands, or any node if there is none. Raises `Refused`."""
         try:
             async with asyncio.timeout(HOLDER_WAIT_SECONDS):
-                while await self._is_isolated(sessions, uses_holders):  # noqa: ASYNC110
+                while await self.is_isolated(sessions, uses_holders):  # noqa: ASYNC110
                     await asyncio.sleep(1)
         except TimeoutError:
             raise Refused(
@@ -80,7 +80,8 @@ class ControllerFencing:
                 reason=Reason.STORAGE_FAILED,
             ) from None
 
-    async def _is_isolated(self, sessions: Sessions, uses_holders: bool) -> bool:
+    async def is_isolated(self, sessions: Sessions, uses_holders: bool) -> bool:
+        """Return whether the fleet has witnesses, and none of them accepts this controller's commands."""
         reachable_ids = sessions.get_reachable_ids()
         if uses_holders and (holders := read_state(self._data_dir).holders):
             return reachable_ids.isdisjoint(holders)
