@@ -89,9 +89,10 @@ def format_recovery(fleet: fleet_pb2.Fleet) -> list[str]:
 
 
 def _format_controllers(status: controllers_pb2.HighAvailability) -> list[str]:
-    """Format a table of the leader and the standbys, followed by the warnings about them. SQLite has neither."""
+    """Format a table of the leader and the standbys, followed by the warnings. SQLite has no table."""
+    warnings = ["", *format_concerns(status.concerns)] if status.concerns else []
     if not supports_standbys(status):
-        return []
+        return warnings
     rows = [
         (
             controller.name,
@@ -104,7 +105,7 @@ def _format_controllers(status: controllers_pb2.HighAvailability) -> list[str]:
         for controller in status.controllers
     ]
     table = format_table(("CONTROLLER", "ROLE", "ADDRESS", "VERSION", "SINCE", "LAST SEEN"), rows)
-    return ["", table, *(["", *format_concerns(status.concerns)] if status.concerns else [])]
+    return ["", table, *warnings]
 
 
 def _format_ahead_nodes(nodes: Sequence[fleet_pb2.AheadNode]) -> list[str]:

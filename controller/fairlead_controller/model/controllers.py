@@ -66,6 +66,10 @@ class HighAvailabilityStatus:
     is_synchronous: bool | None = None
     lost_writes: tuple[tuple[str, str], ...] = ()
     """The start and end of each recent period whose changes the database has lost."""
+    is_server_unverified: bool = False
+    """Whether the leader connects to PostgreSQL over a network without verifying the server's certificate."""
+    network_filesystem: str = ""
+    """The type of the network file system that stores the SQLite database, or empty."""
 
     def list_with_role(self, role: ControllerRole) -> tuple[ControllerRecord, ...]:
         """Return the controllers that have a role."""

@@ -45,7 +45,6 @@ from fairlead_controller.process.takeover.node_backups import NodeBackups
 from fairlead_controller.reconcile.returned_nodes import delete_returned_nodes_forever
 from fairlead_controller.spec.option_schemas import load_option_schemas
 from fairlead_controller.store.key_sources import KeySource
-from fairlead_controller.store.sqlite.filesystem_check import detect_network_filesystem
 from fairlead_controller.web.certificate import WebCertificate
 
 _log = structlog.get_logger(__name__)
@@ -119,7 +118,7 @@ def _log_startup(config: ServeConfig, leadership: Leadership, listeners: Listene
             "registry program not found, nodes cannot pull images from this controller",
             next_step="Start the controller with --registry PROGRAM.",
         )
-    if not leadership.has_standbys and (kind := detect_network_filesystem(config.data_dir)):
+    if kind := leadership.directory.network_filesystem:
         _log.warning(
             f"the database is on a network file system ({kind}) and can become corrupted",
             next_step="Move the data directory to a local disk.",

@@ -126,6 +126,15 @@ def create_side_engine(location: DatabaseLocation) -> Engine:
     return connections.create_side_engine(read_url_file(url_file))
 
 
+def is_server_unverified(location: DatabaseLocation) -> bool:
+    """Return whether the PostgreSQL URL accepts a remote server without verifying its certificate."""
+    url_file = _find_url_file(location)
+    assert url_file is not None
+    from fairlead_controller.store.postgres.url import read_url_file
+
+    return read_url_file(url_file).accepts_unverified_server(os.environ)
+
+
 def translate_errors(location: DatabaseLocation) -> AbstractContextManager[None]:
     """Convert the database's exceptions in a block to a `FairleadError` with a next step."""
     if _find_url_file(location) is None:

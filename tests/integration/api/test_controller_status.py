@@ -55,6 +55,13 @@ def test_sqlite_shows_its_database_and_no_warning(beside, fairlead):
     assert " hidden" in render_controllers(beside)
 
 
+def test_sqlite_on_a_network_file_system_gets_a_warning(beside, fairlead, monkeypatch):
+    status = HighAvailabilityStatus((LEADER,), network_filesystem="nfs4")
+    monkeypatch.setitem(vars(beside.server.deps), "get_availability", lambda: status)
+    assert "nfs4" in fairlead("fleet", "show").out
+    assert "nfs4" in fairlead("status").out
+
+
 def test_all_outputs_agree_on_the_controllers_and_warnings(beside, fairlead, set_status):
     set_status(LEADER, MISSING, is_synchronous=False)
     status, subjects = read_status(fairlead), ["database-replication", "controller-standby", "controller-missing"]

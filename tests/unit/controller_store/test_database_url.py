@@ -91,3 +91,24 @@ def test_late_response_does_not_revive_a_lease() -> None:
     lease.renew(sent_at=7, now=8)
     lease.set_duration(60, now=8)
     assert not lease.is_valid(8)
+
+
+@pytest.mark.parametrize(
+    ("content", "environment", "is_unverified"),
+    [
+        ("host=db", {}, True),
+        ("host=localhost,db sslmode=require", {}, True),
+        ("host=db sslrootcert=/ca.crt", {}, True),
+        ("host=db sslmode=prefer", {"PGSSLMODE": "verify-full"}, True),
+        ("host=db", {"PGSSLMODE": "verify-full"}, False),
+        ("host=db sslmode=verify-full", {}, False),
+        ("host=db sslmode=require sslrootcert=/ca.crt", {}, False),
+        ("host=db sslrootcert=system", {}, False),
+        ("host=localhost,127.0.0.1,::1,/run/postgresql", {}, False),
+        ("host=db hostaddr=127.0.0.1", {}, False),
+    ],
+)
+def test_remote_server_without_verification_is_detected(tmp_path, content, environment, is_unverified):
+    path = tmp_path / "url"
+    path.write_text(content)
+    assert read_url_file(path).accepts_unverified_server(environment) == is_unverified

@@ -75,6 +75,12 @@ def test_leader_with_a_standby_and_a_synchronous_replica_has_no_warning():
     assert list_subjects(build_record("a1"), is_synchronous=False) == [controllers.REPLICATION]
 
 
+def test_unverified_server_gets_a_warning():
+    running = (build_record("m1", LEADER), build_record("a1"))
+    [concern] = list_availability_concerns(HighAvailabilityStatus(running, True, is_server_unverified=True))
+    assert (concern.subject, concern.warning) == (controllers.UNVERIFIED_SERVER, True)
+
+
 def test_sqlite_has_no_warning():
     assert [*list_availability_concerns(HighAvailabilityStatus((build_record("m1", LEADER),)))] == []
 

@@ -18,6 +18,8 @@ FORGET_AFTER_SECONDS = 86_400.0
 
 REPLICATION = "database-replication"
 LOST_WRITES = "database-lost-writes"
+UNVERIFIED_SERVER = "database-tls"
+NETWORK_FILESYSTEM = "database-filesystem"
 NO_STANDBY = "controller-standby"
 MISSING = "controller-missing"
 VERSION_SKEW = "controller-version"
@@ -77,9 +79,28 @@ def describe_leader_change(records: Sequence[ControllerRecord], leader: Controll
 
 
 def list_availability_concerns(status: HighAvailabilityStatus) -> Iterator[Concern]:
-    """Yield the warnings about the controllers and PostgreSQL's replication. SQLite has none."""
+    """Yield the warnings about the controllers and their database."""
+    if status.network_filesystem:
+        yield Concern(
+            (),
+            NETWORK_FILESYSTEM,
+            f"The controller's database is on a network file system ({status.network_filesystem}).",
+            cause="SQLite requires reliable locks and shared memory, so the database can become corrupted.",
+            cure="Stop the controller, and move its data directory to a local disk.",
+            warning=True,
+        )
     if not status.uses_postgres:
         return
+    if status.is_server_unverified:
+        yield Concern(
+            (),
+            UNVERIFIED_SERVER,
+            "The controller does not verify PostgreSQL's TLS certificate.",
+            cause="An attacker on the network can impersonate the server, and read or change the fleet's data.",
+            cure="Add `sslmode=verify-full` and `sslrootcert` to each controller's database URL, and restart the "
+            "controllers.",
+            warning=True,
+        )
     for since, until in status.lost_writes:
         yield Concern(
             (),

@@ -41,6 +41,7 @@ from fairlead_controller.store.key_sources import KeySource
 from fairlead_controller.store.migrate import HEAD_REVISION
 from fairlead_controller.store.repositories.controllers import ControllerTable
 from fairlead_controller.store.sql_store import SqlStore
+from fairlead_controller.store.sqlite.filesystem_check import detect_network_filesystem
 from fairlead_controller.web.certificate import load_user_certificate
 from fairlead_wire.errors import FairleadError
 
@@ -109,6 +110,7 @@ class Candidate:
         stack.push_async_callback(store.close)
         shared = await self._open_shared_dir()
         self._directory = ControllerDirectory(self._build_record(shared), self._clock.now)
+        self._directory.network_filesystem = detect_network_filesystem(self._config.data_dir)
         return Leadership(store, shared, self._directory)
 
     async def _lead_on_postgres(self, stack: AsyncExitStack, stop: asyncio.Event) -> Leadership | None:
@@ -117,6 +119,7 @@ class Candidate:
         shared = await self._open_shared_dir()
         table = ControllerTable(opening.create_side_engine(self._location), self._config.data_dir)
         directory = self._directory = ControllerDirectory(self._build_record(shared), self._clock.now, table)
+        directory.is_server_unverified = opening.is_server_unverified(self._location)
         reporter = _Reporter(directory)
         stack.push_async_callback(reporter.close)
         if (store := await self._wait_for_lock(stop, reporter.start)) is None:

@@ -45,7 +45,8 @@ class ControllerReports(Protocol):
 class ControllerDirectory:
     """This controller's view of all controllers.
 
-    Without `reports`, as on SQLite, the directory lists only this controller. The leader sets `is_synchronous`.
+    Without `reports`, as on SQLite, the directory lists only this controller. The leader sets `is_synchronous`,
+    `is_server_unverified` and `network_filesystem`.
     """
 
     def __init__(
@@ -60,6 +61,8 @@ class ControllerDirectory:
         self._lock = asyncio.Lock()
         self._failure = ""
         self.is_synchronous: bool | None = None
+        self.is_server_unverified = False
+        self.network_filesystem = ""
 
     @property
     def can_reach_database(self) -> bool:
@@ -68,11 +71,17 @@ class ControllerDirectory:
 
     def get_status(self) -> HighAvailabilityStatus:
         """Return the controllers as of the latest report, with this controller as the leader."""
+        status = HighAvailabilityStatus(
+            uses_postgres=self._reports is not None,
+            is_synchronous=self.is_synchronous,
+            is_server_unverified=self.is_server_unverified,
+            network_filesystem=self.network_filesystem,
+        )
         if self._survey is None:
             own = replace(self._own, role=ControllerRole.LEADER, last_seen=self._now())
-            return HighAvailabilityStatus((own,), self._reports is not None, self.is_synchronous)
+            return replace(status, controllers=(own,))
         controllers = resolve_controllers(self._survey.records, self._own.instance, self._survey.now)
-        return HighAvailabilityStatus(controllers, True, self.is_synchronous, self._survey.lost_writes)
+        return replace(status, controllers=controllers, lost_writes=self._survey.lost_writes)
 
     async def announce_leadership(self) -> str:
         """Report this controller as the leader, and return the message for the `leader-changed` event."""

@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 from collections.abc import Mapping
 from dataclasses import dataclass, field
+from ipaddress import ip_address
 from pathlib import Path
 
 import psycopg
@@ -25,6 +26,25 @@ class DatabaseUrl:
 
     file: Path
     parameters: Mapping[str, str] = field(repr=False)
+
+    def accepts_unverified_server(self, environment: Mapping[str, str]) -> bool:
+        """Return whether a host is remote, and its certificate is not verified. A service file is not inspected."""
+        mode = self.parameters.get("sslmode", environment.get("PGSSLMODE", ""))
+        root_certificate = self.parameters.get("sslrootcert", environment.get("PGSSLROOTCERT", ""))
+        # With a root certificate, libpq treats `require` as `verify-ca`. `system` implies `verify-full`.
+        is_implied = root_certificate == "system" or (mode == "require" and bool(root_certificate))
+        if mode in ("verify-ca", "verify-full") or is_implied or "service" in self.parameters:
+            return False
+        hosts = self.parameters.get("hostaddr") or self.parameters.get("host", "")
+        return not all(_is_local(host) for host in hosts.split(","))
+
+
+def _is_local(host: str) -> bool:
+    """Return whether a libpq host is a loopback address or a Unix socket. An empty host is the default socket."""
+    try:
+        return ip_address(host).is_loopback
+    except ValueError:
+        return host in ("", "localhost") or host.startswith(("/", "@"))
 
 
 def read_url_file(path: Path) -> DatabaseUrl:
