@@ -26,7 +26,8 @@ def validate_user_name(name: str) -> None:
 def list_role_warnings(grantee: str, role: str, clusters: Sequence[str]) -> Iterator[str]:
     """Yield a warning if a role grants more than its name and its clusters suggest."""
     if role == Role.OPERATOR:
-        yield f"Warning: As an operator, {grantee} can read the logs of every pod, which can contain secrets."
+        scope = ", ".join(clusters) or "all clusters"
+        yield f"Warning: As an operator, {grantee} can read the logs of every pod in {scope}. Logs can contain secrets."
     elif role == Role.ADMIN and clusters:
         yield (
             f"Warning: As a cluster's admin, {grantee} has root access to its nodes, can add any unreserved free node "

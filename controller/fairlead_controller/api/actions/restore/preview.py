@@ -204,8 +204,8 @@ def _describe_access_effects(changes: restores_pb2.RestoreChanges) -> Iterator[s
     """Yield the RBAC bindings that return, because they can grant access that was revoked after the snapshot."""
     if bindings := _list_objects(changes.recreated, _BINDING_KINDS):
         yield (
-            f"The snapshot has {bindings}, which were deleted later. If you revoked that access, delete them again "
-            "after the restore."
+            f"The snapshot has {bindings}, which were deleted later. If you deleted a binding with kubectl to revoke "
+            "access, delete it again after the restore."
         )
 
 
