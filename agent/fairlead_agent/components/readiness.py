@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from typing import Any
 from urllib.parse import urlencode
@@ -10,6 +11,9 @@ from fairlead_agent.components.http_errors import shorten_to_line
 from fairlead_wire.kubernetes.annotations import is_suspended_by_restore
 
 Object = Mapping[str, Any]
+
+_POST_FILTER_RESULTS = re.compile(r"\.? (no new claims to deallocate|preemption:).*", re.DOTALL)
+"""The end of a scheduler message, which lists failed attempts at preemption and deallocation, not the cause."""
 
 
 def find_readiness_problem(live: Object, pods: Sequence[Object] = (), offline_nodes: Collection[str] = ()) -> str:
@@ -141,7 +145,8 @@ def _is_on_failed_node(pod: Object) -> bool:
 def _list_pod_problems(pod: Object) -> Iterator[str]:
     """Yield why a pod is not scheduled or its containers are not ready."""
     if (scheduled := _get_condition(pod, "PodScheduled")).get("status") == "False":
-        yield shorten_to_line(f"a pod cannot be scheduled: {scheduled.get('message', '')}")
+        cause = _POST_FILTER_RESULTS.sub("", scheduled.get("message", ""))
+        yield shorten_to_line(f"a pod cannot be scheduled: {cause}")
     node = pod["spec"].get("nodeName")
     for container in (status for status in pod["status"].get("containerStatuses", ()) if not status["ready"]):
         terminated = container["state"].get("terminated") or container.get("lastState", {}).get("terminated")

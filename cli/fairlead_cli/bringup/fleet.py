@@ -24,7 +24,8 @@ from fairlead_cli.bringup.wait import STALL_TIMEOUT_SECONDS, wait_until
 from fairlead_cli.client import PLAN_TIMEOUT_SECONDS, Client, connect
 from fairlead_cli.framework.operation import check_succeeded, follow_operation
 from fairlead_cli.lookup import list_nodes
-from fairlead_cli.render.progress import OperationLineDisplay
+from fairlead_cli.render.progress import OperationStatusDisplay, format_step
+from fairlead_wire.display.formatting import get_state_color
 from fairlead_wire.errors import Refused
 from fairlead_wire.reasons import Reason
 
@@ -171,9 +172,12 @@ def watch_operation(
 ) -> Operation:
     """Return an operation once it ends or `can_stop` returns true. Raises StepError if it stops making progress."""
     reached: set[tuple[str, ...]] = set()
+    latest = operation
 
     async def work(client: Client) -> Operation:
         def observe(update: Operation) -> bool:
+            nonlocal latest
+            latest = update
             states: set[tuple[str, ...]] = {(step.node, step.component, step.state) for step in update.steps}
             states |= {(phase.name, phase.state) for phase in update.phases}
             if not states <= reached:  # a component that keeps restarting makes no progress
@@ -183,14 +187,20 @@ def watch_operation(
 
         try:
             async with asyncio.timeout(OPERATION_STALL_SECONDS) as deadline:
-                return await follow_operation(client, operation, OperationLineDisplay(time.time, report), observe)
+                return await follow_operation(client, operation, OperationStatusDisplay(time.time, report), observe)
         except TimeoutError:
             raise StepError(
-                f"the cluster made no progress for {OPERATION_STALL_SECONDS:.0f} s",
+                f"the cluster made no progress for {OPERATION_STALL_SECONDS:.0f} s{_describe_stalled_step(latest)}",
                 f"Run `fairlead --context {client.context.name} why` to see the cause, then `{target.retry_command}`",
             ) from None
 
     return run_with_client(target, work)
+
+
+def _describe_stalled_step(operation: Operation) -> str:
+    """Return the first started but unfinished step that has a message, as the end of an error message, or ""."""
+    started = (step for step in operation.steps if step.message and step.state not in ("pending", "waiting"))
+    return next((f": {format_step(step)}" for step in started if get_state_color(step.state) != "green"), "")
 
 
 def create_join_token(target: ClusterTarget, labels: Mapping[str, str]) -> nodes_pb2.CreateTokenResponse:

@@ -28,6 +28,11 @@ def format_step_state(step: Step) -> str:
     return message if message.startswith(f"{step.state} ") else f"{step.state}: {message}"
 
 
+def format_step(step: Step) -> str:
+    """Format a step with its node and state, such as "lab-1 etcd starting"."""
+    return f"{step.node} {step.component} {format_step_state(step)}".lstrip()
+
+
 def collapse_finished_steps(steps: Iterable[Step]) -> Iterator[Step]:
     """Shorten a list of steps that does not fit on the screen.
 
@@ -63,14 +68,24 @@ class OperationLineDisplay(LineDisplay):
 
     def _format_changed_steps(self, operation: Operation) -> Iterator[str]:
         """Yield a line for each step whose state has changed, and remember the new state."""
-        elapsed = format_duration(max(0.0, self._now() - to_epoch_seconds(operation.create_time)))
         for step in operation.steps:
             key = (step.node, step.component)
             # What a step waits for changes whenever another step finishes, so log it only once.
             state = (step.state, "" if step.state == "waiting" else step.message)
             if self._last_states.get(key) != state:
                 self._last_states[key] = state
-                yield f"{elapsed:>7}  {step.node}  {step.component}  {format_step_state(step)}"
+                yield self._format_line(operation, step)
+
+    def _format_line(self, operation: Operation, step: Step) -> str:
+        elapsed = format_duration(max(0.0, self._now() - to_epoch_seconds(operation.create_time)))
+        return f"{elapsed:>7}  {step.node}  {step.component}  {format_step_state(step)}"
+
+
+class OperationStatusDisplay(OperationLineDisplay):
+    """Reports each change of a step as the status text of another display, which has its own timer and columns."""
+
+    def _format_line(self, operation: Operation, step: Step) -> str:
+        return format_step(step)
 
 
 class OperationTableDisplay(TableDisplay):

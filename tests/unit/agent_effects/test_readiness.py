@@ -77,3 +77,11 @@ def test_secret_values_in_apiserver_errors_are_hidden():
     body = json.dumps({"message": "failed to create typed patch object: expected string, got 4711"})
     assert "4711" not in interpret_response(500, body, "/api/v1/namespaces/a/secrets/pin").message
     assert "4711" in interpret_response(500, body, "/api/v1/namespaces/a/configmaps/pin").message
+
+
+@pytest.mark.parametrize("claims", ["", "no new claims to deallocate, "])
+def test_scheduler_message_omits_claims_and_preemption(claims):
+    cause = "0/3 nodes are available: 3 node(s) had untolerated taint(s)"
+    pod = build_pod(PodScheduled=False)
+    pod["status"]["conditions"][0]["message"] = f"{cause}. {claims}preemption: 0/3 nodes are available."
+    assert find_readiness_problem(build_object("Job"), [pod]).endswith(cause)

@@ -15,7 +15,12 @@ from fairlead_cli.render.errors import format_error
 from fairlead_cli.render.nodes import format_tokens_table
 from fairlead_cli.render.plain_values import to_plain
 from fairlead_cli.render.plans import format_plan
-from fairlead_cli.render.progress import OperationLineDisplay, OperationTableDisplay, collapse_finished_steps
+from fairlead_cli.render.progress import (
+    OperationLineDisplay,
+    OperationStatusDisplay,
+    OperationTableDisplay,
+    collapse_finished_steps,
+)
 from fairlead_cli.render.tables import format_fields, format_table
 from fairlead_wire.display.formatting import (
     format_duration,
@@ -171,6 +176,13 @@ def test_plain_progress_prints_each_change_once() -> None:
         "  3.2 s  lab-1  etcd  failed: exited with 1",
         "  3.2 s  lab-1  kubelet  starting",
     ]
+
+
+def test_status_text_has_no_time_or_padding() -> None:
+    lines: list[str] = []
+    step = operations_pb2.Step(component="ingress", state="starting")
+    OperationStatusDisplay(lambda: 1.9, lines.append).show(operations_pb2.Operation(steps=[step]))
+    assert lines == ["ingress starting"]
 
 
 def test_progress_on_a_terminal_ends_with_the_last_state(capsys: pytest.CaptureFixture[str]) -> None:

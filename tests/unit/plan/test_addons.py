@@ -270,6 +270,16 @@ def test_failure_of_an_addon_names_what_keeps_pods_from_starting():
     assert_mentions(world.progress().failure, "metricsServer ... DiskPressure")
 
 
+def test_progress_of_an_addon_names_the_node_condition_that_blocks_its_pods():
+    world = create_world()
+    status = world.observed[CONTROL_PLANE_ID][METRICS]
+    world.record_observation(CONTROL_PLANE_ID, replace(status, state=TaskState.STARTING, message="untolerated taint"))
+    world.record_observation(WORKER_ID, observe_condition(DISK_PRESSURE, "the disk is full"))
+    [step] = [step for step in world.progress().steps if "DiskPressure" in step.message]
+    assert step.component == "metricsServer"
+    assert_mentions(step.message, "taint ... DiskPressure ... spec.components.kubelet.config.evictionHard")
+
+
 @pytest.mark.parametrize(
     ("was_enabled", "is_enabled", "expected"),
     [(False, True, [ImpactKind.PODS_EVICTED]), (True, True, []), (True, False, []), (False, False, [])],

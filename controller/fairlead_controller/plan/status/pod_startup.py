@@ -32,19 +32,19 @@ _NODE_CONDITIONS: Mapping[str, tuple[str, str, str]] = {
     conditions.DISK_PRESSURE: (
         PRESSURE,
         "The node's free disk space or inodes are below the kubelet's eviction threshold.",
-        "Free up disk space on {node} (see `docker system df` and /var/lib/containerd), or lower the "
-        "kubelet's `evictionHard` in the spec.",
+        "Free up disk space on {node} (see `docker system df` and /var/lib/containerd), or lower "
+        "`spec.components.kubelet.config.evictionHard`.",
     ),
     conditions.MEMORY_PRESSURE: (
         PRESSURE,
         "The node's available memory is below the kubelet's eviction threshold. Only pods with resource requests "
         "are admitted.",
-        "Free up memory on {node}, or lower the kubelet's `evictionHard` in the spec.",
+        "Free up memory on {node}, or lower `spec.components.kubelet.config.evictionHard`.",
     ),
     conditions.PID_PRESSURE: (
         PRESSURE,
         "The node's available process IDs are below the kubelet's eviction threshold.",
-        "Stop processes on {node}, raise `kernel.pid_max`, or lower the kubelet's `evictionHard` in the spec.",
+        "Stop processes on {node}, raise `kernel.pid_max`, or lower `spec.components.kubelet.config.evictionHard`.",
     ),
     conditions.NETWORK_UNAVAILABLE: (
         NETWORK,
@@ -80,6 +80,27 @@ def find_startup_blockers(state: ClusterState, is_changing: bool) -> tuple[Conce
     )
 
 
+def describe_blocking_condition(state: ClusterState) -> str:
+    """Return a Node condition that blocks new pods, with its nodes and remedy and without a final period, or ""."""
+    fleet = state.fleet
+    reachable = [claim.node_id for claim in fleet.list_claims(state.cluster.name) if claim.node_id in fleet.reachable]
+    observations = {fleet.get_node(node_id).name: state.get_observations(node_id) for node_id in reachable}
+    for name, (_, _, fix) in _NODE_CONDITIONS.items():
+        nodes = [
+            node
+            for node, observed in observations.items()
+            if get_active_condition(observed, name) and is_component_healthy(observed, KUBELET)
+        ]
+        if nodes:
+            names = join_names(sorted(nodes))
+            return f"{_describe_condition(names, name)} {fix.format(node=names)}".rstrip(".")
+    return ""
+
+
+def _describe_condition(nodes: str, condition: str) -> str:
+    return f"New pods cannot start on {nodes} because of the node condition {condition}."
+
+
 def _check_node(node: str, observed: NodeObservations) -> tuple[Concern, ...]:
     """Return the concerns about one node's conditions, CNI configuration and firewall rules."""
     return (
@@ -99,7 +120,7 @@ def _check_node_conditions(node: str, observed: NodeObservations) -> Iterator[Co
         return  # the conditions are outdated, and the kubelet has its own concern
     for name, (subject, cause, fix) in _NODE_CONDITIONS.items():
         if observation := get_active_condition(observed, name):
-            reason = f"New pods cannot start on {node} because of the node condition {name}."
+            reason = _describe_condition(node, name)
             cause = cause.format(message=observation.message.rstrip("."))
             yield Concern((node,), subject, reason, cause, fix.format(node=node), observation.observed_ms / 1000)
 

@@ -34,7 +34,7 @@ from fairlead_controller.plan.status.node_steps import (
     describe_failure,
     describe_node_failures,
 )
-from fairlead_controller.plan.status.pod_startup import SUBJECTS, find_startup_blockers
+from fairlead_controller.plan.status.pod_startup import SUBJECTS, describe_blocking_condition, find_startup_blockers
 from fairlead_controller.plan.status.releases import awaits_user, compute_release_statuses
 from fairlead_wire.display.log_excerpts import shorten_excerpt
 from fairlead_wire.protocol.task import TaskState
@@ -77,7 +77,7 @@ def compute_progress(state: ClusterState, moves: tuple[Move, ...]) -> Progress:
         answered=not find_failed_checks(state),
     )
     with_addons = _add_addon_progress(base, compute_addon_object_statuses(state))
-    progress = _add_release_progress(state, base, with_addons)
+    progress = _add_blocking_condition(state, _add_release_progress(state, base, with_addons))
     if progress.failure and not base.failure:
         return replace(progress, failure=_explain_addon_failure(state, progress.failure))
     return progress
@@ -130,6 +130,29 @@ def _find_node_failure(state: ClusterState, progress_by_node: Mapping[str, Progr
 def _find_cni_failure(cni_steps: Iterable[Step]) -> str:
     failed_steps = (step for step in cni_steps if step.state == TaskState.FAILED.word)
     return next((f"the CNI on {step.node} failed: {step.message}" for step in failed_steps), "")
+
+
+def _add_blocking_condition(state: ClusterState, progress: Progress) -> Progress:
+    """Return `progress` with a Node condition that blocks pods in the messages of unfinished add-ons and releases.
+
+    The scheduler reports such a condition only as an untolerated taint.
+    """
+
+    def is_affected(step: Step) -> bool:
+        has_started = bool(step.message) and step.state != TaskState.PENDING.word
+        return not step.node and has_started and step.state not in SETTLED_STATES
+
+    condition = describe_blocking_condition(state) if any(map(is_affected, progress.steps)) else ""
+    if not condition:
+        return progress
+
+    def explain(message: str) -> str:
+        if not message or "\n" in message:  # a pod with a log excerpt has been scheduled
+            return message
+        return f"{message.rstrip('.')}. {condition}"
+
+    steps = (replace(step, message=explain(step.message)) if is_affected(step) else step for step in progress.steps)
+    return replace(progress, steps=tuple(steps), release_failure=explain(progress.release_failure))
 
 
 def _explain_addon_failure(state: ClusterState, failure: str) -> str:
