@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterable, Iterator, Sequence
-from typing import TextIO
+from collections.abc import Container, Iterable, Iterator, Sequence
+from typing import TextIO, TypeAlias
 
 from fairlead.api.v1 import nodes_pb2
 from fairlead_cli.render.console import colorize
@@ -15,6 +15,9 @@ WARNING = nodes_pb2.SEVERITY_WARNING
 _SEVERITY_STYLES = {ERROR: ("error", "red"), WARNING: ("warning", "yellow")}
 NO_NODES = "No nodes found. Run `fairlead token create` to get a join command, then run that command on a server."
 
+_FindingText: TypeAlias = "tuple[nodes_pb2.Severity.ValueType, str, str, str]"
+"""The severity, check, reason and remedy of a finding."""
+
 
 def has_errors(findings: Iterable[nodes_pb2.Finding]) -> bool:
     """Return whether any finding has the severity error."""
@@ -22,10 +25,22 @@ def has_errors(findings: Iterable[nodes_pb2.Finding]) -> bool:
 
 
 def format_node_checks(checks: Sequence[nodes_pb2.NodeCheck]) -> str:
-    """Format the preflight result of each node as a summary line followed by its findings."""
+    """Format the preflight result of each node as a summary line followed by its findings.
+
+    A finding that several nodes share is listed once, at the end.
+    """
     if not checks:
         return NO_NODES
-    return "\n\n".join("\n".join(_format_node_check(check)) for check in checks)
+    nodes_by_text: dict[_FindingText, list[str]] = {}
+    for check in checks:
+        for text in dict.fromkeys(map(_get_text, check.findings)):
+            nodes_by_text.setdefault(text, []).append(get_short_name(check.node))
+    shared = {text: nodes for text, nodes in nodes_by_text.items() if len(nodes) > 1}
+    blocks = [list(_format_node_check(check, shared)) for check in checks]
+    if shared:
+        findings = [_build_finding(text, nodes) for text, nodes in shared.items()]
+        blocks.append(["On several nodes:", *format_findings(findings, with_node=True)])
+    return "\n\n".join("\n".join(block) for block in blocks)
 
 
 def format_findings(
@@ -33,8 +48,11 @@ def format_findings(
 ) -> list[str]:
     """Format each finding as two aligned lines: severity, check and reason, then the remedy.
 
-    `stream` decides whether colors are used. With `with_node`, the reason starts with the node's name.
+    `stream` decides whether colors are used. With `with_node`, the reason starts with the node's name, and equal
+    findings of several nodes are listed once.
     """
+    if with_node:
+        findings = _merge_equal_findings(findings)
     width = max((len(finding.check) for finding in findings), default=0)
     return [line for finding in findings for line in _format_finding(finding, width, indent, stream, with_node)]
 
@@ -51,8 +69,27 @@ def format_finding_counts(findings: Iterable[nodes_pb2.Finding]) -> str:
     return ", ".join(f"{count} {label}{'' if count == 1 else 's'}" for count, label in labeled_counts)
 
 
-def _format_node_check(check: nodes_pb2.NodeCheck) -> Iterator[str]:
-    """Yield a summary line of one node's preflight result, followed by its findings."""
+def _merge_equal_findings(findings: Iterable[nodes_pb2.Finding]) -> list[nodes_pb2.Finding]:
+    """Return one finding for each group that differs only in the node."""
+    nodes_by_text: dict[_FindingText, list[str]] = {}
+    for finding in findings:
+        nodes_by_text.setdefault(_get_text(finding), []).append(finding.node)
+    return [_build_finding(text, nodes) for text, nodes in nodes_by_text.items()]
+
+
+def _get_text(finding: nodes_pb2.Finding) -> _FindingText:
+    return finding.severity, finding.check, finding.reason, finding.cure
+
+
+def _build_finding(text: _FindingText, nodes: Iterable[str]) -> nodes_pb2.Finding:
+    """Build a finding for display whose `node` lists all of these nodes."""
+    severity, check, reason, remedy = text
+    names = ", ".join(dict.fromkeys(filter(None, nodes)))
+    return nodes_pb2.Finding(severity=severity, check=check, reason=reason, cure=remedy, node=names)
+
+
+def _format_node_check(check: nodes_pb2.NodeCheck, shared: Container[_FindingText]) -> Iterator[str]:
+    """Yield a summary line of one node's preflight result, followed by its findings that are not `shared`."""
     summary = format_finding_counts(check.findings)
     if has_errors(check.findings):
         color = "red"
@@ -64,7 +101,7 @@ def _format_node_check(check: nodes_pb2.NodeCheck) -> Iterator[str]:
         f"{colorize(get_short_name(check.node), 'bold')} as {check.role}: "
         f"{colorize(summary or 'all checks passed', color)}"
     )
-    yield from format_findings(check.findings)
+    yield from format_findings([finding for finding in check.findings if _get_text(finding) not in shared])
 
 
 def _format_finding(
