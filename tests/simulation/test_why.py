@@ -4,11 +4,13 @@ from __future__ import annotations
 
 import asyncio
 from dataclasses import dataclass
+from unittest.mock import AsyncMock
 
 import pytest
 
 from fairlead_cli.render.explanations import format_explanations
 from fairlead_controller.api.views.explanations import explain_resources
+from fairlead_controller.api.views.fleet_status import FleetStatusCollector
 from fairlead_controller.api.views.messages import build_explanation_message
 from fairlead_testing.planner.terms import assert_mentions
 from fairlead_testing.simulation.database import TableStore
@@ -16,6 +18,7 @@ from fairlead_testing.simulation.fleet import SimulatedFleet
 from fairlead_testing.simulation.process import create_process_task
 from fairlead_testing.simulation.schedule import FAILING_VERBOSITY, Fault, Schedule, SpecOptions
 from fairlead_testing.virtual_time import run_virtual
+from fairlead_wire.display.fleet_summary import FleetSummary
 from fairlead_wire.security.identity import Principal, Role
 
 pytestmark = pytest.mark.slow
@@ -117,7 +120,9 @@ CASES = {
 
 
 @pytest.mark.parametrize("name", CASES)
-def test_why_explains_each_ongoing_fault(name: str) -> None:
+def test_why_explains_each_ongoing_fault(name: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    # The simulated database has no tables for the fleet's status.
+    monkeypatch.setattr(FleetStatusCollector, "collect", AsyncMock(return_value=FleetSummary({}, [], [], [], {})))
     case = CASES[name]
     lines = run_virtual(_run_why(case)).splitlines()
     assert len(lines) == len(case.expected_lines), lines

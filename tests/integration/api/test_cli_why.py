@@ -13,6 +13,7 @@ import pytest
 
 from fairlead_controller.dispatch.server import DispatchSettings
 from fairlead_controller.dispatch.sessions import SessionSettings
+from fairlead_controller.model.concern import Concern
 from fairlead_testing.controller.api_server import (
     ThreadedServer,
     run_responsive_agent,
@@ -137,3 +138,14 @@ def test_why_resolves_names_across_two_clusters(
     assert get_first_lines("shop") == [describe_healthy("on shop")], "a node name takes precedence"
     assert get_first_lines("clusters/shop", "etcd") == ["etcd on shop is healthy."]
     fairlead("why", "lab", "shop").expect_error("shop is not in cluster lab", "its cluster, shop")
+
+
+def test_why_lists_the_warnings_of_status(
+    beside: ThreadedServer, fairlead: Run, cluster: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    warning = Concern(("lab-1",), "takeover-image", "lab-1 cannot take over.", cure="Free up space.", warning=True)
+    monkeypatch.setattr(beside.server.deps.holder_images, "list_concerns", lambda: [warning])
+    for names in ((), ("lab",), ("lab-1",)):
+        output = fairlead("why", *names).out
+        assert (output.count(warning.cure), "No problems" in output) == (1, False), names
+    assert warning.cure not in fairlead("why", "etcd").out

@@ -10,9 +10,10 @@ from functools import partial
 from fairlead_controller.api.dependencies import ApiDependencies
 from fairlead_controller.api.resource_names import CLUSTERS, NODES, strip_collection
 from fairlead_controller.api.subjects import list_visible_nodes
-from fairlead_controller.api.views.assessment import ClusterAssessment, assess_cluster, load_backup_concerns
+from fairlead_controller.api.views.assessment import ClusterAssessment, assess_cluster
+from fairlead_controller.api.views.fleet_status import FleetStatusCollector
 from fairlead_controller.model.cluster_state import Cluster
-from fairlead_controller.model.explanation import Explanation
+from fairlead_controller.model.explanation import Explanation, Fact
 from fairlead_controller.model.node import Claim, Node
 from fairlead_controller.model.operation import Operation, OperationKind
 from fairlead_controller.offload import run_planner
@@ -22,15 +23,13 @@ from fairlead_controller.plan.status.backup_concerns import list_lost_node_conce
 from fairlead_controller.plan.status.blockers import WATCH_HINT, ExplainScope, find_blocking_concerns
 from fairlead_controller.plan.status.causes import EventHistory, Place, RequestedChange
 from fairlead_controller.plan.status.explain import EXPLAINABLE_SUBJECTS, build_explanations, list_places_to_explain
-from fairlead_controller.plan.status.ingress_certificates import list_certificate_warnings
-from fairlead_controller.plan.status.liveness import list_liveness_warnings
-from fairlead_controller.plan.status.node_firewall import list_firewall_warnings
 from fairlead_controller.plan.status.release_concerns import SUBJECT_PREFIX
 from fairlead_controller.plan.status.restore_explanations import add_warnings, explain_concern, explain_running_restore
 from fairlead_controller.plan.status.rolling_status import explain_phase, list_stop_concerns
 from fairlead_controller.plan.status.spec_changes import list_changed_paths
 from fairlead_controller.plan.status.unassigned_nodes import explain_unassigned_node
 from fairlead_controller.store.port import Repositories
+from fairlead_wire.display.formatting import to_epoch_seconds
 from fairlead_wire.errors import Missing
 from fairlead_wire.kubernetes.helm_releases import KIND
 from fairlead_wire.security.identity import Principal
@@ -74,8 +73,25 @@ async def explain_resources(deps: ApiDependencies, caller: Principal, names: Seq
         target = replace(target, node="")
     results = [item for cluster in clusters for item in await _explain_cluster(deps, cluster, target)]
     # If any cluster has a problem, omit the healthy clusters.
-    problems = [item for item in results if not item.well]
-    return tuple(problems or results)[:MAX_EXPLANATIONS]
+    if problems := [item for item in results if not item.well]:
+        return tuple(problems)[:MAX_EXPLANATIONS]
+    if results and not target.component:
+        results = add_warnings(results, await _explain_warnings(deps, caller, target))
+    return tuple(results)[:MAX_EXPLANATIONS]
+
+
+async def _explain_warnings(deps: ApiDependencies, caller: Principal, target: ExplainScope) -> list[Explanation]:
+    """Return the concerns of `fairlead status` about the selected node, or else the selected clusters and the fleet."""
+    summary = (await FleetStatusCollector(deps).collect()).filter_by_clusters(caller.clusters)
+    explanations = []
+    for concern in summary.concerns:
+        cluster = strip_collection(CLUSTERS, concern.cluster)
+        is_other_cluster = bool(target.cluster) and cluster not in ("", target.cluster)
+        is_other_node = bool(target.node) and target.node not in concern.nodes
+        if not is_other_cluster and not is_other_node:
+            fact = Fact(concern.reason.rstrip("."), to_epoch_seconds(concern.since), True, tuple(concern.nodes))
+            explanations.append(Explanation(cluster, (fact,), concern.cure, concern.cause, well=True))
+    return explanations
 
 
 def _select_by_release(clusters: Sequence[Cluster], key: str) -> list[Cluster]:
@@ -159,17 +175,9 @@ async def _explain_cluster(deps: ApiDependencies, cluster: Cluster, target: Expl
     locations = list_places_to_explain(assessment.state, problems, target)
     history = await deps.store.read(partial(_read_history, assessment=assessment, locations=locations))
     explanations = await run_planner(state, build_explanations, state, problems, target, history)
-    if target.node or target.component:
-        return explanations
     if phases:
-        explanations = (*phases, *(explanations if problems else ()))
-    warnings = (
-        *await load_backup_concerns(deps, cluster, assessment.backups),
-        *await run_planner(state, list_liveness_warnings, state),
-        *list_firewall_warnings(state),
-        *list_certificate_warnings(state),
-    )
-    return add_warnings(explanations, cluster.name, warnings)
+        return (*phases, *(explanations if problems else ()))
+    return explanations
 
 
 def _read_history(

@@ -37,12 +37,14 @@ def explain_running_restore(
     return [*explanations, *(explain_concern(name, concern) for concern in concerns)]
 
 
-def add_warnings(explanations: Sequence[Explanation], cluster: str, warnings: Sequence[Concern]) -> list[Explanation]:
-    """Append a cluster's warnings to its explanations. The cluster still counts as healthy."""
-    return [
-        *(replace(item, remark="") if warnings and item.remark == HEALTHY_REMARK else item for item in explanations),
-        *(replace(explain_concern(cluster, warning), well=True) for warning in warnings),
+def add_warnings(explanations: Sequence[Explanation], warnings: Sequence[Explanation]) -> list[Explanation]:
+    """Add warnings to the explanations of healthy clusters, which then no longer report that there is no problem."""
+    healthy = [
+        replace(item, remark="") if warnings and item.remark == HEALTHY_REMARK else item for item in explanations
     ]
+    if len(healthy) > 1:  # the CLI shows only the first explanations
+        return [*warnings, *healthy]
+    return [*healthy, *warnings]
 
 
 def explain_concern(cluster: str, concern: Concern) -> Explanation:
