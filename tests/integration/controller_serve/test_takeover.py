@@ -345,3 +345,21 @@ async def test_clone_of_a_single_server_deletes_nothing_in_s3(single, tmp_path, 
 
         single.agents[1].start()
         await wait_until(lambda: not backups[0].exists())
+
+
+async def test_lost_node_was_last_seen_at_the_time_of_the_backup(servers):
+    async def read_last_seen(number):
+        async with servers.connect(number) as client:
+            nodes = (await client.nodes.list_nodes()).nodes
+            return next(node.last_seen_time.ToNanoseconds() for node in nodes if node.name == "nodes/web-1")
+
+    connected_at = await read_last_seen(1)
+
+    async def has_reported_again():
+        return await read_last_seen(1) != connected_at
+
+    await wait_until(has_reported_again)
+    await servers.make_change("anna", 2, 3)
+    await servers.destroy(1)
+    await servers.take_over(2)
+    assert await read_last_seen(2) > connected_at

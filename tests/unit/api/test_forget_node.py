@@ -96,6 +96,7 @@ def test_agents_of_a_large_fleet_get_more_time_to_reconnect() -> None:
 def test_node_that_may_still_run_after_a_controller_restore_gets_a_warning(recovery: NodeRecovery) -> None:
     membership = NodeMembership(replace(build_node(), recovery=recovery), ACTIVE)
     replacement = NodeReplacement(membership, build_node(2), is_connected=False)
-    may_still_run = recovery in (NodeRecovery.UNSEEN, NodeRecovery.UNKNOWN)
     for effects in (describe_forget_effects(membership), describe_replacement_effects(replacement)):
-        assert ("`fairlead fleet confirm`" in " ".join(effects)) == may_still_run
+        text = " ".join(effects)
+        assert ("`fairlead fleet confirm`" in text) == (recovery is NodeRecovery.UNKNOWN)
+        assert ("`fairlead fleet show`" in text) == (recovery is NodeRecovery.UNSEEN)

@@ -113,7 +113,12 @@ def check_not_last_control_plane(membership: NodeMembership, connected: frozense
 
 def warn_if_possibly_running(node: Node) -> Iterator[str]:
     """Yield a warning if a node may be disconnected only because the controller's database was restored."""
-    if node.recovery in (NodeRecovery.UNSEEN, NodeRecovery.UNKNOWN):
+    if node.recovery is NodeRecovery.UNSEEN:
+        yield (
+            f"{node.name} has not connected since the controller was restored. If its server is still running, check "
+            "the server's connection to the controller, and run `fairlead fleet show` before you continue."
+        )
+    elif node.recovery is NodeRecovery.UNKNOWN:
         yield (
             f"{node.name} may still be running, because a restored controller rejects agents that enrolled after the "
             "backup. To keep a running server and its pods, enroll it again and run `fairlead fleet confirm` instead."

@@ -113,7 +113,8 @@ class MoveGate:
         """
         hint = "check `docker ps` on that server to see whether fairlead-agent is running"
         node_diff = self._get_node_diff(move)
-        if node_diff.node.recovery in (NodeRecovery.UNKNOWN, NodeRecovery.UNSEEN):
+        is_unconfirmed = node_diff.node.recovery is NodeRecovery.UNSEEN and self._state.fleet.unconfirmed
+        if is_unconfirmed or node_diff.node.recovery is NodeRecovery.UNKNOWN:
             return "the controller's database was restored: run `fairlead fleet show` for the next step"
         is_required = isinstance(node_diff, NodeDiff) and node_diff.is_control_plane
         return hint if is_required else f"{hint}, or run `fairlead node forget {move.node}` if it is permanently lost"

@@ -32,7 +32,11 @@ def advise_on_unreachable(
     if is_control_plane_lost:
         restore_advice = _advise_on_restore(state.cluster.name, find_newest_usable(snapshots))
 
-    is_unverified = any(node.recovery in (NodeRecovery.UNKNOWN, NodeRecovery.UNSEEN) for node in unreachable)
+    recoveries = {node.recovery for node in unreachable}
+    # After the confirmation, a node from the backup is an ordinary unreachable node, unless its whole control plane is
+    # missing too. Then the agents may not have found the restored controller.
+    may_reconnect = NodeRecovery.UNSEEN in recoveries and (state.fleet.unconfirmed or is_control_plane_lost)
+    is_unverified = NodeRecovery.UNKNOWN in recoveries or may_reconnect
     if is_unverified and not is_running(state.cluster):
         return f"{AFTER_RESTORE_ADVICE} {restore_advice}".rstrip()
     names = [node.name for node in unreachable if node.id in control_plane and not node.leaves]

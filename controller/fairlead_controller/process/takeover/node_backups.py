@@ -17,6 +17,7 @@ import time
 from collections.abc import AsyncIterator, Iterator, Mapping, Sequence
 from contextlib import aclosing, asynccontextmanager, contextmanager
 from dataclasses import dataclass, field, replace
+from functools import partial
 from importlib.metadata import version
 from pathlib import Path
 
@@ -205,6 +206,8 @@ class NodeBackups:
             return
         number = choose_copy_number((name for copies in holders for name in copies.names), fleet.generation, event_id)
         name = CopyName(fleet.generation, number, int(now), version("fairlead"), self._config.web.port)
+        # The database otherwise has only the time at which a connected node started its session.
+        await self._store.write(partial(_write_last_seen, dict(self._dispatch.sessions.get_last_seen())))
         async with self._compress_database() as path:
             await asyncio.gather(*(copies.upload(name, path) for copies in holders))
         self._newest = name
@@ -277,6 +280,12 @@ def _list_endpoints(fleet: FleetRecord, nodes: Sequence[Node]) -> dict[str, Endp
         node.id: Endpoint(join_address(node.address, fleet_port), join_address(node.address, enrollment_port))
         for node in nodes
     }
+
+
+def _write_last_seen(last_seen: Mapping[str, float], repositories: Repositories) -> None:
+    """Store when each node was last seen. Nodes that were forgotten in the meantime are skipped."""
+    node_ids = (node.id for node in repositories.nodes.all() if node.id in last_seen)
+    repositories.nodes.set_last_seen({node_id: last_seen[node_id] for node_id in node_ids})
 
 
 def _read_fingerprint(repositories: Repositories) -> str:
