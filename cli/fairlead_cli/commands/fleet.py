@@ -69,11 +69,10 @@ def confirm(
         exit_with_preview(output, unchanged, format_fleet(fleet), *removals)
     write(format_fleet(fleet))
     # Prompt outside the event loop, where Ctrl-C can interrupt it.
-    if not yes and not _prompt_for_confirmation():
-        raise Invalid(
-            "The restore was not confirmed. The controller stays in observe-only mode.",
-            "To confirm it without a prompt, run `fairlead fleet confirm --yes`.",
-        )
+    answer = yes or _prompt_for_confirmation()
+    if not answer:
+        next_step = "To confirm it without a prompt, run `fairlead fleet confirm --yes`." if answer is None else ""
+        raise Invalid("The restore was not confirmed. The controller stays in observe-only mode.", next_step)
     response = run_with_client(context, partial(_confirm_fleet, allow_removals=allow_removals))
     adopted = ", ".join(get_short_name(name) for name in response.adopted_nodes)
     if response.fleet.blocked_clusters:
@@ -104,7 +103,7 @@ app.command("rotate-ca", epilog=format_examples(*rotate.EXAMPLES))(rotate.rotate
 app.command("rejoin", epilog=format_examples(*rejoin.EXAMPLES))(rejoin.rejoin_node)
 
 
-def _prompt_for_confirmation() -> bool:
+def _prompt_for_confirmation() -> bool | None:
     """Ask the user whether the controller may resume applying changes."""
     return ask("Confirm the restore and resume applying changes?")
 

@@ -43,6 +43,8 @@ def confirm_by_name(kind: str, name: str, yes: str, action: str, purpose: str = 
             f"No {kind} name was entered to confirm. Nothing was {action}.",
             f"Add `--yes {name}` to confirm without a prompt.",
         )
+    if entered != name and not yes and entered.lower() in ("", "n", "no"):
+        raise Invalid(f"The change was not confirmed. Nothing was {action}.")
     if entered != name:
         raise Invalid(
             f"The name that you entered ({entered!r}) does not match {name!r}. Nothing was {action}.",
@@ -55,17 +57,17 @@ def is_interactive() -> bool:
     return sys.stdin is not None and sys.stdin.isatty() and sys.stderr.isatty()
 
 
-def ask(question: str) -> bool:
-    """Prompt for yes or no. The end of the input means no."""
-    return run_prompt(lambda: typer.confirm(question, err=True), False)
+def ask(question: str) -> bool | None:
+    """Prompt for yes or no. Return None if the input has ended, as in a script."""
+    return run_prompt(lambda: typer.confirm(question, err=True), None)
 
 
 def require_consent(question: str, option: str = "--yes") -> None:
     """Raise `Invalid` unless the user answers yes."""
-    if not ask(question):
-        raise Invalid(
-            "The change was not confirmed. Nothing was changed.", f"Add `{option}` to confirm without a prompt."
-        )
+    answer = ask(question)
+    if not answer:
+        next_step = f"Add `{option}` to confirm without a prompt." if answer is None else ""
+        raise Invalid("The change was not confirmed. Nothing was changed.", next_step)
 
 
 def confirm_on_terminal(question: str, yes: bool) -> None:

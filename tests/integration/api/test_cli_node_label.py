@@ -98,7 +98,7 @@ def test_pool_change_requires_confirmation(fairlead: Run, monkeypatch: pytest.Mo
     assert "pool gpu" in fairlead("node", "label", "web-1", "gpu=a100", "--dry-run").out
     monkeypatch.setattr("sys.stdin", StringIO("no\n"))
     declined = fairlead("node", "label", "web-1", "gpu=a100")
-    declined.expect_error("`--yes web-1`")
+    declined.expect_error("not confirmed")
     assert "evicts" in declined.err
     assert not get_node(fairlead, "web-1").get("pool")
     result = fairlead("node", "label", "web-1", "gpu=a100", "--yes", "web-1", "-o", "json")

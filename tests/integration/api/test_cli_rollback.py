@@ -32,7 +32,9 @@ def test_undo_restores_the_files_after_a_prompt_that_names_the_deleted_data(
     assert (document["preview"]["target_revision"], document["operation"]) == (1, None)
     monkeypatch.setattr("sys.stdin", io.StringIO("n\n"))
     declined = fairlead(*UNDO)
-    declined.expect_error("--to 1 --yes")
+    declined.expect_error("not confirmed")
+    assert "--yes" not in declined.err
+    fairlead(*UNDO).expect_error("--to 1 --yes")  # the input has ended, as in a script
     assert "persistentvolumeclaim/shop/data" in declined.err.partition("can lose data or a protection")[2]
 
     monkeypatch.setattr("sys.stdin", io.StringIO("y\n"))

@@ -94,7 +94,7 @@ def test_apply_prompts_on_a_terminal_before_a_loss(
     assert terminal("", *APPLY).code == 0
     spec.write_text(SPEC)
     declined = terminal("n\n", *APPLY, "--no-wait")
-    declined.expect_error("--yes")
+    declined.expect_error("not confirmed")
     assert (subject in declined.err, read_status(fairlead)["revision"]) == (True, 1)
     if consent == "script":
         result = fairlead(*APPLY)
@@ -104,7 +104,7 @@ def test_apply_prompts_on_a_terminal_before_a_loss(
 
 
 def test_resume_prompts_on_a_terminal_before_it_drops_a_ca(rotation: RotatingFleet, terminal: Run) -> None:
-    terminal("n\n", "rollout", "resume", "lab").expect_error("--yes")
+    terminal("n\n", "rollout", "resume", "lab").expect_error("not confirmed")
     assert has_old_ca(rotation)
     assert (terminal("y\n", "rollout", "resume", "lab").code, has_old_ca(rotation)) == (0, False)
 
@@ -165,7 +165,7 @@ def test_apply_that_a_pause_holds_back_does_not_end_at_the_approval(
 @pytest.mark.parametrize("group", ["snapshot", "rollout"])
 def test_confirmation_of_a_restore_prompts_on_a_terminal(fairlead: Run, terminal: Run, group: str) -> None:
     assert fairlead(*RESTORE).code == 0
-    terminal("n\n", group, "confirm", "lab").expect_error("--yes")
+    terminal("n\n", group, "confirm", "lab").expect_error("not confirmed")
     assert read_status(fairlead)["restore"]["awaits_confirmation"]
     assert terminal("y\n", group, "confirm", "lab").code == 0
     assert fairlead("snapshot", "undo", "lab", "--dry-run").code == 1
@@ -239,5 +239,5 @@ def test_apply_prompts_on_a_terminal_before_a_minor_upgrade(
     assert fairlead(*APPLY).code == 0
     spec.write_text(SPEC)
     declined = terminal("n\n", *APPLY, "--no-wait")
-    declined.expect_error("--yes")
+    declined.expect_error("not confirmed")
     assert ("v1.37.2" in declined.err, read_status(fairlead)["revision"]) == (True, 1)

@@ -174,7 +174,7 @@ class _RotationRun:
             return True
         print_err(format_status(ca))
         losses = " The dependents above lose access." if ca.dependents else ""
-        return ask(f"Drop the {get_dropped_noun(ca.rotation)}? This cannot be undone.{losses}")
+        return bool(ask(f"Drop the {get_dropped_noun(ca.rotation)}? This cannot be undone.{losses}"))
 
     def follow(self, ca: pb.FleetCa) -> pb.FleetCa:
         run_with_client(self.context, lambda client: self._wait_for_phases(client, ca))

@@ -149,6 +149,8 @@ def _confirm(preview: Preview, request: reboots_pb2.RebootNodesRequest) -> None:
         try:
             confirm_by_name("cluster", get_short_name(preview.cluster), "", "rebooted", "to accept the API outage")
         except Invalid as error:
+            if not error.next_step:  # the user has declined
+                raise
             raise Invalid(error.message, "Add `--yes --allow-outage` to confirm without a prompt.") from None
         request.allow_outage = True
     else:
