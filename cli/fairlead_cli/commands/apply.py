@@ -163,13 +163,15 @@ async def _describe_concerns(client: Client, name: str) -> str:
 
 
 def _format_completion(program: str, name: str, operation: operations_pb2.Operation, concerns: str) -> str:
-    """Return the final message of a successful `fairlead apply`, with the remaining problems or the next steps."""
+    """Return the final message of `fairlead apply`, with the remaining problems or a new cluster's next steps."""
     elapsed = format_duration(
         (to_epoch_seconds(operation.end_time) or time.time()) - to_epoch_seconds(operation.create_time)
     )
     if concerns:
         return f"==> Applied revision {operation.revision} of cluster {name} in {elapsed}.\n\n{concerns}"
     headline = colorize(f"==> Cluster {name} is ready (took {elapsed}).", "green")
+    if operation.revision > 1:  # the user already has access to an existing cluster
+        return headline
     return (
         f"{headline}\n\nNext:\n  {program} kubeconfig {name} --exec --out {name}.kubeconfig\n"
         f"  KUBECONFIG={name}.kubeconfig kubectl get nodes"

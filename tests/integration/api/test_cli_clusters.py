@@ -50,6 +50,12 @@ def test_cluster_is_created_from_join_token_to_kubeconfig(beside: ThreadedServer
     assert stat.S_IMODE(Path("lab.kubeconfig").stat().st_mode) == 0o600
 
 
+def test_update_does_not_suggest_a_kubeconfig(fairlead: Run, cluster: str, spec: Path) -> None:
+    spec.write_text(SPEC + "  components: {kubelet: {config: {maxPods: 50}}}\n")
+    applied = fairlead("apply", "-f", "cluster.yaml")
+    assert ("is ready" in applied.out, "fairlead kubeconfig" in applied.out) == (True, False)
+
+
 def test_applying_twice_changes_nothing(fairlead: Run, cluster: str) -> None:
     again = fairlead("apply", "-f", "cluster.yaml")
     assert (again.code, again.out.startswith("No changes"), "revision 1" in again.out) == (0, True, True)
