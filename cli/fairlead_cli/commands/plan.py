@@ -27,6 +27,7 @@ from fairlead_cli.render.plans import format_plan, has_changes
 from fairlead_wire.display.formatting import get_short_name
 
 EXIT_HAS_CHANGES = 2
+_BUNDLE_CHECK = "bundle"
 EXAMPLES = format_examples(
     "fairlead plan -f cluster.yaml",
     "fairlead plan -f cluster.yaml -o json | jq .pin",
@@ -85,7 +86,8 @@ def print_plan(
 
     response, missing = run_with_client(context, fetch_plan)
     program = get_global_options(context).program
-    images = format_missing_images(missing.response, missing.reason, file, program)
+    has_remedy = any(finding.check == _BUNDLE_CHECK for finding in response.findings)
+    images = format_missing_images(missing.response, missing.reason, file, program, with_advice=not has_remedy)
     fields = to_plain(response)
     data = {"data_deletions": fields["data_deletions"], **fields, "missing_images": missing.document}
     print_result(output, data, lambda: format_plan(response, file, program, images, skip_checks or (), chart_hooks))

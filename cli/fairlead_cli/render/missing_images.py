@@ -15,11 +15,16 @@ if TYPE_CHECKING:
 
 
 def format_missing_images(
-    response: images_pb2.FindMissingImagesResponse | None, reason: str, file: str, program: str = "fairlead"
+    response: images_pb2.FindMissingImagesResponse | None,
+    reason: str,
+    file: str,
+    program: str = "fairlead",
+    with_advice: bool = True,
 ) -> list[str]:
     """Format one line for each node that is missing images or is unreachable, and a hint to prefetch them.
 
-    If `response` is None, the lines report `reason` instead, unless it is empty.
+    If `response` is None, the lines report `reason` instead, unless it is empty. `with_advice` is false if a
+    preflight finding already explains how to obtain the images.
     """
     if response is None:
         return ["", f"Cannot determine which images the nodes need to pull: {reason}"] if reason else []
@@ -33,6 +38,8 @@ def format_missing_images(
         f"  {name:<{width}}  {colorize(summaries[name], 'yellow' if name in unreachable else '')}"
         for name in sorted(summaries)
     ]
+    if not with_advice:
+        return ["", "Images to pull:", *lines]
     advice = f"Run `{program} images prefetch -f {shlex.quote(file)}` to pull them in advance."
     warning = _format_own_images_warning(response.images, program)
     return ["", "Images to pull:", *lines, *warning, *([advice] if by_node else [])]

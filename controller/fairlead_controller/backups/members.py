@@ -55,7 +55,7 @@ def require_disk_space(state: BackupState, node: Node, size_bytes: int) -> None:
     if not state.can_write_on(node.id, size_bytes):
         raise Refused(
             f"The snapshot needs {format_size(size_bytes)} of disk space, which would make the kubelet evict pods.",
-            "Free disk space on the node, or lower the kubelet's `evictionHard` in the spec.",
+            "Free disk space on the node, or lower `spec.components.kubelet.config.evictionHard`.",
             reason=Reason.DISK_FULL,
         )
 

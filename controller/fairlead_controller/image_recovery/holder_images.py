@@ -109,7 +109,9 @@ class HolderImages:
             since = self._missing_since.get(node.id)
             if since is not None and self._checked_at - since >= PULL_GRACE_SECONDS:
                 is_served = node.platform in self._images.get_platform_images(CONTROLLER_IMAGE)
-                yield build_takeover_image_warning(node, CONTROLLER_IMAGE, is_served, since)
+                yield build_takeover_image_warning(
+                    node, CONTROLLER_IMAGE, is_served, since, self._sessions.get_usage(node.id)
+                )
 
     def _read(self, present: set[str], repositories: Repositories) -> tuple[CopyPlacement, list[Cluster]]:
         """Return the holders, and the clusters that are not being created."""

@@ -15,6 +15,7 @@ from pydantic_core import ErrorDetails
 from fairlead_controller.model.chart_entry import ChartReference
 from fairlead_controller.model.cluster_spec import ClusterSpec
 from fairlead_controller.plan.desired.addons.registry import ADDONS
+from fairlead_controller.plan.desired.components.registry import COMPONENTS
 from fairlead_controller.spec.rules import IPV6_EXAMPLES, suggest_closest_name
 
 KEY_MARKER = "[key]"
@@ -22,7 +23,7 @@ KEY_MARKER = "[key]"
 
 
 def find_unknown_keys(content: Any) -> Iterator[tuple[str, str]]:
-    """Yield the path and a message for each unknown key, suggesting the closest valid key."""
+    """Yield the path and a message for each unknown key, suggesting its place or the closest valid key."""
     yield from _find_unknown_model_keys(ClusterSpec, content, ())
 
 
@@ -35,12 +36,36 @@ def _find_unknown_model_keys(model: type[BaseModel], content: Any, path: tuple[s
     for key, value in content.items():
         name = aliases.get(str(key), str(key))
         if name not in annotations:
-            advice = suggest_closest_name(str(key), tuple(annotations))
+            advice = _suggest_other_place(str(key)) or suggest_closest_name(str(key), tuple(annotations))
             if issubclass(model, ChartReference) and name == "values":
                 advice = "Move the values to a file in `valuesFiles`, because viewers could read passwords in the spec."
             yield ".".join((*path, str(key))), f"unknown field. {advice}"
             continue
         yield from _find_unknown_field_keys(annotations[name], value, (*path, str(key)))
+
+
+def _suggest_other_place(key: str) -> str:
+    """Return "Did you mean PATH?" if the schema has a field with this exact name in one or two places, or else ""."""
+    components = (("spec", "components", name) for name in COMPONENTS)  # keys of a map, which the schema does not list
+    schema_paths = (*_list_field_paths(ClusterSpec, ()), *components)
+    paths = dict.fromkeys(".".join(path) for path in schema_paths if path[-1] == key)
+    return f"Did you mean {' or '.join(sorted(paths, key=len))}?" if 1 <= len(paths) <= 2 else ""
+
+
+def _list_field_paths(annotation: Any, path: tuple[str, ...]) -> Iterator[tuple[str, ...]]:
+    """Yield the path of each field below a type annotation. N stands for a list index, and NAME for a map key."""
+    if _is_model(annotation):
+        for name, field in annotation.model_fields.items():
+            field_path = (*path, field.alias or name)
+            yield field_path
+            yield from _list_field_paths(field.annotation, field_path)
+        return
+    if get_origin(annotation) is tuple:
+        path = (*path, "N")
+    elif get_origin(annotation) is dict:
+        path = (*path, "NAME")
+    for member in get_args(annotation):
+        yield from _list_field_paths(member, path)
 
 
 def _find_unknown_field_keys(annotation: Any, value: Any, path: tuple[str, ...]) -> Iterator[tuple[str, str]]:

@@ -63,6 +63,12 @@ def test_missing_images_are_listed_per_node_with_command() -> None:
     ]
 
 
+def test_missing_images_have_no_advice_if_a_finding_has_the_remedy() -> None:
+    image = images_pb2.MissingImage(node="web-1", reference="docker.io/fairlead/helm:4")
+    response = images_pb2.FindMissingImagesResponse(images=[image])
+    assert format_missing_images(response, "", "c.yaml", with_advice=False)[2:] == ["  web-1  1 image"]
+
+
 def test_missing_images_report_is_empty_or_explains_failure() -> None:
     assert format_missing_images(images_pb2.FindMissingImagesResponse(), "", "c.yaml") == []
     assert format_missing_images(None, "", "c.yaml") == []

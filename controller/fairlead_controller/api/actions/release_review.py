@@ -5,6 +5,7 @@ The agent repeats the same checks before it runs Helm, so a preview that is unav
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterable
 from dataclasses import dataclass, field
 
@@ -17,6 +18,7 @@ from fairlead_controller.model.impact import Impact, ImpactKind
 from fairlead_controller.plan.desired.releases import read_chart, read_releases
 from fairlead_controller.plan.rollout.release_changes import list_changed_releases
 from fairlead_controller.plan.status.spec_changes import list_changed_paths
+from fairlead_controller.plan.validation.preflight.images import BUNDLE
 from fairlead_controller.plan.validation.release_rules import HOOKS_NEXT_STEP, check_held_releases, list_held_releases
 from fairlead_wire.errors import Problem, Refused
 from fairlead_wire.kubernetes.helm_previews import ReleasePreview, RemarkKind
@@ -28,6 +30,9 @@ from fairlead_wire.kubernetes.helm_releases import (
     ReleaseAction,
 )
 from fairlead_wire.reasons import Reason
+
+_PULL_ERROR = re.compile(r"(Could not preview release \S+ Cannot pull image .*?\.) .*", re.DOTALL)
+"""Matches the warning about a missing Helm image. The group omits the agent's remedy."""
 
 
 @dataclass
@@ -42,6 +47,9 @@ class ReleaseReview:
     def add_to_plan(self, response: clusters_pb2.PlanClusterResponse) -> None:
         response.releases.extend(self.plans)
         self.add_warnings(response)
+        if any(finding.check == BUNDLE for finding in response.findings):  # its remedy covers all missing images
+            for impact in response.impacts:
+                impact.message = _PULL_ERROR.sub(r"\1", impact.message)
 
     def add_warnings(self, response: clusters_pb2.PlanClusterResponse | clusters_pb2.ApplyClusterResponse) -> None:
         response.impacts.extend(map(build_plan_impact_message, self.impacts))

@@ -20,6 +20,7 @@ from fairlead_controller.plan.desired.image_pins import (
 from fairlead_controller.plan.formatting import join_names
 from fairlead_wire.images.build_tags import has_build_tag
 from fairlead_wire.images.references import to_familiar_name
+from fairlead_wire.protocol.usage import DOCKER, Usage
 
 # The subjects of the warnings.
 TAKEOVER_IMAGE = "takeover-image"
@@ -27,6 +28,8 @@ LOST_IMAGES = "lost-images"
 NEW_IMAGES = "new-images"
 MISSING_IMAGES = "missing-images"
 
+_MAX_SPARE_DISK_PERCENT = 80
+"""The disk usage from which an agent pulls no spare images."""
 _APPLY_REMEDY = "Run `fairlead plan -f FILE` to review the images, then `fairlead apply -f FILE` to roll them out."
 
 ImageUse = tuple[str, str]
@@ -81,11 +84,19 @@ def list_lost_image_warnings(lost_tags: Collection[str], is_refilling: bool) -> 
         )
 
 
-def build_takeover_image_warning(node: Node, reference: str, is_served: bool, since: float) -> Concern:
+def build_takeover_image_warning(
+    node: Node, reference: str, is_served: bool, since: float, usage: Usage | None
+) -> Concern:
     """Return the warning about a node that stores the controller's backup, but not the controller's image."""
     reason = f"{node.name} cannot take over from the controller, because {to_familiar_name(reference)} is missing."
-    if is_served:
-        cause = "The agent pulls the image only if Docker's disk is under 80% full and the node policy allows it."
+    disks = [disk for disk in (usage.disks if usage else ()) if disk.purpose == DOCKER and disk.total_bytes]
+    used_percent = max((100 - 100 * disk.free_bytes / disk.total_bytes for disk in disks), default=0.0)
+    limit = f"under {_MAX_SPARE_DISK_PERCENT}% full"
+    if is_served and used_percent >= _MAX_SPARE_DISK_PERCENT:
+        cause = f"Docker's disk is {used_percent:.0f}% full. The agent pulls the image only if the disk is {limit}."
+        remedy = f"Free up disk space on {node.name} (see `docker system df`)."
+    elif is_served:
+        cause = f"The agent pulls the image only if Docker's disk is {limit} and the node policy allows it."
         remedy = f"Run `docker logs fairlead-agent` on {node.name} to see the cause."
     else:
         cause = f"The fleet's registry does not have the image for {node.platform}."

@@ -80,7 +80,7 @@ def _check_free_space(disk: Disk, requirement: DiskRequirement, threshold: str) 
     elif spare < 0:
         yield build_error(
             f"Only {free}. The kubelet evicts pods below {threshold} free space.",
-            f"{remedy} Alternatively, lower the kubelet's `evictionHard` in the spec.",
+            f"{remedy} Alternatively, lower `spec.components.kubelet.config.evictionHard`.",
         )
     elif disk.free_bytes < requirement.recommended_bytes:
         yield build_warning(

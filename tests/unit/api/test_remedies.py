@@ -1,0 +1,39 @@
+"""The remedies for missing images and for misplaced fields of a spec."""
+
+from __future__ import annotations
+
+import pytest
+
+from fairlead.api.v1 import clusters_pb2, nodes_pb2
+from fairlead_controller.api.actions.release_review import ReleaseReview
+from fairlead_controller.model.impact import Impact, ImpactKind
+from fairlead_controller.plan.status.image_builds import build_takeover_image_warning
+from fairlead_controller.spec.error_messages import find_unknown_keys
+from fairlead_testing.planner.world import build_node
+from fairlead_wire.protocol.usage import DOCKER, Disk, Usage
+
+
+@pytest.mark.parametrize(("check", "has_remedy"), [("bundle", False), ("ports", True)])
+def test_release_preview_leaves_the_remedy_to_the_bundle_check(check: str, has_remedy: bool) -> None:
+    cause = "Could not preview release a/b: Cannot pull image fairlead/helm:4.3.2: not found in the fleet registry."
+    message = f"{cause} Run `fairlead bundle import FILE`."
+    response = clusters_pb2.PlanClusterResponse(findings=[nodes_pb2.Finding(check=check)])
+    ReleaseReview(impacts=[Impact(ImpactKind.UNKNOWN, "", message)]).add_to_plan(response)
+    assert response.impacts[0].message == (message if has_remedy else cause)
+
+
+@pytest.mark.parametrize(("free", "command"), [(16, "docker system df"), (50, "docker logs")])
+def test_takeover_warning_names_a_full_disk(free: int, command: str) -> None:
+    usage = Usage(0, 0, (Disk(DOCKER, free, 100),), 0, 0)
+    warning = build_takeover_image_warning(build_node(), "fairlead/controller:1", True, 0.0, usage)
+    assert command in warning.cure
+    assert ("84%" in warning.cause) == (free == 16)
+
+
+@pytest.mark.parametrize(
+    ("key", "suggestion"),
+    [("kubelet", "spec.components.kubelet?"), ("ingress", "spec.addons.ingress"), ("kubernets", "kubernetes?")],
+)
+def test_unknown_field_suggests_its_place_before_a_similar_name(key: str, suggestion: str) -> None:
+    [(_, message)] = find_unknown_keys({"spec": {key: {}}})
+    assert f"Did you mean {suggestion}" in message
