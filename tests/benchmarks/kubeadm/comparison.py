@@ -21,7 +21,8 @@ from fairlead_cli.lab.names import Lab
 from fairlead_testing.lab.upgrade.upgrade_lab import NEW, OLD
 
 LAB_NAME = "bench-peer"
-REPEATS = 3
+CREATION_REPEATS = 3
+UPGRADE_REPEATS = 1  # an upgrade takes minutes, so its time varies less
 CREATION_BUDGET = 0.5
 UPGRADE_BUDGET = 0.7
 TIMEOUT_SECONDS = 600
@@ -47,26 +48,26 @@ def measure_creation() -> list[Measurement]:
     """Compare the creation of a cluster with one node, and with three control plane nodes."""
     measurements = []
     for servers, shape in ((1, "one node"), (3, "three control plane nodes")):
-        timings = _time_both_tools(Lab(LAB_NAME, servers), [NEW], _time_creation)
+        timings = _time_both_tools(Lab(LAB_NAME, servers), [NEW], _time_creation, CREATION_REPEATS)
         measurements.append(compare_timings(f"Create a cluster with {shape}", CREATION_BUDGET, *timings, "kubeadm"))
     return measurements
 
 
 def measure_upgrade() -> list[Measurement]:
     """Compare a minor upgrade. Only Fairlead creates a snapshot and rehearses the upgrade."""
-    timings = _time_both_tools(Lab(LAB_NAME, 3), [OLD, NEW], _time_upgrade)
+    timings = _time_both_tools(Lab(LAB_NAME, 3), [OLD, NEW], _time_upgrade, UPGRADE_REPEATS)
     name = "Upgrade three control plane nodes to the next minor version"
     return [compare_timings(name, UPGRADE_BUDGET, *timings, "kubeadm")]
 
 
 def _time_both_tools(
-    lab: Lab, releases: Sequence[str], time_once: Callable[[Cluster, Lab], float]
+    lab: Lab, releases: Sequence[str], time_once: Callable[[Cluster, Lab], float], repeats: int
 ) -> tuple[list[float], list[float]]:
     """Return the seconds of each run with Fairlead, and with kubeadm."""
 
     def time_repeatedly(cluster: Cluster) -> list[float]:
         timings = []
-        for _ in range(REPEATS):
+        for _ in range(repeats):
             timings.append(time_once(cluster, lab))
             print(f"   {type(cluster).__name__}, {lab.servers} servers: {timings[-1]:.1f} s", flush=True)
             cluster.delete()
