@@ -200,7 +200,8 @@ def watch_operation(
 def _describe_stalled_step(operation: Operation) -> str:
     """Return the first started but unfinished step that has a message, as the end of an error message, or ""."""
     started = (step for step in operation.steps if step.message and step.state not in ("pending", "waiting"))
-    return next((f": {format_step(step)}" for step in started if get_state_color(step.state) != "green"), "")
+    stalled = next((step for step in started if get_state_color(step.state) != "green"), None)
+    return "" if stalled is None else f": {format_step(stalled).rstrip('.')}"
 
 
 def create_join_token(target: ClusterTarget, labels: Mapping[str, str]) -> nodes_pb2.CreateTokenResponse:

@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+import asyncio
 from contextlib import nullcontext
 from functools import partial
+from unittest.mock import Mock
 
 import pytest
 
@@ -63,3 +65,22 @@ def test_retry_waits_for_an_agent_that_has_missed_its_heartbeats(tmp_path, monke
     monkeypatch.setattr(fleet, "wait_until", partial(fleet.wait_until, sleep=lambda _: None))
     fleet.finish_operation(fleet.ClusterTarget(None, "lab", "retry"), build_failed(2), spec, print)
     assert not states
+
+
+@pytest.mark.parametrize(
+    ("stalled", "ending"),
+    [([Step(component="ingress", state="starting", message="no space.")], " s: ingress starting: no space."), ([], " s.")],
+)
+def test_stalled_operation_names_the_step_that_has_started(monkeypatch, stalled, ending):
+    others = [Step(component="etcd", state=state, message="other") for state in ("healthy", "waiting", "pending")]
+
+    async def follow_forever(client, operation, display, observe):
+        observe(Operation(steps=[*others, *stalled]))
+        await asyncio.Event().wait()
+
+    monkeypatch.setattr(fleet, "OPERATION_STALL_SECONDS", 0)
+    monkeypatch.setattr(fleet, "follow_operation", follow_forever)
+    monkeypatch.setattr(fleet, "run_with_client", lambda target, work: asyncio.run(work(Mock())))
+    with pytest.raises(FairleadError) as caught:
+        fleet.watch_operation(fleet.ClusterTarget(None, "lab", "retry"), Operation(), print, lambda _: False)
+    assert caught.value.message.endswith(ending)
