@@ -8,13 +8,16 @@ from collections.abc import Iterator
 from contextlib import suppress
 from pathlib import Path
 from typing import Any
+from unittest.mock import AsyncMock
 
 import pytest
 
 from fairlead.api.v1 import images_pb2_grpc
 from fairlead_cli.main import main
 from fairlead_cli.render.prefetch import PrefetchLineDisplay, PrefetchUpdate
-from fairlead_controller.api.actions import missing_images
+from fairlead_controller.api.actions import missing_images, preflight
+from fairlead_controller.model.preflight import Finding, Severity
+from fairlead_controller.plan.validation.preflight.images import BUNDLE
 from fairlead_testing.controller.api_server import ThreadedServer, run_responsive_agent, run_threaded_server
 from fairlead_testing.controller.cli_runner import Run
 from fairlead_testing.controller.fake_agent import FakeAgent
@@ -66,6 +69,16 @@ def test_plan_lists_images_to_fetch(agent: FakeAgent, fairlead: Run) -> None:
     assert "`fairlead bundle import FILE`" in lines[3]
     assert "`fairlead images prefetch -f cluster.yaml`" in lines[4]
     assert lines[8].startswith("  fairlead apply -f cluster.yaml --pin ")
+
+
+def test_plan_leaves_the_remedy_to_the_bundle_check(
+    agent: FakeAgent, fairlead: Run, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    finding = Finding(BUNDLE, Severity.ERROR, "", "An image is missing.", "Build it.")
+    monkeypatch.setattr(preflight, "check_added_images", AsyncMock(return_value=[finding]))
+    output = fairlead("plan", "-f", "cluster.yaml").out
+    terms = (HEADING, "Build it.", "bundle import", "images prefetch")
+    assert [term in output for term in terms] == [True, True, False, False]
 
 
 def test_json_plan_lists_every_missing_image(agent: FakeAgent, fairlead: Run) -> None:

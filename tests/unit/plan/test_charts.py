@@ -21,7 +21,7 @@ from fairlead_testing.controller.helm_agent import pack_chart
 from fairlead_testing.planner.world import World, build_cluster, build_node
 from fairlead_wire.errors import Invalid
 from fairlead_wire.kubernetes.helm_charts import MAX_RELEASES
-from fairlead_wire.protocol.conditions import MISSING_CNI, observe_condition
+from fairlead_wire.protocol.conditions import DISK_PRESSURE, MISSING_CNI, observe_condition
 from fairlead_wire.protocol.facts import Capability
 from fairlead_wire.protocol.task import TaskState
 from fairlead_wire.reasons import Reason
@@ -164,3 +164,17 @@ def test_operation_waits_for_the_cni_only_if_a_chart_installs_it(template, has_c
     world.record_observation(node.id, observe_condition(MISSING_CNI, "missing"))
     assert awaits_cni(world.snapshot()) != has_cni
     assert world.progress().done != has_cni
+
+
+@pytest.mark.parametrize(("message", "is_named"), [("untolerated taint", True), ("exited with code 1\nlog", False)])
+def test_failed_release_names_a_blocking_node_condition_unless_its_pod_has_run(message, is_named):
+    node = build_node(1, capabilities=tuple(Capability))
+    cluster = build_cluster(charts=[{"name": "a", "chart": "./app"}])
+    cluster = replace(cluster, files={**cluster.files, **read("a").files})
+    world = World((node,), add_releases(cluster, None, ReleaseInputs({})))
+    world.run()
+    [release] = (item for item in world.observed[node.id].values() if item.name.endswith("default/a"))
+    world.record_observation(node.id, replace(release, state=TaskState.FAILED, message=message))
+    world.record_observation(node.id, observe_condition(DISK_PRESSURE, "the disk is full"))
+    failure = world.progress().release_failure
+    assert ("default/a" in failure, "DiskPressure" in failure) == (True, is_named)

@@ -9,8 +9,11 @@ import pytest
 
 from fairlead_controller.model.cluster_state import ClusterPhase
 from fairlead_controller.model.move import Move, MoveAction
+from fairlead_controller.model.node import NodeRecovery
 from fairlead_controller.plan.catalog import REMOVAL_ORDER, REPLACEMENT_ORDER
+from fairlead_controller.plan.rollout.moves import plan_moves
 from fairlead_controller.plan.rollout.pin import compute_pin
+from fairlead_controller.plan.rollout.schedule import add_wait_reasons
 from fairlead_testing.planner.terms import assert_mentions
 from fairlead_testing.planner.world import (
     World,
@@ -168,6 +171,25 @@ def test_unreachable_node_blocks_no_other_node() -> None:
     world.away = set()
     world.run()
     assert world.progress().done
+
+
+@pytest.mark.parametrize(
+    ("recovery", "is_unconfirmed", "command"),
+    [
+        (NodeRecovery.UNSEEN, True, "fairlead fleet show"),
+        (NodeRecovery.UNSEEN, False, "fairlead node forget lab-2"),
+        (NodeRecovery.UNKNOWN, False, "fairlead fleet show"),
+    ],
+)
+def test_remedy_for_an_offline_node_after_a_restore(recovery: NodeRecovery, is_unconfirmed: bool, command: str) -> None:
+    world = create_world_with_workers(1)
+    world.away = {"lab-2"}
+    world.nodes = (world.nodes[0], replace(world.nodes[1], recovery=recovery))
+    world.apply(workers={}, components={"kubelet": {"args": {"v": "2"}}})
+    state = world.snapshot()
+    state = replace(state, fleet=replace(state.fleet, unconfirmed=is_unconfirmed))
+    [move] = (move for move in add_wait_reasons(state, plan_moves(state)) if move.node == "lab-2")
+    assert f"`{command}`" in move.waits_for
 
 
 def test_file_change_reports_waiting_for_offline_worker() -> None:
