@@ -69,7 +69,10 @@ def test_retry_waits_for_an_agent_that_has_missed_its_heartbeats(tmp_path, monke
 
 @pytest.mark.parametrize(
     ("stalled", "ending"),
-    [([Step(component="ingress", state="starting", message="no space.")], " s: ingress starting: no space."), ([], " s.")],
+    [
+        ([Step(component="ingress", state="starting", message="no space.")], " s: ingress starting: no space."),
+        ([], " s."),
+    ],
 )
 def test_stalled_operation_names_the_step_that_has_started(monkeypatch, stalled, ending):
     others = [Step(component="etcd", state=state, message="other") for state in ("healthy", "waiting", "pending")]
