@@ -27,6 +27,7 @@ from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 from google.protobuf import json_format
 
 from fairlead.agent.v1 import session_pb2, task_pb2
+from fairlead_agent.host.linux_host import JOURNAL_FILE_NAME
 from fairlead_agent.machine.view import FailedReplacement, Fallback, PersistentState
 from fairlead_wire.errors import Refused
 from fairlead_wire.kubernetes.annotations import get_object_policy
@@ -38,7 +39,7 @@ from fairlead_wire.protocol.task import TaskSpec
 from fairlead_wire.util.atomic_files import read_or_empty, write_private
 
 FORMAT = 1
-FILE_NAME = "journal.json"
+FILE_NAME = JOURNAL_FILE_NAME
 KEY_FILE_NAME = "journal.key"
 _KEY_BYTES = 32
 _NONCE_BYTES = 12

@@ -14,10 +14,9 @@ import time
 from collections.abc import Callable, Iterable
 
 from fairlead_agent.effects import Host, HostFailure
-from fairlead_agent.host.linux_host import STATE_DIRECTORY
+from fairlead_agent.host.linux_host import JOURNAL_FILE_NAME, STATE_DIRECTORY
 from fairlead_agent.host.paths import HostPaths
 from fairlead_agent.host.reboot import SYSTEMD_DIRECTORY
-from fairlead_agent.journal import FILE_NAME as JOURNAL_FILE_NAME
 from fairlead_agent.pod_network.firewall_table import render_script
 from fairlead_agent.pod_network.node_firewall_rules import TABLE
 from fairlead_wire.protocol.assignment import FileSpec

@@ -3,13 +3,11 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace
 from enum import StrEnum
 
 from fairlead_controller.model.security.credentials import HeldCertificate
 from fairlead_wire.errors import Invalid
-from fairlead_wire.security.identity import Role
 
 _NAME = re.compile(r"[A-Za-z0-9][A-Za-z0-9._@+-]{0,63}")
 
@@ -20,23 +18,6 @@ def validate_user_name(name: str) -> None:
         raise Invalid(
             f"{name!r} is not a valid user name.",
             "Use 1 to 64 letters, digits and the characters . _ @ + - (for example, alice or alice@example.com).",
-        )
-
-
-def list_role_warnings(grantee: str, role: str, clusters: Sequence[str]) -> Iterator[str]:
-    """Yield a warning if a role grants more than its name and its clusters suggest."""
-    if role == Role.OPERATOR:
-        scope = ", ".join(clusters) or "all clusters"
-        yield f"Warning: As an operator, {grantee} can read the logs of every pod in {scope}. Logs can contain secrets."
-    elif role == Role.ADMIN and clusters:
-        yield (
-            f"Warning: As a cluster's admin, {grantee} has root access to its nodes, can add any unreserved free node "
-            "to it, and can read the fleet's registry credentials."
-        )
-    elif role == Role.ADMIN:
-        yield (
-            f"Warning: As an admin, {grantee} has root access to all nodes, and can create access that "
-            "`fairlead user revoke` does not remove."
         )
 
 

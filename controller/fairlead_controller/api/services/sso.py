@@ -20,9 +20,9 @@ from fairlead_controller.api.services.web import Dashboard
 from fairlead_controller.api.subjects import MAX_SUBJECT_LENGTH
 from fairlead_controller.api.views.endpoints import announce_endpoints, format_enrollment_addresses
 from fairlead_controller.api.views.messages import to_timestamp
+from fairlead_controller.api.views.role_warnings import list_role_warnings
 from fairlead_controller.grpc_server.caller import get_peer_address
 from fairlead_controller.model.security.sso import ROLES, SsoSettings
-from fairlead_controller.model.user import list_role_warnings
 from fairlead_controller.pki.csr import extract_public_key
 from fairlead_controller.pki.signing import IssueStamp, read_expiry
 from fairlead_controller.pki.users import certify_user, read_issuer

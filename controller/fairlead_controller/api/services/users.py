@@ -24,10 +24,11 @@ from fairlead_controller.api.resource_names import TOKENS, USERS, format_resourc
 from fairlead_controller.api.views.endpoints import announce_endpoints, format_enrollment_addresses
 from fairlead_controller.api.views.kubeconfigs import list_kubeconfig_messages
 from fairlead_controller.api.views.messages import to_timestamp
+from fairlead_controller.api.views.role_warnings import list_role_warnings
 from fairlead_controller.grpc_server.caller import get_peer_address, get_peer_issuer_id
 from fairlead_controller.model.cluster_spec import NAME_PATTERN
 from fairlead_controller.model.security.issued_kubeconfig import KubeconfigState
-from fairlead_controller.model.user import User, list_role_warnings, validate_user_name
+from fairlead_controller.model.user import User, validate_user_name
 from fairlead_controller.pki.csr import extract_public_key
 from fairlead_controller.pki.signing import IssueStamp
 from fairlead_controller.pki.users import certify_user, read_issuer
