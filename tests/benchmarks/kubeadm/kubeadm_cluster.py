@@ -87,6 +87,7 @@ class KubeadmCluster:
 
     def upgrade(self, release: str) -> None:
         """Upgrade one node after another, with a drain before each kubelet."""
+        has_new_kubelet = f"--for=jsonpath={{.status.nodeInfo.kubeletVersion}}={release}"
         for node in self._nodes:
             command = f"apply --yes {release}" if node == self._nodes[0] else "node"
             steps = (
@@ -95,8 +96,9 @@ class KubeadmCluster:
                 f"{KUBECTL} drain {node} --ignore-daemonsets --timeout=10m",
                 _select_program("kubelet", release),
                 "systemctl restart kubelet",
-                f"{KUBECTL} wait node/{node} --for=jsonpath={{.status.nodeInfo.kubeletVersion}}={release} --timeout=5m",
-                f"{KUBECTL} uncordon {node}",
+                # The new kubelet restarts the node's API server.
+                _repeat_until_success(f"{KUBECTL} wait node/{node} {has_new_kubelet}"),
+                _repeat_until_success(f"{KUBECTL} uncordon {node}"),
             )
             _run(node, "\n".join(steps))
 
@@ -172,6 +174,10 @@ def _select_programs(release: str) -> tuple[str, str]:
 def _select_program(name: str, release: str) -> str:
     """Return the command that stands in for installing a package."""
     return f"ln -sf /opt/{release}/{name} /usr/local/bin/{name}"
+
+
+def _repeat_until_success(command: str) -> str:
+    return f"timeout 300 sh -c 'until {command}; do sleep 0.2; done'"
 
 
 def _run(node: str, script: str) -> str:
