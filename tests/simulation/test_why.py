@@ -120,9 +120,7 @@ CASES = {
 
 
 @pytest.mark.parametrize("name", CASES)
-def test_why_explains_each_ongoing_fault(name: str, monkeypatch: pytest.MonkeyPatch) -> None:
-    # The simulated database has no tables for the fleet's status.
-    monkeypatch.setattr(FleetStatusCollector, "collect", AsyncMock(return_value=FleetSummary({}, [], [], [], {})))
+def test_why_explains_each_ongoing_fault(name: str) -> None:
     case = CASES[name]
     lines = run_virtual(_run_why(case)).splitlines()
     assert len(lines) == len(case.expected_lines), lines
@@ -147,7 +145,9 @@ async def _run_why(case: Case) -> str:
     await asyncio.gather(*tasks)
     assert fleet.controller.subsystems is not None
     deps = fleet.controller.subsystems.deps
-    explanations = await explain_resources(deps, Principal("anna", Role.ADMIN), case.names)
+    collector = AsyncMock(FleetStatusCollector)  # the simulated database has no tables for the fleet's status
+    collector.collect.return_value = FleetSummary({}, [], [], [], {})
+    explanations = await explain_resources(deps, collector, Principal("anna", Role.ADMIN), case.names)
     for process in (fleet.controller.process, *(server.process for server in fleet.servers)):
         process.kill()
     return format_explanations([build_explanation_message(item) for item in explanations], deps.clock.now())

@@ -60,6 +60,7 @@ from fairlead_controller.api.services.tokens import TokenService
 from fairlead_controller.api.services.users import InvitationService, UserService
 from fairlead_controller.api.services.volumes import VolumeService
 from fairlead_controller.api.services.web import Dashboard, WebService
+from fairlead_controller.api.views.fleet_status import FleetStatusCollector
 from fairlead_controller.grpc_server.errors import ErrorInterceptor
 from fairlead_controller.grpc_server.values import ValueInterceptor
 
@@ -74,6 +75,7 @@ def add_api_services(server: grpc.aio.Server, deps: ApiDependencies, dashboard: 
 
     The server must have been created with `build_fleet_interceptors`.
     """
+    collector = FleetStatusCollector(deps)
     clusters_pb2_grpc.add_ClusterServiceServicer_to_server(ClusterService(deps), server)
     operations_pb2_grpc.add_OperationServiceServicer_to_server(OperationService(deps), server)
     nodes_pb2_grpc.add_NodeServiceServicer_to_server(NodeService(deps), server)
@@ -81,9 +83,9 @@ def add_api_services(server: grpc.aio.Server, deps: ApiDependencies, dashboard: 
     certificates_pb2_grpc.add_CertificateServiceServicer_to_server(CertificateService(deps), server)
     nodes_pb2_grpc.add_TokenServiceServicer_to_server(TokenService(deps), server)
     agents_pb2_grpc.add_AgentServiceServicer_to_server(AgentService(deps), server)
-    events_pb2_grpc.add_EventServiceServicer_to_server(EventService(deps), server)
+    events_pb2_grpc.add_EventServiceServicer_to_server(EventService(deps, collector), server)
     relays_pb2_grpc.add_RelayServiceServicer_to_server(RelayService(deps), server)
-    fleet_pb2_grpc.add_FleetServiceServicer_to_server(FleetService(deps), server)
+    fleet_pb2_grpc.add_FleetServiceServicer_to_server(FleetService(deps, collector), server)
     fleet_ca_pb2_grpc.add_FleetCaServiceServicer_to_server(FleetCaService(deps), server)
     endpoints_pb2_grpc.add_EndpointServiceServicer_to_server(EndpointService(deps, dashboard), server)
     images_pb2_grpc.add_ImageServiceServicer_to_server(ImageService(deps), server)

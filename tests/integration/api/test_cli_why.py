@@ -149,3 +149,16 @@ def test_why_lists_the_warnings_of_status(
         output = fairlead("why", *names).out
         assert (output.count(warning.cure), "No problems" in output) == (1, False), names
     assert warning.cure not in fairlead("why", "etcd").out
+
+
+def test_why_reports_a_problem_of_the_fleet_as_unhealthy(beside, fairlead, cluster, monkeypatch):
+    problem = Concern((), "controller", "The controller's disk is full.", cure="Free up space.")
+    elsewhere = Concern(("spare-1",), "node", "spare-1 is unreachable.", cure="Start spare-1.")
+    monkeypatch.setattr(beside.server.deps.holder_images, "list_concerns", lambda: [problem, elsewhere])
+
+    def list_unhealthy(*names):
+        return [item["cure"] for item in json.loads(fairlead("why", *names, "-o", "json").out) if not item["well"]]
+
+    assert list_unhealthy() == [problem.cure, elsewhere.cure]
+    assert list_unhealthy("lab") == [problem.cure]
+    assert list_unhealthy("lab-1") == []

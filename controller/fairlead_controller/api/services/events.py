@@ -12,6 +12,7 @@ from fairlead_controller.api.dependencies import ApiDependencies
 from fairlead_controller.api.pagination import decode_numeric_page_token, encode_page_token, resolve_page_size
 from fairlead_controller.api.resource_names import CLUSTERS, NODES, strip_collection
 from fairlead_controller.api.views.explanations import explain_resources
+from fairlead_controller.api.views.fleet_status import FleetStatusCollector
 from fairlead_controller.api.views.messages import build_event_message, build_explanation_message
 from fairlead_controller.model.event import Event, EventFilter
 from fairlead_controller.store.port import Repositories
@@ -22,8 +23,9 @@ _LISTING = "events"
 class EventService(events_pb2_grpc.EventServiceServicer):
     """Lists and streams events, and explains the state of resources."""
 
-    def __init__(self, deps: ApiDependencies) -> None:
+    def __init__(self, deps: ApiDependencies, collector: FleetStatusCollector) -> None:
         self._deps = deps
+        self._collector = collector
 
     async def ListEvents(self, request: events_pb2.ListEventsRequest, context: Any) -> events_pb2.ListEventsResponse:
         """Return one page of matching events. The first page has the newest events."""
@@ -62,7 +64,7 @@ class EventService(events_pb2_grpc.EventServiceServicer):
 
     async def Explain(self, request: events_pb2.ExplainRequest, context: Any) -> events_pb2.ExplainResponse:
         """Explain the state of the named nodes, clusters or components."""
-        results = await explain_resources(self._deps, get_caller(), request.names)
+        results = await explain_resources(self._deps, self._collector, get_caller(), request.names)
         return events_pb2.ExplainResponse(explanations=map(build_explanation_message, results))
 
 

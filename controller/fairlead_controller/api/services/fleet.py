@@ -54,9 +54,9 @@ def _read_fleet_records(caller: Principal, ahead: Collection[str], repositories:
 class FleetService(fleet_pb2_grpc.FleetServiceServicer):
     """Reports the fleet's status, concerns and metrics, and confirms a restored database."""
 
-    def __init__(self, deps: ApiDependencies) -> None:
+    def __init__(self, deps: ApiDependencies, collector: FleetStatusCollector) -> None:
         self._deps = deps
-        self._collector = FleetStatusCollector(deps)
+        self._collector = collector
 
     async def GetFleet(self, request: fleet_pb2.GetFleetRequest, context: Any) -> fleet_pb2.GetFleetResponse:
         """Return the fleet's endpoints, node counts, controllers, backup status and recovery state."""

@@ -7,6 +7,7 @@ from dataclasses import dataclass, replace
 from difflib import get_close_matches
 from functools import partial
 
+from fairlead.api.v1 import concerns_pb2
 from fairlead_controller.api.dependencies import ApiDependencies
 from fairlead_controller.api.resource_names import CLUSTERS, NODES, strip_collection
 from fairlead_controller.api.subjects import list_visible_nodes
@@ -52,8 +53,15 @@ class _VisibleFleet:
         ids = {candidate.id for candidate in self.nodes if candidate.name == node}
         return next((claim.cluster for claim in self.claims if claim.node_id in ids), "")
 
+    def list_member_names(self, cluster: str) -> set[str]:
+        """Return the names of a cluster's nodes."""
+        ids = {claim.node_id for claim in self.claims if claim.cluster == cluster}
+        return {node.name for node in self.nodes if node.id in ids}
 
-async def explain_resources(deps: ApiDependencies, caller: Principal, names: Sequence[str]) -> tuple[Explanation, ...]:
+
+async def explain_resources(
+    deps: ApiDependencies, collector: FleetStatusCollector, caller: Principal, names: Sequence[str]
+) -> tuple[Explanation, ...]:
     """Explain the state of the named nodes, clusters, components or Helm releases. Raises `Missing` for other names."""
     fleet = await deps.store.read(partial(_read_visible_fleet, caller))
     target = _resolve_names(names, fleet)
@@ -72,26 +80,41 @@ async def explain_resources(deps: ApiDependencies, caller: Principal, names: Seq
         clusters = _select_by_release(clusters, target.release)
         target = replace(target, node="")
     results = [item for cluster in clusters for item in await _explain_cluster(deps, cluster, target)]
-    # If any cluster has a problem, omit the healthy clusters.
-    if problems := [item for item in results if not item.well]:
+    problems = [item for item in results if not item.well]
+    concerns: list[Explanation] = []
+    if not target.component:
+        summary = (await collector.collect()).filter_by_clusters(caller.clusters)
+        concerns = [_explain_status_concern(item) for item in _select_concerns(summary.concerns, target, fleet)]
+    # If anything has a problem, omit the warnings and the healthy clusters.
+    problems += [item for item in concerns if not item.well and not item.cluster]
+    if problems or not results:
         return tuple(problems)[:MAX_EXPLANATIONS]
-    if results and not target.component:
-        results = add_warnings(results, await _explain_warnings(deps, caller, target))
-    return tuple(results)[:MAX_EXPLANATIONS]
+    return tuple(add_warnings(results, concerns))[:MAX_EXPLANATIONS]
 
 
-async def _explain_warnings(deps: ApiDependencies, caller: Principal, target: ExplainScope) -> list[Explanation]:
-    """Return the concerns of `fairlead status` about the selected node, or else the selected clusters and the fleet."""
-    summary = (await FleetStatusCollector(deps).collect()).filter_by_clusters(caller.clusters)
-    explanations = []
-    for concern in summary.concerns:
-        cluster = strip_collection(CLUSTERS, concern.cluster)
-        is_other_cluster = bool(target.cluster) and cluster not in ("", target.cluster)
-        is_other_node = bool(target.node) and target.node not in concern.nodes
-        if not is_other_cluster and not is_other_node:
-            fact = Fact(concern.reason.rstrip("."), to_epoch_seconds(concern.since), True, tuple(concern.nodes))
-            explanations.append(Explanation(cluster, (fact,), concern.cure, concern.cause, well=True))
-    return explanations
+def _select_concerns(
+    concerns: Sequence[concerns_pb2.Concern], target: ExplainScope, fleet: _VisibleFleet
+) -> Sequence[concerns_pb2.Concern]:
+    """Return the concerns of `fairlead status` that affect the selected node or cluster."""
+    if target.node:
+        return [concern for concern in concerns if target.node in concern.nodes]
+    if not target.cluster:
+        return concerns
+    members = fleet.list_member_names(target.cluster)
+
+    def is_relevant(concern: concerns_pb2.Concern) -> bool:
+        if concern.cluster:
+            return strip_collection(CLUSTERS, concern.cluster) == target.cluster
+        return not concern.nodes or not members.isdisjoint(concern.nodes)
+
+    return [concern for concern in concerns if is_relevant(concern)]
+
+
+def _explain_status_concern(concern: concerns_pb2.Concern) -> Explanation:
+    fact = Fact(concern.reason.rstrip("."), to_epoch_seconds(concern.since), True, tuple(concern.nodes))
+    cluster = strip_collection(CLUSTERS, concern.cluster)
+    is_warning = concern.severity == concerns_pb2.CONCERN_SEVERITY_WARNING
+    return Explanation(cluster, (fact,), concern.cure, concern.cause, well=is_warning)
 
 
 def _select_by_release(clusters: Sequence[Cluster], key: str) -> list[Cluster]:
