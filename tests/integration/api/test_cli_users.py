@@ -6,14 +6,17 @@ import io
 import json
 import re
 from dataclasses import replace
+from unittest.mock import AsyncMock
 
 import pytest
 
 from fairlead_cli import contexts
+from fairlead_cli.client import Client
 from fairlead_cli.lab import product_cli
 from fairlead_testing.docker_cli.scripted_agent import add_docker_agent
 from fairlead_testing.docker_cli.scripted_responses import build_endless_log_handler
 from fairlead_testing.docker_cli.terminal import run_in_terminal
+from fairlead_wire.errors import Unreachable
 from fairlead_wire.security.identity import Role
 
 FAIRLEAD = str(product_cli.find_executable("fairlead"))
@@ -54,8 +57,17 @@ def test_revocation_names_the_invited_users_who_keep_their_access(fairlead, log_
     log_in(fairlead("user", "invite", "ben", "--role", "admin").out, "ben")
     log_in(fairlead("--context", "ben", "user", "invite", "carl").out, "carl")
     assert fairlead("--context", "ben", "user", "invite", "dora").code == 0
-    revoked = fairlead("user", "revoke", "ben")
-    assert (revoked.code, "carl" in revoked.err, "dora" in revoked.err) == (0, True, False)
+    for options in (["--dry-run"], []):
+        result = fairlead("user", "revoke", "ben", *options)
+        assert (result.code, "carl" in result.err, "dora" in result.err) == (0, True, False)
+
+
+def test_user_is_revoked_even_if_users_cannot_be_listed(fairlead, log_in, monkeypatch):
+    log_in(fairlead("user", "invite", "ben").out, "ben")
+    with monkeypatch.context() as patch:
+        patch.setattr(Client, "pages", AsyncMock(side_effect=Unreachable("The listing timed out.", "")))
+        assert fairlead("user", "revoke", "ben").code == 0
+    assert get_user_states(fairlead)["people/ben"] == "revoked"
 
 
 def test_invitation_works_once_and_grants_its_role(fairlead, log_in, cluster):

@@ -37,7 +37,7 @@ from fairlead_cli.render.console import print_err
 from fairlead_cli.render.plain_values import to_plain
 from fairlead_cli.render.tables import format_table
 from fairlead_wire.display.formatting import format_local_time, format_time_ago, format_time_until, get_short_name
-from fairlead_wire.errors import Missing
+from fairlead_wire.errors import FairleadError, Missing
 
 
 class UserRole(StrEnum):
@@ -134,6 +134,7 @@ def revoke(
     calls. Access through the kubectl exec plugin ends within 10 minutes. The command lists the user's static
     kubeconfigs, which remain valid.
     """
+    _warn_about_invitees(context, name)
     if dry_run:
         users = [user for user in _list_users(context) if user.name == f"people/{name}"]
         if not (users or unseen):
@@ -142,16 +143,22 @@ def revoke(
         table = _format_users_table(users, time.time())
         exit_with_preview(output, data, f"This will revoke all credentials and join tokens of user {name}.", table)
     confirm_on_terminal(f"Revoke all credentials of user {name}?", yes)
-    # Listed first, because a failure after the revocation would hide its result.
-    invitees = [
-        get_short_name(user.name) for user in _list_users(context) if user.inviter == name and user.state == "active"
-    ]
     request = pb.RevokePersonRequest(name=f"people/{name}", unseen=unseen)
     response = run_with_client(context, lambda client: client.call(client.people.RevokePerson, request))
     canceled_note = f" Active API calls canceled: {response.ended_calls}." if response.ended_calls else ""
     print_result(output, to_plain(response), lambda: f"Revoked user {name}.{canceled_note}")
     for remark in _list_revocation_notes(response, name, get_global_options(context).program):
         print_err(remark)
+
+
+def _warn_about_invitees(context: typer.Context, name: str) -> None:
+    """Name the active users whom a user invited. A failed listing must not prevent the revocation."""
+    try:
+        users = _list_users(context)
+    except FairleadError:
+        print_err(f"Warning: Could not list the users whom {name} invited. They keep their access.")
+        return
+    invitees = [get_short_name(user.name) for user in users if user.inviter == name and user.state == "active"]
     if others := [invitee for invitee in invitees if invitee != name]:
         print_err(f"Warning: These users, whom {name} invited, keep their access: {', '.join(others)}.")
 
