@@ -39,7 +39,7 @@ from fairlead_cli.render.plain_values import to_plain
 from fairlead_cli.render.plans import format_data_deletions, format_upgrade
 from fairlead_cli.render.rollouts.revisions import list_data_losses
 from fairlead_wire.display.formatting import format_duration, get_short_name, to_epoch_seconds
-from fairlead_wire.errors import Refused, Unreachable
+from fairlead_wire.errors import FairleadError, Refused, Unreachable
 
 EXAMPLES = format_examples(
     "fairlead apply -f cluster.yaml",
@@ -131,7 +131,6 @@ def _confirm_plan(run: OperationRun, request: clusters_pb2.ApplyClusterRequest) 
 def _report_and_follow(run: OperationRun, response: Response) -> None:
     """Print the warnings of an accepted spec, follow its operation, and update the operation in `response`."""
     name = get_short_name(response.operation.cluster)
-    program = run.program
     describe_concerns = partial(run_with_client, run.context, partial(_describe_concerns, name=name))
     for line in format_data_deletions(response.data_deletions):
         print_err(line)
@@ -151,7 +150,28 @@ def _report_and_follow(run: OperationRun, response: Response) -> None:
     if operation.state == operations_pb2.OPERATION_STATE_RUNNING:
         run.write(run.describe(operation, ""))
         return
-    run.write(_format_completion(program, name, operation, describe_concerns()))
+    concerns = describe_concerns()
+    run.write(_format_completion(name, operation, concerns))
+    if not concerns and run_with_client(run.context, partial(_is_first_success, operation=operation)):
+        run.write(
+            f"\nNext:\n  {run.program} kubeconfig {name} --exec --out {name}.kubeconfig\n"
+            f"  KUBECONFIG={name}.kubeconfig kubectl get nodes"
+        )
+
+
+async def _is_first_success(client: Client, operation: operations_pb2.Operation) -> bool:
+    """Return whether an operation made its cluster ready for the first time, possibly after failed revisions."""
+    if operation.revision == 1:
+        return True
+    request = operations_pb2.ListOperationsRequest(
+        cluster=operation.cluster, state=operations_pb2.OPERATION_STATE_SUCCEEDED, page_size=2
+    )
+    try:
+        latest = (await client.call(client.operations.ListOperations, request)).operations
+    except FairleadError:  # a hint must not fail a completed change
+        return False
+    earlier = [item for item in latest if item.name != operation.name]
+    return not earlier or earlier[0].kind == operations_pb2.OPERATION_KIND_DELETE
 
 
 async def _describe_concerns(client: Client, name: str) -> str:
@@ -162,17 +182,11 @@ async def _describe_concerns(client: Client, name: str) -> str:
         return ""
 
 
-def _format_completion(program: str, name: str, operation: operations_pb2.Operation, concerns: str) -> str:
-    """Return the final message of `fairlead apply`, with the remaining problems or a new cluster's next steps."""
+def _format_completion(name: str, operation: operations_pb2.Operation, concerns: str) -> str:
+    """Return the final message of `fairlead apply`, with the remaining problems."""
     elapsed = format_duration(
         (to_epoch_seconds(operation.end_time) or time.time()) - to_epoch_seconds(operation.create_time)
     )
     if concerns:
         return f"==> Applied revision {operation.revision} of cluster {name} in {elapsed}.\n\n{concerns}"
-    headline = colorize(f"==> Cluster {name} is ready (took {elapsed}).", "green")
-    if operation.revision > 1:  # the user already has access to an existing cluster
-        return headline
-    return (
-        f"{headline}\n\nNext:\n  {program} kubeconfig {name} --exec --out {name}.kubeconfig\n"
-        f"  KUBECONFIG={name}.kubeconfig kubectl get nodes"
-    )
+    return colorize(f"==> Cluster {name} is ready (took {elapsed}).", "green")

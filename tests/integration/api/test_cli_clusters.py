@@ -56,6 +56,23 @@ def test_update_does_not_suggest_a_kubeconfig(fairlead: Run, cluster: str, spec:
     assert ("is ready" in applied.out, "fairlead kubeconfig" in applied.out) == (True, False)
 
 
+def test_corrected_first_spec_suggests_a_kubeconfig(beside: ThreadedServer, fairlead: Run, spec: Path) -> None:
+    def fail_etcd_until_corrected(assignment: Assignment) -> Iterable[Observation]:
+        for observation in report_all_healthy(assignment):
+            if observation.name == "etcd" and spec.read_text() != SPEC:
+                yield replace(observation, state=TaskState.FAILED, message="exited with 1")
+            else:
+                yield observation
+
+    spec.write_text(SPEC + "  components: {etcd: {args: {snapshot-count: '1'}}}\n")
+    beside.agent("lab-1", report=fail_etcd_until_corrected)
+    failed = fairlead("apply", "-f", "cluster.yaml")
+    assert (failed.code, "revision 1" in failed.out) == (1, True), failed
+    spec.write_text(SPEC)
+    corrected = fairlead("apply", "-f", "cluster.yaml")
+    assert (corrected.code, "fairlead kubeconfig" in corrected.out) == (0, True)
+
+
 def test_applying_twice_changes_nothing(fairlead: Run, cluster: str) -> None:
     again = fairlead("apply", "-f", "cluster.yaml")
     assert (again.code, again.out.startswith("No changes"), "revision 1" in again.out) == (0, True, True)
