@@ -8,6 +8,7 @@ from pathlib import Path
 import pytest
 
 from fairlead_controller.model.backups import volumes as model
+from fairlead_controller.plan.operations.volumes import PHASES, abandon_operation, fail_operation
 from fairlead_controller.plan.status.volume_concerns import BackupProblem, assess_volumes
 from fairlead_testing.planner.world import build_cluster
 
@@ -52,6 +53,13 @@ def assess(hours=None, verified_at=1.0, is_suspect=False, scheduled=True, since=
 def test_backup_problem(facts, problem):
     status = assess(**facts)
     assert (status.volumes[0].problem, len(status.concerns)) == (problem, bool(problem))
+
+
+@pytest.mark.parametrize(("hours", "verified_at", "problem"), [(1, 1.0, None), (1, 0.0, "failed"), (3, 1.0, "failed")])
+def test_bucket_decides_whether_a_backup_from_a_restored_database_failed(hours, verified_at, problem):
+    running = replace(build_operation("backup", PHASES[model.VolumeAction.BACKUP][0]), created_at=NOW - 2 * HOUR)
+    assert assess(hours, verified_at, operations=[abandon_operation(running)]).volumes[0].problem == problem
+    assert assess(hours, verified_at, operations=[fail_operation(running, "Full.")]).volumes[0].problem == "failed"
 
 
 def test_failed_cleanup_is_reported_without_a_schedule():

@@ -53,6 +53,8 @@ def fail_operation(operation: VolumeOperation, error: str) -> VolumeOperation:
 def abandon_operation(operation: VolumeOperation) -> VolumeOperation:
     """Stop an operation from a restored database, and let the user decide. A repeated step could replace newer data."""
     error = "The controller's database was restored during the operation."
+    if operation.action is VolumeAction.BACKUP:
+        error += f" The backup may have completed. Run `fairlead volume ls {operation.claim}` to check."
     if not operation.has_previous:
         return replace(operation, phase=VolumePhase.FAILED, error=error)
     advice = "Run `fairlead volume restore --missing` to find the newest contents, and then confirm the operation."

@@ -126,7 +126,7 @@ def _assess_volume(
     # A backup from a clock that was ahead must not hide that later backups are overdue.
     past = (backup for _, backup in backups if backup.created_at <= now + OVERDUE_SECONDS)
     verified = next((backup for backup in past if backup.verified_at), None)
-    error = _find_backup_error(inventory, volume, schedule, now)
+    error = _find_backup_error(inventory.find_last_attempt(volume), verified, schedule, now)
     overdue_at = _compute_overdue_time(schedule, volume, verified, since, enabled_at)
     # While the bucket cannot be listed, the backups are unknown. That has its own warning.
     is_overdue = not inventory.bucket_error and now > overdue_at
@@ -148,12 +148,17 @@ def _assess_volume(
 
 
 def _find_backup_error(
-    inventory: VolumeInventory, volume: Volume, schedule: VolumeBackupSettings | None, now: float
+    attempt: VolumeOperation | None, verified: VolumeBackup | None, schedule: VolumeBackupSettings | None, now: float
 ) -> str:
     """Return the error of the latest backup. Without a schedule that retries the backup, the error expires."""
-    attempt = inventory.find_last_attempt(volume)
+    if attempt is None:
+        return ""
+    # A restored database abandons the operations that were running. The bucket shows whether a backup completed.
+    is_abandoned = attempt.failed_phase is None
+    if is_abandoned and verified and verified.created_at >= attempt.created_at:
+        return ""
     reported_after = -inf if schedule else now - FAILURE_SECONDS
-    return attempt.error if attempt and _has_failed(attempt, reported_after) else ""
+    return attempt.error if _has_failed(attempt, reported_after) else ""
 
 
 def _compute_overdue_time(
