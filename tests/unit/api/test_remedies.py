@@ -6,7 +6,6 @@ import pytest
 
 from fairlead.api.v1 import clusters_pb2, nodes_pb2
 from fairlead_controller.api.actions.release_review import ReleaseReview
-from fairlead_controller.model.impact import Impact, ImpactKind
 from fairlead_controller.plan.status.image_builds import build_takeover_image_warning
 from fairlead_controller.spec.error_messages import find_unknown_keys
 from fairlead_testing.planner.world import build_node
@@ -18,8 +17,9 @@ def test_release_preview_leaves_the_remedy_to_the_bundle_check(check: str, has_r
     cause = "Could not preview release a/b: Cannot pull image fairlead/helm:4.3.2: not found in the fleet registry."
     message = f"{cause} Run `fairlead bundle import FILE`."
     response = clusters_pb2.PlanClusterResponse(findings=[nodes_pb2.Finding(check=check)])
-    ReleaseReview(impacts=[Impact(ImpactKind.UNKNOWN, "", message)]).add_to_plan(response)
-    assert response.impacts[0].message == (message if has_remedy else cause)
+    ReleaseReview(unavailable={"a/b": message}).add_to_plan(response)
+    [warning] = response.impacts
+    assert ("a/b" in warning.message, "bundle import" in warning.message) == (True, has_remedy)
 
 
 @pytest.mark.parametrize(("free", "command"), [(16, "docker system df"), (50, "docker logs")])

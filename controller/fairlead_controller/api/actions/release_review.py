@@ -5,9 +5,8 @@ The agent repeats the same checks before it runs Helm, so a preview that is unav
 
 from __future__ import annotations
 
-import re
 from collections.abc import Iterable
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 
 from fairlead.api.v1 import clusters_pb2
 from fairlead_controller.api.actions.plan_impact import build_plan_impact_message
@@ -31,9 +30,6 @@ from fairlead_wire.kubernetes.helm_releases import (
 )
 from fairlead_wire.reasons import Reason
 
-_PULL_ERROR = re.compile(r"(Could not preview release \S+ Cannot pull image .*?\.) .*", re.DOTALL)
-"""Matches the warning about a missing Helm image. The group omits the agent's remedy."""
-
 
 @dataclass
 class ReleaseReview:
@@ -43,16 +39,20 @@ class ReleaseReview:
     impacts: list[Impact] = field(default_factory=list)
     deletions: list[clusters_pb2.DataDeletion] = field(default_factory=list)
     notes: list[str] = field(default_factory=list)
+    unavailable: dict[str, str] = field(default_factory=dict)
+    """The warning for each release that no agent could preview."""
 
     def add_to_plan(self, response: clusters_pb2.PlanClusterResponse) -> None:
         response.releases.extend(self.plans)
-        self.add_warnings(response)
-        if any(finding.check == BUNDLE for finding in response.findings):  # its remedy covers all missing images
-            for impact in response.impacts:
-                impact.message = _PULL_ERROR.sub(r"\1", impact.message)
+        warnings = self.unavailable
+        if any(finding.check == BUNDLE for finding in response.findings):
+            # The finding has one remedy for all missing images. The agent's error would add a second.
+            warnings = {key: f"Could not preview release {key}. Add the missing images first." for key in warnings}
+        replace(self, unavailable=warnings).add_warnings(response)
 
     def add_warnings(self, response: clusters_pb2.PlanClusterResponse | clusters_pb2.ApplyClusterResponse) -> None:
-        response.impacts.extend(map(build_plan_impact_message, self.impacts))
+        unknown = [Impact(ImpactKind.UNKNOWN, "", warning) for warning in self.unavailable.values()]
+        response.impacts.extend(map(build_plan_impact_message, (*self.impacts, *unknown)))
         response.data_deletions.extend(self.deletions)
         response.notes.extend(self.notes)
 
@@ -76,7 +76,9 @@ async def review_releases(deps: ApiDependencies, plan: Plan, is_accepting: bool 
             _add_remarks(review, release, preview)
         if error := preview.error if isinstance(preview, ReleasePreview) else preview:
             message = f"Could not preview release {release.key}: {error.rstrip('.')}."
-            if _is_waiting_for_crds(preview):
+            if isinstance(preview, str):
+                review.unavailable[release.key] = message
+            elif _is_waiting_for_crds(preview):
                 review.notes.append(message)
             else:
                 review.impacts.append(Impact(ImpactKind.UNKNOWN, "", message))
