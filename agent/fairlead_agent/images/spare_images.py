@@ -15,13 +15,12 @@ from pathlib import Path
 from fairlead_agent.effects import HostFailure
 from fairlead_agent.images.sources import ImageSourcesCache
 from fairlead_agent.runtime.port import RuntimeFailure
+from fairlead_wire.protocol.usage import MAX_SPARE_IMAGE_DISK_USAGE
 from fairlead_wire.util.atomic_files import read_or_empty, write_private
 
 FILE_NAME = "spare-images"
 POLL_INTERVAL_SECONDS = 2.0
 REFETCH_INTERVAL_SECONDS = 60.0
-MAX_DISK_USAGE = 0.80
-"""The kubelet's image garbage collection frees space down to this fraction. Pulling above it would undo that work."""
 _log = logging.getLogger(__name__)
 
 
@@ -60,8 +59,11 @@ class SpareImageKeeper:
         if references != read_spare_images(self.state):
             await asyncio.to_thread(write_private, self.state / FILE_NAME, "\n".join(references).encode())
         for reference in references:
-            if await asyncio.to_thread(self.disk_usage) >= MAX_DISK_USAGE:
-                _log.warning("not pulling images for a takeover: Docker's disk is over %d%% full", MAX_DISK_USAGE * 100)
+            if await asyncio.to_thread(self.disk_usage) >= MAX_SPARE_IMAGE_DISK_USAGE:
+                _log.warning(
+                    "not pulling images for a takeover: Docker's disk is over %d%% full",
+                    MAX_SPARE_IMAGE_DISK_USAGE * 100,
+                )
                 return
             try:
                 await self.fetch(reference)

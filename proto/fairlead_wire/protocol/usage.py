@@ -5,6 +5,11 @@ from __future__ import annotations
 from dataclasses import dataclass
 
 DOCKER, ETCD, CONTAINERD = "docker", "etcd", "containerd"
+MAX_SPARE_IMAGE_DISK_USAGE = 0.80
+"""The used fraction of Docker's disk from which an agent pulls no spare images.
+
+The kubelet's image garbage collection frees space down to this fraction. Pulling above it would undo that work.
+"""
 
 
 @dataclass(frozen=True, slots=True)

@@ -10,9 +10,10 @@ from fairlead_agent.images.fetching import ImageFetcher
 from fairlead_agent.images.garbage_collector import ImageGarbageCollector
 from fairlead_agent.images.gc_policy import RETENTION_SECONDS
 from fairlead_agent.images.sources import ImageSourcesCache
-from fairlead_agent.images.spare_images import MAX_DISK_USAGE, SpareImageKeeper
+from fairlead_agent.images.spare_images import SpareImageKeeper
 from fairlead_agent.machine.view import PersistentState
 from fairlead_testing.agent.fake_runtime import FakeRuntime
+from fairlead_wire.protocol.usage import MAX_SPARE_IMAGE_DISK_USAGE
 
 REGISTRY, REPOSITORY = "192.0.2.1:7072", "docker.io/fairlead/controller"
 IMAGE = f"{REPOSITORY}:1.0.0"
@@ -61,7 +62,7 @@ async def test_pruned_image_returns_once_the_disk_has_space(tmp_path: Path) -> N
     await holder.keeper.sync()
     await holder.runtime.forget_image(IMAGE)
     holder.announce(IMAGE)  # the fake registry serves an image ID only once
-    holder.usage = MAX_DISK_USAGE
+    holder.usage = MAX_SPARE_IMAGE_DISK_USAGE
     assert not await holder.pass_retention()
     holder.usage = 0.5
     assert await holder.pass_retention() == {IMAGE}

@@ -20,7 +20,7 @@ from fairlead_controller.plan.desired.image_pins import (
 from fairlead_controller.plan.formatting import join_names
 from fairlead_wire.images.build_tags import has_build_tag
 from fairlead_wire.images.references import to_familiar_name
-from fairlead_wire.protocol.usage import DOCKER, Usage
+from fairlead_wire.protocol.usage import DOCKER, MAX_SPARE_IMAGE_DISK_USAGE, Usage
 
 # The subjects of the warnings.
 TAKEOVER_IMAGE = "takeover-image"
@@ -28,8 +28,6 @@ LOST_IMAGES = "lost-images"
 NEW_IMAGES = "new-images"
 MISSING_IMAGES = "missing-images"
 
-_MAX_SPARE_DISK_PERCENT = 80
-"""The disk usage from which an agent pulls no spare images."""
 _APPLY_REMEDY = "Run `fairlead plan -f FILE` to review the images, then `fairlead apply -f FILE` to roll them out."
 
 ImageUse = tuple[str, str]
@@ -90,10 +88,10 @@ def build_takeover_image_warning(
     """Return the warning about a node that stores the controller's backup, but not the controller's image."""
     reason = f"{node.name} cannot take over from the controller, because {to_familiar_name(reference)} is missing."
     disks = [disk for disk in (usage.disks if usage else ()) if disk.purpose == DOCKER and disk.total_bytes]
-    used_percent = max((100 - 100 * disk.free_bytes / disk.total_bytes for disk in disks), default=0.0)
-    limit = f"under {_MAX_SPARE_DISK_PERCENT}% full"
-    if is_served and used_percent >= _MAX_SPARE_DISK_PERCENT:
-        cause = f"Docker's disk is {used_percent:.0f}% full. The agent pulls the image only if the disk is {limit}."
+    used_fraction = max((1 - disk.free_bytes / disk.total_bytes for disk in disks), default=0.0)
+    limit = f"under {MAX_SPARE_IMAGE_DISK_USAGE:.0%} full"
+    if is_served and used_fraction >= MAX_SPARE_IMAGE_DISK_USAGE:
+        cause = f"Docker's disk is {used_fraction:.0%} full. The agent pulls the image only if the disk is {limit}."
         remedy = f"Free up disk space on {node.name} (see `docker system df`)."
     elif is_served:
         cause = f"The agent pulls the image only if Docker's disk is {limit} and the node policy allows it."
