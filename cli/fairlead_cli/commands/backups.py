@@ -33,8 +33,8 @@ SCOPE_NOTE = (
     "To back up those, run `fairlead snapshot create` and `fairlead volume backup --all`."
 )
 REMOVAL_WARNING = (
-    "Warning: Volumes can no longer be backed up, restored or moved, and no new backup survives the loss of all "
-    "servers. To resume, run `fairlead backup set-s3` with the same URL."
+    "Warning: Without S3 storage, you cannot back up, restore or move volumes. New snapshots and controller backups "
+    "are stored only on the fleet's servers. To use the bucket again, run `fairlead backup set-s3` with the same URL."
 )
 KEY_NOTE = (
     "The test passed. The controller now uploads its own backup and all snapshots in the background.\n"

@@ -17,7 +17,10 @@ async def list_warnings(planner: VolumePlanner, group: Sequence[VolumeOperation]
         for warning in _describe_backups(planner, group):
             yield warning
         if first.skips_damaged:
-            yield "Damaged files are omitted, and a database without them can be unusable. Check before you confirm."
+            yield (
+                "The restore skips damaged files, which can make a database unusable. Test the application before "
+                "you confirm the restore."
+            )
         if others := await _list_other_instants(planner, group):
             yield (
                 f"Volume {first.claim} shares a pod with {join_names(others)}, whose contents will not be from the "

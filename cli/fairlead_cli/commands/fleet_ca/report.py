@@ -45,9 +45,8 @@ def format_plan(ca: pb.FleetCa) -> str:
         "",
         f"Connected nodes, which update automatically: {len(ca.dependents) - len(blockers)}",
         "Each context is refreshed the next time it is used. This command refreshes yours.",
-        "If the controller's disk has leaked and the fleet has S3 storage, first replace the S3 access key with "
-        "`fairlead backup set-s3`, and revoke the old one. Otherwise, the leaked keys can read the new CA in later "
-        "backups.",
+        "A stolen copy of the controller's disk gives access to the backups in S3, which will contain the new CA. "
+        "After such a theft, first set a new S3 access key with `fairlead backup set-s3`, and revoke the old key.",
     ]
     return "\n".join([*lines, *_list_dependent_lines(blockers)])
 

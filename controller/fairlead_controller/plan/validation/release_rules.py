@@ -69,9 +69,10 @@ def check_rolling_operation(candidate: Cluster, previous: Cluster) -> None:
 
 
 def check_adopted_releases(planned: ClusterState, previous: Cluster) -> None:
-    """Raise `Refused` if a restored database catches up with an unfinished operation, and also makes Helm run.
+    """Raise `Refused` if a spec changes a release while it resumes an operation after a controller restore.
 
-    The spec may repeat the chart changes that the database has missed, because Helm does not run for them again.
+    A restored database can be older than the cluster. A release that differs from the database but matches the nodes'
+    assignments is allowed, because Helm does not run for it again.
     """
     rolling = planned.cluster.rolling
     if rolling is None:
