@@ -61,6 +61,23 @@ async def test_promotion_of_a_replica_that_is_behind_raises_a_concern(primary: P
     assert len(list_losses(controller.data, url_file)) == 1
 
 
+@pytest.mark.data_guard
+@pytest.mark.parametrize("has_newer_generation", [False, True])
+def test_return_to_an_older_copy_of_the_database_is_a_loss(postgres_server, tmp_path, has_newer_generation):
+    database = postgres_server.create_database()
+    url_file = postgres_server.write_url_file(tmp_path / "url", database)
+    data = ControllerProcess(tmp_path, url_file=url_file).data
+    older_copy = postgres_server.create_database(template=database)
+    if has_newer_generation:
+        backup = str(tmp_path / "backup.db")
+        assert main(["backup", "--data", str(data), "--out", backup]) == 0
+        assert main(["restore", "--data", str(data), "--from", backup]) == 0
+    add_admin(data, "lost")
+    assert list_losses(data, url_file) == ()
+    postgres_server.write_url_file(url_file, older_copy)
+    assert len(list_losses(data, url_file)) == 1
+
+
 def test_deliberate_restore_is_not_a_loss(url_file: Path, tmp_path: Path) -> None:
     data, backup = ControllerProcess(tmp_path, url_file=url_file).data, str(tmp_path / "backup.db")
     assert main(["backup", "--data", str(data), "--out", backup]) == 0

@@ -1,7 +1,8 @@
 """Detects that PostgreSQL has lost committed changes, as after the promotion of a replica that was behind.
 
-Each controller keeps the newest audit entry that it has seen in its data directory. A restore of a backup also removes
-entries, but it changes the fleet's generation, and requires a confirmation.
+Each controller keeps the newest audit entry that it has seen in its data directory. That also detects a return to an
+older dump. A restore of a Fairlead backup removes entries too, but it raises the fleet's generation, and requires a
+confirmation.
 """
 
 from __future__ import annotations
@@ -39,7 +40,8 @@ def check_audit_position(connection: Connection, data_dir: Path) -> tuple[tuple[
         remembered = json.loads(path.read_bytes())
     newest = dict(connection.execute(_NEWEST).mappings().first() or {})
     if newest and newest != remembered:
-        if all(newest[key] == remembered.get(key) for key in ("id", "generation")):
+        is_same_fleet = newest["id"] == remembered.get("id")
+        if is_same_fleet and newest["generation"] <= remembered["generation"]:
             connection.execute(_RECORD_IF_MISSING, remembered)
         with suppress(OSError):  # a full disk has its own concern
             write_private(path, json.dumps(newest).encode())
