@@ -125,6 +125,20 @@ def test_preview_names_lost_data_and_refuses_a_budget_that_cannot_be_met(fairlea
 
 
 @pytest.mark.slow
+def test_preview_warns_of_kured(fairlead: Run, fleet: Fleet) -> None:
+    def build_daemon_set(name, image):
+        template = {"spec": {"containers": [{"image": image}]}}
+        return {"metadata": {"name": name, "namespace": "ops"}, "spec": {"template": template}}
+
+    fleet.agents["lab-1"].objects["daemonsets"] = [
+        build_daemon_set("patching", "mirror.example.com:5000/kubereboot/kured:1.20.0"),
+        build_daemon_set("logs", "kured/fluent-bit:3"),
+    ]
+    output = fairlead(*REBOOT, "web-1", "--dry-run").out
+    assert ("ops/patching" in output, "ops/logs" in output) == (True, False)
+
+
+@pytest.mark.slow
 def test_refusals_come_before_any_drain(fairlead: Run, fleet: Fleet, beside: ThreadedServer) -> None:
     fleet.set_facts("web-2", reboot_refusal=POLICY_REFUSAL)
     fairlead(*REBOOT, "web-1", "web-2", "--yes").expect_error("web-2", "node policy", 'set "reboot" to true')

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 
 from fairlead.api.v1 import reboots_pb2
+from fairlead_controller.api.actions.live_objects import list_objects
 from fairlead_controller.api.actions.reboot.selection import Selection
 from fairlead_controller.api.actions.upgrade_review import query_drains
 from fairlead_controller.api.dependencies import ApiDependencies
@@ -17,7 +18,8 @@ from fairlead_controller.plan.operations.reboot import has_api_outage
 from fairlead_controller.plan.operations.wave_order import Wave, list_remaining_waves
 from fairlead_controller.plan.validation.upgrade.disruption_budgets import check_budgets
 from fairlead_controller.plan.validation.upgrade.evictions import Eviction
-from fairlead_wire.errors import Problem, Refused
+from fairlead_wire.errors import FairleadError, Problem, Refused
+from fairlead_wire.images.references import get_repository
 from fairlead_wire.reasons import Reason
 
 
@@ -37,6 +39,7 @@ async def build_cluster_preview(
     preview.outage = has_api_outage(candidate, selection.node_ids)
     evictions, warnings = await _inspect_drains(deps, candidate.cluster.name, waves)
     preview.warnings.extend((*warnings, *_describe_immovable_pods(evictions)))
+    preview.warnings.extend(await _describe_kured(deps, candidate.cluster.name))
     if candidate.cluster.edition >= Edition.PUBLIC_SERVERS:
         preview.warnings.extend(await _describe_terminated_pods(deps, candidate.cluster.name, waves))
     for number, wave in enumerate(waves, start=1):
@@ -80,6 +83,24 @@ async def _describe_terminated_pods(deps: ApiDependencies, cluster: str, waves: 
         warnings.append(f"These pods have no controller, so the shutdown ends them permanently: {join_names(names)}.")
     if names := [pod.name for pod in affected.evictions if pod.has_empty_dir]:
         warnings.append(f"The shutdown deletes the emptyDir data of these pods: {join_names(names)}.")
+    return warnings
+
+
+async def _describe_kured(deps: ApiDependencies, cluster: str) -> list[str]:
+    """Return a warning for each DaemonSet that runs kured, the Kubernetes reboot daemon."""
+    try:
+        daemon_sets = await list_objects(deps, cluster, "daemonsets")
+    except FairleadError:  # the check of the pods already reports an unavailable API
+        return []
+    warnings = []
+    for daemon_set in daemon_sets:
+        metadata = daemon_set["metadata"]
+        containers = daemon_set["spec"]["template"]["spec"]["containers"]
+        if any(get_repository(container.get("image", "")).endswith("/kured") for container in containers):
+            warnings.append(
+                f"DaemonSet {metadata['namespace']}/{metadata['name']} runs kured, which can reboot another node at "
+                "the same time. etcd can then lose quorum. Stop kured first."
+            )
     return warnings
 
 
