@@ -13,6 +13,7 @@ from fairlead.api.v1 import clusters_pb2, nodes_pb2
 from fairlead.api.v1.clusters_pb2_grpc import ClusterServiceStub
 from fairlead.api.v1.nodes_pb2_grpc import NodeServiceStub
 from fairlead_controller.api.actions import join_checks, planning
+from fairlead_controller.api.views.fleet_status import FleetStatusCollector
 from fairlead_controller.model.edition import Edition
 from fairlead_controller.model.node import NodeRole
 from fairlead_controller.plan.validation.preflight.checks import CHECK_NAMES
@@ -303,7 +304,9 @@ async def test_node_that_joins_automatically_is_checked_until_it_passes(
     async def list_warned_nodes() -> list[str]:
         await checker.run_round()
         response = await anna.clusters.GetCluster(clusters_pb2.GetClusterRequest(name="clusters/lab"))
-        return [node for item in response.cluster.concerns if "forwarding" in item.reason for node in item.nodes]
+        assert not any("forwarding" in item.reason for item in response.cluster.concerns), "it degrades the cluster"
+        concerns = (await FleetStatusCollector(server.deps).collect()).concerns
+        return [node for item in concerns if item.subject == "preflight" for node in item.nodes]
 
     async with run_responsive_agent(server, "web-1", inspection=no_forwarding):
         await anna.apply("forwarding", spec=f"{SPEC}  workers: {{}}\n")

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Mapping
 from dataclasses import dataclass
 
 from fairlead_controller.api.dependencies import ApiDependencies
@@ -11,7 +11,6 @@ from fairlead_controller.model.backups.snapshot import BackupStatus
 from fairlead_controller.model.cluster_state import Cluster, ClusterState
 from fairlead_controller.model.concern import Concern
 from fairlead_controller.model.operation import Operation, OperationState
-from fairlead_controller.model.preflight import Finding
 from fairlead_controller.offload import run_planner
 from fairlead_controller.plan.status.backup_concerns import list_backup_concerns, select_available
 from fairlead_controller.plan.status.concerns import list_concerns
@@ -26,8 +25,6 @@ class ClusterAssessment:
     operation: Operation | None
     concerns: tuple[Concern, ...]
     backups: BackupStatus
-    join_concerns: tuple[Concern, ...] = ()
-    """The concerns about failed preflight checks, which do not follow from the state. `concerns` includes them."""
 
 
 async def assess_cluster(
@@ -52,22 +49,12 @@ async def assess_cluster(
         last_seen = await deps.store.read(lambda repositories: repositories.nodes.get_last_seen())
     state = await deps.reconciler.read_state(cluster)
     backups = select_available(all_backups, state.fleet, revision.first_accepted_at if revision else 0.0)
-    join_concerns = tuple(_list_join_concerns(state, deps.join_findings.errors))
-    inputs = (operation, backups, join_concerns, vars(state))
-    if previous and (previous.operation, previous.backups, previous.join_concerns, vars(previous.state)) == inputs:
+    inputs = (operation, backups, vars(state))
+    if previous and (previous.operation, previous.backups, vars(previous.state)) == inputs:
         return previous
     last_seen = {**last_seen, **deps.sessions.get_last_seen()}
     concerns = await run_planner(state, list_concerns, state, operation, last_seen, backups.snapshots)
-    return ClusterAssessment(state, operation, (*concerns, *join_concerns), backups, join_concerns)
-
-
-def _list_join_concerns(state: ClusterState, errors: Mapping[str, Sequence[Finding]]) -> Iterator[Concern]:
-    """Yield a warning for each failed preflight check of the cluster's nodes that joined automatically."""
-    claims = state.fleet.list_claims(state.cluster.name) if errors else ()
-    for claim in claims:
-        for error in errors.get(claim.node_id, ()):
-            reason = f"{error.node} joined automatically, but fails the preflight check {error.check}."
-            yield Concern((error.node,), "node", reason, error.reason, error.cure, warning=True)
+    return ClusterAssessment(state, operation, concerns, backups)
 
 
 async def load_backup_concerns(deps: ApiDependencies, cluster: Cluster, backups: BackupStatus) -> tuple[Concern, ...]:

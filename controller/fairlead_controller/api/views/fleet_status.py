@@ -236,6 +236,7 @@ class FleetStatusCollector:
         return (
             *list_pause_warnings(state.cluster),
             *list_cordon_warnings(state),
+            *fleet_concerns.list_join_warnings(state, self._deps.join_findings.errors),
             *await run_planner(state, list_liveness_warnings, state),
             *list_firewall_warnings(state),
             *list_certificate_warnings(state),

@@ -4,11 +4,13 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
 
+from fairlead_controller.model.cluster_state import ClusterState
 from fairlead_controller.model.concern import Concern
 from fairlead_controller.model.disk_usage import ControllerBackupStatus, ControllerDisk
 from fairlead_controller.model.fleet import FleetRecord
 from fairlead_controller.model.node import Node
 from fairlead_controller.model.pending_node import WaitingServer
+from fairlead_controller.model.preflight import Finding
 from fairlead_controller.plan.desired.eviction import (
     EvictionThresholds,
     compute_threshold_bytes,
@@ -122,3 +124,12 @@ def _get_min_free_percent(disk: Disk, eviction: EvictionThresholds) -> int:
 
 def _is_low_on_space(free: int, total: int, percent: int) -> bool:
     return free * 100 < total * percent
+
+
+def list_join_warnings(state: ClusterState, errors: Mapping[str, Sequence[Finding]]) -> Iterator[Concern]:
+    """Yield a warning for each failed preflight check of the cluster's nodes that joined automatically."""
+    claims = state.fleet.list_claims(state.cluster.name) if errors else ()
+    for claim in claims:
+        for error in errors.get(claim.node_id, ()):
+            reason = f"{error.node} joined automatically, but fails the preflight check {error.check}."
+            yield Concern((error.node,), "preflight", reason, error.reason, error.cure, warning=True)
