@@ -5,7 +5,9 @@ from __future__ import annotations
 import contextlib
 import types
 from collections.abc import Callable, Iterator, Mapping
+from difflib import get_close_matches
 from fnmatch import fnmatchcase
+from functools import cache
 from ipaddress import ip_network
 from typing import Annotated, Any, Union, get_args, get_origin
 
@@ -20,6 +22,7 @@ from fairlead_controller.spec.rules import IPV6_EXAMPLES, suggest_closest_name
 
 KEY_MARKER = "[key]"
 """The element that pydantic appends to the location of an invalid map key."""
+_MIN_TYPO_SIMILARITY = 0.85
 
 
 def find_unknown_keys(content: Any) -> Iterator[tuple[str, str]]:
@@ -36,7 +39,7 @@ def _find_unknown_model_keys(model: type[BaseModel], content: Any, path: tuple[s
     for key, value in content.items():
         name = aliases.get(str(key), str(key))
         if name not in annotations:
-            advice = _suggest_other_place(str(key)) or suggest_closest_name(str(key), tuple(annotations))
+            advice = _suggest_field(str(key), tuple(annotations))
             if issubclass(model, ChartReference) and name == "values":
                 advice = "Move the values to a file in `valuesFiles`, because viewers could read passwords in the spec."
             yield ".".join((*path, str(key))), f"unknown field. {advice}"
@@ -44,12 +47,23 @@ def _find_unknown_model_keys(model: type[BaseModel], content: Any, path: tuple[s
         yield from _find_unknown_field_keys(annotations[name], value, (*path, str(key)))
 
 
-def _suggest_other_place(key: str) -> str:
-    """Return "Did you mean PATH?" if the schema has a field with this exact name in one or two places, or else ""."""
+def _suggest_field(key: str, siblings: tuple[str, ...]) -> str:
+    """Suggest a nearly equal sibling of an unknown key, or else its place in the spec, or else the closest sibling."""
+    is_typo = bool(get_close_matches(key, siblings, cutoff=_MIN_TYPO_SIMILARITY))
+    other_places = _index_field_paths().get(key, [])
+    if not is_typo and 1 <= len(other_places) <= 2:
+        return f"Did you mean {' or '.join(sorted(other_places, key=len))}?"
+    return suggest_closest_name(key, siblings)
+
+
+@cache
+def _index_field_paths() -> Mapping[str, list[str]]:
+    """Return the paths at which each field name is valid."""
     components = (("spec", "components", name) for name in COMPONENTS)  # keys of a map, which the schema does not list
-    schema_paths = (*_list_field_paths(ClusterSpec, ()), *components)
-    paths = dict.fromkeys(".".join(path) for path in schema_paths if path[-1] == key)
-    return f"Did you mean {' or '.join(sorted(paths, key=len))}?" if 1 <= len(paths) <= 2 else ""
+    paths_by_name: dict[str, list[str]] = {}
+    for path in dict.fromkeys((*_list_field_paths(ClusterSpec, ()), *components)):
+        paths_by_name.setdefault(path[-1], []).append(".".join(path))
+    return paths_by_name
 
 
 def _list_field_paths(annotation: Any, path: tuple[str, ...]) -> Iterator[tuple[str, ...]]:

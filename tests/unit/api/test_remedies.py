@@ -37,3 +37,12 @@ def test_takeover_warning_names_a_full_disk(free: int, command: str) -> None:
 def test_unknown_field_suggests_its_place_before_a_similar_name(key: str, suggestion: str) -> None:
     [(_, message)] = find_unknown_keys({"spec": {key: {}}})
     assert f"Did you mean {suggestion}" in message
+
+
+@pytest.mark.parametrize(
+    ("spec", "suggestion"),
+    [({"tenants": {"a": {"domain": ""}}}, "domains"), ({"addons": {"loadBalancer": {"address": ""}}}, "addresses")],
+)
+def test_unknown_field_suggests_a_nearly_equal_name_before_another_place(spec, suggestion):
+    [(_, message)] = find_unknown_keys({"spec": spec})
+    assert f"Did you mean {suggestion}?" in message
