@@ -358,7 +358,7 @@ def test_older_controller_database_catches_up_with_an_upgrade_only_with_known_ch
         with pytest.raises(AioRpcError) as caught:
             await scenario.apply(replace(spec, files=tuple(files.items())))
         assert from_rpc_error(caught.value).reason == Reason.RELEASE_REFUSED
-        await scenario.apply(spec)
+        assert (await scenario.apply(spec)).upgrade.waves, "the user must see the remaining drains"
         assert await scenario._confirm_fleet()
         await scenario.settle()
         assert (scenario.fleet.read_live_version(APP), scenario.fleet.hooks) == ("2", hooks)

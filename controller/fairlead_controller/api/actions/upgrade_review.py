@@ -68,8 +68,10 @@ async def review_upgrade(deps: ApiDependencies, plan: Plan, skipped: Collection[
     """
     previous = plan.previous
     candidate = plan.state.cluster
-    if previous is None or plan.is_undo or adopts_running_version(previous, plan.state):
+    if previous is None or plan.is_undo:
         return UpgradeReview()
+    if adopts_running_version(previous, plan.state):
+        return await _review_adopted_upgrade(deps, plan.state)
     step = compare_minor_versions(previous, candidate)
     if step < 0:
         raise _build_refusal(plan, previous, [*versions.check_version_step(previous, candidate)])
@@ -102,10 +104,24 @@ async def review_upgrade(deps: ApiDependencies, plan: Plan, skipped: Collection[
     )
     if blockers := names.list_blockers(findings, skipped):
         raise _build_refusal(plan, previous, blockers)
+    return _build_review(plan.state, waves, drains, findings)
+
+
+async def _review_adopted_upgrade(deps: ApiDependencies, planned: ClusterState) -> UpgradeReview:
+    """Return the remaining drains of an upgrade that a restored database did not know."""
+    if planned.cluster.upgrade is None:  # the nodes have completed it
+        return UpgradeReview()
+    waves = await run_planner(planned, list_remaining_waves, planned)
+    return _build_review(planned, waves, await _inspect_drains(deps, planned, waves), ())
+
+
+def _build_review(
+    planned: ClusterState, waves: Sequence[Wave], drains: Drains, findings: tuple[Finding, ...]
+) -> UpgradeReview:
     impacts = [*list_eviction_impacts(drains.evictions)]
     if drains.error:
         impacts.append(Impact(ImpactKind.UNKNOWN, "", "Could not list the pods that the drains evict."))
-    return UpgradeReview(build_review_message(plan.state, waves, drains.evictions), findings, tuple(impacts))
+    return UpgradeReview(build_review_message(planned, waves, drains.evictions), findings, tuple(impacts))
 
 
 async def list_conversion_impacts(deps: ApiDependencies, planned: ClusterState) -> list[Impact]:

@@ -62,10 +62,10 @@ class MixedScenario(RotationScenario):
         revision = self.fleet.database.now(lambda repositories: repositories.clusters.get_revision(CLUSTER))
         return Intent(0.0, revision.spec_yaml, tuple(revision.files.items()))
 
-    async def apply(self, intent: Intent) -> None:
+    async def apply(self, intent: Intent) -> clusters_pb2.ApplyClusterResponse:
         source = clusters_pb2.ClusterSource(spec_yaml=intent.spec_yaml, files=dict(intent.files))
         request = clusters_pb2.ApplyClusterRequest(source=source, request_id=self._next_id(), skip_checks=["reachable"])
-        await self._call(ClusterServiceStub, "ApplyCluster", request)
+        return await self._call(ClusterServiceStub, "ApplyCluster", request)
 
     async def save_snapshot(self) -> None:
         self.snapshots.append(await self.create_snapshot())
