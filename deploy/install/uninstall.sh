@@ -142,16 +142,22 @@ run_reset_code() {
     -v "$work_dir/reset.zip:/reset.zip:ro" --entrypoint "$python" "$reset_image" /reset.zip "$@"
 }
 
-# Remove Kubernetes from a server that no controller manages, and print what remains. The agent stays stopped.
+# Check that the agent's state allows a reset, and set `image` to the agent's image.
 # The argument is the size of the agent's reset code, which is on standard input.
-reset_node() {
+check_reset() {
   mkdir -p "$work_dir"
   cat >"$work_dir/reset.zip"
   [ "$(wc -c <"$work_dir/reset.zip")" = "$1" ] || fail "the upload was interrupted"
   # Stopping the agent's systemd unit removes its container.
   image=$(inspect_container fairlead-agent '{{.Image}}') || image=$(docker images -q fairlead/agent | head -n 1)
   [ -n "$image" ] || fail "the image fairlead/agent is missing. Load it from a bundle with \`fairlead bundle load\`"
-  run_reset_code "$image" --check # A refusal must leave the agent running.
+  run_reset_code "$image" --check
+}
+
+# Remove Kubernetes from a server that no controller manages, and print what remains. The agent stays stopped.
+# The argument and the input are those of check_reset.
+reset_node() {
+  check_reset "$1" # A refusal must leave the agent running.
   remove_units fairlead-join fairlead-agent
   remove_containers 'name=^fairlead-agent-updater$'
   ! has_container fairlead-agent || docker stop -t 20 fairlead-agent >/dev/null

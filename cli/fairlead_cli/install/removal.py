@@ -21,7 +21,7 @@ from fairlead_cli.install import checks
 from fairlead_cli.install.access import FleetAccess, list_fleet_contexts
 from fairlead_cli.install.facts import Server
 from fairlead_cli.install.plans import WORKSTATION, Plan
-from fairlead_cli.install.reset import NO_STATE, add_reset_step, check_left_fleet
+from fairlead_cli.install.reset import NO_STATE, add_reset_check, add_reset_step, check_left_fleet
 from fairlead_cli.install.workstation import save_encryption_key
 from fairlead_cli.kubeconfig_file import get_default_path, read_kubeconfig, remove_plugin_entries
 from fairlead_cli.kubeconfig_issuing import write_kubeconfig
@@ -159,9 +159,13 @@ def _add_fleet_steps(
         save_encryption_key(plan, first, access)
         return _back_up(plan, first, clusters, access, report) if needs_backup else "done"
 
-    prepared = plan.add(
-        "Preparation", prepare, on=_FLEET, change="back up etcd and the controller" if needs_backup else ""
+    # A server that cannot be reset must stop the removal before any cluster is deleted.
+    forgotten = (
+        server for server in servers if server.facts.has_components and server.facts.node_id not in directories
     )
+    reset_checks = [add_reset_check(plan, server) for server in forgotten]
+    change = "back up etcd and the controller" if needs_backup else ""
+    prepared = plan.add("Preparation", prepare, *reset_checks, on=_FLEET, change=change)
     for cluster in clusters:
         name = get_short_name(cluster.name)
         change = f"delete cluster {name}, with its pods and their `emptyDir` volumes"

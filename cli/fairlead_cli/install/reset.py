@@ -35,19 +35,33 @@ def check_left_fleet(server: Server, force: bool) -> Iterator[Failure]:
         )
 
 
+def add_reset_check(plan: Plan, server: Server) -> str:
+    """Add a step that fails if the server cannot be reset, and return its title."""
+
+    def check(report: ReportStatus) -> str:
+        _run_with_reset_code(server, "check_reset", report)
+        return "readable"
+
+    return plan.add(f"Agent state on {server.host.name}", check)
+
+
 def add_reset_step(plan: Plan, server: Server, *after: str) -> str:
     """Add the step that removes a server's components, and return its title."""
     host = server.host
 
     def reset(report: ReportStatus) -> str:
-        code = build_reset_archive()
         report("removing the components and pods")
-        remaining = host.change(report, "reset_node", str(len(code)), write_input=lambda stream: stream.write(code))
+        remaining = _run_with_reset_code(server, "reset_node", report)
         plan.notes += (f"{host.name}: {line}" for line in remaining.splitlines())
         return "removed"
 
     change = "remove the Kubernetes components and pods, with their `emptyDir` volumes, mounts and firewall rules"
     return plan.add(f"Kubernetes on {host.name}", reset, *after, on=host.name, change=change)
+
+
+def _run_with_reset_code(server: Server, function: str, report: ReportStatus) -> str:
+    code = build_reset_archive()
+    return server.host.change(report, function, str(len(code)), write_input=lambda stream: stream.write(code))
 
 
 @cache

@@ -159,8 +159,9 @@ def test_removal_of_a_fleet_resets_only_its_forgotten_servers():
     member = nodes_pb2.Node(name="nodes/web-1", id="n1", cluster="clusters/a", state=nodes_pb2.NODE_STATE_REACHABLE)
     access = Mock(FleetAccess, context=None, run=Mock(side_effect=[[member], []]))
     servers = [build_server(**CONTROLLER, has_components=1, node_id="n1"), build_server(2, **FORGOTTEN)]
-    titles = plan_removal(servers, access, destroy_data=False).titles
-    assert [title for title in titles if title.startswith("Kubernetes")] == ["Kubernetes on web-2"]
+    steps = {step.name: step for step in plan_removal(servers, access, destroy_data=False).steps}
+    assert [title for title in steps if title.startswith("Kubernetes")] == ["Kubernetes on web-2"]
+    assert steps["Preparation"].after == ("Agent state on web-2",), "a refusal must precede the first deletion"
 
 
 def test_reset_runs_after_the_agent_and_the_volume_jobs_have_stopped(host):
@@ -172,6 +173,9 @@ def test_reset_runs_after_the_agent_and_the_volume_jobs_have_stopped(host):
     write_programs(host.root / "bin", "xargs", {"docker": docker, "cat": "", "wc": "echo 7"})
     with pytest.raises(StepError, match="interrupted"):
         host.read("reset_node", "8")
+    host.read("check_reset", "7")
+    assert host.locate("calls").read_text().split() == ["run:--check"]
+    host.locate("calls").unlink()
     host.read("reset_node", "7")
     calls = host.locate("calls").read_text().split()
     assert calls == ["run:--check", "stop:fairlead-agent", "stop:job", "run:/reset.zip"]
