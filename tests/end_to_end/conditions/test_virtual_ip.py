@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterator
 
 import pytest
@@ -39,8 +40,9 @@ def test_firewall_blocking_vrrp_is_reported_and_the_remedy_works(three: BareServ
     with_address = f"{{count: 3, address: {address}}}"
     refused = try_apply_control_plane(three, with_address)
     assert not refused.ok
-    remedies = [quoted for quoted in " ".join(refused.errors.split()).split("`") if quoted.startswith("iptables ")]
-    for node, remedy in zip(three.nodes, remedies, strict=True):
+    [(names, remedy)] = re.findall(r"^  (.+): \[firewall\] .*?`(iptables [^`]+)`", refused.errors, re.MULTILINE)
+    assert sorted(names.split(", ")) == three.nodes
+    for node in three.nodes:
         three.shell(node, remedy)
     apply_control_plane(three, with_address)
     wait_until_ready(three)
