@@ -35,11 +35,12 @@ _HELM_BUILDS = {"x86_64": "[sha256=3ffe57d53a8e727ac8c896efad0c2cd334bda2aa9d793
 _PROMETHEUS = "prometheus=2.34.0"
 _PROMETHEUS_BUILDS = {"x86_64": "[sha256=8fa3d0b91d722c2e98ce9f74f497f9e5a7134f60cd9454766a84bd887b948954]"}
 _CONDA_INSTALL_SCRIPT = """\
-import asyncio, sys, rattler
+import asyncio, os, sys, rattler
 async def install():
     records = await rattler.solve(["conda-forge"], sys.argv[1:], gateway=rattler.Gateway(cache_dir="index"))
     await rattler.install(records, "prefix", cache_dir="packages", show_progress=False)
 asyncio.run(install())
+os._exit(0)  # rattler's threads can crash the interpreter while it shuts down
 """
 
 
