@@ -8,6 +8,7 @@ from unittest.mock import AsyncMock
 import pytest
 
 from fairlead_controller.model.backups import volumes as model
+from fairlead_controller.plan.operations.volumes import fail_operation
 from fairlead_controller.process.change_backups import read_fingerprint
 from fairlead_controller.web.pages import PageRequest, Pages
 from fairlead_wire.security.identity import Role
@@ -20,7 +21,7 @@ RUNNING = model.VolumeOperation("op", "lab", model.VolumeAction.BACKUP, model.Vo
 def volumes(beside, cluster):
     """The volume manager. The latest backup of shop/db has failed, and shop/files has none."""
     backup = model.VolumeBackup("b", time.time(), model.BackupMethod.FREEZE, size=2048, verified_at=1.0)
-    failed = replace(RUNNING, phase=model.VolumePhase.FAILED, error="The disk is full.", updated_at=time.time())
+    failed = replace(fail_operation(RUNNING, "The disk is full."), updated_at=time.time())
     inventory = model.VolumeInventory((DB, FILES), (model.VolumeRepository("path", DB, (backup,)),), (failed, RUNNING))
     manager = beside.server.deps.volumes
     manager.get_inventory, manager.refresh = AsyncMock(return_value=inventory), AsyncMock()
