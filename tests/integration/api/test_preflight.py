@@ -306,7 +306,10 @@ async def test_node_that_joins_automatically_is_checked_until_it_passes(
         response = await anna.clusters.GetCluster(clusters_pb2.GetClusterRequest(name="clusters/lab"))
         assert not any("forwarding" in item.reason for item in response.cluster.concerns), "it degrades the cluster"
         concerns = (await FleetStatusCollector(server.deps).collect()).concerns
-        return [node for item in concerns if item.subject == "preflight" for node in item.nodes]
+        warnings = [item for item in concerns if item.subject == "preflight"]
+        shown = (await anna.nodes.GetNode(nodes_pb2.GetNodeRequest(name="nodes/web-2"))).node.concerns
+        assert [item for item in shown if item.subject == "preflight"] == warnings
+        return [node for item in warnings for node in item.nodes]
 
     async with run_responsive_agent(server, "web-1", inspection=no_forwarding):
         await anna.apply("forwarding", spec=f"{SPEC}  workers: {{}}\n")

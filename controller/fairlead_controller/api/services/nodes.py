@@ -42,7 +42,7 @@ from fairlead_controller.plan.desired.eviction import (
     find_eviction_thresholds,
 )
 from fairlead_controller.plan.status.cordons import list_cordon_warnings, pick_cordoned
-from fairlead_controller.plan.status.fleet_concerns import list_disk_concerns
+from fairlead_controller.plan.status.fleet_concerns import list_disk_concerns, list_join_warnings
 from fairlead_controller.plan.status.liveness import list_liveness_warnings
 from fairlead_controller.plan.status.node_firewall import list_firewall_warnings
 from fairlead_controller.store.port import Repositories
@@ -118,7 +118,8 @@ class NodeService(nodes_pb2_grpc.NodeServiceServicer):
         if assessment:
             state = assessment.state
             liveness = await run_planner(state, list_liveness_warnings, state)
-            warnings = (*list_cordon_warnings(state), *liveness, *list_firewall_warnings(state))
+            join_warnings = list_join_warnings(state, self._deps.join_findings.errors)
+            warnings = (*list_cordon_warnings(state), *join_warnings, *liveness, *list_firewall_warnings(state))
             cluster_concerns = (*assessment.concerns, *warnings)
         eviction = find_eviction_thresholds(cluster.spec.spec, message.pool) if cluster else DEFAULT_THRESHOLDS
         all_concerns = (*cluster_concerns, *list_disk_concerns(name, self._deps.sessions.get_usage(node.id), eviction))
