@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Collection, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 from fairlead.agent.v1 import listing_pb2, session_pb2
 from fairlead.api.v1 import clusters_pb2
@@ -111,7 +111,9 @@ async def _review_adopted_upgrade(deps: ApiDependencies, planned: ClusterState) 
     """Return the remaining drains of an upgrade that a restored database did not know."""
     if planned.cluster.upgrade is None:  # the nodes have completed it
         return UpgradeReview()
-    waves = await run_planner(planned, list_remaining_waves, planned)
+    # The waves start after the confirmation, when the nodes that are only observed count as available again.
+    fleet = replace(planned.fleet, reachable=planned.fleet.reachable | planned.fleet.observed_only)
+    waves = await run_planner(planned, list_remaining_waves, replace(planned, fleet=fleet))
     return _build_review(planned, waves, await _inspect_drains(deps, planned, waves), ())
 
 
