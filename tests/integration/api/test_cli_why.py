@@ -151,14 +151,20 @@ def test_why_lists_the_warnings_of_status(
     assert warning.cure not in fairlead("why", "etcd").out
 
 
-def test_why_reports_a_problem_of_the_fleet_as_unhealthy(beside, fairlead, cluster, monkeypatch):
-    problem = Concern((), "controller", "The controller's disk is full.", cure="Free up space.")
-    elsewhere = Concern(("spare-1",), "node", "spare-1 is unreachable.", cure="Start spare-1.")
-    monkeypatch.setattr(beside.server.deps.holder_images, "list_concerns", lambda: [problem, elsewhere])
+def test_why_reports_an_unconfirmed_restore_as_unhealthy(beside, fairlead):
+    beside.store(lambda repositories: repositories.fleets.put(replace(repositories.fleets.get(), restored_at=1.0)))
+    [explanation] = json.loads(fairlead("why", "-o", "json").out)
+    assert (explanation["well"], "fleet confirm" in explanation["cure"]) == (False, True)
+
+
+def test_why_selects_the_fleet_problems_that_affect_its_subject(beside, fairlead, cluster, monkeypatch):
+    everywhere = Concern((), "controller", "A problem of the fleet.", cure="Fix the fleet.")
+    elsewhere = Concern(("spare-1",), "node", "A problem of a free node.", cure="Fix spare-1.")
+    monkeypatch.setattr(beside.server.deps.holder_images, "list_concerns", lambda: [everywhere, elsewhere])
 
     def list_unhealthy(*names):
         return [item["cure"] for item in json.loads(fairlead("why", *names, "-o", "json").out) if not item["well"]]
 
-    assert list_unhealthy() == [problem.cure, elsewhere.cure]
-    assert list_unhealthy("lab") == [problem.cure]
+    assert list_unhealthy() == [everywhere.cure, elsewhere.cure]
+    assert list_unhealthy("lab") == [everywhere.cure]
     assert list_unhealthy("lab-1") == []
