@@ -155,8 +155,8 @@ def _warn_about_invitees(context: typer.Context, name: str) -> None:
     """Name the active users whom a user invited. A failed listing must not prevent the revocation."""
     try:
         users = _list_users(context)
-    except FairleadError:
-        print_err(f"Warning: Could not list the users whom {name} invited. They keep their access.")
+    except FairleadError as error:
+        print_err(f"Warning: Could not list the users whom {name} invited. {error.message}")
         return
     invitees = [get_short_name(user.name) for user in users if user.inviter == name and user.state == "active"]
     if others := [invitee for invitee in invitees if invitee != name]:

@@ -14,6 +14,7 @@ from fairlead_controller.api.actions.planning import Plan
 from fairlead_controller.api.actions.release_previews import fetch_previews
 from fairlead_controller.api.dependencies import ApiDependencies
 from fairlead_controller.model.impact import Impact, ImpactKind
+from fairlead_controller.plan import catalog
 from fairlead_controller.plan.desired.releases import read_chart, read_releases
 from fairlead_controller.plan.rollout.release_changes import list_changed_releases
 from fairlead_controller.plan.status.spec_changes import list_changed_paths
@@ -40,7 +41,7 @@ class ReleaseReview:
     deletions: list[clusters_pb2.DataDeletion] = field(default_factory=list)
     notes: list[str] = field(default_factory=list)
     unavailable: dict[str, str] = field(default_factory=dict)
-    """The warning for each release that no agent could preview."""
+    """The warning for each release that no agent could preview while the fleet has no Helm image."""
 
     def add_to_plan(self, response: clusters_pb2.PlanClusterResponse) -> None:
         response.releases.extend(self.plans)
@@ -76,7 +77,7 @@ async def review_releases(deps: ApiDependencies, plan: Plan, is_accepting: bool 
             _add_remarks(review, release, preview)
         if error := preview.error if isinstance(preview, ReleasePreview) else preview:
             message = f"Could not preview release {release.key}: {error.rstrip('.')}."
-            if isinstance(preview, str):
+            if isinstance(preview, str) and not _has_helm_image(plan):
                 review.unavailable[release.key] = message
             elif _is_waiting_for_crds(preview):
                 review.notes.append(message)
@@ -84,6 +85,11 @@ async def review_releases(deps: ApiDependencies, plan: Plan, is_accepting: bool 
                 review.impacts.append(Impact(ImpactKind.UNKNOWN, "", message))
         review.plans.append(_build_message(plan, release, preview if isinstance(preview, ReleasePreview) else None))
     return review
+
+
+def _has_helm_image(plan: Plan) -> bool:
+    cluster = plan.state.cluster
+    return catalog.get_release(cluster.spec.spec.kubernetes).get_image(catalog.HELM) in cluster.image_pins
 
 
 def _is_waiting_for_crds(preview: ReleasePreview | str | None) -> bool:

@@ -1,8 +1,8 @@
 """Detects that PostgreSQL has lost committed changes, as after the promotion of a replica that was behind.
 
 Each controller keeps the newest audit entry that it has seen in its data directory. That also detects a return to an
-older dump. A restore of a Fairlead backup removes entries too, but it raises the fleet's generation, and requires a
-confirmation.
+older dump. A generation above the remembered one means that an admin restored a Fairlead backup, which is not
+reported, because it requires a confirmation.
 """
 
 from __future__ import annotations

@@ -90,8 +90,8 @@ async def _describe_kured(deps: ApiDependencies, cluster: str) -> list[str]:
     """Return a warning for each DaemonSet that runs kured, the Kubernetes reboot daemon."""
     try:
         daemon_sets = await list_objects(deps, cluster, "daemonsets")
-    except FairleadError:  # the check of the pods already reports an unavailable API
-        return []
+    except FairleadError as error:
+        return [f"Could not check whether kured also reboots the nodes. {error.message}"]
     warnings = []
     for daemon_set in daemon_sets:
         metadata = daemon_set["metadata"]
