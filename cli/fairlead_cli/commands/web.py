@@ -32,6 +32,10 @@ from fairlead_wire.errors import FairleadError, Invalid, Refused, Unreachable
 
 BROWSER_START_SECONDS = 10.0
 MAX_DAYS = 365
+SHARED_MACHINE_WARNING = (
+    "If other users share the browser's machine, use --remote instead. The browser also sends your session cookie to "
+    "their web servers on 127.0.0.1."
+)
 CA_EXAMPLES = format_examples("fairlead web ca > fairlead-web.crt")
 
 app = create_group_app("web", "Open the web dashboard and manage its sessions.")
@@ -184,6 +188,7 @@ async def _serve_locally(client: Client, request: pb.CreateWebSessionRequest, po
         response = await client.call(client.web.CreateWebSession, request)
         try:
             print_err("The dashboard is available while this command runs. Press Ctrl-C to stop.")
+            print_err(SHARED_MACHINE_WARNING)
             await _show_login_link(f"http://127.0.0.1:{server.sockets[0].getsockname()[1]}", response, browser)
             while await failed.wait():
                 failed.clear()

@@ -112,6 +112,16 @@ def test_apply_fails_without_enough_nodes(fairlead: Run, spec: Path) -> None:
     assert "`fairlead node ls`" in applied.err.splitlines()[-1]
 
 
+def test_plan_names_only_the_dns_zones_that_are_new(fairlead: Run, spec: Path, cluster: str) -> None:
+    Path("public.zone").write_text("@ 300 IN SOA ns admin 1 7200 3600 1209600 300\n")
+    document = yaml.safe_load(SPEC)
+    document["spec"]["dns"]["zones"]["example.com"] = "public.zone"
+    spec.write_text(yaml.safe_dump(document))
+    notes = " ".join(json.loads(fairlead("plan", "-f", "cluster.yaml", "-o", "json").out)["notes"])
+    assert "example.com" in notes
+    assert "example.internal" not in notes
+
+
 def test_validate_reports_all_problems_with_line_numbers(fairlead: Run, spec: Path) -> None:
     spec.write_text(SPEC.replace("v1.37.2", "v9.9.9") + "  netwrk: {}\n")
     Path("zones/example.internal.zone").unlink()

@@ -1,4 +1,4 @@
-"""The plan's notes about the node firewall, and about guarantees that depend on the cluster's network settings."""
+"""The plan's notes about the node firewall, DNS zones, and guarantees that depend on the network settings."""
 
 from __future__ import annotations
 
@@ -61,6 +61,17 @@ def _describe_restrictions(before: Firewall, after: Firewall) -> Iterator[str]:
         else:
             clients = join_names(["the cluster", "trusted networks", *map(str, new)])
             yield f"Firewall: only {clients} can connect to {subject}."
+
+
+def list_zone_notes(previous: Cluster | None, cluster: Cluster) -> Iterator[str]:
+    """Yield a note if new DNS zones can hide upstream records that the cluster's pods already use."""
+    if previous is None:
+        return
+    if added := sorted(cluster.spec.spec.dns.zones.keys() - previous.spec.spec.dns.zones.keys()):
+        yield (
+            f"DNS: names in {join_names(added)} are no longer forwarded to upstream servers, so pods can resolve only "
+            "those in the zone files. To add one name to an existing domain, create a zone for that name only."
+        )
 
 
 def list_network_notes(cluster: Cluster) -> Iterator[str]:
