@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Collection, Iterator
 
+from fairlead_agent.pod_network.boot_firewall import DROP_IN_FILE, RULES_FILE, UNIT_FILE
 from fairlead_wire.protocol.pod_runtimes import CONTAINERD_HOME, CONTAINERD_ROOT, CONTAINERD_STATE
 
 DIRECTORIES = (
@@ -19,7 +20,17 @@ DIRECTORIES = (
     CONTAINERD_STATE,
 )
 INTERFACES = ("flannel", "veth", "cni")
-RULES = ("KUBE-", "FLANNEL-", "CNI-", "FAIRLEAD-FENCE", "kube-proxy", "flannel", "fairlead-fence", "fairlead-pod")
+RULES = (
+    "KUBE-",
+    "FLANNEL-",
+    "CNI-",
+    "FAIRLEAD-FENCE",
+    "kube-proxy",
+    "flannel",
+    "fairlead-fence",
+    "fairlead-pod",
+    "fairlead-node-firewall",
+)
 
 
 def find_leftovers(run_script: Callable[[str], str], users: Collection[str] = ()) -> list[str]:
@@ -43,6 +54,7 @@ def _iter_leftovers(run_script: Callable[[str], str], ignored: Collection[str]) 
             for name in run_script(f"ls -A {directory} 2>/dev/null || true").split()
             if name not in ignored
         )
+    yield from run_script(f"ls {RULES_FILE} {UNIT_FILE} {DROP_IN_FILE} 2>/dev/null || true").split()
     yield from (f"mount {line}" for line in run_script("grep ' /var/lib/kubelet/' /proc/mounts || true").splitlines())
     # Interfaces on a bridge belong to Docker's networks, which users' containers use.
     for name in run_script('for each in /sys/class/net/*; do [ -e "$each/master" ] || basename "$each"; done').split():
