@@ -2,13 +2,19 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
+from unittest.mock import AsyncMock, Mock
+
 import pytest
 
 from fairlead.api.v1 import clusters_pb2, nodes_pb2
+from fairlead_controller.api.actions import release_review
 from fairlead_controller.api.actions.release_review import ReleaseReview
+from fairlead_controller.plan import catalog
 from fairlead_controller.plan.status.image_builds import build_takeover_image_warning
 from fairlead_controller.spec.error_messages import find_unknown_keys
-from fairlead_testing.planner.world import build_node
+from fairlead_testing.planner.world import build_cluster, build_node
+from fairlead_wire.images.references import normalize_reference
 from fairlead_wire.protocol.usage import DOCKER, Disk, Usage
 
 
@@ -20,6 +26,20 @@ def test_release_preview_leaves_the_remedy_to_the_bundle_check(check: str, has_r
     ReleaseReview(unavailable={"a/b": message}).add_to_plan(response)
     [warning] = response.impacts
     assert ("a/b" in warning.message, "bundle import" in warning.message) == (True, has_remedy)
+
+
+@pytest.mark.parametrize("is_lost", [False, True])
+async def test_pinned_helm_image_counts_as_missing_if_it_is_lost(is_lost, monkeypatch) -> None:
+    cluster = build_cluster()
+    helm = catalog.get_cluster_release(cluster).get_image(catalog.HELM)
+    plan = Mock(previous=None, release_statuses={})
+    plan.state.cluster = replace(cluster, image_pins={helm: {"linux/amd64": "sha256:1"}})
+    images = Mock(lost={normalize_reference(helm): {}} if is_lost else {}, recovering=set(), inventory=Mock(tags={}))
+    monkeypatch.setattr(release_review, "list_changed_releases", lambda *_: [Mock(key="a/b")])
+    monkeypatch.setattr(release_review, "fetch_previews", AsyncMock(return_value={"a/b": "cannot pull"}))
+    monkeypatch.setattr(release_review, "_build_message", Mock())
+    review = await release_review.review_releases(Mock(images=images), plan)
+    assert (bool(review.unavailable), bool(review.impacts)) == (is_lost, not is_lost)
 
 
 @pytest.mark.parametrize(("free", "command"), [(16, "docker system df"), (50, "docker logs")])

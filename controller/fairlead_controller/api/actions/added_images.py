@@ -34,9 +34,7 @@ async def check_added_images(deps: ApiDependencies, plan: Plan) -> list[Finding]
         return []
     cluster = plan.state.cluster
     added = _list_references(cluster) - _list_references(plan.previous)
-    lost = deps.images.lost.keys() - deps.images.recovering - deps.images.inventory.tags.keys()
-    available = set(map(normalize_reference, cluster.image_pins)) - lost
-    missing = set(map(normalize_reference, added)) - available
+    missing = list_unavailable_images(deps, cluster, added)
     if missing:
         placement = await run_planner(plan.state, place_nodes, cluster, plan.state.fleet)
         queries = (_find_loaded(deps, claim.node_id, missing) for claim in placement.claims[:MAX_CONCURRENT_NODES])
@@ -52,6 +50,13 @@ async def check_added_images(deps: ApiDependencies, plan: Plan) -> list[Finding]
     if missing <= deps.images.recovering:
         remedy = "The controller is recovering images from the nodes. Check `fairlead images ls`, and try again."
     return [Finding(BUNDLE, Severity.ERROR, "", f"The fleet's registry is missing {names}.", remedy)]
+
+
+def list_unavailable_images(deps: ApiDependencies, cluster: Cluster, references: Collection[str]) -> set[str]:
+    """Return the full references of the images that the fleet's registry never had, or has lost and cannot recover."""
+    lost = deps.images.lost.keys() - deps.images.recovering - deps.images.inventory.tags.keys()
+    available = set(map(normalize_reference, cluster.image_pins)) - lost
+    return set(map(normalize_reference, references)) - available
 
 
 def _list_references(cluster: Cluster | None) -> set[str]:

@@ -9,6 +9,7 @@ from collections.abc import Iterable
 from dataclasses import dataclass, field, replace
 
 from fairlead.api.v1 import clusters_pb2
+from fairlead_controller.api.actions.added_images import list_unavailable_images
 from fairlead_controller.api.actions.plan_impact import build_plan_impact_message
 from fairlead_controller.api.actions.planning import Plan
 from fairlead_controller.api.actions.release_previews import fetch_previews
@@ -77,7 +78,7 @@ async def review_releases(deps: ApiDependencies, plan: Plan, is_accepting: bool 
             _add_remarks(review, release, preview)
         if error := preview.error if isinstance(preview, ReleasePreview) else preview:
             message = f"Could not preview release {release.key}: {error.rstrip('.')}."
-            if isinstance(preview, str) and not _has_helm_image(plan):
+            if isinstance(preview, str) and not _has_helm_image(deps, plan):
                 review.unavailable[release.key] = message
             elif _is_waiting_for_crds(preview):
                 review.notes.append(message)
@@ -87,9 +88,10 @@ async def review_releases(deps: ApiDependencies, plan: Plan, is_accepting: bool 
     return review
 
 
-def _has_helm_image(plan: Plan) -> bool:
+def _has_helm_image(deps: ApiDependencies, plan: Plan) -> bool:
     cluster = plan.state.cluster
-    return catalog.get_release(cluster.spec.spec.kubernetes).get_image(catalog.HELM) in cluster.image_pins
+    image = catalog.get_release(cluster.spec.spec.kubernetes).get_image(catalog.HELM)
+    return not list_unavailable_images(deps, cluster, [image])
 
 
 def _is_waiting_for_crds(preview: ReleasePreview | str | None) -> bool:
