@@ -157,6 +157,7 @@ def _warn_about_invitees(context: typer.Context, name: str) -> None:
         users = _list_users(context)
     except FairleadError as error:
         print_err(f"Warning: Could not list the users whom {name} invited. {error.message}")
+        print_err(f"Those users keep their access. Run `{get_global_options(context).program} user ls` to review them.")
         return
     invitees = [get_short_name(user.name) for user in users if user.inviter == name and user.state == "active"]
     if others := [invitee for invitee in invitees if invitee != name]:
