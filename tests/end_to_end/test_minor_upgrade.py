@@ -85,7 +85,8 @@ def test_plan_lists_the_phases_waves_and_evictions(old: UpgradeLab) -> None:
     assert (review["from_version"], review["to_version"]) == (OLD, NEW)
     assert review["point_of_no_return"] in [phase["name"] for phase in review["phases"]]
     drained = [wave for wave in review["waves"] if wave["drains"]]
-    assert [wave["nodes"] for wave in drained] == [[worker] for worker in old.workers]
+    docker_worker, default_worker = old.workers  # Pools take turns in the order of their names.
+    assert [wave["nodes"] for wave in drained] == [[default_worker], [docker_worker]]
     pods = old.kube("get", "pods", f"--selector=app={WEB}", "-o=jsonpath={.items[*].metadata.name}").split()
     assert {eviction["pod"] for wave in drained for eviction in wave["evictions"]} == {f"default/{pod}" for pod in pods}
 
