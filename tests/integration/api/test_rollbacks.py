@@ -10,13 +10,14 @@ from typing import Any
 import grpc
 import pytest
 
-from fairlead.api.v1 import restores_pb2, rollbacks_pb2
+from fairlead.api.v1 import clusters_pb2, restores_pb2, rollbacks_pb2
 from fairlead.api.v1.restores_pb2_grpc import RestoreServiceStub
 from fairlead.api.v1.rollbacks_pb2_grpc import RollbackServiceStub
 from fairlead_controller.model.cluster_state import Cluster
 from fairlead_controller.model.edition import Edition
 from fairlead_controller.model.rolling_operation import RollingKind, RollingOperation, UpgradeSettings
 from fairlead_controller.plan.catalog import get_release
+from fairlead_controller.plan.rollout.waves import Wait, WaveScheduler
 from fairlead_controller.store.port import Repositories
 from fairlead_testing.controller.cluster_client import SUCCEEDED, AdminClient
 from fairlead_testing.controller.fleet_server import FleetServer
@@ -142,6 +143,20 @@ async def test_irreversible_upgrade_names_a_restore_that_returns_to_the_old_vers
     saved = lab.server.store.now(lambda store: store.snapshots.get(operation.restore.undo_snapshot.split("/")[1]))
     assert (saved.spec_revision, saved.kubernetes_version) == (3, NEW)
     await anna.apply_and_wait(build_spec(1).replace(NEW, OLD))
+
+
+@pytest.mark.slow
+async def test_cluster_is_not_ready_until_the_kubelets_follow_a_restore(
+    lab: RestorableCluster, anna: RollbackClient, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    store_upgrade(lab)
+    with monkeypatch.context() as patch:  # Every component is healthy between two replacements. Stay at that moment.
+        patch.setattr(WaveScheduler, "find_blocker", lambda *_: Wait("held by the test"))
+        assert (await anna.wait_for_operation((await anna.restore()).operation)).state == SUCCEEDED
+        cluster = await anna.get()
+    assert (cluster.state, list(cluster.concerns)) == (clusters_pb2.CLUSTER_STATE_CHANGING, [])
+    await anna.apply_and_wait(build_spec(1).replace(NEW, OLD))
+    assert (await anna.get()).state == clusters_pb2.CLUSTER_STATE_READY
 
 
 @pytest.mark.slow

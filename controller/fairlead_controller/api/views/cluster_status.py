@@ -34,6 +34,7 @@ from fairlead_controller.model.security.settings import resolve_security
 from fairlead_controller.plan.desired.node_firewall import has_node_firewall
 from fairlead_controller.plan.memo import ClusterMemo, with_pauses
 from fairlead_controller.plan.observations import NOT_OBSERVED, ObservedStatus, get_check_status, get_task_status
+from fairlead_controller.plan.rollout.node_diff import compute_cluster_diff
 from fairlead_controller.plan.status.addon_health import compute_addon_statuses
 from fairlead_controller.plan.status.api_endpoints import list_api_endpoints
 from fairlead_controller.plan.status.backup_concerns import find_failed_verification, find_newest_verified
@@ -138,8 +139,12 @@ class ClusterView:
         newest = self.assessment.operation
         if newest is not None and newest.state is OperationState.RUNNING:
             return clusters_pb2.CLUSTER_STATE_CHANGING
-        is_healthy = has_components and not self.assessment.concerns
-        return clusters_pb2.CLUSTER_STATE_READY if is_healthy else clusters_pb2.CLUSTER_STATE_DEGRADED
+        if not has_components or self.assessment.concerns:
+            return clusters_pb2.CLUSTER_STATE_DEGRADED
+        # A rolling update can run without an operation, for example after a restore to another Kubernetes version.
+        if any(node_diff.replacement_tasks for node_diff in compute_cluster_diff(self.state).staying):
+            return clusters_pb2.CLUSTER_STATE_CHANGING
+        return clusters_pb2.CLUSTER_STATE_READY
 
 
 def list_cluster_nodes(state: ClusterState) -> list[tuple[Claim, Node]]:
