@@ -24,6 +24,8 @@ MAX_WRITE_SECONDS = {"follower": 3.0, "leader": 8.0}
 """The maximum duration of a write including retries, by the etcd role of the failed node."""
 VIP_MOVE_SECONDS = 2.0
 """A write can wait for the VIP, reach etcd before the election, and then wait for etcd's timeout too."""
+REDISPATCH_SECONDS = 1.0
+"""After a keepalive has detected the failure, api-proxy can send the retry to the failed node first."""
 WARMUP_SECONDS, PARTITION_SECONDS, RECOVERY_SECONDS = 6.0, 25.0, 12.0
 
 
@@ -42,7 +44,7 @@ class HaCluster:
         return self.address in self.servers.shell(node, "ip -4 -oneline address show")
 
 
-def compute_write_limit(role: str, uses_moving_vip: bool, timed_out: bool) -> float:
+def compute_write_limit(role: str, uses_proxy: bool, uses_moving_vip: bool, timed_out: bool) -> float:
     """Return the documented limit for the duration of a write, in seconds."""
     limit = MAX_WRITE_SECONDS[role]
     if uses_moving_vip and timed_out:
@@ -50,6 +52,8 @@ def compute_write_limit(role: str, uses_moving_vip: bool, timed_out: bool) -> fl
         return limit + TIMEOUT_SECONDS
     if uses_moving_vip and role == "leader":
         return limit + VIP_MOVE_SECONDS
+    if uses_proxy and role == "follower":
+        return limit + REDISPATCH_SECONDS
     return limit
 
 
@@ -104,7 +108,8 @@ def test_api_stays_available_when_a_control_plane_node_fails_silently(three: HaC
         for kind in ("write", "write kept"):
             result = results[endpoint][kind]
             timed_out = any(error.startswith("TimeoutError") for _, error in result["errors"])
-            limit = compute_write_limit(role, endpoint == "address" and failed_node == holder, timed_out)
+            uses_moving_vip = endpoint == "address" and failed_node == holder
+            limit = compute_write_limit(role, endpoint in PROXY, uses_moving_vip, timed_out)
             assert result["done"] > PARTITION_SECONDS, f"{kind} through {endpoint} stalled"
             assert result["worst"] <= limit, f"{kind} by {endpoint}: {result}"
     assert sum(three.has_vip(node) for node in three.control_planes) == 1

@@ -68,8 +68,8 @@ _FAST_FAILOVER = """\
 """
 _ETCD_FAILOVER = " tcp-ut 2s"  # works only on a `server` line, not on `default-server`
 # These timeouts add up, because a reconnecting client is sent to the failed server again, which now has the fewest
-# connections. With the 0.2 to 0.4 s before the kernel starts counting, the total stays below 3 s. The first failed
-# connection marks the server down for all other clients.
+# connections. The total is about 2.5 s for unacknowledged data, and 3 s after a keepalive. The first failed connection
+# marks the server down for all other clients, so a shorter connect timeout would drop healthy servers on slow links.
 _APISERVER_FAILOVER = " tcp-ut 1200ms observe layer4 error-limit 1 on-error mark-down"
 _CHECKED_BACKEND = """\
     default_backend apiservers
