@@ -14,6 +14,7 @@ from fairlead_controller.plan.operations.activities import describe_rolling
 from fairlead_controller.plan.operations.rotation import find_lost_rotation
 from fairlead_controller.plan.rollout.node_diff import compute_cluster_diff
 from fairlead_controller.plan.rollout.versions import describe_downgrade
+from fairlead_controller.plan.status.concerns import CHANGE, list_concerns
 from fairlead_controller.plan.validation.upgrade.options import return_to_version
 from fairlead_controller.spec.option_schemas import load_option_schemas
 from fairlead_testing.controller.memory_store import MemoryStore
@@ -94,6 +95,7 @@ def test_control_plane_is_never_replaced_with_an_older_minor_version(running, wa
     tasks, is_downgrade = world.assignments["id-lab-1"].tasks, wanted == OLD_VERSION
     world.cluster = build_cluster(2, kubernetes=wanted)
     assert bool(describe_downgrade(compute_cluster_diff(world.snapshot()))) is is_downgrade
+    assert any(concern.subject == CHANGE for concern in list_concerns(world.snapshot(), None)) is is_downgrade
     world.run()
     assert (world.assignments["id-lab-1"].tasks == tasks) is is_downgrade
 

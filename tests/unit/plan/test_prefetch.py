@@ -10,6 +10,8 @@ from fairlead_controller.model.cluster_state import ClusterState, NodeImages
 from fairlead_controller.model.move import MoveAction
 from fairlead_controller.plan.rollout import moves, schedule
 from fairlead_controller.plan.rollout.prefetch import describe_prefetch_failures, list_images_to_prefetch
+from fairlead_controller.plan.status.concerns import CHANGE, list_concerns
+from fairlead_controller.plan.status.rolling_status import list_pause_warnings
 from fairlead_testing.planner.terms import assert_mentions
 from fairlead_testing.planner.world import World, build_cluster, build_node
 
@@ -62,6 +64,25 @@ def test_unavailable_image_is_reported_and_blocks_replacement(world: World) -> N
     assert_mentions(reason, f"lab-1 ... {image} ... manifest unknown ... `fairlead apply`")
     assert_mentions(failure, f"lab-1 ... {image} ... manifest unknown")
     assert not [move for move in schedule.add_wait_reasons(stuck, moves.plan_moves(stuck)) if not move.waits_for]
+
+
+def test_failed_pull_is_a_concern_without_an_operation(world: World) -> None:
+    state = world.snapshot()
+    image = list_images_to_prefetch(state)["id-lab-2"][0]
+    assert list_concerns(state, None) == ()
+    [concern] = list_concerns(replace(state, images={"id-lab-2": NodeImages(failed=image, error="no route")}), None)
+    assert (concern.subject, image in concern.reason) == (CHANGE, True)
+
+
+def test_pause_is_a_warning_only_while_replacements_remain(world: World) -> None:
+    def list_warnings(paused):
+        return list(list_pause_warnings(replace(world.snapshot(), cluster=replace(world.cluster, paused=paused))))
+
+    assert list_warnings(paused=False) == []
+    [warning] = list_warnings(paused=True)
+    assert (warning.warning, "rollout resume lab" in warning.cure) == (True, True)
+    world.run()
+    assert list_warnings(paused=True) == []
 
 
 def test_change_without_new_images_needs_no_prefetch(world: World) -> None:

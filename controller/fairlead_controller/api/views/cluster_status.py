@@ -142,7 +142,7 @@ class ClusterView:
         if not has_components or self.assessment.concerns:
             return clusters_pb2.CLUSTER_STATE_DEGRADED
         # A rolling update can run without an operation, for example after a restore to another Kubernetes version.
-        if any(node_diff.replacement_tasks for node_diff in compute_cluster_diff(self.state).staying):
+        if compute_cluster_diff(self.state).has_replacements:
             return clusters_pb2.CLUSTER_STATE_CHANGING
         return clusters_pb2.CLUSTER_STATE_READY
 

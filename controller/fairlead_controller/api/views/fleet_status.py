@@ -234,7 +234,7 @@ class FleetStatusCollector:
         is_settled = images.registry and not images.recovering
         image_warnings = list_image_warnings(state, images.get_platform_images) if is_settled else ()
         return (
-            *list_pause_warnings(state.cluster),
+            *list_pause_warnings(state),
             *list_cordon_warnings(state),
             *fleet_concerns.list_join_warnings(state, self._deps.join_findings.errors),
             *await run_planner(state, list_liveness_warnings, state),

@@ -295,6 +295,11 @@ class ClusterDiff:
     staying: tuple[NodeDiff, ...]
     leaving: tuple[NodeRemoval, ...]
 
+    @property
+    def has_replacements(self) -> bool:
+        """Whether any node runs a component that is still to be replaced."""
+        return any(node_diff.replacement_tasks for node_diff in self.staying)
+
     @cached_property
     def drain_requests(self) -> Mapping[str, list[tuple[NodeDiff, ObjectSpec]]]:
         """The desired drain requests by object name, each with the node whose agent applies it."""

@@ -22,6 +22,9 @@ from fairlead_controller.plan.observations import ObservedStatus, get_object_sta
 from fairlead_controller.plan.operations.restore.progress import is_halted, is_running
 from fairlead_controller.plan.placement.nodes import place_nodes
 from fairlead_controller.plan.rollout import moves
+from fairlead_controller.plan.rollout.node_diff import compute_cluster_diff
+from fairlead_controller.plan.rollout.prefetch import describe_prefetch_failures
+from fairlead_controller.plan.rollout.versions import describe_downgrade
 from fairlead_controller.plan.status.addon_health import compute_addon_object_statuses
 from fairlead_controller.plan.status.connectivity_diagnosis import list_connectivity_concerns
 from fairlead_controller.plan.status.pod_startup import find_startup_blockers
@@ -97,8 +100,8 @@ def list_concerns(
     concerns += find_startup_blockers(state, is_changing)
     concerns += addon_concerns
     has_specific_concern = bool(node_concerns or addon_concerns)
-    if not has_specific_concern and state.cluster.rolling is None:
-        concerns += _list_failed_change_concerns(state, latest_operation)
+    if not has_specific_concern and not is_changing and state.cluster.rolling is None:
+        concerns += list(_list_failed_change_concerns(state, latest_operation)) or _list_blocked_update_concerns(state)
     return tuple(concerns)
 
 
@@ -275,3 +278,14 @@ def _list_failed_change_concerns(state: ClusterState, latest_operation: Operatio
             fix = f"Fix the cause, then run `fairlead {command}` again."
         reason = f"The latest change ({subject}) failed: {shorten_excerpt(latest_operation.error).rstrip('.')}."
         yield Concern((), CHANGE, reason, cure=fix, since=latest_operation.ended_at)
+
+
+def _list_blocked_update_concerns(state: ClusterState) -> Iterator[Concern]:
+    """Yield a concern if a rolling update without an operation, such as the one after a restore, cannot continue."""
+    if downgrade := describe_downgrade(compute_cluster_diff(state)):
+        yield Concern((), CHANGE, f"The rolling update is {downgrade}.")
+    elif failure := next(describe_prefetch_failures(state), ""):
+        # After a restore, the user's file can still have the version that the restore has reverted.
+        version = state.cluster.spec.spec.kubernetes
+        remedy = f"Fix the cause, then run `fairlead apply` with `kubernetes: {version}` in the spec."
+        yield Concern((), CHANGE, f"{failure.rstrip('.')}.", cure=remedy)
