@@ -61,7 +61,7 @@ def test_unavailable_image_is_reported_and_blocks_replacement(world: World) -> N
     image = list_images_to_prefetch(state)["id-lab-1"][0]
     stuck = replace(state, images={"id-lab-1": NodeImages(failed=image, error="manifest unknown")})
     [reason], [failure] = collect_wait_reasons(stuck)["lab-1"], describe_prefetch_failures(stuck)
-    assert_mentions(reason, f"lab-1 ... {image} ... manifest unknown ... `fairlead apply`")
+    assert_mentions(reason, f"lab-1 ... {image} ... manifest unknown ... `fairlead apply` ... kubernetes: v1.37.3")
     assert_mentions(failure, f"lab-1 ... {image} ... manifest unknown")
     assert not [move for move in schedule.add_wait_reasons(stuck, moves.plan_moves(stuck)) if not move.waits_for]
 

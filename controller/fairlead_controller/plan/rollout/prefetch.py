@@ -30,8 +30,9 @@ def describe_image_waits(state: ClusterState, cluster_diff: ClusterDiff) -> Mapp
     """Return a wait message for each node that is still missing images, by node ID."""
     if state.images is None:  # images are not prefetched
         return {}
+    remedy = advise_on_failed_pull(state)
     messages = (
-        (node_diff, _describe_missing_images(node_diff, state.images.get(node_diff.node.id, NodeImages())))
+        (node_diff, _describe_missing_images(node_diff, state.images.get(node_diff.node.id, NodeImages()), remedy))
         for node_diff in with_pauses(cluster_diff.staying)
         if not node_diff.is_converged
     )
@@ -49,15 +50,18 @@ def describe_prefetch_failures(state: ClusterState) -> Iterator[str]:
             )
 
 
-def _describe_missing_images(node_diff: NodeDiff, status: NodeImages) -> str:
+def advise_on_failed_pull(state: ClusterState) -> str:
+    """Return how to retry a pull. After a restore, the user's file can still have the version that was reverted."""
+    version = state.cluster.spec.spec.kubernetes
+    return f"Fix the cause, then run `fairlead apply` with `kubernetes: {version}` in the spec"
+
+
+def _describe_missing_images(node_diff: NodeDiff, status: NodeImages, remedy: str) -> str:
     """Return the wait message for a node that is still missing images, or an empty string."""
     missing = [image for image in _list_new_images(node_diff) if image not in status.available]
     if status.failed in missing:
         reason = status.error.rstrip(".")
-        return (
-            f"blocked: {node_diff.node.name} cannot pull image {status.failed}: {reason}. Fix the cause, then "
-            "run `fairlead apply` again"
-        )
+        return f"blocked: {node_diff.node.name} cannot pull image {status.failed}: {reason}. {remedy}"
     if not missing:
         return ""
     others = f" and {len(missing) - 1} more" if len(missing) > 1 else ""

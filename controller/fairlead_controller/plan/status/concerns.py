@@ -23,7 +23,7 @@ from fairlead_controller.plan.operations.restore.progress import is_halted, is_r
 from fairlead_controller.plan.placement.nodes import place_nodes
 from fairlead_controller.plan.rollout import moves
 from fairlead_controller.plan.rollout.node_diff import compute_cluster_diff
-from fairlead_controller.plan.rollout.prefetch import describe_prefetch_failures
+from fairlead_controller.plan.rollout.prefetch import advise_on_failed_pull, describe_prefetch_failures
 from fairlead_controller.plan.rollout.versions import describe_downgrade
 from fairlead_controller.plan.status.addon_health import compute_addon_object_statuses
 from fairlead_controller.plan.status.connectivity_diagnosis import list_connectivity_concerns
@@ -285,7 +285,4 @@ def _list_blocked_update_concerns(state: ClusterState) -> Iterator[Concern]:
     if downgrade := describe_downgrade(compute_cluster_diff(state)):
         yield Concern((), CHANGE, f"The rolling update is {downgrade}.")
     elif failure := next(describe_prefetch_failures(state), ""):
-        # After a restore, the user's file can still have the version that the restore has reverted.
-        version = state.cluster.spec.spec.kubernetes
-        remedy = f"Fix the cause, then run `fairlead apply` with `kubernetes: {version}` in the spec."
-        yield Concern((), CHANGE, f"{failure.rstrip('.')}.", cure=remedy)
+        yield Concern((), CHANGE, f"{failure.rstrip('.')}.", cure=f"{advise_on_failed_pull(state)}.")
