@@ -27,10 +27,19 @@ enable_ipv6_forwarding() {
     grep -qx 1 /proc/sys/net/ipv6/conf/all/forwarding || echo 1 >/proc/sys/net/ipv6/conf/all/forwarding
 }
 
+# `ptp` does not wait for duplicate address detection on the host's end of a pod's link, so a new pod would have no
+# IPv6 gateway for up to 2 s. The plugin has no option for this. Interfaces that already exist keep their setting.
+disable_duplicate_address_detection() {
+    echo 0 >/proc/sys/net/ipv6/conf/default/accept_dad
+}
+
 cd "$host_plugins"
 for plugin in "$image_plugins"/*; do
     install_plugin "$plugin" || echo "Cannot install the CNI plugin ${plugin##*/} in $host_plugins." >&2
 done
 cd /
-[ -z "${DUAL_STACK:-}" ] || enable_ipv6_forwarding
+if [ -n "${DUAL_STACK:-}" ]; then
+    enable_ipv6_forwarding
+    disable_duplicate_address_detection
+fi
 exec "$@"

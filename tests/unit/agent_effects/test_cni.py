@@ -158,6 +158,23 @@ def test_advertised_default_route_survives_forwarding(tmp_path: Path, network: t
     assert run("sysctl", "-n", "net.ipv6.conf.all.forwarding", "net.ipv6.conf.router.accept_ra") == b"1\n0\n"
 
 
+def test_gateway_of_a_new_pod_is_usable_at_once(tmp_path: Path, network: tuple[str, ...]) -> None:
+    def run(script: str) -> str:
+        return subprocess.check_output((*network, "sh", "-ec", script), text=True, timeout=20)
+
+    # With many probes, an address that needs duplicate address detection stays tentative throughout the test.
+    run("cd /proc/sys/net/ipv6/conf; echo 0 >all/disable_ipv6; echo 1000 >default/dad_transmits")
+    run("ip link add uplink type veth peer name router")
+    prepare_host(tmp_path, {"ptp": "v1"}, *network)
+    assert run("sysctl -n net.ipv6.conf.default.accept_dad") == "1\n"
+
+    prepare_host(tmp_path, {"ptp": "v1"}, *network, "env", "DUAL_STACK=true")
+    assert run("sysctl -n net.ipv6.conf.uplink.accept_dad") == "1\n"
+    run("ip link add gateway type veth peer name pod; ip link set pod up; ip link set gateway up")
+    run("ip address add fd00::1/128 dev gateway")
+    run("until ip address show dev gateway -tentative | grep -q fd00::1; do :; done")
+
+
 def test_the_most_stable_ipv6_address_identifies_the_node(tmp_path: Path) -> None:
     table = tmp_path / "if_inet6"
     assert read_ipv6_addresses(table) == []

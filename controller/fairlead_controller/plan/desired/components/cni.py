@@ -22,7 +22,7 @@ from fairlead_wire.protocol.cni import (
 from fairlead_wire.protocol.task import TaskSpec, Variable
 
 PREPARE_HOST = ("/bin/sh", "/usr/local/bin/prepare-host")
-"""The command prefix that installs the standard plugins on the host and enables IPv6 forwarding."""
+"""The command prefix that installs the standard plugins on the host and applies the IPv6 settings."""
 LEASES = "/run/cni-ipam"
 """On a tmpfs, so IP address leases do not survive a reboot."""
 
