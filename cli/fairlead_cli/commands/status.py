@@ -37,6 +37,8 @@ class StatusReport:
     clusters: Sequence[clusters_pb2.Cluster]
     nodes: Sequence[nodes_pb2.Node]
     concerns: Sequence[concerns_pb2.Concern]
+    """For one cluster, only its errors, because scripts expect an empty list while it is healthy."""
+    warnings: Sequence[concerns_pb2.Concern]
 
     def as_json(self) -> dict[str, Any]:
         """Return the report as plain data for JSON or YAML output."""
@@ -44,9 +46,10 @@ class StatusReport:
 
     def as_text(self) -> str:
         """Return the report as tables, followed by any restores, upgrades and reboots, and the concerns."""
+        errors = [concern for concern in self.concerns if not _is_warning(concern)]
         problems = add_concerns_heading(
             [
-                *format_concerns(self.concerns),
+                *format_concerns([*errors, *self.warnings]),
                 *(line for cluster in self.clusters for line in format_unsettled_components(cluster)),
             ]
         )
@@ -64,7 +67,7 @@ class StatusReport:
     def without_volatile_fields(self) -> object:
         """Return the report without the fields that every heartbeat changes, so that a pipe gets only real changes."""
         nodes = [{**to_plain(node), "last_seen_time": None, "usage": None} for node in self.nodes]
-        return self.clusters, nodes, self.concerns
+        return self.clusters, nodes, self.concerns, self.warnings
 
 
 app = create_command_app()
@@ -104,9 +107,16 @@ async def fetch_status(client: Client, name: str) -> StatusReport:
     """Fetch the clusters, nodes and concerns of the fleet, or only those of the named cluster."""
     if name:
         cluster = await get_cluster(client, name)
-        return StatusReport([cluster], await list_nodes(client, name), list(cluster.concerns))
+        nodes, concerns = await asyncio.gather(list_nodes(client, name), list_concerns(client, [cluster]))
+        warnings = [concern for concern in concerns if concern.cluster == cluster.name and _is_warning(concern)]
+        return StatusReport([cluster], nodes, list(cluster.concerns), warnings)
     clusters, nodes = await asyncio.gather(list_clusters(client), list_nodes(client))
-    return StatusReport(clusters, nodes, await list_concerns(client, clusters))
+    concerns = await list_concerns(client, clusters)
+    return StatusReport(clusters, nodes, concerns, [concern for concern in concerns if _is_warning(concern)])
+
+
+def _is_warning(concern: concerns_pb2.Concern) -> bool:
+    return concern.severity == concerns_pb2.CONCERN_SEVERITY_WARNING
 
 
 def _create_status_printer(output: OutputFormat) -> Callable[[StatusReport], None]:

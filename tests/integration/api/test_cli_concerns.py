@@ -52,6 +52,20 @@ def test_cluster_without_pod_connectivity_is_not_ready(fairlead: Run, spec: Path
     assert REMEDY in concern["cure"]
 
 
+def test_status_of_one_cluster_shows_its_warnings(beside: ThreadedServer, fairlead: Run, spec: Path) -> None:
+    beside.agent("lab-1")
+    assert fairlead("apply", "-f", "cluster.yaml").code == 0
+    assert fairlead("rollout", "pause", "lab").code == 0
+    spec.write_text(SPEC + "  components: {kubelet: {config: {maxPods: 50}}}\n")
+    assert fairlead("apply", "-f", "cluster.yaml", "--no-wait").code == 0
+
+    for scope in ((), ("lab",)):
+        assert fairlead("status", *scope).out.count("`fairlead rollout resume lab`") == 1, scope
+    document = json.loads(fairlead("status", "lab", "-o", "json").out)
+    assert document["concerns"] == []
+    assert {warning["cluster"] for warning in document["warnings"]} == {"clusters/lab"}
+
+
 def test_repeated_apply_rechecks_pod_connectivity(fairlead: Run, spec: Path, connectivity: set[bool]) -> None:
     assert fairlead("apply", "-f", "cluster.yaml").code == 1
     assert fairlead("apply", "-f", "cluster.yaml").code == 1, "an unchanged spec must not count as success"
