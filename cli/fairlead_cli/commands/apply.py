@@ -84,7 +84,7 @@ def apply(
     """Create or update a cluster from a spec.
 
     Use this command to create a cluster, scale it, upgrade Kubernetes or change its configuration. Applying an
-    unchanged spec does nothing.
+    unchanged spec retries failed steps, and rolls out any new defaults and image builds.
 
     On a terminal and without --pin, the command prompts before it removes nodes, deletes data, uninstalls a Helm
     release or starts a minor upgrade.

@@ -283,6 +283,8 @@ def _list_failed_change_concerns(state: ClusterState, latest_operation: Operatio
 def _list_blocked_update_concerns(state: ClusterState) -> Iterator[Concern]:
     """Yield a concern if a rolling update without an operation, such as the one after a restore, cannot continue."""
     if downgrade := describe_downgrade(compute_cluster_diff(state)):
-        yield Concern((), CHANGE, f"The rolling update is {downgrade}.")
+        name = state.cluster.name
+        remedy = f"Run `fairlead rollout history {name}` for a spec, or `fairlead snapshot ls {name}` for a snapshot."
+        yield Concern((), CHANGE, f"The rolling update is {downgrade}.", cure=remedy)
     elif failure := next(describe_prefetch_failures(state), ""):
         yield Concern((), CHANGE, f"{failure.rstrip('.')}.", cure=f"{advise_on_failed_pull(state)}.")
