@@ -40,6 +40,6 @@ done
 cd /
 if [ -n "${DUAL_STACK:-}" ]; then
     enable_ipv6_forwarding
-    disable_duplicate_address_detection
+    disable_duplicate_address_detection || echo "Cannot disable duplicate address detection for pods." >&2
 fi
 exec "$@"
