@@ -37,7 +37,7 @@ class StatusReport:
     clusters: Sequence[clusters_pb2.Cluster]
     nodes: Sequence[nodes_pb2.Node]
     concerns: Sequence[concerns_pb2.Concern]
-    """For one cluster, only its errors, because scripts expect an empty list while it is healthy."""
+    """The report of one cluster omits warnings here, because scripts expect an empty list while it is healthy."""
     warnings: Sequence[concerns_pb2.Concern]
 
     def as_json(self) -> dict[str, Any]:

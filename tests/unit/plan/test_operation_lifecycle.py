@@ -95,7 +95,8 @@ def test_control_plane_is_never_replaced_with_an_older_minor_version(running, wa
     tasks, is_downgrade = world.assignments["id-lab-1"].tasks, wanted == OLD_VERSION
     world.cluster = build_cluster(2, kubernetes=wanted)
     assert bool(describe_downgrade(compute_cluster_diff(world.snapshot()))) is is_downgrade
-    assert any(concern.subject == CHANGE for concern in list_concerns(world.snapshot(), None)) is is_downgrade
+    remedies = [concern.cure for concern in list_concerns(world.snapshot(), None) if concern.subject == CHANGE]
+    assert ["`fairlead apply`" in remedy for remedy in remedies] == ([True] if is_downgrade else [])
     world.run()
     assert (world.assignments["id-lab-1"].tasks == tasks) is is_downgrade
 

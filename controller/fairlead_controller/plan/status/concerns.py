@@ -283,8 +283,10 @@ def _list_failed_change_concerns(state: ClusterState, latest_operation: Operatio
 def _list_blocked_update_concerns(state: ClusterState) -> Iterator[Concern]:
     """Yield a concern if a rolling update without an operation, such as the one after a restore, cannot continue."""
     if downgrade := describe_downgrade(compute_cluster_diff(state)):
-        name = state.cluster.name
-        remedy = f"Run `fairlead rollout history {name}` for a spec, or `fairlead snapshot ls {name}` for a snapshot."
+        remedy = (
+            "Run `fairlead apply` with the running Kubernetes version in the spec, or find a snapshot with "
+            f"`fairlead snapshot ls {state.cluster.name} -o wide`."
+        )
         yield Concern((), CHANGE, f"The rolling update is {downgrade}.", cure=remedy)
     elif failure := next(describe_prefetch_failures(state), ""):
         yield Concern((), CHANGE, f"{failure.rstrip('.')}.", cure=f"{advise_on_failed_pull(state)}.")
