@@ -1,4 +1,4 @@
-"""Upgrade to a newer Kubernetes patch release and downgrade again, on three nodes, while clients write and a pod
+"""Upgrade to a newer Kubernetes patch release and downgrade again, on four nodes, while clients write and a pod
 serves.
 """
 
@@ -36,9 +36,9 @@ NEW_IMAGES = sorted(set(catalog.get_release(NEW).images.values()) - set(catalog.
 
 @pytest.fixture(scope="module")
 def fleet() -> Iterator[RunningLab]:
-    """A lab with one control plane node and two workers at the older release. Only the last worker uses Docker."""
-    running_lab = RunningLab(Lab("patches", 3))
-    result = lab_command("up", "--name", "patches", "--servers", "3", "--kubernetes", OLD, "--runtime", "containerd")
+    """A lab with one control plane node and three workers at the older release. Only the last worker uses Docker."""
+    running_lab = RunningLab(Lab("patches", 4))
+    result = lab_command("up", "--name", "patches", "--servers", "4", "--kubernetes", OLD, "--runtime", "containerd")
     assert result.returncode == 0, result.stdout + result.stderr
     assert running_lab.fairlead("node", "label", running_lab.lab.nodes[-1], DOCKER_LABEL).ok
     converted = apply_release(running_lab, OLD)
@@ -118,7 +118,7 @@ class LoadClient:
 
 @pytest.fixture
 def address(fleet: RunningLab) -> Iterator[str]:
-    """The IP address of an nginx pod on the containerd worker. The Docker worker also gets a pod."""
+    """The IP address of an nginx pod on a containerd worker. The other workers also get a pod."""
     workers = fleet.lab.nodes[1:]
     for worker in workers:
         override = json.dumps({"spec": {"nodeName": worker}})
@@ -170,7 +170,7 @@ def test_upgrade_and_downgrade_lose_no_writes_or_requests(fleet: RunningLab, add
 
 def test_broken_kubelet_stops_the_rollout_and_is_rolled_back(fleet: RunningLab) -> None:
     """On the first worker, the new kubelet tag points to an image without a kubelet."""
-    _, worker, last = fleet.lab.nodes
+    _, worker, next_in_pool, _ = fleet.lab.nodes  # The Docker worker has its own pool, so it is in the first wave.
     plan = json.loads(fleet.fairlead("plan", "-f", str(write_release_spec(fleet, NEW)), "-o", "json").output)
     new_images = (change["new_image"] for change in plan["image_changes"])
     [kubelet] = (image for image in new_images if image.startswith(NEW_KUBELET_IMAGE))
@@ -188,7 +188,7 @@ def test_broken_kubelet_stops_the_rollout_and_is_rolled_back(fleet: RunningLab) 
         )
         after = get_component_ids(fleet)
         assert after[worker]["kubelet"] == before[worker]["kubelet"]
-        assert after[last] == before[last], "the rollout must stop before the next node"
+        assert after[next_in_pool] == before[next_in_pool], "the rollout must stop before the next node"
     finally:
         fleet.on_server(f"docker tag kept:1 {kubelet} && docker rmi kept:1", node=worker)
     assert apply_release(fleet, NEW).ok
