@@ -98,3 +98,29 @@ def test_older_agent_does_not_prune_objects_it_cannot_manage():
     world.run()
     assert world.assignments["id-lab-3"].objects
     assert list_pruned(world, 3) == set()
+
+
+def start_ready_moves(world):
+    """Store new assignments without letting any agent report on them."""
+    while moves := world.ready():
+        world.perform(moves)
+
+
+@pytest.mark.parametrize("control_planes", [(1,), (1, 2, 3)])
+def test_object_that_returns_during_its_deletion_needs_a_new_report(control_planes):
+    placement = build_placement(*control_planes)
+    world = create_world(**placement, tenants=SHOP)
+    world.apply(**placement)
+    start_ready_moves(world)
+    assert ROLE_BINDING in {removal.name for removal in world.assignments["id-lab-1"].removals}
+
+    world.apply(**placement, tenants=SHOP)
+    start_ready_moves(world)
+
+    # A slow agent can still receive the deletion, so its earlier report proves nothing.
+    assert ("id-lab-1", (Subject.OBJECT, ROLE_BINDING)) in world.list_pending_work()
+    assert not world.progress().done
+    world.settle_all()
+    assert (world.plan(), world.progress().done) == ((), True)
+    world.apply(**placement, tenants=SHOP)
+    assert world.plan() == ()

@@ -6,6 +6,9 @@ It corrects this when it catches up, but if it leaves first, its last writes are
 Object digests and removal hashes therefore include a stamp of the set of writers. When a writer leaves, the others
 apply everything again, and an operation waits for that as for any other object. A new writer takes over pending prunes,
 because it may be the only writer left before they finish.
+
+A writer that lags behind can also delete an object that is desired again. Its last report still shows the object as
+applied, so a returning object gets a new digest, which only a report from after the deletion can match.
 """
 
 from __future__ import annotations
@@ -23,6 +26,7 @@ from fairlead_wire.protocol.assignment import Assignment, ObjectSpec, Removal, R
 from fairlead_wire.protocol.task import compute_digest
 
 _EMPTY_ASSIGNMENT = Assignment()
+_REISSUE_MARK = "/r"
 
 
 @dataclass(frozen=True)
@@ -111,6 +115,26 @@ def stamp_removal(removal: Removal, stamp: str, revision: int) -> Removal:
     if removal.hash.partition("/")[2] == stamp:
         return removal
     return replace(removal, hash=f"r{revision}/{stamp}".removesuffix("/"))
+
+
+def reissue_returning_objects(desired: Assignment, current: Assignment) -> Assignment:
+    """Return a node's desired assignment with a new digest for each object whose deletion the node was sent.
+
+    Such an object keeps its new digest until the object changes.
+    """
+    deleted_names = {removal.name for removal in current.removals if removal.kind is RemovalKind.OBJECT}
+    reissued = {spec.name: spec for spec in current.objects if _REISSUE_MARK in spec.digest}
+    if not deleted_names and not reissued:
+        return desired
+
+    def reissue(spec: ObjectSpec) -> ObjectSpec:
+        prefix = f"{spec.digest}{_REISSUE_MARK}"
+        if spec.name.removeprefix(PATCH_PREFIX) in deleted_names:
+            return replace(spec, digest=f"{prefix}{current.revision + 1}")
+        previous = reissued.get(spec.name)
+        return previous if previous is not None and previous.digest.startswith(prefix) else spec
+
+    return replace(desired, objects=tuple(map(reissue, desired.objects)))
 
 
 @cache_per_instance

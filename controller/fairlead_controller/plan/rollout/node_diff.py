@@ -22,6 +22,7 @@ from fairlead_controller.plan.desired.object_writers import (
     can_recreate_pruned_objects,
     compute_writer_stamp,
     find_handover,
+    reissue_returning_objects,
     stamp_removal,
 )
 from fairlead_controller.plan.desired.releases import list_former_paths
@@ -389,7 +390,21 @@ def get_current_assignment(cluster: Cluster, node: Node, state: ClusterState) ->
     return current if current.cluster == cluster.name else Assignment(cluster.name, node.name, current.revision)
 
 
-_NODE_DIFF_MEMO = ClusterMemo(NodeDiff)
+def _build_node_diff(
+    node: Node,
+    claim: Claim,
+    previous_claim: Claim | None,
+    desired: Assignment,
+    writers: ObjectWriters,
+    current: Assignment,
+    finished: frozenset[Removal],
+) -> NodeDiff:
+    return NodeDiff(
+        node, claim, previous_claim, reissue_returning_objects(desired, current), writers, current, finished
+    )
+
+
+_NODE_DIFF_MEMO = ClusterMemo(_build_node_diff)
 _NODE_REMOVAL_MEMO = ClusterMemo(NodeRemoval)
 _NO_WRITER = ObjectWriters()
 _EMPTY_ASSIGNMENT = Assignment()
