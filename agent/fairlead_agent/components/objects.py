@@ -30,11 +30,9 @@ from fairlead_agent.host.paths import HostPaths
 from fairlead_wire.kubernetes.annotations import MANIFESTS, get_object_policy
 from fairlead_wire.kubernetes.managed_keys import MANAGED_KEYS, read_managed_keys
 from fairlead_wire.kubernetes.prune_rules import KEPT_BECAUSE
-from fairlead_wire.protocol.assignment import ObjectSpec
+from fairlead_wire.protocol.assignment import PATCH_PREFIX, ObjectSpec
 from fairlead_wire.protocol.task import to_canonical_json
 
-PATCH_PREFIX = "patch/"
-"""Objects whose names have this prefix are owned by others and only patched, such as the kubelet's Node."""
 RETRYABLE_STATUSES = frozenset({404, 408, 409, 429})
 """Statuses that a retry may fix: a namespace or type that does not exist yet, a conflict, or too many requests."""
 

@@ -392,7 +392,7 @@ def _observe_removed_objects(view: View) -> Iterator[Observation]:
 
     This retracts the earlier report, so that the object does not count as healthy if it is assigned again.
     """
-    removed_names = {removal.name for removal in view.assignment.removals if removal.kind is RemovalKind.OBJECT}
+    removed_names = {name for removal in view.assignment.removals for name in removal.object_names}
     if removed_names:
         for name in sorted(removed_names - {spec.name for spec in view.assignment.objects}):
             yield _build_observation(Subject.OBJECT, name)

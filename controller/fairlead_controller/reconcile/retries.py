@@ -11,7 +11,7 @@ from fairlead_controller.model.move import Move, MoveAction
 from fairlead_controller.model.operation import Operation
 from fairlead_controller.plan.rollout.schedule import StateChanges
 from fairlead_controller.store.port import Repositories
-from fairlead_wire.protocol.assignment import RemovalKind, Subject
+from fairlead_wire.protocol.assignment import Subject
 from fairlead_wire.protocol.task import TaskState
 
 Identity = tuple[Subject, str]
@@ -65,7 +65,7 @@ def find_dropped_removals(repositories: Repositories, changes: StateChanges) -> 
         new_names = {removal.name for removal in assignment.removals}
         removals = [item for item in repositories.assignments.get(node_id).removals if item.name not in new_names]
         if removals:
-            objects = ((Subject.OBJECT, item.name) for item in removals if item.kind is RemovalKind.OBJECT)
+            objects = ((Subject.OBJECT, name) for item in removals for name in item.object_names)
             dropped[node_id] = frozenset((Subject.REMOVAL, item.name) for item in removals).union(objects)
     return dropped
 

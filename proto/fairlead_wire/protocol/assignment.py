@@ -27,6 +27,9 @@ from fairlead_wire.protocol.task import (
 CONNECTIVITY_CHECK_PORT = 7074
 """The port in the pod network on which each agent accepts the connectivity checks of other agents."""
 
+PATCH_PREFIX = "patch/"
+"""Objects whose names have this prefix are owned by others and only patched, such as the kubelet's Node."""
+
 
 class RemovalKind(StrEnum):
     """What an agent must remove: a component's container, a Kubernetes object or Fairlead's traces on the host."""
@@ -204,6 +207,13 @@ class Removal:
     def key(self) -> str:
         """The key of this removal request in a node's desired state: "removal/KIND/NAME"."""
         return f"removal/{self.kind}/{self.name}"
+
+    @property
+    def object_names(self) -> tuple[str, ...]:
+        """The names of the object specs that this removal undoes. Deleting a Node also undoes its patch."""
+        if self.kind is not RemovalKind.OBJECT:
+            return ()
+        return (self.name, f"{PATCH_PREFIX}{self.name}") if self.name.startswith("node/") else (self.name,)
 
 
 @dataclass(frozen=True)

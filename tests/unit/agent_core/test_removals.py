@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from dataclasses import replace
 
+import pytest
+
 from fairlead_testing.agent.harness import AgentHarness, run_agent
 from fairlead_testing.agent.tasks import build_assignment, build_service, with_file_input
 from fairlead_testing.virtual_time import run_virtual
@@ -129,19 +131,19 @@ def test_cluster_can_be_reinstalled_on_reverted_host() -> None:
     run_virtual(main())
 
 
-def test_objects_are_removed_through_the_apiserver_of_this_node() -> None:
+@pytest.mark.parametrize(("name", "removal_name"), [("role/a", "role/a"), ("patch/node/a", "node/a")])
+def test_objects_are_removed_through_the_apiserver_of_this_node(name: str, removal_name: str) -> None:
     async def main() -> None:
         async with run_agent("kube-apiserver:1") as agent:
-            spec = ObjectSpec.from_manifest("role/a", "/apis/a", "{}")
+            spec = ObjectSpec.from_manifest(name, "/apis/a", "{}")
             await agent.assign(build_assignment(API, spec))
             await agent.until(lambda: "/apis/a" in agent.objects.manifests)
-            removal = Removal(RemovalKind.OBJECT, "role/a", path="/apis/a")
+            await agent.until(lambda: agent.get_observation(name, Subject.OBJECT).state is TaskState.HEALTHY)
+            removal = Removal(RemovalKind.OBJECT, removal_name, path="/apis/a")
             await agent.assign(_with_removals(build_assignment(API, revision=2), removal))
-            await _wait_for_removal(agent, "role/a")
+            await _wait_for_removal(agent, removal_name)
             assert not agent.objects.manifests
-            assert agent.get_observation("role/a", Subject.OBJECT).state is TaskState.PENDING, (
-                "it is called healthy no longer"
-            )
+            assert agent.get_observation(name, Subject.OBJECT).state is TaskState.PENDING
 
     run_virtual(main())
 

@@ -190,11 +190,11 @@ async def test_retried_failure_is_discarded(store: FlakyStore) -> None:
 
 
 async def test_pruned_object_leaves_no_report_unless_it_was_applied_again(store: FlakyStore) -> None:
-    removals = tuple(Removal(RemovalKind.OBJECT, name, "r1", "") for name in ("pruned", "returned"))
-    retracted = Observation(Subject.OBJECT, "pruned", "", TaskState.PENDING, sequence=1)
+    removals = tuple(Removal(RemovalKind.OBJECT, name, "r1", "") for name in ("pruned", "node/a", "returned"))
+    retracted = [Observation(Subject.OBJECT, name, sequence=1) for name in ("pruned", "patch/node/a")]
     applied = Observation(Subject.OBJECT, "returned", "hash", TaskState.HEALTHY, sequence=2)
     store.now(lambda r: r.assignments.put("n1", Assignment(revision=1, removals=removals)))
-    store.now(lambda r: r.observations.put("n1", [retracted, applied]))
+    store.now(lambda r: r.observations.put("n1", [*retracted, applied]))
     changes = StateChanges(assignments={"n1": Assignment(revision=2)})
     store.now(lambda r: discard_observations(r, find_dropped_removals(r, changes)))
     assert store.now(lambda r: r.observations.list_for_node("n1")) == (applied,)

@@ -106,21 +106,48 @@ def start_ready_moves(world):
         world.perform(moves)
 
 
+def assert_change_awaits_new_report(world, name):
+    """A slow agent can still receive the object's deletion, so its earlier report must not complete the change."""
+    assert ("id-lab-1", (Subject.OBJECT, name)) in world.list_pending_work()
+    assert not world.progress().done
+    world.run()
+    assert world.progress().done
+
+
 @pytest.mark.parametrize("control_planes", [(1,), (1, 2, 3)])
 def test_object_that_returns_during_its_deletion_needs_a_new_report(control_planes):
     placement = build_placement(*control_planes)
     world = create_world(**placement, tenants=SHOP)
-    world.apply(**placement)
-    start_ready_moves(world)
-    assert ROLE_BINDING in {removal.name for removal in world.assignments["id-lab-1"].removals}
+    for _ in range(2):
+        world.apply(**placement)
+        start_ready_moves(world)
+        assert ROLE_BINDING in {removal.name for removal in world.assignments["id-lab-1"].removals}
+        world.apply(**placement, tenants=SHOP)
+        start_ready_moves(world)
+        assert_change_awaits_new_report(world, ROLE_BINDING)
 
-    world.apply(**placement, tenants=SHOP)
-    start_ready_moves(world)
-
-    # A slow agent can still receive the deletion, so its earlier report proves nothing.
-    assert ("id-lab-1", (Subject.OBJECT, ROLE_BINDING)) in world.list_pending_work()
-    assert not world.progress().done
-    world.settle_all()
-    assert (world.plan(), world.progress().done) == ((), True)
     world.apply(**placement, tenants=SHOP)
     assert world.plan() == ()
+    world.apply(**placement, tenants={"shop": {"admins": ["bob"]}})
+    world.run()
+    [binding] = (spec for spec in world.assignments["id-lab-1"].objects if spec.name == ROLE_BINDING)
+    assert "bob" in binding.manifest
+
+
+def test_node_that_returns_during_its_deletion_needs_a_new_report():
+    def is_deletion_requested():
+        return "node/lab-2" in {removal.name for removal in world.assignments["id-lab-1"].removals}
+
+    with_worker = build_placement(1) | {"workers": {"match": {}}}
+    world = World((build_node(1), build_node(2)), build_cluster(**with_worker))
+    world.run()
+    world.apply(**with_worker | {"workers": {"match": {"role": "none"}}})
+    for _ in range(50):
+        world.settle_all()
+        start_ready_moves(world)
+        if is_deletion_requested():
+            break
+    assert is_deletion_requested()
+    world.apply(**with_worker)
+    start_ready_moves(world)
+    assert_change_awaits_new_report(world, "patch/node/lab-2")

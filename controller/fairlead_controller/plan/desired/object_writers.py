@@ -19,10 +19,9 @@ from dataclasses import dataclass, replace
 from fairlead_controller.model.cluster_state import ClusterState
 from fairlead_controller.model.node import Claim, NodeRole
 from fairlead_controller.plan.catalog import APISERVER
-from fairlead_controller.plan.desired.objects import PATCH_PREFIX
 from fairlead_controller.plan.memo import cache_per_instance
 from fairlead_controller.plan.observations import is_removed
-from fairlead_wire.protocol.assignment import Assignment, ObjectSpec, Removal, RemovalKind
+from fairlead_wire.protocol.assignment import PATCH_PREFIX, Assignment, ObjectSpec, Removal, RemovalKind
 from fairlead_wire.protocol.task import compute_digest
 
 _EMPTY_ASSIGNMENT = Assignment()
@@ -122,14 +121,14 @@ def reissue_returning_objects(desired: Assignment, current: Assignment) -> Assig
 
     Such an object keeps its new digest until the object changes.
     """
-    deleted_names = {removal.name for removal in current.removals if removal.kind is RemovalKind.OBJECT}
+    deleted_names = {name for removal in current.removals for name in removal.object_names}
     reissued = {spec.name: spec for spec in current.objects if _REISSUE_MARK in spec.digest}
     if not deleted_names and not reissued:
         return desired
 
     def reissue(spec: ObjectSpec) -> ObjectSpec:
         prefix = f"{spec.digest}{_REISSUE_MARK}"
-        if spec.name.removeprefix(PATCH_PREFIX) in deleted_names:
+        if spec.name in deleted_names:
             return replace(spec, digest=f"{prefix}{current.revision + 1}")
         previous = reissued.get(spec.name)
         return previous if previous is not None and previous.digest.startswith(prefix) else spec

@@ -39,7 +39,7 @@ from fairlead_controller.plan.k8s_objects import (
 from fairlead_wire.kubernetes.annotations import get_object_policy
 from fairlead_wire.kubernetes.managed_keys import MANAGED_KEYS, ManagedKeys
 from fairlead_wire.protocol import draining
-from fairlead_wire.protocol.assignment import Assignment, ObjectSpec, Removal, RemovalKind
+from fairlead_wire.protocol.assignment import PATCH_PREFIX, Assignment, ObjectSpec, Removal, RemovalKind
 from fairlead_wire.protocol.task import to_canonical_json
 
 _CLUSTER_RESOURCES = {
@@ -58,7 +58,6 @@ _CLUSTER_RESOURCES = {
 """
 
 CONTROL_PLANE_LABEL = "node-role.kubernetes.io/control-plane"
-PATCH_PREFIX = "patch/"
 CONTROL_PLANE_TAINT = {"key": CONTROL_PLANE_LABEL, "effect": "NoSchedule"}
 RUNTIME_LABEL = "runtime.fairlead.dev/"
 DNS_SERVICE = "kube-dns"

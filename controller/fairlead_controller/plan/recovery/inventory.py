@@ -11,8 +11,8 @@ from dataclasses import dataclass
 from ipaddress import IPv4Address, IPv4Network
 
 from fairlead_controller.model.node import NodeRole
-from fairlead_controller.plan.desired.objects import CONTROL_PLANE_LABEL, DNS_SERVICE, PATCH_PREFIX, RUNTIME_LABEL
-from fairlead_wire.protocol.assignment import Assignment
+from fairlead_controller.plan.desired.objects import CONTROL_PLANE_LABEL, DNS_SERVICE, RUNTIME_LABEL
+from fairlead_wire.protocol.assignment import PATCH_PREFIX, Assignment
 
 _NODE_PATCH = f"{PATCH_PREFIX}node/"
 _DNS_SLICE = f"endpointslice/kube-system/{DNS_SERVICE}-"

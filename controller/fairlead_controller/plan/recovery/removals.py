@@ -17,6 +17,7 @@ from fairlead_controller.plan.rollout.node_diff import NodeDiff, compute_cluster
 from fairlead_wire.kubernetes.annotations import get_object_policy
 from fairlead_wire.kubernetes.helm_releases import is_release
 from fairlead_wire.protocol.actions import ActionKind
+from fairlead_wire.protocol.assignment import PATCH_PREFIX
 
 
 def list_removals(state: ClusterState, reported: Set[str], witnesses: Set[str]) -> tuple[str, ...]:
@@ -71,6 +72,6 @@ def _list_object_losses(node_diff: NodeDiff) -> Iterator[str]:
     for spec in node_diff.current.objects:
         if spec.name not in desired and spec.path and not objects.is_drain(spec):
             verb = "stop managing" if get_object_policy(spec).keep_on_removal or is_release(spec.name) else "remove"
-            yield f"{verb} {spec.name.removeprefix(objects.PATCH_PREFIX)}"
+            yield f"{verb} {spec.name.removeprefix(PATCH_PREFIX)}"
         elif get_object_policy(spec).owner and desired.get(spec.name) != spec.manifest:
             yield f"overwrite {spec.name}"

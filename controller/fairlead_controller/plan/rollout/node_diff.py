@@ -33,6 +33,7 @@ from fairlead_controller.plan.rollout.pruning import build_prune_request, explai
 from fairlead_wire.kubernetes.annotations import get_object_policy
 from fairlead_wire.kubernetes.helm_releases import is_release
 from fairlead_wire.protocol.assignment import (
+    PATCH_PREFIX,
     Assignment,
     CertificateSpec,
     FileSpec,
@@ -202,7 +203,7 @@ class NodeDiff:
         names = {spec.name for spec in self.desired.objects}
         if not names:  # the node applies no objects, so it must not take them all for obsolete
             return ()
-        desired_names = {name.removeprefix(objects.PATCH_PREFIX) for name in names}
+        desired_names = {name.removeprefix(PATCH_PREFIX) for name in names}
         obsolete = (spec for spec in self._previous_object_assignment.objects if spec.name not in names and spec.path)
         return tuple(spec for spec in obsolete if self._can_prune(spec, desired_names))
 
@@ -230,7 +231,7 @@ class NodeDiff:
         Each remains until it is complete and no other writer can undo it.
         """
         revision = self.current.revision + 1
-        desired_names = {spec.name.removeprefix(objects.PATCH_PREFIX) for spec in self.desired.objects}
+        desired_names = {spec.name.removeprefix(PATCH_PREFIX) for spec in self.desired.objects}
         requested = [
             removal
             for removal in self._previous_object_assignment.removals

@@ -5,11 +5,11 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from fairlead_controller.model.cluster_state import ClusterState
-from fairlead_controller.plan.desired.objects import PATCH_PREFIX
 from fairlead_controller.plan.impact.data_loss import find_unsafe_deletions
 from fairlead_controller.plan.rollout.node_diff import compute_cluster_diff
 from fairlead_wire.errors import Problem
 from fairlead_wire.kubernetes.annotations import get_object_policy
+from fairlead_wire.protocol.assignment import PATCH_PREFIX
 
 
 def find_object_conflicts(state: ClusterState) -> Iterator[Problem]:
