@@ -14,7 +14,7 @@ from dataclasses import dataclass, field, replace
 from functools import partial
 from ipaddress import IPv4Address
 from types import SimpleNamespace
-from typing import Any, cast
+from typing import Any
 
 from fairlead.agent.v1 import inspection_pb2
 from fairlead_controller.api.actions.image_checks import check_planned_images
@@ -189,6 +189,20 @@ def _prepare_status(count: int) -> Work:
     return show_status
 
 
+UNUSED_BY_PREFLIGHT = (
+    "agent_image",
+    "backups",
+    "clock",
+    "endpoints",
+    "feed",
+    "images",
+    "instructions",
+    "observations",
+    "reconciler",
+    "relays",
+)
+
+
 @dataclass
 class FaultyServers:
     """Reports cloned servers behind a firewall and a proxy, which triggers every check that reads other nodes."""
@@ -219,11 +233,12 @@ def prepare_preflight(count: int) -> Callable[[], FaultyServers]:
     nodes = [replace(node, facts=replace(node.facts, machine_id="cloned")) for node in build_nodes(count)]
     members = [(node, NodeRole.WORKER if index else NodeRole.CONTROL_PLANE) for index, node in enumerate(nodes)]
     fleet, cluster = build_fleet(nodes), build_large_cluster(network={"pods": "10.0.0.0/11"})
+    unused = dict.fromkeys(UNUSED_BY_PREFLIGHT)
 
     def check_servers() -> FaultyServers:
         servers, peers = FaultyServers(fleet.nodes_by_id), PeerIndex.from_members(members)
         sessions = SimpleNamespace(get_connected_ids=lambda: fleet.reachable)
-        deps = cast(ApiDependencies, SimpleNamespace(store=MemoryStore(), inspections=servers, sessions=sessions))
+        deps = ApiDependencies(store=MemoryStore(), inspections=servers, sessions=sessions, **unused)
         targets = [PreflightTarget(node, role, cluster, peers=peers) for node, role in members]
         results = asyncio.run(run_preflight(deps, targets, fleet))
         expected = {"machine-id", "firewall", "proxy", "address-ranges"}
