@@ -52,6 +52,18 @@ read_settings() {
     nsenter --target=1 --mount -- sh -c "cat $trust_store" 2>/dev/null | cksum
 }
 
+# Returns when two consecutive readings agree, and differ from the daemon's settings ($1). Each restart closes the pods'
+# exec sessions, and update-ca-certificates writes in several steps, even if its result is the same as before.
+wait_for_new_settings() {
+    previous=$1
+    while true; do
+        sleep 5
+        current=$(read_settings)
+        if [ "$current" != "$1" ] && [ "$current" = "$previous" ]; then return; fi
+        previous=$current
+    done
+}
+
 install_programs
 daemon=
 trap 'kill "$daemon" 2>/dev/null && wait "$daemon"; exit 0' TERM INT
@@ -59,7 +71,7 @@ while true; do
     settings=$(read_settings)
     run_daemon "$@" &
     daemon=$!
-    (while [ "$(read_settings)" = "$settings" ]; do sleep 10; done; kill "$daemon") &
+    (wait_for_new_settings "$settings"; kill "$daemon") &
     watcher=$!
     code=0
     wait "$daemon" || code=$?
