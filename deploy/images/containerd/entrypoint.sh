@@ -53,7 +53,7 @@ read_settings() {
 }
 
 # Returns when two consecutive readings agree, and differ from the daemon's settings ($1). Each restart closes the pods'
-# exec sessions, and update-ca-certificates writes in several steps, even if its result is the same as before.
+# exec sessions. update-ca-certificates writes in several steps, even if its result is the same as before.
 wait_for_new_settings() {
     previous=$1
     while true; do
