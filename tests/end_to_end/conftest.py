@@ -25,10 +25,12 @@ NODE_COMPONENTS = ("api-proxy", "coredns", RUNTIME_COMPONENT, "flannel", "kube-p
 
 
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
-    """Extend the timeout of every test, because any of them can be the one that waits for a lab to start."""
+    """Extend short timeouts, because any test can be the one that waits for a lab to start."""
+    minimum = UP_TIMEOUT_SECONDS + 300
     for item in items:
-        if "end_to_end" in item.path.parts:
-            item.add_marker(pytest.mark.timeout(UP_TIMEOUT_SECONDS + 300))
+        marker = item.get_closest_marker("timeout")
+        if "end_to_end" in item.path.parts and (marker is None or marker.args[0] < minimum):
+            item.add_marker(pytest.mark.timeout(minimum))
 
 
 def push_images(lab: RunningLab, images: Mapping[str, str]) -> None:
