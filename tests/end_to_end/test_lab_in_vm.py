@@ -22,11 +22,15 @@ from fairlead_cli.lab.images.image_source import AGENT_IMAGES, HOST_IMAGES, NGIN
 from fairlead_cli.lab.images.selection import select_images
 from fairlead_cli.lab.names import AddonSet, Lab
 from fairlead_testing.images.upstream_release import copy_checkout
-from fairlead_testing.lab.control_plane_machine import RELAXED_LEADER_ELECTION
 from fairlead_testing.lab.data_disks import ensure_image_disk
 from fairlead_testing.lab.debian_disk import CLOUD_INIT, write_file_system
 from fairlead_testing.lab.dns_server import start_dns_server
-from fairlead_testing.lab.virtual_machine import get_machine_address, prepare_server_boot, run_virtual_machine
+from fairlead_testing.lab.virtual_machine import (
+    RELAXED_LEADER_ELECTION,
+    get_machine_address,
+    prepare_server_boot,
+    run_virtual_machine,
+)
 
 LAB = Lab("laptop", 1)
 HOST_STEPS = {"engine", "network", "preflight", "images", "lab images", "agent image", "unpacked", "registry"}

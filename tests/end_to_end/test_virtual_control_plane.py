@@ -1,6 +1,7 @@
 """A virtual machine with systemd, cgroup v2 and systemd-resolved is the control plane of a single-node cluster.
 
 FAIRLEAD_VM_DEBIAN selects Debian 12 or 13. Debian 12's Docker is too old, so that machine is upgraded to Docker 29.
+An emulated machine has a slower clock, so its components meet their default deadlines. Timeouts here follow that clock.
 The tests share one machine and run from the least to the most disruptive.
 """
 
@@ -14,7 +15,6 @@ from typing import Any
 import pytest
 
 from fairlead_cli.bringup.wait import wait_until
-from fairlead_testing.lab.bare_servers import run_bare_servers
 from fairlead_testing.lab.control_plane_machine import (
     PRIVATE_ADDRESS,
     PRIVATE_NAME,
@@ -24,16 +24,17 @@ from fairlead_testing.lab.control_plane_machine import (
     ControlPlaneMachine,
     run_control_plane_machine,
 )
+from fairlead_testing.lab.patient_fleet import run_patient_fleet
 from fairlead_testing.lab.virtual_machine import build_deployment
+
+pytestmark = pytest.mark.timeout(3600)
 
 DEBIAN = os.environ.get("FAIRLEAD_VM_DEBIAN", "13")
 HAS_OLD_DOCKER = DEBIAN == "12"
-RECOVERY_TIMEOUT_SECONDS = 600.0
 API_SERVICE_NAME, API_SERVICE_ADDRESS = "kubernetes.default.svc.cluster.local", "10.96.0.1"
 POD, VOLUME_DATA = "keeper", "written before the restarts"
 # These checks measure the speed of the machine that runs the tests, so their findings can be true there.
 SPEED_CHECKS = {"etcd-disk"}
-INSPECTION_ATTEMPTS = 5
 
 
 @pytest.fixture(scope="module")
@@ -41,7 +42,7 @@ def server(tmp_path_factory: pytest.TempPathFactory) -> Iterator[ControlPlaneMac
     """A joined server with Debian's Docker in its default configuration."""
     directory = tmp_path_factory.mktemp("machine")  # A socket path must be short.
     with (
-        run_bare_servers(f"debian{DEBIAN}", count=1) as fleet,
+        run_patient_fleet(f"debian{DEBIAN}") as fleet,
         run_control_plane_machine(fleet, DEBIAN, directory) as server,
     ):
         server.join()
@@ -85,7 +86,8 @@ def workload(cluster: ControlPlaneMachine) -> ControlPlaneMachine:
 def wait_for(
     server: ControlPlaneMachine, description: str, check: Callable[[], object], timeout: float = STEP_TIMEOUT_SECONDS
 ) -> None:
-    wait_until(check, description=description, timeout=timeout, advice=server.describe, period=5)
+    patience = server.fleet.patience
+    wait_until(check, description=description, timeout=timeout * patience, advice=server.describe, period=2 * patience)
 
 
 def create_object(server: ControlPlaneMachine, kind: str, name: str, spec: dict[str, Any]) -> None:
@@ -97,18 +99,12 @@ def apply_document(server: ControlPlaneMachine, document: dict[str, Any]) -> Non
     text = json.dumps(document)
     # Validation downloads the OpenAPI schema, which an emulated API server takes long to generate.
     args = ("apply", "--server-side", "--validate=false", "--filename=-")
-    wait_for(
-        server,
-        f"the {document['kind']} is created",
-        lambda: server.fleet.kubectl.try_run(*args, stdin=text, timeout=60).ok,
-    )
+    wait_for(server, f"the {document['kind']} is created", lambda: server.try_kubectl(*args, stdin=text).ok)
 
 
 def run_in_pod(server: ControlPlaneMachine, script: str) -> str:
     """Run a script in the pod and return its output, which is empty if the pod is not running."""
-    return server.fleet.kubectl.try_run(
-        "exec", f"deployment/{POD}", "--", "sh", "-c", script, timeout=60
-    ).output.strip()
+    return server.try_kubectl("exec", f"deployment/{POD}", "--", "sh", "-c", script).output.strip()
 
 
 def resolve_in_pod(server: ControlPlaneMachine, name: str) -> str:
@@ -117,7 +113,7 @@ def resolve_in_pod(server: ControlPlaneMachine, name: str) -> str:
 
 
 def read_pod_field(server: ControlPlaneMachine, pod: str, path: str) -> str:
-    return server.fleet.kubectl.try_run("get", "pod", pod, f"--output=jsonpath={{{path}}}", timeout=60).output
+    return server.try_kubectl("get", "pod", pod, f"--output=jsonpath={{{path}}}").output
 
 
 def run_new_pod(server: ControlPlaneMachine, name: str, script: str, memory: str = "64Mi") -> str:
@@ -141,17 +137,13 @@ def wait_for_recovery(server: ControlPlaneMachine) -> None:
         server,
         "the cluster has recovered",
         lambda: resolve_in_pod(server, API_SERVICE_NAME) == API_SERVICE_ADDRESS and server.is_cluster_ready(),
-        RECOVERY_TIMEOUT_SECONDS,
     )
 
 
 def list_findings(server: ControlPlaneMachine) -> dict[str, Any]:
-    """Return the preflight findings. An inspection that times out is repeated, because emulation saturates the CPUs."""
-    for _ in range(INSPECTION_ATTEMPTS):
-        findings = server.check_node()
-        if findings.keys().isdisjoint({"inspection", "reachable"}):
-            break
-    return {check: finding for check, finding in findings.items() if check not in SPEED_CHECKS}
+    """Return the preflight findings that do not depend on the machine that runs the tests."""
+    ignored = SPEED_CHECKS | server.expected_findings
+    return {check: finding for check, finding in server.check_node().items() if check not in ignored}
 
 
 def test_server_has_systemd_cgroup_v2_and_resolved(server: ControlPlaneMachine) -> None:
@@ -170,11 +162,12 @@ def test_preflight_reports_only_what_a_default_installation_is_missing(server: C
 
 
 def test_preflight_has_no_findings_after_the_remedies(prepared_server: ControlPlaneMachine) -> None:
-    assert list_findings(prepared_server) == {}
+    assert prepared_server.check_node().keys() - SPEED_CHECKS == prepared_server.expected_findings
 
 
 def test_cluster_becomes_ready(cluster: ControlPlaneMachine) -> None:
     wait_for(cluster, "the cluster is ready", cluster.is_cluster_ready)
+    assert cluster.list_crashed_components() == []
 
 
 def test_pod_writes_to_a_volume_on_the_server(workload: ControlPlaneMachine) -> None:
@@ -209,6 +202,8 @@ def test_preflight_has_no_findings_on_a_running_node(workload: ControlPlaneMachi
 def test_docker_restart_keeps_the_pod_running(workload: ControlPlaneMachine) -> None:
     list_processes = "pgrep --full '^sleep infinity'; pgrep --exact etcd; pgrep --exact kube-apiserver"
     before = workload.machine.shell(list_processes)
+    # The boot and the setup have started Docker three times, which is systemd's limit for one minute.
+    workload.machine.shell("systemctl reset-failed docker.service")
     workload.machine.shell("systemctl restart docker.service", STEP_TIMEOUT_SECONDS)
     wait_for_recovery(workload)
     assert run_new_pod(workload, "after-restart", "getent hosts kubernetes") == "Completed"

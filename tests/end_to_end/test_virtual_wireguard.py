@@ -1,8 +1,8 @@
 """Two Debian virtual machines encrypt their pod traffic with the kernel's WireGuard.
 
-The machines are unmodified worker nodes. An emulated control plane is too slow, so a lab server runs it, with WireGuard
-in user space. Emulated machines have a slower clock, so the controller and the control plane wait longer for their
-heartbeats. The tests run in order, and the last one removes a node.
+The machines are unmodified worker nodes. To save CPU time, a lab server runs the control plane, with WireGuard in user
+space. Emulated machines have a slower clock, so the controller and the control plane wait longer for their heartbeats.
+The tests run in order, and the last one removes a node.
 """
 
 import json
@@ -14,14 +14,13 @@ import pytest
 
 from fairlead_cli.lab import network
 from fairlead_testing.lab import userspace_flannel
-from fairlead_testing.lab.bare_servers import run_bare_servers
-from fairlead_testing.lab.control_plane_machine import RELAXED_LEADER_ELECTION
 from fairlead_testing.lab.data_disks import ensure_image_disk
 from fairlead_testing.lab.debian_disk import WITH_WIREGUARD_TOOLS
 from fairlead_testing.lab.dns_server import start_dns_server
 from fairlead_testing.lab.encrypted_cluster import EncryptedCluster
+from fairlead_testing.lab.patient_fleet import run_patient_fleet
 from fairlead_testing.lab.virtual_machine import (
-    EMULATED_CLOCK_SLOWDOWN,
+    RELAXED_LEADER_ELECTION,
     get_machine_address,
     prepare_server_boot,
     run_virtual_machine,
@@ -43,18 +42,6 @@ SPEC = {
         "kube-scheduler": {"args": RELAXED_LEADER_ELECTION},
     },
 }
-CONTROLLER_STARTUP_HOOK = f"""
-import sys
-
-if "serve" in sys.orig_argv:
-    from functools import partial
-    from fairlead_controller.api.actions import preflight
-    from fairlead_controller.dispatch import server, sessions
-
-    preflight.INSPECT_TIMEOUT_SECONDS *= {EMULATED_CLOCK_SLOWDOWN}
-    patient = sessions.SessionSettings(missed=3 * {EMULATED_CLOCK_SLOWDOWN}, hello=10 * {EMULATED_CLOCK_SLOWDOWN})
-    server.DispatchSettings = partial(server.DispatchSettings, patient)
-"""
 # Emulation needs minutes to compile AppArmor's profiles, and to restart Docker for a new disk or network.
 KERNEL_OPTIONS = (
     "apparmor=0 systemd.hostname={node} systemd.mount-extra=/dev/vdb:/var/lib/docker:ext4 systemd.show_status=no "
@@ -88,19 +75,15 @@ def start_workers(fleet, stack, create_directory):
 
 def is_inspected(fleet, node):
     """Return whether `fairlead node check` can inspect all of a server."""
-    result = fleet.fairlead("node", "check", node, "-o", "json", timeout=60 * fleet.patience)
+    result = fleet.fairlead("node", "check", node, "-o", "json")
     checks = {finding["check"] for report in json.loads(result.output or "[]") for finding in report["findings"]}
     return bool(result.output) and not checks & {"inspection", "reachable"}
 
 
 @pytest.fixture(scope="module")
 def cluster(tmp_path_factory):
-    hooks = tmp_path_factory.mktemp("hooks")
-    (hooks / "sitecustomize.py").write_text(CONTROLLER_STARTUP_HOOK)
     with ExitStack() as stack:
-        stack.enter_context(pytest.MonkeyPatch.context()).setenv("PYTHONPATH", str(hooks), prepend=":")
-        fleet = stack.enter_context(run_bare_servers("tunnel", count=1))
-        fleet.patience = EMULATED_CLOCK_SLOWDOWN
+        fleet = stack.enter_context(run_patient_fleet("tunnel"))
         userspace_flannel.install(CONTROL_PLANE)
         fleet.join()
         cluster = EncryptedCluster(fleet, start_workers(fleet, stack, tmp_path_factory.mktemp))

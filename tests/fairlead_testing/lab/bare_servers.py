@@ -31,6 +31,7 @@ from fairlead_testing.lab.workloads import extend_spec
 NGINX_GREETING = "Welcome to nginx!"
 CONNECTED_LOG_LINE = "connected to the controller (session"
 BOOT_TIMEOUT_SECONDS = 60.0
+COMMAND_TIMEOUT_SECONDS = 60.0
 APPLY_TIMEOUT_SECONDS = 300.0
 SKIPPED_STEPS = ("cluster", "components", "pod")
 HTTP_GET_SCRIPT = """\
@@ -126,9 +127,9 @@ class BareServers:
 
     # Fleet
 
-    def fairlead(self, *args: str, timeout: float = 60) -> CommandResult:
+    def fairlead(self, *args: str, timeout: float | None = None) -> CommandResult:
         """Run a `fairlead` command and return its result."""
-        return product_cli.try_fairlead(self.lab, *args, timeout=timeout)
+        return product_cli.try_fairlead(self.lab, *args, timeout=timeout or COMMAND_TIMEOUT_SECONDS * self.patience)
 
     def json(self, *args: str) -> Any:
         """Run a `fairlead` command with `-o json` and return the parsed output, regardless of the exit code."""

@@ -9,10 +9,11 @@ import json
 from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass
-from functools import partial
 from pathlib import Path
 from typing import Any
 
+from fairlead_agent.runtime.container_spec import COMPONENT_LABEL
+from fairlead_cli.bringup.processes import CommandResult
 from fairlead_cli.bringup.wait import wait_until
 from fairlead_cli.builder.builder import ImageBuilder
 from fairlead_cli.lab import network
@@ -25,6 +26,7 @@ from fairlead_testing.lab.virtual_machine import (
     get_machine_address,
     prepare_server_boot,
     run_virtual_machine,
+    slow_clock_if_emulated,
 )
 
 NODE = "metal"
@@ -34,9 +36,9 @@ RECIPES = (
 )
 PUBLIC_NAME, PUBLIC_ADDRESS = "www.public.test", "192.0.2.1"
 PRIVATE_NAME, PRIVATE_ADDRESS = "wiki.corp.test", "192.0.2.2"
-STEP_TIMEOUT_SECONDS, CLUSTER_TIMEOUT_SECONDS = 300.0, 900.0
-APPLY_ATTEMPTS = 3
-"""An emulated component can miss its start timeout, which is sized for real hardware. Another `apply` resumes."""
+# Timeouts follow the guest's clock.
+KUBECTL_TIMEOUT_SECONDS, STEP_TIMEOUT_SECONDS = 60.0, 300.0
+APPLY_TIMEOUT_SECONDS = 400.0  # Longer than a component's start timeout, so that `apply` can report the failure.
 
 SETUP_SCRIPT = """
 echo {node} > /etc/hostname; hostname {node}
@@ -69,12 +71,6 @@ echo fs.inotify.max_user_instances=8192 > /etc/sysctl.d/90-inotify.conf
 sysctl --quiet --load /etc/sysctl.d/90-inotify.conf
 systemctl restart docker.service
 """
-# An emulated API server can stall for longer than the default 10 seconds, after which a leader exits.
-RELAXED_LEADER_ELECTION = {
-    "leader-elect-lease-duration": "60s",
-    "leader-elect-renew-deadline": "50s",
-    "leader-elect-retry-period": "10s",
-}
 
 
 @dataclass(frozen=True)
@@ -83,6 +79,11 @@ class ControlPlaneMachine:
 
     fleet: BareServers
     machine: VirtualMachine
+
+    @property
+    def expected_findings(self) -> set[str]:
+        """The preflight checks that the machine fails by design: a slow clock falls behind the controller's."""
+        return {"clock"} if self.machine.clock_slowdown > 1 else set()
 
     def join(self) -> None:
         """Run the join command from `fairlead token create`, and wait until the agent is connected."""
@@ -95,7 +96,7 @@ class ControlPlaneMachine:
         wait_until(
             lambda: self.fleet.is_agent_connected(NODE) and self.fleet.fairlead("docker", "ps", "--node", NODE).ok,
             description="the agent responds",
-            timeout=STEP_TIMEOUT_SECONDS,
+            timeout=STEP_TIMEOUT_SECONDS * self.fleet.patience,
             advice=self.read_agent_log,
             period=3,
         )
@@ -122,25 +123,26 @@ class ControlPlaneMachine:
             "kubernetes": ImageBuilder().recipes.release,
             "controlPlane": {"nodes": [NODE]},
             "addons": {"metricsServer": False, "networkPolicies": False},
-            "components": {
-                name: {"args": RELAXED_LEADER_ELECTION} for name in ("kube-controller-manager", "kube-scheduler")
-            },
         }
         path = lab.directory / "single-node.yaml"
         document = {"apiVersion": "fairlead/v1", "kind": "Cluster", "metadata": {"name": lab.name}, "spec": spec}
         path.write_text(json.dumps(document), encoding="utf-8")
-        for _ in range(APPLY_ATTEMPTS):
-            result = self.fleet.fairlead("apply", "-f", str(path), timeout=CLUSTER_TIMEOUT_SECONDS)
-            if result.ok or self.has_restarted_component():
-                break
+        skipped = [f"--skip-check={check}" for check in self.expected_findings]
+        timeout = APPLY_TIMEOUT_SECONDS * self.fleet.patience
+        result = self.fleet.fairlead("apply", "-f", str(path), *skipped, timeout=timeout)
         assert result.ok, result.output + result.errors + self.read_agent_log()
         result = self.fleet.fairlead("kubeconfig", lab.name, "--out", str(lab.kubeconfig))
         assert result.ok, result.errors
 
-    def has_restarted_component(self) -> bool:
-        """Return whether Docker has restarted any container, which means that a component crashed."""
-        counts = self.machine.shell("docker inspect --format '{{.RestartCount}}' $(docker ps --all --quiet)")
-        return set(counts.split()) != {"0"}
+    def try_kubectl(self, *args: str, stdin: str | None = None) -> CommandResult:
+        """Run a kubectl command and return its result."""
+        return self.fleet.kubectl.try_run(*args, stdin=stdin, timeout=KUBECTL_TIMEOUT_SECONDS * self.fleet.patience)
+
+    def list_crashed_components(self) -> list[str]:
+        """Return the component containers that Docker has restarted."""
+        template = "{{if .RestartCount}}{{.Name}}{{end}}"
+        containers = f"$(docker ps --all --quiet --filter label={COMPONENT_LABEL})"
+        return self.machine.shell(f"docker inspect --format '{template}' {containers}").split()
 
     def is_cluster_ready(self) -> bool:
         """Return whether `fairlead status` reports the cluster as ready."""
@@ -148,8 +150,7 @@ class ControlPlaneMachine:
 
     def describe(self) -> str:
         """Return the state of the cluster and its pods, and the agent's log, for a failure message."""
-        kubectl = partial(self.fleet.kubectl.try_run, timeout=60)
-        results = (self.fleet.fairlead("status"), kubectl("get", "pods,events", "--all-namespaces"))
+        results = (self.fleet.fairlead("status"), self.try_kubectl("get", "pods,events", "--all-namespaces"))
         return "\n".join([*(result.output + result.errors for result in results), self.read_agent_log()])
 
 
@@ -162,7 +163,8 @@ def run_control_plane_machine(fleet: BareServers, debian: str, directory: Path) 
     start_dns_server(fleet.lab, public, {PUBLIC_NAME: PUBLIC_ADDRESS})
     start_dns_server(fleet.lab, private, {PRIVATE_NAME: PRIVATE_ADDRESS})
     disks = [ensure_image_disk(RECIPES), *([ensure_docker29_disk()] if debian == "12" else [])]
-    with run_virtual_machine(directory, fleet.lab.bridge, prepare_server_boot(DEBIAN_SERVERS[debian], *disks)) as vm:
+    boot = slow_clock_if_emulated(prepare_server_boot(DEBIAN_SERVERS[debian], *disks))
+    with run_virtual_machine(directory, fleet.lab.bridge, boot) as vm:
         vm.wait_for_guest_agent()  # Without a network, the boot would wait for two minutes.
         script = SETUP_SCRIPT.format(node=NODE, address=address, gateway=addresses.host, public=public, private=private)
         vm.shell(script, STEP_TIMEOUT_SECONDS)

@@ -37,6 +37,12 @@ EMULATION_ARGS = ("-accel", "tcg,thread=multi,tb-size=1536", "-cpu", "Westmere")
 # Emulation is about 25 times slower than this machine. At the real rate, the periodic work of an idle cluster fills the
 # CPUs, and deadlines expire. A slower clock divides that work and extends every deadline in the guest.
 EMULATED_CLOCK_SLOWDOWN = 8
+# Under emulation, an API server with a normal clock can stall beyond the default 10 seconds. A leader then exits.
+RELAXED_LEADER_ELECTION = {
+    "leader-elect-lease-duration": "60s",
+    "leader-elect-renew-deadline": "50s",
+    "leader-elect-retry-period": "10s",
+}
 
 
 class VirtualMachine:
@@ -152,12 +158,17 @@ class BootConfig:
     clock_slowdown: int = 1
 
 
+def choose_clock_slowdown() -> int:
+    """Return how many real seconds a guest's second lasts after `slow_clock_if_emulated`."""
+    return EMULATED_CLOCK_SLOWDOWN if _select_accelerator() == EMULATION_ARGS else 1
+
+
 def slow_clock_if_emulated(boot_config: BootConfig) -> BootConfig:
     """Slow the clock of an emulated guest, by overstating the frequency of its time stamp counter (TSC).
 
-    The guest's time of day falls behind, so its controller must run in the guest too.
+    The guest's time of day falls behind. Its controller must run in the guest too, or come from `run_patient_fleet`.
     """
-    if _select_accelerator() != EMULATION_ARGS:
+    if choose_clock_slowdown() == 1:
         return boot_config
     # QEMU passes this machine's TSC to the guest. Unlike "cpu MHz", BogoMIPS is always twice its frequency.
     bogomips = re.findall(r"^bogomips\s*: (\S+)", Path("/proc/cpuinfo").read_text(encoding="ascii"), re.MULTILINE)[0]
