@@ -1,7 +1,7 @@
 """Runs a fleet that waits longer for virtual machines whose clock is slow.
 
-A guest sends its heartbeats by its own clock, so a controller outside it would report the node as lost. The controller
-has no option for these timeouts, so a startup hook extends them.
+A guest times its heartbeats, inspections and connectivity checks by its own clock, so a controller outside it would
+give up too early. The controller has no option for these timeouts, so a startup hook extends them.
 """
 
 from __future__ import annotations
@@ -23,8 +23,10 @@ if "serve" in sys.orig_argv:
     from functools import partial
     from fairlead_controller.api.actions import preflight
     from fairlead_controller.dispatch import server, sessions
+    from fairlead_controller.reconcile import operations
 
     preflight.INSPECT_TIMEOUT_SECONDS *= {factor}
+    operations.CONNECTIVITY_TIMEOUT_SECONDS *= {factor}
     default = sessions.SessionSettings()
     patient = sessions.SessionSettings(missed=default.missed * {factor}, hello=default.hello * {factor})
     server.DispatchSettings = partial(server.DispatchSettings, patient)
