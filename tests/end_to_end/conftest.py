@@ -30,7 +30,7 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
     for item in items:
         marker = item.get_closest_marker("timeout")
         if "end_to_end" in item.path.parts and (marker is None or marker.args[0] < minimum):
-            item.add_marker(pytest.mark.timeout(minimum))
+            item.add_marker(pytest.mark.timeout(minimum), append=False)
 
 
 def push_images(lab: RunningLab, images: Mapping[str, str]) -> None:

@@ -1,7 +1,7 @@
 """A virtual machine with systemd, cgroup v2 and systemd-resolved is the control plane of a single-node cluster.
 
 FAIRLEAD_VM_DEBIAN selects Debian 12 or 13. Debian 12's Docker is too old, so that machine is upgraded to Docker 29.
-An emulated machine has a slower clock, so its components meet their default deadlines. Timeouts here follow that clock.
+An emulated machine has a slower clock, so its components meet their default deadlines. Waits here follow that clock.
 The tests share one machine and run from the least to the most disruptive.
 """
 
@@ -161,7 +161,7 @@ def test_preflight_reports_only_what_a_default_installation_is_missing(server: C
     assert ("20.10" in json.dumps(findings)) == HAS_OLD_DOCKER
 
 
-def test_preflight_has_no_findings_after_the_remedies(prepared_server: ControlPlaneMachine) -> None:
+def test_remedies_resolve_the_preflight_findings(prepared_server: ControlPlaneMachine) -> None:
     assert prepared_server.check_node().keys() - SPEED_CHECKS == prepared_server.expected_findings
 
 
