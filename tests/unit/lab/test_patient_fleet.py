@@ -26,8 +26,11 @@ def test_startup_hook_extends_the_timeouts_of_its_program(command, factors, monk
     for module, name in timeouts:
         monkeypatch.setattr(module, name, 1)
     monkeypatch.setattr(server, "DispatchSettings", server.DispatchSettings)  # restores it after the test
+    default = server.DispatchSettings().sessions
     monkeypatch.setattr("sys.orig_argv", ["python", *command])
 
     exec(STARTUP_HOOK.format(factor=8), {})
 
     assert [getattr(module, name) for module, name in timeouts] == factors
+    sessions = server.DispatchSettings().sessions
+    assert (sessions.missed, sessions.hello) == (default.missed * factors[0], default.hello * factors[0])
