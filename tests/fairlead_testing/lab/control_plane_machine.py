@@ -36,7 +36,7 @@ RECIPES = (
 )
 PUBLIC_NAME, PUBLIC_ADDRESS = "www.public.test", "192.0.2.1"
 PRIVATE_NAME, PRIVATE_ADDRESS = "wiki.corp.test", "192.0.2.2"
-# Timeouts follow the guest's clock.
+# In seconds of the guest's clock.
 KUBECTL_TIMEOUT_SECONDS, STEP_TIMEOUT_SECONDS = 60.0, 300.0
 APPLY_TIMEOUT_SECONDS = 400.0  # Longer than a component's start timeout, so that `apply` can report the failure.
 
