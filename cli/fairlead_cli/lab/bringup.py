@@ -14,7 +14,7 @@ from fairlead_cli.bringup.kubectl import find_kubectl
 from fairlead_cli.bringup.steps import ReportStatus, SetupStep, StepAction, StepCheck
 from fairlead_cli.builder.estimate import BuildCost
 from fairlead_cli.bundle.release import RESTIC
-from fairlead_cli.lab import cluster, first_pod, install, ipv6, kubectl, network, product_cli, servers
+from fairlead_cli.lab import cluster, egress_guard, first_pod, install, ipv6, kubectl, network, product_cli, servers
 from fairlead_cli.lab.controller import group, postgres, process, registry_binary, restic_binary
 from fairlead_cli.lab.host import docker, engine, machine
 from fairlead_cli.lab.images import image_source as image_sources
@@ -88,6 +88,7 @@ def build_host_steps(lab: Lab, source: ImageSource, images: Sequence[str]) -> li
             *create_registry_binary_callbacks(lab, source),
             ("lab images", "network"),
         ),
+        build_guard_step(lab, source, image_sources.AGENT_BASE, "agent image"),
         *build_controller_steps(lab, source),
         *([build_ipv6_step(lab, source)] if lab.dual_stack_marker.exists() else []),
         SetupStep(
@@ -102,6 +103,16 @@ def build_host_steps(lab: Lab, source: ImageSource, images: Sequence[str]) -> li
             "kubectl", "kubectl", check_kubectl, partial(kubectl.ensure_kubectl, lab, source.get_program), ("images",)
         ),
     ]
+
+
+def build_guard_step(lab: Lab, source: ImageSource, image: str, after: str) -> SetupStep:
+    """Build the step that every server waits for. `image` has the `nft` program, and the step `after` builds it."""
+
+    def write_rules(report: ReportStatus) -> str:
+        [loaded] = source.load([image], report)
+        return egress_guard.ensure_guard(lab, loaded.images[0])
+
+    return SetupStep("guard", "Egress guard", partial(egress_guard.check_guard, lab), write_rules, (after,))
 
 
 def build_ipv6_step(lab: Lab, source: ImageSource) -> SetupStep:
@@ -137,7 +148,7 @@ def build_server_steps(lab: Lab, node: str, source: ImageSource, images: Sequenc
     start = partial(start_server, lab, node, source, images)
     agent_callbacks = partial(check_agent, lab, node, source), partial(install_agent, lab, node, source)
     return [
-        SetupStep(server, f"Server {node}", partial(check_server, node), start, ("unpacked",)),
+        SetupStep(server, f"Server {node}", partial(check_server, node), start, ("unpacked", "guard")),
         SetupStep(agent_image, f"Agent image on {node}", *create_agent_image_callbacks(node, source), (server,)),
         SetupStep(agent, f"Agent on {node}", *agent_callbacks, (agent_image, "controller")),
         SetupStep(load, f"Images on {node}", *create_image_load_callbacks(node, source, images), (server,)),

@@ -27,7 +27,7 @@ from fairlead_cli.shipped_files import ROOT
 from fairlead_wire.util.config_paths import get_state_home
 
 SCRATCH_NAME = re.compile(r"\.new-\w{8}")
-DOCKER_REPOSITORIES = (BUILD_BASE_REPOSITORY, "fairlead/lab-node*")
+DOCKER_REPOSITORIES = (BUILD_BASE_REPOSITORY, "fairlead/lab-node*", "fairlead/python-base")
 BLOCK_BYTES = 512
 
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 import shutil
 
 from fairlead_cli import contexts
+from fairlead_cli.lab import egress_guard
 from fairlead_cli.lab.controller import group, postgres, process
 from fairlead_cli.lab.host import docker
 from fairlead_cli.lab.names import Lab
@@ -22,10 +23,12 @@ def remove_lab(lab: Lab) -> list[str]:
     if count := group.stop_controllers(lab):
         removed.append(f"{count} controller{'s' if count > 1 else ''}")
     for kind in KINDS:
-        names = docker.list_names(kind, lab.label)
+        names = [name for name in docker.list_names(kind, lab.label) if name != egress_guard.get_container(lab)]
         if names:
             docker.run(kind, "rm", *REMOVE_FLAGS[kind], *names, timeout=REMOVE_TIMEOUT_SECONDS)
             removed.append(f"{len(names)} {kind}{'s' if len(names) > 1 else ''}")
+    if egress_guard.remove_guard(lab):  # after the servers, which can send packets until they are removed
+        removed.append("egress guard")
     if remove_context(lab):  # first, because the state has the marker that the lab owns the context
         removed.append("context")
     if postgres.remove_server(lab):  # after the context, whose existence shows `up` that the fleet exists

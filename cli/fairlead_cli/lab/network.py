@@ -140,6 +140,10 @@ def add_bridge_address(lab: Lab, image: str, address: str, *flags: str, advice: 
 
     The `ip` command runs in a container of the servers' image, so that the lab does not require root.
     """
-    container = ["run", "--rm", "--pull=never", "--label", lab.label, "--network", "host", "--cap-add", "NET_ADMIN"]
     command = ["address", "replace", address, "dev", lab.bridge, *flags]
-    docker.run(*container, "--entrypoint", "ip", image, *command, advice=advice)
+    docker.run(*list_host_network_arguments(lab), "--entrypoint", "ip", image, *command, advice=advice)
+
+
+def list_host_network_arguments(lab: Lab) -> list[str]:
+    """Return the first `docker` arguments for a temporary container that changes this machine's network settings."""
+    return ["run", "--rm", "--pull=never", "--label", lab.label, "--network", "host", "--cap-add", "NET_ADMIN"]

@@ -53,9 +53,10 @@ def build_steps(lab: Lab, source: ImageSource) -> list[SetupStep]:
         *bringup.build_preflight_steps(lab, BuildCost(), ()),
         SetupStep("images", "Lab images", lambda: None, load_images, ("preflight",)),
         SetupStep("registry", "Docker Hub mirror", *mirror, ("images",)),
+        bringup.build_guard_step(lab, source, IMAGE, "images"),
         *(
             SetupStep(
-                node, f"Server {node}", partial(bringup.check_server, node), partial(start_server, node), ("images",)
+                node, f"Server {node}", partial(bringup.check_server, node), partial(start_server, node), ("guard",)
             )
             for node in lab.nodes
         ),

@@ -44,9 +44,9 @@ def test_the_cluster_comes_after_every_agent_and_all_images() -> None:
     assert {f"{kind} lab-{number}" for kind in ("agent", "images") for number in (1, 2, 3)} <= set(cluster.after)
 
 
-def test_server_waits_only_for_unpacked_images() -> None:
+def test_server_waits_only_for_unpacked_images_and_the_egress_guard() -> None:
     [server] = [step for step in build_steps(Lab("lab", 3)) if step.name == "server lab-2"]
-    assert server.after == ("unpacked",)
+    assert server.after == ("unpacked", "guard")
 
 
 def test_plain_lines_are_printed_without_terminal() -> None:
