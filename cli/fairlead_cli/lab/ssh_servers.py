@@ -26,10 +26,22 @@ def get_config_path(lab: Lab) -> Path:
     return lab.directory / "ssh_config"
 
 
-def build_boot_settings() -> servers.BootSettings:
+def has_containerd_store(lab: Lab, node: str) -> bool:
+    """Return whether a server uses the containerd image store. The last of several keeps the classic image store.
+
+    A new Ubuntu server has the containerd image store, in a version whose `docker save` can omit layers. So does the
+    image's Docker 26 with this feature. The store's data is on the volume at /var/lib/containerd.
+    """
+    return lab.servers == 1 or node != lab.nodes[-1]
+
+
+def build_boot_settings(lab: Lab, node: str) -> servers.BootSettings:
     """Build the settings of a server that boots systemd. The image's boot.sh explains the container options."""
     options = ("--cgroupns=private", "--tty", "--restart=on-failure", f"--stop-timeout={SHUTDOWN_TIMEOUT_SECONDS}")
-    config: dict[str, Any] = {"exec-opts": ["native.cgroupdriver=systemd"]}  # the default only on cgroup v2
+    config: dict[str, Any] = {
+        "exec-opts": ["native.cgroupdriver=systemd"],  # the default only on cgroup v2
+        "features": {"containerd-snapshotter": has_containerd_store(lab, node)},
+    }
     if machine.needs_runtime_wrapper():
         config |= {"runtimes": {"fairlead": {"path": servers.RUNTIME_PATH}}, "default-runtime": "fairlead"}
     return servers.BootSettings(options, config)
@@ -45,7 +57,8 @@ def build_steps(lab: Lab, source: ImageSource) -> list[SetupStep]:
         [image] = source.get(IMAGE)
         addresses = network.require_addresses(lab)
         report("booting")
-        version = servers.ensure_server(lab, node, addresses, image.images[0], lambda _: None, build_boot_settings())
+        boot = build_boot_settings(lab, node)
+        version = servers.ensure_server(lab, node, addresses, image.images[0], lambda _: None, boot)
         return f"Docker {version}"
 
     mirror = partial(bringup.check_mirror, lab, source), partial(bringup.start_mirror, lab, source)

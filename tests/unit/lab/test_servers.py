@@ -9,6 +9,7 @@ import pytest
 from fairlead_cli.bringup.processes import StepError
 from fairlead_cli.lab.names import Lab
 from fairlead_cli.lab.servers import build_create_arguments, build_daemon_config, parse_nameservers
+from fairlead_cli.lab.ssh_servers import build_boot_settings
 
 
 def test_a_server_has_the_mirror_and_keeps_containers_when_docker_restarts() -> None:
@@ -51,3 +52,10 @@ def test_invalid_lab_name_is_rejected(name: str) -> None:
 def test_invalid_server_count_is_rejected(servers: int) -> None:
     with pytest.raises(StepError, match="--servers"):
         Lab("lab", servers)
+
+
+@pytest.mark.parametrize("expected", [[True], [True, False], [True, True, False]])
+def test_only_the_last_of_several_ssh_servers_has_the_classic_image_store(expected: list[bool]) -> None:
+    lab = Lab("bare", len(expected))
+    features = [build_boot_settings(lab, node).daemon_config["features"] for node in lab.nodes]
+    assert [feature["containerd-snapshotter"] for feature in features] == expected
