@@ -7,6 +7,25 @@ list_interfaces() {
   done
 }
 
+# Print the networks that the pod and Service CIDRs must not overlap, as KEY=VALUE lines.
+print_used_networks() {
+  set +e
+  for version in 4 6; do
+    printf 'routes%s=%s\n' $version "$(ip -j -$version route show table all 2>/dev/null)"
+    printf 'addresses%s=%s\n' $version "$(ip -j -$version address 2>/dev/null)"
+  done
+  echo "resolvers=$(cat /etc/resolv.conf /run/systemd/resolve/resolv.conf 2>/dev/null | awk '$1 == "nameserver" { printf "%s ", $2 }')"
+  echo "docker_networks=$(print_docker_networks 2>/dev/null | grep -Eo '([0-9]+\.){3}[0-9]+/[0-9]+' | xargs)"
+  echo "cni_files=$(find /etc/cni/net.d/ -type f 2>/dev/null | xargs)"
+}
+
+# Some of Docker's networks have no route on the server, and its address pools are for future networks.
+print_docker_networks() {
+  grep -Eo '"(bip|base)" *: *"[^"]*"' /etc/docker/daemon.json
+  docker info --format '{{json .DefaultAddressPools}}'
+  docker network ls --quiet | xargs -r docker network inspect --format '{{range .IPAM.Config}}{{.Subnet}} {{end}}'
+}
+
 # Print the IPv4 address from which this server reaches a host. An agent chooses its node's address in the same way.
 find_source_address() {
   destination=$(getent ahostsv4 "$1" | awk 'NR == 1 { print $1 }')

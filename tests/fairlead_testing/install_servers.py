@@ -43,7 +43,13 @@ def build_server(number=1, host=None, **facts):
     own = {"hostname": name, "machine_id": f"id{number}", "address": f"192.0.2.{number}"}
     lines = (f"{key}={value}" for key, value in (SUITABLE | own | facts).items())
     host = host or SimpleNamespace(
-        name=name, target=name, local_address="", local_port="22", read=lambda *call: "", find_public_name=lambda: name
+        name=name,
+        target=name,
+        local_address="",
+        client_address="",
+        local_port="22",
+        read=lambda *call: "",
+        find_public_name=lambda: name,
     )
     return Server(host, parse_facts("\n".join(lines)))
 

@@ -24,8 +24,20 @@ NODE_DISK_KIB = 4 * GIB
 CONTROLLER_PORTS, CONTROL_PLANE_PORTS, NODE_PORTS = {7070, 7071, 7072}, {2379, 2380, 6443}, {7443, 10250}
 FLEET_PORT = 7071
 SEED_PORT = 7073
+CIDR_CHECK = "address-ranges"
 SKIPPABLE = frozenset(
-    {"memory", "processors", "disk-space", "ports", "machine-id", "address", "etcd-data", "firewall", "kernel"}
+    {
+        "memory",
+        "processors",
+        "disk-space",
+        "ports",
+        "machine-id",
+        "address",
+        "etcd-data",
+        "firewall",
+        "kernel",
+        CIDR_CHECK,
+    }
 )
 _HOSTNAME_PATTERN = re.compile(
     r"(?=.{1,49}$)(?!localhost($|\.))[a-z0-9]([a-z0-9-]*[a-z0-9])?(\.[a-z0-9]([a-z0-9-]*[a-z0-9])?)*"

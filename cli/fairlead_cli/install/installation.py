@@ -18,6 +18,7 @@ from fairlead_cli.bringup.steps import ReportStatus
 from fairlead_cli.install import checks
 from fairlead_cli.install.access import FleetAccess, choose_unused_name
 from fairlead_cli.install.addresses import list_outside_names
+from fairlead_cli.install.cidrs import UsedNetworks, read_used_networks
 from fairlead_cli.install.cluster_creation import ClusterCreation
 from fairlead_cli.install.connections import Topology, check_connections, find_network, read_topology
 from fairlead_cli.install.exposure import add_network_preview, check_wireguard
@@ -102,6 +103,7 @@ class Installation:
     # The phases set these fields, in this order.
     _has_cluster: bool = field(init=False)
     _network: Network = field(init=False)
+    _used_networks: UsedNetworks = field(init=False)
     _https: HttpsChange | None = field(init=False)
     _spec_yaml: str = field(init=False)
     _topology: Topology = field(init=False)
@@ -216,6 +218,7 @@ class Installation:
         self._network = network
         self.servers = network.servers
         self.address = network.controller
+        self._used_networks = read_used_networks(self.servers, self.address)
 
     def _choose_release(self) -> None:
         self.images = adopt_fleet_release(self.images, read_fleet_needs(self.access))
@@ -245,7 +248,8 @@ class Installation:
             for name in list_outside_names(server)
             if name != server.node_address
         ]
-        return render_spec(self.access.cluster, self.images.release, self.servers, names, self.acme)
+        cidrs = self._used_networks.choose_cidrs()
+        return render_spec(self.access.cluster, self.images.release, self.servers, names, self.acme, cidrs=cidrs)
 
     def _read_topology(self) -> None:
         if self.access.context:
@@ -270,6 +274,7 @@ class Installation:
         ]
         self._require_writable_spec_file()
         failures += check_wireguard(self.servers, self._topology.spec_yaml)
+        failures += self._used_networks.list_failures(self._topology.spec_yaml)
         checks.require_no_failures(failures, self.access.skipped_checks)
 
     def _list_fleet_failures(self) -> Iterator[checks.Failure]:
@@ -322,7 +327,8 @@ class Installation:
         topology = self._topology
         if self._https and not self._https.is_applied:  # the apply also enables the node firewall of an older cluster
             topology = replace(topology, spec_yaml=self._spec_yaml, has_node_firewall=True, firewall_warnings=())
-        add_network_preview(self.plan, self._network, topology, self.web_port)
+        remarks = [*self._network.remarks, *self._used_networks.list_warnings(topology.spec_yaml)]
+        add_network_preview(self.plan, replace(self._network, remarks=remarks), topology, self.web_port)
 
     def _add_docker_steps(self) -> list[str]:
         return [add_docker_step(self.plan, server) for server in self.servers]
@@ -391,9 +397,10 @@ class Installation:
             ingress = "ingress on ports 80 and 443"
             if not can_serve_ingress(self.servers):
                 ingress = "no ingress, because port 80 or 443 is in use"
+            pods, services = self._used_networks.choose_cidrs()
             change = (
                 f"write {self.spec_file}, and create cluster {name}: Kubernetes {self.images.release}, "
-                f"control plane on {members}, {ingress}"
+                f"control plane on {members}, pod CIDR {pods}, Service CIDR {services}, {ingress}"
             )
         if self.acme:
             change += ", and accept the terms of service of the certificate authority for HTTPS"

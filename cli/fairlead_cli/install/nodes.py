@@ -17,6 +17,7 @@ from fairlead_cli.bringup.wait import STALL_TIMEOUT_SECONDS, wait_until
 from fairlead_cli.images.upload import list_fleet_images
 from fairlead_cli.install import checks
 from fairlead_cli.install.access import FleetAccess
+from fairlead_cli.install.cidrs import read_used_networks
 from fairlead_cli.install.connections import check_connections, explain_disconnection, find_network, read_topology
 from fairlead_cli.install.exposure import add_network_preview, check_wireguard
 from fairlead_cli.install.facts import Server
@@ -224,6 +225,8 @@ def plan_node_add(
     _check_new_nodes(servers, access, platforms, topology.spec_yaml)
     network = find_network(servers, access, addresses)
     servers = network.servers
+    used = read_used_networks(servers, network.controller)
+    checks.require_no_failures(used.list_failures(topology.spec_yaml), access.skipped_checks)
     checks.require_no_failures(check_connections(network, topology, access.skipped_checks), access.skipped_checks)
 
     plan = Plan(result={"cluster": access.cluster, "nodes": [server.facts.hostname for server in servers]})

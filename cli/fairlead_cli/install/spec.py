@@ -42,9 +42,18 @@ def explain_missing_wireguard(servers: Sequence[Server]) -> str:
 
 
 def render_spec(
-    name: str, release: str, servers: Sequence[Server], outside_names: Sequence[str] = (), acme: str = ""
+    name: str,
+    release: str,
+    servers: Sequence[Server],
+    outside_names: Sequence[str] = (),
+    acme: str = "",
+    *,
+    cidrs: tuple[str, str] | None = None,
 ) -> str:
-    """Return a spec. `outside_names` are the control plane nodes' other addresses, and `acme` is an email address."""
+    """Return a spec. `outside_names` are the control plane nodes' other addresses, and `acme` is an email address.
+
+    `cidrs` are the pod CIDR and the Service CIDR.
+    """
     names = [server.facts.hostname for server in servers[: count_control_planes(servers)]]
     lines = [
         "# To change the cluster, edit this file and run `fairlead plan` and `fairlead apply` with it.",
@@ -66,6 +75,9 @@ def render_spec(
         "  network:",
         "    trustedNetworks: []  # only nodes reach etcd, the kubelets and DNS, even in a shared private network",
     ]
+    if cidrs:
+        pods, services = cidrs
+        lines += [f"    pods: {pods}", f"    services: {services}"]
     # This includes a single server, because nodes can be added later, but the setting cannot.
     if any(is_public(server.node_address) for server in servers) and not explain_missing_wireguard(servers):
         lines.append("    encryption: wireguard   # the nodes have public addresses")

@@ -99,7 +99,9 @@ def test_cluster_returns_on_new_servers(beside, fairlead, monkeypatch, control_p
 
     lab.agents.clear()
     hosts = [
-        SimpleNamespace(name=name, target="", local_address="", read=lambda *_, name=name: f"id-{name}")
+        SimpleNamespace(
+            name=name, target="", local_address="", client_address="", read=lambda *_, name=name: f"id-{name}"
+        )
         for name in names
     ]
     servers = [build_server(number, host, hostname=host.name) for number, host in enumerate(hosts)]

@@ -20,7 +20,6 @@ from fairlead_agent.inspection.disks import (
     summarize_latency,
 )
 from fairlead_agent.inspection.leftovers import find_foreign_files, has_etcd_data, list_managed_files
-from fairlead_agent.inspection.network import parse_routes
 from fairlead_agent.inspection.settings import (
     build_engine_details,
     has_private_mounts,
@@ -42,6 +41,7 @@ from fairlead_agent.inspection.sockets import (
 from fairlead_agent.runtime.port import EngineInfo
 from fairlead_testing.small_disk import mount_small_disk
 from fairlead_wire.protocol.inspection import Listener, Route, SyncLatency
+from fairlead_wire.protocol.routes import parse_routes
 
 TCP_TABLE = """\
   sl  local_address rem_address   st tx_queue rx_queue tr tm->when retrnsmt   uid  timeout inode

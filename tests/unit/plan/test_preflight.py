@@ -260,6 +260,9 @@ FAULTS: list[FaultCase] = [
         "network.pods",
     ),
     ("address-ranges", ERROR, {"routes": (Route("10.97.0.1/32", "eth1"),)}, "network.services", "network.services"),
+    ("address-ranges", ERROR, {"routes": (Route("10.106.0.0/20", "eth1"),)}, "10.106.0.0/20", "10.242.0.0/16"),
+    ("address-ranges", ERROR, {"resolvers": ("10.100.0.2",)}, "DNS server 10.100.0.2", "10.242.0.0/16"),
+    ("address-ranges", WARNING, {"resolvers": ("10.96.0.10",)}, "DNS server 10.96.0.10", "Ignore"),
     ("address-ranges", WARNING, {"routes": (Route("10.192.0.0/10", "wg0"),)}, "part of 10.192.0.0/10", "Ignore"),
     (
         "address-ranges",
@@ -351,6 +354,8 @@ def test_healthy_server_has_no_findings() -> None:
     assert run_checks(build_case(containerd_store=True, storage_driver="overlayfs")) == ()
     assert run_checks(build_case(selinux=True, libc="glibc", inherited_open_files=1048576)) == ()
     assert run_checks(build_case(selinux_enforcing=True)) == ()
+    assert run_checks(build_case(routes=(Route("0.0.0.0/1", "tun0"), Route("128.0.0.0/1", "tun0")))) == ()
+    assert run_checks(build_case(claimed=True, resolvers=("10.100.0.2",))) == ()
     assert run_checks(build_case(**CONTAINERD, logging_driver="journald", unbounded_logs=True)) == ()
     assert run_checks(build_case(resolvers=("fe80::1%2",), stub_resolvers=("127.0.0.53",))) == ()
 

@@ -8,6 +8,7 @@ from dataclasses import replace
 from fairlead_controller.model.preflight import Finding, Severity
 from fairlead_controller.plan.validation.preflight import (
     boot,
+    cidrs,
     engine,
     firewall,
     names,
@@ -77,7 +78,7 @@ CHECKS: Mapping[str, PreflightCheck] = {
     "mount": volumes.check_mount_programs,
     "kubelet-folders": volumes.check_kubelet_directories,
     "ports": network.check_ports,
-    "address-ranges": network.check_address_ranges,
+    "address-ranges": cidrs.check_address_ranges,
     "shared-address": network.check_virtual_ip,
     "balancer-addresses": network.check_load_balancer_addresses,
     "taken-addresses": network.check_addresses_unused,

@@ -1,13 +1,12 @@
-"""Preflight checks of ports, CIDRs, announced addresses and IP forwarding."""
+"""Preflight checks of ports, announced addresses and IP forwarding."""
 
 from __future__ import annotations
 
 from collections.abc import Iterator
-from ipaddress import IPv4Network, ip_address, ip_network
+from ipaddress import ip_address, ip_network
 
 from fairlead_controller.model.cluster_spec import Cidr
 from fairlead_controller.plan import ports
-from fairlead_controller.plan.addresses import is_subnet
 from fairlead_controller.plan.component_ports import TCP, Bind, Port
 from fairlead_controller.plan.desired.addons import ingress
 from fairlead_controller.plan.desired.addons.registry import ADDONS
@@ -19,17 +18,10 @@ from fairlead_controller.plan.validation.preflight.context import (
     build_error,
     build_warning,
 )
-from fairlead_controller.plan.validation.preflight.storage import is_cni_config
 from fairlead_wire.protocol.inspection import Listener, Route
 from fairlead_wire.protocol.overlays import WIREGUARD
 
 MIN_IPV6_MTU = 1280
-_POD_NETWORK_DEVICES = ("flannel.", "flannel-", "veth")
-"""The overlay, and the host ends of pod interfaces, which have addresses only with the ptp plugin."""
-_CNI_DEVICES = (*_POD_NETWORK_DEVICES, "cni0", "cilium_", "lxc_", "cali", "vxlan.cali", "tunl0", "kube-", "antrea-")
-_IGNORED_DEVICES = ("lo", "vethfairlead")
-"""The agent's interface for connectivity checks can remain briefly after its node has left a cluster."""
-_DOCKER_DEVICES = ("docker", "br-")
 _ADDON_PROCESSES = tuple(addon.port_process for addon in ADDONS.values() if addon.port_process)
 
 
@@ -92,45 +84,7 @@ def _is_port_conflict(port: Port, listener: Listener, context: PreflightContext)
     return str(bound_address) == (context.node.address if port.bind is Bind.NODE_ADDRESS else ports.LOCALHOST)
 
 
-def check_address_ranges(context: PreflightContext) -> Iterator[PreflightIssue]:
-    """Check that the pod and Service CIDRs do not overlap the server's routes or the addresses of the fleet."""
-    fields = {"pods": context.network.pod_cidrs, "services": context.network.service_cidrs}
-    for name, cidr in ((name, cidr) for name, cidrs in fields.items() for cidr in cidrs):
-        node_address = context.node.address if cidr.version == 4 else context.facts.ipv6_address
-        contains_node = _contains_host(cidr, node_address)
-        if contains_node:
-            yield build_error(
-                f"spec.network.{name} {cidr} contains this server's IP address {node_address}.",
-                _format_cidr_remedy(name),
-            )
-        if controller := next((host for host in context.controllers if _contains_host(cidr, host)), None):
-            yield build_error(
-                f"spec.network.{name} {cidr} contains the controller's IP address {controller}, so the agent "
-                "would lose its connection.",
-                _format_cidr_remedy(name),
-            )
-        if isinstance(cidr, IPv4Network):
-            yield from _check_cidr_hides_servers(name, cidr, context)
-        for route in context.inspection.routes:
-            if route.device in _IGNORED_DEVICES or _is_pod_network_route(route, cidr, context):
-                continue
-            if not (contains_node and _contains_host(ip_network(route.destination), node_address)):
-                yield from _check_route_overlap(name, cidr, route)
-
-
-def _is_pod_network_route(route: Route, cidr: Cidr, context: PreflightContext) -> bool:
-    """Return whether the cluster's CNI created a route. The routes of a custom CNI remain after a node is removed."""
-    if not context.network.has_custom_cni:
-        return context.claimed and route.device.startswith(_POD_NETWORK_DEVICES)
-    if route.device.startswith(_DOCKER_DEVICES) or not is_subnet(ip_network(route.destination), cidr):
-        return False
-    if context.claimed or route.device.startswith(_CNI_DEVICES):
-        return True
-    # Without an overlay, a CNI routes the pods of other nodes through the server's own interfaces.
-    return any(map(is_cni_config, context.inspection.foreign_files)) and not _is_attached(route, context)
-
-
-def _is_attached(route: Route, context: PreflightContext) -> bool:
+def is_attached(route: Route, context: PreflightContext) -> bool:
     """Return whether a route leads to a subnet in which the server has an IP address."""
     addresses = (context.node.address, *context.facts.addresses, *context.facts.ipv6_addresses)
     return any(is_local_subnet(route, address.partition("/")[0]) for address in addresses)
@@ -155,7 +109,7 @@ def check_virtual_ip(context: PreflightContext) -> Iterator[PreflightIssue]:
 
 def check_load_balancer_addresses(context: PreflightContext) -> Iterator[PreflightIssue]:
     """Warn if load balancer addresses are outside the server's subnets, since nodes announce them only there."""
-    subnets = [ip_network(route.destination) for route in context.inspection.routes if _is_attached(route, context)]
+    subnets = [ip_network(route.destination) for route in context.inspection.routes if is_attached(route, context)]
     for span in context.balancer:
         attached = [subnet for subnet in subnets if subnet.version == span.first.version]
         if attached and not any(span.first in network and span.last in network for network in attached):
@@ -186,56 +140,15 @@ def check_addresses_unused(context: PreflightContext) -> Iterator[PreflightIssue
 def is_local_subnet(route: Route, node_address: str) -> bool:
     """Return whether a route leads to a subnet that contains the node's address."""
     network = ip_network(route.destination)
-    return network.prefixlen < network.max_prefixlen and _contains_host(network, node_address)
+    return network.prefixlen < network.max_prefixlen and contains_host(network, node_address)
 
 
-def _check_cidr_hides_servers(name: str, cidr: IPv4Network, context: PreflightContext) -> Iterator[PreflightIssue]:
-    """Warn if a CIDR contains the addresses of other servers.
-
-    This is only a warning, because those servers are checked themselves if they join this cluster.
-    """
-    first_nodes, count = context.fleet.find_in_network(cidr, context.node)
-    if count:
-        hidden = ", ".join(f"{node.name} ({node.address})" for node in first_nodes[:3])
-        more = f" and {count - 3} more" if count > 3 else ""
-        yield build_warning(
-            f"spec.network.{name} {cidr} contains the IP addresses of other servers, which this node's pods could "
-            f"not reach: {hidden}{more}.",
-            f"{_format_cidr_remedy(name).rstrip('.')}, unless pods do not need to reach those servers.",
-        )
-
-
-def _contains_host(network: Cidr, host: str) -> bool:
+def contains_host(network: Cidr, host: str) -> bool:
     """Return whether a network contains an IP address. A hostname is not resolved and gives False."""
     try:
         return ip_address(host) in network
     except ValueError:
         return False
-
-
-def _format_cidr_remedy(name: str) -> str:
-    return f"Choose another CIDR for spec.network.{name}."
-
-
-def _check_route_overlap(name: str, cidr: Cidr, route: Route) -> Iterator[PreflightIssue]:
-    """Yield an error if a CIDR overlaps a route of the server, or a warning if it lies inside a larger route."""
-    destination = ip_network(route.destination)
-    if not destination.overlaps(cidr):
-        return
-    remedy = _format_cidr_remedy(name).rstrip(".")
-    if route.device.startswith(_DOCKER_DEVICES):
-        remedy += ', or change Docker\'s networks with "bip" and "default-address-pools" in /etc/docker/daemon.json'
-    if cidr != destination and is_subnet(cidr, destination):
-        yield build_warning(
-            f"spec.network.{name} {cidr} is part of {destination}, which this server routes through interface "
-            f"{route.device}. Hosts in {cidr} would become unreachable from this server.",
-            f"{remedy}. Ignore this warning if no hosts use that range.",
-        )
-    else:
-        yield build_error(
-            f"spec.network.{name} {cidr} overlaps the server's route to {destination} on interface {route.device}.",
-            f"{remedy}.",
-        )
 
 
 def check_ipv6(context: PreflightContext) -> Iterator[PreflightIssue]:
