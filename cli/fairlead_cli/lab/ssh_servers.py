@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from functools import partial
+from ipaddress import IPv4Address
 from pathlib import Path
 from typing import Any
 
@@ -35,12 +36,13 @@ def has_containerd_store(lab: Lab, node: str) -> bool:
     return lab.servers == 1 or node != lab.nodes[-1]
 
 
-def build_boot_settings(lab: Lab, node: str) -> servers.BootSettings:
+def build_boot_settings(lab: Lab, node: str, registry: IPv4Address) -> servers.BootSettings:
     """Build the settings of a server that boots systemd. The image's boot.sh explains the container options."""
     options = ("--cgroupns=private", "--tty", "--restart=on-failure", f"--stop-timeout={SHUTDOWN_TIMEOUT_SECONDS}")
     config: dict[str, Any] = {
         "exec-opts": ["native.cgroupdriver=systemd"],  # the default only on cgroup v2
         "features": {"containerd-snapshotter": has_containerd_store(lab, node)},
+        "insecure-registries": [f"{registry}:5000"],  # otherwise, that store ignores the mirror's http://
     }
     if machine.needs_runtime_wrapper():
         config |= {"runtimes": {"fairlead": {"path": servers.RUNTIME_PATH}}, "default-runtime": "fairlead"}
@@ -57,7 +59,7 @@ def build_steps(lab: Lab, source: ImageSource) -> list[SetupStep]:
         [image] = source.get(IMAGE)
         addresses = network.require_addresses(lab)
         report("booting")
-        boot = build_boot_settings(lab, node)
+        boot = build_boot_settings(lab, node, addresses.registry)
         version = servers.ensure_server(lab, node, addresses, image.images[0], lambda _: None, boot)
         return f"Docker {version}"
 

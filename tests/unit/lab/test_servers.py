@@ -57,5 +57,6 @@ def test_invalid_server_count_is_rejected(servers: int) -> None:
 @pytest.mark.parametrize("expected", [[True], [True, False], [True, True, False]])
 def test_only_the_last_of_several_ssh_servers_has_the_classic_image_store(expected: list[bool]) -> None:
     lab = Lab("bare", len(expected))
-    features = [build_boot_settings(lab, node).daemon_config["features"] for node in lab.nodes]
-    assert [feature["containerd-snapshotter"] for feature in features] == expected
+    configs = [build_boot_settings(lab, node, IPv4Address("172.30.0.2")).daemon_config for node in lab.nodes]
+    assert [config["features"]["containerd-snapshotter"] for config in configs] == expected
+    assert configs[0]["insecure-registries"] == ["172.30.0.2:5000"]
