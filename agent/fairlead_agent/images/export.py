@@ -2,11 +2,13 @@
 
 The fleet's layers are uncompressed, so `docker save` reproduces them exactly with either of Docker's image stores. The
 containerd that runs pods has each blob in a file. The controller verifies every blob, so the agent hashes nothing.
+If Docker omits an image's blobs, the image stays lost until another node or a user provides it.
 """
 
 from __future__ import annotations
 
 import asyncio
+import logging
 import re
 from collections.abc import AsyncIterator, Callable, Mapping, Sequence
 from dataclasses import dataclass
@@ -20,11 +22,13 @@ from fairlead_agent.images.tar_stream import CHUNK_BYTES, IDLE_TIMEOUT_SECONDS, 
 from fairlead_agent.runtime.port import RuntimeFailure
 from fairlead_agent.runtime.user_port import EngineRequest, UserEngine
 from fairlead_wire.images.references import get_repository, normalize_reference
+from fairlead_wire.images.saved_archives import OMISSION_CAUSE
 from fairlead_wire.protocol.pod_runtimes import CONTAINERD_ROOT
 
 CONTAINERD_BLOBS = f"{CONTAINERD_ROOT}/io.containerd.content.v1.content/blobs/sha256"
 _DIGEST = re.compile("sha256:([0-9a-f]{64})")
 _FILE_WITH_DIGEST = re.compile(r"(?:blobs/sha256/)?([0-9a-f]{64})(?:\.json)?")
+_log = logging.getLogger(__name__)
 
 
 class Frames(Protocol):
@@ -101,11 +105,20 @@ class ImageExporter:
 
     async def _export_from_docker(self, relay: Frames, names: Sequence[str], blobs: Mapping[str, int]) -> None:
         request = EngineRequest("GET", "/images/get", {"names": names}, seconds=IDLE_TIMEOUT_SECONDS)
+        unsent_sizes = set(blobs.values())  # before Docker 25, only a layer's size identifies it
         async with await self.docker.open(request) as stream:
             archive = TarStream(stream)
             while member := await archive.find_next_file():
                 if _is_requested(member.name, member.size, blobs):
                     await _send_file(relay, member.size, archive.read_content())
+                    unsent_sizes.discard(member.size)
+        if unsent_sizes:
+            _log.warning(
+                "Docker omitted layers from its export of %s. %s Unless another node has them, run `fairlead status` "
+                "for the command that imports the lost images.",
+                ", ".join(names),
+                OMISSION_CAUSE,
+            )
 
 
 def _is_requested(file_name: str, size: int, blobs: Mapping[str, int]) -> bool:

@@ -60,12 +60,21 @@ class ImageBackups:
             _log.warning("cannot save a local backup of image %s: %s", reference, failure)
 
     async def restore(self, reference: str) -> bool:
-        """Load an image from its archive into Docker. Returns False if there is no archive or Docker rejects it."""
+        """Load an image from its archive into Docker. Returns False if there is no archive or Docker rejects it.
+
+        An archive that loads without providing the image is deleted, so that `install` replaces it. Agents up to 0.4.0
+        stored such incomplete archives.
+        """
+        path = self._get_archive_path(reference)
         try:
-            archive = await asyncio.to_thread(read_or_empty, self._get_archive_path(reference))
-            if archive:
-                await self._runtime.load_image(archive)
-            return bool(archive) and await self._runtime.has_image(reference)
+            archive = await asyncio.to_thread(read_or_empty, path)
+            if not archive:
+                return False
+            await self._runtime.load_image(archive)
+            if await self._runtime.has_image(reference):
+                return True
+            await asyncio.to_thread(remove_file, path)
+            return False
         except (OSError, RuntimeFailure) as failure:
             _log.warning("cannot restore image %s from its local backup: %s", reference, failure)
             return False

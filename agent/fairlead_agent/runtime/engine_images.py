@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import io
+import tarfile
 from collections.abc import Mapping
 from contextlib import closing
 from typing import Any
@@ -15,6 +17,7 @@ from fairlead_agent.runtime.engine_client import CALL_TIMEOUT_SECONDS, open_resp
 from fairlead_agent.runtime.errors import find_progress_error
 from fairlead_agent.runtime.http_streams import iter_json_lines
 from fairlead_agent.runtime.port import Login, RuntimeFailure
+from fairlead_wire.images import saved_archives
 from fairlead_wire.images.platforms import normalize_platform
 
 PULL_IDLE_TIMEOUT_SECONDS = 300
@@ -43,7 +46,7 @@ def remove_image(client: APIClient, reference: str) -> None:
 
 
 def save_image(client: APIClient, reference: str, max_bytes: int) -> bytes:
-    """Export an image as a tar archive. Raises RuntimeFailure if the archive exceeds `max_bytes`.
+    """Export an image as a tar archive. Raises RuntimeFailure if the archive exceeds `max_bytes` or is incomplete.
 
     The image is requested by name so that the archive includes the name. Docker streams the archive and stops when the
     reader does.
@@ -54,6 +57,16 @@ def save_image(client: APIClient, reference: str, max_bytes: int) -> bytes:
             archive += chunk
             if len(archive) > max_bytes:
                 raise RuntimeFailure(f"image {reference} is larger than {max_bytes >> 20} MiB")
+    try:
+        with tarfile.open(fileobj=io.BytesIO(archive)) as tar:
+            is_complete = saved_archives.is_complete(tar)
+    except tarfile.TarError as error:
+        raise RuntimeFailure(f"Docker returned an invalid archive of image {reference}: {error}") from error
+    if not is_complete:
+        raise RuntimeFailure(
+            f"Docker exported image {reference} without its layers. {saved_archives.OMISSION_CAUSE} "
+            "Run `docker image rm` for both images, so that the agent pulls this image again."
+        )
     return bytes(archive)
 
 

@@ -38,6 +38,7 @@ from fairlead_testing.controller.process import ControllerProcess
 from fairlead_testing.images.engine_image import get_docker_socket
 from fairlead_testing.images.fleet_images import SmallImage, build_small_image, upload_image
 from fairlead_wire.images.exports import IMAGES_RELAY_TARGET
+from fairlead_wire.images.saved_archives import OMISSION_CAUSE
 from fairlead_wire.protocol.facts import Capability, Facts
 
 ETCD, SHOP = "registry.k8s.io/etcd:3.7.3-0", "docker.io/library/shop:1"
@@ -46,14 +47,15 @@ IMAGES = {name: build_small_image(BASE, name.encode()) for name in (SHOP, ETCD, 
 ON_NODE = {f"192.0.2.1:7072/{name}" if name == SHOP else name: image for name, image in IMAGES.items()}
 
 
-def build_archive(images: Mapping[str, SmallImage]) -> bytes:
+def build_archive(images: Mapping[str, SmallImage], omits_blobs: bool = False) -> bytes:
     """Build the output of `docker save` from Docker 25 or later."""
     files, entries, manifests = {"oci-layout": b'{"imageLayoutVersion":"1.0.0"}'}, [], []
     for name, image in images.items():
         blobs = {f"blobs/{digest.replace(':', '/')}": content for digest, content in image.blobs.items()}
         config, *layers = blobs
         entries.append({"Config": config, "Layers": layers, "RepoTags": [name]})
-        files |= {**blobs, f"blobs/{image.digest.replace(':', '/')}": image.manifest}
+        files |= {} if omits_blobs else blobs
+        files[f"blobs/{image.digest.replace(':', '/')}"] = image.manifest
         descriptor = {"mediaType": OCI_MANIFEST_TYPE, "digest": image.digest, "size": len(image.manifest)}
         manifests.append({**descriptor, "annotations": {"io.containerd.image.name": name}})
     files["index.json"] = json.dumps({"schemaVersion": 2, "manifests": manifests}).encode()
@@ -72,6 +74,7 @@ class FakeDocker:
 
     images: Mapping[str, SmallImage]
     cut_at: int | None = None
+    omits_blobs: bool = False
     exports: list[list[str]] = field(default_factory=list)
 
     async def send(self, request: EngineRequest) -> Any:
@@ -80,7 +83,8 @@ class FakeDocker:
     async def open(self, request: EngineRequest) -> Any:
         self.exports.append(list(request.query["names"]))
         reader = asyncio.StreamReader()
-        reader.feed_data(build_archive({name: self.images[name] for name in self.exports[-1]})[: self.cut_at])
+        images = {name: self.images[name] for name in self.exports[-1]}
+        reader.feed_data(build_archive(images, self.omits_blobs)[: self.cut_at])
         reader.feed_eof()
         return nullcontext(reader)
 
@@ -161,6 +165,18 @@ async def test_altered_layer_is_not_stored_and_a_later_node_provides_the_image(t
         await fleet.join(FakeDocker({ETCD: image}))
         await fleet.refill.advance()
         assert list(fleet.images.all()) == [ETCD]
+
+
+async def test_image_that_docker_exports_without_layers_comes_from_a_later_node(tmp_path: Path, caplog) -> None:
+    image = IMAGES[ETCD]
+    async with lose_images(tmp_path) as fleet:
+        await fleet.join(FakeDocker({ETCD: image}, omits_blobs=True))
+        await fleet.refill.advance()
+        assert ETCD in fleet.images.lost
+        await fleet.join(FakeDocker({ETCD: image}))
+        await fleet.refill.advance()
+        assert list(fleet.images.all()) == [ETCD]
+    assert caplog.text.count(OMISSION_CAUSE) == 1
 
 
 async def test_interrupted_export_is_repeated(tmp_path: Path) -> None:

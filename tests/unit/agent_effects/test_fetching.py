@@ -261,6 +261,20 @@ async def test_pause_image_is_restored_from_local_backup(tmp_path: Path) -> None
     assert runtime.images == set(), "nobody needed it, so it was not kept"
 
 
+async def test_backup_that_does_not_provide_its_image_is_replaced(tmp_path: Path) -> None:
+    runtime = FakeRuntime([PAUSE])
+    backups = ImageBackups(runtime, tmp_path)
+    await backups.install(PAUSE)
+    [path] = (tmp_path / "images").iterdir()
+    path.write_text("other:1 sha256:other")
+    runtime.images.clear()
+    assert not await backups.restore(PAUSE)
+    runtime.images.add(PAUSE)
+    await backups.install(PAUSE)
+    runtime.images.clear()
+    assert await backups.restore(PAUSE)
+
+
 async def test_volume_helper_image_is_restored_from_local_backup(tmp_path: Path) -> None:
     shell_image, large_image = "docker.io/library/busybox:1.37", "docker.io/library/traefik:3"
     assignment = build_assignment(CRI, FileSpec.from_content(ADDON_IMAGES_PATH, f"{shell_image}\n{large_image}\n"))
