@@ -18,6 +18,7 @@ from fairlead_cli.builder.programs import ProgramProvider
 from fairlead_cli.builder.provenance import Provenance, read_provenance, write_provenance
 from fairlead_cli.builder.recipe import GoBinary
 from fairlead_cli.builder.releases import KUBERNETES
+from fairlead_cli.builder.upstream.docker_settings import parse_daemon_settings
 from fairlead_cli.builder.upstream.locations import UpstreamLocations
 from fairlead_cli.builder.upstream.pull import pull_image
 from fairlead_cli.builder.variant import detect_architecture
@@ -75,9 +76,8 @@ class ImageAssembler:
                 recipe, directory, self.keys.get_image_key(name), self.variant.architecture, out, scratch, step
             )
             if self.variant.is_pulled(name):
-                provenance = pull_image(
-                    job, self.variant.get_pinned_digest(name), self._locations, self._engine, self._cache
-                )
+                daemon = parse_daemon_settings(self._engine.info)
+                provenance = pull_image(job, self.variant.get_pinned_digest(name), self._locations, daemon)
             else:
                 provenance = self._build_image(name, job, run)
             self._cache.prune_archives(self.keys.get_archive_name(name))

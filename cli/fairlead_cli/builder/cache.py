@@ -69,14 +69,10 @@ class BuildCache:
         """Return the path of an image's archive, which may not exist."""
         return self.root / "images" / f"{name}-{key}.tar"
 
-    def list_archives(self) -> list[Path]:
-        """Return the archives of all cached images."""
-        return sorted((self.root / "images").glob("*.tar"))
-
     def prune_archives(self, name: str) -> None:
         """Remove the oldest archives of an image before a new one is added."""
         pattern = re.compile(rf"{re.escape(name)}-{KEY_PATTERN}\.tar")
-        archives = [path for path in self.list_archives() if pattern.fullmatch(path.name)]
+        archives = [path for path in (self.root / "images").glob("*.tar") if pattern.fullmatch(path.name)]
         for path in sorted(archives, key=lambda archive: archive.stat().st_mtime, reverse=True)[
             MAX_ARCHIVES_PER_IMAGE - 1 :
         ]:

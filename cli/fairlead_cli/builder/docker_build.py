@@ -62,7 +62,7 @@ def build_dockerfile_image(job: BuildJob, context: Path, base: Path, engine: Eng
     try:
         job.step.update("writing the archive")
         saved = job.scratch / "saved.tar"
-        engine.save([image_id], saved)
+        engine.save(image_id, saved)
         normalize_image(saved, job, archive.read_layer_digests(base))
     finally:
         engine.remove_if_untagged(image_id)

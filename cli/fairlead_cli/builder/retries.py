@@ -14,12 +14,12 @@ T = TypeVar("T")
 
 DELAYS_SECONDS = (1, 4, 15)
 PERMANENT_FAILURE = re.compile(
-    "not found|manifest unknown|no matching manifest|unknown revision|410:? gone|denied|forbidden|unauthorized"
+    "not found|no matching manifest|unknown revision|410:? gone|denied|forbidden|unauthorized"
     "|certificate|checksum mismatch|larger than|no space left|no such file|not installed|lists no proxy"
     "|has the checksum|not a valid archive",
     re.IGNORECASE,
 )
-"""Docker and Go report the cause only as text. An unknown cause is retried."""
+"""Go and `DownloadFailed` report the cause only as text. An unknown cause is retried."""
 
 
 def may_be_temporary(message: str) -> bool:

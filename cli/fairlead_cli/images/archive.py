@@ -13,14 +13,13 @@ import io
 import json
 import shutil
 import tarfile
-from collections.abc import Callable, Iterator, Mapping, Sequence, Set
+from collections.abc import Iterator, Mapping, Sequence, Set
 from dataclasses import dataclass
 from datetime import UTC, datetime
 from pathlib import Path
 from typing import IO, Any
 
 from fairlead_cli.images.block_gzip import BlockIndex, open_content
-from fairlead_cli.images.errors import ImageError
 from fairlead_wire.images import labels
 from fairlead_wire.images.references import normalize_reference
 
@@ -196,16 +195,9 @@ def read_docker_manifest(archive: Path) -> list[dict[str, Any]]:
     return entries
 
 
-def unpack_images(
-    archive: Path,
-    directory: Path,
-    find_layer: Callable[[str], Blob | None] = lambda digest: None,
-    *,
-    in_place: bool = False,
-) -> list[Image]:
-    """Extract the images of an archive into a directory as blobs, decompressing their layers.
+def unpack_images(archive: Path, directory: Path, *, in_place: bool = False) -> list[Image]:
+    """Extract the images of a complete archive into a directory as blobs, decompressing their layers.
 
-    `find_layer` provides a layer that `docker save` omitted, by its uncompressed digest. Raises ImageError otherwise.
     With `in_place`, an uncompressed layer is neither copied nor hashed. Its blob points into the archive, and has the
     digest from the image's configuration. Writing a bundle and loading an image both verify that digest.
     """
@@ -217,15 +209,13 @@ def unpack_images(
             config = add_blob(directory, _open_member(tar, members[entry["Config"]]).read())
             layers = []
             for position, name in enumerate(entry["Layers"]):
-                if name not in members:
-                    layers.append(_find_omitted_layer(config, position, find_layer))
-                    continue
                 member = members[name]
                 if in_place and _is_uncompressed_layer(tar, member):
                     layers.append(Blob(_read_layer_digest(config, position), archive, member.size, member.offset_data))
                     continue
                 path = directory / f"layer-{number}"
-                _copy_decompressed(_open_member(tar, member), path)
+                with path.open("wb") as target:
+                    shutil.copyfileobj(open_decompressed(_open_member(tar, member)), target, CHUNK_BYTES)
                 layers.append(adopt_blob(directory, path))
             images.append(Image(config, tuple(layers), tuple(entry["RepoTags"] or ())))
     return images
@@ -268,6 +258,13 @@ def extract_file(image: Image, path: str, out: Path) -> bool:
     return False
 
 
+def open_decompressed(layer: IO[bytes]) -> IO[bytes] | gzip.GzipFile:
+    """Return a stream of a layer's content, which is decompressed if it is in gzip format."""
+    head = layer.read(2)
+    layer.seek(0)
+    return gzip.GzipFile(fileobj=layer) if head == b"\x1f\x8b" else layer
+
+
 def _is_uncompressed_layer(tar: tarfile.TarFile, member: tarfile.TarInfo) -> bool:
     """Return whether a member is itself a tar file. Docker's legacy format stores a repeated layer as a symlink."""
     return member.isreg() and _open_member(tar, member).read(tarfile.BLOCKSIZE).startswith(b"ustar", TAR_MAGIC_OFFSET)
@@ -277,18 +274,6 @@ def _read_layer_digest(config: Blob, position: int) -> str:
     """Return the hexadecimal digest that an extracted image configuration specifies for an uncompressed layer."""
     digest: str = json.loads(config.path.read_bytes())["rootfs"]["diff_ids"][position]
     return digest.removeprefix("sha256:")
-
-
-def _find_omitted_layer(config: Blob, position: int, find_layer: Callable[[str], Blob | None]) -> Blob:
-    """Return a layer that an archive lists but does not contain (moby/moby#49473)."""
-    digest = _read_layer_digest(config, position)
-    if layer := find_layer(digest):
-        return layer
-    raise ImageError(
-        f"`docker save` omitted the layer sha256:{digest}. With the containerd image store, Docker before 29.9 does "
-        "not download a layer that another image has already unpacked.",
-        "Upgrade Docker to 29.9 or newer, or remove the images that share this layer. Then pull or build again.",
-    )
 
 
 def _read_json_member(archive: Path, name: str) -> Any:
@@ -307,14 +292,6 @@ def _has_uncompressed_blobs(entry: Mapping[str, Any], config: Mapping[str, Any])
     """Return whether an image's blobs are named by digest and its layers match the configuration's `diff_ids`."""
     digests = [f"sha256:{name.removeprefix(f'{BLOBS_DIRECTORY}/')}" for name in entry["Layers"]]
     return bool(entry["Config"].startswith(f"{BLOBS_DIRECTORY}/") and digests == config["rootfs"]["diff_ids"])
-
-
-def _copy_decompressed(source: IO[bytes], out: Path) -> None:
-    """Copy a layer to `out`, decompressing it if it is in gzip format."""
-    head = source.read(2)
-    source.seek(0)
-    with out.open("wb") as target:
-        shutil.copyfileobj(gzip.GzipFile(fileobj=source) if head == b"\x1f\x8b" else source, target, CHUNK_BYTES)
 
 
 def _open_member(tar: tarfile.TarFile, member: tarfile.TarInfo) -> IO[bytes]:

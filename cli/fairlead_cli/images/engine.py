@@ -3,22 +3,25 @@
 from __future__ import annotations
 
 import contextlib
+import json
 import os
 import re
-from collections.abc import Callable, Mapping, Sequence
+import tarfile
+from collections.abc import Callable, Mapping
 from functools import cached_property
 from pathlib import Path
+from typing import Any
 
 from fairlead_cli.images.archive import KEY_LABEL
 from fairlead_cli.images.errors import ImageError
 from fairlead_cli.images.process import run_tool
+from fairlead_wire.images import saved_archives
 
 DEFAULT_HOST = "unix:///var/run/docker.sock"
 QUICK_TIMEOUT_SECONDS = 120.0  # Docker responds slowly while it unpacks images
 LOAD_TIMEOUT_SECONDS = 600.0
-PULL_TIMEOUT_SECONDS = 900.0
 BUILD_TIMEOUT_SECONDS = 1800.0
-DIGEST_LINE = re.compile(r"^Digest: (sha256:[0-9a-f]{64})$", re.MULTILINE)
+MISSING_CONTENT = re.compile(r"content digest \S+ not found")
 KEY_FORMAT = f'{{{{index .Config.Labels "{KEY_LABEL}"}}}}'
 
 
@@ -32,7 +35,7 @@ def find_context_host() -> str:
 
 
 class EngineImages:
-    """Inspects, loads, pulls, saves and builds images on the Docker Engine at `host`, an address as in DOCKER_HOST."""
+    """Inspects, loads, saves and builds images on the Docker Engine at `host`, an address as in DOCKER_HOST."""
 
     def __init__(self, host: str | None = None) -> None:
         self._requested_host = host or os.environ.get("DOCKER_HOST")
@@ -44,6 +47,15 @@ class EngineImages:
             return self._requested_host
         context_host = find_context_host()
         return context_host if context_host.startswith("unix://") else DEFAULT_HOST
+
+    @cached_property
+    def info(self) -> Mapping[str, Any]:
+        """The output of `docker info`, which is empty if there is no running Engine."""
+        try:
+            output = self._run_docker("info", "--format", "{{json .}}", timeout=QUICK_TIMEOUT_SECONDS)
+        except ImageError:
+            return {}
+        return next((json.loads(line) for line in output.splitlines() if line.startswith("{")), {})  # skips warnings
 
     def get_cache_key(self, image: str) -> str | None:
         """Return the cache key that an image was built with.
@@ -72,25 +84,26 @@ class EngineImages:
         """Load every image of an archive."""
         self._run_docker("load", "--quiet", "--input", str(archive), timeout=LOAD_TIMEOUT_SECONDS)
 
-    def pull(self, image: str, platform: str, on_tick: Callable[[], None]) -> str:
-        """Pull one platform of an image from its registry, and return the digest that the registry reported."""
-        output = self._run_docker("pull", "--platform", platform, image, timeout=PULL_TIMEOUT_SECONDS, on_tick=on_tick)
-        match = DIGEST_LINE.search(output)
-        return match[1] if match else ""
-
-    def restore_name(self, name: str, previous_id: str | None) -> None:
-        """Undo a pull: point a name back to the image that it had before, or remove it if there was none."""
-        current_id = self.get_image_id(name)
-        if current_id in (None, previous_id):
-            return
-        with contextlib.suppress(ImageError):  # a leftover image is harmless
-            self._run_docker("image", "rm", name, timeout=QUICK_TIMEOUT_SECONDS)
-        if previous_id and "@" not in name:
-            self._run_docker("tag", previous_id, name, timeout=QUICK_TIMEOUT_SECONDS)
-
-    def save(self, images: Sequence[str], out: Path) -> None:
-        """Write images to an archive with `docker save`."""
-        self._run_docker("save", "--output", str(out), *images, timeout=LOAD_TIMEOUT_SECONDS)
+    def save(self, image: str, out: Path) -> None:
+        """Write an image to an archive with `docker save`. Raises ImageError if Docker has only a part of the image."""
+        try:
+            self._run_docker("save", "--output", str(out), image, timeout=LOAD_TIMEOUT_SECONDS)
+        except ImageError as error:
+            if not MISSING_CONTENT.search(error.message):
+                raise
+            raise ImageError(
+                f"Cannot export {image}. With the containerd image store, `docker save` requires this machine's "
+                "platform of a multi-platform image, and Docker does not have its content.",
+                "Pull one platform with `docker pull NAME@DIGEST`, and name it with `docker tag`. "
+                "`docker manifest inspect NAME` lists the digests.",
+            ) from error
+        with tarfile.open(out) as tar:
+            if not saved_archives.is_complete(tar):
+                raise ImageError(
+                    f"Cannot export {image}: `docker save` omitted its layers. {saved_archives.OMISSION_CAUSE}",
+                    "Run `sudo ctr -n moby content fetch NAME` on Docker's machine, and try again. NAME is the full "
+                    "name of the pulled image or base image, such as docker.io/library/debian:13.",
+                )
 
     def remove_if_untagged(self, image_id: str) -> None:
         """Remove an image if it has no tags and no container uses it."""

@@ -7,12 +7,14 @@ import hashlib
 import http.server
 import shutil
 import socket
+import ssl
 import threading
-from collections.abc import Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import dataclass, field
 from pathlib import Path
 
+from fairlead_cli.builder import layers
 from fairlead_cli.builder.upstream.locations import DOWNLOAD_MIRROR_VARIABLE, REGISTRY_MIRROR_VARIABLE
 from fairlead_cli.images import archive
 from fairlead_testing.network_namespaces import listen_in_container
@@ -33,7 +35,8 @@ c3RhbmQtaW4=
 class UpstreamServer:
     """The content of the stand-in. `statuses` overrides the response to paths that start with a prefix.
 
-    `outages` has the number of requests for a path that fail before one succeeds.
+    `outages` has the number of requests for a path that fail before one succeeds. `intercept` receives each request
+    first, and may return a status, headers and a body to send instead.
     """
 
     directory: Path
@@ -42,6 +45,7 @@ class UpstreamServer:
     statuses: dict[str, int] = field(default_factory=dict)
     outages: dict[str, int] = field(default_factory=dict)
     requests: list[str] = field(default_factory=list)
+    intercept: Callable[[http.server.BaseHTTPRequestHandler], tuple[int, dict, bytes] | None] = lambda request: None
 
     @property
     def environment(self) -> dict[str, str]:
@@ -65,11 +69,11 @@ class UpstreamServer:
         manifests = []
         for architecture, image in images.items():
             config = self._serve_blob(repository, read_blob(image.config), archive.CONFIG_TYPE)
-            layers = [
+            blobs = [
                 self._serve_blob(repository, gzip.compress(read_blob(layer), 1, mtime=0), f"{archive.LAYER_TYPE}+gzip")
                 for layer in image.layers
             ]
-            manifest = {"mediaType": archive.MANIFEST_TYPE, "config": config, "layers": layers}
+            manifest = {"mediaType": archive.MANIFEST_TYPE, "config": config, "layers": blobs}
             platform = {"os": "linux", "architecture": architecture}
             manifests.append(self._serve_manifest(repository, manifest) | {"platform": platform})
         digest = self._serve_manifest(repository, {"mediaType": archive.INDEX_TYPE, "manifests": manifests})["digest"]
@@ -92,6 +96,14 @@ class UpstreamServer:
         return self.serve(path, content, document["mediaType"]).to_descriptor(document["mediaType"])
 
 
+def make_image(directory: Path, architecture: str, content: bytes = b"") -> archive.Image:
+    """Create an image with one layer and one file."""
+    layers.write_layer({"/program": layers.LayerFile(architecture.encode() + content)}, directory / "layer")
+    layer = archive.adopt_blob(directory, directory / "layer")
+    config = archive.build_image_config({"Cmd": ["/program"]}, [layer], architecture, "upstream")
+    return archive.Image(archive.add_blob(directory, archive.encode_canonical_json(config)), (layer,), ())
+
+
 def read_blob(blob: archive.Blob) -> bytes:
     """Return the content of a blob."""
     with blob.path.open("rb") as stream:
@@ -100,14 +112,14 @@ def read_blob(blob: archive.Blob) -> bytes:
 
 
 @contextmanager
-def run_upstream_server(directory: Path) -> Iterator[UpstreamServer]:
-    """Serve on the loopback interface, where Docker accepts a registry without TLS."""
+def run_upstream_server(directory: Path, tls: ssl.SSLContext | None = None) -> Iterator[UpstreamServer]:
+    """Serve on the loopback interface."""
     directory.mkdir(parents=True, exist_ok=True)
     upstream = UpstreamServer(directory)
     upstream.serve("/v2/", b"{}", "application/json")
-
-    with _serve(upstream, socket.create_server(("127.0.0.1", 0))) as port:
-        upstream.url = f"http://127.0.0.1:{port}"
+    listener = socket.create_server(("127.0.0.1", 0))
+    with _serve(upstream, tls.wrap_socket(listener, server_side=True) if tls else listener) as port:
+        upstream.url = f"{'https' if tls else 'http'}://127.0.0.1:{port}"
         yield upstream
 
 
@@ -127,8 +139,18 @@ def _serve(upstream: UpstreamServer, listener: socket.socket) -> Iterator[int]:
                 with path.open("rb") as stream:
                     shutil.copyfileobj(stream, self.wfile, archive.CHUNK_BYTES)
 
+        def do_POST(self) -> None:
+            self.do_GET()
+
         def do_HEAD(self) -> Path | None:
             upstream.requests.append(self.path)
+            if response := upstream.intercept(self):
+                self.send_response(response[0], "")
+                for name, value in response[1].items():
+                    self.send_header(name, value)
+                self.end_headers()
+                self.wfile.write(response[2])
+                return None
             status = next((code for prefix, code in upstream.statuses.items() if self.path.startswith(prefix)), None)
             if upstream.requests.count(self.path) <= upstream.outages.get(self.path, 0):
                 status = 503

@@ -9,18 +9,14 @@ import json
 import os
 import tarfile
 import time
-from functools import partial
 from pathlib import Path
 
 import pytest
 
 from fairlead_cli.builder import docker_build, layers, static_image
-from fairlead_cli.builder.cache import BuildCache
 from fairlead_cli.builder.job import BuildJob
 from fairlead_cli.builder.recipe import Recipe
-from fairlead_cli.builder.upstream.pull import find_cached_layer
 from fairlead_cli.images import archive
-from fairlead_cli.images.errors import ImageError
 from fairlead_cli.images.progress import StepReporter, ignore_progress
 
 RECIPE = Recipe(
@@ -200,21 +196,6 @@ def test_an_archive_without_a_manifest_is_named(tmp_path: Path) -> None:
         pass
     with pytest.raises(ValueError, match=r"empty\.tar .*manifest\.json"):
         archive.read_docker_manifest(path)
-
-
-def test_layer_that_docker_omitted_comes_from_the_cache_or_is_named(tmp_path):
-    layer = archive.add_blob(tmp_path, b"shared layer")
-    config = archive.encode_canonical_json(archive.build_image_config({}, [layer], "amd64", ""))
-    image = archive.Image(archive.add_blob(tmp_path, config), (layer,), ("nginx:latest",))
-    archive.write_archive([image], tmp_path / "saved.tar", {layer.digest})
-    cache = BuildCache(tmp_path)
-    with pytest.raises(ImageError, match=layer.digest):
-        archive.unpack_images(tmp_path / "saved.tar", tmp_path, partial(find_cached_layer, cache))
-    with cache.write_atomically(cache.get_image_path("debian", "key")) as path:
-        archive.write_archive([image], path)
-    images = archive.unpack_images(tmp_path / "saved.tar", tmp_path, partial(find_cached_layer, cache))
-    archive.write_archive(images, tmp_path / "complete.tar")
-    assert (tmp_path / "complete.tar").read_bytes() == cache.get_image_path("debian", "key").read_bytes()
 
 
 def test_compressed_layer_is_not_read_in_place(tmp_path):

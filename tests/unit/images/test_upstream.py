@@ -4,19 +4,17 @@ from __future__ import annotations
 
 import hashlib
 import io
-import json
 import tarfile
 from dataclasses import replace
-from pathlib import Path
 
 import pytest
 
-from fairlead_cli.builder import layers
 from fairlead_cli.builder.builder import ImageBuilder
 from fairlead_cli.builder.cache import BuildCache
 from fairlead_cli.builder.provenance import Provenance, Source
 from fairlead_cli.builder.recipe import load_recipes
 from fairlead_cli.builder.upstream.locations import REGISTRY_MIRROR_VARIABLE, is_registry_reachable, read_locations
+from fairlead_cli.builder.upstream.routes import list_repositories
 from fairlead_cli.builder.upstream.unverified import list_unverified
 from fairlead_cli.builder.variant import BuildVariant, detect_architecture
 from fairlead_cli.bundle.release import STANDARD_IMAGES
@@ -25,12 +23,13 @@ from fairlead_cli.images.engine import EngineImages
 from fairlead_cli.images.errors import ImageError
 from fairlead_cli.shipped_files import ROOT
 from fairlead_controller.plan.catalog import DEFAULT_VERSION
-from fairlead_testing.images.upstream_server import run_upstream_server
+from fairlead_testing.images.upstream_server import make_image, run_upstream_server
 from fairlead_wire.errors import Invalid
 
 KUBECTL = f"https://dl.k8s.io/release/v1.37.2/bin/linux/{detect_architecture()}/kubectl"
 KUBECTL_PATH = KUBECTL.removeprefix("https:/")
 NGINX, ETCD = "docker.io/library/nginx:latest", "registry.k8s.io/etcd:3.7.3-0"
+NO_ENGINE = EngineImages("unix:///nowhere")
 
 
 @pytest.fixture
@@ -54,14 +53,7 @@ def make_builder(tmp_path, upstream, pins, monkeypatch):
         "fairlead_cli.builder.builder.load_recipes", lambda *args: replace(load_recipes(*args), checksums=pins)
     )
     monkeypatch.setattr("fairlead_cli.builder.retries.DELAYS_SECONDS", (0, 0, 0))
-    return lambda **options: ImageBuilder(cache=BuildCache(tmp_path / "cache"), **options)
-
-
-def make_image(directory: Path, architecture: str, content: bytes = b"") -> archive.Image:
-    layers.write_layer({"/program": layers.LayerFile(architecture.encode() + content)}, directory / "layer")
-    layer = archive.adopt_blob(directory, directory / "layer")
-    config = archive.build_image_config({"Cmd": ["/program"]}, [layer], architecture, "upstream")
-    return archive.Image(archive.add_blob(directory, json.dumps(config).encode()), (layer,), ())
+    return lambda **options: ImageBuilder(cache=BuildCache(tmp_path / "cache"), engine=NO_ENGINE, **options)
 
 
 def make_tgz(members: dict[str, bytes]) -> bytes:
@@ -181,8 +173,9 @@ def test_registry_on_closed_port_is_unreachable(upstream):
 def test_mirror_keeps_the_upstream_host_in_the_path():
     locations = read_locations({REGISTRY_MIRROR_VARIABLE: " mirror.example.com:5000/proxy/ "})
     assert locations.registry_url == "https://mirror.example.com:5000"
-    assert locations.locate_image("nginx:latest") == f"mirror.example.com:5000/proxy/{NGINX}"
-    assert (locations.locate_file(KUBECTL), read_locations({}).locate_image(ETCD)) == (KUBECTL, ETCD)
+    [repository] = list_repositories("nginx:latest", locations, ["https://hub-mirror.example.com"])
+    assert (repository.url, repository.name) == (locations.registry_url, "proxy/docker.io/library/nginx")
+    assert locations.locate_file(KUBECTL) == KUBECTL
 
 
 @pytest.mark.parametrize("value", ["file:///etc", "https://user:hunter2@mirror.example.com", "https://a b"])
@@ -192,7 +185,6 @@ def test_invalid_mirror_is_refused_without_repeating_it(value):
     assert value not in caught.value.message
 
 
-@pytest.mark.engine
 @pytest.mark.parametrize("architecture", ["amd64", "arm64"])
 def test_pull_selects_the_platform_and_records_the_digest(upstream, make_builder, tmp_path, architecture):
     images = {name: make_image(tmp_path, name) for name in ("amd64", "arm64")}
@@ -201,10 +193,8 @@ def test_pull_selects_the_platform_and_records_the_digest(upstream, make_builder
     assert (built.origin, built.image_id) == ("pull", f"sha256:{images[architecture].config.digest}")
     assert built.provenance == Provenance("pulled", (Source(NGINX, digest),))
     assert [image.names for image in archive.read_images_in_place(built.archive)] == [(NGINX,)]
-    assert EngineImages().get_image_id(read_locations(upstream.environment).locate_image(NGINX)) is None
 
 
-@pytest.mark.engine
 def test_moving_tag_is_pulled_again_only_on_refresh(upstream, make_builder, tmp_path):
     def publish_and_build(content, **options):
         upstream.publish_image(NGINX, {detect_architecture(): make_image(tmp_path, detect_architecture(), content)})
@@ -213,7 +203,6 @@ def test_moving_tag_is_pulled_again_only_on_refresh(upstream, make_builder, tmp_
     assert publish_and_build(b"old") == publish_and_build(b"fixed") != publish_and_build(b"fixed", refresh=True)
 
 
-@pytest.mark.engine
 def test_pinned_image_is_not_replaced_by_its_tag_or_by_a_source_build(upstream, make_builder, tmp_path):
     upstream.publish_image(ETCD, {detect_architecture(): make_image(tmp_path, detect_architecture())})
     with pytest.raises(ImageError, match="Cannot pull") as caught:
@@ -305,7 +294,6 @@ def test_fallback_to_source_is_reported(upstream, make_builder):
     assert upstream.url in updates[0].detail
 
 
-@pytest.mark.engine
 def test_pull_is_retried(upstream, make_builder, tmp_path):
     upstream.publish_image(NGINX, {detect_architecture(): make_image(tmp_path, detect_architecture())})
     upstream.statuses["/v2/docker.io/"] = 503

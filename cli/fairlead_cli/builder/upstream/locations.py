@@ -11,7 +11,6 @@ from dataclasses import dataclass
 from urllib.parse import urlsplit
 
 from fairlead_wire.errors import Invalid
-from fairlead_wire.images.references import normalize_reference
 
 REGISTRY_MIRROR_VARIABLE = "FAIRLEAD_REGISTRY_MIRROR"
 DOWNLOAD_MIRROR_VARIABLE = "FAIRLEAD_DOWNLOAD_MIRROR"
@@ -38,11 +37,6 @@ class UpstreamLocations:
         """The scheme and host of the registry that serves the Kubernetes images."""
         address = urlsplit(self.registry_mirror or KUBERNETES_REGISTRY)
         return f"{address.scheme}://{address.netloc}"
-
-    def locate_image(self, reference: str) -> str:
-        """Return the reference from which to pull an upstream image."""
-        mirror = self.registry_mirror.partition("://")[2]
-        return f"{mirror}/{normalize_reference(reference)}" if mirror else reference
 
     def locate_file(self, url: str) -> str:
         """Return the URL from which to download an upstream file."""

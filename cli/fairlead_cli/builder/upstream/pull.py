@@ -1,65 +1,153 @@
-"""Pulls an upstream image through Docker and writes it as an archive in the same format as a built image."""
+"""Pulls an upstream image from its registry and writes it as an archive in the same format as a built image.
+
+Docker is not involved. With the containerd image store before 29.9, `docker pull` skips the layers that are already
+unpacked, and `docker save` then cannot return the image. Each download is verified against the digest and size in the
+document that refers to it, starting from the pinned digest.
+"""
 
 from __future__ import annotations
 
+import gzip
+import hashlib
 import json
-from functools import partial
+import zlib
+from collections.abc import Iterator, Sequence
 
-from fairlead_cli.builder.cache import BuildCache
+from fairlead_cli.builder.bounded_download import DownloadFailed
 from fairlead_cli.builder.job import BuildJob
 from fairlead_cli.builder.provenance import Provenance, Source
-from fairlead_cli.builder.retries import retry_transfer
+from fairlead_cli.builder.retries import may_be_temporary, retry_transfer
+from fairlead_cli.builder.upstream.docker_settings import DaemonSettings
+from fairlead_cli.builder.upstream.download import MAX_FILE_BYTES, MEGABYTE
 from fairlead_cli.builder.upstream.locations import REGISTRY_MIRROR_VARIABLE, UpstreamLocations
+from fairlead_cli.builder.upstream.manifests import MEDIA_TYPES, Descriptor, parse_manifest
+from fairlead_cli.builder.upstream.registry import RegistryClient
+from fairlead_cli.builder.upstream.routes import Repository, list_repositories
 from fairlead_cli.images import archive
-from fairlead_cli.images.engine import EngineImages
 from fairlead_cli.images.errors import ImageError
 from fairlead_wire.images.references import normalize_reference
 
-ADVICE = f"Try again, set {REGISTRY_MIRROR_VARIABLE} to a mirror, or add `--from source` to build all images instead."
+ADVICE = (
+    "Try again, run `docker login` if the registry requires a login or limits anonymous pulls, set "
+    f"{REGISTRY_MIRROR_VARIABLE} to a mirror, or add `--from source` to build all images instead."
+)
+MAX_DOCUMENT_BYTES = 4 << 20  # the limit of the OCI distribution specification for manifests
+MAX_UNPACKED_LAYER_BYTES = 4 * MAX_FILE_BYTES
 
 
-def pull_image(
-    job: BuildJob, pinned_digest: str, locations: UpstreamLocations, engine: EngineImages, cache: BuildCache
-) -> Provenance:
+def pull_image(job: BuildJob, pinned_digest: str, locations: UpstreamLocations, daemon: DaemonSettings) -> Provenance:
     """Write the archive of a recipe's upstream image, which is pulled by `pinned_digest` unless that is empty.
 
-    The Engine's own images stay as they were. Raises ImageError if the pull fails or returns another platform.
+    Raises ImageError if no registry returns the image for the job's architecture.
     """
-    reference = job.recipe.images[0]
-    name = locations.locate_image(reference)
-    if pinned_digest:
-        name = f"{name.rpartition(':')[0]}@{pinned_digest}"
-    saved = job.scratch / "saved.tar"
-    job.step.update("pulling")
-    previous_id = engine.get_image_id(name)
+    pull = _Pull(job, pinned_digest, daemon)
+    repositories = list_repositories(pull.reference, locations, daemon.hub_mirrors)
+    digest, image = retry_transfer(
+        lambda: pull.fetch_from_first(repositories),
+        job.step,
+        lambda message: any(map(may_be_temporary, message.splitlines())),
+    )
+    job.step.update("writing the archive")
+    archive.write_archive([image], job.out)
+    return Provenance("pulled", (Source(pull.reference, digest),))
+
+
+class _Pull:
+    """The download of one image. It keeps the complete layers for the next attempt or registry."""
+
+    def __init__(self, job: BuildJob, pinned_digest: str, daemon: DaemonSettings) -> None:
+        self.reference = normalize_reference(job.recipe.images[0])
+        self._job = job
+        self._pinned_digest = pinned_digest
+        self._daemon = daemon
+        self._layers: dict[str, archive.Blob] = {}  # uncompressed, by the digest in the registry
+
+    def fetch_from_first(self, repositories: Sequence[Repository]) -> tuple[str, archive.Image]:
+        """Return the digest and image from the first repository that works. An error has a line for each repository."""
+        failures = []
+        for repository in repositories:
+            self._job.step.update(f"pulling from {repository.host}")
+            try:
+                return self._fetch_image(RegistryClient(repository, self._daemon))
+            except DownloadFailed as error:
+                failures.append(f"Cannot pull {self.reference} from {repository.host}: {error}.")
+        raise ImageError("\n".join(failures), ADVICE)
+
+    def _fetch_image(self, client: RegistryClient) -> tuple[str, archive.Image]:
+        version = self._pinned_digest or self.reference.rpartition(":")[2]
+        content = b"".join(client.read(f"manifests/{version}", MAX_DOCUMENT_BYTES, ", ".join(MEDIA_TYPES)))
+        digest = f"sha256:{hashlib.sha256(content).hexdigest()}"
+        _check_digest(self._pinned_digest or digest, digest)
+        manifest = parse_manifest(content)
+        if manifest.manifests:
+            entry = manifest.select_platform(self._job.architecture)
+            manifest = parse_manifest(b"".join(_read_verified(client, "manifests", entry, MAX_DOCUMENT_BYTES)))
+        if manifest.config is None:
+            raise DownloadFailed("the response is not an image manifest")
+        config = b"".join(_read_verified(client, "blobs", manifest.config, MAX_DOCUMENT_BYTES))
+        diff_ids = _read_diff_ids(config, self._job.architecture)
+        layers = self._fetch_layers(client, manifest.layers)
+        if [f"sha256:{layer.digest}" for layer in layers] != diff_ids:
+            raise DownloadFailed("checksum mismatch after unpacking: only gzip and uncompressed layers are supported")
+        return digest, archive.Image(archive.add_blob(self._job.scratch, config), layers, self._job.recipe.images)
+
+    def _fetch_layers(self, client: RegistryClient, descriptors: Sequence[Descriptor]) -> tuple[archive.Blob, ...]:
+        sizes = {descriptor.digest: descriptor.size for descriptor in descriptors}
+        total = sum(sizes.values()) // MEGABYTE
+        for descriptor in descriptors:
+            if descriptor.digest in self._layers:
+                continue
+            received = sum(size for digest, size in sizes.items() if digest in self._layers)
+            with (self._job.scratch / "download").open("wb") as file:
+                for chunk in _read_verified(client, "blobs", descriptor, MAX_FILE_BYTES):
+                    file.write(chunk)
+                    self._job.step.update("pulling", done=(received + file.tell()) // MEGABYTE, total=total)
+            self._layers[descriptor.digest] = self._unpack_download()
+        return tuple(self._layers[descriptor.digest] for descriptor in descriptors)
+
+    def _unpack_download(self) -> archive.Blob:
+        """Return the downloaded layer as an uncompressed blob."""
+        download = self._job.scratch / "download"
+        unpacked = self._job.scratch / "unpacked"
+        try:
+            with download.open("rb") as file, unpacked.open("wb") as target:
+                source = archive.open_decompressed(file)
+                while chunk := source.read(archive.CHUNK_BYTES):
+                    target.write(chunk)
+                    if target.tell() > MAX_UNPACKED_LAYER_BYTES:
+                        raise DownloadFailed(f"a layer is larger than {MAX_UNPACKED_LAYER_BYTES} bytes")
+        except (gzip.BadGzipFile, EOFError, zlib.error) as error:
+            raise DownloadFailed(f"a layer is not a valid archive: {error}") from error
+        return archive.adopt_blob(self._job.scratch, unpacked)
+
+
+def _read_verified(client: RegistryClient, kind: str, descriptor: Descriptor, max_bytes: int) -> Iterator[bytes]:
+    """Yield a manifest or blob, and raise DownloadFailed at the end unless it has the descriptor's size and digest."""
+    if descriptor.size > max_bytes:
+        raise DownloadFailed(f"{descriptor.digest} is larger than {max_bytes} bytes")
+    digest = hashlib.sha256()
+    size = 0
+    accept = ", ".join(MEDIA_TYPES) if kind == "manifests" else "*/*"
+    for chunk in client.read(f"{kind}/{descriptor.digest}", descriptor.size, accept):
+        digest.update(chunk)
+        size += len(chunk)
+        yield chunk
+    if size != descriptor.size:
+        raise DownloadFailed(f"the response ended after {size} of {descriptor.size} bytes")
+    _check_digest(descriptor.digest, f"sha256:{digest.hexdigest()}")
+
+
+def _check_digest(expected: str, actual: str) -> None:
+    if actual != expected:
+        raise DownloadFailed(f"checksum mismatch: requested {expected}, but received {actual}")
+
+
+def _read_diff_ids(config: bytes, architecture: str) -> object:
+    """Return the digests of the uncompressed layers. Raises DownloadFailed for an image of another architecture."""
     try:
-        digest = retry_transfer(partial(engine.pull, name, f"linux/{job.architecture}", job.step.tick), job.step)
-    except ImageError as error:
-        raise ImageError(f"Cannot pull {reference}: {error.message}", ADVICE) from error
-    try:
-        job.step.update("writing the archive")
-        engine.save([name], saved)
-    finally:
-        engine.restore_name(name, previous_id)
-    [image, *_] = archive.unpack_images(saved, job.scratch, partial(find_cached_layer, cache), in_place=True)
-    _check_image(image, reference, job.architecture)
-    archive.write_archive([archive.Image(image.config, image.layers, job.recipe.images)], job.out)
-    return Provenance("pulled", (Source(normalize_reference(reference), pinned_digest or digest),))
-
-
-def find_cached_layer(cache: BuildCache, digest: str) -> archive.Blob | None:
-    """Return a layer of any cached image. Docker may omit a layer from a pull because a build has loaded it before."""
-    images = (image for path in cache.list_archives() for image in archive.read_images_in_place(path))
-    return next((layer for image in images for layer in image.layers if layer.digest == digest), None)
-
-
-def _check_image(image: archive.Image, reference: str, architecture: str) -> None:
-    """Raise ImageError unless a pulled image has the requested architecture and its layers could be decompressed."""
-    config = json.loads(image.config.path.read_bytes())
-    # Docker accepts a single-platform image of the wrong architecture with only a warning.
-    if config["architecture"] != architecture:
-        raise ImageError(
-            f"The registry has {reference} only for {config['architecture']}, not for {architecture}.", ADVICE
-        )
-    if [f"sha256:{layer.digest}" for layer in image.layers] != config["rootfs"]["diff_ids"]:
-        raise ImageError(f"The layers of {reference} use a compression format other than gzip.", ADVICE)
+        document = json.loads(config)
+        if document["architecture"] != architecture:
+            raise DownloadFailed(f"no matching manifest for linux/{architecture}, only for {document['architecture']}")
+        return document["rootfs"]["diff_ids"]
+    except (ValueError, KeyError, TypeError) as error:
+        raise DownloadFailed("the response is not an image configuration") from error
