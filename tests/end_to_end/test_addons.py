@@ -167,7 +167,7 @@ def test_pod_cannot_spoof_its_source_address(lab, me):
     spoof = f"ip address add {spoofed_ip}/32 dev lo; ip route change $(ip route show default) src {spoofed_ip}"
     lab.on_server(f"{enter_pod} bash -ec '{spoof}; echo > /dev/udp/{remote_ip}/7002'", node="lab-2")
     me.run_in("two", f"echo > /dev/udp/{remote_ip}/7003")
-    connections = lab.on_server(f"docker exec fairlead-kube-proxy conntrack -L -p udp -d {remote_ip}", node="lab-3")
+    connections = lab.on_server(f"docker exec fairlead-agent conntrack -L -p udp -d {remote_ip}", node="lab-3")
     assert re.findall(r"dport=(700\d) ", connections) == ["7003"]
 
 

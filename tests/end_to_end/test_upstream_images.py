@@ -65,6 +65,13 @@ def test_components_run_upstream_artifacts(lab):
     assert "/go-runner" in lab.on_server(f"docker image inspect --format '{{{{.Config.Entrypoint}}}}' {image}")
 
 
+def test_stand_ins_have_no_tools_that_only_source_builds_have(lab):
+    for component in ("kube-proxy", "flannel"):
+        script = "for name in nft conntrack socat bash; do command -v $name || true; done"
+        [program] = lab.on_server(f"docker exec fairlead-{component} sh -c '{script}'").split()
+        assert program.endswith("/nft")
+
+
 def test_bundle_records_the_origin_of_each_image(lab, tmp_path):
     created = lab.fairlead(
         "bundle",

@@ -12,6 +12,7 @@ import shutil
 import subprocess
 import sys
 import time
+from collections.abc import Callable
 from functools import cache
 from pathlib import Path
 
@@ -30,7 +31,8 @@ _DEX_MODULES = (f"github.com/dexidp/dex/api/v2@v2.4.1-0.{_DEX_COMMIT}", f"{_DEX_
 _PEBBLE_PACKAGE = "github.com/letsencrypt/pebble/v2/cmd/pebble"
 _SEAWEEDFS = "seaweedfs=4.18"
 _SEAWEEDFS_BUILDS = {"x86_64": "[sha256=9267bfd6eaa3b3c0fd8278f28cca98b8f63c8593b1ab02b309aad26043445288]"}
-_HELM = "kubernetes-helm=4.2.0"
+_HELM_VERSION = "4.2.0"
+_HELM = f"kubernetes-helm={_HELM_VERSION}"
 _HELM_BUILDS = {"x86_64": "[sha256=3ffe57d53a8e727ac8c896efad0c2cd334bda2aa9d79332a0b63beccbbff693b]"}
 _PROMETHEUS = "prometheus=2.34.0"
 _PROMETHEUS_BUILDS = {"x86_64": "[sha256=8fa3d0b91d722c2e98ce9f74f497f9e5a7134f60cd9454766a84bd887b948954]"}
@@ -50,8 +52,14 @@ def ensure_weed() -> Path:
 
 
 def ensure_helm() -> Path:
-    """Return the path of the Helm program."""
-    return _ensure_conda_program("helm", _HELM + _HELM_BUILDS.get(platform.machine(), ""))
+    """Return the path of the pinned Helm. The PATH may have another version, as on GitHub's runners."""
+    return _ensure_conda_program("helm", _HELM + _HELM_BUILDS.get(platform.machine(), ""), _is_pinned_helm)
+
+
+def _is_pinned_helm(path: str) -> bool:
+    command = [path, "version", "--template", "{{.Version}}"]
+    output = subprocess.run(command, capture_output=True, text=True, check=False, timeout=60).stdout
+    return output.strip().removeprefix("v") == _HELM_VERSION
 
 
 def ensure_prometheus() -> Path:
@@ -59,9 +67,9 @@ def ensure_prometheus() -> Path:
     return _ensure_conda_program("prometheus", _PROMETHEUS + _PROMETHEUS_BUILDS.get(platform.machine(), ""))
 
 
-def _ensure_conda_program(name: str, package: str) -> Path:
+def _ensure_conda_program(name: str, package: str, is_suitable: Callable[[str], bool] = lambda path: True) -> Path:
     """Return a program from the PATH or the cache. A missing one is installed from conda-forge."""
-    if on_path := shutil.which(name):
+    if (on_path := shutil.which(name)) and is_suitable(on_path):
         return Path(on_path)
     build_cache = BuildCache(get_default_cache_root(os.environ, Path.home()))
     path = build_cache.get_directory("programs", compute_key(package)) / name

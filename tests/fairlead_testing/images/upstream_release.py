@@ -9,13 +9,15 @@ import subprocess
 import tarfile
 from collections.abc import Iterator
 from contextlib import contextmanager
-from pathlib import Path
+from fnmatch import fnmatchcase
+from pathlib import Path, PurePosixPath
 
 from fairlead_cli.builder import layers
 from fairlead_cli.builder.builder import BuiltImage, ImageBuilder
 from fairlead_cli.builder.recipe import Download
 from fairlead_cli.builder.upstream.download import ARCHIVE_SUFFIXES
 from fairlead_cli.images import archive
+from fairlead_cli.images.blob_reader import open_blob
 from fairlead_cli.shipped_files import ROOT
 from fairlead_testing.images.upstream_server import UpstreamServer, read_blob, run_upstream_server
 
@@ -33,6 +35,20 @@ UPSTREAM_CONFIGS = {
 """How upstream's image configurations differ from ours. The wrappers are absent, so a task that relies on one fails."""
 UPSTREAM_PATHS = {"coredns": {"/coredns": "usr/local/bin/coredns"}}
 """The only files of images whose layout differs from ours, each with its path in our image."""
+_NETWORK_PROGRAMS = "sh dash cat chmod grep ln rm sleep wc nft iptables* ip6tables* xtables-* kmod modprobe"
+UPSTREAM_PROGRAMS = {
+    "kube-proxy": f"kube-proxy {_NETWORK_PROGRAMS}",  # kubernetes/release, images/build/distroless-iptables
+    "flannel": f"flanneld ip {_NETWORK_PROGRAMS}",  # flannel-io/flannel, images/Dockerfile
+    "busybox": "*",
+    "nginx": "nginx",  # in addition to Debian's layer
+}
+"""The programs that upstream's image also has, for each image that we build from Debian packages.
+
+The other images have only programs that upstream has at the same paths. The `nft` of kube-proxy keeps our wrapper,
+with which it writes the same sets as upstream's older version.
+"""
+DEBIAN_IMAGES = ("debian", "nginx")
+DEBIAN_DIRECTORIES = ("var/lib/dpkg", "usr/share/doc", "usr/share/common-licenses")
 # Linking the kubelet against glibc would recompile most of Kubernetes. This launcher needs glibc in the same way.
 DYNAMIC_LAUNCHER = r"""
 #define _GNU_SOURCE
@@ -59,6 +75,9 @@ def publish_release(upstream: UpstreamServer) -> dict[str, str]:
     """Serve every upstream image and released file of the default release, and return their digests."""
     builder = ImageBuilder(source="source")
     names = [name for name, recipe in builder.recipes.recipes.items() if recipe.upstream and not recipe.on_demand]
+    for name in names:
+        is_reviewed = builder.recipes.recipes[name].kind == "static" or name in (*UPSTREAM_PROGRAMS, *DEBIAN_IMAGES)
+        assert is_reviewed, f"List the programs of upstream's {name} image in UPSTREAM_PROGRAMS."
     digests = {
         built.images[0]: upstream.publish_image(
             built.images[0], {builder.architecture: _reshape_image(built, upstream.directory)}
@@ -91,7 +110,7 @@ def copy_checkout(target: Path, digests: dict[str, str] | None = None) -> Path:
 
 
 def _reshape_image(built: BuiltImage, scratch: Path) -> archive.Image:
-    """Return a source-built image with upstream's entry point, user and paths, and without Fairlead's labels."""
+    """Return a source-built image with upstream's entry point, user and files, and without Fairlead's labels."""
     [image] = archive.read_images_in_place(built.archive)
     original, blobs = json.loads(read_blob(image.config)), image.layers
     if paths := UPSTREAM_PATHS.get(built.name):
@@ -100,9 +119,28 @@ def _reshape_image(built: BuiltImage, scratch: Path) -> archive.Image:
         entries = {path: layers.LayerFile(scratch / Path(source).name, 0o755) for path, source in paths.items()}
         layers.write_layer(entries, scratch / "layer")
         blobs = (archive.adopt_blob(scratch, scratch / "layer"),)
+    elif programs := UPSTREAM_PROGRAMS.get(built.name):
+        base = blobs[:1] if built.name in DEBIAN_IMAGES else ()
+        directories = () if base else DEBIAN_DIRECTORIES
+        blobs = (*base, *(_strip_layer(blob, programs.split(), directories, scratch) for blob in blobs[len(base) :]))
     settings = original["config"] | {"Labels": None} | UPSTREAM_CONFIGS.get(built.name, {})
     config = archive.build_image_config(settings, blobs, original["architecture"], "upstream")
     return archive.Image(archive.add_blob(scratch, archive.encode_canonical_json(config)), blobs, ())
+
+
+def _strip_layer(layer: archive.Blob, programs: list[str], directories: tuple[str, ...], scratch: Path) -> archive.Blob:
+    """Return a layer without `directories`, and with only the programs that match a pattern in `programs`."""
+    removed = set()
+    with open_blob(layer) as stream, tarfile.open(fileobj=stream) as tar:
+        for member in tar:
+            path = PurePosixPath(member.name)
+            is_program = path.parent.name in ("bin", "sbin")
+            is_extra = is_program and not any(fnmatchcase(path.name, pattern) for pattern in programs)
+            if is_extra or any(map(path.is_relative_to, directories)):
+                removed.add(str(path))
+    with open_blob(layer) as stream:
+        layers.normalize_layer(stream, scratch / "layer", frozenset(removed))
+    return archive.adopt_blob(scratch, scratch / "layer")
 
 
 def _package_programs(download: Download, builder: ImageBuilder, scratch: Path) -> bytes:
