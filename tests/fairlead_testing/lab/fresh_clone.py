@@ -13,17 +13,24 @@ from fairlead_testing.lab.systemd_servers import run_on_server
 from fairlead_testing.lab.workstation import open_workstation
 
 LOCAL_CA_DIRECTORY = Path("/usr/local/share/ca-certificates")
+PROVIDER_CIDR = "10.106.0.0/20"
+"""A private network of DigitalOcean, which is inside the default Service CIDR."""
 
 
 @contextmanager
 def open_fresh_clone(lab, directory):
-    """Yield the empty servers with their user, and the `install.sh` command to pass to `InstalledCluster.install`."""
+    """Yield the empty servers with their user, and the `install.sh` command to pass to `InstalledCluster.install`.
+
+    The stand-in and the route to `PROVIDER_CIDR` are available until the servers reboot.
+    """
     with (
         serve_release(directory) as (upstream, clone),
         open_workstation(lab, lambda home: shutil.copytree(clone, home / "clone")) as user,
         forward_into(upstream, lab.nodes[0]),
     ):
         _trust_local_cas(lab.nodes[0])
+        for node in lab.nodes:
+            run_on_server(node, f"ip route replace {PROVIDER_CIDR} dev eth0")
         mirrors = shlex.join(f"{name}={url}" for name, url in upstream.environment.items())
         yield InstalledCluster(lab, user), f"{mirrors} clone/install.sh"
 
