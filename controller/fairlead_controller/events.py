@@ -12,7 +12,7 @@ from fairlead_wire.display.state_phrases import phrase_state
 from fairlead_wire.kubernetes.helm_releases import KIND, is_release
 from fairlead_wire.protocol import acme
 from fairlead_wire.protocol.assignment import Observation, ObservationReason, Subject
-from fairlead_wire.protocol.conditions import BOOT_FIREWALL, CORDONED_NODES, TAINTS
+from fairlead_wire.protocol.conditions import BOOT_FIREWALL, CORDONED_NODES, INGRESS_COLLISIONS, TAINTS
 from fairlead_wire.protocol.task import TaskState
 
 # The operation shows intermediate states live. The event log keeps only the states that users look up afterward.
@@ -118,11 +118,11 @@ def _make_release_event(node: str, cluster: str, current: Observation, cause_id:
 def _make_condition_event(node: str, cluster: str, previous: Observation | None, current: Observation) -> Event | None:
     """Return the event for a node condition that became active or inactive, or None.
 
-    Cordons and taints are settings rather than faults, so they are not logged. Certificates do not concern a node.
-    The boot firewall blocks no pods.
+    Cordons and taints are settings rather than faults, so they are not logged. Ingresses and their certificates
+    do not concern a node. The boot firewall blocks no pods.
     """
     was_active = previous is not None and previous.state is TaskState.UNHEALTHY
-    is_logged = current.name not in (CORDONED_NODES, TAINTS, acme.CONDITION, BOOT_FIREWALL)
+    is_logged = current.name not in (CORDONED_NODES, TAINTS, acme.CONDITION, INGRESS_COLLISIONS, BOOT_FIREWALL)
     if not is_logged or was_active == (current.state is TaskState.UNHEALTHY):
         return None
     if was_active:

@@ -278,6 +278,29 @@ def test_tenant_is_reachable_by_node_port_ingress_and_route(lab, alice):
     eventually(lambda: {fetch_page(*route) for route in routes} == {"far"}, "all routes reach the pod")
 
 
+def test_tenant_hostname_cannot_serve_the_application_of_a_namespace_with_a_longer_name(lab, alice):
+    """Service `admin-far` in `shop` and Service `far` in `shop-admin` have the same key in Traefik."""
+    admin = KubectlUser(lab.lab, "shop-admin")
+
+    def try_ingress(user, name, service):
+        ingress = build_ingress(name, {f"{name}.shop.example.internal": service})
+        return user.attempt("create", "--dry-run=server", "-f", "-", stdin=json.dumps(ingress)).errors
+
+    alice("create", "-f", "-", stdin=json.dumps(build_ingress("early", {"early.shop.example.internal": "admin-far"})))
+    admin("create", "namespace", "shop-admin")
+    try:
+        eventually(
+            lambda: "fairlead-tenant-ingress-prefixes" in try_ingress(alice, "late", "admin-api"),
+            "the new namespace owns its prefix",
+        )
+        assert "fairlead-tenant-ingress-collisions" in try_ingress(admin, "private", "far")
+        assert (try_ingress(admin, "private", "api"), try_ingress(alice, "late", "release-name-web")) == ("", "")
+        alice("annotate", "ingress/early", "updated=true")
+    finally:
+        alice("delete", "ingress/early")
+        admin("delete", "namespace", "shop-admin")
+
+
 def test_tls_secrets_setting_allows_a_secret_that_outlasts_the_setting(lab, alice):
     def is_admitted(secret):
         tls = [{"hosts": ["own.shop.example.internal"], "secretName": secret}]

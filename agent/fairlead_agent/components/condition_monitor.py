@@ -12,6 +12,7 @@ import asyncio
 import json
 import logging
 from collections.abc import Awaitable, Callable
+from urllib.parse import urlencode
 
 from fairlead_agent.components.admission import AdmissionCheck, ApiCalls, Inconclusive
 from fairlead_agent.components.http_calls import HttpCalls
@@ -21,15 +22,28 @@ from fairlead_agent.host.cni_files import find_config_problem
 from fairlead_agent.host.paths import HostPaths
 from fairlead_agent.machine.removals import APISERVER
 from fairlead_agent.machine.view import PersistentState
+from fairlead_wire.kubernetes.ingress_keys import INGRESS_CLASS, KeyIndex
 from fairlead_wire.protocol import acme
 from fairlead_wire.protocol.cni import CONFLIST, POD_CIDRS_PATH
-from fairlead_wire.protocol.conditions import ADMISSION, CORDONED_NODES, FAILED_SANDBOXES, FOREIGN_CNI, join_items
+from fairlead_wire.protocol.conditions import (
+    ADMISSION,
+    CORDONED_NODES,
+    FAILED_SANDBOXES,
+    FOREIGN_CNI,
+    INGRESS_COLLISIONS,
+    join_items,
+)
 
 CHECK_INTERVAL_SECONDS = 5.0
 SANDBOX_INTERVAL_SECONDS = 15.0
 CERTIFICATE_INTERVAL_SECONDS = 15.0
 ADMISSION_INTERVAL_SECONDS = 15.0
 """Longer, because each dry run calls the cluster's webhooks."""
+COLLISION_INTERVAL_SECONDS = 60.0
+"""Longer, because each check lists all Ingresses."""
+MAX_REPORTED_COLLISIONS = 10
+_INGRESS_PAGE_SIZE = 200
+_NETWORKING_API = "/apis/networking.k8s.io/v1"
 _REQUEST_TIMEOUT_SECONDS = 40.0
 """The API server waits up to 30 s for a webhook that hangs."""
 _CORDONED_NODES = "/api/v1/nodes?fieldSelector=spec.unschedulable%3Dtrue"
@@ -44,7 +58,7 @@ def connect_to_apiserver(certificate: str, ca: str, paths: HostPaths | None = No
 
 
 class ConditionMonitor:
-    """Periodically checks for a broken CNI, cordoned nodes, admission rules that block all pods, and certificates.
+    """Periodically checks for a broken CNI, cordoned nodes, admission rules that block all pods, and Ingresses.
 
     `report` receives the name and message of a condition after each check. An inconclusive check reports nothing.
     """
@@ -64,6 +78,7 @@ class ConditionMonitor:
         self._sandboxes = SandboxCheck(calls)
         self._was_blocked = False
         self._has_reported_certificates = False
+        self._has_reported_collisions = False
         self._cordon_lock = asyncio.Lock()
 
     async def run(self) -> None:
@@ -75,6 +90,7 @@ class ConditionMonitor:
                 self.check_cordons,
                 self.check_admission,
                 self.check_certificates,
+                self.check_ingress_collisions,
             ):
                 checks.create_task(self._run_periodically(check))
 
@@ -130,6 +146,38 @@ class ConditionMonitor:
             self._report(acme.CONDITION, "")
             self._has_reported_certificates = False
         return CERTIFICATE_INTERVAL_SECONDS
+
+    async def check_ingress_collisions(self) -> float | None:
+        """Report the Ingresses of different namespaces that Traefik cannot distinguish, if the cluster has Traefik."""
+        if not self._has_apiserver():
+            return None
+        ingress_class = f"{_NETWORKING_API}/ingressclasses/{INGRESS_CLASS}"
+        if not any(spec.path == ingress_class for spec in self._get_state().assignment.objects):
+            if self._has_reported_collisions:
+                self._report(INGRESS_COLLISIONS, "")
+                self._has_reported_collisions = False
+            return None
+        index = await self._read_ingress_keys()
+        if index is not None:
+            collisions = (await asyncio.to_thread(index.list_collisions))[:MAX_REPORTED_COLLISIONS]
+            self._report(INGRESS_COLLISIONS, "\n".join(collision.describe() for collision in collisions))
+            self._has_reported_collisions = True
+        return COLLISION_INTERVAL_SECONDS
+
+    async def _read_ingress_keys(self) -> KeyIndex | None:
+        """Return the keys of all Ingresses, or None if a request fails."""
+        index = KeyIndex()
+        token = ""
+        while True:
+            target = f"{_NETWORKING_API}/ingresses?{urlencode({'limit': _INGRESS_PAGE_SIZE, 'continue': token})}"
+            status, body = await self._calls.request("GET", target, None, "application/json")
+            if status != 200:
+                return None
+            page = await asyncio.to_thread(json.loads, body)
+            await asyncio.to_thread(index.add, page["items"] or ())
+            token = page["metadata"].get("continue", "")
+            if not token:
+                return index
 
     def _has_apiserver(self) -> bool:
         """Return whether an API server is assigned to this node and may run."""

@@ -40,6 +40,8 @@ class Edition(IntEnum):
     """Agents close the components' ports to untrusted clients. No container changes."""
     TENANT_TLS_SECRETS = 12
     """A tenant's Ingresses can name a TLS Secret only if the spec allows it. No container changes."""
+    TENANT_INGRESS_KEYS = 13
+    """A tenant cannot share or refer to another namespace's objects in Traefik. No container changes."""
 
 
 LATEST_EDITION = max(Edition)

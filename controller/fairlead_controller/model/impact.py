@@ -12,6 +12,7 @@ class ImpactKind(StrEnum):
     ADDRESS_LOST = "address-lost"
     ADDRESS_IN_USE = "address-in-use"
     INGRESS_UNPROTECTED = "ingress-unprotected"
+    INGRESS_COLLISION = "ingress-collision"
     CERTIFICATES_CHANGED = "certificates-changed"
     NETWORK_POLICY_CONFLICT = "network-policy-conflict"
     WORKLOAD_REJECTED = "workload-rejected"

@@ -49,6 +49,9 @@ POD_NETWORK_REPAIR = "pod-network-repair"
 INGRESS_HOST_PORTS = "ingress-host-ports"
 """The message lists the host ports that do not reach the node's ingress controller, although that pod responds."""
 
+INGRESS_COLLISIONS = "ingress-collisions"
+"""From control plane nodes. The message has a sentence per line about Ingresses that Traefik cannot distinguish."""
+
 SEPARATOR = ", "
 
 

@@ -19,6 +19,7 @@ from fairlead_agent.machine.outcomes import NodeStatus
 from fairlead_agent.machine.view import PersistentState
 from fairlead_testing.agent.http_server import DirectoryCa, StubHttpServer
 from fairlead_testing.agent.tasks import build_assignment, build_service
+from fairlead_testing.planner.ingresses import build_ingress
 from fairlead_wire.protocol import acme, conditions
 from fairlead_wire.protocol.assignment import FileSpec, ObjectSpec
 from fairlead_wire.protocol.task import Probe, ProbeKind
@@ -218,6 +219,40 @@ async def test_the_certificate_report_is_forwarded_only_while_the_cluster_has_an
     state = without_issuer
     await monitor.check_certificates()
     assert reported == {acme.CONDITION: ""}
+
+
+@dataclass
+class PagedIngresses:
+    """Returns one Ingress per page, or an error in place of None."""
+
+    ingresses: list[Object | None]
+
+    async def request(
+        self, method: str, target: str, body: bytes | None, content_type: str, accept: str = ""
+    ) -> tuple[int, str]:
+        index = int(target.partition("continue=")[2] or 0)
+        metadata = {"continue": str(index + 1)} if index + 1 < len(self.ingresses) else {}
+        ingress = self.ingresses[index]
+        return (200, json.dumps({"metadata": metadata, "items": [ingress]})) if ingress else (410, "")
+
+
+async def test_ingress_collisions_are_reported_across_pages_until_they_end(tmp_path: Path) -> None:
+    colliding = build_ingress("shop-admin/web", "api")
+    apiserver = PagedIngresses([build_ingress("shop/www", "admin-api"), colliding])
+    task = build_service("kube-apiserver")
+    ingress_class = ObjectSpec.from_manifest("class", "/apis/networking.k8s.io/v1/ingressclasses/traefik", "{}")
+    state = PersistentState(build_assignment(task, ingress_class))
+    reported: dict[str, str] = {}
+    monitor = ConditionMonitor(apiserver, HostPaths(str(tmp_path)), lambda: state, reported.__setitem__)
+    renamed = build_ingress("shop-admin/web", "renamed")
+    for last_page, count in ((colliding, 1), (None, 1), (renamed, 0), (colliding, 1)):
+        apiserver.ingresses[1] = last_page
+        await monitor.check_ingress_collisions()
+        assert len(reported[conditions.INGRESS_COLLISIONS].splitlines()) == count
+
+    state = PersistentState(build_assignment(task))
+    await monitor.check_ingress_collisions()
+    assert reported == {conditions.INGRESS_COLLISIONS: ""}
 
 
 @pytest.mark.parametrize(

@@ -78,13 +78,15 @@ def _select_impact_checks(plan: Plan) -> Sequence[ImpactCheck]:
         *pruning.plan_checks(plan.state),
         *addons.plan_checks(old, new),
         *tenants.plan_checks(old, new),
+        *tenants.plan_collision_checks(new),
         *manifests.plan_checks(plan.state),
     )
 
 
 async def _find_existing_conflicts(deps: ApiDependencies, plan: Plan) -> Sequence[Impact]:
     """Return the warnings that also apply to a plan without changes. Such a plan has no unknown effects."""
-    results = [await _run_check(deps, plan.cluster, check) for check in manifests.plan_checks(plan.state)]
+    checks = (*manifests.plan_checks(plan.state), *tenants.plan_collision_checks(plan.state.cluster))
+    results = [await _run_check(deps, plan.cluster, check) for check in checks]
     return [impact for result in results for impact in result if impact.kind is not ImpactKind.UNKNOWN]
 
 

@@ -41,6 +41,7 @@ from fairlead_controller.plan.status.backup_concerns import list_lost_node_conce
 from fairlead_controller.plan.status.cordons import find_cordoned, list_cordon_warnings
 from fairlead_controller.plan.status.image_builds import list_image_warnings, list_lost_image_warnings
 from fairlead_controller.plan.status.ingress_certificates import list_certificate_warnings
+from fairlead_controller.plan.status.ingress_collisions import list_collision_warnings
 from fairlead_controller.plan.status.keys.clocks import find_clock_evidence, list_clock_warnings
 from fairlead_controller.plan.status.keys.credentials import list_credential_warnings
 from fairlead_controller.plan.status.keys.expiry import CaExpiry, list_expiry_warnings
@@ -240,6 +241,7 @@ class FleetStatusCollector:
             *await run_planner(state, list_liveness_warnings, state),
             *list_firewall_warnings(state),
             *list_certificate_warnings(state),
+            *list_collision_warnings(state),
             *image_warnings,
         )
 

@@ -12,11 +12,16 @@ from fairlead_controller.model.cluster_spec import Tenant
 from fairlead_controller.model.cluster_state import Cluster
 from fairlead_controller.model.edition import Edition
 from fairlead_controller.model.impact import Impact, ImpactKind
-from fairlead_controller.plan.desired.addons.tenant_rules import ADMINS_BINDING, find_tenants_without_tls_secrets
+from fairlead_controller.plan.desired.addons.tenant_rules import (
+    ADMINS_BINDING,
+    find_tenants_without_tls_secrets,
+    has_tenants_behind_traefik,
+)
 from fairlead_controller.plan.impact.tenant_pods import compute_usage, find_violations
 from fairlead_controller.plan.impact_check import ImpactCheck, Objects, format_name
 from fairlead_controller.plan.k8s_objects import Document
 from fairlead_controller.plan.quantities import parse_quantity
+from fairlead_wire.kubernetes.ingress_keys import REMEDY, KeyIndex
 from fairlead_wire.protocol.assignment import ObjectSpec
 
 _WORKLOADS = {
@@ -69,6 +74,18 @@ def plan_checks(old: Cluster, new: Cluster) -> Iterator[ImpactCheck]:
             ("rolebindings",),
             _find_remaining_access,
         )
+
+
+def plan_collision_checks(cluster: Cluster) -> Iterator[ImpactCheck]:
+    """Yield the check for colliding Ingresses. Every plan needs it, because admission policies remove no collision."""
+    if has_tenants_behind_traefik(cluster):
+        yield ImpactCheck("whether Ingresses of different namespaces collide", ("ingresses",), _find_collisions)
+
+
+def _find_collisions(objects: Objects) -> Iterator[Impact]:
+    for collision in KeyIndex(objects["ingresses"]).list_collisions():
+        subject = f"ingress/{collision.first.namespace}/{collision.first.ingress}"
+        yield Impact(ImpactKind.INGRESS_COLLISION, subject, f"{collision.describe()} {REMEDY}")
 
 
 def find_tls_secrets_in_manifests(cluster: Cluster, objects: Iterable[ObjectSpec]) -> Iterator[Impact]:

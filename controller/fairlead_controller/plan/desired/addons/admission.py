@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 
 from fairlead_controller.plan.k8s_objects import (
     Document,
@@ -67,6 +67,39 @@ def build_warning_policy(
     return _build_policy_and_binding(
         name, constraints, "", validations, "Warn", variables=named, failurePolicy="Ignore"
     )
+
+
+def build_comparing_policy(
+    name: str,
+    constraints: Document,
+    param_kind: Document,
+    *,
+    when: str,
+    variables: Mapping[str, str],
+    rule: Validation,
+    namespaces: Sequence[str] = ("",),
+) -> Iterator[Document]:
+    """Build an admission policy that checks a request against each live object of a kind, which is `params` in CEL.
+
+    The message of `rule` is a CEL expression. A namespaced kind needs `namespaces`, and gets a binding for each.
+    """
+    expression, message = rule
+    spec = {
+        "matchConstraints": constraints,
+        "paramKind": param_kind,
+        "matchConditions": [{"name": "applies", "expression": when}],
+        "variables": [{"name": variable, "expression": value} for variable, value in variables.items()],
+        "validations": [{"expression": expression, "messageExpression": message, "reason": "Forbidden"}],
+    }
+    yield build_document(VERSION, "ValidatingAdmissionPolicy", name, spec=spec)
+    for namespace in namespaces:
+        binding_name = name
+        params: Document = {"selector": {}, "parameterNotFoundAction": "Allow"}
+        if namespace:
+            binding_name = f"{name}.{namespace}"
+            params = {**params, "namespace": namespace}
+        binding = {"policyName": name, "paramRef": params, "validationActions": ["Deny"]}
+        yield build_document(VERSION, "ValidatingAdmissionPolicyBinding", binding_name, spec=binding)
 
 
 def _build_policy_and_binding(

@@ -11,9 +11,8 @@ from collections.abc import Iterator
 
 from fairlead_controller.plan.desired.addons import admission
 from fairlead_controller.plan.k8s_objects import Document
+from fairlead_wire.kubernetes.ingress_keys import CLASS_ANNOTATION, INGRESS_CLASS, is_served
 
-CLASS = "traefik"
-_CLASS_ANNOTATION = "kubernetes.io/ingress.class"
 _CONTROLLERS = (
     "(.*[.])?ingress[.]kubernetes[.]io",
     "(.*[.])?nginx[.](org|com)",
@@ -41,7 +40,8 @@ _UNENFORCED = f"{_ANNOTATIONS}.filter(a, {_IS_IGNORED} && a.matches('{_ACCESS_CO
 _IGNORED = f"{_ANNOTATIONS}.filter(a, {_IS_IGNORED} && !a.matches('{_ACCESS_CONTROL}'))"
 _IS_SERVED = (
     "!has(object.metadata.deletionTimestamp) && "
-    f"object.spec.?ingressClassName.orValue({_ANNOTATIONS}[?'{_CLASS_ANNOTATION}'].orValue('')) in ['', '{CLASS}']"
+    f"object.spec.?ingressClassName.orValue({_ANNOTATIONS}[?'{CLASS_ANNOTATION}'].orValue('')) "
+    f"in ['', '{INGRESS_CLASS}']"
 )
 _UNPROTECTED_MESSAGE = (
     "Traefik does not enforce these annotations, so the Ingress would be open to everyone. Remove them, and use "
@@ -63,8 +63,8 @@ def build_policies() -> Iterator[Document]:
 
 def find_unenforced_annotations(ingress: Document) -> list[str]:
     """Return the access control annotations of an existing Ingress that Traefik serves without enforcing them."""
-    annotations = ingress["metadata"].get("annotations") or {}
-    if ingress["spec"].get("ingressClassName", annotations.get(_CLASS_ANNOTATION, "")) not in ("", CLASS):
+    if not is_served(ingress):
         return []
+    annotations = ingress["metadata"].get("annotations") or {}
     ignored = (name for name in annotations if re.search(_FOREIGN, name) and not re.search(_TRAEFIK, name))
     return sorted(name for name in ignored if re.search(_ACCESS_CONTROL, name))

@@ -159,6 +159,21 @@ _ROUTES: tuple[Validation, ...] = (
         "the backendRefs of a tenant's route must be Services",
     ),
 )
+# A TraefikService can name the backend of any Ingress or route, and the mirrored requests would skip its allow list.
+_MIRRORS: Validation = (
+    "object.spec.?rules.orValue([]).all(r, ([r] + r.?backendRefs.orValue([])).all(o, o.?filters.orValue([]).all(f, "
+    "f.?requestMirror.?backendRef.?kind.orValue('Service') == 'Service')))",
+    "the backendRef of a tenant's RequestMirror filter must be a Service",
+)
+# Other providers have the filters and the TLS settings of all namespaces' routes. Traefik ignores the case of the keys.
+_SERVICE_REFERENCES: Validation = (
+    "object.metadata.?annotations.orValue({}).all(a, value, "
+    "!a.matches('(?i)^traefik[.]ingress[.]kubernetes[.]io/service[.](middlewares|serverstransport)') || "
+    "value.split(',').all(m, m.trim().endsWith('@file')) || "
+    "(oldObject != null && oldObject.metadata.?annotations[?a].orValue('') == value))",
+    "Traefik's annotations service.middlewares and service.serverstransport can refer to other namespaces; remove "
+    "them, or use only the allowLists and forwardAuth of the cluster spec",
+)
 
 _MEMORY_LIMITS: Validation = (
     "(object.spec.containers + object.spec.?initContainers.orValue([])).all(c, "
@@ -198,6 +213,11 @@ _NO_FAIRLEAD_IMAGE_PULLS: Validation = (
 )
 
 
+def has_tenants_behind_traefik(cluster: Cluster) -> bool:
+    """Return whether a cluster has both tenants and the ingress add-on."""
+    return bool(cluster.spec.spec.tenants) and INGRESS in get_enabled_addons(cluster)
+
+
 def has_tls_secret_rule(cluster: Cluster) -> bool:
     """Return whether tenants need `tlsSecrets` to name a TLS Secret in an Ingress."""
     return cluster.edition >= Edition.TENANT_TLS_SECRETS and INGRESS in get_enabled_addons(cluster)
@@ -217,6 +237,11 @@ def build(edition: Edition, *, restricts_tls_secrets: bool = False) -> Iterator[
     ingresses = _INGRESSES if is_strict else _LEGACY_INGRESSES
     if restricts_tls_secrets:
         ingresses = (*ingresses, _NO_NEW_TLS_SECRETS)
+    services = _SERVICES
+    routes = _ROUTES
+    if edition >= Edition.TENANT_INGRESS_KEYS:
+        services = (*services, _SERVICE_REFERENCES)
+        routes = (*routes, _MIRRORS)
     yield build_role(ROLE, *_RBAC_RULES)
     for name, constraints, validations in (
         (
@@ -225,7 +250,7 @@ def build(edition: Edition, *, restricts_tls_secrets: bool = False) -> Iterator[
             new_pods,
         ),
         ("fairlead-tenant-pods", build_match_constraints("pods", label=TENANT_LABEL), _PODS),
-        ("fairlead-tenant-services", build_match_constraints("services", label=TENANT_LABEL), _SERVICES),
+        ("fairlead-tenant-services", build_match_constraints("services", label=TENANT_LABEL), services),
         (
             "fairlead-tenant-ingresses",
             build_match_constraints("ingresses", "networking.k8s.io", label=TENANT_LABEL),
@@ -234,7 +259,7 @@ def build(edition: Edition, *, restricts_tls_secrets: bool = False) -> Iterator[
         (
             "fairlead-tenant-routes",
             build_match_constraints("httproutes grpcroutes", GATEWAY_GROUP, label=TENANT_LABEL),
-            _ROUTES,
+            routes,
         ),
     ):
         expressions, messages = zip(*validations, strict=True)

@@ -19,7 +19,7 @@ from fairlead_controller.plan.addresses import (
     PRIVATE_NETWORKS,
 )
 from fairlead_controller.plan.desired import certificates
-from fairlead_controller.plan.desired.addons import ingress, tenant_rules
+from fairlead_controller.plan.desired.addons import ingress, tenant_ingress_keys, tenant_rules
 from fairlead_controller.plan.desired.addons.definition import AddonDefinition
 from fairlead_controller.plan.desired.addons.workload import build_namespace
 from fairlead_controller.plan.desired.context import ClusterContext, NodeContext
@@ -73,6 +73,8 @@ def build(cluster: ClusterContext, nodes: Sequence[NodeContext]) -> Iterator[Doc
     """Yield the Kubernetes objects of all tenants."""
     edition = cluster.cluster.edition
     retained = [*tenant_rules.build(edition, restricts_tls_secrets=tenant_rules.has_tls_secret_rule(cluster.cluster))]
+    if edition >= Edition.TENANT_INGRESS_KEYS:
+        retained += tenant_ingress_keys.build(cluster.spec.spec.tenants)
     cluster_networks = _list_cluster_networks(cluster, nodes)
     internet = [*_build_internet_blocks(cluster, nodes, cluster_networks)]
     for name, tenant in cluster.spec.spec.tenants.items():
