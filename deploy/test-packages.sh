@@ -4,7 +4,7 @@
 # `make test` needs none of them.
 set -eu
 missing=
-for pair in nft:nftables iptables:iptables ip:iproute2 nsenter:util-linux gcc:gcc curl:curl mkfs.ext4:e2fsprogs \
+for pair in nft:nftables conntrack:conntrack iptables:iptables ip:iproute2 nsenter:util-linux gcc:gcc curl:curl mkfs.ext4:e2fsprogs \
     mkfs.xfs:xfsprogs chromium:chromium ssh:openssh-client; do
     command -v "${pair%%:*}" >/dev/null || missing="$missing ${pair##*:}"
 done

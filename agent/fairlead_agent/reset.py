@@ -25,6 +25,7 @@ from fairlead_agent.host.paths import HostPaths
 from fairlead_agent.images.registry_trust import DIRECTORY_LEDGER
 from fairlead_agent.journal import Journal
 from fairlead_agent.pod_network import node_firewall_rules, pod_firewall_rules
+from fairlead_agent.pod_network.leak_guard import LeakGuard
 from fairlead_agent.pod_runtime.containerd import HostContainerd
 from fairlead_agent.policy import load_policy
 from fairlead_agent.runtime.docker_engine import DockerEngine
@@ -67,6 +68,7 @@ async def reset_server(state: Path, paths: HostPaths) -> list[str]:
             pods = HostContainerd(paths, engine, guard, get_sources=lambda: None)
             notes = await clean_host(assignment, runtime, host, pods)
             await ForwardingReconciler(paths).reconcile()  # without an assignment, this removes its rules
+            await LeakGuard(Assignment).remove()
             await Firewall().remove_tables((pod_firewall_rules.TABLE, node_firewall_rules.TABLE))
             for container in await runtime.containers():
                 await runtime.remove(container.id)

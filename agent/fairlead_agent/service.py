@@ -87,9 +87,10 @@ from fairlead_agent.loop import AgentLoop, Clock
 from fairlead_agent.machine.restore.stopping import APISERVER
 from fairlead_agent.machine.view import PersistentState
 from fairlead_agent.pod_network.attachments import AttachmentReader
-from fairlead_agent.pod_network.boot_firewall import BootFirewall
+from fairlead_agent.pod_network.boot_firewall import LEAK_GUARD_UNIT, BootFirewall
 from fairlead_agent.pod_network.endpoint import PodNetworkEndpoint
 from fairlead_agent.pod_network.ingress_check import IngressMonitor
+from fairlead_agent.pod_network.leak_guard import LeakGuard
 from fairlead_agent.pod_network.node_firewall import NodeFirewallReconciler
 from fairlead_agent.pod_network.pod_firewall import PodFirewallReconciler
 from fairlead_agent.pod_network.repair.portmap import find_portmap
@@ -225,6 +226,7 @@ def _list_background_tasks(agent: _Agent, config: AgentSettings) -> dict[str, Ca
         "file ownership": agent.ownership.run,
         "node firewall": agent.node_firewall.run,
         "boot firewall": partial(agent.node_firewall.keep_saved, agent.boot_firewall),
+        "boot leak guard": partial(agent.leak_guard.keep_saved, agent.boot_leak_guard),
         "pod firewall": agent.pod_firewall.run,
         "pod network repair": agent.network_repair.run,
         "ingress check": agent.ingress.run,
@@ -254,6 +256,8 @@ class _Agent:
     ownership: OwnershipReconciler
     node_firewall: NodeFirewallReconciler
     boot_firewall: BootFirewall
+    leak_guard: LeakGuard
+    boot_leak_guard: BootFirewall
     pod_firewall: PodFirewallReconciler
     containerd: HostContainerd
     network_repair: PodNetworkRepair
@@ -472,6 +476,7 @@ async def _build_agent(config: AgentSettings, exit_stack: AsyncExitStack) -> _Ag
         return (*(listeners or arguments), *sources.current.registries[-1:])
 
     firewall = PodFirewallReconciler(paths, loop.get_persistent_state, list_controller_endpoints, loop.report_condition)
+    leak_guard = LeakGuard(lambda: loop.get_persistent_state().assignment, list_controller_endpoints)
     return _Agent(
         loop,
         connection,
@@ -487,9 +492,11 @@ async def _build_agent(config: AgentSettings, exit_stack: AsyncExitStack) -> _Ag
         ownership,
         NodeFirewallReconciler(loop.get_persistent_state, loop.report_condition),
         BootFirewall(host, paths),
+        leak_guard,
+        BootFirewall(host, paths, unit=LEAK_GUARD_UNIT),
         firewall,
         containerd,
-        PodNetworkRepair(paths, loop, partial(find_portmap, user_docker)),
+        PodNetworkRepair(paths, loop, partial(find_portmap, user_docker), leak_guard),
         IngressMonitor(AttachmentReader(paths), reader.find_address, loop.report_condition),
         apiserver,
     )

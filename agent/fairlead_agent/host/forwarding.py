@@ -30,11 +30,14 @@ CHAIN = "FLANNEL-FAIRLEAD"
 """Has flannel's prefix, so that removing flannel's footprint also removes this chain."""
 RULE_PRIORITY = 70
 """The priority of the rule that routes pod traffic by the main table. VPN rules come later (Tailscale: from 5210)."""
+MAX_DEFAULT_PREFIX_LENGTH = 6
+"""A route with a prefix this short acts as a default route, such as 0.0.0.0/1 of OpenVPN or 2000::/3."""
+LEAK_GUARD_ROUTE_TABLE = "17996"
 BACKENDS = {4: ("iptables-nft", "iptables-legacy"), 6: ("ip6tables-nft", "ip6tables-legacy")}
 POLL_INTERVAL_SECONDS = 1.0
 RESYNC_INTERVAL_SECONDS = 10.0
 _CATCH_ALL_RULE = re.compile(r'-A FORWARD (-m comment --comment ("[^"]*"|\S+) )?-j (DROP|REJECT)\b')
-_BUILT_IN_TABLES = ("local", "main", "default")
+_KNOWN_TABLES = ("local", "main", "default", LEAK_GUARD_ROUTE_TABLE)
 _log = logging.getLogger(__name__)
 
 
@@ -95,13 +98,19 @@ def plan_routing_rule_changes(rules: list[dict[str, Any]], pod_cidr: str) -> tup
     """Return the `ip rule` arguments that make the main routing table take precedence for pod traffic.
 
     `rules` is the output of `ip -j rule`. A rule is needed only if the host uses additional routing tables. If
-    `pod_cidr` is empty, any existing rule is deleted.
+    `pod_cidr` is empty, any existing rule is deleted. The rule ignores the default route, so that the leak guard's
+    later rules apply. It replaces the rule of 0.4.0, which does not.
     """
-    current = [f"{rule.get('dst')}/{rule.get('dstlen', 32)}" for rule in rules if rule["priority"] == RULE_PRIORITY]
-    desired = [pod_cidr] if pod_cidr and any(rule.get("table") not in _BUILT_IN_TABLES for rule in rules) else []
+    current = [
+        _build_rule_arguments(f"{rule.get('dst')}/{rule.get('dstlen', 32)}", rule.get("suppress_prefixlen"))
+        for rule in rules
+        if rule["priority"] == RULE_PRIORITY
+    ]
+    is_needed = bool(pod_cidr) and any(rule.get("table") not in _KNOWN_TABLES for rule in rules)
+    desired = [_build_rule_arguments(pod_cidr, MAX_DEFAULT_PREFIX_LENGTH)] if is_needed else []
     return (
-        *(("delete", *_build_rule_arguments(cidr)) for cidr in current if cidr not in desired),
-        *(("add", *_build_rule_arguments(cidr)) for cidr in desired if cidr not in current),
+        *(("add", *arguments) for arguments in desired if arguments not in current),
+        *(("delete", *arguments) for arguments in current if arguments not in desired),
     )
 
 
@@ -185,6 +194,7 @@ class ForwardingReconciler:
         return await run_checked((*self._prefix, *argv), stdin)
 
 
-def _build_rule_arguments(pod_cidr: str) -> tuple[str, ...]:
+def _build_rule_arguments(pod_cidr: str, suppressed_length: int | None) -> tuple[str, ...]:
     """Return the `ip rule` arguments for the rule that routes `pod_cidr` by the main table."""
-    return ("pref", str(RULE_PRIORITY), "to", pod_cidr, "lookup", "main")
+    suppression = () if suppressed_length is None else ("suppress_prefixlength", str(suppressed_length))
+    return ("pref", str(RULE_PRIORITY), "to", pod_cidr, "lookup", "main", *suppression)

@@ -43,21 +43,25 @@ class FirewallTable:
         self._listed = ""
         self._checked_generation: bytes | None = None
 
-    async def ensure(self, rules: str) -> None:
-        """Write the table's body if it has changed, or if another program altered the table. Raises `HostFailure`."""
+    async def ensure(self, rules: str) -> bool:
+        """Write the table's body if it has changed, or if another program altered the table. Raises `HostFailure`.
+
+        Return whether the table was written.
+        """
         # Read the generation first, so that the next call notices a change that happens during this one.
         generation = None if self._prefix else read_generation()
         if rules == self._written:
             is_unchanged = generation is not None and generation == self._checked_generation
             if is_unchanged or await self._list_rules() == self._listed:
                 self._checked_generation = generation
-                return
+                return False
             _log.warning("another program changed the nftables table %s, so the agent restores it", self._name)
         self._written = self._checked_generation = None
         await run_checked((*self._prefix, "nft", "--file", "-"), render_script(self._name, rules))
         self._listed = await self._list_rules()
         if " drop" in self._listed:  # otherwise, a flush came between the two commands
             self._written = rules
+        return True
 
     async def remove(self) -> None:
         """Delete the table once. A host without nftables support cannot have it."""

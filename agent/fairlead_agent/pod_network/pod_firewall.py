@@ -64,7 +64,7 @@ class PodFirewallReconciler:
         """Return the controller's addresses and ports. Earlier results remain while DNS or the controller is down."""
         endpoints = [endpoint.rpartition(":") for endpoint in self._list_endpoints()]
         ports = self._controller.ports | {int(port) for _, _, port in endpoints}
-        results = await asyncio.gather(*map(_resolve_ipv4, {host for host, _, _ in endpoints}))
+        results = await asyncio.gather(*map(resolve_ipv4, {host for host, _, _ in endpoints}))
         addresses = frozenset[IPv4Address]().union(*results)
         return ControllerEndpoints(addresses if all(results) else addresses | self._controller.addresses, ports)
 
@@ -73,7 +73,7 @@ class PodFirewallReconciler:
         return [pod.interface for pod in self._attachments.list_attachments() if pod.namespace in namespaces]
 
 
-async def _resolve_ipv4(host: str) -> frozenset[IPv4Address]:
+async def resolve_ipv4(host: str) -> frozenset[IPv4Address]:
     """Return the IPv4 addresses of a hostname or an IP address, or nothing if the lookup fails."""
     with suppress(ValueError):
         return frozenset((IPv4Address(host),))

@@ -42,6 +42,8 @@ class Edition(IntEnum):
     """A tenant's Ingresses can name a TLS Secret only if the spec allows it. No container changes."""
     TENANT_INGRESS_KEYS = 13
     """A tenant cannot share or refer to another namespace's objects in Traefik. No container changes."""
+    LEAK_GUARD = 14
+    """Agents keep Service and pod traffic off the default route. No container changes."""
 
 
 LATEST_EDITION = max(Edition)

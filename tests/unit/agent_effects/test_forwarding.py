@@ -78,12 +78,14 @@ async def test_kernel_rules_are_maintained_and_removed_with_flannel(
     subnet.write_text(SUBNET_ENV)
     run(backend, "-P", "FORWARD", "DROP")
     run("ip", "rule", "add", "pref", "5270", "lookup", "52")
+    run("ip", "rule", "add", "pref", "70", "to", POD_CIDR, "lookup", "main")  # from 0.4.0
     assignment = build_assignment(build_service("flannel"))
     reconciler = ForwardingReconciler(HostPaths(str(tmp_path)), network, lambda: assignment)
     for _ in range(2):
         await reconciler.reconcile()
         assert list_forward_rules() == ["-P FORWARD DROP", f"-A FORWARD -j {CHAIN}"]
         assert run("ip", "rule").count(f"to {POD_CIDR} lookup main") == 1
+        assert "suppress_prefixlength" in run("ip", "rule")
     run(backend, "-A", "FORWARD", "-s", "10.244.9.0/24", "-j", "DROP")
     await reconciler.reconcile()
     assert list_forward_rules()[-2:] == ["-A FORWARD -s 10.244.9.0/24 -j DROP", f"-A FORWARD -j {CHAIN}"]
@@ -104,8 +106,11 @@ async def test_kernel_rules_are_maintained_and_removed_with_flannel(
 def test_pod_routes_use_main_table_when_another_table_has_priority() -> None:
     default_rules = [{"priority": 0, "table": "local"}, {"priority": 32766, "table": "main"}]
     vpn = {"priority": 5270, "src": "all", "table": "52"}
-    pod_rule = {"priority": 70, "src": "all", "dst": "10.244.0.0", "dstlen": 16, "table": "main"}
-    arguments = ("pref", "70", "to", POD_CIDR, "lookup", "main")
+    old_rule = {"priority": 70, "src": "all", "dst": "10.244.0.0", "dstlen": 16, "table": "main"}
+    pod_rule = {**old_rule, "suppress_prefixlen": 6}
+    arguments = ("pref", "70", "to", POD_CIDR, "lookup", "main", "suppress_prefixlength", "6")
+    replacement = (("add", *arguments), ("delete", *arguments[:-2]))
+    assert plan_routing_rule_changes([*default_rules, old_rule, vpn], POD_CIDR) == replacement
     assert plan_routing_rule_changes(default_rules, POD_CIDR) == ()
     assert plan_routing_rule_changes([*default_rules, vpn], POD_CIDR) == (("add", *arguments),)
     assert plan_routing_rule_changes([*default_rules, pod_rule, vpn], POD_CIDR) == ()

@@ -69,6 +69,7 @@ async def test_containers_stay_until_the_reset_is_complete(tmp_path, monkeypatch
     monkeypatch.setattr(reset, "DockerUserEngine", Mock())
     monkeypatch.setattr(reset, "LinuxHost", Mock(return_value=FakeHost()))
     monkeypatch.setattr(reset, "ForwardingReconciler", lambda paths: AsyncMock())
+    monkeypatch.setattr(reset, "LeakGuard", lambda get_assignment: AsyncMock())
     monkeypatch.setattr(reset, "Firewall", lambda: firewall)
 
     with pytest.raises(HostFailure):

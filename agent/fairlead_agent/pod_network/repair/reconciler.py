@@ -33,6 +33,7 @@ from fairlead_agent.machine.view import View
 from fairlead_agent.pod_network import link
 from fairlead_agent.pod_network.attachments import Attachment, AttachmentReader
 from fairlead_agent.pod_network.firewall_table import reconcile_forever
+from fairlead_agent.pod_network.leak_guard import LeakGuard
 from fairlead_agent.pod_network.repair.faults import (
     FLANNEL,
     KUBE_PROXY,
@@ -100,7 +101,11 @@ class PodNetworkRepair:
     """Keeps the host's part of the pod network working. `find_portmap` returns the plugin's command for a runtime."""
 
     def __init__(
-        self, paths: HostPaths, machine: StateMachine, find_portmap: Callable[[str], Awaitable[Sequence[str]]]
+        self,
+        paths: HostPaths,
+        machine: StateMachine,
+        find_portmap: Callable[[str], Awaitable[Sequence[str]]],
+        leak_guard: LeakGuard | None = None,
     ) -> None:
         self._paths = paths
         self._machine = machine
@@ -109,17 +114,21 @@ class PodNetworkRepair:
         self._baselines: dict[str, _Baseline] = {}
         self._pending: dict[Repair, PendingRepair] = {}
         self._problem = ""
-        self._guard = TunnelGuard(lambda: machine.view.assignment)
-        self._guard_error = ""
+        self._guards = {
+            "the firewall rules for WireGuard": TunnelGuard(lambda: machine.view.assignment).reconcile,
+            "the leak guard": (leak_guard or LeakGuard(lambda: machine.view.assignment)).reconcile,
+        }
+        self._guard_errors: dict[str, str] = {}
 
     async def run(self) -> None:
-        """Check and repair until canceled. The rules for WireGuard have a faster loop, because they prevent leaks."""
+        """Check and repair until canceled. The guards have faster loops, because they prevent leaks."""
         async with asyncio.TaskGroup() as tasks:
-            tasks.create_task(reconcile_forever(self._guard.reconcile, "WireGuard", self._record_guard_error))
+            for subject, reconcile in self._guards.items():
+                tasks.create_task(reconcile_forever(reconcile, subject, self._record_guard_error))
             tasks.create_task(self._repair_forever())
 
-    def _record_guard_error(self, _: str, error: str) -> None:
-        self._guard_error = error
+    def _record_guard_error(self, subject: str, error: str) -> None:
+        self._guard_errors[subject] = error
 
     async def _repair_forever(self) -> None:
         time = asyncio.get_running_loop().time
@@ -230,8 +239,8 @@ class PodNetworkRepair:
         problem = _join_subjects(lasting)
         if error := next(filter(None, (self._pending[fault.repair].error for fault in lasting)), ""):
             problem += f" ({error})"
-        if self._guard_error and not problem:
-            problem = f"the firewall rules for WireGuard ({self._guard_error})"
+        if not problem:
+            problem = ", ".join(f"{subject} ({error})" for subject, error in self._guard_errors.items() if error)
         if problem or self._problem:
             self._machine.report_condition(conditions.POD_NETWORK_REPAIR, problem)
         self._problem = problem

@@ -27,7 +27,12 @@ from fairlead_controller.plan import catalog
 from fairlead_controller.plan.desired.addons.custom_resources import inherit_definitions
 from fairlead_controller.plan.desired.image_pins import choose_pins
 from fairlead_controller.plan.desired.releases import read_releases
-from fairlead_controller.plan.impact.network import list_firewall_notes, list_network_notes, list_zone_notes
+from fairlead_controller.plan.impact.network import (
+    list_firewall_notes,
+    list_leak_guard_notes,
+    list_network_notes,
+    list_zone_notes,
+)
 from fairlead_controller.plan.impact.pools import list_pool_notes
 from fairlead_controller.plan.impact.protections import keep_protections, list_tenant_notes
 from fairlead_controller.plan.impact.security import list_security_notes
@@ -196,6 +201,7 @@ def _complete_plan(draft: Plan, last_applied: Cluster | None, others: Sequence[C
     network_notes = (
         *list_network_notes(candidate),
         *list_firewall_notes(newest, candidate, state.fleet),
+        *list_leak_guard_notes(newest, candidate),
         *list_zone_notes(newest, candidate),
     )
     source = replace(source, notes=(*source.notes, *list_pool_notes(newest, candidate, state.fleet), *network_notes))

@@ -20,6 +20,7 @@ from fairlead_controller.plan.desired.context import (
     build_node_context,
 )
 from fairlead_controller.plan.desired.key_rotation import assign_issuer, build_rewrite_actions, build_trust_patches
+from fairlead_controller.plan.desired.leak_guard import build_leak_guard_file, has_leak_guard
 from fairlead_controller.plan.desired.node_firewall import (
     build_addresses_file,
     build_rules_file,
@@ -119,7 +120,11 @@ def _compute_assignments(
     bases = _BASE_MEMO.get_many(cluster.name, ((id, (node,)) for id, node in contexts.items()), cluster.revision)
     zones = build_zones(cluster)
     # `nodes` includes those that are joining or leaving.
-    files = (build_addresses_file(cluster, nodes, kept_addresses),) if has_node_firewall(cluster) else ()
+    files: tuple[FileSpec, ...] = (
+        (build_addresses_file(cluster, nodes, kept_addresses),) if has_node_firewall(cluster) else ()
+    )
+    if has_leak_guard(cluster):
+        files += (build_leak_guard_file(cluster, nodes),)
     requests = (
         (id, (node, bases[id], files, zones, objects.select(node), checks.get(node.name, ()), list_actions(id, node)))
         for id, node in contexts.items()

@@ -10,6 +10,7 @@ from fairlead_controller.model.cluster_state import Cluster
 from fairlead_controller.model.node import Fleet
 from fairlead_controller.model.security.settings import resolve_security
 from fairlead_controller.plan import ports
+from fairlead_controller.plan.desired.leak_guard import has_leak_guard, list_guarded_cidrs
 from fairlead_controller.plan.desired.node_firewall import can_enforce_firewall, has_node_firewall
 from fairlead_controller.plan.desired.node_ports import list_node_ports
 from fairlead_controller.plan.formatting import join_names
@@ -61,6 +62,18 @@ def _describe_restrictions(before: Firewall, after: Firewall) -> Iterator[str]:
         else:
             clients = join_names(["the cluster", "trusted networks", *map(str, new)])
             yield f"Firewall: only {clients} can connect to {subject}."
+
+
+def list_leak_guard_notes(previous: Cluster | None, cluster: Cluster) -> Iterator[str]:
+    """Yield a note if an existing cluster gets or loses the leak guard."""
+    if previous is None or has_leak_guard(previous) == has_leak_guard(cluster):
+        return
+    if has_leak_guard(cluster):
+        network = cluster.spec.spec.network
+        cidrs = join_names([str(cidr) for cidr in list_guarded_cidrs(network).all])
+        yield f"Network: nodes no longer open connections to {cidrs} through their default route."
+    else:
+        yield "Network: Service traffic can follow a node's default route while kube-proxy's rules are missing."
 
 
 def list_zone_notes(previous: Cluster | None, cluster: Cluster) -> Iterator[str]:
