@@ -9,6 +9,7 @@ import asyncio
 from collections.abc import AsyncIterator, Mapping, Sequence
 from typing import Protocol, runtime_checkable
 
+from fairlead_agent.machine.instructions import PROBE_TIMEOUT_SECONDS
 from fairlead_agent.machine.outcomes import ApplyResult as ApplyResult
 from fairlead_agent.machine.outcomes import LivenessResult
 from fairlead_agent.machine.outcomes import ProbeResult as ProbeResult
@@ -111,8 +112,8 @@ class FileChangeSource(Protocol):
 class Prober(Protocol):
     """Runs health probes against the components on this node."""
 
-    async def probe(self, probe: Probe) -> ProbeResult:
-        """Run one probe and return its result within 2 seconds. An unhealthy component does not raise."""
+    async def probe(self, probe: Probe, seconds: float = PROBE_TIMEOUT_SECONDS) -> ProbeResult:
+        """Run one probe and return its result within `seconds`. An unhealthy component does not raise."""
         ...
 
 

@@ -59,6 +59,7 @@ from fairlead_agent.host.docker_root import find_docker_root
 from fairlead_agent.host.facts import RESOLV_CONF, FactsReader
 from fairlead_agent.host.forwarding import ForwardingReconciler
 from fairlead_agent.host.linux_host import LinuxHost
+from fairlead_agent.host.overload import OverloadMonitor
 from fairlead_agent.host.ownership import OwnershipReconciler
 from fairlead_agent.host.paths import HostPaths, resolve_engine_url
 from fairlead_agent.host.reboot import HostRebooter, run_on_host
@@ -112,6 +113,7 @@ from fairlead_agent.session.relay_targets import AllowedTargets
 from fairlead_agent.session.reporter import Reporter
 from fairlead_agent.session.session import HelloInfo, Outbox, SessionServices
 from fairlead_agent.supervisor import supervise, wait_for_first
+from fairlead_agent.timeouts import extend_timeouts_while
 from fairlead_agent.upgrade.container_settings import find_container_id
 from fairlead_agent.upgrade.containers import AgentContainers
 from fairlead_agent.upgrade.handler import AgentInstallation, UpgradeHandler
@@ -198,9 +200,12 @@ async def _run_services(config: AgentSettings) -> None:
     """Build the agent and run its main loop and supervised background tasks."""
     async with AsyncExitStack() as exit_stack:
         await exit_stack.enter_async_context(lock_state_directory(config.state))
+        overload = OverloadMonitor(time.monotonic)
+        exit_stack.enter_context(extend_timeouts_while(overload.is_overloaded))
         agent = await _build_agent(config, exit_stack)
         await agent.node_firewall.restore_after_boot()
         async with asyncio.TaskGroup() as tasks:
+            tasks.create_task(supervise("overload monitor", partial(overload.run, agent.loop.report_overload)))
             tasks.create_task(agent.loop.run())
             for name, work in _list_background_tasks(agent, config).items():
                 tasks.create_task(supervise(name, work))

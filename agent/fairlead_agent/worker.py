@@ -80,6 +80,7 @@ from fairlead_agent.runtime.port import (
     Runtime,
     RuntimeFailure,
 )
+from fairlead_agent.timeouts import scale_timeout, timeout_unless_overloaded
 from fairlead_wire.errors import FairleadError, Unreachable
 from fairlead_wire.kubernetes.prune_rules import REMOVED_FROM_MANIFESTS
 from fairlead_wire.protocol.actions import Action, ActionKind
@@ -151,10 +152,10 @@ class Worker:
     async def _execute(self, instruction: Instruction) -> Outcome:
         """Run an instruction's handler with its timeout, and convert any error to a `Failed` outcome."""
         try:
-            async with asyncio.timeout(instruction.deadline):
+            async with timeout_unless_overloaded(instruction.deadline):
                 return Succeeded(instruction, await self._handlers[type(instruction)](instruction))
         except TimeoutError:
-            return Failed(instruction, f"the operation timed out after {instruction.deadline:.0f} s")
+            return Failed(instruction, f"the operation timed out after {scale_timeout(instruction.deadline):.0f} s")
         except (RuntimeFailure, HostFailure, FairleadError, OSError) as error:
             return Failed(instruction, str(error), _classify_error(error))
         except asyncio.CancelledError:
@@ -190,7 +191,7 @@ class Worker:
             DiscardContainer: self._discard_container,
             AbortReplacement: self._read_log_tail,
             SignalContainer: self._signal_container,
-            RunProbe: lambda instruction: self.prober.probe(instruction.probe),
+            RunProbe: lambda instruction: self.prober.probe(instruction.probe, instruction.seconds),
             RunLivenessProbe: self._probe_liveness,
             ReadLogs: self._read_log_tail,
             ApplyObject: lambda instruction: self.objects.apply(instruction.spec),

@@ -11,8 +11,8 @@ from typing import Any, TypeVar
 
 from fairlead.client.channels import dial
 from fairlead.client.connection import CALL_SECONDS as CALL_SECONDS
+from fairlead.client.connection import NODE_CALL_SECONDS, Connection
 from fairlead.client.connection import PATIENCE_SECONDS as PATIENCE_SECONDS
-from fairlead.client.connection import Connection
 from fairlead.client.failures import UNKNOWN_THERE as UNKNOWN_THERE
 from fairlead.client.failures import NoController as NoController
 from fairlead.client.renewal import renewing
@@ -21,8 +21,8 @@ from fairlead_cli import contexts, request_id
 from fairlead_cli.contexts import Context
 from fairlead_cli.render.console import print_err
 
-# Planning a thousand nodes takes a second or two.
-PLAN_TIMEOUT_SECONDS = 60.0
+# Planning a thousand nodes takes a second or two, but a plan also waits for the checks on slow nodes.
+PLAN_TIMEOUT_SECONDS = NODE_CALL_SECONDS
 
 T = TypeVar("T")
 
@@ -82,6 +82,7 @@ async def connect(context: Context) -> AsyncIterator[Client]:
     Raises Invalid if the context contains invalid PEM data.
     """
     async with Client(context, await dial(context)) as client, renewing(client, request_id.get_current):
+        client.on_wait = print_err
         yield client
 
 

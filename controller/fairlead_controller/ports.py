@@ -69,6 +69,10 @@ class Sessions(Protocol):
         """Return the IDs of the connected nodes that have not missed three heartbeats."""
         ...
 
+    def get_slow_ids(self) -> frozenset[str]:
+        """Return the IDs of the nodes that were recently overloaded or sent their heartbeats late."""
+        ...
+
     def get_ahead_agents(self) -> Mapping[str, AheadAgent]:
         """Return the connected agents that have newer state than the database, by node ID."""
         ...
@@ -192,7 +196,8 @@ class Instructions(Protocol):
     ) -> session_pb2.InstructionResult:
         """Send a one-time request to the node's agent, and return its result within `timeout` seconds.
 
-        Sets the instruction's ID. Raises `Unreachable`, or `Refused` with the agent's reason.
+        A slow node gets more time. Sets the instruction's ID. Raises `Unreachable`, or `Refused` with the agent's
+        reason.
         """
         ...
 

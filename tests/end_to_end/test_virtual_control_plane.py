@@ -15,6 +15,7 @@ from typing import Any
 import pytest
 
 from fairlead_cli.bringup.wait import wait_until
+from fairlead_testing.lab.bare_servers import run_bare_servers
 from fairlead_testing.lab.control_plane_machine import (
     PRIVATE_ADDRESS,
     PRIVATE_NAME,
@@ -24,7 +25,6 @@ from fairlead_testing.lab.control_plane_machine import (
     ControlPlaneMachine,
     run_control_plane_machine,
 )
-from fairlead_testing.lab.patient_fleet import run_patient_fleet
 from fairlead_testing.lab.virtual_machine import build_deployment
 
 pytestmark = pytest.mark.timeout(3600)
@@ -42,7 +42,7 @@ def server(tmp_path_factory: pytest.TempPathFactory) -> Iterator[ControlPlaneMac
     """A joined server with Debian's Docker in its default configuration."""
     directory = tmp_path_factory.mktemp("machine")  # A socket path must be short.
     with (
-        run_patient_fleet(f"debian{DEBIAN}") as fleet,
+        run_bare_servers(f"debian{DEBIAN}", count=1) as fleet,
         run_control_plane_machine(fleet, DEBIAN, directory) as server,
     ):
         server.join()
@@ -86,8 +86,8 @@ def workload(cluster: ControlPlaneMachine) -> ControlPlaneMachine:
 def wait_for(
     server: ControlPlaneMachine, description: str, check: Callable[[], object], timeout: float = STEP_TIMEOUT_SECONDS
 ) -> None:
-    patience = server.fleet.patience
-    wait_until(check, description=description, timeout=timeout * patience, advice=server.describe, period=2 * patience)
+    slowdown = server.machine.clock_slowdown
+    wait_until(check, description=description, timeout=timeout * slowdown, advice=server.describe, period=2 * slowdown)
 
 
 def create_object(server: ControlPlaneMachine, kind: str, name: str, spec: dict[str, Any]) -> None:

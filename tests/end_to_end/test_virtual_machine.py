@@ -61,6 +61,7 @@ grep . net/netfilter/nf_conntrack_tcp_timeout_*
 find /etc /opt /root /srv /usr /var/lib -xdev -path /var/lib/docker -prune -o -path /var/lib/containerd -prune \
   -o -path /var/lib/fairlead -prune -o -path /var/lib/systemd -prune -o -path /var/lib/cloud -prune -o -print
 """
+OPERATION_TIMEOUT_SECONDS, POD_TIMEOUT_SECONDS = 1800, 720
 
 
 @pytest.fixture
@@ -69,7 +70,6 @@ def fleet() -> Iterator[BareServers]:
     with run_bare_servers("machine", count=1) as bare_servers:
         push_images(bare_servers, *NODE_RECIPES, *ADDON_RECIPES)
         bare_servers.join()
-        bare_servers.patience = 6
         yield bare_servers
 
 
@@ -131,9 +131,9 @@ def build_cloud_init_seed(fleet: BareServers, user_data: str) -> dict[str, str]:
 def test_vm_runs_pods_survives_a_reboot_and_leaves_cleanly(fleet: BareServers, machine: VirtualMachine) -> None:
     assert machine.shell("docker info --format '{{.CgroupDriver}} {{.CgroupVersion}}'") == "systemd 2\n"
     before = read_host_state(machine)
-    result = fleet.apply()
+    result = fleet.apply(timeout=OPERATION_TIMEOUT_SECONDS)
     assert result.ok, result.output + result.errors
-    with fleet.pods():
+    with fleet.pods(POD_TIMEOUT_SECONDS):
         assert is_healthy(fleet)
     fleet.kubectl("create", "-f", "-", stdin=json.dumps(build_deployment("web", build_node_pod(NAME)["spec"])))
     wait = partial(wait_until, timeout=REBOOT_TIMEOUT_SECONDS, advice=lambda: machine.console, period=2)
@@ -141,9 +141,9 @@ def test_vm_runs_pods_survives_a_reboot_and_leaves_cleanly(fleet: BareServers, m
     wait(lambda: resolve().ok, description="the Deployment's pod runs")
     machine.reboot()
     wait(lambda: resolve().ok, description="the Deployment's pod runs again")
-    with fleet.pods():
+    with fleet.pods(POD_TIMEOUT_SECONDS):
         wait(partial(is_healthy, fleet), description="the cluster is healthy again")
-    fleet.delete_cluster()
+    fleet.delete_cluster(OPERATION_TIMEOUT_SECONDS)
     # The agent deletes the saved node firewall in the background.
     wait_for_value(lambda: read_host_state(machine) ^ before, set(), 15)
 

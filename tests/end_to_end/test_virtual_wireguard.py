@@ -1,11 +1,10 @@
 """Two Debian virtual machines encrypt their pod traffic with the kernel's WireGuard.
 
 The machines are unmodified worker nodes. To save CPU time, a lab server runs the control plane, with WireGuard in user
-space. Emulated machines have a slower clock, so the controller and the control plane wait longer for their heartbeats.
+space. Emulated machines have a slower clock, so the control plane waits longer for their heartbeats.
 The tests run in order, and the last one removes a node.
 """
 
-import json
 from contextlib import ExitStack
 from dataclasses import replace
 from ipaddress import IPv4Interface
@@ -14,11 +13,11 @@ import pytest
 
 from fairlead_cli.lab import network
 from fairlead_testing.lab import userspace_flannel
+from fairlead_testing.lab.bare_servers import run_bare_servers
 from fairlead_testing.lab.data_disks import ensure_image_disk
 from fairlead_testing.lab.debian_disk import WITH_WIREGUARD_TOOLS
 from fairlead_testing.lab.dns_server import start_dns_server
 from fairlead_testing.lab.encrypted_cluster import EncryptedCluster
-from fairlead_testing.lab.patient_fleet import run_patient_fleet
 from fairlead_testing.lab.virtual_machine import (
     RELAXED_LEADER_ELECTION,
     get_machine_address,
@@ -73,25 +72,16 @@ def start_workers(fleet, stack, create_directory):
     return machines
 
 
-def is_inspected(fleet, node):
-    """Return whether `fairlead node check` can inspect all of a server."""
-    result = fleet.fairlead("node", "check", node, "-o", "json")
-    checks = {finding["check"] for report in json.loads(result.output or "[]") for finding in report["findings"]}
-    return bool(result.output) and not checks & {"inspection", "reachable"}
-
-
 @pytest.fixture(scope="module")
 def cluster(tmp_path_factory):
     with ExitStack() as stack:
-        fleet = stack.enter_context(run_patient_fleet("tunnel"))
+        fleet = stack.enter_context(run_bare_servers("tunnel", count=1))
         userspace_flannel.install(CONTROL_PLANE)
         fleet.join()
         cluster = EncryptedCluster(fleet, start_workers(fleet, stack, tmp_path_factory.mktemp))
         for node in cluster.machines:
             cluster.shell(node, fleet.json("token", "create", "--cluster", fleet.lab.name)["command"])
         cluster.wait(lambda: all(map(fleet.is_agent_connected, cluster.machines)), "the machines have joined")
-        for node in cluster.machines:  # the first inspection loads kernel modules, which is slow under emulation
-            cluster.wait(lambda node=node: is_inspected(fleet, node), f"{node} completes an inspection")
         cluster.apply(SPEC)
         cluster.start_pods(CONTROL_PLANE, FIRST, SECOND)
         yield cluster
@@ -101,8 +91,8 @@ def test_machines_use_the_kernel_module(cluster):
     for node in cluster.machines:
         assert "flannel-wg" in cluster.shell(node, "ip link show type wireguard")
         cluster.verify_private_key(node)
-    cluster.wait(lambda: is_inspected(cluster.fleet, FIRST), f"{FIRST} completes an inspection")
-    assert not {"kernel", "leftovers", "ports", "address-ranges"} & cluster.fleet.findings(FIRST).keys()
+    findings = cluster.fleet.findings(FIRST).keys()
+    assert not {"reachable", "inspection", "kernel", "leftovers", "ports", "address-ranges"} & findings
 
 
 @pytest.mark.parametrize(("client", "server"), [(FIRST, SECOND), (SECOND, FIRST)])

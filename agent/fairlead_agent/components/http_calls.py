@@ -11,6 +11,7 @@ import urllib3
 
 from fairlead_agent.components.http_pools import Endpoint, HttpPools, MissingFile, describe_connection_error
 from fairlead_agent.host.paths import HostPaths
+from fairlead_agent.timeouts import scale_timeout
 
 TIMEOUT_SECONDS = 10.0
 THREADS = 4
@@ -37,9 +38,9 @@ class HttpCalls:
     ) -> tuple[int, str]:
         """Send a request and return the status and body, or status 0 and the error if there was no response."""
         loop = asyncio.get_running_loop()
-        return await loop.run_in_executor(
-            self._threads, self._request_blocking, method, target, body, content_type, accept
-        )
+        headers = {"Content-Type": content_type, "Accept": accept}
+        seconds = scale_timeout(self._timeout_seconds)
+        return await loop.run_in_executor(self._threads, self._request_blocking, method, target, body, headers, seconds)
 
     def close(self) -> None:
         """Stop the threads and close all connections."""
@@ -47,11 +48,10 @@ class HttpCalls:
         self._pools.close()
 
     def _request_blocking(
-        self, method: str, target: str, body: bytes | None, content_type: str, accept: str
+        self, method: str, target: str, body: bytes | None, headers: dict[str, str], seconds: float
     ) -> tuple[int, str]:
         """Send an HTTP request on the current thread, and return the status and body."""
-        headers = {"Content-Type": content_type, "Accept": accept}
-        timeout = urllib3.Timeout(total=self._timeout_seconds)
+        timeout = urllib3.Timeout(total=seconds)
         try:
             pool = self._pools.get_pool(self._endpoint)
             response = pool.request(method, target, body=body, headers=headers, timeout=timeout, redirect=False)

@@ -22,6 +22,7 @@ import grpc
 from fairlead_agent.components.etcd_tools import ETCD
 from fairlead_agent.components.probes import CRI_CHANNEL_OPTIONS, CRI_VERSION
 from fairlead_agent.config import ETCD_DATABASE
+from fairlead_agent.host.overload import is_stalled, read_cpu_times
 from fairlead_agent.host.paths import HostPaths
 from fairlead_agent.machine.outcomes import LivenessResult, LivenessVerdict
 from fairlead_wire.protocol.task import Probe, ProbeKind
@@ -30,12 +31,9 @@ TIMEOUT_SECONDS = 15.0
 """The same as in kubeadm's liveness probes."""
 MAX_LATENESS_SECONDS = 3.0
 """If the agent notices a timeout later than this, the node is too busy to run processes on time."""
-MAX_STALL_PERCENT = 30.0
-"""The share of the last minute in which all tasks may have waited for memory or I/O (pressure stall information)."""
 MAX_DEFRAGMENTATION_IDLE_SECONDS = 300.0
 _QUEUE_SAMPLES = 15
 _LISTEN_STATE = "0A"
-_FULL_STALL = re.compile(r"^full .*avg60=([\d.]+)", re.MULTILINE)
 _SERVER_ERROR = re.compile(rb"HTTP/\S+ (5\d\d)")
 _ALIVE = LivenessResult(LivenessVerdict.ALIVE)
 _UNKNOWN = LivenessResult(LivenessVerdict.UNKNOWN)
@@ -55,11 +53,17 @@ class HostLivenessProber:
         """Run one liveness probe. After a failure, also look for overload and for a defragmentation."""
         loop = asyncio.get_running_loop()
         deadline = loop.time() + self._timeout_seconds
+        cpu_times = read_cpu_times(self._proc)
         handlers = {ProbeKind.CRI: self._probe_cri, ProbeKind.TCP: self._probe_accept_queue}
         result = await handlers.get(probe.kind, self._probe_http)(probe)
         if result in (_ALIVE, _UNKNOWN):
             return result
-        is_overloaded = loop.time() - deadline > MAX_LATENESS_SECONDS or self._is_stalled()
+        # Stricter than `OverloadMonitor`, because one brief overload delays the restart of a hung process by minutes.
+        is_overloaded = (
+            loop.time() - deadline > MAX_LATENESS_SECONDS
+            or read_cpu_times(self._proc).is_starved_since(cpu_times)
+            or is_stalled(self._proc, "full", "avg60")
+        )
         is_defragmenting = component == ETCD and await loop.run_in_executor(self._disk_thread, self._is_defragmenting)
         return replace(result, is_overloaded=is_overloaded, is_defragmenting=is_defragmenting)
 
@@ -127,15 +131,6 @@ class HostLivenessProber:
                     if address.endswith(f":{port:04X}"):
                         lengths.append(int(queues.partition(":")[2], 16))
         return max(lengths, default=None)
-
-    def _is_stalled(self) -> bool:
-        """Return whether the node is short of memory or I/O. Some kernels do not report this."""
-        for resource in ("memory", "io"):
-            with suppress(OSError):
-                stall = _FULL_STALL.search((self._proc / "pressure" / resource).read_text())
-                if stall and float(stall[1]) > MAX_STALL_PERCENT:
-                    return True
-        return False
 
     def _is_defragmenting(self) -> bool:
         """Return whether etcd is writing a new database file. This also finds a defragmentation that a user started."""

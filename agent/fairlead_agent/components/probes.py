@@ -1,4 +1,4 @@
-"""Runs health probes against the components on this node. Each probe completes within 2 seconds."""
+"""Runs health probes against the components on this node."""
 
 from __future__ import annotations
 
@@ -18,6 +18,7 @@ from fairlead_agent.components.http_errors import extract_error_message, shorten
 from fairlead_agent.components.http_pools import Endpoint, HttpPools, MissingFile, describe_connection_error
 from fairlead_agent.effects import ProbeResult
 from fairlead_agent.host.paths import HostPaths
+from fairlead_agent.machine.instructions import PROBE_TIMEOUT_SECONDS
 from fairlead_agent.machine.liveness import KUBELET_HEALTH_PORT
 from fairlead_agent.machine.outcomes import NodeStatus
 from fairlead_wire.protocol.conditions import MISSING_CNI, NODE_CONDITIONS, TAINTS, join_items
@@ -35,11 +36,10 @@ _NO_POD_CIDR = "waiting for the control plane to assign a pod CIDR to the Node"
 _NO_CNI = "container runtime network not ready"
 """The start of the Ready condition's message. The kubelet puts a list of several problems in brackets."""
 
-PROBE_TIMEOUT_SECONDS = 2.0
-SOCKET_TIMEOUT_SECONDS = 1.8
-"""Slightly shorter than the probe's timeout, so that the thread has finished when the probe gives up."""
-THREADS = 12
-"""One thread per component, so that a component that hangs does not delay the others."""
+SOCKET_MARGIN_SECONDS = 0.1
+"""A socket times out just after its probe, which frees the thread."""
+THREADS = 24
+"""Two per component, so that a component that hangs does not delay the others. They start on demand."""
 CRI_VERSION = "/runtime.v1.RuntimeService/Version"
 CRI_CHANNEL_OPTIONS = (("grpc.use_local_subchannel_pool", 1), ("grpc.enable_http_proxy", 0))
 KUBELET_HEALTH = Endpoint("127.0.0.1", KUBELET_HEALTH_PORT, secure=False)
@@ -54,7 +54,7 @@ class HostProber:
         self._kubelet_health = kubelet_health
         self._pools = HttpPools(self._paths)
         self._threads = ThreadPoolExecutor(THREADS, thread_name_prefix="probe")
-        self._handlers: Mapping[ProbeKind, Callable[[Probe], Awaitable[ProbeResult]]] = {
+        self._handlers: Mapping[ProbeKind, Callable[[Probe, float], Awaitable[ProbeResult]]] = {
             ProbeKind.HTTP: self._probe_http,
             ProbeKind.HTTPS: self._probe_http,
             ProbeKind.TCP: self._probe_tcp,
@@ -62,32 +62,32 @@ class HostProber:
             ProbeKind.NODE_READY: self._probe_node,
         }
 
-    async def probe(self, probe: Probe) -> ProbeResult:
+    async def probe(self, probe: Probe, seconds: float = PROBE_TIMEOUT_SECONDS) -> ProbeResult:
         """Run one health probe. A component without a probe counts as healthy."""
         handler = self._handlers.get(probe.kind)
         if handler is None:
             return ProbeResult(True)
         try:
-            async with asyncio.timeout(PROBE_TIMEOUT_SECONDS):
-                return await handler(probe)
+            async with asyncio.timeout(seconds):
+                return await handler(probe, seconds + SOCKET_MARGIN_SECONDS)
         except TimeoutError:
-            return ProbeResult(False, f"{_format_target(probe)} did not respond within {PROBE_TIMEOUT_SECONDS:g} s")
+            return ProbeResult(False, f"{_format_target(probe)} did not respond within {seconds:g} s", timed_out=True)
 
     def close(self) -> None:
         """Stop the threads and close all connections."""
         self._threads.shutdown(wait=False, cancel_futures=True)
         self._pools.close()
 
-    async def _probe_http(self, probe: Probe) -> ProbeResult:
+    async def _probe_http(self, probe: Probe, seconds: float) -> ProbeResult:
         endpoint = _build_endpoint(probe)
-        status, body = await self._get(endpoint, probe.path or "/")
+        status, body = await self._get(endpoint, probe.path or "/", seconds)
         if 200 <= status < 400:
             return ProbeResult(True)
         return ProbeResult(
             False, _describe_http_failure(endpoint.build_url(probe.path or "/"), status, body), responded=status != 0
         )
 
-    async def _probe_tcp(self, probe: Probe) -> ProbeResult:
+    async def _probe_tcp(self, probe: Probe, seconds: float) -> ProbeResult:
         try:
             _, writer = await asyncio.open_connection(probe.host or "127.0.0.1", probe.port)
         except OSError as error:
@@ -95,7 +95,7 @@ class HostProber:
         writer.transport.abort()
         return ProbeResult(True)
 
-    async def _probe_cri(self, probe: Probe) -> ProbeResult:
+    async def _probe_cri(self, probe: Probe, seconds: float) -> ProbeResult:
         """Probe the container runtime by calling the CRI's Version method.
 
         Each probe uses a new channel, because a reused one would wait longer and longer before it reconnects.
@@ -103,20 +103,20 @@ class HostProber:
         async with grpc.aio.insecure_channel(f"unix:{self._paths.resolve(probe.path)}", CRI_CHANNEL_OPTIONS) as channel:
             try:
                 version: Any = channel.unary_unary(CRI_VERSION)
-                await version(b"", timeout=SOCKET_TIMEOUT_SECONDS)
+                await version(b"", timeout=seconds)
             except grpc.aio.AioRpcError as error:
                 return ProbeResult(
                     False, f"{_format_target(probe)} is not responding: {shorten_to_line(error.details() or '')}"
                 )
         return ProbeResult(True)
 
-    async def _probe_node(self, probe: Probe) -> ProbeResult:
+    async def _probe_node(self, probe: Probe, seconds: float) -> ProbeResult:
         """Probe the kubelet's health endpoint, then check that its Node is registered and Ready."""
-        status, body = await self._get(self._kubelet_health, "/healthz")
+        status, body = await self._get(self._kubelet_health, "/healthz", seconds)
         if status != 200:
             return ProbeResult(False, _describe_http_failure(self._kubelet_health.build_url("/healthz"), status, body))
         endpoint = _build_endpoint(probe)
-        status, body = await self._get(endpoint, probe.path)
+        status, body = await self._get(endpoint, probe.path, seconds)
         if status == 404:
             return ProbeResult(
                 False,
@@ -130,13 +130,15 @@ class HostProber:
             return ProbeResult(node.has_pod_cidr, "" if node.has_pod_cidr else _NO_POD_CIDR, responded=True, node=node)
         return replace(check_node_ready(body), node=node)
 
-    async def _get(self, endpoint: Endpoint, path: str) -> tuple[int, str]:
+    async def _get(self, endpoint: Endpoint, path: str, seconds: float) -> tuple[int, str]:
         """Send a GET request and return the status and body, or status 0 and the error if there was no response."""
-        return await asyncio.get_running_loop().run_in_executor(self._threads, self._get_blocking, endpoint, path)
+        return await asyncio.get_running_loop().run_in_executor(
+            self._threads, self._get_blocking, endpoint, path, seconds
+        )
 
-    def _get_blocking(self, endpoint: Endpoint, path: str) -> tuple[int, str]:
+    def _get_blocking(self, endpoint: Endpoint, path: str, seconds: float) -> tuple[int, str]:
         """Send a GET request on the current thread, and return the status and body."""
-        timeout = urllib3.Timeout(total=SOCKET_TIMEOUT_SECONDS)
+        timeout = urllib3.Timeout(total=seconds)
         try:
             response = self._pools.get_pool(endpoint).request("GET", path, timeout=timeout, redirect=False)
         except MissingFile as missing:

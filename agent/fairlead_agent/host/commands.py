@@ -8,6 +8,7 @@ from contextlib import suppress
 from dataclasses import dataclass
 
 from fairlead_agent.effects import HostFailure
+from fairlead_agent.timeouts import scale_timeout, timeout_unless_overloaded
 
 DEFAULT_TIMEOUT_SECONDS = 20.0
 
@@ -36,10 +37,10 @@ async def run_command(argv: Sequence[str], stdin: str = "", seconds: float = DEF
     except FileNotFoundError:
         raise NoSuchProgram(f"command not found: {argv[0]}") from None
     try:
-        async with asyncio.timeout(seconds):
+        async with timeout_unless_overloaded(seconds):
             out, err = await process.communicate(stdin.encode())
     except TimeoutError:
-        raise HostFailure(f"`{' '.join(argv)}` timed out after {seconds:g} s") from None
+        raise HostFailure(f"`{' '.join(argv)}` timed out after {scale_timeout(seconds):g} s") from None
     finally:
         if process.returncode is None:
             with suppress(ProcessLookupError):

@@ -31,8 +31,8 @@ from fairlead_agent.inspection.settings import (
     read_host_settings,
 )
 from fairlead_agent.inspection.sockets import ProcessScanner, build_listeners
-from fairlead_agent.inspection.timeouts import scale_timeout
 from fairlead_agent.runtime.port import EngineUnavailable, OverlayLayers, Runtime, RuntimeFailure
+from fairlead_agent.timeouts import scale_timeout
 from fairlead_wire.protocol.facts import Facts
 from fairlead_wire.protocol.inspection import (
     CGROUP_CONTROLLERS,

@@ -6,7 +6,7 @@ import asyncio
 
 from fairlead_agent.effects import HostFailure
 from fairlead_agent.host.commands import run_checked, run_command
-from fairlead_agent.inspection.timeouts import scale_timeout
+from fairlead_agent.timeouts import scale_timeout
 from fairlead_wire.protocol.inspection import NFQUEUE, WIREGUARD_MODULE, Route
 from fairlead_wire.protocol.routes import parse_routes
 

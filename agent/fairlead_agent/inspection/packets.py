@@ -20,8 +20,8 @@ from string import Template
 from fairlead_agent.effects import HostFailure
 from fairlead_agent.host.commands import run_checked
 from fairlead_agent.inspection.rules import FirewallRuleSet, read_host_rule_sets
-from fairlead_agent.inspection.timeouts import scale_timeout
 from fairlead_agent.pod_network.namespace import create_namespace
+from fairlead_agent.timeouts import scale_timeout
 from fairlead_wire.protocol.inspection import VRRP, Packet, Stopped
 from fairlead_wire.protocol.overlays import VXLAN, WIREGUARD, Overlay
 

@@ -7,7 +7,7 @@ from collections.abc import Awaitable, Callable
 from dataclasses import dataclass, field
 
 from fairlead.agent.v1 import inspection_pb2
-from fairlead_agent.inspection.timeouts import extend_timeouts
+from fairlead_agent.timeouts import extend_timeouts
 from fairlead_wire.protocol.codec import from_message, to_message
 from fairlead_wire.protocol.inspection import InspectHost, Inspection
 

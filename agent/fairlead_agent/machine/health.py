@@ -1,4 +1,9 @@
-"""Schedules readiness probes and interprets their results. Only `liveness` restarts an unhealthy container."""
+"""Schedules readiness probes and interprets their results. Only `liveness` restarts an unhealthy container.
+
+A probe that times out proves less than one that is refused, because the component may only be slow. It is repeated at
+once with a longer timeout. A component that responds within that time stays healthy. A frozen component is unhealthy
+after those two probes, which take about as long as three refused ones.
+"""
 
 from __future__ import annotations
 
@@ -8,7 +13,13 @@ from math import inf
 
 from fairlead_agent.machine.exit_reason import is_transient
 from fairlead_agent.machine.inputs import list_pending_images
-from fairlead_agent.machine.instructions import Instruction, ReadLogs, RunProbe
+from fairlead_agent.machine.instructions import (
+    PROBE_TIMEOUT_SECONDS,
+    SLOW_PROBE_TIMEOUT_SECONDS,
+    Instruction,
+    ReadLogs,
+    RunProbe,
+)
 from fairlead_agent.machine.outcomes import ProbeResult
 from fairlead_agent.machine.task_phase import TaskPhase, get_task_phase
 from fairlead_agent.machine.view import ContainerHealth, Liveness, Moment, View
@@ -44,6 +55,7 @@ def reset_after_restart(health: ContainerHealth, now: Moment) -> ContainerHealth
         responded=False,
         adopted=False,
         misses=0,
+        timeouts=0,
         node_uid="",
         needs_restart=False,
         ready_at=-inf,
@@ -51,10 +63,13 @@ def reset_after_restart(health: ContainerHealth, now: Moment) -> ContainerHealth
     )
 
 
-def apply_probe_result(health: ContainerHealth, result: ProbeResult, now: Moment) -> ContainerHealth:
+def apply_probe_result(
+    health: ContainerHealth, result: ProbeResult, now: Moment, is_overloaded: bool = False
+) -> ContainerHealth:
     """Return a container's health after one more probe.
 
-    It is healthy after one success, and unhealthy after three consecutive failures.
+    It is healthy after one success, and unhealthy after three consecutive failures. The second timeout in a row counts
+    twice, unless the server is overloaded.
     """
     if result.healthy:
         due = now.compute_next_tick(HEALTHY_INTERVAL_SECONDS)
@@ -66,18 +81,21 @@ def apply_probe_result(health: ContainerHealth, result: ProbeResult, now: Moment
             probed=True,
             responded=True,
             misses=0,
+            timeouts=0,
             message="",
             ready_at=now.monotonic,
         )
-    misses = health.misses + 1
+    timeouts = health.timeouts + 1 if result.timed_out else 0
+    misses = health.misses + (2 if timeouts == 2 and not is_overloaded else 1)
     healthy = health.healthy and misses < FAILURE_THRESHOLD
     return replace(
         health,
-        due=now.monotonic + _get_probe_interval(health, now),
+        due=now.monotonic + (0.0 if timeouts == 1 else _get_probe_interval(health, now)),
         healthy=healthy,
         probed=True,
         responded=health.responded or result.responded,
         misses=misses,
+        timeouts=timeouts,
         message=result.message,
     )
 
@@ -121,7 +139,7 @@ def compute_start_deadline(view: View, task: TaskSpec, health: ContainerHealth) 
     started_at = max(health.first_seen, view.assigned_at)
     if view.get_previous_container(task.component) is None:
         started_at = inf if list_pending_images(view) else max(started_at, view.fetched_at)
-    return started_at + task.probe.start_timeout_ms / 1000
+    return view.compute_deadline(started_at, task.probe.start_timeout_ms / 1000)
 
 
 def is_unable_to_start(view: View, container: Container) -> bool:
@@ -169,7 +187,9 @@ def plan_probes(view: View, now: Moment) -> Iterator[Instruction]:
         probe = select_probe(view, task, container)
         running = container.status is ContainerStatus.RUNNING and probe.kind is not ProbeKind.UNSPECIFIED
         if running and view.is_lane_free(f"probe/{task.component}", now):
-            yield RunProbe(task.component, container.id, probe)
+            may_be_slow = health.timeouts > 0 or view.is_overloaded(now)
+            seconds = SLOW_PROBE_TIMEOUT_SECONDS if may_be_slow else PROBE_TIMEOUT_SECONDS
+            yield RunProbe(task.component, container.id, probe, seconds)
 
 
 def plan_log_reads(view: View, now: Moment) -> Iterator[Instruction]:

@@ -151,14 +151,18 @@ def _compute_ready_deadline(view: View, spec: ObjectSpec, previous: float, now: 
     """Return the time from which an unready object counts as failed.
 
     The timeout does not run while something that the object may need is still being provided: the image of a
-    component, the CNI, another object of the spec, or a Helm release.
+    component, the CNI, another object of the spec, or a Helm release. An overload of the server extends it.
     """
     deadline = min(previous, now.monotonic + READY_TIMEOUT_SECONDS)
     expects_cni = _lacks_cni(view) and now.monotonic < view.assigned_at + CNI_TIMEOUT_SECONDS
     expects_release = not spec.name.startswith(RELEASE_PREFIX) and has_unsettled_release(view)
     if list_pending_images(view) or expects_cni or expects_release:
         return now.monotonic + READY_TIMEOUT_SECONDS
-    return max(deadline, max(view.fetched_at, view.first_attempt_at) + READY_TIMEOUT_SECONDS)
+    provided_at = max(view.fetched_at, view.first_attempt_at)
+    if view.is_overloaded(now):
+        changed_at = max(provided_at, view.assigned_at)
+        deadline = max(deadline, view.compute_deadline(changed_at, READY_TIMEOUT_SECONDS))
+    return max(deadline, provided_at + READY_TIMEOUT_SECONDS)
 
 
 def _lacks_cni(view: View) -> bool:

@@ -14,12 +14,16 @@ from fairlead_wire.protocol.actions import Action
 from fairlead_wire.protocol.assignment import CertificateSpec, FileSpec, ObjectSpec, Question, Removal
 from fairlead_wire.protocol.task import Probe, TaskSpec
 
+PROBE_TIMEOUT_SECONDS = 2.0
+SLOW_PROBE_TIMEOUT_SECONDS = 15.0
+"""The same as in kubeadm's probes."""
+
 
 @dataclass(frozen=True)
 class Instruction:
     """Base class of the actions on Docker, the host or Kubernetes that the agent decides on and its worker runs.
 
-    `deadline` is the timeout in seconds.
+    `deadline` is the timeout in seconds, which is extended while the server is overloaded.
     """
 
     deadline: ClassVar[float] = 30.0
@@ -218,12 +222,12 @@ class SignalContainer(TaskInstruction):
 
 @dataclass(frozen=True)
 class RunProbe(Instruction):
-    """Runs the health probe of a container and returns an `outcomes.ProbeResult`."""
+    """Runs the health probe of a container and returns an `outcomes.ProbeResult` within `seconds`."""
 
     component: str
     container_id: str
     probe: Probe
-    deadline: ClassVar[float] = 5.0
+    seconds: float = PROBE_TIMEOUT_SECONDS
 
     @property
     def lane(self) -> str:

@@ -42,13 +42,14 @@ class ProbeResult:
     """The result of one health probe or connectivity check.
 
     `message` briefly explains a failure. `responded` means that the component itself reported being unhealthy. `node`
-    is set by a probe that has read the Node object.
+    is set by a probe that has read the Node object. `timed_out` means that the component may only be slow.
     """
 
     healthy: bool
     message: str = ""
     responded: bool = False
     node: NodeStatus | None = field(default=None, compare=False)
+    timed_out: bool = field(default=False, compare=False)
 
 
 class LivenessVerdict(StrEnum):

@@ -264,6 +264,8 @@ def _describe_problem(view: View, task: TaskSpec, container: Container, now: Mom
     else:
         probe_message = health.message if health is not None and container.status is ContainerStatus.RUNNING else ""
         reasons = [probe_message, describe_hang(view, container, now), f"logged error: {line}" if line else ""]
+    if view.is_overloaded(now) and any(reasons):
+        reasons.append("the node is short of CPU, memory or disk I/O")
     if container.status is ContainerStatus.PAUSED:
         reasons.append(f"the container is paused (run `docker unpause {container.name}` on the node)")
     if not view.docker_up and not any(DOCKER_UNREACHABLE_MESSAGE in reason for reason in reasons):

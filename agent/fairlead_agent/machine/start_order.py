@@ -72,7 +72,7 @@ _DEPENDENCIES: Mapping[str, Mapping[str, Condition]] = {
 
 def describe_start_blocker(view: View, task: TaskSpec, now: Moment) -> str:
     """Return which component the task must wait for, or "" if it may start now."""
-    if now.monotonic - view.assigned_at >= MAX_WAIT_SECONDS:
+    if now.monotonic >= view.compute_deadline(view.assigned_at, MAX_WAIT_SECONDS):
         return ""
     for component, condition in _DEPENDENCIES.get(task.component, {}).items():
         dependency = view.assignment.find_task(component)
@@ -86,7 +86,7 @@ def list_grace_deadlines(view: View) -> Iterator[float]:
     for container in view.containers.values():
         health = view.health.get(container.id)
         if health is not None and not health.confirmed:
-            yield health.first_seen + _get_grace_seconds(container)
+            yield view.compute_deadline(health.first_seen, _get_grace_seconds(container))
 
 
 def _should_wait_for(view: View, task: TaskSpec, condition: Condition, now: Moment) -> bool:
@@ -99,7 +99,7 @@ def _should_wait_for(view: View, task: TaskSpec, condition: Condition, now: Mome
     health = view.health.get(container.id)
     if health is None or condition(health):
         return False
-    return now.monotonic < health.first_seen + _get_grace_seconds(container)
+    return now.monotonic < view.compute_deadline(health.first_seen, _get_grace_seconds(container))
 
 
 def _get_grace_seconds(container: Container) -> float:

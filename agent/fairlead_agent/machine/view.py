@@ -18,6 +18,7 @@ from fairlead_wire.protocol.assignment import (
     Removal,
     RemovalKind,
 )
+from fairlead_wire.protocol.slowness import extend_timeout
 from fairlead_wire.protocol.snapshots import Snapshot
 from fairlead_wire.protocol.task import TaskSpec, TaskState, get_container_name
 
@@ -233,6 +234,7 @@ class ContainerHealth:
     - `responded`: it has responded since its latest start, healthy or not.
     - `adopted`: it was running before this agent started.
     - `misses`: the number of consecutive failed probes.
+    - `timeouts`: how many of the latest probes in a row got no response in time.
     - `exit_code`: its last exit code, which Docker forgets once it runs again.
     - `node_uid`: the Node that its process has registered with.
     - `needs_restart`: another part of the agent has requested a restart of its process.
@@ -248,6 +250,7 @@ class ContainerHealth:
     responded: bool = False
     adopted: bool = False
     misses: int = 0
+    timeouts: int = 0
     message: str = ""
     exit_code: int = 0
     node_uid: str = ""
@@ -335,6 +338,7 @@ class View:
     - `uncertain`: components whose last change failed, perhaps halfway, with no listing started since.
     - `assigned_at`: when the latest assignment arrived, if that was after the agent's start.
     - `fetched_at`: when the last image arrived for a component without a container.
+    - `overloaded_until`: until when the server counts as short of CPU, memory or disk I/O.
     - `first_attempt_at`: when an object from the cluster spec last got the first result for its digest.
     - `queue_limits`: how many instructions of each object queue may be in flight.
     - `check_statuses`: the results of connectivity checks, by name.
@@ -369,6 +373,7 @@ class View:
     uncertain: frozenset[str] = frozenset()
     assigned_at: float = -inf
     fetched_at: float = -inf
+    overloaded_until: float = -inf
     first_attempt_at: float = -inf
     queue_limits: Mapping[Queue, int] = field(default_factory=dict)
     listing_due: float = 0.0
@@ -427,6 +432,14 @@ class View:
         """Return the last apply result of this version of a Kubernetes object, if there is one."""
         state = self.objects.get(spec.name)
         return state if state is not None and state.digest == spec.digest else None
+
+    def is_overloaded(self, now: Moment) -> bool:
+        """Return whether the server is short of CPU, memory or disk I/O."""
+        return now.monotonic < self.overloaded_until
+
+    def compute_deadline(self, started_at: float, seconds: float) -> float:
+        """Return when a timeout expires. It restarts after an overload of the server, up to a limit."""
+        return min(max(started_at, self.overloaded_until) + seconds, started_at + extend_timeout(seconds))
 
     def is_lane_free(self, lane: str, now: Moment) -> bool:
         """Return whether an action may start in this lane (mutual exclusion key): none is running or backing off."""

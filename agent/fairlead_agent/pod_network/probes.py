@@ -13,6 +13,7 @@ from dns.exception import DNSException
 
 from fairlead_agent.machine.outcomes import ProbeResult
 from fairlead_agent.pod_network import dns
+from fairlead_agent.timeouts import timeout_unless_overloaded
 from fairlead_wire.protocol.assignment import Question, QuestionKind
 
 TIMEOUT_SECONDS = 2.0
@@ -90,7 +91,7 @@ async def _check_http(check: Question, sock: socket.socket, resolvers: Resolvers
     loop = asyncio.get_running_loop()
     await _connect_socket(sock, check.host, check.port)
     try:
-        async with asyncio.timeout(TIMEOUT_SECONDS):
+        async with timeout_unless_overloaded(TIMEOUT_SECONDS):
             await loop.sock_sendall(sock, f"GET {check.text} HTTP/1.0\r\n\r\n".encode())
             response = b""
             while len(response) < MAX_HTTP_RESPONSE_BYTES and (
@@ -147,7 +148,7 @@ async def _query_dns(sock: socket.socket, host: str, port: int, name: str) -> dn
     query_id = secrets.randbits(16)
     await _connect_socket(sock, host, port)
     try:
-        async with asyncio.timeout(TIMEOUT_SECONDS):
+        async with timeout_unless_overloaded(TIMEOUT_SECONDS):
             await loop.sock_sendall(sock, dns.encode_query(query_id, name))
             while (
                 response := dns.decode_response(query_id, await loop.sock_recv(sock, dns.MAX_RESPONSE_BYTES))
@@ -167,7 +168,7 @@ async def _query_dns(sock: socket.socket, host: str, port: int, name: str) -> dn
 async def _connect_socket(sock: socket.socket, host: str, port: int) -> None:
     """Connect the socket, raising CheckFailed on a timeout or error."""
     try:
-        async with asyncio.timeout(TIMEOUT_SECONDS):
+        async with timeout_unless_overloaded(TIMEOUT_SECONDS):
             await asyncio.get_running_loop().sock_connect(sock, (host, port))
     except TimeoutError:
         raise CheckFailed(f"no response from {host}:{port}") from None

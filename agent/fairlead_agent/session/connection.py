@@ -45,6 +45,7 @@ from fairlead_agent.session.session import (
     Session,
     SessionServices,
 )
+from fairlead_agent.timeouts import scale_timeout
 from fairlead_wire.errors import Denied, FairleadError, Unidentified, Unreachable
 from fairlead_wire.protocol.assignment import RevisionGapError
 from fairlead_wire.protocol.grpc_status import from_rpc_error
@@ -205,7 +206,9 @@ class ControllerConnection:
         if channel is None:
             raise Unreachable("The controller is unreachable.", "The agent will retry after it reconnects.")
         try:
-            return await getattr(CertificateServiceStub(channel), method)(message, timeout=ISSUE_TIMEOUT_SECONDS)
+            return await getattr(CertificateServiceStub(channel), method)(
+                message, timeout=scale_timeout(ISSUE_TIMEOUT_SECONDS)
+            )
         except grpc.RpcError as error:
             raise from_rpc_error(error) from None
         except asyncio.CancelledError:

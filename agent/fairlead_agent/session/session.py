@@ -38,6 +38,7 @@ from fairlead_agent.session.image_sources import ImageSourcesHandler, SeedManage
 from fairlead_agent.session.relay_frames import FrameHandlers
 from fairlead_agent.session.relays import SessionRelays
 from fairlead_agent.session.reporter import Reporter
+from fairlead_agent.timeouts import is_overloaded, timeout_unless_overloaded
 from fairlead_wire.errors import Refused, Unreachable
 from fairlead_wire.protocol.assignment import Assignment
 from fairlead_wire.protocol.assignment_messages import apply_assignment
@@ -184,7 +185,7 @@ class Session:
             endpoint_report=hello_info.endpoint_report,
         )
         try:
-            async with asyncio.timeout(self._welcome_timeout):
+            async with timeout_unless_overloaded(self._welcome_timeout):
                 await self._write(session_pb2.SessionRequest(hello=hello))
                 response = await self._stream.read()
         except TimeoutError:
@@ -249,6 +250,9 @@ class Session:
         """Dispatch the controller's messages until the stream ends."""
         while (message := await self._stream.read()) is not grpc.aio.EOF:
             match message.WhichOneof("message"):
+                case "instruction" if message.instruction.HasField("ping"):
+                    result = session_pb2.InstructionResult(id=message.instruction.id)
+                    self._spawn(self._write_if_open(session_pb2.SessionRequest(instruction_result=result)))
                 case "instruction":
                     with bind_request_id(message.request):
                         self._spawn(self._run_command(message.instruction))
@@ -310,6 +314,8 @@ class Session:
         """Send a heartbeat at the interval that the controller requested."""
         assert self.welcome is not None
         period = max(self.welcome.heartbeat_ms, 50) / 1000
+        if is_overloaded():
+            await self._send_heartbeat()
         while True:
             await asyncio.sleep(period)
             await self._send_heartbeat()
@@ -318,7 +324,8 @@ class Session:
         """Send one heartbeat, with the latest unsent usage measurement."""
         usage = self._usage
         self._usage = None
-        await self._write(session_pb2.SessionRequest(heartbeat=session_pb2.Heartbeat(usage=usage)))
+        heartbeat = session_pb2.Heartbeat(usage=usage, overloaded=is_overloaded())
+        await self._write(session_pb2.SessionRequest(heartbeat=heartbeat))
 
     async def _measure_usage(self, read: Callable[[], Awaitable[Usage | None]]) -> None:
         """Measure resource usage periodically.

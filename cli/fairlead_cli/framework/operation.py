@@ -22,6 +22,7 @@ import typer
 from google.protobuf.message import Message
 
 from fairlead.api.v1 import operations_pb2
+from fairlead.client.connection import NODE_CALL_SECONDS
 from fairlead_cli import request_id
 from fairlead_cli.client import Client
 from fairlead_cli.framework.options import BARE_YES, add_global_options, get_global_options, run_with_client
@@ -38,7 +39,7 @@ from fairlead_wire.errors import FairleadError, Refused
 
 Operation = operations_pb2.Operation
 EXIT_INTERRUPTED = 130
-REQUEST_TIMEOUT_SECONDS = 90.0
+REQUEST_TIMEOUT_SECONDS = NODE_CALL_SECONDS
 _NOT_REPEATED = ("pin", "wait", "no_wait")
 """A pin is valid only once, and a user repeats a command to wait for it."""
 

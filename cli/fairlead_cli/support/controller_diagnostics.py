@@ -11,7 +11,7 @@ import yaml
 
 from fairlead.api.v1 import clusters_pb2, events_pb2, fleet_pb2, images_pb2, nodes_pb2, operations_pb2, registries_pb2
 from fairlead_cli import request_id
-from fairlead_cli.client import PLAN_TIMEOUT_SECONDS, Client, NoController
+from fairlead_cli.client import Client, NoController
 from fairlead_cli.lookup import list_nodes
 from fairlead_cli.render.plain_values import to_plain
 from fairlead_cli.support.diagnostics import Diagnostics
@@ -19,6 +19,7 @@ from fairlead_wire.display.formatting import get_short_name
 from fairlead_wire.errors import FairleadError, Missing, Unidentified
 from fairlead_wire.util.text_files import normalize_invisible
 
+LIST_TIMEOUT_SECONDS = 60.0
 MAX_EVENTS = 1000
 MAX_CONCERNS = 1000
 MAX_OPERATIONS = 100
@@ -59,7 +60,7 @@ async def collect_from_controller(
     ):
         with diagnostics.record_failure(f"{name}.json"):
             document = diagnostics.documents[f"{name}.json"] = to_plain(
-                await client.call(method, request, PLAN_TIMEOUT_SECONDS)
+                await client.call(method, request, LIST_TIMEOUT_SECONDS)
             )
             if document.pop("next_page_token", ""):
                 diagnostics.gaps.append(f"{name}.json: truncated to the first page of results.")

@@ -63,11 +63,12 @@ from fairlead_controller.api.services.web import Dashboard, WebService
 from fairlead_controller.api.views.fleet_status import FleetStatusCollector
 from fairlead_controller.grpc_server.errors import ErrorInterceptor
 from fairlead_controller.grpc_server.values import ValueInterceptor
+from fairlead_controller.grpc_server.wait_notices import WaitNoticeInterceptor
 
 
 def build_fleet_interceptors(deps: ApiDependencies) -> Sequence[grpc.aio.ServerInterceptor]:
-    """Return the gRPC interceptors of the fleet listener, outermost first: errors, access control, value checks."""
-    return (ErrorInterceptor(), AccessInterceptor(deps), ValueInterceptor())
+    """Return the gRPC interceptors of the fleet listener, outermost first."""
+    return (ErrorInterceptor(), AccessInterceptor(deps), ValueInterceptor(), WaitNoticeInterceptor())
 
 
 def add_api_services(server: grpc.aio.Server, deps: ApiDependencies, dashboard: Dashboard) -> None:

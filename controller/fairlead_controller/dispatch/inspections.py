@@ -13,7 +13,7 @@ from fairlead_wire.protocol.codec import from_message, to_message
 from fairlead_wire.protocol.inspection import InspectHost, Inspection
 
 RETRY_TIMEOUT_FACTOR = 4
-"""How much longer the second inspection may take. Both must fit in the 60 seconds that the CLI waits for a plan."""
+"""How much longer the second inspection may take. An overloaded agent extends both inspections further."""
 
 
 class HostInspector:

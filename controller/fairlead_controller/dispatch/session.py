@@ -38,6 +38,7 @@ from fairlead_wire.protocol.assignment import Assignment, Observation, Observati
 from fairlead_wire.protocol.assignment_messages import encode_update
 from fairlead_wire.protocol.codec import from_message
 from fairlead_wire.protocol.facts import Facts
+from fairlead_wire.protocol.flexible_timeout import timeout_unless_slow
 from fairlead_wire.protocol.snapshots import Snapshot
 from fairlead_wire.protocol.task import TaskState
 from fairlead_wire.util.backoff import compute_reconnect_spread
@@ -58,6 +59,13 @@ class SessionHandler(Protocol):
 
     def on_message(self, session: Session) -> None:
         """Record that the agent is alive. Called for every message."""
+        ...
+
+    def on_overload(self, session: Session) -> None:
+        """Handle the agent's report that its server is short of CPU, memory or disk I/O."""
+
+    def is_slow(self, node_id: str) -> bool:
+        """Return whether the node is running but slow."""
         ...
 
     def on_usage(self, session: Session, usage: pb.Usage) -> None:
@@ -125,8 +133,10 @@ class Session:
         revision. `read_image_sources` returns its current image sources. All sessions share `send_slots`.
         """
         self.node_id = handshake.node.id
+        self.node_name = handshake.node.name
         self.epoch = handshake.epoch
         self.heartbeat = heartbeat
+        self.heartbeat_at = asyncio.get_running_loop().time()
         self.observed_only = bool(handshake.baseline.objection)
         self.ahead = (
             AheadAgent(handshake.baseline.objection, handshake.agent_generation) if handshake.baseline.ahead else None
@@ -175,6 +185,11 @@ class Session:
     def push_endpoints(self, message: endpoints_pb2.ControllerEndpoints) -> None:
         """Queue a message with the controller addresses."""
         self._outbox.append(pb.SessionResponse(endpoints=message))
+        self._wakeup.set()
+
+    def ping(self) -> None:
+        """Queue a request that makes the agent send a message."""
+        self._outbox.append(pb.SessionResponse(instruction=pb.Instruction(ping=pb.Ping())))
         self._wakeup.set()
 
     def offer_relay(self, relay_id: str, target: str) -> None:
@@ -238,8 +253,8 @@ class Session:
     def _handle_message(self, message: pb.SessionRequest) -> None:
         """Pass a message from the agent to its handler callback or to the instruction that awaits it."""
         kind = message.WhichOneof("message")
-        if kind == "heartbeat" and message.heartbeat.HasField("usage"):
-            self._handler.on_usage(self, message.heartbeat.usage)
+        if kind == "heartbeat":
+            self._handle_heartbeat(message.heartbeat)
         elif kind == "observations":
             self._handler.on_observations(self, _decode_observations(message.observations.observations))
         elif kind == "happening":
@@ -257,6 +272,13 @@ class Session:
             self.on_endpoint_report(self, message.endpoint_report)
         elif kind == "hello":
             raise Invalid("The agent sent a second hello message in the same session.", "Start a new session instead.")
+
+    def _handle_heartbeat(self, heartbeat: pb.Heartbeat) -> None:
+        self.heartbeat_at = asyncio.get_running_loop().time()
+        if heartbeat.overloaded:
+            self._handler.on_overload(self)
+        if heartbeat.HasField("usage"):
+            self._handler.on_usage(self, heartbeat.usage)
 
     async def _send_messages(self, context: Any) -> None:
         """Send the welcome message, and then all pending updates each time the session is woken."""
@@ -295,7 +317,7 @@ class Session:
     async def _write_message(self, context: Any, message: pb.SessionResponse) -> None:
         """Write a message to the stream. Raises `Unreachable` if the agent does not accept it in time."""
         try:
-            async with asyncio.timeout(WRITE_TIMEOUT_SECONDS):
+            async with timeout_unless_slow(WRITE_TIMEOUT_SECONDS, lambda: self._handler.is_slow(self.node_id)):
                 await context.write(message)
         except TimeoutError:
             raise Unreachable(

@@ -34,9 +34,10 @@ from fairlead_controller.dispatch.handshake import (
 )
 from fairlead_controller.dispatch.newer_assignments import AheadAgentRegistry, adopt_emptied_node
 from fairlead_controller.dispatch.observations import ObservationCache, ReportKind
-from fairlead_controller.dispatch.presence import PresenceTracker
+from fairlead_controller.dispatch.presence import LATE_FRACTION, PresenceTracker
 from fairlead_controller.dispatch.seeds import SeedRegistry
 from fairlead_controller.dispatch.session import SendSlots, Session
+from fairlead_controller.dispatch.slow_nodes import SlowNodes
 from fairlead_controller.dispatch.usage import UsageCache
 from fairlead_controller.feed import ChangeFeed
 from fairlead_controller.grpc_server.caller import ENROLL_AGAIN_HINT
@@ -45,6 +46,7 @@ from fairlead_controller.ports import AheadAgent, Clock, FleetImages
 from fairlead_controller.store.port import Store
 from fairlead_wire.protocol.assignment import Assignment, Observation
 from fairlead_wire.protocol.facts import Facts
+from fairlead_wire.protocol.flexible_timeout import timeout_unless_slow
 from fairlead_wire.protocol.usage import Usage
 from fairlead_wire.reasons import Reason
 
@@ -65,7 +67,8 @@ class SessionSettings:
     heartbeat: float = 5.0
     jitter: float = 0.5
     missed: int = 3
-    hello: float = 10.0
+    hello: float = 120.0
+    """Generous, because nothing is known about the speed of the node yet, and no operation waits for this timeout."""
 
     def scale_heartbeat(self, fleet_size: int) -> float:
         """Return the heartbeat interval for a fleet. It grows with the fleet, to limit the controller's idle load."""
@@ -95,7 +98,8 @@ class SessionRegistry:
         self.seeds = SeedRegistry(store, feed, clock, images, self._is_reachable, self._push_image_sources_to)
         self._sessions: dict[str, Session] = {}
         self._observed_only: set[str] = set()
-        self._presence = PresenceTracker(clock.now, self._on_node_lost)
+        self._presence = PresenceTracker(clock.now, self._on_node_lost, self._ping, self._may_be_starved)
+        self._slow = SlowNodes()
         self._usage = UsageCache()
         self._send_slots = SendSlots()
         self._ahead = AheadAgentRegistry(self._publish_change, self._adopt_emptied_node)
@@ -119,6 +123,13 @@ class SessionRegistry:
 
     def get_connected_ids(self) -> frozenset[str]:
         return self._presence.get_present_ids()
+
+    def get_slow_ids(self) -> frozenset[str]:
+        return self._slow.get_ids()
+
+    def is_slow(self, node_id: str) -> bool:
+        """Return whether the node is overloaded or sends its heartbeats late."""
+        return self._slow.is_slow(node_id)
 
     def get_ahead_agents(self) -> Mapping[str, AheadAgent]:
         """Return the connected agents that have newer state than the database, by node ID."""
@@ -172,9 +183,10 @@ class SessionRegistry:
 
     async def wait_for_session(self, node_id: str, timeout: float) -> Session | None:
         """Return the node's session, waiting up to `timeout` seconds if its agent is expected to reconnect."""
+        is_slow = partial(self.is_slow, node_id)
         with suppress(TimeoutError):
-            async with asyncio.timeout(timeout):
-                while self.get_session(node_id) is None and self._presence.is_present(node_id):
+            async with timeout_unless_slow(timeout, is_slow):
+                while self.get_session(node_id) is None and (self._presence.is_present(node_id) or is_slow()):
                     await self._feed.wait_for_change("events", self._feed.get_version("events"))
         return self.get_session(node_id)
 
@@ -206,7 +218,15 @@ class SessionRegistry:
     def on_message(self, session: Session) -> None:
         """Extend a node's heartbeat deadline, because its agent has sent a message."""
         if self._sessions.get(session.node_id) is session:
-            self._presence.record_message(session.node_id, session.heartbeat * self._settings.missed)
+            timeout = session.heartbeat * self._settings.missed
+            self._presence.record_message(session.node_id, timeout)
+            if asyncio.get_running_loop().time() >= session.heartbeat_at + timeout * LATE_FRACTION:
+                self._slow.add(session.node_id)
+
+    def on_overload(self, session: Session) -> None:
+        """Record that a node is slow, because its agent reports an overload."""
+        if self._sessions.get(session.node_id) is session:
+            self._slow.add(session.node_id)
 
     def on_usage(self, session: Session, usage: session_pb2.Usage) -> None:
         """Record the CPU, memory and disk usage that an agent reported."""
@@ -325,6 +345,14 @@ class SessionRegistry:
     def _publish_change(self, node_id: str) -> None:
         """Notify event watchers that an agent has reported what its node runs, which changes the displayed plans."""
         self._feed.publish("events")
+
+    def _ping(self, node_id: str) -> None:
+        if (session := self._sessions.get(node_id)) is not None:
+            session.ping()
+
+    def _may_be_starved(self, node_id: str) -> bool:
+        """Return whether a silent node was slow, and its server still acknowledges the ping on its connection."""
+        return node_id in self._sessions and self.is_slow(node_id)
 
     def _on_node_lost(self, node_id: str) -> None:
         """End the session of a node that missed three heartbeats, and record the loss in the background."""

@@ -128,7 +128,7 @@ class Fleet:
 
     `unconfirmed` is set after a database restore. Nothing may be started on any node until an admin confirms it.
     `observed_only` nodes are connected, but nothing may be started on them because their agents have newer state than
-    the restored database.
+    the restored database. `slow` nodes were recently overloaded or late, so operations wait longer for them.
     """
 
     nodes: tuple[Node, ...] = ()
@@ -136,6 +136,7 @@ class Fleet:
     reachable: frozenset[str] = field(default_factory=frozenset)
     observed_only: frozenset[str] = field(default_factory=frozenset)
     unconfirmed: bool = False
+    slow: frozenset[str] = field(default_factory=frozenset)
 
     def get_node(self, node_id: str) -> Node:
         """Return the node with this ID. Raise `KeyError` if there is none."""
@@ -151,6 +152,10 @@ class Fleet:
         if cluster not in self._claims_by_cluster:
             self._claims_by_cluster[cluster] = tuple([claim for claim in self.claims if claim.cluster == cluster])
         return self._claims_by_cluster[cluster]
+
+    def has_slow_member(self, cluster: str) -> bool:
+        """Return whether any node of a cluster is slow."""
+        return bool(self.slow) and any(claim.node_id in self.slow for claim in self.list_claims(cluster))
 
     @cached_property
     def _claims_by_cluster(self) -> dict[str, tuple[Claim, ...]]:

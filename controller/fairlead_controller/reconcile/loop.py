@@ -41,9 +41,9 @@ from fairlead_controller.pki.cluster import read_cluster_pki
 from fairlead_controller.plan.memo import discard_former_revisions
 from fairlead_controller.plan.operations.node_waves import get_wave_deadline
 from fairlead_controller.plan.operations.restore.lost_nodes import plan_cleanup
-from fairlead_controller.plan.placement.outages import GRACE_SECONDS, Outage, find_outages
+from fairlead_controller.plan.placement.outages import Outage, find_outages, get_grace_seconds
 from fairlead_controller.plan.rollout import prefetch
-from fairlead_controller.plan.status.restored_health import VERIFY_SECONDS
+from fairlead_controller.plan.status.restored_health import get_verify_deadline
 from fairlead_controller.ports import AheadAgent, Clock, Instructions, ObservationView, Sessions
 from fairlead_controller.reconcile.adoption import overlay_reported_assignments
 from fairlead_controller.reconcile.concern_events import ConcernHistory, ConcernUpdate, compute_concern_update
@@ -66,6 +66,8 @@ from fairlead_controller.store.port import Repositories, Store
 from fairlead_wire.protocol.assignment import Assignment
 from fairlead_wire.util.backoff import generate_delays
 
+_SLOW_RECHECK_SECONDS = 30.0
+"""Extended timeouts return to normal when a node stops being slow, which causes no agent update."""
 _log = structlog.get_logger(__name__)
 
 
@@ -191,7 +193,8 @@ class ClusterReconciler:
         )
         observed = {node_id: self._observations.get_for_node(node_id) for node_id in assignments}
         reachable = self._sessions.get_reachable_ids()
-        connected = replace(fleet, reachable=reachable, observed_only=self._sessions.get_connected_ids() - reachable)
+        observed_only = self._sessions.get_connected_ids() - reachable
+        connected = replace(fleet, reachable=reachable, observed_only=observed_only, slow=self._sessions.get_slow_ids())
         images = self._prefetcher.get_status(cluster) if self._prefetcher else None
         return ClusterState(
             cluster,
@@ -284,7 +287,9 @@ class ClusterReconciler:
         draining_since = self._drain_timers.update(name, (drain.node.id for drain in round_plan.drains))
         outages = find_outages(state, running)
         unreachable_since = self._outage_timers.update(name, (outage.key for outage in outages))
-        grace_ends = {key: since + GRACE_SECONDS for key, since in unreachable_since.items()}
+        grace_ends = {
+            outage.key: unreachable_since[outage.key] + get_grace_seconds(state, outage) for outage in outages
+        }
         expired = [outage for outage in outages if grace_ends[outage.key] <= now]
         return _RoundTimes(now, awaited_since, draining_since, concerns, tuple(grace_ends.values()), expired)
 
@@ -392,9 +397,11 @@ def _find_next_deadline(round_plan: RoundPlan, result: RoundResult, times: _Roun
     deadlines = [*times.outage_deadlines, get_wave_deadline(round_plan.state, times.now)]
     phased = round_plan.state.cluster.phased
     if phased and result.running:
-        deadlines.append(phased.phase_started_at + VERIFY_SECONDS)
+        deadlines.append(get_verify_deadline(round_plan.state, phased))
+    if result.running and round_plan.state.fleet.has_slow_member(round_plan.state.cluster.name):
+        deadlines.append(times.now + _SLOW_RECHECK_SECONDS)
     for operation in result.running:
-        deadlines.append(get_connectivity_deadline(operation, times.awaited_since))
+        deadlines.append(get_connectivity_deadline(round_plan.state, operation, times.awaited_since))
         deadlines.extend(get_drain_deadline(drain, times.draining_since, operation) for drain in round_plan.drains)
     upcoming = [deadline for deadline in deadlines if deadline > times.now]
     return min([times.concerns.due, *upcoming])

@@ -8,9 +8,11 @@ from dataclasses import replace
 from math import inf
 
 from fairlead_controller.background import BackgroundTasks
-from fairlead_controller.model.cluster_state import Cluster, ClusterPhase
+from fairlead_controller.model.cluster_state import Cluster, ClusterPhase, ClusterState
 from fairlead_controller.model.event import Event
 from fairlead_controller.model.operation import Operation, OperationKind, OperationState, Step
+from fairlead_controller.plan.status.connectivity_results import may_fail_from_slowness
+from fairlead_wire.protocol.slowness import extend_timeout
 
 CONNECTIVITY_TIMEOUT_SECONDS = 25.0
 """Agents need up to 15 s to confirm a failed connectivity check. An operation should report it within 30 s."""
@@ -76,9 +78,12 @@ class ConnectivityWaitTimers:
         return inf
 
 
-def get_connectivity_deadline(operation: Operation, awaited_since: float) -> float:
+def get_connectivity_deadline(state: ClusterState, operation: Operation, awaited_since: float) -> float:
     """Return the time at which an operation fails if it still waits only for connectivity checks."""
-    return max(awaited_since, operation.created_at) + CONNECTIVITY_TIMEOUT_SECONDS
+    seconds = CONNECTIVITY_TIMEOUT_SECONDS
+    if may_fail_from_slowness(state):
+        seconds = extend_timeout(seconds)
+    return max(awaited_since, operation.created_at) + seconds
 
 
 class StepTimers:

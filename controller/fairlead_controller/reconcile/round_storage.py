@@ -286,7 +286,7 @@ def _update_operation(
     awaits_only_connectivity = done and not failure and not progress.answered
     if awaits_only_connectivity:
         done = False
-        if at >= get_connectivity_deadline(operation, outcome.awaited_since):
+        if at >= get_connectivity_deadline(round_plan.state, operation, outcome.awaited_since):
             failure = describe_connectivity_failure(round_plan.state)
     if not failure:
         failure = describe_overdue_drain(round_plan.drains, outcome.draining_since, operation, at)

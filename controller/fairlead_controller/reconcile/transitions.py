@@ -40,7 +40,7 @@ from fairlead_controller.plan.operations.restore.advance import PhasePlan, advan
 from fairlead_controller.plan.operations.restore.phase import Transition
 from fairlead_controller.plan.status.node_steps import WAITING
 from fairlead_controller.plan.status.progress import Progress
-from fairlead_controller.plan.status.restored_health import VERIFY_SECONDS, find_restore_problem
+from fairlead_controller.plan.status.restored_health import find_restore_problem, get_verify_deadline
 from fairlead_controller.reconcile.lost_nodes import mark_node_lost
 from fairlead_controller.reconcile.operations import make_operation_end_event
 from fairlead_controller.store.port import Repositories
@@ -91,7 +91,7 @@ def update_phased_operation(
         error = f"{following.error}. The control plane stays stopped until another restore succeeds"
         ended = replace(operation, state=OperationState.FAILED, error=error)
     elif not phased.is_running:
-        is_late = at >= phased.phase_started_at + VERIFY_SECONDS
+        is_late = at >= get_verify_deadline(state, phased)
         problem = "" if phased.phase == DISCARDING else find_restore_problem(state, phased, is_late)
         if problem and not is_late:
             return operation

@@ -11,7 +11,7 @@ from google.protobuf.message_factory import GetMessageClass
 
 from fairlead.api.v1 import events_pb2
 from fairlead.client.channels import dial
-from fairlead.client.connection import Connection, all_pages, closed
+from fairlead.client.connection import NODE_CALL_SECONDS, Connection, all_pages, closed
 from fairlead.client.contexts import Context
 from fairlead.client.duplex import Duplex
 from fairlead.client.failures import NoController
@@ -27,7 +27,8 @@ _TIMEOUT_OVERRIDES = {
     "VerifySnapshot": 3600.0,
     "RestoreSnapshot": 1800.0,
     "UndoRestore": 1800.0,
-    "RebootNodes": 90.0,
+    **dict.fromkeys(("PlanCluster", "ApplyCluster", "UndoRollout", "CheckNodes"), NODE_CALL_SECONDS),
+    **dict.fromkeys(("RebootNodes", "RotateKeys"), NODE_CALL_SECONDS),
     "DeleteVolumeBackups": 3600.0,
     **dict.fromkeys(("ListVolumes", "BackUpVolumes", "ConfirmVolume", "ExportVolumePassword"), 600.0),
     **dict.fromkeys(("RestoreVolume", "RestoreMissingVolumes", "MoveVolume", "UndoVolume"), 600.0),

@@ -19,12 +19,15 @@ from fairlead.client.failover import LeaderChannels
 from fairlead.client.failures import NoController, SlowController, meaning
 from fairlead.client.numbered import NumberedChannel
 from fairlead_wire.errors import FairleadError, Refused, Unreachable
-from fairlead_wire.security.channels import REISSUE_METADATA
+from fairlead_wire.security.channels import REISSUE_METADATA, WAIT_METADATA
 from fairlead_wire.util.backoff import generate_delays
 from fairlead_wire.util.cancellation import is_cancelled
 
 # Reads take milliseconds. A longer wait means that the controller is unreachable or stuck.
 CALL_SECONDS = 10.0
+# For calls in which the controller waits for nodes. Those waits have their own limits, whose errors are more specific.
+# Keepalive pings detect a lost or frozen controller long before this timeout.
+NODE_CALL_SECONDS = 1800.0
 # A controller restarts within seconds, and its machine reboots within a minute or two.
 PATIENCE_SECONDS = 120.0
 _MAX_RETRY_DELAY_SECONDS = 4.0
@@ -64,6 +67,8 @@ class Connection:
         self.is_reissue_due = False
         """Whether a response has requested a certificate from another fleet CA."""
         self.on_reissue_due: Callable[[], None] = lambda: None
+        self.on_wait: Callable[[str], None] = lambda message: None
+        """Called with a sentence about what the controller is waiting for in a long call."""
         self.on_endpoints: Callable[[Announcement, str], None] = lambda announcement, connected: None
         """Called with the controller's addresses and the address in use, when they change the context."""
 
@@ -137,11 +142,22 @@ class Connection:
         )
         with self.in_our_words(timeout):
             call = method(request, timeout=timeout)
-            response: T = await self._leader.wait_for_response(call, is_interruptible)
+            notice = asyncio.create_task(self._report_wait(call))
+            try:
+                response: T = await self._leader.wait_for_response(call, is_interruptible)
+            finally:
+                notice.cancel()
         self._has_connected = self._has_answered = True
         if isinstance(call, grpc.aio.Call):
             self._read_metadata(await call.trailing_metadata(), address)
         return response
+
+    async def _report_wait(self, call: object) -> None:
+        if isinstance(call, grpc.aio.Call):
+            # Canceling the wait for the metadata must not cancel it for the call too.
+            metadata: Any = await asyncio.shield(call.initial_metadata())
+            if message := metadata.get(WAIT_METADATA):
+                self.on_wait(message.decode(errors="replace"))
 
     def _read_metadata(self, metadata: Any, address: str) -> None:
         """Learn the controller's addresses from a response that came from `address`, and note a due reissue."""

@@ -27,6 +27,8 @@ USER_AGENT = "fairlead/1"
 """The user agent prefix of clients that accept errors of up to `MAX_ERROR_BYTES`."""
 REISSUE_METADATA = "fairlead-reissue"
 """The trailing metadata key that requests a client to replace its certificate during a fleet CA rotation."""
+WAIT_METADATA = "fairlead-wait-bin"
+"""The initial metadata key of a sentence about what a unary call is waiting for."""
 CLIENT_OPTIONS: tuple[tuple[str, int | str], ...] = (
     *_COMMON_OPTIONS,
     ("grpc.max_metadata_size", 2 * MAX_ERROR_BYTES),

@@ -138,7 +138,7 @@ class FakeProber:
     answer: Callable[[Probe], ProbeResult] | None = None
     takes: Callable[[], float] | None = None
 
-    async def probe(self, probe: Probe) -> ProbeResult:
+    async def probe(self, probe: Probe, seconds: float = 2.0) -> ProbeResult:
         self.probes.append(probe)
         if self.takes is not None:
             await asyncio.sleep(self.takes())

@@ -56,13 +56,10 @@ class HostCondition:
 
 
 class BareServers:
-    """A lab's servers, controller and registry, where the test decides which servers join and when.
-
-    `patience` multiplies the timeouts, for slow servers.
-    """
+    """A lab's servers, controller and registry, where the test decides which servers join and when."""
 
     def __init__(self, lab: Lab) -> None:
-        self.lab, self.nodes, self.patience = lab, lab.nodes, 1
+        self.lab, self.nodes = lab, lab.nodes
         self.kubectl = Kubectl(lab)
 
     # Servers
@@ -129,24 +126,24 @@ class BareServers:
 
     def fairlead(self, *args: str, timeout: float | None = None) -> CommandResult:
         """Run a `fairlead` command and return its result."""
-        return product_cli.try_fairlead(self.lab, *args, timeout=timeout or COMMAND_TIMEOUT_SECONDS * self.patience)
+        return product_cli.try_fairlead(self.lab, *args, timeout=timeout or COMMAND_TIMEOUT_SECONDS)
 
-    def json(self, *args: str) -> Any:
+    def json(self, *args: str, timeout: float | None = None) -> Any:
         """Run a `fairlead` command with `-o json` and return the parsed output, regardless of the exit code."""
-        result = self.fairlead(*args, "-o", "json")
+        result = self.fairlead(*args, "-o", "json", timeout=timeout)
         assert result.output, result.errors
         return json.loads(result.output)
 
     def findings(self, node: str = "") -> dict[str, str]:
         """Run `fairlead node check` and return the remedy of each finding, by check name."""
-        checks = self.json("node", "check", *([node] if node else []))
+        checks = self.json("node", "check", *([node] if node else []), timeout=APPLY_TIMEOUT_SECONDS)
         return {finding["check"]: finding["cure"] for check in checks for finding in check["findings"]}
 
-    def apply(self, extra_yaml: str = "") -> CommandResult:
+    def apply(self, extra_yaml: str = "", timeout: float = APPLY_TIMEOUT_SECONDS) -> CommandResult:
         """Apply the lab's spec with `extra_yaml` merged into its `spec` section."""
         path = prepare_spec(self.lab).with_name("tried.yaml")
         path.write_text(extend_spec(prepare_spec(self.lab).read_text("utf-8"), extra_yaml), "utf-8")
-        result = self.fairlead("apply", "-f", str(path), timeout=APPLY_TIMEOUT_SECONDS * self.patience)
+        result = self.fairlead("apply", "-f", str(path), timeout=timeout)
         if result.ok:
             self.fairlead("kubeconfig", self.lab.name, "--out", str(self.lab.kubeconfig))
         return result
@@ -161,28 +158,26 @@ class BareServers:
 
         wait_until(try_replacement, description=f"{node} can be replaced", timeout=90, advice=lambda: "", period=3)
 
-    def delete_cluster(self) -> None:
+    def delete_cluster(self, timeout: float = APPLY_TIMEOUT_SECONDS) -> None:
         """Delete the cluster and its data, if a cluster exists."""
         if self.json("cluster", "ls"):
             name = self.lab.name
             args = ("cluster", "delete", name, "--yes", name, "--destroy-data")
-            result = self.fairlead(*args, timeout=APPLY_TIMEOUT_SECONDS * self.patience)
+            result = self.fairlead(*args, timeout=timeout)
             assert result.ok, result.output + result.errors
 
     # Pods
 
     @contextmanager
-    def pods(self) -> Iterator[dict[str, str]]:
+    def pods(self, seconds: int = 120) -> Iterator[dict[str, str]]:
         """Run an nginx pod on each server and yield the pod IP addresses by node."""
         wait_for_service_account(self.kubectl)
         for node in self.nodes:
             self.kubectl("create", "-f", "-", stdin=json.dumps(build_node_pod(node)))
         names = [f"pod/on-{node}" for node in self.nodes]
-        seconds = 120 * self.patience
         self.kubectl("wait", "--for=condition=Ready", *names, f"--timeout={seconds}s", timeout=seconds + 10)
         path = "-o=jsonpath={.status.podIP}"
         yield {node: self.kubectl("get", "pod", f"on-{node}", path) for node in self.nodes}
-        seconds = 60 * self.patience
         self.kubectl("delete", *names, f"--timeout={seconds}s", timeout=seconds + 10)
 
     def find_broken_connections(self) -> list[str]:

@@ -96,7 +96,7 @@ class ControlPlaneMachine:
         wait_until(
             lambda: self.fleet.is_agent_connected(NODE) and self.fleet.fairlead("docker", "ps", "--node", NODE).ok,
             description="the agent responds",
-            timeout=STEP_TIMEOUT_SECONDS * self.fleet.patience,
+            timeout=STEP_TIMEOUT_SECONDS * self.machine.clock_slowdown,
             advice=self.read_agent_log,
             period=3,
         )
@@ -107,7 +107,7 @@ class ControlPlaneMachine:
 
     def check_node(self) -> dict[str, Any]:
         """Run `fairlead node check` and return the findings by check name."""
-        [node] = self.fleet.json("node", "check", NODE)
+        [node] = self.fleet.json("node", "check", NODE, timeout=APPLY_TIMEOUT_SECONDS)
         return {finding["check"]: finding for finding in node["findings"]}
 
     def apply_remedies(self, *, upgrade_docker: bool) -> None:
@@ -128,7 +128,7 @@ class ControlPlaneMachine:
         document = {"apiVersion": "fairlead/v1", "kind": "Cluster", "metadata": {"name": lab.name}, "spec": spec}
         path.write_text(json.dumps(document), encoding="utf-8")
         skipped = [f"--skip-check={check}" for check in self.expected_findings]
-        timeout = APPLY_TIMEOUT_SECONDS * self.fleet.patience
+        timeout = APPLY_TIMEOUT_SECONDS * self.machine.clock_slowdown
         result = self.fleet.fairlead("apply", "-f", str(path), *skipped, timeout=timeout)
         assert result.ok, result.output + result.errors + self.read_agent_log()
         result = self.fleet.fairlead("kubeconfig", lab.name, "--out", str(lab.kubeconfig))
@@ -136,7 +136,9 @@ class ControlPlaneMachine:
 
     def try_kubectl(self, *args: str, stdin: str | None = None) -> CommandResult:
         """Run a kubectl command and return its result."""
-        return self.fleet.kubectl.try_run(*args, stdin=stdin, timeout=KUBECTL_TIMEOUT_SECONDS * self.fleet.patience)
+        return self.fleet.kubectl.try_run(
+            *args, stdin=stdin, timeout=KUBECTL_TIMEOUT_SECONDS * self.machine.clock_slowdown
+        )
 
     def list_crashed_components(self) -> list[str]:
         """Return the component containers that Docker has restarted."""

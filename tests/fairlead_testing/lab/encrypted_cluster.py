@@ -48,6 +48,11 @@ class EncryptedCluster:
     fleet: BareServers
     machines: Mapping[str, VirtualMachine] = field(default_factory=dict)
 
+    @property
+    def clock_slowdown(self) -> int:
+        """How many real seconds a second of the slowest virtual machine lasts."""
+        return max((machine.clock_slowdown for machine in self.machines.values()), default=1)
+
     def shell(self, node: str, script: str) -> str:
         """Run a script as root on a node, and return its output."""
         if node in self.machines:
@@ -59,14 +64,14 @@ class EncryptedCluster:
         wait_until(
             condition,
             description=description,
-            timeout=TIMEOUT_SECONDS * self.fleet.patience,
+            timeout=TIMEOUT_SECONDS * self.clock_slowdown,
             advice=lambda: self.fleet.fairlead("status").output,
-            period=self.fleet.patience,
+            period=self.clock_slowdown,
         )
 
     def fairlead(self, *args: str) -> str:
         """Run a `fairlead` command that changes the cluster, assert success and return its output."""
-        result = self.fleet.fairlead(*args, timeout=APPLY_TIMEOUT_SECONDS * self.fleet.patience)
+        result = self.fleet.fairlead(*args, timeout=APPLY_TIMEOUT_SECONDS * self.clock_slowdown)
         assert result.ok, result.output + result.errors
         return result.output
 
@@ -121,7 +126,7 @@ class EncryptedCluster:
         url = f"http://[{address}]:{port}" if ":" in address else f"http://{address}:{port}"
         seconds = 10 if self.machines else 3
         command = ("exec", client, "--", "timeout", str(seconds), "wget", "-qO-", url)
-        result = self.fleet.kubectl.try_run(*command, timeout=60 * self.fleet.patience)
+        result = self.fleet.kubectl.try_run(*command, timeout=60 * self.clock_slowdown)
         return result.output if result.ok else ""
 
     def wait_for_traffic(self, client: str, server: str) -> None:
@@ -205,7 +210,7 @@ class EncryptedCluster:
         """Remove a node, and verify that it is clean and that the other nodes no longer accept its key."""
         key = self.get_public_key(node)
         assert all(self.list_peers(other)[key] for other in others)
-        self.fleet.kubectl("delete", "pod", node, timeout=TIMEOUT_SECONDS * self.fleet.patience)
+        self.fleet.kubectl("delete", "pod", node, timeout=TIMEOUT_SECONDS * self.clock_slowdown)
         self.fairlead("node", "remove", node, "--yes", node)
         assert find_leftovers(lambda script: self.shell(node, script)) == []
         self.wait(lambda: all(key not in self.list_peers(other) for other in others), "the peer is removed")

@@ -166,8 +166,8 @@ def choose_clock_slowdown() -> int:
 def slow_clock_if_emulated(boot_config: BootConfig) -> BootConfig:
     """Slow the clock of an emulated guest, by overstating the frequency of its time stamp counter (TSC).
 
-    The guest's time of day falls behind. Its controller must run in the guest too, or come from `run_patient_fleet`.
-    With such a fleet, the guest rejects new certificates after about 68 minutes. They are backdated by only one hour.
+    The guest's time of day falls behind. With a controller outside the guest, the guest rejects new certificates after
+    about 68 minutes. They are backdated by only one hour.
     """
     if choose_clock_slowdown() == 1:
         return boot_config

@@ -112,13 +112,17 @@ class HealthModel:
 
 @dataclass(frozen=True)
 class SimulatedProber:
-    """A prober that reports the health from a `HealthModel`."""
+    """A prober that reports the health from a `HealthModel`. `latency` returns a component's response time."""
 
     health_model: HealthModel
+    latency: Callable[[], float] = lambda: 0.0
 
-    async def probe(self, probe: Probe) -> ProbeResult:
-        now = asyncio.get_running_loop().time()
-        await asyncio.sleep(round_up_to_tick(now + TICK, PROBE_TICK) - now)
+    async def probe(self, probe: Probe, seconds: float = 2.0) -> ProbeResult:
+        now, latency = asyncio.get_running_loop().time(), self.latency()
+        if latency > seconds:
+            await asyncio.sleep(seconds)
+            return ProbeResult(False, "no response", timed_out=True)
+        await asyncio.sleep(round_up_to_tick(now + latency + TICK, PROBE_TICK) - now)
         reason = self.health_model.find_probe_failure(probe)
         return ProbeResult(not reason, reason)
 

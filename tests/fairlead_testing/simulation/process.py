@@ -16,11 +16,11 @@ _CURRENT: ContextVar[SimulatedProcess | None] = ContextVar("process", default=No
 class SimulatedProcess:
     """A group of tasks, including all tasks that they start.
 
-    `crash_error` is the error that ended a long-running task.
+    `crash_error` is the error that ended a long-running task. `clock_slowdown` takes effect after `use_process_clocks`.
     """
 
-    def __init__(self, name: str) -> None:
-        self.name, self.alive = name, True
+    def __init__(self, name: str, clock_slowdown: float = 1.0) -> None:
+        self.name, self.alive, self.clock_slowdown = name, True, clock_slowdown
         self.crash_error: BaseException | None = None
         # A dict keeps insertion order. A set's order depends on memory addresses, which a seed cannot reproduce.
         self._tasks: dict[asyncio.Task[Any], None] = {}
@@ -54,6 +54,19 @@ class SimulatedProcess:
     def _record_crash(self, task: asyncio.Task[Any]) -> None:
         if self.alive and not task.cancelled():
             self.crash_error = task.exception() or AssertionError(f"{self.name} ended by itself")
+
+
+def use_process_clocks() -> None:
+    """Make the running loop's time and timers follow the clock of the simulated process that uses them."""
+    loop: Any = asyncio.get_running_loop()
+    read_time, call_at = loop.time, loop.call_at
+
+    def get_slowdown() -> float:
+        process = _CURRENT.get()
+        return process.clock_slowdown if process is not None else 1.0
+
+    loop.time = lambda: read_time() / get_slowdown()
+    loop.call_at = lambda when, *arguments, **options: call_at(when * get_slowdown(), *arguments, **options)
 
 
 def create_process_task(

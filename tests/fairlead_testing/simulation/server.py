@@ -15,10 +15,12 @@ from fairlead_agent.components.managed_objects import ObjectRouter
 from fairlead_agent.components.restore.objects import RestoredObjects
 from fairlead_agent.components.snapshot_download import SnapshotSource
 from fairlead_agent.effects import EtcdData, Rebooter
+from fairlead_agent.host.overload import OverloadMonitor
 from fairlead_agent.identity.enroll import Enroller
 from fairlead_agent.identity.renewer import IdentityRenewer
 from fairlead_agent.identity.store import Identity, IdentityStore
 from fairlead_agent.images.fetching import FailedPull, ImageFetcher
+from fairlead_agent.inspection.response import InspectionResponder
 from fairlead_agent.journal import decode_journal, encode_journal
 from fairlead_agent.loop import AgentLoop, Clock
 from fairlead_agent.machine.instructions import Instruction, RunChecks, RunLivenessProbe, RunProbe
@@ -31,6 +33,7 @@ from fairlead_agent.session.event_queue import EventQueue
 from fairlead_agent.session.relay_targets import AllowedTargets
 from fairlead_agent.session.reporter import Reporter
 from fairlead_agent.session.session import HelloInfo, Outbox, SessionServices
+from fairlead_agent.timeouts import extend_timeouts_while
 from fairlead_agent.verification.verifier import SnapshotVerifier
 from fairlead_agent.volumes.commands import VolumeCommands
 from fairlead_agent.worker import Worker
@@ -109,6 +112,9 @@ class SimulatedServer:
 
     `skew` is its clock offset in seconds. If `kill_at` is not 0, the agent is killed right after the instruction with
     that number and stays down for `kill_seconds`.
+
+    Components respond to a probe after `probe_seconds`, and need `start_seconds` more than usual to become ready. A
+    second of the server's monotonic clock lasts `clock_slowdown` seconds. `proc` is a directory with its load.
     """
 
     name: str
@@ -127,6 +133,12 @@ class SimulatedServer:
     on_rewrite: Callable[[Action], None] = lambda action: None
     skew: float = 0.0
     slowness: float = 1.0
+    probe_seconds: float = 0.0
+    start_seconds: float = 0.0
+    clock_slowdown: float = 1.0
+    proc: Path | None = None
+    checker: FakeConnectivityChecker | None = None
+    inspector: InspectionResponder | None = None
     duplicating: bool = False
     kill_at: int = 0
     kill_seconds: float = 1.0
@@ -154,10 +166,10 @@ class SimulatedServer:
         self.daemon, self.process = SimulatedProcess(f"dockerd@{self.name}"), SimulatedProcess(f"agent@{self.name}")
 
     def steady(self) -> float:
-        return self._time()
+        return self._time() / self.clock_slowdown
 
     def wall(self) -> float:
-        return EPOCH + self.skew + self.steady()
+        return EPOCH + self.skew + self._time()
 
     def delay(self) -> float:
         """Return the latency before or after the effect of a Docker or disk call.
@@ -176,7 +188,7 @@ class SimulatedServer:
         if self.running:
             return
         self.trace.add_line(self.name, "agent starts")
-        self.running, self.process = True, SimulatedProcess(f"agent@{self.name}")
+        self.running, self.process = True, SimulatedProcess(f"agent@{self.name}", self.clock_slowdown)
         clock = Clock(self.steady, self.wall, self.random.random)
         reporter, event_queue = Reporter(), EventQueue()
         engine = EngineHandle(self.engine, self.daemon, self.delay, self.trace)
@@ -192,6 +204,7 @@ class SimulatedServer:
         fetching = SimulatedImageFetcher(engine)
         parts = self.build_restore_parts(engine, lambda name: connection.download_snapshot(name))
         commands = CommandHandlers(
+            inspector=self.inspector,
             snapshots=parts.snapshots,
             image_fetcher=fetching,
             lister=parts.lister,
@@ -212,7 +225,7 @@ class SimulatedServer:
             self.engine, self.some_apiserver, lambda container: self._ready_times.get(container.id, 0.0), self.etcd
         )
         objects = SimulatedObjects(self.objects, self.engine, self.process, self.delay, self.etcd)
-        prober = SimulatedProber(health_model)
+        prober = SimulatedProber(health_model, lambda: self.probe_seconds)
         router = ObjectRouter(objects, {helm_releases.KIND: parts.releases} if parts.releases else {})
         dependencies = engine, host, prober, router, connection
         rewriter = SimulatedSecretRewriter(self.engine, self.process, self._report_rewrite)
@@ -227,7 +240,7 @@ class SimulatedServer:
             clock.wall,
             clock.monotonic,
             fetching,
-            FakeConnectivityChecker(),
+            self.checker or FakeConnectivityChecker(),
             parts.etcd_data,
             self.rebooter,
             rewriter,
@@ -251,8 +264,12 @@ class SimulatedServer:
             clock,
             self._check_invariants,
         )
-        self.process.serve(self.loop.run())
-        self.process.serve(connection.run(self.loop))
+        overload = OverloadMonitor(self.steady, self.proc or Path())
+        if self.proc is not None:
+            self.process.serve(overload.run(self.loop.report_overload))
+        with extend_timeouts_while(overload.is_overloaded):
+            self.process.serve(self.loop.run())
+            self.process.serve(connection.run(self.loop))
         if parts.monitor is not None:
             self.process.serve(parts.monitor(self.loop))
 
@@ -324,7 +341,7 @@ class SimulatedServer:
         self.start()
 
     def _on_container_start(self, container: FakeContainer) -> None:
-        self._ready_times[container.id] = self.steady() + self.random.uniform(0.05, 1.5)
+        self._ready_times[container.id] = self.steady() + self.start_seconds + self.random.uniform(0.05, 1.5)
 
     def start_etcd(self, task: TaskSpec) -> str:
         """Start the server's etcd member. Return its startup error, or "" if it runs."""

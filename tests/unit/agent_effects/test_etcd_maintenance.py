@@ -55,7 +55,7 @@ class FakeMember:
         alarms = ["memberID:1 alarm:NOSPACE "] if self.alarmed else []
         return {"header": {"revision": 5}, "errors": alarms} | {name: size * MIB for name, size in sizes.items()}
 
-    async def probe(self, probe: Probe) -> ProbeResult:
+    async def probe(self, probe: Probe, seconds: float = 2.0) -> ProbeResult:
         return ProbeResult(not self.alarmed)
 
 

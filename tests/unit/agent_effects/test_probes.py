@@ -87,8 +87,8 @@ async def test_probe_reports_refused_connection(prober: HostProber) -> None:
 async def test_probe_times_out_on_hung_component(prober: HostProber, web: StubHttpServer) -> None:
     web.gate.clear()
     async with asyncio.timeout(2.5):
-        result = await prober.probe(Probe(ProbeKind.HTTP, "127.0.0.1", web.port, "/readyz"))
-    assert "timed out" in result.message or "within 2 s" in result.message
+        result = await prober.probe(Probe(ProbeKind.HTTP, "127.0.0.1", web.port, "/readyz"), 0.1)
+    assert (result.healthy, result.timed_out) == (False, True)
 
 
 async def test_https_probe_verifies_server_and_sends_client_certificate(

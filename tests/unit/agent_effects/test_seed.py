@@ -70,7 +70,7 @@ class FakeProber:
     healthy: bool = True
     probes: list[Probe] = field(default_factory=list)
 
-    async def probe(self, probe: Probe) -> ProbeResult:
+    async def probe(self, probe: Probe, seconds: float = 2.0) -> ProbeResult:
         self.probes.append(probe)
         return ProbeResult(
             self.healthy, "" if self.healthy else "https://192.0.2.7:7073/v2/ is not responding: refused"

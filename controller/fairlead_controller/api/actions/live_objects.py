@@ -2,12 +2,11 @@
 
 from __future__ import annotations
 
-import asyncio
 import json
 from typing import Any
 
 from fairlead.agent.v1 import listing_pb2, session_pb2
-from fairlead_controller.api.actions.control_planes import RETRY_HINT, run_on_control_plane
+from fairlead_controller.api.actions.control_planes import RETRY_HINT, run_on_control_plane, timeout_unless_nodes_slow
 from fairlead_controller.api.dependencies import ApiDependencies
 from fairlead_controller.plan.catalog import APISERVER
 from fairlead_wire.errors import Overdue
@@ -28,7 +27,7 @@ async def list_objects(
     query = listing_pb2.ListObjects(resource=resource, namespace=namespace, field_selector=field_selector)
     objects: list[dict[str, Any]] = []
     try:
-        async with asyncio.timeout(LIST_TIMEOUT_SECONDS):
+        async with timeout_unless_nodes_slow(deps, LIST_TIMEOUT_SECONDS):
             while True:
                 instruction = session_pb2.Instruction(list_objects=query)
                 _, result = await run_on_control_plane(deps, cluster, APISERVER, instruction, PAGE_TIMEOUT_SECONDS)
@@ -37,5 +36,5 @@ async def list_objects(
                     return objects
                 query.page_token = result.object_page.next_page_token
     except TimeoutError:
-        message = f"Listing {resource} in cluster {cluster} timed out after {LIST_TIMEOUT_SECONDS:.0f} s."
+        message = f"Listing {resource} in cluster {cluster} timed out."
         raise Overdue(message, RETRY_HINT, reason=Reason.NODE_OVERDUE) from None

@@ -5,11 +5,13 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Collection, Sequence
 from dataclasses import dataclass, replace
+from functools import partial
 
 from fairlead.agent.v1 import listing_pb2, session_pb2
 from fairlead.api.v1 import clusters_pb2
 from fairlead_controller.api.actions.live_objects import list_objects
 from fairlead_controller.api.actions.planning import Plan
+from fairlead_controller.api.actions.recovering_components import read_recovered_state
 from fairlead_controller.api.actions.release_previews import fetch_previews
 from fairlead_controller.api.dependencies import ApiDependencies
 from fairlead_controller.api.views.upgrades import build_review_message
@@ -81,7 +83,7 @@ async def review_upgrade(deps: ApiDependencies, plan: Plan, skipped: Collection[
     if step == 0:
         # A query would only delay the apply that retries or corrects an upgrade.
         return UpgradeReview(build_review_message(plan.state, waves, ()))
-    current = await deps.reconciler.read_state(previous)
+    current = await read_recovered_state(deps, previous, partial(_require_healthy, plan, previous))
     drains, api_findings, release_findings = await asyncio.gather(
         _inspect_drains(deps, current, waves),
         _check_requested_apis(deps, current, candidate),
@@ -105,6 +107,11 @@ async def review_upgrade(deps: ApiDependencies, plan: Plan, skipped: Collection[
     if blockers := names.list_blockers(findings, skipped):
         raise _build_refusal(plan, previous, blockers)
     return _build_review(plan.state, waves, drains, findings)
+
+
+def _require_healthy(plan: Plan, previous: Cluster, current: ClusterState) -> None:
+    if findings := list(readiness.check_control_plane(current)):
+        raise _build_refusal(plan, previous, findings)
 
 
 async def _review_adopted_upgrade(deps: ApiDependencies, planned: ClusterState) -> UpgradeReview:

@@ -24,6 +24,7 @@ from fairlead_controller.plan.rollout.custom_cni import describe_cni_wait
 from fairlead_controller.plan.rollout.draining import check_drain
 from fairlead_controller.plan.rollout.node_diff import NodeDiff, compute_cluster_diff, sort_for_replacement
 from fairlead_wire.protocol.draining import build_drain_name
+from fairlead_wire.protocol.slowness import extend_timeout
 
 RETURN_TIMEOUT_SECONDS = 20 * 60
 """The time limit for a node to become healthy again. Physical servers can take many minutes to boot."""
@@ -84,8 +85,10 @@ def get_wave_deadline(state: ClusterState, now: float) -> float:
 
 
 def _get_stage_seconds(state: ClusterState, rolling: RollingOperation, entry: WaveNode) -> int:
-    drain_seconds = get_drain_seconds(state, rolling) if entry.stage is WaveStage.DRAIN else 0
-    return drain_seconds or RETURN_TIMEOUT_SECONDS
+    """Return the time limit of a node's stage. The user's drain timeout also applies to a slow node."""
+    if entry.stage is WaveStage.DRAIN and (drain_seconds := get_drain_seconds(state, rolling)):
+        return drain_seconds
+    return int(extend_timeout(RETURN_TIMEOUT_SECONDS)) if entry.node_id in state.fleet.slow else RETURN_TIMEOUT_SECONDS
 
 
 def _list_wave_nodes(state: ClusterState, rolling: RollingOperation) -> list[tuple[WaveNode, NodeDiff]]:

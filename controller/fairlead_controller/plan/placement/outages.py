@@ -16,6 +16,7 @@ from fairlead_controller.plan.placement import quorum
 from fairlead_controller.plan.placement.etcd_bootstrap import format_peer_url
 from fairlead_controller.plan.placement.etcd_members import is_member_needed, plan_membership
 from fairlead_controller.plan.rolling_tables import get_phase
+from fairlead_wire.protocol.slowness import extend_timeout
 
 GRACE_SECONDS = 60.0
 """How long a node has to be unreachable to count as failed. Agents reconnect within this time after a restart."""
@@ -40,6 +41,11 @@ class Outage:
         may reconnect later than the control plane.
         """
         return f"{self.node.id}/{self.has_quorum}"
+
+
+def get_grace_seconds(state: ClusterState, outage: Outage) -> float:
+    """Return how long a node has to be unreachable to count as failed."""
+    return extend_timeout(GRACE_SECONDS) if outage.node.id in state.fleet.slow else GRACE_SECONDS
 
 
 def find_outages(state: ClusterState, operations: Sequence[Operation]) -> tuple[Outage, ...]:

@@ -54,6 +54,20 @@ def find_failed_checks(state: ClusterState) -> Mapping[str, tuple[FailedCheck, .
     return failing
 
 
+def may_fail_from_slowness(state: ClusterState) -> bool:
+    """Return whether a node is slow, and no check between the other nodes has definitely failed."""
+    fleet = state.fleet
+    if not fleet.has_slow_member(state.cluster.name):
+        return False
+    slow_names = {node.name for node in fleet.nodes if node.id in fleet.slow}
+    return not any(
+        failure.is_confirmed
+        for node_id, failures in find_failed_checks(state).items()
+        if node_id not in fleet.slow
+        for failure in _omit_targets(failures, slow_names)
+    )
+
+
 def _omit_targets(failures: tuple[FailedCheck, ...], node_names: set[str]) -> tuple[FailedCheck, ...]:
     """Return the failed checks that target none of these nodes."""
     return tuple(failure for failure in failures if get_target_node(failure.check.name) not in node_names)

@@ -112,7 +112,9 @@ def _list_node_steps(state: ClusterState, progress_by_node: Mapping[str, Progres
         steps += progress.steps
         # Other nodes have no failed checks only because their results are ignored.
         if node_id in state.fleet.reachable and node_id not in without_cni:
-            steps += _build_connectivity_step(node_diff, progress.done, failed_checks.get(node_id, ()))
+            steps += _build_connectivity_step(
+                node_diff, progress.done, failed_checks.get(node_id, ()), node_id in state.fleet.slow
+            )
     return steps
 
 
@@ -225,7 +227,7 @@ def _add_addon_progress(base: Progress, addons: Mapping[str, ObservedStatus]) ->
 
 
 def _build_connectivity_step(
-    node_diff: NodeDiff | NodeRemoval, done: bool, failed_checks: tuple[FailedCheck, ...]
+    node_diff: NodeDiff | NodeRemoval, done: bool, failed_checks: tuple[FailedCheck, ...], is_slow: bool
 ) -> Iterator[Step]:
     """Yield the step that shows whether pods work on a node. They may not, even if all components are healthy."""
     if not isinstance(node_diff, NodeDiff) or not node_diff.current.questions:
@@ -235,6 +237,8 @@ def _build_connectivity_step(
         return
     confirmed = [failure for failure in failed_checks if failure.is_confirmed]
     targets = join_names([describe_target(failure.check.name) for failure in confirmed or failed_checks])
+    if is_slow:
+        targets += " (the node is slow)"
     if confirmed:
         yield Step(node_diff.node.name, PODS, TaskState.UNHEALTHY.word, f"no response from {targets}")
     else:

@@ -13,10 +13,17 @@ from fairlead_controller.plan.operations.restore.restore_members import list_sur
 from fairlead_controller.plan.status.connectivity_results import find_failed_checks
 from fairlead_controller.plan.status.pod_startup import find_startup_blockers
 from fairlead_wire.protocol.assignment import ObservationReason
+from fairlead_wire.protocol.slowness import extend_timeout
 
 VERIFY_SECONDS = 180.0
 _CHECKS = (connectivity_checks.DNS, connectivity_checks.APISERVER)
 _COMPONENTS = (catalog.APISERVER, catalog.CONTROLLER_MANAGER, catalog.SCHEDULER, catalog.KUBELET)
+
+
+def get_verify_deadline(state: ClusterState, phased: PhasedOperation) -> float:
+    """Return the Unix time by which a restored cluster must work."""
+    is_slow = state.fleet.has_slow_member(state.cluster.name)
+    return phased.phase_started_at + (extend_timeout(VERIFY_SECONDS) if is_slow else VERIFY_SECONDS)
 
 
 def find_restore_problem(state: ClusterState, phased: PhasedOperation, is_late: bool) -> str:

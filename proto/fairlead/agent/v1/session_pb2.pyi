@@ -427,6 +427,9 @@ class Heartbeat(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 
     USAGE_FIELD_NUMBER: _builtins.int
+    OVERLOADED_FIELD_NUMBER: _builtins.int
+    overloaded: _builtins.bool
+    """Whether the server is short of CPU, memory or disk I/O. The controller then waits longer for the node."""
     @_builtins.property
     def usage(self) -> Global___Usage:
         """The resource usage of the node. Set shortly after `Hello`, then about every 15 seconds."""
@@ -435,10 +438,11 @@ class Heartbeat(_message.Message):
         self,
         *,
         usage: Global___Usage | None = ...,
+        overloaded: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["usage", b"usage"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["usage", b"usage"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["overloaded", b"overloaded", "usage", b"usage"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -920,6 +924,7 @@ class Instruction(_message.Message):
     COPY_FIELD_NUMBER: _builtins.int
     DELETE_RETURNED_NODES_FIELD_NUMBER: _builtins.int
     PREVIEW_RELEASE_FIELD_NUMBER: _builtins.int
+    PING_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     """The ID of the instruction, which is returned in `InstructionResult.id`."""
     @_builtins.property
@@ -1002,6 +1007,10 @@ class Instruction(_message.Message):
     def preview_release(self) -> _helm_pb2.PreviewRelease:
         """Requires the capability `helm`."""
 
+    @_builtins.property
+    def ping(self) -> Global___Ping:
+        """Sent when a heartbeat is late. An older agent returns an error, which also shows that it is running."""
+
     def __init__(
         self,
         *,
@@ -1026,16 +1035,34 @@ class Instruction(_message.Message):
         copy: _copies_pb2.CopyCommand | None = ...,
         delete_returned_nodes: Global___DeleteReturnedNodes | None = ...,
         preview_release: _helm_pb2.PreviewRelease | None = ...,
+        ping: Global___Ping | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["compare_snapshot", b"compare_snapshot", "copy", b"copy", "cordon_node", b"cordon_node", "create_snapshot", b"create_snapshot", "delete_returned_nodes", b"delete_returned_nodes", "delete_snapshot", b"delete_snapshot", "drain_node", b"drain_node", "fetch_image", b"fetch_image", "find_images", b"find_images", "inspect_host", b"inspect_host", "instruction", b"instruction", "list_deprecated_apis", b"list_deprecated_apis", "list_objects", b"list_objects", "list_snapshots", b"list_snapshots", "preview_release", b"preview_release", "reboot_host", b"reboot_host", "rehearse_snapshot", b"rehearse_snapshot", "show_assignment", b"show_assignment", "upgrade_agent", b"upgrade_agent", "verify_snapshot", b"verify_snapshot", "volume", b"volume"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["compare_snapshot", b"compare_snapshot", "copy", b"copy", "cordon_node", b"cordon_node", "create_snapshot", b"create_snapshot", "delete_returned_nodes", b"delete_returned_nodes", "delete_snapshot", b"delete_snapshot", "drain_node", b"drain_node", "fetch_image", b"fetch_image", "find_images", b"find_images", "inspect_host", b"inspect_host", "instruction", b"instruction", "list_deprecated_apis", b"list_deprecated_apis", "list_objects", b"list_objects", "list_snapshots", b"list_snapshots", "ping", b"ping", "preview_release", b"preview_release", "reboot_host", b"reboot_host", "rehearse_snapshot", b"rehearse_snapshot", "show_assignment", b"show_assignment", "upgrade_agent", b"upgrade_agent", "verify_snapshot", b"verify_snapshot", "volume", b"volume"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["compare_snapshot", b"compare_snapshot", "copy", b"copy", "cordon_node", b"cordon_node", "create_snapshot", b"create_snapshot", "delete_returned_nodes", b"delete_returned_nodes", "delete_snapshot", b"delete_snapshot", "drain_node", b"drain_node", "fetch_image", b"fetch_image", "find_images", b"find_images", "id", b"id", "inspect_host", b"inspect_host", "instruction", b"instruction", "list_deprecated_apis", b"list_deprecated_apis", "list_objects", b"list_objects", "list_snapshots", b"list_snapshots", "preview_release", b"preview_release", "reboot_host", b"reboot_host", "rehearse_snapshot", b"rehearse_snapshot", "show_assignment", b"show_assignment", "upgrade_agent", b"upgrade_agent", "verify_snapshot", b"verify_snapshot", "volume", b"volume"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["compare_snapshot", b"compare_snapshot", "copy", b"copy", "cordon_node", b"cordon_node", "create_snapshot", b"create_snapshot", "delete_returned_nodes", b"delete_returned_nodes", "delete_snapshot", b"delete_snapshot", "drain_node", b"drain_node", "fetch_image", b"fetch_image", "find_images", b"find_images", "id", b"id", "inspect_host", b"inspect_host", "instruction", b"instruction", "list_deprecated_apis", b"list_deprecated_apis", "list_objects", b"list_objects", "list_snapshots", b"list_snapshots", "ping", b"ping", "preview_release", b"preview_release", "reboot_host", b"reboot_host", "rehearse_snapshot", b"rehearse_snapshot", "show_assignment", b"show_assignment", "upgrade_agent", b"upgrade_agent", "verify_snapshot", b"verify_snapshot", "volume", b"volume"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    _WhichOneofReturnType_instruction: _TypeAlias = _typing.Literal["show_assignment", "create_snapshot", "list_snapshots", "inspect_host", "find_images", "fetch_image", "upgrade_agent", "cordon_node", "drain_node", "reboot_host", "list_objects", "list_deprecated_apis", "delete_snapshot", "verify_snapshot", "rehearse_snapshot", "compare_snapshot", "volume", "copy", "delete_returned_nodes", "preview_release"]  # noqa: Y015
+    _WhichOneofReturnType_instruction: _TypeAlias = _typing.Literal["show_assignment", "create_snapshot", "list_snapshots", "inspect_host", "find_images", "fetch_image", "upgrade_agent", "cordon_node", "drain_node", "reboot_host", "list_objects", "list_deprecated_apis", "delete_snapshot", "verify_snapshot", "rehearse_snapshot", "compare_snapshot", "volume", "copy", "delete_returned_nodes", "preview_release", "ping"]  # noqa: Y015
     _WhichOneofArgType_instruction: _TypeAlias = _typing.Literal["instruction", b"instruction"]  # noqa: Y015
     def WhichOneof(self, oneof_group: _WhichOneofArgType_instruction) -> _WhichOneofReturnType_instruction | None: ...
 
 Global___Instruction: _TypeAlias = Instruction  # noqa: Y015
+
+@_typing.final
+class Ping(_message.Message):
+    """Requests an empty result."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    def __init__(
+        self,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___Ping: _TypeAlias = Ping  # noqa: Y015
 
 @_typing.final
 class DeleteReturnedNodes(_message.Message):

@@ -14,8 +14,10 @@ from fairlead_controller.api.actions.cluster_lookup import require_active_cluste
 from fairlead_controller.api.actions.drain_node import resolve_drain_timeout
 from fairlead_controller.api.actions.reboot.preview import build_cluster_preview, build_free_preview
 from fairlead_controller.api.actions.reboot.selection import Selection, select_nodes
+from fairlead_controller.api.actions.recovering_components import read_recovered_state
 from fairlead_controller.api.dependencies import ApiDependencies
 from fairlead_controller.api.views.assessment import find_rolling_operation
+from fairlead_controller.model.cluster_state import ClusterState
 from fairlead_controller.model.node import Node
 from fairlead_controller.model.operation import Operation, OperationState
 from fairlead_controller.model.rolling_operation import RebootSettings, RollingOperation
@@ -62,7 +64,7 @@ class NodeRebooter:
         if running := await store.read(partial(_find_same_reboot, selection=selection)):
             return RebootResult(running)
         await store.read(partial(require_active_cluster, name=selection.cluster.name, request=Request.REBOOT))
-        state = await self._deps.reconciler.read_state(selection.cluster)
+        state = await read_recovered_state(self._deps, selection.cluster, partial(_require_healthy, selection))
         self._check_nodes(request, selection)
         check_nodes_adopted(Request.REBOOT, state, selection.node_ids)
         reboots.check_etcd_health(state, selection.node_ids)
@@ -123,6 +125,11 @@ class NodeRebooter:
         except Refused as error:
             return Refused(f"Could not reboot {node.name}. {error.message}", error.next_step)
         return None
+
+
+def _require_healthy(selection: Selection, state: ClusterState) -> None:
+    reboots.check_nodes(selection.nodes, state.fleet.reachable | state.fleet.observed_only)
+    reboots.check_etcd_health(state, selection.node_ids)
 
 
 def _find_same_reboot(repositories: Repositories, selection: Selection) -> Operation | None:

@@ -9,6 +9,7 @@ from fairlead.api.v1 import certificates_pb2
 from fairlead_controller.activities import check_effects
 from fairlead_controller.api.actions.accept_changes import AcceptedChange, ChangeAcceptor
 from fairlead_controller.api.actions.cluster_lookup import require_active_cluster
+from fairlead_controller.api.actions.recovering_components import read_recovered_state
 from fairlead_controller.api.actions.rotation.preview import build_rotation_preview, find_dependents
 from fairlead_controller.api.dependencies import ApiDependencies
 from fairlead_controller.api.resource_names import CLUSTERS, OPERATIONS, build_not_found_error, parse_resource_name
@@ -56,9 +57,8 @@ async def rotate_keys(deps: ApiDependencies, request: certificates_pb2.RotateKey
         return RotationResult(await acceptor.submit(deps, resume))
     if unfinished := await deps.store.read(partial(_find_same_rotation, name=name, keys=keys)):
         return RotationResult(unfinished)
-    state = await deps.reconciler.read_state(
-        await deps.store.read(partial(require_active_cluster, name=name, request=Request.ROTATE))
-    )
+    cluster = await deps.store.read(partial(require_active_cluster, name=name, request=Request.ROTATE))
+    state = await read_recovered_state(deps, cluster, partial(check_can_rotate, keys=keys))
     check_nodes_adopted(Request.ROTATE, state)
     check_can_rotate(state, keys)
     if not keys:

@@ -19,9 +19,12 @@ from fairlead_controller.plan.validation.upgrade.names import (
     build_warning,
 )
 from fairlead_wire.protocol.facts import Capability
+from fairlead_wire.protocol.task import TaskState
 
 REQUIRED_CAPABILITIES = (Capability.UPGRADE_REVIEW, Capability.REHEARSAL)
 """The features that an upgrade requires of the agents on control plane nodes."""
+_RECOVERING_STATES = (TaskState.UNHEALTHY, TaskState.STARTING)
+"""A restarted agent does not know that a component was healthy, and reports it as starting."""
 
 
 def list_nodes(state: ClusterState, role: NodeRole) -> list[Node]:
@@ -54,6 +57,21 @@ def check_control_plane(current: ClusterState) -> Iterator[Finding]:
                     f"Run `fairlead why {node.name}`, and fix the cause first.",
                     node.name,
                 )
+
+
+def describe_recovery_wait(state: ClusterState) -> str:
+    """Return a control plane component that was healthy before, or a slow node that has disconnected, or ""."""
+    fleet = state.fleet
+    for claim in fleet.list_claims(state.cluster.name):
+        node = fleet.get_node(claim.node_id)
+        if node.id not in fleet.reachable:
+            if node.id in fleet.slow:
+                return f"the agent on {node.name} to reconnect"
+        elif claim.role is NodeRole.CONTROL_PLANE:
+            for component, status in _list_unsettled_components(state, node):
+                if component in catalog.CONTROL_PLANE and status.state in _RECOVERING_STATES:
+                    return f"{component} on {node.name} to become healthy"
+    return ""
 
 
 def check_agents(current: ClusterState) -> Iterator[Finding]:
