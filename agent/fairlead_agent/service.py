@@ -59,7 +59,7 @@ from fairlead_agent.host.docker_root import find_docker_root
 from fairlead_agent.host.facts import RESOLV_CONF, FactsReader
 from fairlead_agent.host.forwarding import ForwardingReconciler
 from fairlead_agent.host.linux_host import LinuxHost
-from fairlead_agent.host.overload import OverloadMonitor
+from fairlead_agent.host.overload import OverloadMonitor, run_with_flexible_timeouts
 from fairlead_agent.host.ownership import OwnershipReconciler
 from fairlead_agent.host.paths import HostPaths, resolve_engine_url
 from fairlead_agent.host.reboot import HostRebooter, run_on_host
@@ -167,7 +167,7 @@ def run_updater(state: str, docker: str) -> None:
     files = UpgradeFiles(Path(state))
     with closing(DockerEngine(docker)) as runtime, closing(DockerUserEngine(docker)) as engine:
         if (record := files.load()) is not None:
-            asyncio.run(Updater(AgentContainers(runtime, engine), files, record).run())
+            asyncio.run(run_with_flexible_timeouts(Updater(AgentContainers(runtime, engine), files, record).run()))
         else:  # Docker would restart this container forever if it only exited.
             asyncio.run(runtime.remove(_find_own_container_id()))
 

@@ -73,6 +73,10 @@ class Sessions(Protocol):
         """Return the IDs of the nodes that were recently overloaded or sent their heartbeats late."""
         ...
 
+    def has_slow_node(self) -> bool:
+        """Return whether any node is slow. Use this for the timeout of work that can involve several nodes."""
+        ...
+
     def get_ahead_agents(self) -> Mapping[str, AheadAgent]:
         """Return the connected agents that have newer state than the database, by node ID."""
         ...

@@ -9,10 +9,13 @@ from typing import Any
 from fairlead_agent.config import ETCD_CA, ETCD_CERTIFICATE, ETCD_ENDPOINT
 from fairlead_agent.effects import HostFailure
 from fairlead_agent.runtime.port import Container, ContainerStatus, Runtime
+from fairlead_agent.timeouts import is_overloaded, scale_timeout
 from fairlead_wire.protocol.task import get_container_name
 
 ETCD = "etcd"
 _BIN_DIRECTORY = "/usr/local/bin"
+_DIAL_TIMEOUT_SECONDS = 2.0
+"""etcdctl's default."""
 _CONNECTION_FLAGS = (
     f"--endpoints={ETCD_ENDPOINT}",
     f"--cacert={ETCD_CA}",
@@ -34,6 +37,8 @@ async def run_etcdctl(
 
     Raises `HostFailure` with a message that starts with `error_prefix`, or `RuntimeFailure`.
     """
+    if is_overloaded():
+        arguments = (f"--dial-timeout={scale_timeout(_DIAL_TIMEOUT_SECONDS):g}s", *arguments)
     code, output = await runtime.run_inside(
         etcd.id, (f"{_BIN_DIRECTORY}/etcdctl", *_CONNECTION_FLAGS, *arguments), timeout_seconds
     )

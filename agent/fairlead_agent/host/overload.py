@@ -9,10 +9,13 @@ from __future__ import annotations
 import asyncio
 import logging
 import re
-from collections.abc import Callable
+import time
+from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
 from math import inf
 from pathlib import Path
+
+from fairlead_agent.timeouts import extend_timeouts_while
 
 SAMPLE_SECONDS = 5.0
 HOLD_SECONDS = 30.0
@@ -93,3 +96,14 @@ class OverloadMonitor:
         earlier = self._cpu_times
         self._cpu_times = read_cpu_times(self._proc)
         return self._cpu_times.is_starved_since(earlier) or is_stalled(self._proc, "some", "avg10")
+
+
+async def run_with_flexible_timeouts(work: Awaitable[None]) -> None:
+    """Run the work of a helper process, such as the updater, with timeouts that an overload extends."""
+    monitor = OverloadMonitor(time.monotonic)
+    sampling = asyncio.create_task(monitor.run(lambda until: None))
+    try:
+        with extend_timeouts_while(monitor.is_overloaded):
+            await work
+    finally:
+        sampling.cancel()

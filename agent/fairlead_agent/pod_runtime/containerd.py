@@ -24,6 +24,7 @@ from fairlead_agent.pod_runtime.pull_sources import PullSources, build_pull_sour
 from fairlead_agent.pod_runtime.settings import HOSTS_DIRECTORIES, DockerSettings, render_files
 from fairlead_agent.runtime.port import RuntimeFailure
 from fairlead_agent.runtime.user_port import EngineRequest, UserEngine
+from fairlead_agent.timeouts import scale_timeout
 from fairlead_wire.images.proxy import ENVIRONMENT_FILE, MARKER_VARIABLE
 from fairlead_wire.protocol.pod_runtimes import (
     CONTAINERD,
@@ -161,7 +162,7 @@ class HostContainerd:
 
     async def _kill_cgroups(self, names: Collection[str]) -> None:
         """Kill the processes of these containers or cgroups, and wait until none can write to a volume."""
-        deadline = asyncio.get_running_loop().time() + KILL_TIMEOUT_SECONDS
+        deadline = asyncio.get_running_loop().time() + scale_timeout(KILL_TIMEOUT_SECONDS)
         while pids := await asyncio.to_thread(lambda: list(self._list_processes(names))):
             if asyncio.get_running_loop().time() > deadline:
                 raise HostFailure(f"process {pids[0]} of a pod does not exit (check for a hung volume, or reboot)")

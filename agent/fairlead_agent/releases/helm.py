@@ -18,6 +18,7 @@ from fairlead_agent.releases.container import HelmProgram
 from fairlead_agent.releases.decide import MAX_HISTORY
 from fairlead_agent.releases.manifests import ChartObject, parse_objects
 from fairlead_agent.releases.records import HelmRecord
+from fairlead_agent.timeouts import timeout_unless_overloaded
 from fairlead_wire.kubernetes.helm_releases import ReleaseAction, ReleaseRequest
 
 RENDER_TIMEOUT_SECONDS = 120
@@ -141,7 +142,7 @@ class Helm:
 
     async def _run_briefly(self, arguments: Sequence[str], archive: bytes) -> str:
         try:
-            async with asyncio.timeout(RENDER_TIMEOUT_SECONDS):
+            async with timeout_unless_overloaded(RENDER_TIMEOUT_SECONDS):
                 return await self._run(arguments, archive)
         except TimeoutError:
             raise HostFailure(f"Helm did not render the chart within {RENDER_TIMEOUT_SECONDS} seconds") from None

@@ -46,6 +46,7 @@ from fairlead_agent.runtime.port import (
 )
 from fairlead_agent.runtime.streams import ThreadedStream
 from fairlead_agent.runtime.temporary import MIN_CPU_SHARES, ProcessState, build_temporary_body, parse_process_state
+from fairlead_agent.timeouts import scale_timeout
 from fairlead_wire.images.proxy import remove_credentials
 from fairlead_wire.protocol.task import TaskSpec, get_container_name
 
@@ -191,6 +192,7 @@ class DockerEngine:
         return bytes(raw)[-MAX_LOG_BYTES:].decode(errors="replace")
 
     async def run_inside(self, container_id: str, argv: tuple[str, ...], timeout: float) -> tuple[int, str]:
+        timeout = scale_timeout(timeout)
         exec_instance = await self._client.call(lambda client: client.exec_create(container_id, list(argv), user="0:0"))
         output = bytearray()
         try:

@@ -18,6 +18,7 @@ from docker.utils import version_lt
 
 from fairlead_agent.runtime.closing_client import ClosingApiClient
 from fairlead_agent.runtime.errors import build_api_failure, build_timeout_failure, build_unreachable_failure
+from fairlead_agent.timeouts import scale_timeout
 
 CALL_TIMEOUT_SECONDS = 30
 """The longest wait for data from the Engine in a short call. Creating a container takes seconds on a slow disk."""
@@ -33,7 +34,7 @@ Result = TypeVar("Result")
 class EngineClient:
     """An asyncio wrapper that runs blocking Docker SDK calls on a thread pool.
 
-    `seconds` is the socket timeout. `threads` is the maximum number of concurrent calls.
+    `seconds` is the socket timeout, unless the server is overloaded. `threads` limits the concurrent calls.
     """
 
     def __init__(self, base_url: str, seconds: int, threads: int, name: str = "docker") -> None:
@@ -55,10 +56,13 @@ class EngineClient:
         The socket timeout is what frees a thread. The longer deadline here also covers the wait for a free thread,
         which is not the Engine's fault.
         """
-        seconds = 4 * self.seconds + extra_seconds
+        socket_seconds = round(scale_timeout(self.seconds))
+        seconds = 4 * socket_seconds + extra_seconds
         try:
             async with asyncio.timeout(seconds):
-                return await asyncio.get_running_loop().run_in_executor(self._pool, self._call_blocking, function)
+                return await asyncio.get_running_loop().run_in_executor(
+                    self._pool, self._call_blocking, function, socket_seconds
+                )
         except TimeoutError:
             raise build_timeout_failure(f"no response within {seconds:.0f} s") from None
 
@@ -103,10 +107,12 @@ class EngineClient:
         if client is not None:
             client.close()
 
-    def _call_blocking(self, function: Callable[[APIClient], Result]) -> Result:
+    def _call_blocking(self, function: Callable[[APIClient], Result], socket_seconds: int) -> Result:
         """Call `function` with the SDK client and translate its errors. Runs on a pool thread."""
         try:
-            return function(self.ensure_connected())
+            client = self.ensure_connected()
+            client.timeout = socket_seconds
+            return function(client)
         except Exception as error:
             raise self.translate_error(error) from None
 

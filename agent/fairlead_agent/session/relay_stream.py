@@ -15,6 +15,7 @@ import grpc
 from fairlead.agent.v1 import session_pb2
 from fairlead.agent.v1.session_pb2_grpc import RelayServiceStub
 from fairlead_agent.effects import HostFailure, RelayTargets
+from fairlead_agent.timeouts import timeout_unless_overloaded
 
 FRAME_BYTES = 256 * 1024
 CONNECT_TIMEOUT_SECONDS = 10.0
@@ -29,7 +30,7 @@ async def run_stream_relay(channel: grpc.aio.Channel, relay_id: str, target: str
     try:
         await stream.write(session_pb2.RelayRequest(relay_id=relay_id))
         try:
-            async with asyncio.timeout(CONNECT_TIMEOUT_SECONDS):
+            async with timeout_unless_overloaded(CONNECT_TIMEOUT_SECONDS):
                 reader, writer = await targets.connect(target)
         except (HostFailure, OSError) as error:
             await _reject_relay(
@@ -51,7 +52,7 @@ async def _reject_relay(stream: Any, reason: str) -> None:
     """Send an error to the controller and wait for it to close the relay."""
     await stream.write(session_pb2.RelayRequest(error=reason))
     await stream.done_writing()
-    async with asyncio.timeout(CONNECT_TIMEOUT_SECONDS):
+    async with timeout_unless_overloaded(CONNECT_TIMEOUT_SECONDS):
         while await stream.read() is not grpc.aio.EOF:
             pass
 

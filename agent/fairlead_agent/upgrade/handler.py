@@ -14,6 +14,7 @@ from fairlead.agent.v1 import agent_upgrades_pb2 as pb
 from fairlead_agent.effects import HostFailure
 from fairlead_agent.host.paths import HostPaths
 from fairlead_agent.runtime.port import RestartPolicy, RuntimeFailure
+from fairlead_agent.timeouts import scale_timeout
 from fairlead_agent.upgrade import container_settings as settings
 from fairlead_agent.upgrade.container_settings import Body
 from fairlead_agent.upgrade.containers import AgentContainers
@@ -152,13 +153,14 @@ class UpgradeHandler:
         try:
             await self._containers.create(name, record.new_image_id, body)
             await runtime.start(name)
-            deadline = self._clock() + DRY_RUN_TIMEOUT_SECONDS
+            seconds = scale_timeout(DRY_RUN_TIMEOUT_SECONDS)
+            deadline = self._clock() + seconds
             state = await self._containers.find(name)
             while state is not None and not state.is_stopped and self._clock() < deadline:
                 await asyncio.sleep(DRY_RUN_POLL_SECONDS)
                 state = await self._containers.find(name)
             if state is None or not state.is_stopped:
-                message = f"The dry run of the new image did not finish within {DRY_RUN_TIMEOUT_SECONDS:.0f} s."
+                message = f"The dry run of the new image did not finish within {seconds:.0f} s."
             elif state.exit_code:
                 message = f"The dry run of the new image exited with code {state.exit_code}."
             else:

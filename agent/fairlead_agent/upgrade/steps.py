@@ -38,7 +38,8 @@ class NodeState:
     """The updater's view of the node.
 
     `agent` and `previous` are the containers with the record's two names. `tags` maps local tags to image IDs.
-    `phase_seconds` is how long this updater process has been in the current phase.
+    `phase_seconds` is how long this updater process has been in the current phase, and `trial_seconds` is the limit
+    for the trial.
     """
 
     agent: AgentContainer | None
@@ -47,6 +48,7 @@ class NodeState:
     has_passed: bool = False
     phase_seconds: float = 0.0
     needs_restore: bool = False
+    trial_seconds: float = TRIAL_TIMEOUT_SECONDS
 
 
 class Action(Enum):
@@ -144,9 +146,9 @@ def _choose_trial_step(record: UpgradeRecord, node: NodeState) -> Step:
         reason = f"exited{f' with code {agent.exit_code}' if agent.exit_code else ''} during its trial."
     elif node.has_passed and agent.status is ContainerStatus.RUNNING:
         return Step(Action.ENTER_PHASE, Phase.COMMIT)
-    elif node.phase_seconds > TRIAL_TIMEOUT_SECONDS:
+    elif node.phase_seconds > node.trial_seconds:
         failure = "had no stable connection to the controller" if record.program == "agent" else "did not respond"
-        reason = f"{failure} within {TRIAL_TIMEOUT_SECONDS:.0f} s."
+        reason = f"{failure} within {node.trial_seconds:.0f} s."
     else:
         return Step(Action.WAIT)
     return Step(Action.ENTER_PHASE, Phase.ROLLBACK, f"The new {record.program} {reason}")

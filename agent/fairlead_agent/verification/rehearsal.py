@@ -14,6 +14,7 @@ from functools import partial
 
 from fairlead_agent.effects import HostFailure
 from fairlead_agent.runtime.temporary import REHEARSAL_CPU_SHARES
+from fairlead_agent.timeouts import scale_timeout
 from fairlead_agent.verification import rehearsal_tasks, tasks
 from fairlead_agent.verification.credentials import SandboxCredentials, write_credentials
 from fairlead_agent.verification.etcd_reader import EtcdReader
@@ -164,11 +165,12 @@ class _ControlPlane:
     async def _wait_until(self, task: TaskSpec, server: Server, condition: Callable[[], Awaitable[bool]]) -> None:
         """Poll a condition. Raises `StartupFailed` if the server exits, or after the start timeout of its task."""
         loop = asyncio.get_running_loop()
-        deadline = loop.time() + task.probe.start_timeout_ms / 1000
+        started_at = loop.time()
 
         async def is_done() -> bool:
             if await condition():
                 return True
+            deadline = started_at + scale_timeout(task.probe.start_timeout_ms / 1000)
             await self._require_running(task, server, is_overdue=loop.time() > deadline)
             return False
 

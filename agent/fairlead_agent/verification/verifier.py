@@ -12,6 +12,7 @@ from fairlead_agent.components.http_errors import extract_error_message
 from fairlead_agent.components.restore.objects import RestoredObjects
 from fairlead_agent.effects import HostFailure, SnapshotDamaged
 from fairlead_agent.runtime.port import RuntimeFailure
+from fairlead_agent.timeouts import scale_timeout
 from fairlead_agent.verification.capacity import choose_memory_limits, measure_capacity
 from fairlead_agent.verification.changes import SKIPPED_DIRECTORIES, compare_keys
 from fairlead_agent.verification.etcd_reader import EtcdReader
@@ -202,7 +203,8 @@ class SnapshotVerifier:
     async def _use_sandbox(self, can_yield: bool, is_rehearsal: bool = False) -> AsyncIterator[None]:
         """Reserve the sandbox for a limited time, and remove its containers and data afterward."""
         async with self._lock:
-            end = asyncio.get_running_loop().time() + self._timeout_seconds
+            seconds = scale_timeout(self._timeout_seconds)
+            end = asyncio.get_running_loop().time() + seconds
             deadline = asyncio.timeout_at(end)
             try:
                 async with deadline, self._explain_failures():
@@ -213,9 +215,7 @@ class SnapshotVerifier:
                 self._needs_cleanup.set()
                 if deadline.when() != end:
                     raise HostFailure("the test was interrupted for a restore or a rehearsal. Try again") from None
-                raise HostFailure(
-                    f"testing the snapshot timed out after {self._timeout_seconds:.0f} s. {RETRY_ADVICE}"
-                ) from None
+                raise HostFailure(f"testing the snapshot timed out after {seconds:.0f} s. {RETRY_ADVICE}") from None
             except asyncio.CancelledError:
                 self._needs_cleanup.set()
                 raise

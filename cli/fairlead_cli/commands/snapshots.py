@@ -48,8 +48,8 @@ from fairlead_wire.kubernetes.encryption import IDENTITY_KEY_ID
 from fairlead_wire.protocol.snapshots import parse_cluster_name
 from fairlead_wire.reasons import Reason
 
-# An etcd database is at most 8 GiB, which a slow disk writes in minutes.
-CREATE_TIMEOUT_SECONDS = 630.0
+# Longer than the 70 minutes that the controller allows a slow node.
+CREATE_TIMEOUT_SECONDS = 4500.0
 VERIFY_TIMEOUT_SECONDS = 3600.0
 IDLE_TIMEOUT_SECONDS = 60.0
 PLAIN_TEXT_WARNING = (

@@ -8,6 +8,7 @@ from typing import Any
 
 from fairlead.api.v1 import volumes_pb2
 from fairlead.api.v1.volumes_pb2 import VolumeChange, VolumeOperation
+from fairlead.client.connection import NODE_CALL_SECONDS
 from fairlead_cli.client import Client
 from fairlead_cli.framework.operation import OperationRun, handle_interrupt
 from fairlead_cli.framework.options import run_with_client
@@ -19,7 +20,7 @@ from fairlead_cli.render.volumes import describe_backup, describe_change, descri
 from fairlead_wire.display.formatting import get_short_name
 from fairlead_wire.errors import FairleadError, Problem, Refused, Unreachable
 
-CALL_TIMEOUT_SECONDS = 600.0
+CALL_TIMEOUT_SECONDS = NODE_CALL_SECONDS
 """The controller lists the bucket, and may query a node for each volume."""
 PATIENCE_SECONDS, RETRY_SECONDS, PROGRESS_SECONDS = 120.0, 2.0, 5.0
 

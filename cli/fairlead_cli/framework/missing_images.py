@@ -8,6 +8,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any
 
+from fairlead.client.connection import NODE_CALL_SECONDS
 from fairlead_cli.render.plain_values import to_plain
 from fairlead_wire.errors import FairleadError
 
@@ -15,8 +16,8 @@ if TYPE_CHECKING:
     from fairlead.api.v1 import clusters_pb2, images_pb2
     from fairlead_cli.client import Client
 
-# The controller waits five seconds for nodes.
-FIND_TIMEOUT_SECONDS = 20.0
+# The controller waits five seconds for nodes, or longer for a slow one.
+FIND_TIMEOUT_SECONDS = NODE_CALL_SECONDS
 # The status code from a controller that predates the fleet's image registry.
 _UNIMPLEMENTED = "UNIMPLEMENTED"
 

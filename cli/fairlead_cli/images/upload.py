@@ -26,10 +26,10 @@ T = TypeVar("T")
 
 # The most data that the controller accepts in one message (see images.proto).
 CHUNK_BYTES = 256 * 1024
-# If the controller does not accept a chunk within this time, the connection is considered dead.
-SEND_TIMEOUT_SECONDS = 60.0
+# A slow disk can delay a chunk for long. Keepalive pings detect a lost or frozen controller sooner.
+SEND_TIMEOUT_SECONDS = 600.0
 # The controller flushes the whole blob to disk before it responds.
-FLUSH_TIMEOUT_SECONDS = 300.0
+FLUSH_TIMEOUT_SECONDS = 1800.0
 MEGABYTE = 1_000_000
 # gRPC compresses on one CPU, which is slower than a local network.
 SLOW_BYTES_PER_SECOND = 10 * MEGABYTE

@@ -18,6 +18,7 @@ from fairlead_controller.model.backups.snapshot import CopyLocation, SnapshotCop
 from fairlead_controller.model.event import Event
 from fairlead_controller.ports import SnapshotStorage
 from fairlead_wire.errors import FairleadError, Overdue, Refused, Unreachable
+from fairlead_wire.protocol.flexible_timeout import timeout_unless_slow
 from fairlead_wire.protocol.snapshots import RELAY_TARGET
 from fairlead_wire.reasons import Reason
 from fairlead_wire.util.streams import closing_stream
@@ -177,9 +178,14 @@ class SnapshotCopies:
     async def _read_from_node(self, record: SnapshotRecord, copy: SnapshotCopy) -> AsyncGenerator[bytes]:
         pipe = await self._deps.relays.open(copy.node_id, f"{RELAY_TARGET}{record.name}", OPEN_TIMEOUT_SECONDS)
         digest, size_bytes = hashlib.sha256(), 0
+
+        async def read_chunk() -> bytes:
+            async with timeout_unless_slow(STALL_TIMEOUT_SECONDS, self._deps.sessions.has_slow_node):
+                return await pipe.read()
+
         try:
             await pipe.write_eof()
-            while chunk := await asyncio.wait_for(pipe.read(), STALL_TIMEOUT_SECONDS):
+            while chunk := await read_chunk():
                 digest.update(chunk)
                 if (size_bytes := size_bytes + len(chunk)) > record.snapshot.size_bytes:
                     break

@@ -73,7 +73,14 @@ class Rehearser:
     async def rehearse(self, target: Cluster, record: SnapshotRecord, principal: str) -> Rehearsal:
         """Rehearse a stored or candidate revision and record an event. Raises `FairleadError` if no node can."""
         members = await self.list_capable_members(target.name)
-        members.sort(key=lambda member: (not member.is_healthy, build_node_copy(member.node) not in record.copies))
+        slow_ids = self._deps.sessions.get_slow_ids()
+        members.sort(
+            key=lambda member: (
+                not member.is_healthy,
+                member.node.id in slow_ids,
+                build_node_copy(member.node) not in record.copies,
+            )
+        )
         state = await self._deps.reconciler.read_state(target)
         keys = await self._deps.store.read(partial(read_snapshot_keys, record=record))
         if keys.missing_ids:

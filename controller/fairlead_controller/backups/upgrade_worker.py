@@ -25,6 +25,7 @@ from fairlead_controller.operation_state import store_operations
 from fairlead_controller.plan.operations import lifecycle
 from fairlead_controller.store.port import Repositories
 from fairlead_wire.errors import FairleadError, Unreachable
+from fairlead_wire.protocol.slowness import extend_timeout
 
 _log = structlog.get_logger(__name__)
 
@@ -110,7 +111,8 @@ class UpgradeWorker:
                 message = f"Internal error: {type(error).__name__}. Check the controller's log"
                 timeout = ERROR_TIMEOUT_SECONDS
                 _log.exception("upgrade step failed", cluster=step.cluster, phase=step.rolling.phase)
-            if loop.time() - first_failures.setdefault(timeout, loop.time()) >= timeout:
+            failing_seconds = loop.time() - first_failures.setdefault(timeout, loop.time())
+            if failing_seconds >= (extend_timeout(timeout) if self._deps.sessions.has_slow_node() else timeout):
                 return replace(step.rolling, error=message)
             await asyncio.sleep(RETRY_SECONDS)
 

@@ -24,6 +24,7 @@ from fairlead_controller.grpc_server.caller import authenticate_node
 from fairlead_controller.ports import Clock
 from fairlead_controller.store.port import Store
 from fairlead_wire.errors import Denied, Invalid, Unreachable
+from fairlead_wire.protocol.flexible_timeout import timeout_unless_slow
 from fairlead_wire.reasons import Reason
 
 RELAY_ID_BYTES = 16
@@ -61,7 +62,7 @@ class RelayRegistry:
         self._offers[relay_id] = PendingRelay(node_id, pipe)
         session.offer_relay(relay_id, target)
         try:
-            async with asyncio.timeout(timeout):
+            async with timeout_unless_slow(timeout, partial(self._sessions.is_slow, node_id)):
                 await pipe.wait_connected()
         except BaseException as error:
             await pipe.close()

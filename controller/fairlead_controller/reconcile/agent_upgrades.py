@@ -32,6 +32,7 @@ from fairlead_controller.plan.rollout import agent_waves
 from fairlead_controller.ports import Clock, Instructions, Sessions
 from fairlead_controller.store.port import Repositories, Store
 from fairlead_wire.errors import FairleadError, Unreachable
+from fairlead_wire.protocol.slowness import extend_timeout
 from fairlead_wire.reasons import Reason
 
 POLL_SECONDS = 1.0
@@ -155,7 +156,9 @@ class AgentUpgrader:
             node = replace(node, message=error.message[:MAX_TEXT_CHARACTERS])
         now = self._clock.now()
         is_silent = now - self._reported_at[node.node_id] > SILENCE_TIMEOUT_SECONDS
-        if node.state is NodeState.UPGRADING and (is_silent or now - self._changed_at > WAVE_TIMEOUT_SECONDS):
+        is_slow = node.node_id in self._sessions.get_slow_ids()
+        wave_seconds = extend_timeout(WAVE_TIMEOUT_SECONDS) if is_slow else WAVE_TIMEOUT_SECONDS
+        if node.state is NodeState.UPGRADING and (is_silent or now - self._changed_at > wave_seconds):
             message = (
                 f"The upgrade timed out. Last status: {node.message} Run `docker logs fairlead-agent-updater` and "
                 "`docker logs fairlead-agent` on the server."

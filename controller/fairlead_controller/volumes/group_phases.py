@@ -7,7 +7,6 @@ installed, and a pod cannot start while one of its directories is missing.
 
 from __future__ import annotations
 
-import asyncio
 from collections.abc import Sequence
 from contextlib import AsyncExitStack, suppress
 from dataclasses import dataclass, replace
@@ -26,6 +25,7 @@ from fairlead_controller.volumes.concurrency import run_all
 from fairlead_controller.volumes.damage import list_repository_paths
 from fairlead_controller.volumes.phases import PhaseRunner
 from fairlead_wire.errors import FairleadError, Missing
+from fairlead_wire.protocol.flexible_timeout import timeout_unless_slow
 
 RECORD_TIMEOUT_SECONDS = 30.0
 
@@ -122,5 +122,6 @@ async def _record_restore(runner: PhaseRunner) -> None:
         return
     backup_id = operation.backup.id if operation.backup else ""
     with suppress(FairleadError, TimeoutError):
-        async with asyncio.timeout(RECORD_TIMEOUT_SECONDS), runner.open_repository() as repository:
+        timeout = timeout_unless_slow(RECORD_TIMEOUT_SECONDS, runner.access.deps.sessions.has_slow_node)
+        async with timeout, runner.open_repository() as repository:
             await repository.record_restore(backup_id, operation.installed_generation)

@@ -23,6 +23,7 @@ from fairlead_controller.volumes.objects import VolumeUser, build_claim, build_v
 from fairlead_controller.volumes.repository import DISCARD_TIMEOUT_SECONDS, ResticRepository
 from fairlead_wire.errors import FairleadError, Missing, Refused, Unreachable
 from fairlead_wire.kubernetes.object_fields import get_field
+from fairlead_wire.protocol.flexible_timeout import timeout_unless_slow
 from fairlead_wire.protocol.volumes import get_copy_path
 from fairlead_wire.reasons import Reason
 
@@ -112,7 +113,7 @@ class PhaseRunner:
         async def have_stopped() -> bool:
             return stopping.isdisjoint(user.uid for user in await access.list_users(source))
 
-        await _wait_until(have_stopped, STOP_TIMEOUT_SECONDS, "the volume's pods to stop")
+        await _wait_until(self.access, have_stopped, STOP_TIMEOUT_SECONDS, "the volume's pods to stop")
         return replace(
             operation,
             has_previous=has_previous,
@@ -215,7 +216,7 @@ class PhaseRunner:
             live = await access.request("GET", path)
             return (get_field(live, "status", "phase"), get_field(live, "spec", "volumeName")) == ("Bound", target.name)
 
-        await _wait_until(is_bound, BIND_TIMEOUT_SECONDS, "Kubernetes to bind the claim")
+        await _wait_until(self.access, is_bound, BIND_TIMEOUT_SECONDS, "Kubernetes to bind the claim")
         await self._restart_waiting_pods(operation.target)
 
     async def check_installable(self) -> None:
@@ -340,9 +341,11 @@ def _report_copy(operation: VolumeOperation, node: str, copy: str) -> VolumeOper
     return replace(operation, error=f"{operation.error} Data may remain in {node}:{path}.")
 
 
-async def _wait_until(condition: Callable[[], Awaitable[bool]], seconds: float, subject: str) -> None:
+async def _wait_until(
+    access: ClusterAccess, condition: Callable[[], Awaitable[bool]], seconds: float, subject: str
+) -> None:
     try:
-        async with asyncio.timeout(seconds):
+        async with timeout_unless_slow(seconds, access.deps.sessions.has_slow_node):
             while not await condition():  # noqa: ASYNC110 - the agents offer no watch
                 await asyncio.sleep(POLL_SECONDS)
     except TimeoutError:

@@ -23,15 +23,15 @@ from fairlead_wire.protocol.docker_calls import RESPONSE_TIMEOUT_SECONDS
 
 # Longer than the controller's timeout for the node, because the controller's error is more specific.
 _TIMEOUT_OVERRIDES = {
-    "CreateSnapshot": 630.0,
+    "CreateSnapshot": 4500.0,
     "VerifySnapshot": 3600.0,
     "RestoreSnapshot": 1800.0,
     "UndoRestore": 1800.0,
     **dict.fromkeys(("PlanCluster", "ApplyCluster", "UndoRollout", "CheckNodes"), NODE_CALL_SECONDS),
     **dict.fromkeys(("RebootNodes", "RotateKeys"), NODE_CALL_SECONDS),
     "DeleteVolumeBackups": 3600.0,
-    **dict.fromkeys(("ListVolumes", "BackUpVolumes", "ConfirmVolume", "ExportVolumePassword"), 600.0),
-    **dict.fromkeys(("RestoreVolume", "RestoreMissingVolumes", "MoveVolume", "UndoVolume"), 600.0),
+    **dict.fromkeys(("ListVolumes", "BackUpVolumes", "ConfirmVolume", "ExportVolumePassword"), NODE_CALL_SECONDS),
+    **dict.fromkeys(("RestoreVolume", "RestoreMissingVolumes", "MoveVolume", "UndoVolume"), NODE_CALL_SECONDS),
 }
 _NEWEST_PAGE_FIRST = ("ListEvents", "ListAudit")
 

@@ -22,6 +22,7 @@ from fairlead_agent.components.restore.etcdutl import Etcdutl
 from fairlead_agent.config import ETCD_DATABASE, ETCD_DIRECTORY
 from fairlead_agent.effects import HostFailure, PermanentFailure, SnapshotDamaged
 from fairlead_agent.host.paths import HostPaths
+from fairlead_agent.timeouts import scale_timeout
 from fairlead_wire.protocol.actions import Action, ActionKind
 from fairlead_wire.protocol.snapshots import Snapshot
 
@@ -164,7 +165,7 @@ class HostEtcdData:
 
     async def _run_etcdutl(self, action: Action, arguments: tuple[str, ...], subject: str) -> str:
         """Run etcdutl and return its output. Raises `SnapshotDamaged`, `DiskFull` or another `HostFailure`."""
-        code, output = await self._etcdutl.run(action.etcd.image, arguments, TOOL_TIMEOUT_SECONDS)
+        code, output = await self._etcdutl.run(action.etcd.image, arguments, scale_timeout(TOOL_TIMEOUT_SECONDS))
         if code == 0:
             return output
         error = _find_error_line(output) or f"exit code {code}"

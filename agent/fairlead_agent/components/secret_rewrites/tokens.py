@@ -14,6 +14,7 @@ from urllib.parse import urlencode
 
 from fairlead_agent.components.secret_rewrites.calls import RetryingCalls
 from fairlead_agent.effects import HostFailure
+from fairlead_agent.timeouts import scale_timeout
 
 PAGE_SIZE = 50
 POLL_SECONDS = 2.0
@@ -30,10 +31,10 @@ async def renew_token_secrets(calls: RetryingCalls, key_id: str) -> None:
         if len(outdated) < fewest:
             fewest = len(outdated)
             stalled_seconds = 0.0
-        if stalled_seconds >= MAX_STALL_SECONDS:
+        if stalled_seconds >= scale_timeout(MAX_STALL_SECONDS):
             raise HostFailure(
                 f"kube-controller-manager has not written a token with the new key to Secret {outdated[0]} within "
-                f"{MAX_STALL_SECONDS:.0f} s. Check that it is healthy and runs its serviceaccount-token-controller"
+                f"{stalled_seconds:.0f} s. Check that it is healthy and runs its serviceaccount-token-controller"
             )
         await calls.sleep(POLL_SECONDS)
         stalled_seconds += POLL_SECONDS

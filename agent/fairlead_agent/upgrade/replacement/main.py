@@ -11,6 +11,7 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 
 from fairlead_agent import logs
+from fairlead_agent.host.overload import run_with_flexible_timeouts
 from fairlead_agent.runtime.docker_engine import DockerEngine
 from fairlead_agent.runtime.user_engine import DockerUserEngine
 from fairlead_agent.upgrade.container_settings import copy_settings, limit_log_size, set_option
@@ -61,7 +62,7 @@ async def build_record(containers: AgentContainers, name: str, request: Request)
 def run_replacement(directory: str, name: str, request_json: str) -> None:
     """Replace the container `name`, and keep the progress in `directory`."""
     logs.configure_logging()
-    asyncio.run(_replace(Path(directory), name, Request(**json.loads(request_json))))
+    asyncio.run(run_with_flexible_timeouts(_replace(Path(directory), name, Request(**json.loads(request_json)))))
 
 
 async def _replace(directory: Path, name: str, request: Request) -> None:

@@ -10,6 +10,7 @@ from typing import Annotated, NoReturn
 import typer
 
 from fairlead.api.v1 import nodes_pb2
+from fairlead.client.connection import NODE_CALL_SECONDS
 from fairlead.client.failures import UNKNOWN_THERE
 from fairlead_cli.client import Client
 from fairlead_cli.commands.access.tokens import parse_duration
@@ -30,8 +31,8 @@ from fairlead_cli.render.plain_values import to_plain
 from fairlead_wire.display.formatting import format_duration
 from fairlead_wire.errors import FairleadError
 
-# The controller may try two control plane nodes in turn, for a minute each.
-CORDON_TIMEOUT_SECONDS = 130.0
+# The controller may try two control plane nodes in turn, for a minute each, or longer if they are slow.
+CORDON_TIMEOUT_SECONDS = NODE_CALL_SECONDS
 UNMOVABLE_REASONS = ("LOCAL_VOLUME", "PINNED", "NO_OTHER_NODE")
 LOSS_REASONS = ("NO_CONTROLLER", "EMPTY_DIR")
 

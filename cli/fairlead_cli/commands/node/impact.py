@@ -7,6 +7,7 @@ import time
 from collections.abc import Iterator, Sequence
 
 from fairlead.api.v1 import events_pb2, nodes_pb2
+from fairlead.client.connection import NODE_CALL_SECONDS
 from fairlead_cli.client import Client
 from fairlead_cli.framework.output import OutputFormat
 from fairlead_cli.framework.prompts import confirm_by_name
@@ -15,7 +16,7 @@ from fairlead_cli.render.progress import OperationDisplay, OperationLineDisplay,
 from fairlead_wire.display.formatting import get_short_name
 from fairlead_wire.protocol.volumes import VOLUME_DIRECTORY
 
-CALL_TIMEOUT_SECONDS = 90.0
+CALL_TIMEOUT_SECONDS = NODE_CALL_SECONDS
 """The controller queries the cluster before it responds, and a control plane node may hang."""
 NODE_REMOVED_EVENT = "node-removed"
 NODE_FORGOTTEN_EVENT = "node-forgotten"

@@ -224,7 +224,7 @@ class Takeover:
         wait_until(
             lambda: all(node.told for node in self._read_fleet().ahead_nodes),
             description="the agents have reported what they run",
-            timeout=RECONNECT_SECONDS,
+            timeout=STALL_TIMEOUT_SECONDS,
             advice=lambda: "Review `fairlead fleet show`, and run `fairlead fleet confirm`",
         )
         fleet = self.access.call(lambda client: client.fleet.ConfirmFleet, fleet_pb2.ConfirmFleetRequest()).fleet

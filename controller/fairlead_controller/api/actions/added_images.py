@@ -20,6 +20,7 @@ from fairlead_controller.plan.placement.nodes import place_nodes
 from fairlead_controller.plan.validation.preflight.images import BUNDLE
 from fairlead_wire.errors import FairleadError
 from fairlead_wire.images.references import normalize_reference, to_familiar_name
+from fairlead_wire.protocol.flexible_timeout import timeout_unless_slow
 
 _CONTROLLER_IMAGE = "docker.io/fairlead/controller:"
 """The registry has this image if `fairlead install` or the import of a whole bundle has filled it."""
@@ -70,7 +71,7 @@ async def _find_loaded(deps: ApiDependencies, node_id: str, references: Collecti
     """Return the images that a node has, for example from `fairlead bundle load`."""
     request = session_pb2.Instruction(find_images=images_pb2.FindImages(references=references))
     try:
-        async with asyncio.timeout(FIND_TIMEOUT_SECONDS):
+        async with timeout_unless_slow(FIND_TIMEOUT_SECONDS, deps.sessions.has_slow_node):
             result = await deps.instructions.execute(node_id, request, FIND_TIMEOUT_SECONDS)
     except (FairleadError, TimeoutError):
         return set()

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from contextlib import AbstractAsyncContextManager
 from functools import partial
 
 from fairlead.agent.v1 import session_pb2
@@ -13,7 +12,6 @@ from fairlead_controller.api.views.cluster_status import list_cluster_nodes
 from fairlead_controller.model.node import Node, NodeRole
 from fairlead_controller.plan.observations import get_task_status
 from fairlead_wire.errors import FairleadError, Unreachable
-from fairlead_wire.protocol.flexible_timeout import timeout_unless_slow
 from fairlead_wire.reasons import Reason
 
 RETRY_HINT = "Run `fairlead node ls` to check the nodes, and try again when a control plane node is connected."
@@ -31,11 +29,6 @@ async def list_control_plane_nodes(deps: ApiDependencies, cluster: str, componen
 
     nodes = [node for claim, node in list_cluster_nodes(state) if claim.role is NodeRole.CONTROL_PLANE]
     return sorted(nodes, key=lambda node: (is_unhealthy(node), node.id in state.fleet.slow, node.name))
-
-
-def timeout_unless_nodes_slow(deps: ApiDependencies, seconds: float) -> AbstractAsyncContextManager[None]:
-    """Return a timeout for a series of instructions, which leaves them the extra time that a slow node gets."""
-    return timeout_unless_slow(seconds, lambda: bool(deps.sessions.get_slow_ids()))
 
 
 async def run_on_control_plane(

@@ -6,10 +6,11 @@ import json
 from typing import Any
 
 from fairlead.agent.v1 import listing_pb2, session_pb2
-from fairlead_controller.api.actions.control_planes import RETRY_HINT, run_on_control_plane, timeout_unless_nodes_slow
+from fairlead_controller.api.actions.control_planes import RETRY_HINT, run_on_control_plane
 from fairlead_controller.api.dependencies import ApiDependencies
 from fairlead_controller.plan.catalog import APISERVER
 from fairlead_wire.errors import Overdue
+from fairlead_wire.protocol.flexible_timeout import timeout_unless_slow
 from fairlead_wire.reasons import Reason
 
 PAGE_TIMEOUT_SECONDS = 5.0
@@ -27,7 +28,7 @@ async def list_objects(
     query = listing_pb2.ListObjects(resource=resource, namespace=namespace, field_selector=field_selector)
     objects: list[dict[str, Any]] = []
     try:
-        async with timeout_unless_nodes_slow(deps, LIST_TIMEOUT_SECONDS):
+        async with timeout_unless_slow(LIST_TIMEOUT_SECONDS, deps.sessions.has_slow_node):
             while True:
                 instruction = session_pb2.Instruction(list_objects=query)
                 _, result = await run_on_control_plane(deps, cluster, APISERVER, instruction, PAGE_TIMEOUT_SECONDS)

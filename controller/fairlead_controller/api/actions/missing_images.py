@@ -25,6 +25,7 @@ from fairlead_controller.plan.placement import etcd_members
 from fairlead_controller.plan.rollout.required_images import MissingImage, list_missing_images, list_required_images
 from fairlead_controller.ports import SessionOver
 from fairlead_wire.errors import FairleadError, Refused, Unreachable
+from fairlead_wire.protocol.flexible_timeout import timeout_unless_slow
 
 # Short, because the agent's Docker query takes milliseconds and a user is waiting for the plan.
 FIND_TIMEOUT_SECONDS, FIND_MARGIN_SECONDS = 5.0, 1.0
@@ -110,7 +111,9 @@ class NodeImageService(images_pb2_grpc.ImageServiceServicer):
         instruction = session_pb2.Instruction(find_images=agent_pb2.FindImages(references=requirement.references))
         try:
             # This timeout also covers waiting for a reconnecting agent, and the retry.
-            async with asyncio.timeout(FIND_TIMEOUT_SECONDS + FIND_MARGIN_SECONDS):
+            async with timeout_unless_slow(
+                FIND_TIMEOUT_SECONDS + FIND_MARGIN_SECONDS, self._deps.sessions.has_slow_node
+            ):
                 result = await self._run_instruction(requirement.node, instruction, FIND_TIMEOUT_SECONDS)
         except TimeoutError:
             raise Unreachable(

@@ -28,6 +28,7 @@ from fairlead_controller.plan.placement.nodes import place_nodes
 from fairlead_controller.plan.status.causes import MOVE_BEGUN
 from fairlead_controller.store.port import Repositories
 from fairlead_wire.errors import FairleadError
+from fairlead_wire.protocol.slowness import extend_timeout
 
 QUERY_TIMEOUT_SECONDS = 30.0
 SNAPSHOT_TIMEOUT_SECONDS = 5.0
@@ -84,6 +85,8 @@ async def inspect_workloads(
     is_replaced: bool = False,
 ) -> list[NodeImpact]:
     """Return the volumes and pods that are tied to each of these nodes, if all of them leave together."""
+    if deps.sessions.has_slow_node():
+        timeout_seconds = extend_timeout(timeout_seconds)
     deadline = asyncio.get_running_loop().time() + timeout_seconds
     selector = f"spec.nodeName={names[0]}" if len(names) == 1 else ""
     results = await asyncio.gather(

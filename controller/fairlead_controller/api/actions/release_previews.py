@@ -8,7 +8,7 @@ from contextlib import suppress
 
 from fairlead.agent.v1 import helm_pb2, session_pb2
 from fairlead_controller.api.access import ADMINS, get_caller
-from fairlead_controller.api.actions.control_planes import run_on_control_plane, timeout_unless_nodes_slow
+from fairlead_controller.api.actions.control_planes import run_on_control_plane
 from fairlead_controller.api.actions.planning import Plan
 from fairlead_controller.api.dependencies import ApiDependencies
 from fairlead_controller.plan.catalog import APISERVER
@@ -17,6 +17,7 @@ from fairlead_wire.errors import FairleadError
 from fairlead_wire.kubernetes.helm_previews import ReleasePreview
 from fairlead_wire.kubernetes.helm_releases import KIND, Release
 from fairlead_wire.protocol.codec import from_message
+from fairlead_wire.protocol.flexible_timeout import timeout_unless_slow
 
 PREVIEW_TIMEOUT_SECONDS = 40.0
 """For all releases of a plan together. It leaves time for the other checks before an older CLI's timeout."""
@@ -49,6 +50,6 @@ async def fetch_previews(
             results[key] = error.message
 
     with suppress(TimeoutError):
-        async with timeout_unless_nodes_slow(deps, PREVIEW_TIMEOUT_SECONDS):
+        async with timeout_unless_slow(PREVIEW_TIMEOUT_SECONDS, deps.sessions.has_slow_node):
             await asyncio.gather(*(fetch(key) for key in results if f"{KIND}/{key}" in manifests))
     return results
