@@ -18,7 +18,7 @@ from fairlead_wire.security.channels import WAIT_METADATA
 
 
 class _Notice:
-    """The notice of one call. Background tasks that the call has started can outlive it."""
+    """The notice of one call. Background tasks that the call has started can still use it afterward."""
 
     def __init__(self, context: Any) -> None:
         self._context = context

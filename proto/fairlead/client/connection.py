@@ -52,6 +52,18 @@ def _is_unanswered(failure: FairleadError) -> bool:
     return isinstance(failure, NoController | SlowController)
 
 
+async def _read_notice_and_response(call: Any, on_wait: Callable[[str], None]) -> Any:
+    """Return the response of a unary method that was called as a stream, after reporting its wait notice."""
+    try:
+        metadata = await call.initial_metadata()
+        if metadata and (notice := metadata.get(WAIT_METADATA)):
+            on_wait(notice.decode(errors="replace"))
+        [response] = [message async for message in call]
+        return response
+    finally:
+        call.cancel()
+
+
 class Connection:
     """A connection to the fleet's active controller that converts gRPC errors to `FairleadError`.
 
@@ -67,7 +79,7 @@ class Connection:
         self.is_reissue_due = False
         """Whether a response has requested a certificate from another fleet CA."""
         self.on_reissue_due: Callable[[], None] = lambda: None
-        self.on_wait: Callable[[str], None] = lambda message: None
+        self.on_wait: Callable[[str], None] | None = None
         """Called with a sentence about what the controller is waiting for in a long call."""
         self.on_endpoints: Callable[[Announcement, str], None] = lambda announcement, connected: None
         """Called with the controller's addresses and the address in use, when they change the context."""
@@ -141,23 +153,16 @@ class Connection:
             is_repeatable and self._leader.can_fail_over and request.ByteSize() <= _MAX_INTERRUPTIBLE_BYTES
         )
         with self.in_our_words(timeout):
-            call = method(request, timeout=timeout)
-            notice = asyncio.create_task(self._report_wait(call))
-            try:
-                response: T = await self._leader.wait_for_response(call, is_interruptible)
-            finally:
-                notice.cancel()
+            if self.on_wait is not None and timeout >= NODE_CALL_SECONDS:
+                call = method(request, timeout=timeout, as_stream=True)
+                pending: Awaitable[T] = asyncio.create_task(_read_notice_and_response(call, self.on_wait))
+            else:
+                pending = call = method(request, timeout=timeout)
+            response: T = await self._leader.wait_for_response(pending, is_interruptible)
         self._has_connected = self._has_answered = True
         if isinstance(call, grpc.aio.Call):
             self._read_metadata(await call.trailing_metadata(), address)
         return response
-
-    async def _report_wait(self, call: object) -> None:
-        if isinstance(call, grpc.aio.Call):
-            # Canceling the wait for the metadata must not cancel it for the call too.
-            metadata: Any = await asyncio.shield(call.initial_metadata())
-            if message := metadata.get(WAIT_METADATA):
-                self.on_wait(message.decode(errors="replace"))
 
     def _read_metadata(self, metadata: Any, address: str) -> None:
         """Learn the controller's addresses from a response that came from `address`, and note a due reissue."""

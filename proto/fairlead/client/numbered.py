@@ -29,10 +29,14 @@ class NumberedChannel:
         self._select_channel, self._request_id = channel, number
 
     def method(self, kind: str, path: str, **codecs: Any) -> Callable[..., Any]:
-        """Return a callable for a gRPC method. `kind` is its streaming type, such as "unary_stream"."""
+        """Return a callable for a gRPC method. `kind` is its streaming type, such as "unary_stream".
 
-        def call(*request: Any, metadata: Any = None, **options: Any) -> Any:
-            method = getattr(self._select_channel(kind, path), kind)(path, **codecs)
+        With `as_stream`, a unary method is called as a stream. That is the same on the wire, but gRPC then returns the
+        initial metadata before the response.
+        """
+
+        def call(*request: Any, metadata: Any = None, as_stream: bool = False, **options: Any) -> Any:
+            method = getattr(self._select_channel(kind, path), "unary_stream" if as_stream else kind)(path, **codecs)
             return method(*request, metadata=((METADATA, self._request_id), *(metadata or ())), **options)
 
         return call

@@ -13,6 +13,7 @@ from fairlead_wire.protocol.slowness import extend_timeout
 async def timeout_unless_slow(seconds: float, is_slow: Callable[[], bool]) -> AsyncIterator[None]:
     """Raise `TimeoutError` after `seconds`, or after a later multiple of that time if `is_slow` returns True."""
     loop = asyncio.get_running_loop()
+    timer: asyncio.TimerHandle
 
     def expire_or_extend() -> None:
         nonlocal timer

@@ -30,6 +30,7 @@ from fairlead_controller.dispatch.volume_repositories import VolumeRepositorySer
 from fairlead_controller.feed import ChangeFeed
 from fairlead_controller.grpc_server.errors import ErrorInterceptor
 from fairlead_controller.grpc_server.values import ValueInterceptor
+from fairlead_controller.grpc_server.wait_notices import WaitNoticeInterceptor
 from fairlead_controller.images.fleet_images import StoredImages
 from fairlead_controller.model.event import Event
 from fairlead_controller.model.fleet import FleetRecord, TokenRecord
@@ -258,7 +259,8 @@ def _create_listeners(controller: FleetServer) -> tuple[grpc.aio.Server, grpc.ai
         options=SERVER_OPTIONS, interceptors=(controller.calls, ErrorInterceptor(), ValueInterceptor())
     )
     fleet = grpc.aio.server(
-        options=SERVER_OPTIONS, interceptors=(controller.calls, ErrorInterceptor(), access, ValueInterceptor())
+        options=SERVER_OPTIONS,
+        interceptors=(controller.calls, ErrorInterceptor(), access, ValueInterceptor(), WaitNoticeInterceptor()),
     )
     server_only = build_enrollment_server_credentials(lambda: identity)
     mutual = build_fleet_server_credentials(lambda: identity)

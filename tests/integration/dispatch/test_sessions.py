@@ -218,6 +218,7 @@ async def test_three_missed_heartbeats_make_a_node_unreachable_and_change_nothin
             assert server.dispatch.sessions.get_reachable_ids() == {node_id}
             await session.assignment()
             event = await server.event("node-unreachable")
+            assert (await session.receive()).instruction.HasField("ping")
             with pytest.raises(grpc.RpcError) as caught:
                 await session.receive()
         assert server.store.now(lambda repositories: repositories.assignments.get(node_id)) == FIRST
