@@ -10,8 +10,16 @@ requested=${FAIRLEAD_PYTHON:-}
 versioned_pythons="python3.14 python3.13 python3.12 python3.11"
 required_modules="ensurepip venv ssl sqlite3"
 
+is_macos() { [ "$(uname -s 2>/dev/null)" = Darwin ]; }
+
+# The cryptography package has no wheels for Intel on macOS, and compiling it requires Rust and OpenSSL.
+is_intel_python() {
+    is_macos && [ "$("$1" -I -c 'import platform; print(platform.machine())' 2>/dev/null)" = x86_64 ]
+}
+
 # Print the real path of an interpreter outside any virtual environment, or fail if it cannot create one for Fairlead.
 resolve_python() {
+    ! is_intel_python "$1" || return 1
     "$1" -I -c '
 import os, sys
 assert sys.version_info >= (3, 11)
@@ -25,9 +33,12 @@ find_python() {
         resolve_python "$requested"
         return
     fi
+    search_path=$PATH
+    # A terminal that runs under Rosetta may not have the directory of Homebrew for Apple silicon in PATH.
+    ! is_macos || search_path=$PATH:/opt/homebrew/bin
     # An old Python from conda or pyenv can hide a suitable one with the same name, so search every directory.
     for name in python3 $versioned_pythons; do
-        (IFS=:; for directory in $PATH; do resolve_python "$directory/$name" && exit; done; exit 1) && return
+        (IFS=:; for directory in $search_path; do resolve_python "$directory/$name" && exit; done; exit 1) && return
     done
     return 1
 }
@@ -36,6 +47,7 @@ find_python() {
 is_usable() {
     grep -qsF "$(cd "$1" 2>/dev/null && pwd -P)/bin/python" "$1/bin/pip" &&
         "$1/bin/python" -I -c 'import pip, sys; assert sys.version_info >= (3, 11)' 2>/dev/null &&
+        ! is_intel_python "$1/bin/python" &&
         { [ -z "$requested" ] || [ "$(resolve_python "$requested")" = "$(resolve_python "$1/bin/python")" ]; }
 }
 
@@ -64,7 +76,17 @@ describe_unsuitable_python() {
     fi
 }
 
+# Unlike `uname -m`, this setting describes the hardware even under Rosetta.
+is_apple_silicon() { [ "$(PATH=$PATH:/usr/sbin sysctl -n hw.optional.arm64 2>/dev/null)" = 1 ]; }
+
 install_python() {
+    if is_macos && ! is_apple_silicon; then
+        echo "Fairlead does not support Intel Macs, because its dependency cryptography does not: run this command on Linux, for example on one of your servers or in a virtual machine."
+        return 1
+    elif is_intel_python "${requested:-python3}"; then
+        echo "Fairlead requires an arm64 Python, but ${requested:-python3} runs as an Intel program: in a terminal without Rosetta, run \`/opt/homebrew/bin/brew install python\`, or set FAIRLEAD_PYTHON to an arm64 Python."
+        return 1
+    fi
     describe_unsuitable_python "${requested:-python3}"
     if [ -z "$requested" ] && package=$(find_package); then
         if [ "$(id -u)" -ne 0 ]; then

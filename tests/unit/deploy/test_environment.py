@@ -20,6 +20,7 @@ case "$1 $2" in
 "-m venv") mkdir -p "$3/bin" && cp "$0" "$3/bin/python" && echo "$0" >"$3/pyvenv.cfg" ;;
 esac
 """
+INTEL_PYTHON = f'case "$*" in *platform.machine*) echo x86_64; exit ;; esac{SUITABLE_PYTHON}'
 FAKE_PIP = """
 import os, sys
 print(os.environ.get("SETTINGS", "") if "config" in sys.argv else " ".join(["pip", *sys.argv[1:]]))
@@ -108,6 +109,34 @@ def test_root_installs_python_and_checks_it_again(checkout: Checkout, packaged: 
     checkout.add_program("bin/apt-get", '[ "$1" = update ] || cp packaged bin/python3')
     assert ("conda create" in checkout.run(".venv", exit_code=exit_code)) == bool(exit_code)
     assert checkout.venv.exists() != bool(exit_code)
+
+
+def add_mac(checkout: Checkout, is_apple_silicon: bool) -> None:
+    """Turn the checkout into a Mac whose first Python is for Intel."""
+    checkout.add_program("bin/uname", "echo Darwin")
+    checkout.add_program("bin/sysctl", "echo 1" if is_apple_silicon else "exit 1")
+    checkout.add_program("bin/python3", INTEL_PYTHON)
+
+
+@pytest.mark.parametrize(("is_apple_silicon", "advice"), [(False, "Linux"), (True, "arm64")])
+@pytest.mark.parametrize("variables", [{}, {"FAIRLEAD_PYTHON": "python3"}])
+def test_intel_python_on_macos_is_refused_before_any_installation(
+    checkout: Checkout, is_apple_silicon: bool, advice: str, variables: dict[str, str]
+) -> None:
+    add_mac(checkout, is_apple_silicon)
+    [line] = checkout.run(".venv", exit_code=1, **variables).splitlines()
+    assert advice in line
+    assert not checkout.venv.exists()
+
+
+def test_arm64_python_replaces_an_intel_environment(checkout: Checkout) -> None:
+    add_mac(checkout, is_apple_silicon=True)
+    checkout.add_program(".venv/bin/python", INTEL_PYTHON)
+    checkout.add_program(".venv/bin/pip", f"# {checkout.venv}/bin/python")
+    python = checkout.add_program("later bin/python3", SUITABLE_PYTHON)
+    checkout.run("--check", ".venv", exit_code=1)
+    checkout.run(".venv")
+    assert (checkout.venv / "pyvenv.cfg").read_text().strip() == str(python)
 
 
 def test_first_line_names_only_the_missing_module(checkout: Checkout) -> None:
