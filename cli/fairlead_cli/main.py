@@ -215,6 +215,9 @@ def main(arguments: Sequence[str]) -> int:
 def run() -> NoReturn:
     """Run the CLI or a shell completion request, then exit the process."""
     os.environ.setdefault("GRPC_VERBOSITY", "NONE")  # the CLI reports failures with its own messages
+    # gRPC's fork handlers are for children that keep using gRPC. Ours only execute a program such as `ssh`, and the
+    # handlers can crash or hang them. Python runs the handlers on macOS, where it starts programs with fork().
+    os.environ.setdefault("GRPC_ENABLE_FORK_SUPPORT", "0")
     _exit_process(_run_completion() if COMPLETION_ENV in os.environ else main(sys.argv[1:]))
 
 
