@@ -35,6 +35,8 @@ class ProblemReason(StrEnum):
     TOO_MANY_HOSTNAMES = "TooManyHostnames"
     NOT_SERVED = "NotServed"
     NOT_SAVED = "NotSaved"
+    NO_IPV6 = "NoIPv6"
+    """The hostname has an AAAA record, but the cluster has only IPv4. This blocks no certificate."""
 
 
 @dataclass(frozen=True)

@@ -196,6 +196,13 @@ def test_a_missing_certificate_is_only_a_warning(reason):
     assert list_concerns(state, None) == ()
 
 
+def test_an_aaaa_record_is_not_reported_as_a_missing_certificate():
+    report = CertificateReport(2, (replace(PROBLEM, reason=ProblemReason.NO_IPV6), replace(PROBLEM, reason="Other")))
+    record, missing = list_certificate_warnings(build_reporting_state(converge(), report.encode()))
+    assert record.reason != missing.reason
+    assert "fairlead.dev/ipv6-proxy=true" in record.cure
+
+
 def test_warnings_name_the_expiry_and_count_the_omitted_hostnames():
     report = CertificateReport(43, (replace(PROBLEM, expires=1800000000),))
     expiring, omitted = list_certificate_warnings(build_reporting_state(converge(), report.encode()))

@@ -1,4 +1,4 @@
-"""Turns the ACME issuer's report into warnings about missing and expiring certificates of Ingresses."""
+"""Turns the ACME issuer's report into warnings about the certificates and DNS records of Ingresses."""
 
 from __future__ import annotations
 
@@ -15,7 +15,10 @@ from fairlead_wire.protocol.acme import CertificateProblem, ProblemReason
 HTTPS = "https"
 """The subject of these warnings."""
 _LOGS = f"Run `kubectl -n {acme.NAMESPACE} logs deployment/acme-issuer` for details."
-_POINT_TO_INGRESS = "Point its A and AAAA records only to the public addresses of this cluster's ingress."
+_POINT_TO_INGRESS = (
+    "Point its A records only to the public addresses of this cluster's ingress. Delete its AAAA records, unless the "
+    "cluster has dual stack and they also point to the ingress."
+)
 _OPT_OUT = "If it needs no certificate, run `kubectl -n {namespace} annotate ingress {name} fairlead.dev/acme=false`."
 _OPEN_PORT = "Check that its DNS records point to this cluster's ingress, and that port 80 is open to the ACME server."
 _RETRY = (
@@ -38,6 +41,10 @@ _REMEDIES: Mapping[str, str] = {
     ProblemReason.SERVER_ERROR: "Check spec.addons.ingress.acme, and that pods can connect to the ACME server.",
     ProblemReason.LIMIT_REACHED: _USE_WILDCARD,
     ProblemReason.TOO_MANY_HOSTNAMES: _USE_WILDCARD,
+    ProblemReason.NO_IPV6: (
+        "Delete its AAAA records. If a CDN or load balancer serves them, run `kubectl -n {namespace} annotate ingress "
+        "{name} fairlead.dev/ipv6-proxy=true`."
+    ),
     ProblemReason.NOT_SERVED: (
         "Run `kubectl get ingress,gateway -A`, and remove the other TLS Secret whose certificate has this hostname."
     ),
@@ -45,14 +52,14 @@ _REMEDIES: Mapping[str, str] = {
 
 
 def list_certificate_warnings(state: ClusterState) -> Iterator[Concern]:
-    """Yield a warning for each reported hostname without a lasting certificate. The cluster stays ready."""
+    """Yield a warning for each reported hostname. The cluster stays ready."""
     if get_acme_settings(state.cluster.spec.spec) is None:
         return
     report = acme.parse_report(find_cluster_condition(state, acme.CONDITION))
     yield from map(_build_warning, report.problems)
     if (omitted := report.total - len(report.problems)) > 0:
         command = f"kubectl -n {acme.NAMESPACE} describe configmap {acme.STATUS_CONFIG_MAP}"
-        reason = f"Certificates are missing or expiring for more hostnames ({omitted})."
+        reason = f"More hostnames have a problem with their certificate or DNS records ({omitted})."
         yield Concern((), HTTPS, reason, cure=f"Run `{command}` to list them.", warning=True)
 
 
@@ -60,6 +67,8 @@ def _build_warning(problem: CertificateProblem) -> Concern:
     subject = f"{problem.host} (Ingress {problem.ingress})"
     if problem.expires:
         reason = f"The certificate for {subject} could not be renewed (expiry: {_format_time(problem.expires)})."
+    elif problem.reason == ProblemReason.NO_IPV6:
+        reason = f"Visitors cannot reach {subject} over IPv6."
     elif problem.reason == ProblemReason.NOT_SERVED:
         reason = f"The certificate for {subject} is not served."
     else:

@@ -17,6 +17,7 @@ import (
 const (
 	ingressClass          = "traefik"
 	optOutAnnotation      = "fairlead.dev/acme"
+	ipv6ProxyAnnotation   = "fairlead.dev/ipv6-proxy"
 	entryPointsAnnotation = "traefik.ingress.kubernetes.io/router.entrypoints"
 	tenantLabel           = "fairlead.dev/tenant"
 	domainsAnnotation     = "fairlead.dev/domains"
@@ -42,6 +43,8 @@ type host struct {
 	ingress   reference
 	created   time.Time
 	redirects bool
+	// hasIPv6Proxy is set if a CDN or load balancer serves the AAAA records.
+	hasIPv6Proxy bool
 }
 
 // hostSelector collects the hostnames of Ingresses. Namespaces must be added first.
@@ -144,6 +147,7 @@ func (s *hostSelector) skip(target host, cause string) {
 
 func (s *hostSelector) describeHost(name string, meta metadata) host {
 	candidate := host{name: name, created: meta.CreationTimestamp}
+	candidate.hasIPv6Proxy = meta.Annotations[ipv6ProxyAnnotation] == "true"
 	candidate.ingress = reference{"networking.k8s.io/v1", "Ingress", meta.Namespace, meta.Name, meta.UID}
 	if _, isTenant := s.tenantDomains[meta.Namespace]; isTenant {
 		candidate.tenant = meta.Namespace

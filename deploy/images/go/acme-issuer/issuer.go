@@ -12,7 +12,9 @@ import (
 	"errors"
 	"fmt"
 	"log"
+	"net"
 	"net/http"
+	"net/netip"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -49,6 +51,7 @@ type entry struct {
 	// failingSince is the start of the self-check's current result, or the time of the latest order after that.
 	failingSince time.Time
 	lastCheck    string
+	ipv6Warning  string
 
 	window          acme.Window
 	nextWindowFetch time.Time
@@ -69,6 +72,9 @@ type issuer struct {
 	// noticed has the message of each recorded notice, by the UID of its Ingress.
 	noticed map[string]string
 
+	isDualStack bool
+	lookUp      func(ctx context.Context, network, name string) ([]netip.Addr, error)
+
 	ordersLock sync.Mutex
 	orders     orderLog
 	ordersMeta metadata
@@ -85,6 +91,8 @@ type snapshot struct {
 
 func newIssuer(config settings, api *apiClient, server *authority) *issuer {
 	result := &issuer{config: config, api: api, authority: server, started: time.Now()}
+	result.isDualStack = hasIPv6Address()
+	result.lookUp = net.DefaultResolver.LookupNetIP
 	result.lastPass.Store(new(time.Now()))
 	return result
 }
@@ -204,6 +212,7 @@ func (i *issuer) runPass(ctx context.Context, cluster *snapshot) error {
 	var workers sync.WaitGroup
 	for _, item := range i.pickBatch(time.Now()) {
 		workers.Go(func() {
+			i.checkIPv6Records(ctx, item)
 			if item.isDue {
 				i.tryOrder(ctx, item)
 			} else {
@@ -236,7 +245,11 @@ func (i *issuer) updateEntries(cluster *snapshot, now time.Time) {
 		}
 		item := i.entries[target.name]
 		if item == nil || !item.record.Issued.Equal(stored.Issued) {
-			item = &entry{nextWork: now.Add(routeDelay)}
+			renewed := &entry{nextWork: now.Add(routeDelay)}
+			if item != nil {
+				renewed.ipv6Warning = item.ipv6Warning
+			}
+			item = renewed
 		}
 		if stored.skipsBackoff && item.record != nil && !item.record.skipsBackoff {
 			item.nextWork = now
@@ -259,7 +272,9 @@ func restoreProblems(entries map[string]*entry, status configMap) {
 	var previous report
 	_ = json.Unmarshal([]byte(status.Data[reportKey]), &previous) // a new cluster has no report
 	for _, found := range previous.Problems {
-		if item := entries[found.Host]; item != nil {
+		if item := entries[found.Host]; item != nil && found.Reason == noIPv6 {
+			item.ipv6Warning = found.Detail
+		} else if item != nil {
 			item.problem = problem{Reason: found.Reason, Detail: found.Detail, Retry: found.Retry}
 			if found.Reason == notServed {
 				item.mismatches = minMismatches
@@ -360,6 +375,9 @@ func (i *issuer) publishProblems(ctx context.Context, cluster *snapshot, failure
 		if err != nil {
 			found = problem{Reason: notSaved, Detail: toSentence("The issuer cannot save its Ingress: " + err.Error())}
 		}
+		if !item.hasIPv6Proxy {
+			found = addIPv6Warning(found, item.ipv6Warning)
+		}
 		if found.Reason == "" {
 			continue
 		}
@@ -369,7 +387,7 @@ func (i *issuer) publishProblems(ctx context.Context, cluster *snapshot, failure
 			item.lastEvent, item.lastEventAt = found, time.Now()
 			events++
 		}
-		if item.isDue && item.record.certificate != nil {
+		if item.isDue && item.record.certificate != nil && found.Reason != noIPv6 {
 			if item.record.Directory == i.config.directory && !isExpiringSoon(item.record, time.Now()) {
 				continue
 			}

@@ -1,9 +1,11 @@
 package main
 
 import (
+	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
+	"net"
 	"net/http"
 	"net/http/httptest"
 	"net/netip"
@@ -292,6 +294,49 @@ func TestSelfCheckOutcomes(t *testing.T) {
 	expect(t, "NAT", findGraceEnd(&record{}, unreachable, start), start.Add(time.Minute))
 	expect(t, "split DNS", findGraceEnd(&record{}, wrongDNSRecord, start), start.Add(time.Hour))
 	expect(t, "short lifetime", findGraceEnd(buildIssued(4*time.Minute), wrongDNSRecord, start), start.Add(time.Minute))
+}
+
+func TestAAAARecordsOfAnIPv4Cluster(t *testing.T) {
+	const previous = "previous"
+	for name, test := range map[string]struct {
+		address            string
+		err                error
+		isDualStack, proxy bool
+		expected           string
+	}{
+		"record":        {address: "2001:db8::1", expected: "2001:db8::1"},
+		"dual stack":    {address: "2001:db8::1", isDualStack: true},
+		"proxy":         {address: "2001:db8::1", proxy: true},
+		"DNS64":         {address: "64:ff9b::c000:201"},
+		"no record":     {err: &net.DNSError{IsNotFound: true}},
+		"only IPv4":     {err: &net.AddrError{}},
+		"failed lookup": {err: &net.DNSError{IsTimeout: true}, expected: previous},
+	} {
+		server := &issuer{isDualStack: test.isDualStack}
+		server.lookUp = func(context.Context, string, string) ([]netip.Addr, error) {
+			if test.err != nil {
+				return nil, test.err
+			}
+			return []netip.Addr{netip.MustParseAddr(test.address)}, nil
+		}
+		item := &entry{host: host{name: "site.com", hasIPv6Proxy: test.proxy}, ipv6Warning: previous}
+		server.checkIPv6Records(t.Context(), item)
+		expect(t, name, item.ipv6Warning == "", test.expected == "")
+		expect(t, name, strings.Contains(item.ipv6Warning, test.expected), true)
+		expect(t, name+" blocks no order", item.problem, problem{})
+	}
+	expect(t, "alone", addIPv6Warning(problem{}, "AAAA.").Reason, noIPv6)
+	expect(t, "as a cause", addIPv6Warning(problem{Reason: validationFailed, Detail: "404."}, "AAAA."), problem{Reason: validationFailed, Detail: "404. AAAA."})
+	expect(t, "unrelated", addIPv6Warning(problem{Reason: rateLimited}, "AAAA."), problem{Reason: rateLimited})
+
+	selected, _ := buildSelector(buildIngress("default", map[string]string{ipv6ProxyAnnotation: "true"}, "site.com")).selectHosts()
+	expect(t, "annotation", selected[0].hasIPv6Proxy, true)
+
+	encoded := encodeReport([]problem{{Host: "a", Reason: noIPv6, Detail: "AAAA."}, {Host: "b", Reason: noDNSRecord}})
+	expect(t, "missing certificates first", strings.Index(encoded, `"b"`) < strings.Index(encoded, `"a"`), true)
+	entries := map[string]*entry{"a": {}}
+	restoreProblems(entries, configMap{Data: map[string]string{reportKey: encoded}})
+	expect(t, "after a restart", entries["a"].ipv6Warning, "AAAA.")
 }
 
 func TestChallengeResponsesContainOnlyTokens(t *testing.T) {

@@ -39,9 +39,10 @@ const (
 	tooManyHosts     reason = "TooManyHostnames"
 	notServed        reason = "NotServed"
 	notSaved         reason = "NotSaved"
+	noIPv6           reason = "NoIPv6"
 )
 
-// problem explains why a hostname has no certificate, or one that expires soon. Times are Unix times.
+// problem explains why a hostname has no certificate, has one that expires soon, or is not served. Times are Unix times.
 type problem struct {
 	Host    string `json:"host"`
 	Ingress string `json:"ingress"`
@@ -63,9 +64,12 @@ func encodeReport(problems []problem) string {
 	rank := func(item problem) int {
 		result := 0
 		if item.isTenant {
-			result += 2
+			result += 3
 		}
 		if item.Expires == 0 {
+			result++
+		}
+		if item.Reason == noIPv6 {
 			result++
 		}
 		return result
