@@ -16,6 +16,7 @@ from fairlead_cli.bringup.steps import ReportStatus
 from fairlead_cli.install import checks
 from fairlead_cli.install.access import FleetAccess, wait_for_controller
 from fairlead_cli.install.connections import check_controller_access
+from fairlead_cli.install.downloads import require_downloads
 from fairlead_cli.install.facts import inspect_servers
 from fairlead_cli.install.hosts import Host
 from fairlead_cli.install.image_needs import add_other_release_steps
@@ -115,6 +116,8 @@ def _check_server(images: ImageSupply, access: FleetAccess, is_restore: bool) ->
         if not failures:
             failures += check_controller_access(server)
     checks.require_no_failures(failures, access.skipped_checks)
+    if not server.facts.controller_state:
+        require_downloads(images, access)
 
 
 def _add_installation_steps(plan: Plan, images: ImageSupply) -> None:

@@ -25,6 +25,7 @@ CONTROLLER_PORTS, CONTROL_PLANE_PORTS, NODE_PORTS = {7070, 7071, 7072}, {2379, 2
 FLEET_PORT = 7071
 SEED_PORT = 7073
 CIDR_CHECK = "address-ranges"
+DOWNLOAD_CHECK = "downloads"
 SKIPPABLE = frozenset(
     {
         "memory",
@@ -37,6 +38,7 @@ SKIPPABLE = frozenset(
         "firewall",
         "kernel",
         CIDR_CHECK,
+        DOWNLOAD_CHECK,
     }
 )
 _HOSTNAME_PATTERN = re.compile(

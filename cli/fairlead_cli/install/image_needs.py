@@ -13,6 +13,7 @@ from fairlead_cli.bundle.release import FLEET_IMAGES, STANDARD_IMAGES
 from fairlead_cli.images.upload import list_fleet_images
 from fairlead_cli.install import checks
 from fairlead_cli.install.access import FleetAccess
+from fairlead_cli.install.downloads import require_downloads
 from fairlead_cli.install.images import ImageSupply
 from fairlead_cli.install.plans import Plan
 from fairlead_cli.install.refill import wait_for_refill
@@ -81,7 +82,7 @@ def add_other_release_steps(plan: Plan, images: ImageSupply, access: FleetAccess
     def provide_discovered(report: ReportStatus) -> str:
         supplies = _list_other_supplies(plan, images, read_fleet_needs(access))
         for supply in supplies:
-            check_supply(supply, access)
+            _check_builder(supply, access)  # after the prompt, the build itself reports a failed download
             _provide(supply, access, report)
         return ", ".join(supply.release for supply in supplies) or "none imported"
 
@@ -143,7 +144,12 @@ def _list_other_supplies(plan: Plan, images: ImageSupply, needs: ImageNeeds) -> 
 
 
 def check_supply(images: ImageSupply, access: FleetAccess) -> None:
-    """Raise `Refused` if the images must be built on a server that is not suitable for that."""
+    """Raise `Refused` if the images must be built on a server that is unsuitable or cannot download their inputs."""
+    _check_builder(images, access)
+    require_downloads(images, access)
+
+
+def _check_builder(images: ImageSupply, access: FleetAccess) -> None:
     if not images.bundle:
         checks.require_no_failures(checks.check_build(images.server, images.estimate_disk_kib()), access.skipped_checks)
 

@@ -102,7 +102,8 @@ class ImageSupply:
             for name in self.names
         }
 
-    def _load_variant(self) -> BuildVariant:
+    def load_variant(self) -> BuildVariant:
+        """Return how the server would obtain each image."""
         recipes = load_recipes(shipped_files.ROOT, self.release)
         return BuildVariant(recipes, self.source or "upstream", get_architecture(self.server.facts.platform))
 
@@ -110,7 +111,7 @@ class ImageSupply:
         """Return the free space that a build requires. Adding images requires less than an installation or upgrade."""
         if "controller" in self.names:
             return BUILD_DISK_KIB
-        variant = self._load_variant()
+        variant = self.load_variant()
         names = list_release_recipes(self.release, variant.recipes, only=self.names)
         planned = plan_builds(variant, names, lambda _: False)
         modules = {item.module for item in list_needed_binaries(variant, planned) if not variant.find_download(item)}
@@ -130,7 +131,7 @@ class ImageSupply:
                 lines.append(f"The server uses this machine's {', '.join(mirrors)}.")
             if "FAIRLEAD_DEBIAN_MIRROR" in mirrors and source != "source":
                 lines.append("FAIRLEAD_DEBIAN_MIRROR applies only to --from source. This build needs deb.debian.org.")
-            lines += list_caveats(self.release, self._load_variant(), self.names)
+            lines += list_caveats(self.release, self.load_variant(), self.names)
         return "\n    ".join(lines)
 
     def verify(self) -> None:

@@ -21,6 +21,7 @@ from fairlead_cli.install.addresses import list_outside_names
 from fairlead_cli.install.cidrs import UsedNetworks, read_used_networks
 from fairlead_cli.install.cluster_creation import ClusterCreation
 from fairlead_cli.install.connections import Topology, check_connections, find_network, read_topology
+from fairlead_cli.install.downloads import require_downloads
 from fairlead_cli.install.exposure import add_network_preview, check_wireguard
 from fairlead_cli.install.facts import Server
 from fairlead_cli.install.https import (
@@ -125,6 +126,7 @@ class Installation:
         self._check_servers()
         self._check_kubectl_context()
         self._check_connections()
+        self._check_downloads()
         self._verify_images()
 
         self._add_network_preview()
@@ -316,6 +318,12 @@ class Installation:
     def _check_connections(self) -> None:
         skipped = self.access.skipped_checks
         checks.require_no_failures(check_connections(self._network, self._topology, skipped), skipped)
+
+    def _check_downloads(self) -> None:
+        if self._needs_images:
+            facts = self.first.facts
+            can_move_controller = not facts.controller_state and not facts.has_database
+            require_downloads(self.images, self.access, self.servers[1:] if can_move_controller else ())
 
     def _verify_images(self) -> None:
         if self._needs_images:

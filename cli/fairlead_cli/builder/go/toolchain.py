@@ -123,11 +123,16 @@ def inspect_toolchain(program: str) -> GoToolchain | None:
 
 
 def read_proxy_setting(environment: Mapping[str, str], home: Path) -> list[str]:
-    """Return the entries of GOPROXY, which may be in the file of `go env -w`. A keyword ends the list, as in Go."""
+    """Return the entries of GOPROXY, which may be in the file of `go env -w`."""
     settings = Path(environment.get("GOENV") or Path(environment.get("XDG_CONFIG_HOME") or home / ".config", "go/env"))
     stored = re.findall(r"^GOPROXY=(.+)$", settings.read_text("utf-8"), re.MULTILINE) if settings.is_file() else []
+    return parse_proxy_setting(environment.get("GOPROXY") or (stored[-1] if stored else DEFAULT_PROXY))
+
+
+def parse_proxy_setting(value: str) -> list[str]:
+    """Return the URLs in a value of GOPROXY, and the keyword that ends the list, if it has one."""
     proxies: list[str] = []
-    for entry in re.split(r"[,|]", environment.get("GOPROXY") or (stored[-1] if stored else DEFAULT_PROXY)):
+    for entry in re.split(r"[,|]", value):
         url = entry.strip().rstrip("/")
         if url in PROXY_KEYWORDS:
             return [*proxies, url]

@@ -22,6 +22,7 @@ from fairlead_cli.install import checks, workstation
 from fairlead_cli.install.access import PROBE_SECONDS, FleetAccess, Route, list_fleet_contexts
 from fairlead_cli.install.administration import parse_command, run_remotely
 from fairlead_cli.install.connections import check_controller_access
+from fairlead_cli.install.downloads import require_downloads
 from fairlead_cli.install.facts import Server
 from fairlead_cli.install.images import ImageSupply
 from fairlead_cli.install.installation import INCOMPLETE
@@ -132,6 +133,7 @@ class Takeover:
         images = replace(self.images, names=frozenset({"controller"}))
         if not images.bundle:
             checks.require_no_failures(checks.check_build(self.server), self.access.skipped_checks)
+            require_downloads(images, self.access)
         images.verify()
         self.plan.add("Images", images.provide_controller, on=self.server.host.name, change=images.describe())
         if not images.has_fixed_bundle:
