@@ -127,6 +127,7 @@ def read_records(repositories: Repositories) -> dict[str, Any]:
         "moves": [repositories.moves.list_for_operation(operation.id) for operation in operations],
         "cas": [repositories.cas.list_scope(scope) for scope in ("fleet", *(cluster.name for cluster in clusters))],
         "volume_operations": [repositories.volume_operations.all(cluster.name) for cluster in clusters],
+        "forgotten_nodes": repositories.nodes.list_forgotten(),
         "proxy": repositories.registries.get_proxy(),
         "kubeconfigs": repositories.kubeconfigs.list_unexpired(0.0),
     }

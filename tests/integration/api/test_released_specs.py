@@ -10,10 +10,17 @@ from fairlead_controller.plan.validation.component_options import get_no_schemas
 from fairlead_controller.spec import source as sources
 from fairlead_testing.programs import ensure_helm
 from fairlead_testing.released import each_release_with
+from fairlead_wire.kubernetes.helm_releases import RELEASE_FILE_PREFIX
 
 
 def read_cluster(release):
     return release.open_store().now(lambda repositories: repositories.clusters.get("released"))
+
+
+def read_uploaded_files(release):
+    """Return the revision's files, without those that the controller has derived."""
+    files = read_cluster(release).files
+    return {path: text for path, text in files.items() if not path.startswith(RELEASE_FILE_PREFIX)}
 
 
 @pytest.mark.external
@@ -21,14 +28,14 @@ def read_cluster(release):
 def test_chart_renders_to_the_stored_revision(release, monkeypatch):
     monkeypatch.setenv("PATH", str(ensure_helm().parent), prepend=os.pathsep)
     source = sources.read_source(read_source(release.directory / "spec/cluster.yaml"), get_no_schemas)
-    cluster = read_cluster(release)
-    assert (source.spec, dict(source.files)) == (cluster.spec, dict(cluster.files))
+    assert (source.spec, dict(source.files)) == (read_cluster(release).spec, read_uploaded_files(release))
 
 
 @each_release_with("export")
-def test_exported_spec_has_the_objects_of_the_chart(release):
-    source = sources.read_source(read_source(release.directory / "export/cluster.yaml"), get_no_schemas)
-    assert sorted(source.files.values()) == sorted(read_cluster(release).files.values())
+def test_exported_spec_has_the_objects_of_the_chart(release, tmp_path):
+    export = release.copy_files("export", tmp_path / "export")
+    source = sources.read_source(read_source(export / "cluster.yaml"), get_no_schemas)
+    assert sorted(source.files.values()) == sorted(read_uploaded_files(release).values())
 
 
 @pytest.mark.slow

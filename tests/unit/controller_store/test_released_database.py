@@ -77,6 +77,9 @@ def count_records(repositories: Repositories) -> Mapping[str, int]:
         "sso_settings": int(repositories.sso_settings.get() is not None),
         "volume_operation": sum(len(repositories.volume_operations.all(record.name)) for record in clusters),
         "agent_upgrade": int(repositories.agent_upgrades.get() is not None),
+        "removed_node": len(repositories.nodes.list_forgotten()),
+        "image_records": len(repositories.image_records.all()),
+        "expiry_clock": int(repositories.expiry_clock.get().checked_at > 0),
     }
 
 
