@@ -1,4 +1,4 @@
-"""A fleet that the real 0.3.0 has installed, managed by the current CLI. Each test continues the previous one."""
+"""A fleet that the last release has installed, managed by the current CLI. Each test continues the previous one."""
 
 from concurrent.futures import ThreadPoolExecutor
 from importlib.metadata import version
@@ -15,8 +15,8 @@ from fairlead_testing.lab.workstation import create_bundle, install_wheel, open_
 
 pytestmark = pytest.mark.timeout(3600)
 
-RELEASE, RELEASE_COMMIT, RELEASE_KUBERNETES = "0.3.0", "57e7ee9e", "v1.37.2"
-LAB = Lab("from030", 2)
+RELEASE, RELEASE_COMMIT, RELEASE_KUBERNETES = "0.4.0", "39f64b80", "v1.37.2"
+LAB = Lab("previous", 2)
 FIRST, SECOND = LAB.nodes
 OPTIONS = "--sudo-password-file password -y"
 UPGRADE = f"fairlead install {FIRST} --upgrade --bundle fairlead.tar {OPTIONS}"
